@@ -1,0 +1,280 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Generates HTTP load. Each connection has one request in progress.
+ *
+ * usage: bench_load MODE ADDRESS CONNECTIONS ARGUMENTS
+ *
+ *   get    PATH COUNT       Sends COUNT GET requests.
+ *   jobs   FILE COUNT       Registers COUNT jobs, and waits for the evaluation of each
+ *                           one, as `nomad job run` does. FILE has the request; the
+ * number of the job replaces its first "@@@@@@@". wait   PATH FILE        Starts a
+ * blocking query on each connection. After a line on the standard input, registers the
+ * job of FILE, and waits for all responses. watch  PATH TEXT        Repeats a blocking
+ * query on each connection until a response contains TEXT. PATH must end with "index=".
+ *   events PATH TEXT COUNT  Reads a stream on each connection until TEXT has occurred
+ *                           COUNT times.
+ *
+ * The program prints "{}" when all connections are open, and the result as a second line
+ * of JSON. A failed request or placement ends it with status 1. */
+#include "link.h"
+#include "message.h"
+
+#include "base/clock.h"
+
+#include <err.h>
+#include <inttypes.h>
+#include <unistd.h>
+
+#define NUMBER_MARK "@@@@@@@"
+
+struct caller {
+    struct link link;
+    struct message response;
+    int64_t began_ns;              /* when the current operation began */
+    char eval_id[NM_UUID_LEN + 1]; /* the evaluation that it waits for, or "" */
+    size_t matches;                /* occurrences of load.text in its stream */
+};
+
+static struct {
+    const struct mode *mode;
+    const char *address, *path, *text;
+    struct nm_buf job;
+    char *job_number;                /* position of NUMBER_MARK in `job` */
+    size_t count;                    /* argument COUNT */
+    size_t total, started, finished; /* operations */
+    size_t responses, bytes;
+    int64_t began_ns;
+    int64_t *latencies_ns; /* of the finished operations */
+    struct caller *callers;
+    struct caller writer; /* registers the job in the mode "wait" */
+    struct link commands;
+} load;
+
+struct mode {
+    const char *name;
+    /* One letter for each argument: path, file, text, count. */
+    const char *arguments;
+    bool repeats; /* COUNT is the number of operations; else each connection has one */
+    void (*start)(struct caller *c);
+    void (*on_response)(struct caller *c);
+};
+
+static void caller_get(struct caller *c, const char *fmt, ...) NM_PRINTF(2, 3);
+
+static void caller_get(struct caller *c, const char *fmt, ...)
+{
+    static const char end[] = " HTTP/1.1\r\nHost: bench\r\n\r\n";
+    char path[1024];
+    va_list ap;
+
+    va_start(ap, fmt);
+    vsnprintf(path, sizeof path, fmt, ap);
+    va_end(ap);
+    link_write(&c->link, "GET ", 4);
+    link_write(&c->link, path, strlen(path));
+    link_write(&c->link, end, sizeof end - 1);
+}
+
+static void caller_put_job(struct caller *c)
+{
+    char text[128];
+
+    if (load.job_number) {
+        snprintf(text, sizeof text, "%07zu", load.started - 1);
+        memcpy(load.job_number, text, strlen(NUMBER_MARK));
+    }
+    snprintf(text, sizeof text,
+             "PUT /v1/jobs HTTP/1.1\r\nHost: bench\r\nContent-Length: %zu\r\n\r\n",
+             load.job.n);
+    link_write(&c->link, text, strlen(text));
+    link_write(&c->link, load.job.p, load.job.n);
+}
+
+static void caller_start(struct caller *c)
+{
+    if (load.started == load.total)
+        return;
+    load.started++;
+    c->began_ns = nm_mono_ns();
+    load.mode->start(c);
+}
+
+static void caller_finish(struct caller *c)
+{
+    load.latencies_ns[load.finished++] =
+        nm_mono_ns() - NM_MAX(c->began_ns, load.began_ns);
+    caller_start(c);
+}
+
+/* ---- modes ------------------------------------------------------------------------- */
+static void get_start(struct caller *c)
+{
+    caller_get(c, "%s", load.path);
+}
+
+static void job_on_response(struct caller *c)
+{
+    static const char member[] = "\"EvalID\":\"";
+    const char *body = nm_buf_cstr(&c->response.body);
+
+    if (!*c->eval_id) {
+        const char *id = strstr(body, member);
+
+        if (!id)
+            errx(1, "a registration has no evaluation: %s", body);
+        snprintf(c->eval_id, sizeof c->eval_id, "%s", id + strlen(member));
+    } else if (!strstr(body, "\"Status\":\"pending\"")) {
+        if (!strstr(body, "\"Status\":\"complete\"") ||
+            strstr(body, "\"FailedTGAllocs\":{\""))
+            errx(1, "a job was not placed: %s", body);
+        *c->eval_id = '\0';
+        caller_finish(c);
+        return;
+    }
+    caller_get(c, "/v1/evaluation/%s?index=%" PRIu64, c->eval_id,
+               message_get_number(&c->response, "X-Nomad-Index:"));
+}
+
+static void wait_on_response(struct caller *c)
+{
+    if (!load.writer.began_ns)
+        errx(1, "a blocking query was answered before the change");
+    if (c != &load.writer)
+        caller_finish(c);
+}
+
+static void watch_start(struct caller *c)
+{
+    caller_get(c, "%s%" PRIu64, load.path,
+               message_get_number(&c->response, "X-Nomad-Index:"));
+}
+
+static void watch_on_response(struct caller *c)
+{
+    if (strstr(nm_buf_cstr(&c->response.body), load.text))
+        caller_finish(c);
+    else
+        watch_start(c);
+}
+
+static void events_on_end(struct caller *c)
+{
+    errx(1, "a stream has ended after %zu of %zu events: %s", c->matches, load.count,
+         nm_buf_cstr(&c->response.body));
+}
+
+/* Counts the text in the part of a stream that has arrived. */
+static void events_count(struct caller *c)
+{
+    struct nm_buf *body = &c->response.body;
+    size_t length = strlen(load.text), keep = NM_MIN(body->n, length - 1);
+
+    for (const char *p = nm_buf_cstr(body); (p = strstr(p, load.text)); p += length)
+        if (++c->matches == load.count)
+            caller_finish(c);
+    load.bytes += body->n - keep;
+    nm_buf_drop(body, body->n - keep); /* the rest can be the beginning of the text */
+}
+
+static const struct mode modes[] = {
+    { "get", "pc", true, get_start, caller_finish },
+    { "jobs", "fc", true, caller_put_job, job_on_response },
+    { "wait", "pf", false, get_start, wait_on_response },
+    { "watch", "pt", false, watch_start, watch_on_response },
+    { "events", "ptc", false, get_start, events_on_end },
+};
+
+static void caller_on_input(struct link *l)
+{
+    struct caller *c = NM_CONTAINER(l, struct caller, link);
+    struct message *m = &c->response;
+
+    if (!message_read(m, &l->in)) {
+        if (load.mode->on_response == events_on_end)
+            events_count(c);
+        return;
+    }
+    if (!nm_has_prefix(nm_buf_cstr(&m->head), "HTTP/1.1 200"))
+        errx(1, "a request has failed: %s%s", m->head.p, nm_buf_cstr(&m->body));
+    load.responses++;
+    load.bytes += m->body.n;
+    load.mode->on_response(c);
+}
+
+static void commands_on_input(struct link *l)
+{
+    nm_buf_clear(&l->in);
+    link_connect(&load.writer.link, load.address, caller_on_input);
+    load.began_ns = load.writer.began_ns = nm_mono_ns();
+    caller_put_job(&load.writer);
+}
+
+/* ---- the program ------------------------------------------------------------------- */
+static void load_parse_arguments(int argc, char **argv)
+{
+    for (size_t i = 0; argc > 4 && i < NM_COUNT(modes); i++)
+        if (nm_streq(argv[1], modes[i].name) &&
+            strlen(modes[i].arguments) == (size_t)argc - 4)
+            load.mode = &modes[i];
+    if (!load.mode)
+        errx(2, "usage: bench_load get|jobs|wait|watch|events ADDRESS CONNECTIONS ...");
+    load.address = argv[2];
+    for (int i = 4; i < argc; i++) {
+        char kind = load.mode->arguments[i - 4];
+
+        if (kind == 'p')
+            load.path = argv[i];
+        else if (kind == 't')
+            load.text = argv[i];
+        else if (kind == 'c')
+            load.count = argument_get_number(argv[i], 1);
+        else
+            file_read_all(argv[i], &load.job);
+    }
+    if (load.job.n)
+        load.job_number =
+            memmem(load.job.p, load.job.n, NUMBER_MARK, strlen(NUMBER_MARK));
+}
+
+static int latency_compare(const void *a, const void *b)
+{
+    int64_t x = *(const int64_t *)a, y = *(const int64_t *)b;
+
+    return (x > y) - (x < y);
+}
+
+static void load_print_result(void)
+{
+    double seconds = (double)(nm_mono_ns() - load.began_ns) / 1e9;
+
+    qsort(load.latencies_ns, load.total, sizeof *load.latencies_ns, latency_compare);
+    printf("{\"seconds\":%.6f,\"responses\":%zu,\"bytes\":%zu,\"p50_ms\":%.3f,"
+           "\"p99_ms\":%.3f}\n",
+           seconds, load.responses, load.bytes,
+           (double)load.latencies_ns[load.total / 2] / 1e6,
+           (double)load.latencies_ns[load.total * 99 / 100] / 1e6);
+}
+
+int main(int argc, char **argv)
+{
+    size_t connections;
+
+    load_parse_arguments(argc, argv);
+    connections = argument_get_number(argv[3], 1);
+    load.total = load.mode->repeats ? load.count : connections;
+    load.latencies_ns = nm_alloc(load.total * sizeof *load.latencies_ns);
+    load.callers = nm_alloc(connections * sizeof *load.callers);
+    load.began_ns = nm_mono_ns();
+    for (size_t i = 0; i < connections; i++) {
+        link_connect(&load.callers[i].link, load.address, caller_on_input);
+        caller_start(&load.callers[i]);
+        link_poll(0);
+    }
+    if (load.mode->on_response == wait_on_response)
+        link_open(&load.commands, STDIN_FILENO, commands_on_input);
+    puts("{}");
+    fflush(stdout);
+    while (load.finished < load.total)
+        link_poll(-1);
+    load_print_result();
+    return 0;
+}
