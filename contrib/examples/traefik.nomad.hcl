@@ -63,7 +63,7 @@ job "traefik" {
       }
 
       config {
-        image        = "traefik:v3.5"
+        image        = "traefik:v3.7"
         network_mode = "host"
         args = [
           "--entrypoints.http.address=:${NOMAD_PORT_http}",

@@ -130,6 +130,13 @@ job "blocks" {
       port     = "http"
       tags     = ["front"]
 
+      ingress {
+        hosts      = ["shop.example.com"]
+        paths      = ["/pictures"]
+        strip_path = true
+        tls        = "acme"
+      }
+
       check {
         type     = "http"
         path     = "/health"
@@ -290,6 +297,42 @@ EOF
 
       config {
         image = "nfs-csi:4"
+      }
+    }
+  }
+
+  group "proxy" {
+    shutdown_delay = "5s"
+
+    network {
+      port "http" {}
+      port "https" {}
+    }
+
+    service {
+      name     = "proxy-http"
+      provider = "nomad"
+      port     = "http"
+    }
+
+    service {
+      name     = "proxy-https"
+      provider = "nomad"
+      port     = "https"
+    }
+
+    task "traefik" {
+      driver = "docker"
+      user   = "65532:65532"
+
+      ingress_plugin {
+        type              = "traefik"
+        public_http_port  = 80
+        public_https_port = 443
+      }
+
+      config {
+        image = "traefik:v3.7"
       }
     }
   }

@@ -491,6 +491,8 @@ void cli_print_order(struct cli *c, const json_t *order);
 /* Requests and prints the order of a stored job, if the job has settings for one.
  * Returns true if it has printed something. */
 bool cli_print_job_order(struct cli *c, const json_t *job);
+/* ingress.c: prints the public addresses of a job, if it has ingress blocks. */
+void cli_print_job_ingress(struct cli *c, const json_t *job);
 /* Returns when a delayed evaluation will run, "28s from now", or "" if it is not delayed.
  */
 const char *cli_eval_time(struct cli *c, const char *eval_id);

@@ -408,6 +408,7 @@ void rpc_recommendation_init(struct server *s);
 void rpc_sentinel_init(struct server *s);
 void rpc_service_init(struct server *s);
 void rpc_mesh_init(struct server *s);
+void rpc_ingress_init(struct server *s);
 void rpc_authority_init(struct server *s);
 void rpc_operator_init(struct server *s);
 void rpc_search_init(struct server *s);

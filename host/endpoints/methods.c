@@ -531,6 +531,7 @@ static void methods_init(struct server *s)
     rpc_sentinel_init(s);
     rpc_service_init(s);
     rpc_mesh_init(s);
+    rpc_ingress_init(s);
     rpc_authority_init(s);
     rpc_operator_init(s);
     rpc_search_init(s);

@@ -12,6 +12,7 @@
 #include "model/objects/namespace.tbl.h"
 #include "model/objects/service.tbl.h"
 #include "model/objects/mesh.tbl.h"
+#include "model/objects/ingress.tbl.h"
 #include "model/objects/variable.tbl.h"
 #include "model/objects/host_volume.tbl.h"
 #include "model/objects/job_status.tbl.h"

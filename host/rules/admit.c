@@ -252,6 +252,8 @@ static void group_add_implied_constraints(struct nm_task_group *tg,
     group_for_each_service(tg, n, needs_add_nomad_services);
     group_for_each_service(tg, n, needs_add_nomad_checks);
     needs_add_certificates(tg, n);
+    if (nm_group_has_ingress_rules(tg) || nm_group_find_ingress_plugin(tg))
+        needs_add(n, "${attr." NM_INGRESS_ATTRIBUTE "}", "is_set", "");
     group_for_each_service(tg, n, needs_add_catalogue);
     needs_add_consul(tg, n);
     needs_add_bridge(tg, n);

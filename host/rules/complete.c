@@ -5,12 +5,14 @@
  *   ports of tasks and services that no network block defines   (ports.c)
  *   a check without a timeout          the timeout of Consul, at most the interval
  *   a template that reads secrets of Vault in a task without a vault block
+ *   a group with an ingress and without shutdown_delay
  *
  * Invariant: the function changes nothing in jobs that Nomad runs. */
 #include "rules/internal.h"
 #include "rules/validate/validate.h"
 
 #define CHECK_TIMEOUT_NS (10 * NM_SECOND)
+#define INGRESS_SHUTDOWN_DELAY_NS (5 * NM_SECOND)
 
 /* ---- checks ------------------------------------------------------------------------ */
 static void services_set_timeouts(const nm_list *services, struct faults *f)
@@ -31,6 +33,20 @@ static void services_set_timeouts(const nm_list *services, struct faults *f)
                        nm_quoted(f->a, s->name), duration_text(f->a, c->timeout));
         }
     }
+}
+
+/* ---- ingress ----------------------------------------------------------------------- */
+static void group_set_shutdown_delay(struct nm_task_group *tg, struct faults *f)
+{
+    if (NM_HAS(nm_task_group, tg, shutdown_delay) || !nm_group_has_ingress_rules(tg))
+        return;
+    tg->shutdown_delay.ns = INGRESS_SHUTDOWN_DELAY_NS;
+    NM_SET(nm_task_group, tg, shutdown_delay);
+    faults_add(f,
+               "Group %s has an ingress, but no shutdown_delay: %s is used, in which the "
+               "proxy stops sending requests. To choose it, write in the group: "
+               "shutdown_delay = \"10s\"",
+               nm_quoted(f->a, tg->name), duration_text(f->a, tg->shutdown_delay));
 }
 
 /* ---- secrets of Vault -------------------------------------------------------------- */
@@ -89,8 +105,9 @@ void nm_job_complete(struct nm_job *j, const struct nm_admission *admission,
     nm_job_create_ports(j, a, warnings);
     f.v = *warnings;
     for (uint32_t i = 0; i < j->task_groups.n; i++) {
-        const struct nm_task_group *tg = NM_AT(nm_task_group, j->task_groups, i);
+        struct nm_task_group *tg = NM_AT(nm_task_group, j->task_groups, i);
 
+        group_set_shutdown_delay(tg, &f);
         services_set_timeouts(&tg->services, &f);
         for (uint32_t k = 0; k < tg->tasks.n; k++) {
             struct nm_task *t = NM_AT(nm_task, tg->tasks, k);

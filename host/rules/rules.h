@@ -163,6 +163,7 @@ void nm_reference(const struct nomad_schema *s, struct nm_buf *out);
 /* The other public headers of the module. */
 #include "rules/cron.h"
 #include "rules/csi.h"
+#include "rules/ingress/ingress.h"
 #include "rules/mesh/own_mesh.h"
 #include "rules/needs.h"
 #include "rules/quota.h"

@@ -193,6 +193,8 @@ void server_outgoing_closed(struct server *s, uint64_t id);
 #define SERVER_SPEAKS_MESH 4
 /* 5 also knows the log entry job_order. */
 #define SERVER_SPEAKS_ORDER 5
+/* 6 also stores the ingress settings of jobs, services and namespaces. */
+#define SERVER_SPEAKS_INGRESS 6
 /* Returns true if all servers of this region have at least this value, so that the log
  * can contain what they know. */
 bool server_all_speak(const struct server *s, int64_t version);
@@ -338,6 +340,7 @@ int server_simulate(const void *p, size_t n, const struct simulation_changes *ch
 #include "server/scaling/scaler.h"
 #include "server/state/archive.h"
 #include "server/state/authority.h"
+#include "server/state/ingress.h"
 #include "server/storage/csi.h"
 #include "server/object_lock.h"
 #include "server/walk.h"

@@ -148,6 +148,9 @@ X(SERVICES_BY_JOB, SERVICES, nm_service_registration, 0, 3,
 X(SERVICES_BY_ALLOC, SERVICES, nm_service_registration, 0, 3,
   P(nm_service_registration, alloc_id, STR), P(nm_service_registration, namespace, STR),
   P(nm_service_registration, id, STR))
+X(SERVICES_BY_INGRESS, SERVICES, nm_service_registration, OPT, 3,
+  P(nm_service_registration, ingress_role, STR),
+  P(nm_service_registration, namespace, STR), P(nm_service_registration, id, STR))
 X(SERVICES_BY_NODE, SERVICES, nm_service_registration, 0, 3,
   P(nm_service_registration, node_id, STR), P(nm_service_registration, namespace, STR),
   P(nm_service_registration, id, STR))

@@ -157,6 +157,7 @@ R(GET, "/v1/plugin/csi/:ID", csi_plugin_get, 0, "", NULL, "Plugin", "plugin not 
 R(GET, "/v1/services", service_list, ONE, "", NULL, "Services", NULL, NULL, NULL)
 R(GET, "/v1/service/:ServiceName", service_get, ONE, "choose:s=Choose", NULL, "Services", NULL, NULL, NULL)
 R(DELETE, "/v1/service/:_Name/:ID", service_delete_by_id, 0, "", NULL, "", NULL, NULL, NULL)
+R(GET, "/v1/ingress/routes", ingress_list, 0, "job:s=JobID", NULL, "Routes", NULL, NULL, NULL)
 R(GET, "/v1/intentions", intention_list, 0, "", NULL, "Intentions", NULL, NULL, NULL)
 R(GET, "/v1/intentions/check", intention_check, 0, "source_namespace:s=SourceNamespace source:s=Source destination:s=Destination", NULL, "Verdict", NULL, NULL, NULL)
 R(PUT, "/v1/intention", intention_upsert, 0, "", ".", "", NULL, NULL, NULL)

@@ -5,6 +5,7 @@
  *   import_compose.c     services of a Compose file -> struct import_job
  *   compose_text.c       variables in Compose files: ${TAG:-latest}
  *   import_kubernetes.c  manifests -> struct import_job
+ *   import_ingress.c     objects of the kind Ingress -> blocks of services
  *   import_mounts.c      files and folders of this machine that containers mount
  *   import_write.c       struct import_job -> HCL
  *
@@ -42,6 +43,7 @@ struct import_port {
     int64_t inside, outside; /* outside 0: the node chooses a free port */
     const struct import_task *task;
     const char *check_path; /* path of a HTTP check, or NULL: a TCP check */
+    nomad_strings ingress;  /* blocks `ingress` of its service, as text */
     bool is_published;      /* reachable from outside; others only avoid conflicts */
     struct import_port *next;
 };
@@ -153,6 +155,30 @@ void import_mount_volume(struct import *im, struct import_task *t, const char *v
 /* Adds a text as a file in the container. */
 void import_mount_text(struct import *im, struct import_task *t, const char *text,
                        const char *target);
+
+/* ---- import_ingress.c, and what it needs of import_kubernetes.c -------------------- */
+/* Return the member at a path such as "spec.template.spec": as it is or NULL, as text or
+ * "", and as a list that can be empty. */
+const struct nm_value *object_get(const struct nm_value *v, const char *path);
+const char *object_text(struct import *im, const struct nm_value *v, const char *path);
+const struct nm_value *object_list(const struct nm_value *v, const char *path);
+
+/* A path of an Ingress, with the port of a Service to which it leads. */
+struct import_route {
+    const char *ingress, *service, *port; /* names; the port can be a number */
+    const char *block;                    /* the block `ingress`, as text */
+    bool is_used;
+    struct import_route *next;
+};
+/* Appends the routes of an Ingress to a list. */
+void import_read_ingress(struct import *im, const struct nm_value *ingress,
+                         struct import_route **routes);
+/* Adds the routes that lead to a port of a Service to the port of a container. */
+void import_apply_routes(struct import *im, struct import_route *routes,
+                         const char *service, const struct nm_value *service_port,
+                         struct import_port *to);
+/* Adds notes about the proxy, and about routes that lead to no container. */
+void import_finish_routes(struct import *im, const struct import_route *routes);
 
 /* ---- import_compose.c, compose_text.c, import_kubernetes.c, import_write.c --------- */
 int import_compose(struct import *im, const struct nm_value *file);

@@ -11,6 +11,7 @@ struct manifests {
     struct import *im;
     const struct nm_value **v;
     size_t n;
+    struct import_route *routes;
 };
 
 /* A pod while it is converted. */
@@ -23,8 +24,7 @@ struct pod {
 
 /* ---- members of objects ------------------------------------------------------------ */
 
-/* Returns the member at a path such as "spec.template.spec", or NULL. */
-static const struct nm_value *object_get(const struct nm_value *v, const char *path)
+const struct nm_value *object_get(const struct nm_value *v, const char *path)
 {
     while (v && *path) {
         char name[64];
@@ -37,13 +37,12 @@ static const struct nm_value *object_get(const struct nm_value *v, const char *p
     return v;
 }
 
-static const char *object_text(struct import *im, const struct nm_value *v,
-                               const char *path)
+const char *object_text(struct import *im, const struct nm_value *v, const char *path)
 {
     return import_value_text(im, object_get(v, path));
 }
 
-static const struct nm_value *object_list(const struct nm_value *v, const char *path)
+const struct nm_value *object_list(const struct nm_value *v, const char *path)
 {
     static const struct nm_value empty = { .type = NM_LIST };
     const struct nm_value *list = object_get(v, path);
@@ -307,6 +306,8 @@ static void port_apply_service(struct pod *p, struct import_task *t,
                                          : n != port->inside)
             continue;
         port->is_published = true;
+        import_apply_routes(im, p->m->routes, object_text(im, service, "metadata.name"),
+                            ports->v[i], port);
         (void)nm_parse_i64(outside, &n);
         if (nm_streq(type, "LoadBalancer"))
             port->outside = n;
@@ -580,7 +581,8 @@ static bool kind_is_used(const char *kind)
 {
     static const char *const kinds[] = { "Service",   "ConfigMap",
                                          "Secret",    "PersistentVolumeClaim",
-                                         "Namespace", "PersistentVolume" };
+                                         "Namespace", "PersistentVolume",
+                                         "Ingress" };
 
     for (size_t i = 0; i < NM_COUNT(kinds); i++)
         if (nm_streq(kinds[i], kind))
@@ -625,6 +627,9 @@ int import_kubernetes(struct import *im, const struct nm_value *const *objects, 
     for (size_t i = 0; i < n; i++)
         manifests_add(&m, objects[i]);
     manifests_name_project(&m);
+    for (size_t i = 0; i < m.n; i++)
+        if (nm_streq(object_text(im, m.v[i], "kind"), "Ingress"))
+            import_read_ingress(im, m.v[i], &m.routes);
     for (size_t i = 0; i < m.n; i++) {
         const char *kind = object_text(im, m.v[i], "kind"),
                    *name = object_text(im, m.v[i], "metadata.name");
@@ -634,14 +639,9 @@ int import_kubernetes(struct import *im, const struct nm_value *const *objects, 
             nm_strings_push(im->a, &im->hosts, name);
         if (w)
             workload_convert(&m, w, m.v[i]);
-        else if (nm_streq(kind, "Ingress"))
-            import_add_note(
-                im, &im->notes,
-                "The Ingress %s was not converted: run a proxy as a job, as the "
-                "examples for HAProxy, nginx and Traefik do.",
-                name);
         else if (!kind_is_used(kind))
             import_add_note(im, &im->notes, "%s %s was not converted.", kind, name);
     }
+    import_finish_routes(im, m.routes);
     return im->jobs ? 0 : cli_fail("The manifests contain no containers.");
 }

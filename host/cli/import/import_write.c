@@ -200,6 +200,8 @@ static void write_service(struct import *im, struct nm_buf *b,
     write_block(b, "service {\nname = \"%s\"\nprovider = \"nomad\"\nport = \"%s\"\n",
                 p->label, p->label);
     write_list(b, "tags", p->task->tags.v, p->task->tags.n);
+    for (uint32_t i = 0; i < p->ingress.n; i++)
+        write_block(b, "%s", p->ingress.v[i]);
     write_block(b, "check {\ntype = \"%s\"\n", p->check_path ? "http" : "tcp");
     if (p->check_path)
         write_attribute(b, "path", import_quote(im, p->check_path));
@@ -223,6 +225,15 @@ static void write_volumes(struct import *im, struct nm_buf *b,
     }
 }
 
+static bool group_has_ingress(const struct import_group *g)
+{
+    const struct import_port *p = g->ports;
+
+    while (p && !p->ingress.n)
+        p = p->next;
+    return p != NULL;
+}
+
 static void write_group(struct import *im, struct nm_buf *b, const struct import_job *j,
                         const struct import_group *g)
 {
@@ -236,6 +247,8 @@ static void write_group(struct import *im, struct nm_buf *b, const struct import
     if (service)
         write_block(b, "restart {\ninterval = \"5m\"\nattempts = 10\ndelay = \"5s\"\n"
                        "mode = \"delay\"\n}\n");
+    if (service && group_has_ingress(g))
+        write_block(b, "shutdown_delay = \"5s\" # for the proxy to stop its requests\n");
     write_network(b, g);
     for (const struct import_port *p = g->ports; p && service; p = p->next)
         if (p->is_published)

@@ -356,6 +356,7 @@ static int job_print(struct cli *c, const json_t *job)
     }
     job_print_summary(c, job);
     cli_print_job_order(c, job);
+    cli_print_job_ingress(c, job);
     if (cli_flag(c, "evals") || cli_flag(c, "verbose")) {
         cli_heading("Evaluations");
         cli_print_evals(c, evals);

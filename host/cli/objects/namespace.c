@@ -119,6 +119,18 @@ static void print_choice(struct cli *c, const char *title, const json_t *choice)
     cli_kv_print(&t);
 }
 
+static void print_ingress(struct cli *c, const json_t *ingress)
+{
+    struct cli_table t = { 0 };
+
+    if (!json_is_object(ingress))
+        return;
+    cli_heading("Ingress Configuration");
+    cli_row(&t, "Hosts|%s", cli_join(c, json_member(ingress, "Hosts"), ","));
+    cli_row(&t, "Proxy Namespace|%s", json_text(ingress, "ProxyNamespace"));
+    cli_kv_print(&t);
+}
+
 int cli_namespace_status(struct cli *c)
 {
     struct cli_table t = { 0 };
@@ -150,10 +162,26 @@ int cli_namespace_status(struct cli *c)
     print_choice(c, "Node Pool Configuration", json_member(n, "NodePoolConfiguration"));
     print_choice(c, "Vault Configuration", json_member(n, "VaultConfiguration"));
     print_choice(c, "Consul Configuration", json_member(n, "ConsulConfiguration"));
+    print_ingress(c, json_member(n, "IngressConfiguration"));
     if (*json_text(n, "Quota"))
         r = cli_print_quota(c, json_text(n, "Quota"));
     json_decref(n);
     return r;
+}
+
+/* Copies the ingress block of a file, in HCL or in the form of the API. */
+static void namespace_copy_ingress(struct cli *c, json_t *ns, const json_t *spec)
+{
+    static const char *const names[][2] = { { "hosts", "Hosts" },
+                                            { "proxy_namespace", "ProxyNamespace" } };
+    const json_t *block =
+        json_member(spec, cli_flag(c, "json") ? "IngressConfiguration" : "ingress");
+
+    if (!json_is_object(block))
+        return;
+    cli_check_keys(c, block, names, NM_COUNT(names), "", CLI_TELL, "ingress");
+    json_object_set_new(ns, "IngressConfiguration",
+                        cli_json_rename_members(block, names, NM_COUNT(names)));
 }
 
 /* Reads a namespace from a file. */
@@ -187,9 +215,9 @@ static json_t *namespace_from_file(struct cli *c, const char *path)
     cli_check_keys(
         c, spec, names, NM_COUNT(names),
         cli_flag(c, "json")
-            ? "Capabilities NodePoolConfiguration "
+            ? "Capabilities NodePoolConfiguration IngressConfiguration "
               "VaultConfiguration ConsulConfiguration CreateIndex ModifyIndex Hash"
-            : "capabilities node_pool_config vault consul",
+            : "capabilities node_pool_config vault consul ingress",
         CLI_TELL, "the namespace");
     cli_check_keys(c, json_member(spec, "capabilities"), capabilities,
                    NM_COUNT(capabilities), "", CLI_TELL, "capabilities");
@@ -207,6 +235,7 @@ static json_t *namespace_from_file(struct cli *c, const char *path)
             json_object_set_new(ns, parts[i][1],
                                 cli_json_rename_members(json_member(spec, parts[i][0]),
                                                         lists, NM_COUNT(lists)));
+    namespace_copy_ingress(c, ns, spec);
     json_decref(spec);
     if (*json_text(ns, "Name"))
         return ns;

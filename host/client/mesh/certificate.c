@@ -133,6 +133,7 @@ static void certificate_request(void *arg)
     rq->alloc_id = nm_arena_str(a, c->t->a->id);
     rq->task = nm_arena_str(a, c->t->task->name);
     rq->identity = nm_arena_str(a, c->identity);
+    rq->host = c->host ? nm_arena_str(a, c->host) : NULL;
     rq->public_key = nm_arena_str(a, nm_buf_cstr(&c->next_public_key));
     node_write(client, &rq->opt);
     rq->opt.auth_token = nm_arena_str(a, rq->opt.auth_token);
@@ -187,9 +188,9 @@ static void certificate_watch(void *arg)
         rpc_call(client->servers, RPC_authority_get, rq, certificate_on_roots, c);
 }
 
-struct certificate *certificate_new(struct taskrun *t, const char *identity,
-                                    const char *root_id, int64_t renew_ns,
-                                    void (*changed)(void *arg, bool is_new), void *arg)
+static struct certificate *certificate_alloc(struct taskrun *t, const char *identity,
+                                             void (*changed)(void *arg, bool is_new),
+                                             void *arg)
 {
     struct certificate *c = nm_alloc(sizeof *c);
 
@@ -197,6 +198,26 @@ struct certificate *certificate_new(struct taskrun *t, const char *identity,
     c->identity = nm_strdup(identity);
     c->changed = changed;
     c->arg = arg;
+    return c;
+}
+
+struct certificate *certificate_new_for_host(struct taskrun *t, const char *host,
+                                             void (*changed)(void *arg, bool is_new),
+                                             void *arg)
+{
+    struct certificate *c = certificate_alloc(t, "", changed, arg);
+
+    c->host = nm_strdup(host);
+    certificate_request(c);
+    return c;
+}
+
+struct certificate *certificate_new(struct taskrun *t, const char *identity,
+                                    const char *root_id, int64_t renew_ns,
+                                    void (*changed)(void *arg, bool is_new), void *arg)
+{
+    struct certificate *c = certificate_alloc(t, identity, changed, arg);
+
     if (!root_id) {
         certificate_request(c);
         return c;
@@ -219,5 +240,6 @@ void certificate_free(struct certificate *c)
     nm_unref(c->bundle);
     free(c->root_id);
     free(c->identity);
+    free(c->host);
     free(c);
 }

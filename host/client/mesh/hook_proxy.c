@@ -38,17 +38,6 @@ static const nm_list *service_get_upstreams(const struct nm_service *s)
 }
 
 /* ---- ports ------------------------------------------------------------------------- */
-static const struct nm_allocated_port_mapping *alloc_find_port(const struct allocrun *a,
-                                                               const char *label)
-{
-    const struct nm_allocated_resources *r = a->alloc->allocated_resources;
-
-    for (uint32_t i = 0; r && r->shared && i < r->shared->ports.n; i++)
-        if (nm_streq(NM_AT(nm_allocated_port_mapping, r->shared->ports, i)->label, label))
-            return r->shared->ports.v[i];
-    return NULL;
-}
-
 static int64_t port_get_inner(const struct nm_allocated_port_mapping *p)
 {
     return p->to > 0 ? p->to : p->value;

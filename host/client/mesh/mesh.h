@@ -31,6 +31,7 @@ void mesh_call_retry(struct taskrun *t, struct mesh_call *k, const char *what,
 struct certificate {
     struct taskrun *t;
     char *identity;
+    char *host; /* instead of `identity`, for an ingress proxy */
     /* Called when there is a new key and chain, or only new roots. */
     void (*changed)(void *arg, bool is_new);
     void *arg;
@@ -48,6 +49,10 @@ struct certificate {
 struct certificate *certificate_new(struct taskrun *t, const char *identity,
                                     const char *root_id, int64_t renew_ns,
                                     void (*changed)(void *arg, bool is_new), void *arg);
+/* Requests the first certificate for a host name that the task serves as a proxy. */
+struct certificate *certificate_new_for_host(struct taskrun *t, const char *host,
+                                             void (*changed)(void *arg, bool is_new),
+                                             void *arg);
 void certificate_free(struct certificate *c);
 /* Returns the trusted roots as PEM, in arena `a`. */
 const char *certificate_get_roots(const struct certificate *c, struct nm_arena *a);

@@ -31,6 +31,7 @@ void fp_mesh(struct client *c, struct nm_node *n)
     const char *program = NULL;
 
     fp_attr(n, NM_MESH_CERTIFICATES, "true");
+    fp_attr(n, NM_INGRESS_ATTRIBUTE, "1");
     if (!nm_streq(nm_map_value(&n->meta, "connect.use_envoy"), "false"))
         program = program_find(a, nm_empty(envoy) ? "envoy" : envoy);
     if (!driver_can_run_program(c, driver, program) && slash)

@@ -84,8 +84,8 @@ bool service_is_elsewhere(const struct services *s, const struct nm_service *v)
     return service_find_task(s, v, v->port_label, &t) != PLACE_HERE;
 }
 
-static const struct nm_allocated_port_mapping *port_find_shared(const struct allocrun *a,
-                                                                const char *label)
+const struct nm_allocated_port_mapping *alloc_find_port(const struct allocrun *a,
+                                                        const char *label)
 {
     const struct nm_allocated_resources *r = a->alloc->allocated_resources;
 
@@ -138,7 +138,7 @@ static int service_host_address(const struct services *s, const char *label,
                                 const char **ret_ip, int64_t *ret_port,
                                 struct nm_error *reterr)
 {
-    const struct nm_allocated_port_mapping *p = port_find_shared(s->a, label);
+    const struct nm_allocated_port_mapping *p = alloc_find_port(s->a, label);
     const char *ip = "";
     const struct nm_port *own;
 
@@ -162,7 +162,7 @@ static int service_inside_port(const struct services *s, const struct taskrun *t
                                const char *label, int64_t *ret_port,
                                struct nm_error *reterr)
 {
-    const struct nm_allocated_port_mapping *p = port_find_shared(s->a, label);
+    const struct nm_allocated_port_mapping *p = alloc_find_port(s->a, label);
     const char *mapped =
         t && t->has_network ? nm_map_value(&t->network.ports, label) : NULL;
 

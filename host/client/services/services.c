@@ -142,13 +142,26 @@ static void services_on_registered(const struct nm_error *e, void *resp, void *a
     service_call_free(k);
 }
 
+bool registration_has_running_task(const struct registration *r)
+{
+    const struct allocrun *a = r->s->a;
+    const char *owner = r->service->task_name;
+
+    for (size_t i = 0; i < a->tasks_n; i++) {
+        const struct taskrun *t = a->tasks[i];
+
+        if (nm_streq(t->state, "running") &&
+            (nm_empty(owner) ? !t->task->lifecycle : nm_streq(owner, t->task->name)))
+            return true;
+    }
+    return false;
+}
+
 /* Returns true if other proxies can send connections to this instance: its checks pass,
  * and the tasks that serve it run. */
 static bool registration_is_ready_for_mesh(const struct registration *r)
 {
     const struct allocrun *a = r->s->a;
-    const char *owner = r->service->task_name;
-    bool any = false;
 
     if (!nm_service_is_in_own_mesh(r->service))
         return false;
@@ -157,14 +170,11 @@ static bool registration_is_ready_for_mesh(const struct registration *r)
             return false;
     for (size_t i = 0; i < a->tasks_n; i++) {
         const struct taskrun *t = a->tasks[i];
-        bool runs = nm_streq(t->state, "running");
 
-        if (nm_task_find_mesh_service(a->tg, t->task) && !runs)
+        if (nm_task_find_mesh_service(a->tg, t->task) && !nm_streq(t->state, "running"))
             return false;
-        any |= runs &&
-               (nm_empty(owner) ? !t->task->lifecycle : nm_streq(owner, t->task->name));
     }
-    return any;
+    return registration_has_running_task(r);
 }
 
 static void registration_encode(struct nm_service_registration *to, struct nm_arena *a,
@@ -189,6 +199,7 @@ static void registration_encode(struct nm_service_registration *to, struct nm_ar
     to->port = r->port;
     if (r->offers_proxy)
         to->proxy = service_get_proxy_endpoint(r->s->a, r->service, a);
+    registration_encode_ingress(to, a, r);
 }
 
 static void services_register(struct services *s)
@@ -205,6 +216,7 @@ static void services_register(struct services *s)
             continue;
         to = NM_NEW(a, nm_service_registration);
         s->list[i].offers_proxy = registration_is_ready_for_mesh(&s->list[i]);
+        s->list[i].ingress_health = registration_get_ingress_health(&s->list[i]);
         registration_encode(to, a, &s->list[i]);
         nm_list_push(a, &rq->services, to);
     }
@@ -224,8 +236,13 @@ void alloc_services_update_proxies(struct allocrun *a)
     struct services *s = a->services;
     bool changed = false;
 
-    for (size_t i = 0; s && i < s->n; i++)
-        changed |= s->list[i].offers_proxy != registration_is_ready_for_mesh(&s->list[i]);
+    for (size_t i = 0; s && i < s->n; i++) {
+        const struct registration *r = &s->list[i];
+
+        changed |= r->offers_proxy != registration_is_ready_for_mesh(r) ||
+                   strcmp(nm_s(r->ingress_health),
+                          nm_s(registration_get_ingress_health(r))) != 0;
+    }
     if (!changed)
         return;
     /* Two calls could overtake each other. The end of the running one leads here again.

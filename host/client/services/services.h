@@ -43,10 +43,11 @@ struct registration {
     int64_t port;
     struct check *checks;
     size_t checks_n;
-    uint64_t since;    /* version of its first wish in the catalog */
-    bool registered;   /* registered in its current form */
-    bool offers_proxy; /* its last registration contains its proxy */
-    const char *why;   /* why the last registration was refused, or NULL */
+    uint64_t since;             /* version of its first wish in the catalog */
+    bool registered;            /* registered in its current form */
+    bool offers_proxy;          /* its last registration contains its proxy */
+    const char *ingress_health; /* in its last registration, or NULL */
+    const char *why;            /* why the last registration was refused, or NULL */
 };
 
 /* The services of a group (t is NULL) or of a task. */
@@ -103,8 +104,18 @@ struct nm_mesh_endpoint *service_get_proxy_endpoint(struct allocrun *alloc,
 /* Returns the registration of a group's service by the name that the job has, or NULL. */
 const struct registration *alloc_service(const struct allocrun *a, const char *job_name);
 
-/* Notifies the servers if an instance in the cluster's own mesh has become ready for
- * connections, or is no longer ready. (services.c) */
+/* Returns true if the task of a group's service runs, or any main task if it names none.
+ * (services.c) */
+bool registration_has_running_task(const struct registration *r);
+/* Returns the health that an ingress needs to know, or NULL if the service has no part in
+ * one. (ingress/registration.c) */
+const char *registration_get_ingress_health(const struct registration *r);
+/* Adds r->ingress_health and the ingress settings of the service to `to`. */
+void registration_encode_ingress(struct nm_service_registration *to, struct nm_arena *a,
+                                 const struct registration *r);
+
+/* Notifies the servers if an instance in the cluster's own mesh or behind an ingress has
+ * become ready for connections, or is no longer ready. (services.c) */
 void alloc_services_update_proxies(struct allocrun *a);
 /* Removes the service from the servers or its catalog. (services.c) */
 void service_remove(struct registration *r);
@@ -133,6 +144,9 @@ void service_moves_free(struct client *c);
 int service_address(const struct services *s, const struct nm_service *v,
                     const char *mode, const char *label, const char **ret_ip,
                     int64_t *ret_port, struct nm_error *reterr);
+/* Returns the port of the group with this label, or NULL. */
+const struct nm_allocated_port_mapping *alloc_find_port(const struct allocrun *a,
+                                                        const char *label);
 /* Returns true if the task, or the one of the service, runs on another machine. */
 bool service_task_is_elsewhere(const struct taskrun *t);
 bool service_is_elsewhere(const struct services *s, const struct nm_service *v);

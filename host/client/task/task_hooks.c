@@ -24,6 +24,7 @@ static void (*const cancels[HOOKS_N])(struct taskrun *t) = {
     [HOOK_mesh] = hook_mesh_cancel,
     [HOOK_certificates] = hook_certificates_cancel,
     [HOOK_proxy] = hook_proxy_cancel,
+    [HOOK_ingress] = hook_ingress_cancel,
 };
 static void (*const stops[HOOKS_N])(struct taskrun *t) = {
     [HOOK_consul] = hook_consul_stop,
@@ -33,6 +34,7 @@ static void (*const stops[HOOKS_N])(struct taskrun *t) = {
     [HOOK_services] = hook_services_stop,
     [HOOK_certificates] = hook_certificates_stop,
     [HOOK_proxy] = hook_proxy_stop,
+    [HOOK_ingress] = hook_ingress_stop,
     [HOOK_mesh] = hook_mesh_stop,
     [HOOK_api] = hook_api_stop,
     [HOOK_storage] = hook_storage_stop,
@@ -99,6 +101,7 @@ void task_hooks_recovered(struct taskrun *t)
     hook_api_recovered(t);
     hook_certificates_recovered(t);
     hook_proxy_recovered(t);
+    hook_ingress_recovered(t);
     hook_mesh_recovered(t);
 }
 

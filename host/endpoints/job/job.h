@@ -129,6 +129,8 @@ void job_deregister_in_parts(struct srv_call *c, const struct nm_job *j,
 /* Adds an error message if the dependencies of the job form a cycle with those of stored
  * jobs, or if a server of the region does not know its settings. */
 void job_check_order(struct srv_call *c, const struct nm_job *j, nomad_strings *errors);
+/* job_ingress.c: adds an error for each service with a host of another namespace. */
+void job_check_ingress(struct srv_call *c, const struct nm_job *j, nomad_strings *errors);
 /* Removes the names of nodes from an order (NULL: none) if the caller may not read them.
  */
 void job_order_hide_nodes(struct srv_call *c, struct nm_job_order *order);

@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Methods Namespace.* and NodePool.*. Texts and status codes match recorded answers of
  * Nomad. */
+#include "base/text/strings.h"
 #include "endpoints/job/job.h"
 #include "rules/rules.h"
 
 #define DESCRIPTION_MAX 256
+#define INGRESS_PATTERNS_MAX 256
 #define IDENTITY_TTL (24 * NM_HOUR)
 
 /* ---- hashes of objects ------------------------------------------------------------- */
@@ -74,6 +76,15 @@ static void namespace_set_hash(struct nm_arena *a, struct nm_namespace *n)
     digest_add_map(d, a, &n->meta);
     digest_add_map(d, a, &n->required_extra_claims);
     digest_add_map(d, a, &n->optional_extra_claims);
+    if (n->ingress_configuration) {
+        /* With separators, because regions replicate a change only if the hash differs.
+         */
+        for (uint32_t i = 0; i < n->ingress_configuration->hosts.n; i++) {
+            digest_add_text(d, n->ingress_configuration->hosts.v[i]);
+            digest_add_text(d, ",");
+        }
+        digest_add_text(d, n->ingress_configuration->proxy_namespace);
+    }
     n->hash = digest_finish(d, a);
 }
 
@@ -163,9 +174,59 @@ static void namespace_get(struct srv_call *c)
 
 /* ---- namespaces: writes ------------------------------------------------------------ */
 
-static int namespace_validate(const struct store *s, struct nm_arena *a,
-                              const struct nm_namespace *n, struct nm_error *e)
+/* Returns the name of another namespace with the same pattern, or NULL. */
+static const char *ingress_pattern_find_user(const struct store *s, const char *ns,
+                                             const char *pattern)
 {
+    struct store_iter it = store_namespaces(s, NULL);
+    const struct nm_namespace *n;
+
+    while ((n = store_next(&it)) != NULL)
+        if (n->ingress_configuration && !nm_streq(n->name, ns) &&
+            nm_strings_has(&n->ingress_configuration->hosts, pattern))
+            return n->name;
+    return NULL;
+}
+
+/* Returns what is wrong with the ingress block of a namespace, or NULL. */
+static const char *namespace_find_ingress_fault(struct srv_call *c,
+                                                const struct nm_namespace *n)
+{
+    const struct nm_namespace_ingress_configuration *ingress = n->ingress_configuration;
+
+    if (!ingress)
+        return NULL;
+    if (!server_all_speak(c->s, SERVER_SPEAKS_INGRESS))
+        return "a server of this region does not know ingress; upgrade all servers first";
+    if (!nm_empty(ingress->proxy_namespace) &&
+        !nm_name_is_valid(ingress->proxy_namespace, "-"))
+        return "ingress: proxy_namespace must be the name of one namespace";
+    if (ingress->hosts.n > INGRESS_PATTERNS_MAX)
+        return nm_arena_printf(c->a, "ingress: more than %d hosts; use \"*.DOMAIN\"",
+                               INGRESS_PATTERNS_MAX);
+    for (uint32_t i = 0; i < ingress->hosts.n; i++) {
+        const char *pattern = nm_s(ingress->hosts.v[i]), *other;
+
+        if (!nm_ingress_pattern_is_valid(pattern))
+            return nm_arena_printf(c->a,
+                                   "ingress: the host %s is not valid; write a name in "
+                                   "lowercase, or \"*.DOMAIN\"",
+                                   nm_quoted(c->a, pattern));
+        other = ingress_pattern_find_user(srv_store(c), n->name, pattern);
+        if (other)
+            return nm_arena_printf(c->a,
+                                   "ingress: the host \"%s\" is assigned to the "
+                                   "namespace \"%s\"; remove it there first",
+                                   pattern, other);
+    }
+    return NULL;
+}
+
+static int namespace_validate(struct srv_call *c, const struct nm_namespace *n,
+                              struct nm_error *e)
+{
+    const char *ingress_fault = namespace_find_ingress_fault(c, n);
+    struct nm_arena *a = c->a;
     const struct {
         const char *block;
         struct namespace_choice choice;
@@ -191,10 +252,12 @@ static int namespace_validate(const struct store *s, struct nm_arena *a,
                                             rows[i].block));
     claims_check(a, "required_extra_claims", &n->required_extra_claims, &invalid);
     claims_check(a, "optional_extra_claims", &n->optional_extra_claims, &invalid);
+    if (ingress_fault)
+        nm_strings_push(a, &invalid, ingress_fault);
     if (invalid.n)
         return nm_fail(e, NM_EVALIDATION, "Invalid namespace \"%s\": %s", n->name,
                        nm_multierror(a, &invalid));
-    if (!nm_empty(n->quota) && !store_quota(s, n->quota))
+    if (!nm_empty(n->quota) && !store_quota(srv_store(c), n->quota))
         return nm_fail(e, NM_EVALIDATION, "namespace %s using non-existent quota %s",
                        nm_quoted(a, n->name), nm_quoted(a, n->quota));
     return 0;
@@ -211,7 +274,7 @@ static void namespace_upsert(struct srv_call *c)
         return;
     }
     for (uint32_t i = 0; i < in->namespaces.n; i++) {
-        if (namespace_validate(srv_store(c), c->a, in->namespaces.v[i], &e) < 0) {
+        if (namespace_validate(c, in->namespaces.v[i], &e) < 0) {
             srv_fail(c, &e);
             return;
         }

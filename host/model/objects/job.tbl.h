@@ -369,6 +369,19 @@ F(nm_service_weights, INT, passing, "Passing", "passing", CV, "weight in DNS ans
 F(nm_service_weights, INT, warning, "Warning", "warning", CV, "weight in DNS answers while a check is a warning")
 END(nm_service_weights)
 
+OBJECT(nm_ingress, "Ingress", 0)
+F(nm_ingress, STRINGS, hosts, "Hosts", "hosts", 0, "host names of the requests, in lowercase")
+F(nm_ingress, STRINGS, paths, "Paths", "paths", 0, "paths of the requests, each with all paths below it; default: /")
+F(nm_ingress, STRING, tls, "TLS", "tls", CV, "source of the certificate: none (default), acme or cluster")
+F(nm_ingress, BOOL, strip_path, "StripPath", "strip_path", CV, "remove the matched path before the service gets the request")
+END(nm_ingress)
+
+OBJECT(nm_ingress_plugin, "IngressPlugin", 0)
+F(nm_ingress_plugin, STRING, type, "Type", "type", CV, "program whose configuration the client writes: traefik")
+F(nm_ingress_plugin, INT, public_http_port, "PublicHTTPPort", "public_http_port", CV, "port in addresses with http://; default: the port with the label http")
+F(nm_ingress_plugin, INT, public_https_port, "PublicHTTPSPort", "public_https_port", CV, "port in addresses with https://; default: the port with the label https")
+END(nm_ingress_plugin)
+
 OBJECT(nm_service, "Service", 0)
 F(nm_service, STRING, name, "Name", "name", CV, "name in the catalogue; can contain ${JOB}, ${TASKGROUP}, ${TASK} and ${BASE}")
 F(nm_service, STRING, task_name, "TaskName", "task", CV, "task of the group that provides the service")
@@ -391,6 +404,7 @@ F(nm_service, STRING, cluster, "Cluster", "cluster", CV | REPLACE, "name of the 
 S(nm_service, BLOCK, identity, "Identity", "identity", nm_workload_identity, 0, "workload identity for the registration in Consul")
 F(nm_service, STRING, kind, "Kind", "kind", CV, "kind of gateway")
 S(nm_service, BLOCK, check_restart, "CheckRestart", "check_restart", nm_check_restart, CLIENT, "check_restart for all checks")
+S(nm_service, LIST, ingress, "Ingress", "ingress", nm_ingress, ADDED, "public host names and paths that lead to the service; Nomad does not have this block")
 END(nm_service)
 
 OBJECT(nm_vault, "Vault", 0)
@@ -529,6 +543,7 @@ S(nm_task, BLOCK, identity, "Identity", "identity", nm_workload_identity, REPLAC
 S(nm_task, LIST, identities, "Identities", "identity", nm_workload_identity, REPLACE, "workload identities for other programs")
 S(nm_task, LIST, actions, "Actions", "action", nm_action, 0, "commands that users can run in the task")
 S(nm_task, BLOCK, schedule, "Schedule", "schedule", nm_task_schedule, 0, "times of day at which the task runs; outside them, it is paused")
+S(nm_task, BLOCK, ingress_plugin, "IngressPlugin", "ingress_plugin", nm_ingress_plugin, ADDED | REPLACE, "the task is the proxy for the ingress blocks of services; Nomad does not have this block")
 END(nm_task)
 
 OBJECT(nm_ephemeral_disk, "EphemeralDisk", 0)

@@ -46,12 +46,13 @@ S(nm_authority_rotate_response, BLOCK, bundle, "Bundle", NULL, nm_trust_bundle, 
 E(nm_authority_rotate_response, meta, nm_write_meta)
 END(nm_authority_rotate_response)
 
-/* The request contains no names for the certificate: the servers take them from the job. */
+/* The servers take the names of a certificate from the job, or verify Host. */
 OBJECT(nm_certificate_request, "CertificateRequest", 0)
 F(nm_certificate_request, STRING, alloc_id, "AllocID", NULL, 0, "")
 F(nm_certificate_request, STRING, task, "Task", NULL, 0, "")
 F(nm_certificate_request, STRING, identity, "Identity", NULL, 0, "")
 F(nm_certificate_request, STRING, public_key, "PublicKey", NULL, 0, "PEM")
+F(nm_certificate_request, STRING, host, "Host", NULL, ADDED, "instead of Identity: a host name that the task serves as an ingress proxy")
 E(nm_certificate_request, opt, nm_write_options)
 END(nm_certificate_request)
 

@@ -21,7 +21,13 @@ F(nm_namespace, UINT, create_index, "CreateIndex", NULL, 0, "")
 F(nm_namespace, UINT, modify_index, "ModifyIndex", NULL, 0, "")
 F(nm_namespace, MAP, required_extra_claims, "RequiredExtraClaims", NULL, 0, "Claims in the tokens of all workloads of the namespace.")
 F(nm_namespace, MAP, optional_extra_claims, "OptionalExtraClaims", NULL, 0, "Claims that an identity of a job can ask for by name.")
+S(nm_namespace, BLOCK, ingress_configuration, "IngressConfiguration", NULL, nm_namespace_ingress_configuration, ADDED, "")
 END(nm_namespace)
+
+OBJECT(nm_namespace_ingress_configuration, "NamespaceIngressConfiguration", 0)
+F(nm_namespace_ingress_configuration, STRINGS, hosts, "Hosts", NULL, 0, "Host names that belong to the namespace; *.DOMAIN means all names below a domain.")
+F(nm_namespace_ingress_configuration, STRING, proxy_namespace, "ProxyNamespace", NULL, 0, "Namespace whose proxies serve these names. Empty: this namespace.")
+END(nm_namespace_ingress_configuration)
 
 OBJECT(nm_namespace_capabilities, "NamespaceCapabilities", 0)
 F(nm_namespace_capabilities, STRINGS, enabled_task_drivers, "EnabledTaskDrivers", NULL, 0, "")

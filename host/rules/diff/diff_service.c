@@ -319,6 +319,24 @@ static struct nm_object_diff *diff_connect(struct differ *d,
 }
 
 /* ---- services ---------------------------------------------------------------------- */
+static struct nm_object_diff *diff_ingress_rule(struct differ *d, const void *pold,
+                                                const void *pnow)
+{
+    const struct nm_ingress *old = pold, *now = pnow;
+    struct nm_object_diff *o =
+        diff_object(d, &nm_ingress_schema, old, now, NULL, "Ingress");
+
+    if (!o)
+        return NULL;
+    diff_push(
+        d, &o->objects,
+        diff_strings(d, OR(old, hosts, no_strings), OR(now, hosts, no_strings), "Hosts"));
+    diff_push(
+        d, &o->objects,
+        diff_strings(d, OR(old, paths, no_strings), OR(now, paths, no_strings), "Paths"));
+    return o;
+}
+
 static struct nm_object_diff *diff_service(struct differ *d, const void *pold,
                                            const void *pnow)
 {
@@ -341,6 +359,8 @@ static struct nm_object_diff *diff_service(struct differ *d, const void *pold,
               diff_simple(d, &nm_service_weights_schema, SUB(old, weights),
                           SUB(now, weights), NULL, "Weights"));
     diff_push(d, &o->objects, diff_identity(d, SUB(old, identity), SUB(now, identity)));
+    diff_placed(d, OR(old, ingress, no_list), OR(now, ingress, no_list),
+                diff_ingress_rule, &o->objects);
     return o;
 }
 

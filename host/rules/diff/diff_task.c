@@ -268,6 +268,9 @@ static void diff_parts(struct differ *d, const struct nm_task *old,
                offsetof(struct nm_task_artifact, relative_dest), diff_artifact, out);
     diff_services(d, OR(old, services, no_list), OR(now, services, no_list), out);
     diff_push(d, out, diff_vault(d, SUB(old, vault), SUB(now, vault)));
+    diff_push(d, out,
+              diff_simple(d, &nm_ingress_plugin_schema, SUB(old, ingress_plugin),
+                          SUB(now, ingress_plugin), NULL, "IngressPlugin"));
     diff_named(d, OR(old, secrets, no_list), OR(now, secrets, no_list),
                offsetof(struct nm_secret, name), diff_secret, out);
     diff_push(d, out,

@@ -352,9 +352,11 @@ int nm_job_validate_by(const struct nm_job *j, const struct nm_admission *admiss
     identity_names_validate(j, &f);
     job_schedules_validate(j, &f);
     job_order_validate(j, &f);
+    job_ingress_validate(j, &f);
     multiregion_validate(j, &f);
     job_add_warnings(j, &w);
     job_add_launch_warnings(j, &w);
+    job_add_ingress_warnings(j, &w);
     /* errors are only added */
     assert(f.v.n >= ret->errors.n && w.v.n >= ret->warnings.n);
     ret->errors = f.v;

@@ -104,5 +104,8 @@ void job_add_warnings(const struct nm_job *j, struct faults *f);
 /* validate_order.c: dependencies, schedules of groups and jobs, queues, rebalancing */
 void job_order_validate(const struct nm_job *j, struct faults *f);
 void job_add_launch_warnings(const struct nm_job *j, struct faults *f);
+/* validate_ingress.c */
+void job_ingress_validate(const struct nm_job *j, struct faults *f);
+void job_add_ingress_warnings(const struct nm_job *j, struct faults *f);
 
 #endif

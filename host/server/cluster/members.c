@@ -352,7 +352,7 @@ void server_tags(const struct server *s, struct nm_arena *a, nomad_map *ret)
     bool six = *addr == '[';
 
     nm_map_set(a, ret, "role", SERVER_ROLE);
-    nm_map_set(a, ret, SERVER_SPEAKS, "5");
+    nm_map_set(a, ret, SERVER_SPEAKS, "6");
     nm_map_set(a, ret, "region", s->o.region);
     nm_map_set(a, ret, "dc", s->o.datacenter);
     nm_map_set(a, ret, "id", s->node_id);

@@ -6,8 +6,8 @@
  * Certificates of tasks come with these cross certificates, so a peer that has not
  * received the new root yet accepts them, and nodes need no order among them.
  *
- * All names of a certificate come from the stored job. The node sends only a public key.
- */
+ * All names of a certificate come from the stored job. The node sends only a public key,
+ * and for an ingress proxy one of the host names that are assigned to it. */
 #include "net/net.h"
 #include "rules/rules.h"
 #include "server/internal.h"
@@ -230,6 +230,21 @@ static void signing_set_names(struct signing *g, const char *domain,
                       : nm_spiffe_task(a, trust, alloc->job, tg->name, t->name);
 }
 
+/* Sets a host name that the task serves as a proxy, and the SPIFFE ID of this task. */
+static void signing_set_host(struct signing *g, const struct nm_alloc *alloc,
+                             const char *task, const char *host)
+{
+    struct nm_arena *a = nm_arena_of(g->response);
+    const char **names = NM_GET_N(a, 1, const char *);
+
+    names[0] = nm_arena_str(a, host);
+    g->leaf.common_name = nm_arena_printf(a, "allocation %s", alloc->id);
+    g->leaf.dns = names;
+    g->leaf.dns_n = 1;
+    g->leaf.uri = nm_spiffe_task(a, g->response->bundle->trust_domain, alloc->job,
+                                 alloc->task_group, task);
+}
+
 static const struct nm_task *group_find_task(const struct nm_task_group *tg,
                                              const char *name)
 {
@@ -248,12 +263,15 @@ int authority_check_request(struct server *s, const struct nm_certificate_reques
     if (!alloc || !alloc->job || fsm_alloc_is_client_terminal(alloc))
         return nm_fail_http(reterr, 404, "the allocation does not exist or has ended");
     t = group_find_task(sched_group(alloc->job, alloc->task_group), req->task);
-    if (!t || !nm_task_find_certificate(t, req->identity))
+    if (!t || (nm_empty(req->host) ? !nm_task_find_certificate(t, req->identity)
+                                   : !t->ingress_plugin))
         return nm_fail_http(reterr, 404,
                             "the job has no such task or identity with a certificate");
     if (nm_empty(req->public_key) || strlen(req->public_key) > CERT_PUBLIC_KEY_MAX)
         return nm_fail_http(reterr, 400, "the request needs a public key in PEM form");
-    return 0;
+    return nm_empty(req->host)
+               ? 0
+               : ingress_check_certificate(s, alloc->namespace, req->host, reterr);
 }
 
 int authority_sign(struct server *s, const struct nm_certificate_request *req,
@@ -281,10 +299,14 @@ int authority_sign(struct server *s, const struct nm_certificate_request *req,
     a = nm_arena_of(g->response);
     g->response->bundle = authority_get_bundle(s, a);
     g->response->meta.index = store_authority(s->store)->modify_index;
-    g->response->ttl = nm_task_find_certificate(t, req->identity)->ttl;
+    if (nm_empty(req->host)) {
+        g->response->ttl = nm_task_find_certificate(t, req->identity)->ttl;
+        signing_set_names(g, s->o.dns_domain, alloc, tg, t, req->identity);
+    } else {
+        signing_set_host(g, alloc, t->name, req->host);
+    }
     if (!g->response->ttl.ns)
         g->response->ttl.ns = NM_CERTIFICATE_TTL_DEFAULT;
-    signing_set_names(g, s->o.dns_domain, alloc, tg, t, req->identity);
     g->public_key = text_as_buf(nm_arena_str(a, req->public_key));
     g->leaf.public_key = &g->public_key;
     g->now_ns = server_now(s);

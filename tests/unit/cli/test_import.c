@@ -52,6 +52,13 @@ static const char *text_import(struct cli *c, struct import *im, const char *tex
     return ret;
 }
 
+#define INGRESS(spec)                                                                    \
+    "apiVersion: v1\nkind: Pod\nmetadata: {name: w, labels: {app: w}}\nspec: "           \
+    "{containers: [{name: c, image: c, ports: [{containerPort: 3000}]}]}\n---\n"         \
+    "apiVersion: v1\nkind: Service\nmetadata: {name: w}\nspec: {selector: {app: w}, "    \
+    "ports: [{name: web, port: 80, targetPort: 3000}]}\n---\napiVersion: v1\n"           \
+    "kind: Ingress\nmetadata: {name: i, annotations: {auth: basic}}\nspec: " spec "\n"
+
 static const struct {
     const char *yaml;
     const char *parts[8]; /* what the job file contains; a part that begins with '!' is
@@ -66,6 +73,17 @@ static const struct {
     { "services: {web: {image: a, ports: ['${PORT}:80', '127.0.0.1:90:91/udp', 99]}}",
       { "static = 8080", "to     = 80", "port \"web-91\"", "static = 90",
         "port \"web-99\"", "published on the address of the node" } },
+    { INGRESS("{tls: [{hosts: ['*.a.test']}], rules: [{host: www.a.test, http: {paths: "
+              "[{path: /api/, backend: {service: {name: w, port: {name: web}}}}]}}]}"),
+      { "hosts = [\"www.a.test\"]", "paths = [\"/api\"]", "tls   = \"acme\"",
+        "shutdown_delay = \"5s\"", "run the example ingress.nomad.hcl",
+        "annotation auth of the Ingress i was not converted" } },
+    { INGRESS("{backend: {serviceName: w, servicePort: 80}}"),
+      { "hosts = [\"localhost\"] # replace", "paths = [\"/\"]", "!tls" } },
+    { INGRESS("{rules: [{host: 'a\"', http: {paths: [{}]}}, {http: {paths: [{path: "
+              "'/(.*)'}, {backend: {service: {name: w, port: {number: 81}}}}]}}]}"),
+      { "!ingress {", "The route a\"/ of", "The route /(.*) of",
+        "port 81 of the Service w leads to no container" } },
     { "services: {a: {image: a, ports: ['5000-5001:6000-6001']}}",
       { "static = 5001", "to     = 6001" } },
     { "services: {a: {image: a, command: [\"$${A}\", \"${9}\", \"$\", \"%{b}\"]}}",

@@ -46,7 +46,8 @@ static const char *text_find_block(const char *text, const char *name, const cha
 
         next = strchr(line, '\n');
         next = next ? next + 1 : NULL;
-        if (!word || line[indent + word] != ' ' || line[indent + word + 1] == '=')
+        if (!word || line[indent + word] != ' ' ||
+            line[indent + word + strspn(line + indent + word, " ")] == '=')
             continue;
         assert_true(indent / 2 < NM_COUNT(open));
         if (word == strlen(name) && !memcmp(line + indent, name, word) &&

@@ -47,6 +47,9 @@ void hook_proxy_cancel(struct taskrun *t);
 void hook_proxy_recovered(struct taskrun *t);
 void hook_proxy_update(struct taskrun *t); /* the job has changed in place */
 void hook_proxy_stop(struct taskrun *t);
+void hook_ingress_cancel(struct taskrun *t); /* in client/ingress */
+void hook_ingress_recovered(struct taskrun *t);
+void hook_ingress_stop(struct taskrun *t);
 /* Signals or restarts a running task, as the change_mode of the identity says. `id` can
  * be NULL. (hook_identity.c) */
 void task_identity_apply_change(struct taskrun *t, const struct nm_workload_identity *id,

@@ -1,0 +1,136 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Converts objects of the kind Ingress to ingress blocks, one for each host and path.
+ *
+ * Reference: the API reference of Kubernetes (networking.k8s.io/v1 and v1beta1). */
+#include "cli/import/import.h"
+#include "rules/rules.h"
+
+static const char *object_text_or(struct import *im, const struct nm_value *v,
+                                  const char *path, const char *fallback_path)
+{
+    const char *text = object_text(im, v, path);
+
+    return *text ? text : object_text(im, v, fallback_path);
+}
+
+static bool ingress_has_tls(struct import *im, const struct nm_value *ingress,
+                            const char *host)
+{
+    const struct nm_value *entries = object_list(ingress, "spec.tls");
+
+    for (size_t i = 0; i < entries->n; i++) {
+        const struct nm_value *hosts = object_list(entries->v[i], "hosts");
+
+        if (!hosts->n)
+            return true;
+        for (size_t k = 0; k < hosts->n; k++)
+            if (nm_ingress_pattern_match(import_value_text(im, hosts->v[k]), host))
+                return true;
+    }
+    return false;
+}
+
+/* Returns the path without the slash or wildcard at its end, which a prefix implies. */
+static const char *path_make_prefix(struct import *im, const char *path)
+{
+    size_t n = strlen(path) - nm_has_suffix(path, "/*");
+
+    n -= n && path[n - 1] == '/';
+    return n ? nm_arena_strn(im->a, path, n) : "/";
+}
+
+/* `entry` is an item of a rule's paths, or NULL for the default backend. */
+static void route_add(struct import *im, const struct nm_value *ingress, const char *host,
+                      const struct nm_value *entry, const struct nm_value *backend,
+                      struct import_route **routes)
+{
+    const char *name = object_text(im, ingress, "metadata.name"),
+               *path = path_make_prefix(im, object_text(im, entry, "path")), *tls = "";
+    struct import_route *route;
+
+    if ((*host && !nm_ingress_host_is_valid(host)) || !nm_ingress_path_is_valid(path)) {
+        import_add_note(im, &im->notes,
+                        "The route %s%s of the Ingress %s was not converted: wildcards "
+                        "and regular expressions are not supported.",
+                        host, path, name);
+        return;
+    }
+    if (nm_streq(object_text(im, entry, "pathType"), "Exact"))
+        import_add_note(im, &im->notes,
+                        "The exact path %s of the Ingress %s now includes the paths "
+                        "below it.",
+                        path, name);
+    if (ingress_has_tls(im, ingress, host))
+        tls = "tls = \"acme\" # decide: or \"cluster\", for a name that is not public\n";
+    route = NM_GET(im->a, struct import_route);
+    route->ingress = name;
+    route->service = object_text_or(im, backend, "service.name", "serviceName");
+    route->port = object_text_or(im, backend, "service.port.number", "service.port.name");
+    if (!*route->port)
+        route->port = object_text(im, backend, "servicePort");
+    route->block = nm_arena_printf(
+        im->a, "ingress {\nhosts = [\"%s\"]%s\npaths = [\"%s\"]\n%s}\n",
+        *host ? host : "localhost",
+        *host ? "" : " # replace: the Ingress accepted any host", path, tls);
+    while (*routes)
+        routes = &(*routes)->next;
+    *routes = route;
+}
+
+void import_read_ingress(struct import *im, const struct nm_value *ingress,
+                         struct import_route **routes)
+{
+    const struct nm_value *rules = object_list(ingress, "spec.rules"),
+                          *fallback = object_get(ingress, "spec.defaultBackend"),
+                          *annotations = object_get(ingress, "metadata.annotations");
+
+    for (size_t i = 0; i < rules->n; i++) {
+        const struct nm_value *paths = object_list(rules->v[i], "http.paths");
+
+        for (size_t k = 0; k < paths->n; k++)
+            route_add(im, ingress, object_text(im, rules->v[i], "host"), paths->v[k],
+                      object_get(paths->v[k], "backend"), routes);
+    }
+    if (!fallback)
+        fallback = object_get(ingress, "spec.backend");
+    if (fallback)
+        route_add(im, ingress, "", NULL, fallback, routes);
+    /* An annotation can restrict the access, so none is dropped silently. */
+    for (size_t i = 0; annotations && annotations->type == NM_MAP && i < annotations->n;
+         i++)
+        import_add_note(im, &im->notes,
+                        "The annotation %s of the Ingress %s was not converted.",
+                        annotations->k[i], object_text(im, ingress, "metadata.name"));
+}
+
+void import_apply_routes(struct import *im, struct import_route *routes,
+                         const char *service, const struct nm_value *service_port,
+                         struct import_port *to)
+{
+    for (struct import_route *r = routes; r; r = r->next) {
+        if (!*r->port || !nm_streq(r->service, service) ||
+            (!nm_streq(r->port, object_text(im, service_port, "port")) &&
+             !nm_streq(r->port, object_text(im, service_port, "name"))))
+            continue;
+        nm_strings_push(im->a, &to->ingress, r->block);
+        r->is_used = true;
+    }
+}
+
+void import_finish_routes(struct import *im, const struct import_route *routes)
+{
+    bool needs_proxy = false;
+
+    for (const struct import_route *r = routes; r; r = r->next) {
+        needs_proxy |= r->is_used;
+        if (!r->is_used)
+            import_add_note(im, &im->notes,
+                            "A route of the Ingress %s was not converted: port %s of the "
+                            "Service %s leads to no container of these manifests.",
+                            r->ingress, r->port, r->service);
+    }
+    if (needs_proxy)
+        import_add_note(im, &im->notes,
+                        "The ingress blocks need a proxy: run the example "
+                        "ingress.nomad.hcl.");
+}

@@ -1,0 +1,79 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The command ingress list, and the public addresses in the output of job status. */
+#include "cli/cli_internal.h"
+
+static void routes_print(const json_t *routes)
+{
+    struct cli_table t = { 0 };
+    bool lacks_proxy = false, is_denied = false;
+    json_t *r;
+    size_t i;
+
+    cli_row(&t, "Address|Namespace|Job|Service|Instances|Status");
+    json_array_foreach(routes, i, r)
+    {
+        const char *status = json_text(r, "Status");
+
+        cli_row(&t, "%s|%s|%s|%s|%zu|%s", json_text(r, "URL"), json_text(r, "Namespace"),
+                json_text(r, "JobID"), json_text(r, "Service"),
+                json_array_size(json_member(r, "Endpoints")), status);
+        lacks_proxy |= nm_streq(status, "no proxy");
+        is_denied |= nm_streq(status, "denied");
+    }
+    cli_table_print(&t, "");
+    if (lacks_proxy)
+        puts("\nno proxy: Run a job with an ingress_plugin, such as the example "
+             "ingress.nomad.hcl.");
+    if (is_denied)
+        puts("\ndenied: The host is not assigned to the namespace. 'nomad job plan' "
+             "prints the remedy.");
+}
+
+int cli_ingress_list(struct cli *c)
+{
+    json_t *routes = NULL;
+    int r = 0;
+
+    if (cli_get(c, &routes, "/v1/ingress/routes?job=%s",
+                cli_esc(c, nm_s(cli_value(c, "job")))) < 0)
+        return cli_fail("Error listing routes: %s", c->err.what);
+    if (!cli_print_formatted(c, routes, &r)) {
+        if (json_array_size(routes))
+            routes_print(routes);
+        else
+            puts("No routes found");
+    }
+    json_decref(routes);
+    return r;
+}
+
+static bool job_has_ingress(const json_t *job)
+{
+    json_t *group, *service;
+    size_t i, k;
+
+    json_array_foreach(json_member(job, "TaskGroups"), i, group)
+        json_array_foreach(json_member(group, "Services"), k, service)
+    {
+        if (json_array_size(json_member(service, "Ingress")))
+            return true;
+    }
+    return false;
+}
+
+void cli_print_job_ingress(struct cli *c, const json_t *job)
+{
+    json_t *routes = NULL;
+
+    if (!job_has_ingress(job))
+        return;
+    cli_heading("Ingress");
+    if (cli_get(c, &routes, "/v1/ingress/routes?job=%s",
+                cli_esc(c, json_text(job, "ID"))) < 0)
+        printf("The routes cannot be read: %s\n", c->err.what);
+    else if (json_array_size(routes))
+        routes_print(routes);
+    else
+        puts("No routes: no allocation with an ingress block runs");
+    json_decref(routes);
+}

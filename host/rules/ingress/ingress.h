@@ -1,0 +1,46 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Host names and paths of ingress blocks (docs/guide/27-ingress.md).
+ *
+ * A text that passes these checks has no character with a meaning in the configuration of
+ * a proxy. Servers check jobs when they are submitted, and registrations again before
+ * they become routes, because nodes send them. */
+#ifndef NM_RULES_INGRESS_H
+#define NM_RULES_INGRESS_H
+
+#include "model/model.h"
+
+/* Combinations of host name and path in all ingress blocks of a service. */
+#define NM_INGRESS_ROUTES_MAX 64
+#define NM_INGRESS_ATTRIBUTE "ingress.version" /* of nodes that know these blocks */
+/* The role of a registration with ingress blocks. The ports of a proxy have their labels,
+ * "http" and "https", as roles. */
+#define NM_INGRESS_BACKEND "backend"
+
+enum nm_ingress_tls { NM_INGRESS_TLS_NONE, NM_INGRESS_TLS_CLUSTER, NM_INGRESS_TLS_ACME };
+/* Returns an enum nm_ingress_tls, or -EINVAL. */
+int nm_ingress_tls_parse(const char *text);
+const char *nm_ingress_tls_name(enum nm_ingress_tls tls);
+
+/* Returns true for a lowercase host name of RFC 1123, which includes IPv4 addresses. */
+bool nm_ingress_host_is_valid(const char *host);
+/* Returns true for "/", and for segments of unreserved characters of RFC 3986. */
+bool nm_ingress_path_is_valid(const char *path);
+/* Returns true if the host name is the domain, or is below it. */
+bool nm_ingress_host_is_in(const char *host, const char *domain);
+/* Returns true for a host name, and for "*." followed by one. */
+bool nm_ingress_pattern_is_valid(const char *pattern);
+/* Returns 0 if the pattern does not match, and larger numbers for more specific ones. */
+size_t nm_ingress_pattern_match(const char *pattern, const char *host);
+
+/* Returns the paths of a block, or its default. */
+nomad_strings nm_ingress_get_paths(const struct nm_ingress *rule);
+/* Returns NULL if the blocks (struct nm_ingress) of a service are valid. Otherwise
+ * returns the reason and the remedy, in arena `a`. */
+const char *nm_ingress_find_fault(const nm_list *rules, struct nm_arena *a);
+
+/* Returns the block ingress_plugin of a task of the group, or NULL. */
+const struct nm_ingress_plugin *
+nm_group_find_ingress_plugin(const struct nm_task_group *tg);
+bool nm_group_has_ingress_rules(const struct nm_task_group *tg);
+
+#endif

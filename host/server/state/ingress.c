@@ -1,0 +1,329 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Routes of ingress proxies.
+ *
+ * Invariant: a host name has one owner at a time, the namespace with the most specific
+ * pattern for it, or else the namespace "default". Only operators write patterns, so the
+ * order in which jobs start and stop never changes an owner. The owner is looked up each
+ * time routes are listed: a changed pattern also applies to jobs that run already. */
+#include <arpa/inet.h>
+
+#include "rules/rules.h"
+#include "server/internal.h"
+
+#define PORT_MAX 65535
+
+/* ---- owners of host names ---------------------------------------------------------- */
+struct owner {
+    const char *ns;
+    bool is_assigned; /* by a pattern */
+};
+
+static struct owner host_find_owner(const struct server *s, const char *host)
+{
+    struct store_iter it = store_namespaces(s->store, NULL);
+    struct owner owner = { .ns = "default" };
+    const struct nm_namespace *n;
+    size_t best = 0;
+
+    while ((n = store_next(&it)) != NULL) {
+        const struct nm_namespace_ingress_configuration *c = n->ingress_configuration;
+
+        for (uint32_t i = 0; c && i < c->hosts.n; i++) {
+            size_t rank = nm_ingress_pattern_match(c->hosts.v[i], host);
+
+            if (rank > best) {
+                best = rank;
+                owner = (struct owner){ .ns = n->name, .is_assigned = true };
+            }
+        }
+    }
+    return owner;
+}
+
+static int owner_check_use(const struct server *s, struct owner owner, const char *ns,
+                           const char *host, int tls, struct nm_error *reterr)
+{
+    bool is_own = nm_streq(owner.ns, ns);
+
+    if (is_own && tls != NM_INGRESS_TLS_CLUSTER)
+        return 0;
+    /* Certificates with these names identify services to each other. */
+    if (is_own && nm_ingress_host_is_in(host, s->o.dns_domain))
+        return nm_fail_http(reterr, 403,
+                            "the host \"%s\" is in the domain of the services, so it "
+                            "cannot have tls = \"cluster\"; choose another name",
+                            host);
+    /* Clients that trust the authority would accept a certificate for any name. */
+    if (is_own && (owner.is_assigned || nm_ingress_host_is_in(host, "localhost")))
+        return 0;
+    return nm_fail_http(reterr, 403,
+                        "the host \"%s\" is not assigned to the namespace \"%s\"%s; an "
+                        "operator can add it to ingress { hosts } of the namespace with "
+                        "'nomad namespace apply'",
+                        host, ns, is_own ? ", which tls = \"cluster\" requires" : "");
+}
+
+int ingress_check_host(struct server *s, const char *ns, const char *host, int tls,
+                       struct nm_error *reterr)
+{
+    return owner_check_use(s, host_find_owner(s, host), ns, host, tls, reterr);
+}
+
+static const char *namespace_get_proxy_namespace(const struct server *s, const char *ns)
+{
+    const struct nm_namespace *n = store_namespace(s->store, ns);
+    const struct nm_namespace_ingress_configuration *c =
+        n ? n->ingress_configuration : NULL;
+
+    return c && !nm_empty(c->proxy_namespace) ? c->proxy_namespace : ns;
+}
+
+bool ingress_is_served_by(struct server *s, const char *ns, const char *proxy_ns)
+{
+    return nm_streq(namespace_get_proxy_namespace(s, ns), proxy_ns);
+}
+
+int ingress_check_certificate(struct server *s, const char *proxy_ns, const char *host,
+                              struct nm_error *reterr)
+{
+    struct owner owner;
+
+    if (!nm_ingress_host_is_valid(host))
+        return nm_fail_http(reterr, 400, "the host name is not valid");
+    owner = host_find_owner(s, host);
+    if (!ingress_is_served_by(s, owner.ns, proxy_ns))
+        return nm_fail_http(reterr, 403,
+                            "proxies of the namespace \"%s\" do not serve \"%s\"",
+                            proxy_ns, host);
+    return owner_check_use(s, owner, owner.ns, host, NM_INGRESS_TLS_CLUSTER, reterr);
+}
+
+const struct nm_task *ingress_find_proxy_task(const struct nm_alloc *alloc,
+                                              const char *name)
+{
+    const struct nm_task_group *tg =
+        alloc->job ? sched_group(alloc->job, alloc->task_group) : NULL;
+
+    for (uint32_t i = 0; tg && i < tg->tasks.n; i++) {
+        const struct nm_task *t = tg->tasks.v[i];
+
+        if (t->ingress_plugin && nm_streq(t->name, name))
+            return t;
+    }
+    return NULL;
+}
+
+/* ---- instances --------------------------------------------------------------------- */
+/* A path gets the instances of the first rank that has any. Canaries are second, so that
+ * they take over at once when their promotion stops the old instances. Checks are pending
+ * in all instances together after an update in place, which is no outage. */
+enum rank { RANK_PASSING, RANK_CANARY, RANK_PENDING, RANK_UNUSABLE };
+
+/* One host name and path of one instance. */
+struct entry {
+    const char *host, *path;
+    const struct nm_ingress *rule;
+    const struct nm_service_registration *instance;
+    enum rank rank;
+};
+
+static bool instance_has_address(const struct nm_service_registration *r)
+{
+    struct in6_addr unused;
+
+    return r->port > 0 && r->port <= PORT_MAX &&
+           (inet_pton(AF_INET, nm_s(r->address), &unused) == 1 ||
+            inet_pton(AF_INET6, nm_s(r->address), &unused) == 1);
+}
+
+static enum rank instance_get_rank(const struct nm_service_registration *r)
+{
+    if (!instance_has_address(r))
+        return RANK_UNUSABLE;
+    if (nm_streq(r->ingress->health, "passing"))
+        return r->ingress->canary ? RANK_CANARY : RANK_PASSING;
+    return nm_streq(r->ingress->health, "pending") ? RANK_PENDING : RANK_UNUSABLE;
+}
+
+static void entries_add_instance(nm_list *entries, struct nm_arena *a,
+                                 const struct nm_service_registration *r)
+{
+    enum rank rank;
+
+    if (!r->ingress || nm_ingress_find_fault(&r->ingress->rules, a))
+        return;
+    rank = instance_get_rank(r);
+    for (uint32_t i = 0; i < r->ingress->rules.n; i++) {
+        const struct nm_ingress *rule = r->ingress->rules.v[i];
+        nomad_strings paths = nm_ingress_get_paths(rule);
+
+        for (uint32_t k = 0; k < rule->hosts.n * paths.n; k++) {
+            struct entry *e = NM_GET(a, struct entry);
+
+            *e = (struct entry){ .host = rule->hosts.v[k / paths.n],
+                                 .path = paths.v[k % paths.n],
+                                 .rule = rule,
+                                 .instance = r,
+                                 .rank = rank };
+            nm_list_push(a, entries, e);
+        }
+    }
+}
+
+/* Entries are sorted by these keys. Entries with equal first keys form a run. */
+enum key { KEY_HOST, KEY_NAMESPACE, KEY_PATH, KEY_JOB, KEY_SERVICE, KEY_ID };
+
+static int entry_compare_keys(const struct entry *x, const struct entry *y, enum key last)
+{
+    const struct nm_service_registration *p = x->instance, *q = y->instance;
+    const char *keys[][2] = { { x->host, y->host },
+                              { p->namespace, q->namespace },
+                              { x->path, y->path },
+                              { p->job_id, q->job_id },
+                              { p->service_name, q->service_name },
+                              { p->id, q->id } };
+    int order = 0;
+
+    for (size_t i = 0; !order && i <= last; i++)
+        order = strcmp(nm_s(keys[i][0]), nm_s(keys[i][1]));
+    return order;
+}
+
+static int entry_compare(const void *x, const void *y)
+{
+    return entry_compare_keys(*(void *const *)x, *(void *const *)y, KEY_ID);
+}
+
+/* Removes the first run from `rest` and returns it. The run is empty at the end. */
+static nm_list entries_take_run(nm_list *rest, enum key last)
+{
+    nm_list run = { .v = rest->v };
+
+    while (run.n < rest->n && !entry_compare_keys(run.v[0], run.v[run.n], last))
+        run.n++;
+    if (run.n)
+        *rest = (nm_list){ .n = rest->n - run.n, .v = rest->v + run.n };
+    return run;
+}
+
+/* ---- routes ------------------------------------------------------------------------ */
+/* What all routes of a host name in a namespace share. */
+struct site {
+    enum nm_ingress_tls tls;
+    bool is_denied, has_proxy;
+    const char *origin; /* the URL without a path */
+};
+
+/* Returns the public port of a running proxy for the namespace, or 0. */
+static int64_t proxy_find_port(const struct server *s, const char *ns, const char *scheme)
+{
+    struct store_iter it = store_scan(s->store, STORE_SERVICES_BY_INGRESS, 2, scheme,
+                                      namespace_get_proxy_namespace(s, ns), NULL);
+    const struct nm_service_registration *r;
+
+    while ((r = store_next(&it)) != NULL)
+        if (r->ingress && !nm_streq(r->ingress->health, "failing"))
+            return r->ingress->public_port;
+    return 0;
+}
+
+static struct site site_describe(const struct server *s, struct nm_arena *a, nm_list run)
+{
+    const struct entry *first = run.v[0];
+    const char *ns = first->instance->namespace, *scheme;
+    struct site site = { 0 };
+    int64_t port;
+    int tls = NM_INGRESS_TLS_NONE;
+
+    /* One certificate serves all paths, and no path is offered without the TLS that one
+     * of its instances demands. */
+    for (uint32_t i = 0; i < run.n; i++) {
+        int wanted = nm_ingress_tls_parse(((const struct entry *)run.v[i])->rule->tls);
+
+        tls = NM_MAX(tls, wanted);
+    }
+    site.tls = (enum nm_ingress_tls)tls;
+    site.is_denied = owner_check_use(s, host_find_owner(s, first->host), ns, first->host,
+                                     tls, NM_UNREAD) < 0;
+    scheme = tls == NM_INGRESS_TLS_NONE ? "http" : "https";
+    port = proxy_find_port(s, ns, scheme);
+    site.has_proxy = port > 0;
+    site.origin =
+        port <= 0 || port == (tls == NM_INGRESS_TLS_NONE ? 80 : 443)
+            ? nm_arena_printf(a, "%s://%s", scheme, first->host)
+            : nm_arena_printf(a, "%s://%s:%lld", scheme, first->host, (long long)port);
+    return site;
+}
+
+/* Returns the route of one service, with its instances of this rank. */
+static struct nm_ingress_route *route_new(struct nm_arena *a, const struct site *site,
+                                          nm_list run, enum rank rank)
+{
+    struct nm_ingress_route *route = NM_NEW(a, nm_ingress_route);
+    const struct entry *first = run.v[0];
+
+    route->host = nm_arena_str(a, first->host);
+    route->path = nm_arena_str(a, first->path);
+    route->tls = nm_ingress_tls_name(site->tls);
+    route->strip_path = first->rule->strip_path;
+    route->url = nm_arena_printf(a, "%s%s", site->origin, first->path);
+    route->namespace = nm_arena_str(a, first->instance->namespace);
+    route->job_id = nm_arena_str(a, first->instance->job_id);
+    route->service = nm_arena_str(a, first->instance->service_name);
+    route->endpoints = (nm_list){ 0, NM_GET_N(a, 1, void *) };
+    for (uint32_t i = 0; i < run.n && rank != RANK_UNUSABLE && !site->is_denied; i++) {
+        const struct entry *e = run.v[i], *previous = i ? run.v[i - 1] : NULL;
+        struct nm_mesh_endpoint *endpoint;
+
+        if (e->rank != rank || (previous && previous->instance == e->instance))
+            continue;
+        endpoint = NM_NEW(a, nm_mesh_endpoint);
+        endpoint->address = nm_arena_str(a, e->instance->address);
+        endpoint->port = e->instance->port;
+        nm_list_push(a, &route->endpoints, endpoint);
+    }
+    route->status = site->is_denied       ? INGRESS_DENIED
+                    : !site->has_proxy    ? "no proxy"
+                    : !route->endpoints.n ? "no instance"
+                                          : "ready";
+    return route;
+}
+
+static void routes_add_path(nm_list *routes, struct nm_arena *a, const struct site *site,
+                            nm_list path)
+{
+    enum rank best = RANK_UNUSABLE;
+    nm_list service;
+
+    for (uint32_t i = 0; i < path.n; i++) {
+        const struct entry *e = path.v[i];
+
+        if (e->rank < best)
+            best = e->rank;
+    }
+    while ((service = entries_take_run(&path, KEY_SERVICE)).n)
+        nm_list_push(a, routes, route_new(a, site, service, best));
+}
+
+nm_list ingress_list_routes(struct server *s, struct nm_arena *a,
+                            ingress_namespace_filter *wanted, void *arg)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *tmp = nm_arena_new();
+    struct store_iter it = store_scan(s->store, STORE_SERVICES_BY_INGRESS, 1,
+                                      NM_INGRESS_BACKEND, NULL, NULL);
+    nm_list routes = { 0, NM_GET_N(a, 1, void *) }, entries = { 0 }, host, path;
+    const struct nm_service_registration *r;
+
+    while ((r = store_next(&it)) != NULL)
+        if (wanted(arg, r->namespace))
+            entries_add_instance(&entries, tmp, r);
+    if (entries.n)
+        qsort(entries.v, entries.n, sizeof *entries.v, entry_compare);
+    while ((host = entries_take_run(&entries, KEY_NAMESPACE)).n) {
+        struct site site = site_describe(s, tmp, host);
+
+        while ((path = entries_take_run(&host, KEY_PATH)).n)
+            routes_add_path(&routes, a, &site, path);
+    }
+    return routes;
+}

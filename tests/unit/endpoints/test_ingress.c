@@ -1,0 +1,292 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The ingress with a complete server: refused jobs, the owners of host names, the
+ * instances that get requests, and what a proxy can get. */
+#include "world.h"
+
+#include "net/net.h"
+#include "restart.h"
+
+#define SERVICE(name, port, more)                                                        \
+    "{\"Name\":\"" name "\",\"Provider\":\"nomad\",\"PortLabel\":\"" port "\"" more "}"
+#define RULE(host, more) ",\"Ingress\":[{\"Hosts\":[\"" host "\"]" more "}]"
+#define WEB(host, more) SERVICE("web", "http", RULE(host, more))
+#define PATH(path) WEB("a.test", ",\"Paths\":[\"" path "\"]")
+#define PORTS SERVICE("a", "http", "") "," SERVICE("b", "https", "")
+#define PLUGIN(user) ",\"User\":\"" user "\",\"IngressPlugin\":{\"Type\":\"traefik\"}"
+
+static struct nm_job_register_request *request_new(struct world *w, const char *services,
+                                                   const char *task)
+{
+    struct nm_job_register_request *req = REQ(w, nm_job_register_request);
+    _cleanup_free_ char *text = nm_asprintf(
+        "{\"ID\":\"j\",\"TaskGroups\":[{\"Name\":\"g\",\"Networks\":[{\"DynamicPorts\":["
+        "{\"Label\":\"http\"},{\"Label\":\"https\"}]}],\"Services\":[%s],"
+        "\"Tasks\":[{\"Name\":\"t\",\"Driver\":\"mock\"%s}]}]}",
+        services, task);
+
+    req->job = NM_COPY(nm_arena_of(req), nm_job, job_from_json(w, text));
+    return req;
+}
+
+static void call_fails_with(struct world *w, enum rpc_method_id id, const void *req,
+                            const char *part)
+{
+    world_send(w, id, req);
+    if (world_await(w) || !strstr(w->e.what, part))
+        fail_msg("expected an error with '%s', got '%s'", part, w->e.what);
+}
+
+static void namespace_assign(struct world *w, const char *name, const char *pattern,
+                             const char *proxy_ns)
+{
+    struct nm_namespace_upsert_request *req = REQ(w, nm_namespace_upsert_request);
+    struct nm_arena *a = nm_arena_of(req);
+    struct nm_namespace *n = NM_NEW(a, nm_namespace);
+
+    n->name = name;
+    n->ingress_configuration = NM_NEW(a, nm_namespace_ingress_configuration);
+    n->ingress_configuration->proxy_namespace = proxy_ns;
+    nm_strings_push(a, &n->ingress_configuration->hosts, pattern);
+    nm_list_push(a, &req->namespaces, n);
+    world_call(w, RPC_namespace_upsert, req);
+}
+
+/* ---- jobs -------------------------------------------------------------------------- */
+static void unsafe_jobs_are_refused(void **state)
+{
+    static const char *const cases[][3] = {
+        { WEB("A.test", ""), "", "the host \"A.test\" is not valid" },
+        { WEB("*.test", ""), "", "is not valid" },
+        { WEB("a.test.", ""), "", "is not valid" },
+        { WEB("a.test:80", ""), "", "is not valid" },
+        { WEB("${NOMAD_META_host}", ""), "", "is not valid" },
+        { WEB("10.0.0.1", ",\"TLS\":\"acme\""), "", "tls needs a name" },
+        { WEB("a.test", ",\"TLS\":\"yes\""), "", "tls is \"yes\"" },
+        { WEB("a.test", ",\"TLS\":\"cluster\""), "", "which tls = \"cluster\" requires" },
+        { PATH("api"), "", "the path \"api\" is not valid" },
+        { PATH("/api/"), "", "is not valid" },
+        { PATH("/a/../b"), "", "is not valid" },
+        { PATH("/{{env}}"), "", "is not valid" },
+        { PATH("/a`"), "", "is not valid" },
+        { SERVICE("web", "http", ",\"Ingress\":[{}]"), "", "hosts is missing" },
+        { SERVICE("web", "4646", RULE("a.test", "")), "", "a port of its group" },
+        { SERVICE("web", "http", ",\"Address\":\"169.254.169.254\"" RULE("a.test", "")),
+          "", "a port of its group" },
+        { "{\"Name\":\"web\",\"PortLabel\":\"http\"" RULE("a.test", "") "}", "",
+          "write provider = \"nomad\"" },
+        { "", ",\"Services\":[" WEB("a.test", "") "]", "move the service to the group" },
+        { PORTS, PLUGIN(""), "must not run as root" },
+        { PORTS, PLUGIN("root"), "must not run as root" },
+        { PORTS, PLUGIN("00:5"), "must not run as root" },
+        { PORTS, ",\"IngressPlugin\":{\"Type\":\"x\"}", "the type \"x\" is unknown" },
+        { SERVICE("a", "http", ""), PLUGIN("proxy"), "the labels http and https" },
+    };
+    struct world *w = *state;
+
+    for (size_t i = 0; i < NM_COUNT(cases); i++)
+        call_fails_with(w, RPC_job_register, request_new(w, cases[i][0], cases[i][1]),
+                        cases[i][2]);
+}
+
+static void job_gets_a_shutdown_delay_and_a_warning(void **state)
+{
+    struct world *w = *state;
+    const struct nm_job_register_response *r = CALL(
+        w, nm_job_register_response, RPC_job_register, request_new(w, PATH("/.a/b"), ""));
+    const struct nm_job *j = store_job(w->s->store, "default", "j");
+
+    assert_non_null(strstr(r->warnings, "an update stops all its instances"));
+    assert_int_equal(NM_AT(nm_task_group, j->task_groups, 0)->shutdown_delay.ns,
+                     5 * NM_SECOND);
+}
+
+/* ---- owners ------------------------------------------------------------------------ */
+static void most_specific_pattern_owns_a_host(void **state)
+{
+    static const char *const names[] = { "default", "wide", "narrow", "exact" };
+    static const char *const cases[][2] = {
+        { "test", "default" },      { "atest", "default" },   { "a.test", "wide" },
+        { "xa.test", "wide" },      { "y.a.test", "narrow" }, { "x.a.test", "exact" },
+        { "y.x.a.test", "narrow" },
+    };
+    struct world *w = *state;
+
+    namespace_assign(w, "exact", "x.a.test", "");
+    namespace_assign(w, "wide", "*.test", "");
+    namespace_assign(w, "narrow", "*.a.test", "");
+    for (size_t i = 0; i < NM_COUNT(cases); i++)
+        for (size_t k = 0; k < NM_COUNT(names); k++)
+            assert_int_equal(ingress_check_host(w->s, names[k], cases[i][0],
+                                                NM_INGRESS_TLS_NONE, NM_UNREAD) == 0,
+                             nm_streq(names[k], cases[i][1]));
+}
+
+/* ---- proxies and routes ------------------------------------------------------------ */
+/* Runs a proxy on the first toy, and returns the request for its routes. */
+static struct nm_ingress_view_request *world_run_proxy(struct world *w)
+{
+    struct nm_ingress_view_request *req = REQ(w, nm_ingress_view_request);
+    struct nm_node_register_request *again = REQ(w, nm_node_register_request);
+    struct nm_job_register_request *job = request_new(w, PORTS, PLUGIN("proxy"));
+    static const char networks[] =
+        "{\"Networks\":[{\"Mode\":\"host\",\"IP\":\"10.0.0.1\"}],"
+        "\"NodeNetworks\":[{\"Mode\":\"host\",\"Addresses\":[{\"Alias\":\"default\","
+        "\"Family\":\"ipv4\",\"Address\":\"10.0.0.1\"}]}]}";
+    struct nm_arena *a = nm_arena_of(again);
+    const struct toy *t = toy_new(w);
+    const struct nm_alloc *alloc;
+    struct store_iter it;
+
+    again->node = NM_COPY(a, nm_node, store_node(w->s->store, t->id));
+    again->opt.auth_token = t->secret;
+    nm_map_set(a, &again->node->attributes, NM_INGRESS_ATTRIBUTE, "1");
+    assert_int_equal(nm_json_decode(&nm_node_resources_schema,
+                                    again->node->node_resources, networks,
+                                    strlen(networks), NM_JSON_FULL, a, NM_UNREAD),
+                     0);
+    world_call(w, RPC_node_register, again);
+    toy_new(w);
+    world_call(w, RPC_job_register, job);
+    world_advance(w, 2 * NM_SECOND);
+    it = store_allocs_by_node(w->s->store, t->id);
+    alloc = store_next(&it);
+    assert_non_null(alloc);
+    req->alloc_id = nm_arena_str(nm_arena_of(req), alloc->id);
+    req->task = "t";
+    req->opt.auth_token = t->secret;
+    return req;
+}
+
+/* Registers an instance as a node does. Its address is also its ID. */
+static void instance_register(struct world *w, const struct nm_ingress_view_request *on,
+                              const char *host, const char *address, const char *health,
+                              bool canary)
+{
+    struct nm_service_registration_upsert_request *req =
+        REQ(w, nm_service_registration_upsert_request);
+    struct nm_arena *a = nm_arena_of(req);
+    struct nm_service_registration *r = NM_NEW(a, nm_service_registration);
+    struct nm_ingress *rule = NM_NEW(a, nm_ingress);
+
+    r->id = r->address = address;
+    r->port = 80;
+    r->service_name = "web";
+    r->namespace = "default";
+    r->job_id = "j";
+    r->node_id = w->toy[0].id;
+    r->alloc_id = on->alloc_id;
+    r->ingress_role = NM_INGRESS_BACKEND;
+    r->ingress = NM_NEW(a, nm_ingress_instance);
+    r->ingress->health = health;
+    r->ingress->canary = canary;
+    nm_strings_push(a, &rule->hosts, host);
+    nm_list_push(a, &r->ingress->rules, rule);
+    nm_list_push(a, &req->services, r);
+    req->opt.auth_token = on->opt.auth_token;
+    world_call(w, RPC_service_upsert, req);
+}
+
+static void assert_view(struct world *w, const struct nm_ingress_view_request *req,
+                        const char *expected)
+{
+    const struct nm_ingress_routes_response *r =
+        CALL(w, nm_ingress_routes_response, RPC_ingress_view, req);
+    _cleanup_(nm_buf_done) struct nm_buf text = { 0 };
+
+    for (uint32_t i = 0; i < r->routes.n; i++) {
+        const struct nm_ingress_route *route = r->routes.v[i];
+
+        nm_buf_printf(&text, "%s:", route->host);
+        for (uint32_t k = 0; k < route->endpoints.n; k++)
+            nm_buf_printf(&text, " %s",
+                          NM_AT(nm_mesh_endpoint, route->endpoints, k)->address);
+    }
+    assert_string_equal(nm_buf_cstr(&text), expected);
+}
+
+static void best_instances_get_the_requests(void **state)
+{
+    struct world *w = *state;
+    const struct nm_ingress_view_request *req = world_run_proxy(w);
+
+    instance_register(w, req, "a.test", "10.0.0.1", "failing", false);
+    instance_register(w, req, "a.test", "host.example.com", "passing", false);
+    instance_register(w, req, "b`", "10.0.0.9", "passing", false);
+    assert_view(w, req, "a.test:");
+    instance_register(w, req, "a.test", "10.0.0.2", "pending", false);
+    assert_view(w, req, "a.test: 10.0.0.2");
+    instance_register(w, req, "a.test", "10.0.0.3", "passing", true);
+    assert_view(w, req, "a.test: 10.0.0.3");
+    instance_register(w, req, "a.test", "10.0.0.4", "passing", false);
+    instance_register(w, req, "a.test", "10.0.0.1", "passing", false);
+    assert_view(w, req, "a.test: 10.0.0.1 10.0.0.4");
+    world_restart_server(w, 0, 0);
+    world_advance(w, 10 * NM_SECOND);
+    assert_view(w, req, "a.test: 10.0.0.1 10.0.0.4");
+}
+
+static void proxy_gets_only_its_own_routes(void **state)
+{
+    struct world *w = *state;
+    struct nm_ingress_view_request *req = world_run_proxy(w);
+
+    instance_register(w, req, "a.test", "10.0.0.1", "passing", false);
+    namespace_assign(w, "other", "a.test", "default");
+    assert_view(w, req, "");
+    namespace_assign(w, "other", "b.test", "default");
+    assert_view(w, req, "a.test: 10.0.0.1");
+    namespace_assign(w, "default", "a.test", "other");
+    assert_view(w, req, "");
+    req->task = "other";
+    call_fails_with(w, RPC_ingress_view, req, "no such proxy");
+    req->task = "t";
+    req->opt.auth_token = w->toy[1].secret;
+    call_fails_with(w, RPC_ingress_view, req, "Permission denied");
+}
+
+static void proxy_gets_only_certificates_of_assigned_hosts(void **state)
+{
+    static const char *const refused[][2] = {
+        { "bank.example", "is not assigned" },
+        { "b.test", "do not serve" },
+        { "api.service.other.ns.nomad", "domain of the services" },
+        { "*.a.test", "is not valid" },
+    };
+    _cleanup_(nm_buf_done) struct nm_buf public_key = { 0 };
+    _cleanup_(nm_buf_done) struct nm_buf key = { 0 };
+    _cleanup_(nm_buf_done) struct nm_buf chain = { 0 };
+    struct world *w = *state;
+    const struct nm_ingress_view_request *proxy = world_run_proxy(w);
+    struct nm_certificate_request *req = REQ(w, nm_certificate_request);
+    struct cert_info info;
+
+    assert_int_equal(cert_make_key(&public_key, &key, NM_UNREAD), 0);
+    req->alloc_id = proxy->alloc_id;
+    req->task = "t";
+    req->public_key = nm_buf_cstr(&public_key);
+    req->opt.auth_token = proxy->opt.auth_token;
+    namespace_assign(w, "served", "*.a.test", "default");
+    namespace_assign(w, "other", "b.test", "");
+    for (size_t i = 0; i < NM_COUNT(refused); i++) {
+        req->host = refused[i][0];
+        call_fails_with(w, RPC_authority_sign, req, refused[i][1]);
+    }
+    req->host = "www.a.test";
+    nm_buf_puts(&chain, CALL(w, nm_certificate_response, RPC_authority_sign, req)->chain);
+    assert_int_equal(cert_read(&chain, nm_arena_of(req), &info, NM_UNREAD), 0);
+    assert_string_equal(info.dns, "www.a.test");
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        WORLD_TEST(unsafe_jobs_are_refused),
+        WORLD_TEST(job_gets_a_shutdown_delay_and_a_warning),
+        WORLD_TEST(most_specific_pattern_owns_a_host),
+        WORLD_TEST(best_instances_get_the_requests),
+        WORLD_TEST(proxy_gets_only_its_own_routes),
+        WORLD_TEST(proxy_gets_only_certificates_of_assigned_hosts),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
