@@ -147,46 +147,49 @@ void nm_base64(struct nm_buf *out, const void *p, size_t n, bool url)
     }
 }
 
+/* Returns the value of a digit, or -1 for another character. */
+static inline int base64_decode_digit(char c, bool url)
+{
+    const char *digits = url ? url_digits : std_digits;
+    unsigned upper = (unsigned)c - 'A', lower = (unsigned)c - 'a',
+             number = (unsigned)c - '0';
+
+    /* At most one product is not 0. Branches would be mispredicted for most digits. */
+    return (int)((upper < 26) * (upper + 1) + (lower < 26) * (lower + 27) +
+                 (number < 10) * (number + 53)) +
+           (c == digits[62]) * 63 + (c == digits[63]) * 64 - 1;
+}
+
 int nm_unbase64(struct nm_buf *out, const char *s, size_t n, bool url)
 {
-    const char *d = url ? url_digits : std_digits;
     uint32_t v = 0;
     int bits = 0;
     size_t digits = 0, pad = 0;
 
+    if (n)
+        nm_buf_reserve(out, n / 4 * 3 + 2);
     for (size_t i = 0; i < n; i++) {
-        const char *at;
+        int digit = base64_decode_digit(s[i], url);
+
         if (!url && (s[i] == '\n' || s[i] == '\r'))
             continue;
         if (s[i] == '=') {
             pad++;
             continue;
         }
-        at = s[i] ? strchr(d, s[i]) : NULL;
-        if (!at || pad)
+        if (digit < 0 || pad)
             return -EINVAL;
-        v = v << 6 | (uint32_t)(at - d);
+        v = v << 6 | (uint32_t)digit;
         bits += 6;
         digits++;
         if (bits >= 8) {
             bits -= 8;
-            nm_buf_putc(out, (int)(v >> bits & 0xff));
+            out->p[out->n++] = (uint8_t)(v >> bits);
         }
     }
     if (digits % 4 == 1 || (url ? pad > 0 : (digits + pad) % 4 != 0) || pad > 2)
         return -EINVAL;
     return 0;
-}
-
-static int base64_decode_digit(char c, bool url)
-{
-    if (c >= 'A' && c <= 'Z')
-        return c - 'A';
-    if (c >= 'a' && c <= 'z')
-        return c - 'a' + 26;
-    if (c >= '0' && c <= '9')
-        return c - '0' + 52;
-    return c == (url ? '-' : '+') ? 62 : c == (url ? '_' : '/') ? 63 : -1;
 }
 
 size_t nm_unbase64_at(struct nm_buf *out, const char *s, size_t n, bool url)

@@ -5,6 +5,7 @@
  * (or sorted, SORT_HTTP), values, no members that are only for RPC. NM_JSON_CLIENT is
  * that of its client library for a parsed job: sorted members, null for members that were
  * not given. */
+#include "base/text/decimal.h"
 #include "model/walk.h"
 
 #include <math.h>
@@ -150,7 +151,7 @@ static void json_put_map(const struct nomad_field *f, const void *p,
             break;
         case NM_K_INTMAP:
         case NM_K_UINTMAP:
-            nm_buf_printf(out, "%lld", (long long)((const nm_int_map *)p)->v[i]);
+            nm_buf_put_int(out, ((const nm_int_map *)p)->v[i]);
             break;
         case NM_K_BOOLMAP:
             nm_buf_puts(out, ((const nm_int_map *)p)->v[i] ? "true" : "false");
@@ -182,10 +183,10 @@ static void json_put_value(const struct nomad_field *f, const void *p,
         return;
     case NOMAD_INT:
     case NOMAD_DURATION:
-        nm_buf_printf(out, "%lld", (long long)*(const int64_t *)p);
+        nm_buf_put_int(out, *(const int64_t *)p);
         return;
     case NOMAD_UINT:
-        nm_buf_printf(out, "%llu", (unsigned long long)*(const uint64_t *)p);
+        nm_buf_put_uint(out, *(const uint64_t *)p);
         return;
     case NOMAD_FLOAT:
         nm_json_float(out, *(const double *)p);

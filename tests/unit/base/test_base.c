@@ -7,6 +7,7 @@
 #include <cmocka.h>
 
 #include "base/base.h"
+#include "base/text/decimal.h"
 #include "base/memory/heap.h"
 #include "base/crypto/entropy.h"
 
@@ -298,6 +299,38 @@ static void digests_and_base64_are_correct(void **state)
     nm_buf_done(&b);
 }
 
+static void base64_accepts_only_its_digits(void **state)
+{
+    (void)state;
+    for (int url = 0; url < 2; url++)
+        for (int c = 0; c < 256; c++) {
+            char digits[65] =
+                "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
+            const char text[] = { (char)c, 'A', 'A', 'A' };
+            const char *digit = memchr(strcat(digits, url ? "-_" : "+/"), c, 64);
+            struct nm_buf b = { 0 };
+
+            assert_int_equal(nm_unbase64(&b, text, sizeof text, url),
+                             digit ? 0 : -EINVAL);
+            if (digit)
+                assert_int_equal(b.p[0] >> 2, digit - digits);
+            nm_buf_done(&b);
+        }
+}
+
+static void integers_are_written_in_decimal(void **state)
+{
+    struct nm_buf b = { 0 };
+
+    (void)state;
+    nm_buf_put_int(&b, 0);
+    nm_buf_put_int(&b, INT64_MIN);
+    nm_buf_putc(&b, ' ');
+    nm_buf_put_uint(&b, UINT64_MAX);
+    assert_string_equal(nm_buf_cstr(&b), "0-9223372036854775808 18446744073709551615");
+    nm_buf_done(&b);
+}
+
 static void uuids_are_valid_and_different(void **state)
 {
     struct nm_rng r;
@@ -356,6 +389,8 @@ int main(void)
         cmocka_unit_test(similar_names_are_suggested),
         cmocka_unit_test(invalid_utf8_is_rejected),
         cmocka_unit_test(digests_and_base64_are_correct),
+        cmocka_unit_test(base64_accepts_only_its_digits),
+        cmocka_unit_test(integers_are_written_in_decimal),
         cmocka_unit_test(uuids_are_valid_and_different),
         cmocka_unit_test(regexes_match_without_backreferences),
     };
