@@ -79,6 +79,8 @@ void tx_put(struct fsm_tx *tx, enum store_table t, const void *obj,
     /* Changes are allowed only within their entry. */
     assert(store_entry_index(tx->s) == tx->index);
     store_put(tx->s, t, obj);
+    if (t == STORE_NODES) /* The store can keep a copy instead. */
+        obj = store_node(tx->s, ((const struct nm_node *)obj)->id);
     fsm_facts_add(tx->facts, kind, obj, old);
 }
 

@@ -14,8 +14,8 @@ static const struct nm_node *node_put(struct fsm_tx *tx, struct nm_node *n,
     assert(!tx->res->obj && (!old || nm_streq(n->id, old->id)));
     n->modify_index = tx->index;
     tx_put(tx, STORE_NODES, n, FACT_NODE, old);
-    tx->res->obj = n;
-    return n;
+    tx->res->obj = store_node(tx->s, n->id);
+    return tx->res->obj;
 }
 
 /* Returns a copy of a stored node that can be changed. If there is none, rejects the

@@ -12,7 +12,8 @@
 struct watch_chan;
 
 struct store {
-    struct alloc_heap *heap; /* memory of the allocation records */
+    struct alloc_heap *heap;               /* memory of the allocation records */
+    struct node_templates *node_templates; /* NULL in a frozen store */
     struct store_tree tree[STORE_INDEXES];
     uint64_t index[STORE_TABLES];
     uint64_t latest;
@@ -65,6 +66,12 @@ void usages_free(struct usages *u);
 void usage_update(struct store *s, enum store_table t, const void *old, const void *now,
                   uint64_t index);
 void usage_load(struct store *s, enum store_table t, const void *const *rows, size_t n);
+
+/* node.c */
+struct node_templates *node_templates_new(void);
+void node_templates_free(struct node_templates *all); /* Stored nodes stay valid. */
+/* Returns a new reference to a node that is equal to `n`, and may need less memory. */
+const struct nm_node *node_make_row(struct node_templates *all, const struct nm_node *n);
 
 void watch_touch(struct store *s, enum store_table t, const void *old_, const void *new_);
 void watch_touch_table(struct store *s, enum store_table t);

@@ -143,13 +143,21 @@ bool store_load_table(struct store *s, enum store_table t, const void *const *ro
                       size_t n)
 {
     const struct store_index_def *key = &store_defs[t];
+    _cleanup_free_ const void **nodes = NULL;
 
     assert(s->writing && !s->tree[t].count);
     for (size_t i = 1; i < n; i++)
         if (tree_cmp(key, rows[i - 1], rows[i]) >= 0)
             return false;
-    for (size_t i = 0; i < n; i++)
-        row_ref(t, rows[i]);
+    if (t == STORE_NODES) {
+        nodes = nm_realloc(NULL, n + 1, sizeof *nodes);
+        for (size_t i = 0; i < n; i++)
+            nodes[i] = node_make_row(s->node_templates, rows[i]);
+        rows = nodes;
+    } else {
+        for (size_t i = 0; i < n; i++)
+            row_ref(t, rows[i]);
+    }
     tree_build(&s->tree[t], rows, n);
     for (int i = STORE_TABLES; i < STORE_INDEXES; i++)
         if (store_defs[i].table == t)

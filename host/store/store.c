@@ -69,6 +69,7 @@ struct store *store_new(void)
     s->heap = alloc_heap_new();
     s->usage = usages_new();
     s->removal_index = nm_map_new();
+    s->node_templates = node_templates_new();
     s->scheduler_default = NM_MAKE(nm_scheduler_configuration);
     s->scheduler_default->scheduler_algorithm = "binpack";
     s->scheduler_default->preemption_config->system_scheduler_enabled = true;
@@ -115,6 +116,7 @@ void store_free(struct store *s)
     usages_free(s->usage);
     nm_map_free(s->removal_index);
     alloc_heap_free(s->heap);
+    node_templates_free(s->node_templates);
     nm_unref(s->scheduler_default);
     nm_unref(s->autopilot_default);
     free(s);
@@ -207,6 +209,8 @@ static void store_row_changed(struct store *s, enum store_table t, const void *o
 static const void *row_make(struct store *s, enum store_table t, const void *obj)
 {
     assert(obj && t < STORE_TABLES);
+    if (t == STORE_NODES)
+        return node_make_row(s->node_templates, obj);
     return t == STORE_ALLOCS ? (const void *)alloc_put(s->heap, obj) : nm_ref_(obj);
 }
 

@@ -9,6 +9,7 @@
 #include "base/base.h"
 #include "base/sanitizer.h"
 #include "base/crypto/secret.h"
+#include "base/memory/arena_fit.h"
 #include "base/memory/heap.h"
 
 #include <malloc.h>
@@ -188,6 +189,27 @@ struct nm_arena *nm_arena_new(void)
 
     atomic_init(&a->refs, 1);
     return a;
+}
+
+struct nm_arena *nm_arena_new_sized(size_t size)
+{
+    struct nm_arena *a = nm_arena_new();
+
+    if (__builtin_add_overflow(sizeof *a->head, size, &a->total))
+        heap_check(NULL);
+    a->head = heap_check(malloc(a->total));
+    *a->head = (struct chunk){ .size = size };
+    a->pieces = chunk_free_cost(a->head);
+    return a;
+}
+
+size_t nm_arena_get_used(const struct nm_arena *a)
+{
+    size_t used = 0;
+
+    for (const struct chunk *c = a->head; c; c = c->next)
+        used += c->used + ALIGN; /* the objects of a chunk can need another padding */
+    return used;
 }
 
 struct nm_arena *nm_arena_ref(struct nm_arena *a)

@@ -408,6 +408,89 @@ static void unsorted_table_is_rejected(void **state)
     nm_unref(b);
 }
 
+/* Returns a node with enough attributes for a template. */
+static struct nm_node *machine_new(const char *id, uint64_t core_mhz)
+{
+    struct nm_node *n = node_new(id, "default");
+    struct nm_arena *a = nm_arena_of(n);
+    struct nm_topology *topology = NM_NEW(a, nm_topology);
+    struct nm_core *core = NM_NEW(a, nm_core);
+
+    for (int i = 0; i < 20; i++)
+        nm_map_set(a, &n->attributes, nm_arena_printf(a, "a%d", i), i ? "same" : id);
+    core->base_speed = core_mhz;
+    nm_list_push(a, &topology->cores, core);
+    n->node_resources = NM_NEW(a, nm_node_resources);
+    n->node_resources->processors->topology = topology;
+    n->node_resources->memory->memory_mb = id[0];
+    n->reserved_resources = NM_NEW(a, nm_node_reserved_resources);
+    return n;
+}
+
+static void assert_node_is_stored(const struct store *s, const struct nm_node *n)
+{
+    struct nm_buf given = { 0 }, stored = { 0 };
+
+    nm_msgpack_encode(&nm_node_schema, n, &given);
+    nm_msgpack_encode(&nm_node_schema, store_node(s, n->id), &stored);
+    assert_int_equal(stored.n, given.n);
+    assert_memory_equal(stored.p, given.p, given.n);
+    nm_buf_done(&given);
+    nm_buf_done(&stored);
+}
+
+/* Node "b" is of the same kind as "a". The others differ in one detail each. */
+static void nodes_share_only_equal_parts(void **state)
+{
+    struct nm_node *nodes[] = { machine_new("a", 3000), machine_new("b", 3000),
+                                machine_new("c", 2000), machine_new("d", 3000),
+                                machine_new("e", 3000), machine_new("f", 3000) };
+    const void *rows[NM_COUNT(nodes)];
+
+    (void)state;
+    nodes[3]->reserved_resources->memory->memory_mb = 1;
+    nodes[4]->attributes.k[5] = "other";
+    nodes[5]->node_resources->cpu->reservable_cpu_cores.v = &(int64_t){ 0 }; /* not nil */
+    memcpy(rows, nodes, sizeof rows);
+    for (int is_loaded = 0; is_loaded < 2; is_loaded++) {
+        _cleanup_(store_freep) struct store *s = store_new();
+        const struct nm_node *a, *b;
+
+        store_begin(s, 1);
+        if (is_loaded)
+            assert_true(store_load_table(s, STORE_NODES, rows, NM_COUNT(rows)));
+        for (size_t i = 0; !is_loaded && i < NM_COUNT(rows); i++)
+            store_put(s, STORE_NODES, rows[i]);
+        store_end(s);
+        for (size_t i = 0; i < NM_COUNT(nodes); i++)
+            assert_node_is_stored(s, nodes[i]);
+        a = store_node(s, "a");
+        b = store_node(s, "b");
+        assert_ptr_equal(a->node_resources->processors, b->node_resources->processors);
+        assert_true(nm_arena_size(nm_arena_of(b)) < nm_arena_size(nm_arena_of(nodes[1])));
+        assert_ptr_equal(a->attributes.v[1], b->attributes.v[1]);
+    }
+    for (size_t i = 0; i < NM_COUNT(nodes); i++)
+        nm_unref(nodes[i]);
+}
+
+static void nodes_outlive_their_templates(void **state)
+{
+    _cleanup_(store_freep) struct store *s = store_new();
+
+    (void)state;
+    for (int round = 0; round < 2; round++)
+        for (uint64_t i = 1; i < 600; i++) {
+            _cleanup_free_ char *id = nm_asprintf("%d", (int)i);
+            struct nm_node *n = machine_new(id, i);
+
+            if (!round)
+                store_put_node(s, i, n);
+            assert_node_is_stored(s, n);
+            nm_unref(n);
+        }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -419,6 +502,8 @@ int main(void)
         cmocka_unit_test(watch_fires_once_for_its_rows),
         cmocka_unit_test(snapshot_does_not_change),
         cmocka_unit_test(alloc_record_has_its_own_memory),
+        cmocka_unit_test(nodes_share_only_equal_parts),
+        cmocka_unit_test(nodes_outlive_their_templates),
         cmocka_unit_test(text_keys_keep_the_order),
     };
 

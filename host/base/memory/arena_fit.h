@@ -1,0 +1,14 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Arenas without unused space, for objects that exist in large numbers for a long time.
+ * The chunks of other arenas double, which leaves a third of them empty on average. */
+#ifndef NM_ARENA_FIT_H
+#define NM_ARENA_FIT_H
+
+#include "base/base.h"
+
+/* Creates an arena whose first chunk has `size` bytes. It grows like any other. */
+struct nm_arena *nm_arena_new_sized(size_t size);
+/* Returns a size of the first chunk that suffices for the objects of this arena. */
+size_t nm_arena_get_used(const struct nm_arena *a);
+
+#endif
