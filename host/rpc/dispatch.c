@@ -59,6 +59,9 @@ void rpc_conn_set_node(struct rpc_call *pub, const char *node_id)
 {
     struct call *c = pub->impl;
 
+    /* The session of a canceled call can be gone. Only a node opens a node's session. */
+    if (c->cancelled || (c->session && c->session->dialled))
+        return;
     if (!pub->peer.server && !*pub->peer.region)
         rpc_nodes_set(c->server, node_id, c->session);
 }

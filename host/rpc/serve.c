@@ -24,8 +24,8 @@ struct serve {
     size_t consumed; /* bytes at the front of `in` that were processed */
     size_t counted;  /* share of server->undecoded, in bytes */
     struct wire_scan scan;
-    struct nm_arena *arena; /* contains the header */
-    struct wire_header header;
+    uint64_t seq; /* from the header of the call */
+    char *name;   /* of the method, from the header; NULL before the first one */
     const struct rpc_method *method;
     struct call *call;
     struct rpc_stream_call *stream;
@@ -64,7 +64,7 @@ static void serve_free_if_done(struct serve *v)
     nm_buf_clear(&v->in);
     serve_count_input(v);
     nm_list_del(&v->item);
-    nm_arena_unref(v->arena);
+    free(v->name);
     nm_buf_done(&v->in);
     free(v);
 }
@@ -82,10 +82,10 @@ static void serve_process_input(struct serve *v);
 
 static void serve_send_answer(struct serve *v, const struct nm_error *e, const void *resp)
 {
+    _cleanup_(nm_arena_freep) struct nm_arena *a = e ? nm_arena_new() : NULL;
+    struct wire_header h = { v->seq, v->name, e ? wire_error_text(a, e) : "" };
     struct nm_buf out = { 0 };
-    struct wire_header h = v->header;
 
-    h.error = e ? wire_error_text(v->arena, e) : "";
     wire_header_write(&out, &h, true);
     if (e)
         nm_msgpack_put_map(&out, 0);
@@ -151,13 +151,12 @@ static void long_answer_send(void *arg)
 static void long_answer_start(struct serve *v, const void *resp)
 {
     struct long_answer *l = nm_alloc(sizeof *l);
-    struct wire_header h = v->header;
+    struct wire_header h = { v->seq, v->name, "" };
 
     l->server = v->session->server;
     l->v = v;
     l->method = v->method;
     l->resp = nm_ref_(resp);
-    h.error = "";
     wire_header_write(&l->out, &h, true);
     l->work =
         (struct nm_work){ .run = long_answer_encode, .done = long_answer_send, .arg = l };
@@ -233,9 +232,9 @@ static bool serve_find_method(struct serve *v)
     struct nm_error e = { 0 };
     struct rpc_peer peer = wire_session_get_peer(v->session);
 
-    v->method = rpc_method_find(v->header.method, v->session->dialled);
+    v->method = rpc_method_find(v->name, v->session->dialled);
     if (!v->method || v->method->mode == RPC_STREAM) {
-        serve_refuse_method(v, v->header.method);
+        serve_refuse_method(v, v->name);
         return false;
     }
     if (!v->session->dialled && !peer_may_call(v->method, &peer))
@@ -291,10 +290,9 @@ static void serve_stream_ack(struct serve *v, const char *error)
 
 static bool serve_stream_on_header(struct serve *v)
 {
-    v->method = rpc_method_find(v->header.method, v->session->dialled);
+    v->method = rpc_method_find(v->name, v->session->dialled);
     if (!v->method || v->method->mode != RPC_STREAM) {
-        char *text =
-            nm_arena_printf(v->arena, "Unknown rpc method: \"%s\"", v->header.method);
+        _cleanup_free_ char *text = nm_asprintf("Unknown rpc method: \"%s\"", v->name);
 
         serve_stream_ack(v, text);
         return false;
@@ -433,15 +431,26 @@ static void serve_start_large(struct serve *v)
 }
 
 /* ---- input ------------------------------------------------------------------------- */
+static bool serve_read_header(struct serve *v, const uint8_t *p, size_t n)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *a = nm_arena_new();
+    struct wire_header h;
+
+    if (wire_header_read(p, n, a, &h) < 0)
+        return false;
+    free(v->name);
+    v->name = nm_strdup(h.method);
+    v->seq = h.seq;
+    return true;
+}
+
 /* Processes a complete value of n bytes. Returns false if the channel must end. */
 static bool serve_on_value(struct serve *v, const uint8_t *p, size_t n)
 {
     switch (v->state) {
     case AT_HEADER:
     case AT_STREAM_HEADER:
-        nm_arena_unref(v->arena);
-        v->arena = nm_arena_new();
-        if (wire_header_read(p, n, v->arena, &v->header) < 0)
+        if (!serve_read_header(v, p, n))
             return false;
         if (v->state == AT_STREAM_HEADER)
             return serve_stream_on_header(v);
@@ -527,6 +536,8 @@ static void serve_process_input(struct serve *v)
         }
         serve_consume_input(v, v->scan.scanned);
     }
+    if (!v->in.n) /* A blocking query needs no buffer while it waits. */
+        nm_buf_done(&v->in);
     if (v->in.n > (v->busy ? PIPELINED_MAX : NM_RPC_BODY_MAX) || !serve_count_input(v)) {
         serve_abort(v);
         return;

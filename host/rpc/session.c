@@ -12,6 +12,8 @@
 /* ---- nodes ------------------------------------------------------------------------- */
 struct node_link {
     struct wire_session *session; /* NULL: this process */
+    struct nm_list item;          /* in session->nodes */
+    char id[];
 };
 
 void rpc_nodes_set(struct rpc_server *s, const char *node_id,
@@ -20,21 +22,25 @@ void rpc_nodes_set(struct rpc_server *s, const char *node_id,
     struct node_link *l = nm_map_get(s->nodes, node_id);
 
     if (!l) {
-        l = nm_alloc(sizeof *l);
+        l = nm_alloc(sizeof *l + strlen(node_id) + 1);
+        strcpy(l->id, node_id);
         nm_map_put(s->nodes, node_id, l);
     }
     l->session = session;
+    nm_list_del(&l->item);
+    if (session)
+        nm_list_add(&session->nodes, &l->item);
 }
 
 void rpc_nodes_remove(struct rpc_server *s, struct wire_session *session)
 {
-    for (struct nm_map_iter i = { 0 }; nm_map_next(s->nodes, &i);) {
-        struct node_link *l = i.val;
+    NM_LIST_EACH_SAFE(i, &session->nodes)
+    {
+        struct node_link *l = NM_CONTAINER(i, struct node_link, item);
 
-        if (l->session == session) {
-            nm_map_del(s->nodes, i.key);
-            free(l);
-        }
+        nm_list_del(&l->item);
+        nm_map_del(s->nodes, l->id);
+        free(l);
     }
 }
 
@@ -91,6 +97,7 @@ session_new(struct net_loop *l, struct net_conn *c, struct rpc_server *server,
     s->arg = arg;
     snprintf(s->peer, sizeof s->peer, "%s", net_peer(c));
     nm_list_init(&s->serving);
+    nm_list_init(&s->nodes);
     return s;
 }
 

@@ -77,6 +77,7 @@ struct wire_session {
         /* set if the other side is a server of another region, else "" */
         region[LINK_REGION_MAX];
     struct nm_list serving; /* list of struct serve */
+    struct nm_list nodes;   /* the nodes that use it (session.c) */
     void (*closed)(struct wire_session *s, void *arg);
     void *arg;
 };

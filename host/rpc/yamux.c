@@ -18,6 +18,7 @@ enum { T_DATA, T_WINDOW, T_PING, T_GOAWAY };
 enum { F_SYN = 1, F_ACK = 2, F_FIN = 4, F_RST = 8 };
 
 #define HEADER 12
+#define JOINED_MAX 4096 /* bytes of a body that are copied behind their header */
 #define PING_EVERY (30 * NM_SECOND)
 
 struct ystream {
@@ -65,14 +66,22 @@ static uint32_t yamux_get_u32(const uint8_t *p)
 static void yamux_send_frame(struct yamux *y, int type, int flags, uint32_t id,
                              uint32_t length, const void *p)
 {
-    uint8_t h[HEADER] = { 0, (uint8_t)type, 0, (uint8_t)flags };
+    uint8_t frame[HEADER + JOINED_MAX];
+    size_t joined = p && length <= JOINED_MAX ? length : 0;
 
     if (y->closing)
         return;
-    yamux_put_u32(h + 4, id);
-    yamux_put_u32(h + 8, length);
-    net_write(y->c, h, sizeof h);
-    if (p)
+    frame[0] = frame[2] = 0;
+    frame[1] = (uint8_t)type;
+    frame[3] = (uint8_t)flags;
+    yamux_put_u32(frame + 4, id);
+    yamux_put_u32(frame + 8, length);
+    /* Each write is a system call and a packet, which cost more than a short call. */
+    if (joined)
+        memcpy(frame + HEADER, p, joined);
+    net_write(y->c, frame, HEADER + joined);
+    nm_wipe(frame + HEADER, joined); /* the body can contain secrets */
+    if (p && !joined)
         net_write(y->c, p, length);
 }
 
@@ -242,6 +251,8 @@ static void ystream_on_data(struct ystream *s, const uint8_t *p, uint32_t n)
     if (s->local_ended)
         return;
     s->consumed += (uint32_t)(before - s->in.n);
+    if (!s->in.n) /* The stream of a blocking query has no more input for minutes. */
+        nm_buf_done(&s->in);
     /* The rest of a large message must fit although its first part is not processed yet.
      */
     if (s->in.n >= YAMUX_WINDOW / 2 && s->window_in < YAMUX_WINDOW / 2) {

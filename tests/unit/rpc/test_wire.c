@@ -292,6 +292,35 @@ static void server_can_call_a_node(void **state)
     assert_string_equal(w->error, "unknown task name");
 }
 
+static void handle_later(struct rpc_call *c, void *arg)
+{
+    ((struct world *)arg)->held = c;
+}
+
+/* A write continues after its caller has gone, for example when a leader was elected. */
+static void closed_session_has_no_nodes(void **state)
+{
+    struct world *w = *state;
+
+    rpc_handle(w->server, RPC_node_update_status, handle_later, w);
+    rpc_call(w->caller, RPC_node_register, NM_NEW(w->a, nm_node_register_request), on_any,
+             w);
+    net_loop_run(w->l);
+    rpc_call(w->caller, RPC_node_update_status,
+             NM_NEW(w->a, nm_node_update_status_request), on_any, w);
+    while (!w->held)
+        net_loop_run_once(w->l);
+    assert_true(rpc_node_known(w->server, "node-1"));
+    rpc_server_close(w->server);
+    while (rpc_node_known(w->server, "node-1"))
+        net_loop_run_once(w->l);
+    rpc_conn_set_node(w->held, "node-2");
+    assert_false(rpc_node_known(w->server, "node-2"));
+    rpc_reply(nm_take(&w->held));
+    while (!*w->error)
+        net_loop_run_once(w->l);
+}
+
 /* ---- handwritten messages ---------------------------------------------------------- */
 struct raw {
     struct world *w;
@@ -565,6 +594,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(response_can_exceed_the_window, setup, teardown),
         cmocka_unit_test_setup_teardown(cancel_reaches_the_handler, setup, teardown),
         cmocka_unit_test_setup_teardown(server_can_call_a_node, setup, teardown),
+        cmocka_unit_test_setup_teardown(closed_session_has_no_nodes, setup, teardown),
         cmocka_unit_test_setup_teardown(request_can_arrive_byte_by_byte, setup, teardown),
         cmocka_unit_test_setup_teardown(response_follows_the_end_of_the_request, setup,
                                         teardown),
