@@ -61,6 +61,8 @@ struct srv_who {
     /* allocation of the workload; set together with claims */
     const struct nm_alloc *alloc;
     const struct nm_node *node; /* the node that calls, or NULL */
+    /* Unix time in seconds after which the node needs a new identity; 0: never */
+    int64_t renew_after_s;
     bool anonymous;
     uint64_t index; /* state index at which `acl` was resolved */
 };
@@ -292,10 +294,9 @@ int srv_acl_token_complete(struct srv_call *c, struct nm_acl_token *t, uint32_t 
  * deleted roles. */
 struct nm_acl_token *srv_acl_token_view(struct srv_call *c, const struct nm_acl_token *t);
 int srv_denied(struct nm_error *e);
-/* Returns the node to which a token belongs, or NULL. Works without access control, too.
- */
-const struct nm_node *srv_node_by_token(struct server *s, const char *token,
-                                        struct nm_arena *a);
+/* Returns the identity of the node to which a token belongs; its `node` is NULL if there
+ * is none. Works without access control, too. */
+struct srv_who srv_resolve_node(struct server *s, const char *token, struct nm_arena *a);
 
 /* Returns true if all servers know the log entries of the authority and of intentions.
  * Otherwise fails the call. (rpc_authority.c) */

@@ -218,13 +218,24 @@ static int who_resolve_secret(struct server *s, const char *secret, struct nm_ar
     return 0;
 }
 
+/* Returns the time after two thirds of the lifetime of a token, or 0 if it has no end. */
+static int64_t claims_get_renewal_time(const struct nm_value *claims)
+{
+    int64_t iat = nm_value_get_int(claims, "iat", 0);
+    int64_t exp = nm_value_get_int(claims, "exp", 0);
+
+    return exp ? iat + (exp - iat) * 2 / 3 : 0;
+}
+
 static int who_resolve_jwt(struct server *s, const char *token, struct nm_arena *a,
                            struct srv_who *ret, struct nm_error *e)
 {
+    /* Each node has a blocking query, which must not keep its claims. */
+    _cleanup_(nm_arena_freep) struct nm_arena *claims_arena = nm_arena_new();
     struct nm_value *claims;
     const char *node;
 
-    if (keyring_verify(server_keyring(s), token, a, &claims, e) < 0) {
+    if (keyring_verify(server_keyring(s), token, claims_arena, &claims, e) < 0) {
         e->http = 500;
         return e->code;
     }
@@ -234,8 +245,10 @@ static int who_resolve_jwt(struct server *s, const char *token, struct nm_arena 
         if (!ret->node)
             return srv_denied(e);
         nm_arena_keep(a, nm_arena_of(ret->node));
+        ret->renew_after_s = claims_get_renewal_time(claims);
         return 0;
     }
+    nm_arena_keep(a, claims_arena);
     ret->claims = claims;
     ret->alloc =
         store_alloc(server_store(s), nm_value_get_str(claims, "nomad_allocation_id", ""));
@@ -247,18 +260,18 @@ static int who_resolve_jwt(struct server *s, const char *token, struct nm_arena 
     return 0;
 }
 
-const struct nm_node *srv_node_by_token(struct server *s, const char *token,
-                                        struct nm_arena *a)
+struct srv_who srv_resolve_node(struct server *s, const char *token, struct nm_arena *a)
 {
     struct srv_who caller = { 0 };
 
     if (nm_is_uuid(token))
         caller.node = store_node_by_secret(server_store(s), token);
     else if (!nm_empty(token) && who_resolve_jwt(s, token, a, &caller, NM_UNREAD) < 0)
-        return NULL;
-    if (caller.node)
-        nm_arena_keep(a, nm_arena_of(caller.node));
-    return caller.node;
+        return (struct srv_who){ 0 };
+    if (!caller.node) /* for example the identity of a workload */
+        return (struct srv_who){ 0 };
+    nm_arena_keep(a, nm_arena_of(caller.node));
+    return caller;
 }
 
 int srv_resolve_token(struct server *s, const char *token, struct nm_arena *a,

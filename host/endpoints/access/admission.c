@@ -37,7 +37,7 @@ static int admission_check_region(struct server *s, const struct rpc_envelope *e
 static bool token_is_of_node(struct server *s, const char *token)
 {
     struct nm_arena *a = nm_arena_new();
-    bool known = srv_node_by_token(s, token, a) != NULL;
+    bool known = srv_resolve_node(s, token, a).node != NULL;
 
     nm_arena_unref(a);
     return known;

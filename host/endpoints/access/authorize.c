@@ -487,11 +487,10 @@ static int node_authorize_request(const struct srv_call *c, const struct nm_node
 
 static int node_authorize_call(struct srv_call *c, struct nm_error *e)
 {
-    const struct nm_node *n = srv_node_by_token(c->s, call_get_token(c), c->a);
-
-    c->caller = (struct srv_who){ .node = n, .acl = acl_management };
-    if (n)
-        return node_authorize_request(c, n, e);
+    c->caller = srv_resolve_node(c->s, call_get_token(c), c->a);
+    c->caller.acl = acl_management;
+    if (c->caller.node)
+        return node_authorize_request(c, c->caller.node, e);
     /* The first registration has no identity yet, and a late one an expired identity.
      * rpc_node.c checks both. */
     return c->rpc->method->id == RPC_node_register ? 0 : srv_denied(e);

@@ -365,19 +365,11 @@ static const char *node_get_next_status(const struct store *s, const struct nm_n
     return expected;
 }
 
-/* Returns true after two thirds of the token's lifetime. */
+/* Returns true if the node has used its secret, or an identity that is old. */
 static bool node_identity_needs_renewal(struct srv_call *c)
 {
-    struct nm_value *claims;
-    struct nm_error e = { 0 };
-    int64_t iat, exp;
-
-    if (nm_empty(c->w->auth_token) || nm_is_uuid(c->w->auth_token) ||
-        keyring_verify(server_keyring(c->s), c->w->auth_token, c->a, &claims, &e) < 0)
-        return nm_is_uuid(c->w->auth_token);
-    iat = nm_value_get_int(claims, "iat", 0);
-    exp = nm_value_get_int(claims, "exp", 0);
-    return exp && srv_now(c) / NM_SECOND > iat + (exp - iat) * 2 / 3;
+    return nm_is_uuid(c->w->auth_token) ||
+           (c->caller.renew_after_s && srv_now(c) / NM_SECOND > c->caller.renew_after_s);
 }
 
 static void node_on_services_deleted(struct srv_call *c, uint64_t index,
