@@ -36,9 +36,9 @@ struct net_loop {
     uv_idle_t timers_due;
     uv_check_t after_input; /* runs the due timers after the loop has read its input */
     uv_prepare_t before_wait;
-    /* calls for the next iteration */
+    /* calls for the next iteration; those before defer_first have run */
     struct deferred *defer;
-    size_t defer_n, defer_cap;
+    size_t defer_first, defer_n, defer_cap;
     uv_idle_t idle;
     /* active while memory is to be freed, so that the loop does not wait */
     uv_idle_t heap_pending;

@@ -6,8 +6,8 @@
  * of these timers.
  *
  * [I1] heap[i]->impl[0] is i for every armed timer.
- * [I2] A deferred call runs in a later iteration: each iteration runs the calls that were
- *      queued when it began.
+ * [I2] A deferred call runs in a later iteration, in the order of the queue. An iteration
+ *      runs the calls that were queued when it began; if they are many, only the first.
  * [I3] Unlike in libuv, input is processed before timers. If an iteration is late, a
  *      message that arrived in time is therefore processed before a timeout declares its
  *      sender dead. If many timers are due at once, they take several iterations, with
@@ -20,6 +20,12 @@
 
 /* time for timers in one iteration; the last one may exceed it */
 #define TIMERS_NS NM_MILLISECOND
+/* An iteration runs DEFERRED_MIN deferred calls, and more until DEFERRED_NS are over. */
+#define DEFERRED_MIN 16
+#define DEFERRED_NS (NM_MILLISECOND / 2)
+/* No more calls are left for later, so that a flood of requests cannot fill the memory.
+ */
+#define DEFERRED_LEFT_MAX 16384
 
 static struct net_loop *env_get_loop(struct nm_env *e)
 {
@@ -158,14 +164,24 @@ static void loop_timer_cancel(struct nm_env *e, struct nm_timer *t)
 static void loop_run_deferred(uv_idle_t *h)
 {
     struct net_loop *l = h->data;
-    size_t n = l->defer_n;
-    struct deferred *batch = nm_alloc(n * sizeof *batch);
+    size_t queued = l->defer_n, first = l->defer_first;
+    size_t least = first + DEFERRED_MIN; /* position up to which all calls run */
+    int64_t began = queued > least ? nm_mono_ns() : 0;
 
-    memcpy(batch, l->defer, n * sizeof *batch);
-    l->defer_n = 0;
-    for (size_t i = 0; i < n; i++)
-        batch[i].fn(batch[i].arg);
-    free(batch);
+    if (queued > least + DEFERRED_LEFT_MAX)
+        least = queued - DEFERRED_LEFT_MAX;
+    while (l->defer_first < queued &&
+           (l->defer_first < least || nm_mono_ns() - began < DEFERRED_NS)) {
+        struct deferred call = l->defer[l->defer_first++];
+
+        call.fn(call.arg);
+    }
+    /* Move at most as many calls as have run: linear time for any length. */
+    if (l->defer_first >= l->defer_n - l->defer_first) {
+        l->defer_n -= l->defer_first;
+        memmove(l->defer, l->defer + l->defer_first, l->defer_n * sizeof *l->defer);
+        l->defer_first = 0;
+    }
     if (!l->defer_n)
         uv_idle_stop(&l->idle);
 }

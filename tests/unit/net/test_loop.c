@@ -45,6 +45,32 @@ static void timers_run_in_order(void **state)
     net_loop_free(l);
 }
 
+static uintptr_t calls_made;
+
+static void slow_call_run(void *arg)
+{
+    assert_int_equal((uintptr_t)arg, calls_made++);
+    usleep(50);
+}
+
+static void many_deferred_calls_take_several_iterations(void **state)
+{
+    struct net_loop *l = net_loop_new();
+    struct nm_env *env = net_loop_env(l);
+    uintptr_t queued = 0;
+
+    (void)state;
+    while (queued < 300)
+        env->defer(env, slow_call_run, (void *)queued++);
+    net_loop_run_once(l);
+    assert_in_range(calls_made, 1, 100);
+    while (queued < 400) /* These follow the calls that still wait. */
+        env->defer(env, slow_call_run, (void *)queued++);
+    while (calls_made < queued)
+        net_loop_run_once(l);
+    net_loop_free(l);
+}
+
 struct job {
     struct nm_work w;
     struct net_loop *l;
@@ -195,6 +221,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(timers_run_in_order),
+        cmocka_unit_test(many_deferred_calls_take_several_iterations),
         cmocka_unit_test(work_runs_and_files_are_written),
         cmocka_unit_test(read_only_environment_changes_no_file),
         cmocka_unit_test(socket_in_use_is_not_replaced),
