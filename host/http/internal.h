@@ -16,6 +16,9 @@ typedef http_parser parser_t;
 
 struct route {
     struct route *next;
+    /* The first 8 bytes of the pattern, and the bits of those that precede its first
+     * parameter. One comparison rules out most routes. */
+    uint64_t head, head_mask;
     const char *method;
     char *pattern;
     /* number of characters outside of parameters; the route with the most is used */

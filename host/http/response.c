@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Functions with which a handler reads its request and sends the response. */
 #include "base/clock.h"
+#include "base/text/decimal.h"
 #include "http/internal.h"
 #include "model/model.h"
 
@@ -10,6 +11,7 @@
 
 /* bodies of at least this size are sent without a copy */
 #define BODY_NO_COPY_MIN (64u << 10)
+#define HEADERS_USUAL 400        /* bytes; more than the headers of most responses have */
 #define COMPRESS_MAX (16u << 20) /* larger responses are streamed by their routes */
 
 void request_free(struct http_request *r)
@@ -172,23 +174,36 @@ static const char *date_header(void)
     return text;
 }
 
+static void header_write(struct nm_buf *out, const char *name, const char *value)
+{
+    nm_buf_puts(out, name);
+    nm_buf_put(out, ": ", 2);
+    nm_buf_puts(out, value);
+    nm_buf_put(out, "\r\n", 2);
+}
+
 static void response_write_headers(struct http_request *r, struct nm_buf *out, int status,
                                    const char *type)
 {
     bool stays = r->keep_alive && !r->body_unread;
 
-    nm_buf_printf(out, "HTTP/1.%d %d %s\r\n", !r->is_http10, status, status_text(status));
+    nm_buf_reserve(out, HEADERS_USUAL);
+    nm_buf_puts(out, r->is_http10 ? "HTTP/1.0 " : "HTTP/1.1 ");
+    nm_buf_put_int(out, status);
+    nm_buf_putc(out, ' ');
+    nm_buf_puts(out, status_text(status));
+    nm_buf_puts(out, "\r\n");
     if ((r->route || r->body_unread) && !r->omit_headers)
         for (const char *const *h = r->server->o.headers; h && h[0]; h += 2)
-            nm_buf_printf(out, "%s: %s\r\n", h[0], h[1]);
+            header_write(out, h[0], h[1]);
     nm_buf_puts(out, "Vary: Accept-Encoding\r\n");
     if (type)
-        nm_buf_printf(out, "Content-Type: %s\r\n", type);
+        header_write(out, "Content-Type", type);
     for (size_t i = 0; i < r->answer_n; i++)
-        nm_buf_printf(out, "%s: %s\r\n", r->answer[i].name, r->answer[i].value);
+        header_write(out, r->answer[i].name, r->answer[i].value);
     if (stays == r->is_http10) /* the default of the version is different */
-        nm_buf_printf(out, "Connection: %s\r\n", r->is_http10 ? "keep-alive" : "close");
-    nm_buf_printf(out, "Date: %s\r\n", date_header());
+        header_write(out, "Connection", r->is_http10 ? "keep-alive" : "close");
+    header_write(out, "Date", date_header());
 }
 
 /* Returns "gzip" or "deflate", whichever the client lists first without q=0; NULL: no
@@ -264,8 +279,11 @@ void answer_send(struct http_request *r, int status, const char *type, const voi
     if (how)
         http_set_header(r, "Content-Encoding", how);
     response_write_headers(r, &out, status, type);
-    if (status != 204 && status != 304 && status != 101)
-        nm_buf_printf(&out, "Content-Length: %zu\r\n", n);
+    if (status != 204 && status != 304 && status != 101) {
+        nm_buf_puts(&out, "Content-Length: ");
+        nm_buf_put_uint(&out, n);
+        nm_buf_puts(&out, "\r\n");
+    }
     nm_buf_puts(&out, "\r\n");
     if (!r->head && n < BODY_NO_COPY_MIN)
         nm_buf_put(&out, p, n);

@@ -78,6 +78,15 @@ static bool route_match(struct http_request *r, const char *pattern, const char 
     return false;
 }
 
+/* Returns the first 8 bytes of a text of n bytes as a number; missing bytes are 0. */
+static uint64_t text_get_head(const char *text, size_t n)
+{
+    uint64_t head = 0;
+
+    memcpy(&head, text, NM_MIN(n, sizeof head));
+    return head;
+}
+
 void http_route(struct http_server *s, const char *method, const char *pattern,
                 http_handler *fn, void *arg)
 {
@@ -100,6 +109,8 @@ void http_route_with(struct http_server *s, const char *method, const char *patt
     r->fn = fn;
     r->arg = arg;
     r->data = data;
+    r->head = text_get_head(pattern, strcspn(pattern, ":"));
+    memset(&r->head_mask, 0xff, NM_MIN(strcspn(pattern, ":"), sizeof r->head_mask));
     for (const char *p = pattern; *p; p++) {
         param = *p == ':' || (param && *p != '/');
         r->literal += !param;
@@ -179,6 +190,7 @@ static bool path_lacks_slash(const struct http_request *r)
 bool http_dispatch(struct http_request *r)
 {
     const struct route *t = r->server->routes;
+    uint64_t head = text_get_head(r->path, strlen(r->path));
     char *clean;
 
     if (!strcmp(r->path, "*") && !strcmp(r->method, "OPTIONS")) {
@@ -195,7 +207,7 @@ bool http_dispatch(struct http_request *r)
     }
     for (; t; t = t->next) {
         r->params_n = 0;
-        if (route_match(r, t->pattern, r->path, 0))
+        if ((head & t->head_mask) == t->head && route_match(r, t->pattern, r->path, 0))
             break;
     }
     if (!t && path_lacks_slash(r)) {

@@ -136,39 +136,62 @@ static void text_over(void *arg)
     free(t);
 }
 
-/* Returns the list that the answer consists of, or NULL.  Blocking queries that wait for
- * the same list get the same memory (endpoints/query.c). */
-static const nm_list *answer_list(const struct route_call *c, const void *resp)
+/* Returns the address of data that other requests probably get too, or NULL. Sets *ret_n
+ * to the number of its rows.
+ *
+ * Blocking queries that wait for the same list get the same memory (endpoints/query.c).
+ * Jobs, evaluations and deployments are returned as they are stored, unless they come
+ * from another process. Sharing the text of such an object costs more than it saves if
+ * only one request reads it, so it is shared from the second request in a row. */
+static const void *answer_get_shared(const struct route_call *c, const void *resp,
+                                     uint32_t *ret_n)
 {
-    const char *part = nm_s(c->row->answer), *index = http_query(c->r, "index");
+    static uintptr_t previous; /* only compared: the object may have been freed */
+    const char *part = nm_s(c->row->answer);
     const struct nomad_field *f;
-    const nm_list *l;
+    const void *member, *object;
+    bool is_repeated;
     uint32_t i;
 
-    if (!*part || nm_empty(index) || !strcmp(index, "0"))
+    if (!*part)
         return NULL;
     f = route_field(c->method->resp, part, strlen(part), &i);
-    l = f->kind == NM_K_LIST ? (const void *)((const char *)resp + f->offset) : NULL;
-    return l && l->n ? l : NULL;
+    member = (const char *)resp + f->offset;
+    if (f->kind == NM_K_LIST) {
+        const char *index = http_query(c->r, "index");
+        const nm_list *l = member;
+
+        *ret_n = l->n;
+        return l->n && !nm_empty(index) && strcmp(index, "0") ? l->v : NULL;
+    }
+    if (f->kind != NM_K_BLOCK || (f->sub != &nm_job_schema && f->sub != &nm_eval_schema &&
+                                  f->sub != &nm_deployment_schema))
+        return NULL;
+    object = *(void *const *)member;
+    if (!object || nm_arena_of(object) == nm_arena_of(resp))
+        return NULL;
+    is_repeated = (uintptr_t)object == previous;
+    previous = (uintptr_t)object;
+    return is_repeated ? object : NULL;
 }
 
 void route_answer(struct route_call *c, const void *resp)
 {
-    const nm_list *l = answer_list(c, resp);
+    uint32_t rows = 0;
+    const void *shared = answer_get_shared(c, resp, &rows);
     bool brief = object_count_rows(c->method->resp, resp, 1) < MANY;
     struct nm_buf out = { 0 };
 
-    if (!brief || l) {
+    if (!brief || shared) {
         struct answer_text *t = nm_alloc(sizeof *t);
         char key[64];
 
         *t = (struct answer_text){ c->row, c->method, nm_ref_(resp) };
-        if (!l) {
+        if (!shared) {
             http_reply_async(c->r, text_put, text_over, t);
             return;
         }
-        snprintf(key, sizeof key, "%p %p %u", (const void *)c->row, (const void *)l->v,
-                 l->n);
+        snprintf(key, sizeof key, "%p %p %u", (const void *)c->row, shared, rows);
         http_reply_shared(c->r, key, brief, text_put, text_over, t);
     } else if (answer_write(c->row, c->method, resp, &out)) {
         route_reply_json(c->r, &out);

@@ -180,20 +180,29 @@ static void metrics_start_interval(struct metrics *m)
     m->now.start = now;
 }
 
+/* Appends n bytes, or as many as fit, to the text of `length` bytes in a buffer of `size`
+ * bytes. Returns the new length. Each request records several metrics, for which
+ * snprintf() is too slow. */
+static size_t text_append(char *text, size_t size, size_t length, const char *more,
+                          size_t n)
+{
+    n = NM_MIN(n, size - 1 - length);
+    memcpy(text + length, more, n);
+    text[length + n] = '\0';
+    return length + n;
+}
+
 /* Writes the key of an entry, for example "3nomad.x;label=value". Long keys are
  * truncated, and then two metrics can share an entry. */
 static void entry_make_key(char *key, size_t size, enum nm_metric_type type,
                            const char *name, const char *const *labels)
 {
-    size_t n = (size_t)snprintf(key, size, "%d%s", type, name);
+    size_t n = text_append(key, size, 0, &(char){ (char)('0' + type) }, 1);
 
-    for (size_t i = 0; labels && labels[i] && n < size - 1; i++) {
-        size_t len = NM_MIN(strlen(labels[i]), size - 2 - n);
-
-        key[n++] = i % 2 ? '=' : ';';
-        memcpy(key + n, labels[i], len);
-        n += len;
-        key[n] = '\0';
+    n = text_append(key, size, n, name, strlen(name));
+    for (size_t i = 0; labels && labels[i]; i++) {
+        n = text_append(key, size, n, i % 2 ? "=" : ";", 1);
+        n = text_append(key, size, n, labels[i], strlen(labels[i]));
     }
 }
 
@@ -257,14 +266,18 @@ void metrics_record(int metric, const char *part, const char *const *labels, dou
                     void *arg)
 {
     const struct nm_metric_row *row = nm_metric_row((enum nm_metric)metric);
-    size_t n = strcspn(row->name, "*");
+    size_t n = strcspn(row->name, "*"), length;
     struct metrics *m = arg;
     struct entry *e;
     char name[160];
 
     assert(!row->name[n] == !part);
-    snprintf(name, sizeof name, "%.*s%s%s", (int)n, row->name, nm_s(part),
-             part ? row->name + n + 1 : "");
+    length = text_append(name, sizeof name, 0, row->name, n);
+    if (part) {
+        length = text_append(name, sizeof name, length, part, strlen(part));
+        text_append(name, sizeof name, length, row->name + n + 1,
+                    strlen(row->name + n + 1));
+    }
     e = metrics_get_entry(m, row->type, name, labels);
     if (!e)
         return;
