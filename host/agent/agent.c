@@ -357,7 +357,7 @@ void agent_stop(struct agent *ag, bool leave, int exit_code)
     seeking_free(nm_take(&ag->seeking));
     backup_stop(ag);
     external_keys_stop(ag);
-    env_timer_cancel(ag->env, &ag->collect);
+    collect_stop(ag);
     if (!agent_drains_on_stop(ag, &ns) ||
         ns) /* a drain without a deadline has no time limit */
         env_timer(ag->env, &ag->deadline, agent_get_stop_timeout(ag),

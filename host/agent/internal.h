@@ -129,6 +129,7 @@ void metrics_set(struct metrics *m, bool scraped, struct nm_arena *a,
 struct client_metrics_wish metrics_get_client_options(const struct nm_agent_telemetry *t);
 struct agent;
 void collect_start(struct agent *ag);
+void collect_stop(struct agent *ag);
 /* Task groups whose numbers are reported: seven entries each, of the 20000 that metrics.c
  * stores. */
 #define SUMMARY_GROUPS_MAX 2000
@@ -181,6 +182,7 @@ struct agent {
     struct cert_watch *cert_watch; /* NULL without TLS (cert_store.c) */
     struct backup *backup;         /* periodic snapshots (backup.c), or NULL */
     struct nm_timer collect;
+    struct collector *collector; /* results that collect.c keeps for later intervals */
     struct trim trim;
     bool summaries_cut; /* the warning about SUMMARY_GROUPS_MAX was logged */
     int64_t collect_due, started_ns;

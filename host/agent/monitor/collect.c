@@ -11,9 +11,35 @@
 #include <dirent.h>
 #include <malloc.h>
 #include <sys/resource.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #define TRIM_PAD (1u << 20) /* free bytes that the end of the heap keeps */
+#define CENSUS_ROWS 1024u   /* rows that are counted in one loop iteration */
+/* mallinfo2() visits each free piece of the heap. For so many of them, the next call is
+ * one interval later, up to HEAP_SKIP_MAX intervals. */
+#define HEAP_PIECES 5000u
+#define HEAP_SKIP_MAX 60u
+#define STATUSES 3
+
+/* The number of jobs or nodes with each status. A table is counted again only after it
+ * has changed, and in several loop iterations if it is large. */
+struct census {
+    struct agent *ag;
+    enum store_table table;
+    uint64_t index; /* of the table when the last count began */
+    struct store_iter it;
+    struct nm_timer more; /* armed while `it` is in use */
+    double counting[STATUSES], result[STATUSES];
+};
+
+struct collector {
+    struct census jobs, nodes;
+    struct mallinfo2 heap;
+    size_t heap_skips; /* intervals until `heap` is measured again */
+};
+
+static const char *const job_statuses[STATUSES] = { "pending", "running", "dead" };
 
 static void metric_record(struct agent *ag, enum nm_metric m, double v)
 {
@@ -110,24 +136,61 @@ static void raft_measure_stat(const char *name, const char *value, void *arg)
             metric_record(arg, shown[i].metric, v);
 }
 
+static void census_continue(void *arg)
+{
+    struct census *c = arg;
+
+    for (size_t n = 0; n < CENSUS_ROWS; n++) {
+        const void *row = store_next(&c->it);
+
+        if (!row) {
+            store_iter_release(&c->it);
+            memcpy(c->result, c->counting, sizeof c->result);
+            return;
+        }
+        if (c->table == STORE_NODES)
+            c->counting[0] += nm_streq(((const struct nm_node *)row)->status, "ready");
+        for (size_t i = 0; c->table == STORE_JOBS && i < STATUSES; i++)
+            c->counting[i] +=
+                nm_streq(((const struct nm_job *)row)->status, job_statuses[i]);
+    }
+    env_timer(c->ag->env, &c->more, 0, census_continue, c);
+}
+
+/* Returns the latest result. That of a large table is from an earlier interval. */
+static const double *census_update(struct census *c)
+{
+    const struct store *s = server_store(c->ag->server);
+
+    if (!c->more.armed && c->index != store_index(s, c->table)) {
+        c->index = store_index(s, c->table);
+        c->it =
+            c->table == STORE_NODES ? store_nodes(s, NULL) : store_jobs(s, NULL, NULL);
+        store_iter_hold(&c->it);
+        memset(c->counting, 0, sizeof c->counting);
+        census_continue(c);
+    }
+    return c->result;
+}
+
+static void census_stop(struct census *c)
+{
+    if (c->more.armed)
+        store_iter_release(&c->it);
+    env_timer_cancel(c->ag->env, &c->more);
+}
+
 static void state_measure(struct agent *ag)
 {
-    static const char *const status[] = { "pending", "running", "dead" };
     const struct store *s = server_store(ag->server);
-    double jobs[NM_COUNT(status)] = { 0 }, ready = 0;
+    const double *jobs = census_update(&ag->collector->jobs);
     _cleanup_(nm_arena_freep) struct nm_arena *a = nm_arena_new();
-    struct store_iter it = store_jobs(s, NULL, NULL);
+    struct store_iter it;
     const void *row;
 
-    while ((row = store_next(&it)))
-        for (size_t i = 0; i < NM_COUNT(status); i++)
-            jobs[i] += !strcmp(((const struct nm_job *)row)->status, status[i]);
-    for (size_t i = 0; i < NM_COUNT(status); i++)
-        env_measure(ag->env, NM_M_JOB_STATUS, status[i], NULL, jobs[i]);
-    it = store_nodes(s, NULL);
-    while ((row = store_next(&it)))
-        ready += !strcmp(((const struct nm_node *)row)->status, "ready");
-    metric_record(ag, NM_M_HEARTBEAT_ACTIVE, ready);
+    for (size_t i = 0; i < STATUSES; i++)
+        env_measure(ag->env, NM_M_JOB_STATUS, job_statuses[i], NULL, jobs[i]);
+    metric_record(ag, NM_M_HEARTBEAT_ACTIVE, census_update(&ag->collector->nodes)[0]);
     if (!summaries_measure(ag->env, store_summaries(s, NULL, NULL),
                            ag->cfg->telemetry->disable_dispatched_job_summary_metrics) &&
         !ag->summaries_cut) {
@@ -159,6 +222,28 @@ static size_t dir_count_entries(const char *path)
     return n > 2 ? n - 2 : 0; /* "." and ".." */
 }
 
+/* Returns the number of open files. Since Linux 6.2 it is the size of the folder; reading
+ * the folder takes 2 microseconds for each connection. */
+static size_t process_count_files(void)
+{
+    struct stat st;
+
+    if (stat("/proc/self/fd", &st) == 0 && st.st_size > 0)
+        return (size_t)st.st_size;
+    return dir_count_entries("/proc/self/fd");
+}
+
+static struct mallinfo2 heap_measure(struct collector *c)
+{
+    if (c->heap_skips) {
+        c->heap_skips--;
+    } else {
+        c->heap = mallinfo2();
+        c->heap_skips = NM_MIN(c->heap.ordblks / HEAP_PIECES, HEAP_SKIP_MAX);
+    }
+    return c->heap;
+}
+
 /* Returns free memory to the system when the agent is idle. */
 static void memory_trim(struct agent *ag, size_t free_bytes, const struct rusage *u)
 {
@@ -171,14 +256,15 @@ static void memory_trim(struct agent *ag, size_t free_bytes, const struct rusage
     if (!trim_is_due(&ag->trim, free_bytes, cpu_ns, began))
         return;
     malloc_trim(TRIM_PAD);
-    ag->trim.free_least = mallinfo2().fordblks;
+    ag->collector->heap_skips = 0;
+    ag->trim.free_least = heap_measure(ag->collector).fordblks;
     nm_duration_text(env_mono(ag->env) - began, took);
     log_debug("agent", "free memory was returned to the system", "duration", took, NULL);
 }
 
 static void process_measure(struct agent *ag)
 {
-    struct mallinfo2 mi = mallinfo2();
+    struct mallinfo2 mi = heap_measure(ag->collector);
     struct rlimit files;
     struct rusage u;
     unsigned long long size = 0, resident = 0;
@@ -196,7 +282,7 @@ static void process_measure(struct agent *ag)
     metric_record(ag, NM_M_RUNTIME_FREE, (double)mi.ordblks);
     metric_record(ag, NM_M_RUNTIME_SYS, (double)mi.arena + (double)mi.hblkhd);
     metric_record(ag, NM_M_RUNTIME_THREADS, (double)dir_count_entries("/proc/self/task"));
-    metric_record(ag, NM_M_PROCESS_FILES, (double)dir_count_entries("/proc/self/fd"));
+    metric_record(ag, NM_M_PROCESS_FILES, (double)process_count_files());
     if (getrlimit(RLIMIT_NOFILE, &files) == 0)
         metric_record(ag, NM_M_PROCESS_FILES_MAX, (double)files.rlim_cur);
     metric_record(ag, NM_M_PROCESS_START, (double)ag->started_ns / 1e9);
@@ -253,7 +339,22 @@ void collect_start(struct agent *ag)
     if (nm_duration_parse(ag->cfg->telemetry->collection_interval, &every) < 0 ||
         every < NM_SECOND / 10)
         every = NM_SECOND;
+    if (!ag->collector) {
+        ag->collector = nm_alloc(sizeof *ag->collector);
+        ag->collector->jobs = (struct census){ .ag = ag, .table = STORE_JOBS };
+        ag->collector->nodes = (struct census){ .ag = ag, .table = STORE_NODES };
+    }
     ag->collect_push = (uint64_t)NM_MAX(10 * NM_SECOND / every, 1);
     ag->collect_due = env_mono(ag->env) + every;
     env_timer(ag->env, &ag->collect, every, collect_metrics, ag);
+}
+
+void collect_stop(struct agent *ag)
+{
+    env_timer_cancel(ag->env, &ag->collect);
+    if (!ag->collector)
+        return;
+    census_stop(&ag->collector->jobs);
+    census_stop(&ag->collector->nodes);
+    free(nm_take(&ag->collector));
 }

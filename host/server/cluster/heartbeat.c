@@ -21,6 +21,7 @@
 #include "base/logging/metric.h"
 
 #define STATUS_RETRY_NS (10 * NM_SECOND)
+#define NODES_AT_ONCE 512 /* nodes that a new leader visits in one loop iteration */
 #define PULSE NM_SECOND
 #define PULSE_SLACK (20 * NM_MILLISECOND) /* normal delay of a timer */
 
@@ -37,6 +38,9 @@ struct heartbeat {
     struct nm_timer pulse;
     int64_t deaf; /* total time in which this server did not run, in nanoseconds [H1] */
     struct nm_map *beats; /* struct beat by node ID */
+    /* Nodes that a new leader has not visited yet; in use while `visit` is armed. */
+    struct store_iter unvisited;
+    struct nm_timer visit;
     bool enabled;
 };
 
@@ -57,6 +61,11 @@ static void heartbeat_start_timer(struct heartbeat *h, const char *id, int64_t a
     env_timer(h->s->env, &b->timer, after_ns, heartbeat_on_expired, b);
 }
 
+static bool node_is_alive(const struct nm_node *n)
+{
+    return !nm_streq(n->status, "down") && !nm_streq(n->status, "disconnected");
+}
+
 /* Gives the failover TTL to all nodes that count as alive. */
 static void heartbeat_start_all_timers(struct heartbeat *h)
 {
@@ -65,7 +74,7 @@ static void heartbeat_start_all_timers(struct heartbeat *h)
     const struct nm_node *n;
 
     while ((n = store_next(&it)) != NULL)
-        if (!nm_streq(n->status, "down") && !nm_streq(n->status, "disconnected"))
+        if (node_is_alive(n))
             heartbeat_start_timer(h, n->id, s->o.failover_heartbeat_ttl_ns);
 }
 
@@ -201,18 +210,47 @@ void heartbeat_clear(struct server *s, const char *node_id)
 }
 
 /* ---- leadership -------------------------------------------------------------------- */
+/* Gives the failover TTL to the next nodes from which the new leader has no heartbeat. */
+static void heartbeat_visit_nodes(void *arg)
+{
+    struct heartbeat *h = arg;
+
+    for (size_t i = 0; i < NODES_AT_ONCE; i++) {
+        const struct nm_node *n = store_next(&h->unvisited);
+
+        if (!n) {
+            store_iter_release(&h->unvisited);
+            return;
+        }
+        if (node_is_alive(n) && !nm_map_get(h->beats, n->id))
+            heartbeat_start_timer(h, n->id, h->s->o.failover_heartbeat_ttl_ns);
+    }
+    env_timer(h->s->env, &h->visit, 0, heartbeat_visit_nodes, h);
+}
+
+static void heartbeat_stop_visit(struct heartbeat *h)
+{
+    if (h->visit.armed)
+        store_iter_release(&h->unvisited);
+    env_timer_cancel(h->s->env, &h->visit);
+}
+
 static void heartbeat_establish(struct server *s, void *arg)
 {
     struct heartbeat *h = arg;
 
     h->enabled = true;
     env_timer(s->env, &h->pulse, PULSE, heartbeat_check_pulse, h);
-    heartbeat_start_all_timers(h);
+    heartbeat_stop_visit(h);
+    h->unvisited = store_nodes(s->store, NULL);
+    store_iter_hold(&h->unvisited);
+    heartbeat_visit_nodes(h);
 }
 
 static void heartbeat_clear_all(struct heartbeat *h)
 {
     env_timer_cancel(h->s->env, &h->pulse);
+    heartbeat_stop_visit(h);
     for (struct nm_map_iter i = { 0 }; nm_map_next(h->beats, &i);)
         heartbeat_clear(h->s, ((struct beat *)i.val)->id);
 }

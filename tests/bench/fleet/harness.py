@@ -145,9 +145,9 @@ class Run(contextlib.ExitStack):
 
     # ---- load
 
-    def register_nodes(self, count, behavior='beat'):
+    def register_nodes(self, count, behavior='beat', connections=CONNECTIONS_MAX):
         kinds = self.write_file('\n'.join(map(json.dumps, workloads.NODE_KINDS)).encode())
-        self.fleet = Program(self, 'bench_fleet', self.options.nodes_do or behavior, count, min(count, CONNECTIONS_MAX), kinds,
+        self.fleet = Program(self, 'bench_fleet', self.options.nodes_do or behavior, count, min(count, connections), kinds,
                              *(f'{s.ip}:{s.rpc}' for s in self.cluster.all))
         return self.measure(self.fleet.read)
 
