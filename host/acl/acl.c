@@ -199,7 +199,8 @@ bool acl_has_variable_rule(const struct acl *acl, const char *ns, const char *pa
     return rule_find_exact(&acl->variables, name) != NULL;
 }
 
-bool acl_has_variables(const struct acl *acl, const char *ns)
+/* Returns true if a rule for variables of the namespace grants one of `caps`. */
+static bool variables_grant_any(const struct acl *acl, const char *ns, acl_caps caps)
 {
     if (acl->management)
         return true;
@@ -209,10 +210,21 @@ bool acl_has_variables(const struct acl *acl, const char *ns)
 
         snprintf(rule, sizeof rule, "%.*s", (int)strcspn(name, BETWEEN), name);
         if (caps_allow_any(acl->variables.v[i].caps) &&
+            (acl->variables.v[i].caps & caps) &&
             (nm_streq(ns, "*") || nm_glob(rule, nm_s(ns))))
             return true;
     }
     return false;
+}
+
+bool acl_has_variables(const struct acl *acl, const char *ns)
+{
+    return variables_grant_any(acl, ns, ~(acl_caps)0);
+}
+
+bool acl_allows_any_variable(const struct acl *acl, const char *ns, enum acl_var cap)
+{
+    return variables_grant_any(acl, ns, ACL_BIT(cap));
 }
 
 bool acl_allows_pool(const struct acl *acl, const char *pool, enum acl_pool cap)

@@ -112,6 +112,8 @@ bool acl_has_variable_rule(const struct acl *acl, const char *ns, const char *pa
 /* Returns true if any variable of the namespace ("*": of any namespace) can be
  * accessed. */
 bool acl_has_variables(const struct acl *acl, const char *ns);
+/* Like acl_has_variables(), for one capability. */
+bool acl_allows_any_variable(const struct acl *acl, const char *ns, enum acl_var cap);
 bool acl_allows_pool(const struct acl *acl, const char *pool, enum acl_pool cap);
 bool acl_has_pools(const struct acl *acl); /* any capability in at least one pool */
 bool acl_allows_volume(const struct acl *acl, const char *volume, enum acl_volume cap);

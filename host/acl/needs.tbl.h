@@ -30,6 +30,9 @@ K(NONE, ANYONE)
 K(ANYTHING, RULE)
 K(MANAGEMENT, MANAGEMENT)
 K(RULE, RULE)
+/* Only for ACL.Allows: the prefix of the request is the path of the variable. */
+K(WRITE_VARIABLE, RULE)
+K(DESTROY_VARIABLE, RULE)
 
 S(LIST_JOBS, B(LIST_JOBS))
 S(READ_JOB, B(READ_JOB))

@@ -4,8 +4,8 @@
  *
  * Says which rights the caller has, so that the web page offers only what will succeed.
  * The names are those of acl/needs.tbl.h.  They are checked in the namespace of the
- * request, or in that of the allocation ?alloc_id and its ?task.  The servers decide
- * (ACL.Allows). */
+ * request, or in that of the allocation ?alloc_id and its ?task.  For variables, ?prefix
+ * is the path.  The servers decide (ACL.Allows). */
 #include "acl/acl.h"
 #include "agent/http/route.h"
 

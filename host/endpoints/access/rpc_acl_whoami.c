@@ -179,6 +179,24 @@ static const struct acl_need *acl_allows_get_need(const struct nm_acl_allows_req
     return acl_need_find(raw ? "ALLOC_NODE_EXEC" : nm_s(in->need));
 }
 
+/* Returns true if the caller has a right in the namespace. For a right to variables, the
+ * prefix of the request is the path; an empty prefix stands for any path. */
+static bool caller_meets_need(const struct srv_call *c, const struct acl_need *need,
+                              const char *ns)
+{
+    enum acl_var cap;
+
+    if (nm_streq(need->name, "WRITE_VARIABLE"))
+        cap = ACL_VAR_WRITE;
+    else if (nm_streq(need->name, "DESTROY_VARIABLE"))
+        cap = ACL_VAR_DESTROY;
+    else
+        return acl_meets_need(c->caller.acl, need, ns);
+    if (nm_empty(c->q->prefix))
+        return acl_allows_any_variable(c->caller.acl, ns, cap);
+    return acl_allows_variable(c->caller.acl, ns, c->q->prefix, cap);
+}
+
 static void acl_allows_reply(struct srv_call *c)
 {
     const struct nm_acl_allows_request *in = c->req;
@@ -199,7 +217,7 @@ static void acl_allows_reply(struct srv_call *c)
     /* Unknown allocations are allowed: the node that serves the request reports that they
      * do not exist. */
     if ((!nm_empty(in->alloc_id) && !a) ||
-        (need && acl_meets_need(c->caller.acl, need, a ? a->namespace : srv_ns(c)))) {
+        (need && caller_meets_need(c, need, a ? a->namespace : srv_ns(c)))) {
         srv_reply(c);
         return;
     }

@@ -136,6 +136,23 @@ static void policies_of_a_token_are_merged(void **state)
                 acl_is_management(acl_management));
 }
 
+static void any_variable_needs_the_capability(void **state)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *a = nm_arena_new();
+    const char *const rules[] = {
+        "namespace \"a\" { variables { path \"x/*\" { capabilities = [\"write\"] } } }",
+        "namespace \"b\" { variables { path \"x/*\" { capabilities = [\"read\"] } } }",
+    };
+    const struct acl *acl = acl_from_policies(a, rules, NM_COUNT(rules));
+
+    (void)state;
+    assert_true(acl_allows_any_variable(acl, "a", ACL_VAR_WRITE));
+    assert_true(acl_allows_any_variable(acl, "*", ACL_VAR_WRITE));
+    assert_false(acl_allows_any_variable(acl, "b", ACL_VAR_WRITE));
+    assert_false(acl_allows_any_variable(acl, "*", ACL_VAR_DESTROY));
+    assert_true(acl_has_variables(acl, "b"));
+}
+
 static void policy_has_the_json_form_of_nomad(void **state)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *a = nm_arena_new();
@@ -321,6 +338,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(answers_match_recorded_ones),
         cmocka_unit_test(policies_of_a_token_are_merged),
+        cmocka_unit_test(any_variable_needs_the_capability),
         cmocka_unit_test(policy_has_the_json_form_of_nomad),
         cmocka_unit_test(invalid_policy_is_rejected),
         cmocka_unit_test(all_used_capabilities_exist),
