@@ -33,7 +33,7 @@ nm_module(cli USES http net tmpl hcl rules model base LIBS PkgConfig::JANSSON Pk
 nm_module(agent USES endpoints server client cli ui http rpc plugin net wal fsm sched dns swim acl store tmpl hcl rules model base)
 
 # The files of the page, packed into the program.
-file(GLOB page CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/ui/page/*)
+file(GLOB_RECURSE page CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/ui/page/*)
 add_custom_command(OUTPUT ${CMAKE_CURRENT_BINARY_DIR}/ui_files.c
   COMMAND python3 ${CMAKE_CURRENT_SOURCE_DIR}/ui/embed.py ${CMAKE_CURRENT_SOURCE_DIR}/ui/page
     ${CMAKE_CURRENT_BINARY_DIR}/ui_files.c

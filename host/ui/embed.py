@@ -10,6 +10,7 @@ can paint anything are named to the browser at once, not one after the other."""
 import gzip
 import hashlib
 import pathlib
+import posixpath
 import re
 import sys
 
@@ -22,14 +23,14 @@ def list_modules(folder, name, seen):
     if name in seen:
         return
     seen.append(name)
-    for other in re.findall(r"^(?:import|export) .*?from '\./([\w.]+)';", (folder / name).read_text(), re.M | re.S):
-        list_modules(folder, other, seen)
+    for other in re.findall(r"^(?:import|export) .*?from '(\.[\w./]+)';", (folder / name).read_text(), re.M | re.S):
+        list_modules(folder, posixpath.normpath(posixpath.join(posixpath.dirname(name), other)), seen)
 
 
 def main(folder, out):
     folder = pathlib.Path(folder)
-    paths = sorted(p for p in folder.iterdir() if p.suffix in TYPES)
-    version = hashlib.sha256(b''.join(p.name.encode() + p.read_bytes() for p in paths)).hexdigest()[:16]
+    paths = sorted(p for p in folder.rglob('*') if p.suffix in TYPES)
+    version = hashlib.sha256(b''.join(bytes(p.relative_to(folder)) + p.read_bytes() for p in paths)).hexdigest()[:16]
     needed = []
     list_modules(folder, 'app.js', needed)
     preload = '\n'.join(f'<link rel="modulepreload" href="@ASSETS@/{n}">' for n in needed)
@@ -45,7 +46,7 @@ def main(folder, out):
         text.append(f'static const unsigned char f{i}[] = {{')
         text += [','.join(map(str, packed[k:k + 24])) + ',' for k in range(0, len(packed), 24)]
         text.append('};')
-        rows.append(f'    {{ "{path.name}", "{TYPES[path.suffix]}", "\\"{tag}\\"", f{i}, sizeof f{i}, {len(data)} }},')
+        rows.append(f'    {{ "{path.relative_to(folder)}", "{TYPES[path.suffix]}", "\\"{tag}\\"", f{i}, sizeof f{i}, {len(data)} }},')
     text += ['const struct ui_file ui_files[] = {', *rows, '};',
              'const size_t ui_files_n = NM_COUNT(ui_files);', '']
     pathlib.Path(out).write_text('\n'.join(text))

@@ -11,7 +11,7 @@ FROM_TEXT = re.compile(r'\b(innerHTML|outerHTML|insertAdjacentHTML|createContext
                        r'|\bdocument\.write|\beval\(|\bnew Function\b|javascript:')
 
 bad = [f'{path}:{number}: {found[0]} creates elements or code from text'
-       for path in sorted((pathlib.Path(sys.argv[1]) / 'host/ui/page').glob('*.[jh]*'))
+       for path in sorted((pathlib.Path(sys.argv[1]) / 'host/ui/page').rglob('*.[jh]*'))
        for number, line in enumerate(path.read_text().splitlines(), 1) for found in FROM_TEXT.finditer(line)]
 print('\n'.join(bad) or 'the page creates no elements from text')
 sys.exit(bool(bad))

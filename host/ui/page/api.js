@@ -1,34 +1,33 @@
 // SPDX-License-Identifier: Apache-2.0
-// The HTTP API: single calls, and read(), which keeps what a view shows up to date.
+// The HTTP API: single calls, and read(), which keeps the data of a view current.
 //
-// A browser has six connections for all pages of one agent together.  So a page holds one
-// long request at most besides logs: the event stream, which says what to read again; where
-// the token may not read events, a blocking query of the first thing that is shown.  Pages
-// that nobody looks at hold none.
+// A browser opens at most six connections to one agent for all tabs together. Therefore a tab holds
+// one long request besides logs: the event stream, or a blocking query if the token cannot read
+// events. Hidden tabs hold none.
 import { redraw } from './view.js';
 
-export class Refused extends Error {
+export class ApiError extends Error {
   constructor(status, text) {
     super(text.trim() || `the agent answered ${status}`);
     this.status = status;
   }
 }
 
-function keep(name, v) {
+function storeSessionValue(name, v) {
   if (v) sessionStorage.setItem(name, v);
   else sessionStorage.removeItem(name);
-  forget();
+  clearCache();
 }
 
 // The tabs of a browser share one log-in: a tab without a token asks the others when it opens.
 // The browser keeps the token until the last of them is closed, and sends it only in a header.
-const siblings = new BroadcastChannel('nomad-token');
+const tabChannel = new BroadcastChannel('nomad-token');
 
-siblings.onmessage = ({ data }) => {
+tabChannel.onmessage = ({ data }) => {
   const { token } = session;
-  if (data.wanted && token) siblings.postMessage({ token });
-  else if (data.token && !token) keep('nomad-token', data.token);
-  else if (data.dropped && data.dropped === token) keep('nomad-token', '');
+  if (data.wanted && token) tabChannel.postMessage({ token });
+  else if (data.token && !token) storeSessionValue('nomad-token', data.token);
+  else if (data.dropped && data.dropped === token) storeSessionValue('nomad-token', '');
 };
 
 export const session = {
@@ -36,21 +35,21 @@ export const session = {
     return sessionStorage.getItem('nomad-token') || '';
   },
   set token(v) {
-    siblings.postMessage(v ? { token: v } : { dropped: session.token });
-    keep('nomad-token', v);
+    tabChannel.postMessage(v ? { token: v } : { dropped: session.token });
+    storeSessionValue('nomad-token', v);
   },
   get region() {
     return sessionStorage.getItem('nomad-region') || '';
   },
   set region(v) {
-    keep('nomad-region', v);
+    storeSessionValue('nomad-region', v);
   },
-  down: false, // the agent does not answer
+  down: false, // true while the agent does not answer
 };
 
-export const headers = () => (session.token ? { 'X-Nomad-Token': session.token } : {});
+export const tokenHeaders = () => (session.token ? { 'X-Nomad-Token': session.token } : {});
 
-export function url(path, query) {
+export function buildUrl(path, query) {
   const q = new URLSearchParams();
   const all = { region: session.region, ...query };
   for (const [k, v] of Object.entries(all)) if (v !== undefined && v !== '' && v !== null) q.append(k, v);
@@ -58,7 +57,7 @@ export function url(path, query) {
   return path + (text ? (path.includes('?') ? '&' : '?') + text : '');
 }
 
-function reached(yes) {
+function setReachable(yes) {
   if (session.down === !yes) return;
   session.down = !yes;
   redraw();
@@ -67,74 +66,74 @@ function reached(yes) {
 export async function send(method, path, body, options) {
   let res;
   try {
-    res = await fetch(url(path), {
+    res = await fetch(buildUrl(path), {
       method,
-      headers: headers(),
+      headers: tokenHeaders(),
       body: body === undefined ? undefined : typeof body === 'string' ? body : JSON.stringify(body),
       ...options,
     });
   } catch (e) {
-    if (e.name !== 'AbortError') reached(false);
-    throw e.name === 'AbortError' ? e : new Refused(0, 'The agent does not answer.');
+    if (e.name !== 'AbortError') setReachable(false);
+    throw e.name === 'AbortError' ? e : new ApiError(0, 'The agent does not answer.');
   }
-  reached(true);
-  if (!res.ok) throw new Refused(res.status, await res.text());
+  setReachable(true);
+  if (!res.ok) throw new ApiError(res.status, await res.text());
   return res;
 }
 
 export async function call(method, path, body) {
   const text = await (await send(method, path, body)).text();
-  touched('*');
+  invalidate('*');
   return text ? JSON.parse(text) : null;
 }
 
 export const get = async (path) => (await send('GET', path)).json();
 
-// ---- what is shown --------------------------------------------------------------------
+// ---- cache of responses -------------------------------------------------------------------------
 
-const entries = new Map(); // by path: what was read
-const slots = new Map(); // by slot: the last data, shown until the next is there
-let round = 0;
+const entries = new Map(); // the last response for each path
+const slots = new Map(); // the last entry with data for each slot
+let drawCount = 0;
 
-// What is at a path: { data, error, more }.  Called while drawing; the view is drawn again
-// when there is an answer, and as long as it asks, whenever one of these topics changes.
-// Paths of one slot take each other's place: until the new one is there, the old one stays.
+// Returns { data, error, more } for a path. Views call it while they draw. The page is drawn again
+// when the response arrives, and the path is read again after each event of one of the topics.
+// Until a new path has data, this function returns the data of the previous path of the same slot.
 export function read(path, topics = [], slot = '') {
   let e = entries.get(path);
   if (!e) {
     e = { path, topics, data: undefined, error: null, stale: true, busy: false, index: 0, took: 0, at: 0, slot };
     entries.set(path, e);
   }
-  e.round = round;
-  if (e.stale && !e.busy) refresh(e);
+  e.round = drawCount;
+  if (e.stale && !e.busy) refreshEntry(e);
   if (e.data === undefined && !e.error && slot && slots.has(slot)) return { ...slots.get(slot), busy: true };
   return e;
 }
 
-// The same for what changes all the time: read again so many milliseconds after each answer.
+// Works like read() for data without events: reads the path again `ms` milliseconds after each response.
 export function poll(path, ms, topics, slot) {
   const e = read(path, topics, slot);
   if (!e.poll && !e.busy)
     e.poll = setTimeout(() => {
       e.poll = 0;
-      again(e);
+      scheduleRefresh(e);
     }, ms);
   return e;
 }
 
-// Before and after each drawing: what was not asked for is let go after a while.
-export function drawn() {
-  round++;
-  const old = [...entries.values()].filter((e) => e.round < round - 1);
+// Marks the entries that the last drawing did not use as stale, and limits their number.
+export function finishDrawing() {
+  drawCount++;
+  const old = [...entries.values()].filter((e) => e.round < drawCount - 1);
   for (const e of old) {
-    e.stale = true; // shown at once when one comes back, then read again
+    e.stale = true; // A returning view shows the old data until the new response arrives.
     if (entries.size > 40) entries.delete(e.path);
   }
 }
 
-const shown = (e) => e.round >= round - 1;
+const isShown = (e) => e.round >= drawCount - 1;
 
-async function refresh(e, query = '') {
+async function refreshEntry(e, query = '') {
   e.busy = true;
   e.stale = false;
   const began = performance.now();
@@ -148,44 +147,44 @@ async function refresh(e, query = '') {
   } catch (error) {
     e.error = error;
     if (error.status === 404) e.data = undefined;
-    if (!error.status) setTimeout(() => again(e), 2000);
+    if (!error.status) setTimeout(() => scheduleRefresh(e), 2000);
   }
   e.took = performance.now() - began;
   e.at = performance.now();
   e.busy = false;
   redraw();
-  if (e.stale) again(e);
+  if (e.stale) scheduleRefresh(e);
 }
 
-// Read again, soon: many changes at once are one, and a large list waits longer.
-function again(e) {
+// Reads an entry again after a delay, which combines many changes and is longer for slow responses.
+function scheduleRefresh(e) {
   e.stale = true;
-  if (e.busy || e.timer || !shown(e)) return;
+  if (e.busy || e.timer || !isShown(e)) return;
   const pause = Math.max(250, Math.min(10000, e.took * 8)) - (performance.now() - e.at);
   e.timer = setTimeout(() => {
     e.timer = 0;
-    if (e.stale && !e.busy && shown(e) && !document.hidden) refresh(e);
+    if (e.stale && !e.busy && isShown(e) && !document.hidden) refreshEntry(e);
   }, Math.max(50, pause));
 }
 
-export function touched(topic) {
+export function invalidate(topic) {
   for (const e of entries.values())
-    if (topic === '*' || e.topics.includes(topic) || e.topics.includes('*')) again(e);
+    if (topic === '*' || e.topics.includes(topic) || e.topics.includes('*')) scheduleRefresh(e);
 }
 
-function forget() {
+function clearCache() {
   entries.clear();
   slots.clear();
   redraw();
-  restart();
+  restartWatch();
 }
 
-// ---- hearing of changes -----------------------------------------------------------------
+// ---- watching for changes -----------------------------------------------------------------------
 
-let listening = null;
+let watchController = null;
 
-// Lines of an answer that goes on.
-export async function lines(path, signal, line) {
+// Calls line() for each line of a streamed response.
+export async function readLines(path, signal, line) {
   const res = await send('GET', path, undefined, { signal });
   const reader = res.body.pipeThrough(new TextDecoderStream()).getReader();
   for (let rest = ''; ; ) {
@@ -197,48 +196,47 @@ export async function lines(path, signal, line) {
   }
 }
 
-// Nodes take a right of their own: who has not got it hears of the others.
+// The topic Node needs a right of its own. A token without it subscribes to the second list.
 const TOPICS = [['Job', 'Allocation', 'Deployment', 'Evaluation', 'Service', 'Node'], ['Job', 'Allocation', 'Deployment', 'Evaluation', 'Service']];
 
-// Begins with the first change that the data on the page may lack: there can be changes between
-// the answers and the moment in which the stream opens.
-async function events(signal, topics) {
+// Subscribes from the oldest index on the page, because objects can change before the stream opens.
+async function watchEvents(signal, topics) {
   const indexes = () => [...entries.values()].filter((e) => e.topics.length && e.index).map((e) => e.index);
-  for (let i = 0; i < 50 && !indexes().length && !signal.aborted; i++) await pause(100, signal);
+  for (let i = 0; i < 50 && !indexes().length && !signal.aborted; i++) await sleep(100, signal);
   const from = indexes().length ? `&index=${Math.min(...indexes()) + 1}` : '';
-  await lines(`/v1/event/stream?namespace=*&${topics.map((t) => `topic=${t}`).join('&')}${from}`, signal, (text) => {
+  await readLines(`/v1/event/stream?namespace=*&${topics.map((t) => `topic=${t}`).join('&')}${from}`, signal, (text) => {
     if (text.length < 3) return; // a heartbeat
     const topic = new Set(JSON.parse(text).Events?.map((e) => e.Topic));
-    topic.forEach(touched);
+    topic.forEach(invalidate);
   });
 }
 
-// Without the right to events: wait for the first thing that is shown, then read the others.
-async function blocking(signal) {
-  const e = [...entries.values()].find((x) => shown(x) && x.data !== undefined && x.topics.length);
-  if (!e) return pause(1000, signal);
+// Waits for a change of the first entry on the page, and then reads all entries again.
+async function watchWithBlockingQuery(signal) {
+  const e = [...entries.values()].find((x) => isShown(x) && x.data !== undefined && x.topics.length);
+  if (!e) return sleep(1000, signal);
   const mark = e.path.includes('?') ? '&' : '?';
   const res = await send('GET', `${e.path}${mark}index=${e.index || 1}&wait=60s`, undefined, { signal });
   const index = Number(res.headers.get('X-Nomad-Index')) || 0;
   await res.arrayBuffer();
-  if (index <= (e.index || 1)) return pause(1000, signal);
+  if (index <= (e.index || 1)) return sleep(1000, signal);
   e.index = index;
-  touched('*');
-  return pause(1000, signal);
+  invalidate('*');
+  return sleep(1000, signal);
 }
 
-const pause = (ms, signal) =>
+const sleep = (ms, signal) =>
   new Promise((done) => {
     const timer = setTimeout(done, ms);
     signal.addEventListener('abort', () => (clearTimeout(timer), done()));
   });
 
-async function listen(signal) {
+async function watchChanges(signal) {
   let level = 0;
   for (let wait = 500; !signal.aborted; ) {
     const began = performance.now();
     try {
-      await (TOPICS[level] ? events(signal, TOPICS[level]) : blocking(signal));
+      await (TOPICS[level] ? watchEvents(signal, TOPICS[level]) : watchWithBlockingQuery(signal));
     } catch (error) {
       if (TOPICS[level] && (error.status === 403 || error.status === 400)) {
         level++;
@@ -248,24 +246,24 @@ async function listen(signal) {
     if (signal.aborted) return;
     wait = performance.now() - began > 5000 ? 500 : Math.min(15000, wait * 2);
     if (!TOPICS[level]) wait = 500;
-    await pause(wait, signal);
-    if (TOPICS[level] && !signal.aborted) touched('*'); // who knows what was missed
+    await sleep(wait, signal);
+    if (TOPICS[level] && !signal.aborted) invalidate('*'); // Events may have been missed.
   }
 }
 
-function restart() {
-  listening?.abort();
-  listening = null;
+function restartWatch() {
+  watchController?.abort();
+  watchController = null;
   if (document.hidden) return;
-  listening = new AbortController();
-  listen(listening.signal);
+  watchController = new AbortController();
+  watchChanges(watchController.signal);
 }
 
-export function start() {
-  if (!session.token) siblings.postMessage({ wanted: true });
+export function startWatch() {
+  if (!session.token) tabChannel.postMessage({ wanted: true });
   document.addEventListener('visibilitychange', () => {
-    restart();
-    if (!document.hidden) touched('*');
+    restartWatch();
+    if (!document.hidden) invalidate('*');
   });
-  restart();
+  restartWatch();
 }

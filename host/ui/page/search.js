@@ -1,30 +1,30 @@
 // SPDX-License-Identifier: Apache-2.0
-// Go to anything by a part of its name: '/' where there is no filter, Ctrl+K everywhere.
+// Searches all objects by a part of their name. Ctrl+K opens the dialog, and so does '/' on pages without a filter.
 import { h, mount, patch } from './view.js';
 import { send } from './api.js';
-import * as w from './format.js';
-import { to } from './components.js';
+import * as format from './format.js';
+import { paths } from './components.js';
 
 const KINDS = {
-  jobs: ['Job', (m) => to.job(m.Scope[1] || m.ID, m.Scope[0])],
-  groups: ['Group', (m) => to.job(m.Scope[1], m.Scope[0])],
-  tasks: ['Task', (m) => to.job(m.Scope[1], m.Scope[0])],
-  services: ['Service', (m) => to.service(m.ID, m.Scope[0])],
-  vars: ['Variable', (m) => to.variable(m.ID, m.Scope[0])],
-  nodes: ['Node', (m) => to.node(m.Scope[0])],
-  allocs: ['Allocation', (m) => to.alloc(m.Scope[1])],
+  jobs: ['Job', (m) => paths.job(m.Scope[1] || m.ID, m.Scope[0])],
+  groups: ['Group', (m) => paths.job(m.Scope[1], m.Scope[0])],
+  tasks: ['Task', (m) => paths.job(m.Scope[1], m.Scope[0])],
+  services: ['Service', (m) => paths.service(m.ID, m.Scope[0])],
+  vars: ['Variable', (m) => paths.variable(m.ID, m.Scope[0])],
+  nodes: ['Node', (m) => paths.node(m.Scope[0])],
+  allocs: ['Allocation', (m) => paths.alloc(m.Scope[1])],
   evals: ['Evaluation', (m) => `/ui/evaluations?currentEval=${m.ID}`],
 };
-const EACH = 6;
+const MATCHES_PER_KIND = 6;
 
-async function search(text) {
+async function searchCluster(text) {
   const matches = (await (await send('POST', '/v1/search/fuzzy?namespace=*', { Text: text, Context: 'all' })).json()).Matches || {};
-  return Object.entries(KINDS).flatMap(([kind, [name, href]]) => (matches[kind] || []).slice(0, EACH).map((m) => ({
-    name: m.ID, kind: name, href: href(m), note: kind === 'allocs' ? w.short(m.Scope[1]) : m.Scope.length > 1 && m.Scope[0] !== 'default' ? m.Scope[0] : '',
+  return Object.entries(KINDS).flatMap(([kind, [name, href]]) => (matches[kind] || []).slice(0, MATCHES_PER_KIND).map((m) => ({
+    name: m.ID, kind: name, href: href(m), note: kind === 'allocs' ? format.shortId(m.Scope[1]) : m.Scope.length > 1 && m.Scope[0] !== 'default' ? m.Scope[0] : '',
   })));
 }
 
-export function find(places, go) {
+export function openSearchDialog(places, go) {
   if (document.querySelector('dialog[open]')) return;
   const before = document.activeElement;
   let shown = [];
@@ -48,13 +48,13 @@ export function find(places, go) {
     const here = places.filter(([, name]) => name.toLowerCase().includes(text)).map(([href, name]) => ({ name, kind: 'Page', href: `/ui/${href}` }));
     if (text.length < 2) return draw(here);
     try {
-      const found = await search(text);
-      if (mine === asked) draw([...here, ...found], here.length + found.length ? '' : 'Nothing has this in its name.');
+      const found = await searchCluster(text);
+      if (mine === asked) draw([...here, ...found], here.length + found.length ? '' : 'No name contains this text.');
     } catch (error) {
       if (mine === asked) draw(here, error.message);
     }
   };
-  // Arrows go through the results, Enter takes the first.
+  // The arrow keys move through the results, and Enter opens the first one.
   const key = (e) => {
     const links = [...dialog.querySelectorAll('input, a')];
     const step = { ArrowDown: 1, ArrowUp: -1 }[e.key];

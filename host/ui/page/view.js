@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
-// Drawing: h() describes, patch() makes the document so, touching only what changed.
-// Whatever comes from the API ends up as a text node or as a property: never as markup.
+// Rendering: h() describes an element, and patch() updates the document to match a description.
+// Text from the API becomes a text node or a property. It is never parsed as markup.
 
 export function h(tag, props, ...kids) {
   const list = [];
   const add = (kid) => {
     if (Array.isArray(kid)) kid.forEach(add);
     else if (kid === null || kid === undefined || typeof kid === 'boolean')
-      list.push({ text: '' }); // keeps the place, so that those behind it are found again
+      list.push({ text: '' }); // An empty node keeps the positions of later children stable.
     else list.push(typeof kid === 'object' ? kid : { text: String(kid) });
   };
   kids.forEach(add);
@@ -16,7 +16,7 @@ export function h(tag, props, ...kids) {
 
 const PROPERTIES = new Set(['value', 'checked', 'disabled', 'selected', 'open', 'indeterminate']);
 
-function set(el, name, now, before) {
+function setProperty(el, name, now, before) {
   if (name === 'key' || name === 'init') return;
   if (name === 'style') {
     for (const k of Object.keys(before || {})) if (!now || !(k in now)) el.style.removeProperty(k);
@@ -33,19 +33,19 @@ function set(el, name, now, before) {
   }
 }
 
-const born = []; // elements that want to know when they are in the document
+const pendingInits = []; // nodes whose `init` function has not run yet
 
-function make(node) {
+function createNode(node) {
   if (node.text !== undefined) return (node.el = document.createTextNode(node.text));
   const el = (node.el = document.createElement(node.tag));
-  for (const [name, v] of Object.entries(node.props)) if (name !== 'value') set(el, name, v);
-  for (const kid of node.kids) el.append(make(kid));
-  if ('value' in node.props) set(el, 'value', node.props.value); // a select needs its options first
-  if (node.props.init) born.push(node);
+  for (const [name, v] of Object.entries(node.props)) if (name !== 'value') setProperty(el, name, v);
+  for (const kid of node.kids) el.append(createNode(kid));
+  if ('value' in node.props) setProperty(el, 'value', node.props.value); // A select needs its options first.
+  if (node.props.init) pendingInits.push(node);
   return el;
 }
 
-function remove(node) {
+function removeNode(node) {
   const end = (n) => {
     if (n.end) n.end();
     (n.kids || []).forEach(end);
@@ -54,24 +54,24 @@ function remove(node) {
   node.el.remove();
 }
 
-const same = (a, b) => a.tag === b.tag && a.props?.key === b.props?.key;
+const isSameNode = (a, b) => a.tag === b.tag && a.props?.key === b.props?.key;
 
-function update(old, now) {
+function updateNode(old, now) {
   const el = (now.el = old.el);
   if (now.text !== undefined) {
     if (now.text !== old.text) el.data = now.text;
     return;
   }
   now.end = old.end;
-  if (now.props.init) return; // it looks after itself
+  if (now.props.init) return; // The `init` function manages this element.
   for (const name of Object.keys(old.props))
-    if (!(name in now.props)) set(el, name, undefined, old.props[name]);
+    if (!(name in now.props)) setProperty(el, name, undefined, old.props[name]);
   patch(el, old.kids, now.kids);
   for (const [name, v] of Object.entries(now.props))
-    if (v !== old.props[name] || PROPERTIES.has(name)) set(el, name, v, old.props[name]);
+    if (v !== old.props[name] || PROPERTIES.has(name)) setProperty(el, name, v, old.props[name]);
 }
 
-// Children with a key are found by it, the others by their place among those without.
+// Updates the children of `parent`. Children with a key are matched by it, the others by position.
 export function patch(parent, old, now) {
   const keyed = new Map(old.filter((o) => o.props?.key !== undefined).map((o) => [o.props.key, o]));
   const rest = old.filter((o) => o.props?.key === undefined);
@@ -80,46 +80,46 @@ export function patch(parent, old, now) {
   const match = now.map((n) => {
     const key = n.props?.key;
     const was = key !== undefined ? keyed.get(key) : rest[next++];
-    if (!was || kept.has(was) || !same(was, n)) return null;
+    if (!was || kept.has(was) || !isSameNode(was, n)) return null;
     kept.add(was);
     return was;
   });
-  for (const o of old) if (!kept.has(o)) remove(o);
+  for (const o of old) if (!kept.has(o)) removeNode(o);
   let at = parent.firstChild;
   now.forEach((n, i) => {
-    if (match[i]) update(match[i], n);
-    else make(n);
+    if (match[i]) updateNode(match[i], n);
+    else createNode(n);
     if (n.el === at) at = at.nextSibling;
     else parent.insertBefore(n.el, at);
   });
 }
 
-// Elements that look after themselves begin to when all is in its place.
-export function settle() {
-  for (const n of born.splice(0)) n.end = n.props.init(n.el);
+// Calls the `init` functions of new elements. Each one can return a function that runs at removal.
+export function runPendingInits() {
+  for (const n of pendingInits.splice(0)) n.end = n.props.init(n.el);
 }
 
-let draw = null;
-let asked = false;
+let drawPage = null;
+let redrawPending = false;
 
-// The function that draws everything, and a wish that it does so soon.
-export function drawing(fn) {
-  draw = fn;
+// Sets the function that redraw() calls.
+export function setDrawFunction(fn) {
+  drawPage = fn;
 }
 
 export function redraw() {
-  if (asked) return;
-  asked = true;
-  // A hidden page gets no frames; it is drawn all the same, for its title.
+  if (redrawPending) return;
+  redrawPending = true;
+  // A hidden page gets no animation frames, but its title must stay current.
   const go = () => {
-    if (!asked) return;
-    asked = false;
-    draw?.();
-    settle();
+    if (!redrawPending) return;
+    redrawPending = false;
+    drawPage?.();
+    runPendingInits();
   };
   if (document.hidden) setTimeout(go, 100);
   else requestAnimationFrame(go);
 }
 
-// A description as an element by itself, for what stands outside of the drawing.
-export const mount = (node) => make(node);
+// Creates an element that is not part of the regular drawing, such as a dialog.
+export const mount = (node) => createNode(node);

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // A shell inside of a task, over the WebSocket of alloc exec.
-import { h, redraw } from './view.js';
-import { session, url } from './api.js';
-import { pickTask } from './components.js';
-import { Screen } from './vt.js';
+import { h, redraw } from '../view.js';
+import { session, buildUrl } from '../api.js';
+import { selectTask } from '../components.js';
+import { Screen } from '../vt.js';
 
 const KEYS = {
   Enter: '\r', Backspace: '\x7f', Tab: '\t', Escape: '\x1b', Delete: '\x1b[3~', Insert: '\x1b[2~', PageUp: '\x1b[5~', PageDown: '\x1b[6~',
@@ -11,8 +11,8 @@ const KEYS = {
 };
 const ARROWS = { ArrowUp: 'A', ArrowDown: 'B', ArrowRight: 'C', ArrowLeft: 'D', Home: 'H', End: 'F' };
 
-// What a key sends; '' leaves it to the browser.  Shift+Tab goes out of the terminal.
-function sends(e, screen) {
+// Returns the bytes for a key, or '' if the browser handles it. Shift+Tab leaves the terminal.
+function keySequence(e, screen) {
   if (e.metaKey || e.isComposing || (e.ctrlKey && e.shiftKey)) return '';
   if (e.key === 'Tab' && e.shiftKey) return '';
   if (ARROWS[e.key]) return `\x1b${screen.keys ? 'O' : '['}${ARROWS[e.key]}`;
@@ -22,10 +22,10 @@ function sends(e, screen) {
   return (e.altKey ? '\x1b' : '') + e.key;
 }
 
-const encode = (text) => btoa(String.fromCharCode(...new TextEncoder().encode(text)));
+const encodeBase64 = (text) => btoa(String.fromCharCode(...new TextEncoder().encode(text)));
 
-// Rows that changed, once a frame.
-function painter(el, screen) {
+// Returns a function that draws the changed rows, at most once for each animation frame.
+function createPainter(el, screen) {
   let asked = false;
   const rows = [];
   const draw = () => {
@@ -51,7 +51,7 @@ function painter(el, screen) {
   };
 }
 
-function size(el) {
+function measureScreen(el) {
   const row = document.createElement('div');
   const probe = Object.assign(document.createElement('span'), { textContent: 'M'.repeat(50) });
   row.append(probe);
@@ -64,35 +64,35 @@ function size(el) {
     Math.max(5, Math.floor((el.clientHeight - parseFloat(room.paddingTop) * 2) / height))];
 }
 
-function shell(x, task, command, s) {
+function createShell(alloc, task, command, state) {
   return (box) => {
     const el = box.appendChild(document.createElement('div'));
-    const input = box.appendChild(document.createElement('textarea')); // phones and input methods write into it
+    const input = box.appendChild(document.createElement('textarea')); // Phones and input methods need a text field.
     Object.assign(el, { className: 'screen' });
     Object.assign(input, { autocapitalize: 'off', spellcheck: false, ariaLabel: 'Terminal. Shift and Tab leave it.' });
-    const [cols, rows] = size(el);
-    const say = (o) => ws.readyState === 1 && ws.send(JSON.stringify(o));
-    const type = (text) => say({ stdin: { data: encode(text) } });
+    const [cols, rows] = measureScreen(el);
+    const sendMessage = (o) => ws.readyState === 1 && ws.send(JSON.stringify(o));
+    const type = (text) => sendMessage({ stdin: { data: encodeBase64(text) } });
     const screen = new Screen(cols, rows, type);
-    const paint = painter(el, screen);
+    const paint = createPainter(el, screen);
     const text = new TextDecoder();
     const query = { task, tty: true, ws_handshake: true, command: JSON.stringify(command) };
-    const ws = new WebSocket(url(`${location.origin.replace(/^http/, 'ws')}/v1/client/allocation/${x.ID}/exec`, query));
-    const note = (t) => ((s.ended = t), redraw());
+    const ws = new WebSocket(buildUrl(`${location.origin.replace(/^http/, 'ws')}/v1/client/allocation/${alloc.ID}/exec`, query));
+    const note = (t) => ((state.ended = t), redraw());
     ws.onopen = () => {
       ws.send(JSON.stringify({ version: 1, auth_token: session.token }));
-      say({ tty_size: { width: screen.cols, height: screen.rows } });
+      sendMessage({ tty_size: { width: screen.cols, height: screen.rows } });
     };
     ws.onmessage = (e) => {
       const m = JSON.parse(e.data);
       const data = (m.stdout || m.stderr)?.data;
       if (data) screen.write(text.decode(Uint8Array.from(atob(data), (c) => c.charCodeAt(0)), { stream: true }));
-      if (m.exited) note(`It ended with code ${m.result?.exit_code ?? 0}.`);
+      if (m.exited) note(`The command exited with code ${m.result?.exit_code ?? 0}.`);
       paint();
     };
-    ws.onclose = (e) => s.ended || note(e.reason || 'The connection ended.');
+    ws.onclose = (e) => state.ended || note(e.reason || 'The connection ended.');
     input.onkeydown = (e) => {
-      const t = sends(e, screen);
+      const t = keySequence(e, screen);
       if (t) e.preventDefault(), type(t);
     };
     input.oninput = () => (type(input.value), (input.value = ''));
@@ -103,10 +103,10 @@ function shell(x, task, command, s) {
     };
     el.onmouseup = () => getSelection().isCollapsed && input.focus({ preventScroll: true });
     const fits = new ResizeObserver(() => {
-      const [c, r] = size(el);
-      if (c === screen.cols && r === screen.rows) return;
-      screen.resize(c, r);
-      say({ tty_size: { width: c, height: r } });
+      const [c, route] = measureScreen(el);
+      if (c === screen.cols && route === screen.rows) return;
+      screen.resize(c, route);
+      sendMessage({ tty_size: { width: c, height: route } });
       paint();
     });
     fits.observe(el);
@@ -116,15 +116,15 @@ function shell(x, task, command, s) {
   };
 }
 
-export function terminal(x, r, s) {
-  const [task, which] = pickTask(x, r);
-  s.command ||= '/bin/sh';
-  s.run ||= 1;
+export function terminalTab(alloc, route, state) {
+  const [task, which] = selectTask(alloc, route);
+  state.command ||= '/bin/sh';
+  state.run ||= 1;
   return [
-    h('form', { class: 'tools row', onsubmit: (e) => (e.preventDefault(), s.run++, (s.ended = ''), redraw()) }, which,
-      h('label', { class: 'inline' }, 'Command ', h('input', { value: s.command, oninput: (e) => (s.command = e.target.value) })),
-      h('button', { type: 'submit' }, s.ended ? 'Start again' : 'Reconnect'), h('span', { class: 'soft wide' }, 'Shift+Tab leaves the terminal')),
-    h('p', { class: 'soft', role: 'status' }, s.ended),
-    h('div', { key: `${task} ${s.run}`, class: 'terminal', init: shell(x, task, s.command.split(/\s+/), s) }),
+    h('form', { class: 'tools row', onsubmit: (e) => (e.preventDefault(), state.run++, (state.ended = ''), redraw()) }, which,
+      h('label', { class: 'inline' }, 'Command ', h('input', { value: state.command, oninput: (e) => (state.command = e.target.value) })),
+      h('button', { type: 'submit' }, state.ended ? 'Start again' : 'Reconnect'), h('span', { class: 'soft wide' }, 'Shift+Tab leaves the terminal')),
+    h('p', { class: 'soft', role: 'status' }, state.ended),
+    h('div', { key: `${task} ${state.run}`, class: 'terminal', init: createShell(alloc, task, state.command.split(/\s+/), state) }),
   ];
 }

@@ -1,28 +1,28 @@
 // SPDX-License-Identifier: Apache-2.0
-// Which node nearly has room for a group that waits: only where room is all that is missing.
-import { read } from './api.js';
-import * as w from './format.js';
+// Finds the node that lacks the least CPU and memory for a group that cannot be placed.
+import { read } from '../api.js';
+import * as format from '../format.js';
 
-const LIVE = encodeURIComponent('ClientStatus == "running" or ClientStatus == "pending" or ClientStatus == "unknown"');
+const ACTIVE_FILTER = encodeURIComponent('ClientStatus == "running" or ClientStatus == "pending" or ClientStatus == "unknown"');
 
-const MOST = 1000; // allocations: a larger cluster is not loaded for a hint
+const ALLOCS_MAX = 1000; // A hint does not justify loading a larger cluster.
 
 const sum = (list, one) => list.reduce((n, x) => n + one(x), 0);
-const glob = (pattern, text) => new RegExp(`^${pattern.split('*').map((p) => p.replace(/[.+?^${}()|[\]\\]/g, '\\$&')).join('.*')}$`).test(text);
+const matchesGlob = (pattern, text) => new RegExp(`^${pattern.split('*').map((p) => p.replace(/[.+?^${}()|[\]\\]/g, '\\$&')).join('.*')}$`).test(text);
 
 const DIMENSIONS = {
-  CPU: { want: (t) => t.Resources?.CPU || 0, all: (r) => r?.Cpu?.CpuShares || 0, taken: (t) => t.Cpu?.CpuShares || 0, text: w.mhz },
-  memory: { want: (t) => t.Resources?.MemoryMB || 0, all: (r) => r?.Memory?.MemoryMB || 0, taken: (t) => t.Memory?.MemoryMB || 0, text: (n) => w.bytes(n * 1048576) },
+  CPU: { want: (t) => t.Resources?.CPU || 0, all: (r) => r?.Cpu?.CpuShares || 0, taken: (t) => t.Cpu?.CpuShares || 0, text: format.mhz },
+  memory: { want: (t) => t.Resources?.MemoryMB || 0, all: (r) => r?.Memory?.MemoryMB || 0, taken: (t) => t.Memory?.MemoryMB || 0, text: (n) => format.bytes(n * 1048576) },
 };
 
-export function nearest(job, name, metric) {
+export function findNearestNode(job, name, metric) {
   const group = job.TaskGroups?.find((g) => g.Name === name);
   if (!group || metric.NodesFiltered || !Object.keys(metric.DimensionExhausted || {}).some((d) => d === 'memory' || d === 'cpu')) return null;
   const nodes = read('/v1/nodes?resources=true', ['Node']).data;
-  const { data: allocs, more } = read(`/v1/allocations?namespace=*&resources=true&task_states=false&per_page=${MOST}&filter=${LIVE}`, ['Allocation']);
+  const { data: allocs, more } = read(`/v1/allocations?namespace=*&resources=true&task_states=false&per_page=${ALLOCS_MAX}&filter=${ACTIVE_FILTER}`, ['Allocation']);
   if (!nodes || !allocs || more) return null;
   const here = nodes.filter((n) => n.Status === 'ready' && n.SchedulingEligibility === 'eligible'
-    && [n.NodePool, 'all'].includes(job.NodePool) && (job.Datacenters || []).some((d) => glob(d, n.Datacenter)));
+    && [n.NodePool, 'all'].includes(job.NodePool) && (job.Datacenters || []).some((d) => matchesGlob(d, n.Datacenter)));
   const found = here.map((node) => {
     const lacks = Object.entries(DIMENSIONS).map(([what, d]) => {
       const want = sum(group.Tasks, d.want);

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // Logs of a task, followed.
-import { h, mount, redraw } from './view.js';
-import { read, send } from './api.js';
-import { act, button, choice, pickTask } from './components.js';
-import { Screen } from './vt.js';
+import { h, mount, redraw } from '../view.js';
+import { read, send } from '../api.js';
+import { perform, button, choice, selectTask } from '../components.js';
+import { Screen } from '../vt.js';
 
 const KEEP = 2000; // pieces; older ones leave the page
 const TAIL = 60000; // bytes that are there at once
@@ -102,8 +102,8 @@ function usual(x, task, s) {
   return (s.usual[task] = written('stderr') && (!written('stdout') || st?.Failed || st?.Restarts) ? 'stderr' : 'stdout');
 }
 
-export function logs(x, r, s) {
-  const [task, which] = pickTask(x, r);
+export function logsTab(x, r, s) {
+  const [task, which] = selectTask(x, r);
   const type = r.query.type || usual(x, task, s);
   if (!type) return h('div', { class: 'loading' });
   s.live = ['running', 'pending'].includes(x.TaskStates?.[task]?.State);
@@ -111,9 +111,9 @@ export function logs(x, r, s) {
   const path = `${whole}&follow=true&origin=end&offset=${TAIL}`;
   const name = `${x.JobID}-${x.ID.slice(0, 8)}-${task}.${type}.log`.replace(/[^\w.-]/g, '_');
   return [
-    h('div', { class: 'tools row' }, which, choice('Stream', type, [['stdout', 'stdout'], ['stderr', 'stderr']], (t) => r.set({ type: t })),
+    h('div', { class: 'tools row' }, which, choice('Stream', type, [['stdout', 'stdout'], ['stderr', 'stderr']], (t) => r.setQuery({ type: t })),
       button(s.long ? 'Wrap lines' : 'Do not wrap lines', () => ((s.long = !s.long), redraw()), 'quiet'),
-      button('Save', () => act(`${name} is saved`, () => save(whole, name)), 'quiet')),
+      button('Save', () => perform(`${name} is saved`, () => save(whole, name)), 'quiet')),
     h('p', { class: 'soft', role: 'status' }, s.note),
     h('div', { class: `logs ${s.long ? 'long' : ''}` },
       h('pre', { key: path, role: 'log', tabindex: '0', 'aria-label': `${type} of ${task}`, 'aria-live': 'off', init: viewer(path, s) })),

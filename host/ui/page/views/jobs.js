@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // All jobs, and how they are.
-import { h, redraw } from './view.js';
-import { read } from './api.js';
-import * as w from './format.js';
-import { a, choice, allowedLink, empty, mark, more, namespaces, now, search, strip, table, tally, time, to, waiting } from './components.js';
+import { h, redraw } from '../view.js';
+import { read } from '../api.js';
+import * as format from '../format.js';
+import { link, choice, allowedLink, emptyState, statusMark, moreButton, namespaceSelect, currentCounts, searchField, allocStrip, table, allocTally, time, paths, placeholder } from '../components.js';
 
 const STEP = 200;
 const quoted = (text) => JSON.stringify(text);
@@ -52,16 +52,16 @@ function deploying(ns) {
 function total(list) {
   const sum = {};
   for (const j of list.filter((x) => x.state[0] !== 'off'))
-    for (const [k, n] of Object.entries(now(j.Type, w.counts(j.JobSummary)))) if (k !== 'complete') sum[k] = (sum[k] || 0) + n;
-  return Object.fromEntries(w.COUNTS.map((k) => k.toLowerCase()).filter((k) => sum[k]).map((k) => [k, sum[k]]));
+    for (const [k, n] of Object.entries(currentCounts(j.Type, format.allocCounts(j.JobSummary)))) if (k !== 'complete') sum[k] = (sum[k] || 0) + n;
+  return Object.fromEntries(format.COUNTS.map((k) => k.toLowerCase()).filter((k) => sum[k]).map((k) => [k, sum[k]]));
 }
 
-export function jobs(r, s) {
+export function jobsView(r, s) {
   const { q = '', show = 'all' } = r.query;
   const last = deploying(r.query.ns || '*');
   const list = (which) => {
     const res = read(path(r, s, which), ['Job', 'Allocation', 'Evaluation'], `jobs ${which}`);
-    return { res, jobs: (res.data || []).map((j) => ({ ...j, state: w.jobState(j, last.get(`${j.Namespace}/${j.ID}`)) })) };
+    return { res, jobs: (res.data || []).map((j) => ({ ...j, state: format.jobState(j, last.get(`${j.Namespace}/${j.ID}`)) })) };
   };
   const first = list('all');
   const all = first.jobs;
@@ -78,24 +78,24 @@ export function jobs(r, s) {
     title: 'Jobs',
     body: [
       h('header', { class: 'head' }, h('h1', {}, 'Jobs'),
-        h('div', { class: 'tools' }, search(r, 'Filter jobs'), namespaces(r), allowedLink('REGISTER_JOB', r.query.ns || '*', '/ui/jobs/run', 'Run a job'))),
-      all.length ? h('div', { class: 'horizon' }, strip(total(all)), first.res.more ? h('small', {}, `Allocations of the first ${all.length} jobs`) : null) : null,
+        h('div', { class: 'tools' }, searchField(r, 'Filter jobs'), namespaceSelect(r), allowedLink('REGISTER_JOB', r.query.ns || '*', '/ui/jobs/run', 'Run a job'))),
+      all.length ? h('div', { class: 'horizon' }, allocStrip(total(all)), first.res.more ? h('small', {}, `Allocations of the first ${all.length} jobs`) : null) : null,
       all.length ? choice('Which jobs', show, [['all', 'All'], ['attention', n ? `Need attention ${n}` : 'Need attention'],
-        ['running', 'Running'], ['ended', 'Ended']], (id) => r.set({ show: id === 'all' ? '' : id })) : null,
-      waiting(res) || (rows.length
+        ['running', 'Running'], ['ended', 'Ended']], (id) => r.setQuery({ show: id === 'all' ? '' : id })) : null,
+      placeholder(res) || (rows.length
         ? [table('Jobs', [
-          ['Name', (j) => a(to.job(j.ID, j.Namespace), j.Name || j.ID), 'name'],
-          ['Status', (j) => mark(j.state)],
-          ['Allocations', (j) => (w.scheduled(j) ? null : tally(now(j.Type, w.counts(j.JobSummary)))), 'cells'],
+          ['Name', (j) => link(paths.job(j.ID, j.Namespace), j.Name || j.ID), 'name'],
+          ['Status', (j) => statusMark(j.state)],
+          ['Allocations', (j) => (format.isParentJob(j) ? null : allocTally(currentCounts(j.Type, format.allocCounts(j.JobSummary)))), 'cells'],
           ...(many ? [['Namespace', (j) => j.Namespace, 'wide']] : []),
           ['Type', (j) => j.Type, 'wide'],
           ['Priority', (j) => j.Priority, 'wide num'],
           ['Submitted', (j) => time(j.SubmitTime), 'wide num'],
         ], rows, (j) => `${j.Namespace}/${j.ID}`),
-        more(res, rows.length, () => ((s.pages = (s.pages || 1) + 1), redraw()))]
+        moreButton(res, rows.length, () => ((s.pages = (s.pages || 1) + 1), redraw()))]
         : all.length || q || r.query.ns
-          ? empty('No job matches', 'Change the filter, or ', h('button', { class: 'link', onclick: () => r.set({ q: '', ns: '', show: '' }) }, 'show all jobs'), '.')
-          : empty('Nothing runs here yet', a('/ui/jobs/run', 'Run a job'), ' by pasting its file, or use ', h('code', {}, 'nomad job run'), '.')),
+          ? emptyState('No job matches', 'Change the filter, or ', h('button', { class: 'link', onclick: () => r.setQuery({ q: '', ns: '', show: '' }) }, 'show all jobs'), '.')
+          : emptyState('Nothing runs here yet', link('/ui/jobs/run', 'Run a job'), ' by pasting its file, or use ', h('code', {}, 'nomad job run'), '.')),
     ],
   };
 }

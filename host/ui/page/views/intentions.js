@@ -1,0 +1,69 @@
+// SPDX-License-Identifier: Apache-2.0
+// The intentions of the cluster's own service mesh: which service can connect to which.
+import { h } from '../view.js';
+import { call, poll, invalidate } from '../api.js';
+import { link, perform, allowedButton, openDialog, emptyState, statusMark, namespaceSelect, searchField, table, paths, placeholder } from '../components.js';
+
+const TOPIC = 'Intention'; // the event stream has no such topic, so the list is polled
+const encode = encodeURIComponent;
+const source = (x) => `${x.SourceNamespace}/${x.Source}`;
+const destination = (x) => `${x.Namespace}/${x.Destination}`;
+const serviceLink = (ns, name) => (name === '*' ? `${ns}/*` : link(paths.service(name, ns), `${ns}/${name}`));
+
+// Splits "namespace/service". A service without a namespace is in `own`.
+function splitServiceName(text, own) {
+  const at = text.indexOf('/');
+  return at < 0 ? [own, text] : [text.slice(0, at), text.slice(at + 1)];
+}
+
+async function createIntention(own) {
+  const hint = 'A service, namespace/service, or * for all services of the namespace.';
+  const v = await openDialog({
+    title: 'New intention',
+    verb: 'Save',
+    fields: {
+      source: { label: 'Source', required: true, hint },
+      destination: { label: 'Destination', required: true },
+      action: { label: 'Action', value: 'allow', options: [['allow', 'Allow'], ['deny', 'Deny']] },
+      description: { label: 'Description' },
+    },
+  });
+  if (!v) return;
+  const [SourceNamespace, Source] = splitServiceName(v.source.trim(), own);
+  const [ns, Destination] = splitServiceName(v.destination.trim(), own);
+  const body = { SourceNamespace, Source, Destination, Action: v.action, Description: v.description };
+  await perform('The intention is saved.', () => call('PUT', `/v1/intention?namespace=${encode(ns)}`, body));
+  invalidate(TOPIC);
+}
+
+async function deleteIntention(x) {
+  const text = `Other intentions or the default then decide about connections from ${source(x)} to ${destination(x)}.`;
+  if (!await openDialog({ title: 'Delete this intention?', text, verb: 'Delete', tone: 'bad' })) return;
+  const query = `namespace=${encode(x.Namespace)}&destination=${encode(x.Destination)}&source_namespace=${encode(x.SourceNamespace)}&source=${encode(x.Source)}`;
+  await perform('The intention is deleted.', () => call('DELETE', `/v1/intention?${query}`));
+  invalidate(TOPIC);
+}
+
+export function intentionsView(route) {
+  const res = poll(`/v1/intentions?namespace=${encode(route.query.ns || '*')}`, 10000, [TOPIC]);
+  const own = route.query.ns && route.query.ns !== '*' ? route.query.ns : 'default';
+  const word = (route.query.q || '').toLowerCase();
+  const all = res.data || [];
+  const rows = all.filter((x) => `${source(x)} ${destination(x)} ${x.Description}`.toLowerCase().includes(word));
+  return {
+    title: 'Intentions',
+    body: [
+      h('header', { class: 'head' }, h('h1', {}, 'Intentions'),
+        h('div', { class: 'tools' }, searchField(route, 'Filter intentions'), namespaceSelect(route), allowedButton('WRITE_INTENTION', own, 'New intention', () => createIntention(own)))),
+      placeholder(res) || (rows.length ? table('Intentions', [
+        ['Source', (x) => serviceLink(x.SourceNamespace, x.Source), 'name'],
+        ['Destination', (x) => serviceLink(x.Namespace, x.Destination)],
+        ['Action', (x) => statusMark([x.Action === 'allow' ? 'good' : 'bad', x.Action])],
+        ['Description', (x) => x.Description, 'wide'],
+        ['Change', (x) => allowedButton('WRITE_INTENTION', x.Namespace, 'Delete', () => deleteIntention(x))],
+      ], rows, (x) => `${source(x)} ${destination(x)}`)
+        : all.length ? emptyState('No intention matches', 'The filter searches sources, destinations and descriptions.')
+          : emptyState('No intentions', 'Each service of the mesh accepts connections from the services of its own namespace.')),
+    ],
+  };
+}

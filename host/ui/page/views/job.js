@@ -1,0 +1,318 @@
+// SPDX-License-Identifier: Apache-2.0
+// The page of a job: its groups, allocations and deployments, and the reasons for failures.
+import { h } from '../view.js';
+import { call, get, poll, read } from '../api.js';
+import * as format from '../format.js';
+import { link, perform, addressLink, allowedButton, allowedLink, openDialog, emptyState, facts, statusMark, currentCounts, externalLink, allocStrip, table, tabs, allocTally, time, paths, placeholder } from '../components.js';
+import { allocTable, hasNomadChecks } from './allocs.js';
+import { diffView } from './diff.js';
+import { findNearestNode } from './capacity.js';
+
+const jobUrl = (id, ns, rest = '') => `/v1/job/${encodeURIComponent(id)}${rest}${rest.includes('?') ? '&' : '?'}namespace=${encodeURIComponent(ns)}`;
+
+// ---- commands -----------------------------------------------------------------------------------
+
+async function stopJob(job) {
+  const v = await openDialog({ title: `Stop ${job.ID}?`, text: 'Its tasks receive their stop signal.', verb: 'Stop', tone: 'bad',
+    fields: { purge: { type: 'checkbox', label: 'Purge the job with all its versions' } } });
+  if (v) perform(`${job.ID} is stopped`, () => call('DELETE', jobUrl(job.ID, job.Namespace, v.purge ? '?purge=true' : '')));
+}
+
+async function startJob(job) {
+  perform(`${job.ID} is started`, async () => {
+    const current = await get(jobUrl(job.ID, job.Namespace));
+    const source = await get(jobUrl(job.ID, job.Namespace, `/submission?version=${job.Version}`)).catch(() => undefined);
+    await call('POST', `/v1/jobs?namespace=${encodeURIComponent(job.Namespace)}`, { Job: { ...current, Stop: false }, Submission: source });
+  });
+}
+
+async function scaleGroup(job, g) {
+  const v = await openDialog({ title: `Scale ${g.Name}`, verb: 'Scale', fields: { count: { label: 'Allocations', type: 'number', value: g.Count, min: 0, required: true } } });
+  if (v) perform(`${g.Name} is scaled to ${v.count}`, () => call('POST', jobUrl(job.ID, job.Namespace, '/scale'),
+    { Count: v.count, Target: { Group: g.Name }, Message: 'scaled on the web page' }));
+}
+
+async function dispatchJob(job) {
+  const p = job.ParameterizedJob;
+  const fields = {};
+  for (const k of p.MetaRequired || []) fields[`meta ${k}`] = { label: k, required: true };
+  for (const k of p.MetaOptional || []) fields[`meta ${k}`] = { label: k, hint: 'optional' };
+  if (p.Payload !== 'forbidden') fields.payload = { label: 'Payload', rows: 5, hint: p.Payload };
+  const v = await openDialog({ title: `Dispatch ${job.ID}`, verb: 'Dispatch', fields });
+  if (!v) return;
+  const meta = Object.fromEntries(Object.entries(v).filter(([k, x]) => k.startsWith('meta ') && x).map(([k, x]) => [k.slice(5), x]));
+  const payload = v.payload ? btoa(String.fromCharCode(...new TextEncoder().encode(v.payload))) : undefined;
+  perform(`${job.ID} is dispatched`, () => call('POST', jobUrl(job.ID, job.Namespace, '/dispatch'), { Meta: meta, Payload: payload }));
+}
+
+const jobButtons = (job) => h('div', { class: 'tools' },
+  format.isPeriodic(job) && !job.Stop ? allowedButton('FORCE_PERIODIC', job.Namespace, 'Run now', () => perform(`${job.ID} runs`, () => call('POST', jobUrl(job.ID, job.Namespace, '/periodic/force')))) : null,
+  format.isParameterized(job) && !job.Stop ? allowedButton('DISPATCH_JOB', job.Namespace, 'Dispatch', () => dispatchJob(job)) : null,
+  allowedLink('REGISTER_JOB', job.Namespace, `/ui/jobs/run?job=${encodeURIComponent(job.ID)}&ns=${encodeURIComponent(job.Namespace)}`, 'Edit'),
+  job.Stop ? allowedButton('REGISTER_JOB', job.Namespace, 'Start', () => startJob(job), 'main')
+    : allowedButton('DEREGISTER_JOB', job.Namespace, 'Stop', () => stopJob(job)));
+
+// ---- reasons for waiting and failing ------------------------------------------------------------
+
+function placementNotice(job, evals) {
+  const e = (evals || []).find((x) => x.Status === 'blocked') || (evals || [])[0];
+  const failed = Object.entries(e?.FailedTGAllocs || {});
+  if (!failed.length || job.Stop) return null;
+  return h('div', { class: 'notice wait' }, failed.map(([group, m]) => {
+    const n = (m.CoalescedFailures || 0) + 1;
+    const near = findNearestNode(job, group, m);
+    return h('p', { key: group }, h('strong', {}, `${format.plural(n, 'allocation')} of ${group} ${n === 1 ? 'waits' : 'wait'} for a node. `), format.placementFailures(m, (job.TaskGroups || []).find((g) => g.Name === group)).join('; '), '.',
+      near ? [' The nearest is ', link(paths.node(near.node.ID), near.node.Name), ': ', near.lacks.map((l) => `${l.want} of ${l.what} wanted, ${l.free} free`).join('; '), '.'] : null, ' The scheduler retries when the cluster changes.');
+  }));
+}
+
+const FAILURE_EVENTS = ['Driver Failure', 'Setup Failure', 'Failed Artifact Download', 'Failed Validation', 'Task hook failed', 'Template', 'Terminated'];
+
+// Returns true if an event explains a failure. `over` is true if the task has started since then.
+function explainsFailure(e, over) {
+  if (e.Type === 'Killing') return e.FailsTask && !over;
+  return FAILURE_EVENTS.includes(e.Type) && (e.Type === 'Terminated' ? e.Details?.exit_code !== '0' : !over);
+}
+
+// Returns the latest failure of a task of the allocation, or null.
+export function findTaskFailure(alloc) {
+  for (const [task, st] of Object.entries(alloc.TaskStates || {})) {
+    const events = [...(st.Events || [])].reverse();
+    const started = events.findIndex((x) => x.Type === 'Started');
+    const e = events.find((x, i) => explainsFailure(x, started >= 0 && started < i));
+    if (e && (st.Failed || st.Restarts || st.State === 'pending')) return { task, text: e.DisplayMessage || e.Type, time: e.Time, waits: st.State === 'pending' };
+  }
+  return null;
+}
+
+// Returns the remedy for a template that waits for a variable ("Missing: nomad.var.block(a/b@default.global)").
+function variableRemedy(text, current) {
+  const [, path, ns, denied] = /nomad\.var\.block\(([^@)]*)@?([^.)]*)[^)]*\)( \(Permission denied)?/.exec(text) || [];
+  if (!path) return null;
+  if (denied) return ['The job has no right to read it: ', h('code', {}, `nomad job status ${current}`), ' prints the command that gives it. '];
+  return [link(`/ui/variables/new?path=${encodeURIComponent(path)}&ns=${encodeURIComponent(ns || 'default')}`, 'Make this variable'), ' · '];
+}
+
+function failureNotices(allocs) {
+  const alloc = (allocs || []).find((x) => x.DesiredStatus === 'run' && ['failed', 'pending', 'running'].includes(x.ClientStatus) && findTaskFailure(x));
+  if (!alloc) return null;
+  const m = findTaskFailure(alloc);
+  return h('div', { class: `notice ${m.waits ? 'wait' : 'bad'}` }, h('strong', {}, `Task ${m.task} ${m.waits ? 'waits' : 'fails'}. `), m.text, ' (', time(m.time), '). ',
+    variableRemedy(m.text, alloc.JobID),
+    m.waits ? null : [link(paths.alloc(alloc.ID, `logs?task=${encodeURIComponent(m.task)}`), 'Logs'), ' · '], link(paths.alloc(alloc.ID), 'Allocation'));
+}
+
+const CHECKED_ALLOCS_MAX = 10; // Each allocation needs a request to its node.
+
+// Returns a notice for failing checks. Only the nodes know their results.
+function checkNotice(job, allocs) {
+  const groups = new Set((job.TaskGroups || []).filter(hasNomadChecks).map((g) => g.Name));
+  const running = (allocs || []).filter((x) => x.ClientStatus === 'running' && x.DesiredStatus === 'run' && groups.has(x.TaskGroup)).slice(0, CHECKED_ALLOCS_MAX);
+  const bad = running.flatMap((x) => Object.values(poll(`/v1/client/allocation/${x.ID}/checks`, 10000).data || {})
+    .filter((c) => c.Status === 'failure').map((c) => ({ ...c, alloc: x.ID })));
+  if (!bad.length) return null;
+  const [c] = bad;
+  const others = new Set(bad.map((x) => x.alloc)).size - 1;
+  return h('div', { class: 'notice bad' }, h('strong', {}, `${c.Service} does not pass its check. `),
+    (format.plainText(c.Output) || 'No answer').slice(0, 300).replace(/([^.!?])$/, '$1.'), ' ', link(paths.alloc(c.alloc), 'Allocation'),
+    others ? ` and ${format.plural(others, 'other')}` : null);
+}
+
+// ---- deployments --------------------------------------------------------------------------------
+
+const updateDeployment = (d, what, body, done) => perform(done, () => call('POST', `/v1/deployment/${what}/${d.ID}`, { DeploymentID: d.ID, ...body }));
+
+async function failDeployment(d) {
+  if (await openDialog({ title: 'Fail this deployment?', text: 'If the job has auto_revert, it is reverted to its last stable version.', verb: 'Fail deployment', tone: 'bad' }))
+    updateDeployment(d, 'fail', {}, 'The deployment is marked as failed');
+}
+
+// Returns the counts of a deployment's allocations by their health.
+function deploymentProgress(g) {
+  const fresh = Math.max(0, g.PlacedAllocs - g.HealthyAllocs - g.UnhealthyAllocs);
+  const left = Math.max(0, g.DesiredTotal - g.PlacedAllocs);
+  return Object.fromEntries([['healthy', g.HealthyAllocs], ['starting', fresh], ['unhealthy', g.UnhealthyAllocs], ['unplaced', left]].filter(([, n]) => n));
+}
+
+export function deploymentSection(d) {
+  const groups = Object.entries(d.TaskGroups || {});
+  const open = ['running', 'paused', 'pending', 'blocked'].includes(d.Status);
+  const canaries = groups.some(([, g]) => g.DesiredCanaries > 0 && !g.Promoted);
+  return h('section', { key: d.ID, class: 'deployment' },
+    h('header', {}, statusMark([d.Status === 'running' ? 'wait' : format.tone(d.Status), d.Status]), h('span', {}, ` version ${d.JobVersion} · ${d.StatusDescription}`),
+      open ? h('div', { class: 'tools' },
+        canaries ? allowedButton('PROMOTE_DEPLOYMENT', d.Namespace, 'Promote', () => updateDeployment(d, 'promote', { All: true }, 'The canaries are promoted'), 'main') : null,
+        d.Status === 'paused' ? allowedButton('PAUSE_DEPLOYMENT', d.Namespace, 'Resume', () => updateDeployment(d, 'pause', { Pause: false }, 'The deployment is resumed'))
+          : allowedButton('PAUSE_DEPLOYMENT', d.Namespace, 'Pause', () => updateDeployment(d, 'pause', { Pause: true }, 'The deployment is paused')),
+        allowedButton('FAIL_DEPLOYMENT', d.Namespace, 'Fail', () => failDeployment(d))) : null),
+    groups.map(([name, g]) => h('div', { key: name, class: 'row' }, h('span', { class: 'label' }, name), allocStrip(deploymentProgress(g)),
+      h('span', { class: 'soft' }, [
+        g.DesiredCanaries ? `${(g.PlacedCanaries || []).length} of ${format.plural(g.DesiredCanaries, 'canary', 'canaries')}${g.Promoted ? ', promoted' : ''}` : '',
+        `${g.HealthyAllocs} of ${g.DesiredTotal} healthy`, g.UnhealthyAllocs ? `${g.UnhealthyAllocs} unhealthy` : ''].filter(Boolean).join(' · ')))));
+}
+
+// ---- tabs ---------------------------------------------------------------------------------------
+
+function groupTable(job, summary) {
+  const fixed = job.Type === 'system' || job.Type === 'sysbatch' || format.isParentJob(job);
+  const reserved = (group, resource) => group.Tasks.reduce((sum, task) => sum + (task.Resources?.[resource] || 0), 0);
+  return table('Groups', [
+    ['Group', (g) => g.Name],
+    ['Allocations', (g) => (format.isParentJob(job) ? '–' : allocTally(currentCounts(job.Type, format.allocCounts(summary, g.Name)))), 'cells'],
+    ['Tasks', (g) => g.Tasks.map((t) => `${t.Name} (${t.Driver})`).join(', '), 'wide'],
+    ['Reserved', (g) => `${format.mhz(reserved(g, 'CPU'))}, ${format.bytes(reserved(g, 'MemoryMB') * 1048576)}`, 'wide num'],
+    ['Count', (g) => (fixed ? '–' : [g.Count, ' ', job.Stop ? null : allowedButton('SCALE_JOB', job.Namespace, 'Scale', () => scaleGroup(job, g), 'quiet')]), 'num'],
+  ], job.TaskGroups || [], (g) => g.Name);
+}
+
+const jobFilter = (job) => encodeURIComponent(`JobID == ${JSON.stringify(job.ID)}`);
+
+const ADDRESSES_SHOWN = 6; // addresses that are shown; the others are on the pages of the allocations
+
+// Returns links to the ports of running allocations.
+function addressList(allocs) {
+  const running = (allocs || []).filter((x) => x.ClientStatus === 'running' && x.DesiredStatus === 'run');
+  const ports = running.flatMap((x) => x.AllocatedResources?.Shared?.Ports || []);
+  if (!ports.length) return null;
+  return h('p', { class: 'links', 'aria-label': 'Ports' }, ports.slice(0, ADDRESSES_SHOWN).map((p) => h('span', {}, h('span', { class: 'soft' }, `${p.Label} `), addressLink(p.HostIP, p.Value))),
+    ports.length > ADDRESSES_SHOWN ? h('span', { class: 'soft' }, `and ${ports.length - ADDRESSES_SHOWN} more`) : null);
+}
+
+// ---- start order --------------------------------------------------------------------------------
+
+const ORDER_TONES = { released: 'good', met: 'good', failed: 'bad', waiting: 'wait', queued: 'wait', scheduled: 'wait' };
+const orderMark = (status) => statusMark([ORDER_TONES[status] || 'off', status]);
+const hasStartOrder = (b) => b && (b.DependsOn?.length || b.Schedule || b.Rebalance || b.MaxRunning);
+
+// Describes one dependency of a group.
+const dependencyLine = (job, d) => h('div', {}, '→ ', d.Job ? link(paths.job(d.Job, job.Namespace), d.Job) : null, d.Job && d.Group ? ' / ' : null, d.Group || null,
+  ` (${d.Condition}) `, orderMark(d.State), ' ', h('span', { class: 'soft' }, d.Reason));
+
+function orderSection(job) {
+  if (job.Stop || !([job, job.Periodic, job.ParameterizedJob, ...(job.TaskGroups || [])].some(hasStartOrder) || (job.ParentID && job.Status === 'pending'))) return null;
+  const o = read(jobUrl(job.ID, job.Namespace, '/order'), ['Job', 'Allocation', 'Evaluation']).data;
+  if (o?.Queue) return h('p', { key: 'oq' }, `${o.Queue.Running} of at most ${o.Queue.MaxRunning} jobs run, and ${o.Queue.Queued} are queued.`);
+  if (!o?.Groups?.length) return null;
+  return [h('h2', { key: 'oh' }, 'Start order'), table('Start order', [
+    ['Group', (g) => g.Name],
+    ['State', (g) => orderMark(g.State)],
+    ['Depends on', (g) => (g.Dependencies?.length ? g.Dependencies.map((d) => dependencyLine(job, d)) : '–'), 'text'],
+    ['Details', (g) => (g.Unstarted ? `${g.Unstarted} wait because of max_running` : g.Reason), 'text'],
+  ], o.Groups, (g) => g.Name)];
+}
+
+// ---- recommendations ----------------------------------------------------------------------------
+
+const RECOMMENDATIONS_MS = 60000; // The event stream has no topic for them.
+const formatResource = (r, value) => (value === undefined ? '–' : `${Math.round(value)} ${r.Resource === 'CPU' ? 'MHz' : 'MB'}`);
+
+// Shows the observed use and the recommended resources of tasks that have a scaling policy.
+function recommendationSection(job) {
+  if (!(job.TaskGroups || []).some((g) => g.Tasks?.some((t) => t.ScalingPolicies?.length))) return null;
+  const list = poll(`/v1/recommendations?job=${encodeURIComponent(job.ID)}&namespace=${encodeURIComponent(job.Namespace)}`, RECOMMENDATIONS_MS, ['Job']).data;
+  if (!list?.length) return null;
+  return [h('h2', { key: 'rh' }, 'Recommendations'), table('Recommendations', [
+    ['Task', (r) => `${r.Group} / ${r.Task}`],
+    ['Reserved', (r) => formatResource(r, r.Current)],
+    ['Mean use', (r) => formatResource(r, r.Stats?.mean)],
+    ['Maximum use', (r) => formatResource(r, r.Stats?.max)],
+    ['Recommended', (r) => formatResource(r, r.Value)],
+    ['To apply it', (r) => h('code', {}, `nomad recommendation apply ${r.ID}`), 'text'],
+  ], list, (r) => r.ID)];
+}
+
+function overviewTab(job, state, summary) {
+  const asked = [read(jobUrl(job.ID, job.Namespace, '/evaluations'), ['Evaluation']), read(jobUrl(job.ID, job.Namespace, '/deployment'), ['Deployment'])];
+  const [evals, last] = asked.map((x) => x.data);
+  const allocs = allocTable(state, job.Namespace, jobFilter(job), { job: true });
+  if (asked.some((x) => x.data === undefined && !x.error)) return h('div', { class: 'loading' }); // Waiting for both prevents a shift of the layout.
+  return [
+    placementNotice(job, evals), failureNotices(allocs.data), checkNotice(job, allocs.data), addressList(allocs.data),
+    h('h2', {}, 'Groups'), groupTable(job, summary), orderSection(job), recommendationSection(job),
+    last ? [h('h2', { key: 'dh' }, 'Latest deployment'), deploymentSection(last)] : null,
+    format.isParentJob(job) ? childJobs(job) : [h('h2', { key: 'ah' }, 'Allocations'), allocs.view],
+  ];
+}
+
+function childJobs(job) {
+  const res = read(`/v1/jobs?namespace=${encodeURIComponent(job.Namespace)}&per_page=100&reverse=true&filter=${encodeURIComponent(`ParentID == ${JSON.stringify(job.ID)}`)}`, ['Job', 'Allocation']);
+  return [h('h2', { key: 'ch' }, 'Runs'), placeholder(res) || (res.data.length ? table('Runs', [
+    ['Name', (c) => link(paths.job(c.ID, c.Namespace), c.ID), 'name'],
+    ['Status', (c) => statusMark(format.jobState(c))],
+    ['Allocations', (c) => allocTally(format.allocCounts(c.JobSummary)), 'cells'],
+    ['Submitted', (c) => time(c.SubmitTime), 'num wide'],
+  ], res.data, (c) => c.ID) : emptyState('The job has not run yet', format.isPeriodic(job) ? 'The job runs at its next scheduled time. “Run now” starts a run at once.' : '“Dispatch” starts a run.'))];
+}
+
+function versionsTab(job) {
+  const res = read(jobUrl(job.ID, job.Namespace, '/versions?diffs=true'), ['Job']);
+  const wait = placeholder(res);
+  if (wait) return wait;
+  const revert = async (v) => {
+    if (await openDialog({ title: `Revert to version ${v.Version}?`, text: 'This version is registered again, with a new version number.', verb: 'Revert' }))
+      perform(`${job.ID} is as in version ${v.Version}`, () => call('POST', jobUrl(job.ID, job.Namespace, '/revert'), { JobID: job.ID, JobVersion: v.Version }));
+  };
+  return res.data.Versions.map((v, i) => h('details', { key: v.Version, open: i === 0, class: 'version' },
+    h('summary', {}, h('b', {}, `Version ${v.Version}`), v.Stable ? statusMark(['good', 'stable']) : null, v.VersionTag ? h('code', {}, v.VersionTag.Name) : null, time(v.SubmitTime)),
+    i > 0 ? allowedButton('REVERT_JOB', job.Namespace, 'Revert to this version', () => revert(v)) : null,
+    res.data.Diffs?.[i] ? diffView(res.data.Diffs[i]) : h('p', { class: 'soft' }, 'This is the oldest version that the servers keep.')));
+}
+
+function deploymentsTab(job) {
+  const res = read(jobUrl(job.ID, job.Namespace, '/deployments'), ['Deployment']);
+  return placeholder(res) || (res.data.length ? res.data.map(deploymentSection)
+    : emptyState('No deployments', 'Jobs of type service have one for each version.'));
+}
+
+function evaluationsTab(job) {
+  const res = read(jobUrl(job.ID, job.Namespace, '/evaluations'), ['Evaluation']);
+  return placeholder(res) || evalTable(res.data);
+}
+
+export const evalTable = (list, withJob) => table('Evaluations', [
+  ['Evaluation', (e) => link(`/ui/evaluations?currentEval=${e.ID}`, h('code', {}, format.shortId(e.ID))), withJob ? 'wide' : ''],
+  ['Status', (e) => link(`/ui/evaluations?currentEval=${e.ID}`, statusMark([format.tone(e.Status), e.Status])), 'still'],
+  ...(withJob ? [['Job', (e) => (e.JobID ? link(paths.job(e.JobID, e.Namespace), e.JobID) : '–'), 'name']] : []),
+  ['Trigger', (e) => format.describeTrigger(e), 'wide'],
+  ['Result', (e) => {
+    const failed = Object.entries(e.FailedTGAllocs || {});
+    if (failed.length) return failed.map(([g, m]) => `${g}: ${format.placementFailures(m).join('; ')}`).join('. ');
+    return e.StatusDescription || (e.Status === 'complete' ? 'everything is placed' : '');
+  }, 'text'],
+  ['Changed', (e) => time(e.ModifyTime), 'num'],
+], list, (e) => e.ID);
+
+function definitionTab(job) {
+  const res = read(jobUrl(job.ID, job.Namespace, `/submission?version=${job.Version}`), ['Job']);
+  if (!res.error && res.data === undefined) return placeholder(res);
+  const source = res.data?.Source;
+  return [source ? null : h('p', { class: 'soft' }, 'The job was not submitted as a file, so it is shown as JSON.'),
+    h('pre', { class: 'source', tabindex: '0' }, source || JSON.stringify(job, null, 2))];
+}
+
+const TABS = { '': overviewTab, versions: versionsTab, deployments: deploymentsTab, evaluations: evaluationsTab, definition: definitionTab };
+
+export function jobView(route, state) {
+  const { id, ns, tab = '' } = route.params;
+  const res = read(jobUrl(id, ns), ['Job']);
+  const sum = read(jobUrl(id, ns, '/summary'), ['Job', 'Allocation', 'Evaluation']);
+  const summary = sum.data;
+  const wait = placeholder(res, `job ${id}`) || (sum.error ? null : placeholder(sum));
+  if (wait) return { title: id, body: wait };
+  const job = res.data;
+  const status = format.jobState({ ...job, summary }, job.Type === 'service' || job.Type === 'system' ? read(jobUrl(job.ID, job.Namespace, '/deployment'), ['Deployment']).data : null);
+  return {
+    title: job.ID,
+    body: [
+      h('header', { class: 'head' }, h('h1', {}, job.Name), statusMark(status), jobButtons(job)),
+      facts([['Type', job.Type], ['Namespace', job.Namespace], ['Priority', job.Priority], ['Node pool', job.NodePool],
+        ['Version', job.Version], ['Submitted', time(job.SubmitTime)], format.isPeriodic(job) ? ['Schedule', (job.Periodic.Specs || [job.Periodic.Spec]).join('; ')] : null,
+        job.ParentID ? ['Parent', link(paths.job(job.ParentID, job.Namespace), job.ParentID)] : null]),
+      job.UI?.Description ? h('p', {}, job.UI.Description) : null,
+      job.UI?.Links?.length ? h('p', { class: 'links' }, job.UI.Links.map((l) => externalLink(l.URL, l.Label))) : null,
+      tabs('Parts of the job', tab, [['', 'Overview'], ['versions', 'Versions'], ['deployments', 'Deployments'], ['evaluations', 'Evaluations'], ['definition', 'Definition']]
+        .map(([t, text]) => [t, text, paths.job(job.ID, job.Namespace, t)])),
+      (TABS[tab] || overviewTab)(job, state, summary),
+    ],
+  };
+}

@@ -1,0 +1,128 @@
+// SPDX-License-Identifier: Apache-2.0
+// Plans and registers a job from its file.
+import { h, redraw } from '../view.js';
+import { call, get, send } from '../api.js';
+import * as format from '../format.js';
+import { perform, button, paths, errorNotice } from '../components.js';
+import { diffView } from './diff.js';
+
+const EXAMPLE = `job "hello" {
+  group "hello" {
+    task "clock" {
+      driver = "raw_exec"
+
+      config {
+        command = "/bin/sh"
+        args    = ["-c", "while sleep 1; do date; done"]
+      }
+
+      resources {
+        cpu    = 50
+        memory = 32
+      }
+    }
+  }
+}
+`;
+
+const isJson = (text) => text.trimStart().startsWith('{');
+
+// Returns the job of a file in HCL or JSON.
+async function parseJob(state) {
+  if (!isJson(state.text)) return (await send('POST', '/v1/jobs/parse', { JobHCL: state.text, Canonicalize: true, Variables: state.vars || '' })).json();
+  const v = JSON.parse(state.text);
+  return v.Job || v;
+}
+
+async function planJob(state) {
+  Object.assign(state, { busy: true, error: null, plan: null });
+  redraw();
+  try {
+    state.job = await parseJob(state);
+    const ns = encodeURIComponent(state.job.Namespace || 'default');
+    state.plan = await (await send('POST', `/v1/job/${encodeURIComponent(state.job.ID)}/plan?namespace=${ns}`, { Job: state.job, Diff: true })).json();
+  } catch (e) {
+    state.error = e;
+  }
+  state.busy = false;
+  redraw();
+}
+
+async function registerJob(state, route) {
+  const ns = state.job.Namespace || 'default';
+  const body = {
+    Job: state.job, EnforceIndex: true, JobModifyIndex: state.plan.JobModifyIndex,
+    Submission: { Source: state.text, Format: isJson(state.text) ? 'json' : 'hcl2', Variables: state.vars || '' },
+  };
+  if (await perform(`${state.job.ID} is submitted`, () => call('POST', `/v1/jobs?namespace=${encodeURIComponent(ns)}`, body)))
+    route.navigate(paths.job(state.job.ID, ns));
+}
+
+// Describes the later steps of a rolling or canary update, whose allocations the plan counts as ignored.
+function describeLaterSteps(state, group, u) {
+  const g = (state.job.TaskGroups || []).find((x) => x.Name === group);
+  const size = (g?.Update || state.job.Update)?.MaxParallel;
+  if (!u.Ignore || !['Edited', 'Added'].includes(state.plan.Diff?.Type)) return '';
+  if (u.Canary) return `; the other ${u.Ignore} are replaced when you promote the canaries`;
+  return u.DestructiveUpdate && size ? `; then the other ${u.Ignore}, ${size} at a time` : '';
+}
+
+function planSection(state) {
+  const p = state.plan;
+  const sums = Object.entries(p.Annotations?.DesiredTGUpdates || {}).map(([group, u]) => {
+    const words = { Place: 'placed', Canary: 'placed as canary', InPlaceUpdate: 'changed in place', DestructiveUpdate: 'replaced', Migrate: 'moved', Stop: 'stopped', Preemptions: 'preempted', Ignore: 'left as is' };
+    const rest = describeLaterSteps(state, group, u);
+    const parts = Object.entries(words).filter(([k]) => u[k] && !(rest && k === 'Ignore')).map(([k, text]) => `${u[k]} ${text}`);
+    return h('li', { key: group }, h('b', {}, group), ': ', parts.join(', ') || 'nothing to do', rest);
+  });
+  return h('section', { 'aria-label': 'Plan' },
+    h('h2', {}, 'Planned changes'),
+    p.Warnings ? h('div', { class: 'notice wait' }, p.Warnings) : null,
+    Object.entries(p.FailedTGAllocs || {}).map(([group, m]) =>
+      h('div', { key: group, class: 'notice wait' }, h('strong', {}, `${group} will wait. `), format.placementFailures(m).join('; '), '.')),
+    h('ul', { class: 'plain' }, sums),
+    p.Diff?.Type === 'Added' ? h('details', {}, h('summary', {}, 'All fields of the new job'), diffView(p.Diff)) : diffView(p.Diff));
+}
+
+// Loads the file of an existing job into the editor.
+async function loadJobFile(state, id, ns) {
+  state.text = '';
+  try {
+    const q = `namespace=${encodeURIComponent(ns)}`;
+    const job = await get(`/v1/job/${encodeURIComponent(id)}?${q}`);
+    const sub = await get(`/v1/job/${encodeURIComponent(id)}/submission?${q}&version=${job.Version}`).catch(() => ({}));
+    state.text = sub.Source || JSON.stringify(job, null, 2); // A job without a file is shown as JSON.
+    state.vars = sub.Variables || Object.entries(sub.VariableFlags || {}).map(([k, v]) => `${k} = ${JSON.stringify(v)}`).join('\n');
+  } catch (e) {
+    state.error = e;
+  }
+  redraw();
+}
+
+export function runJobView(route, state) {
+  const { job, ns = 'default' } = route.query;
+  if (state.text === undefined) {
+    state.text = '';
+    if (job) loadJobFile(state, job, ns);
+  }
+  const edit = (name) => (e) => {
+    state[name] = e.target.value;
+    state.plan = null; // The plan belongs to the previous text.
+    redraw();
+  };
+  return {
+    title: job ? `Change ${job}` : 'Run a job',
+    body: [
+      h('header', { class: 'head' }, h('h1', {}, job ? ['Change ', job] : 'Run a job')),
+      h('label', { class: 'field' }, h('span', {}, 'Job file, HCL or JSON'),
+        h('textarea', { class: 'source', rows: 20, spellcheck: 'false', autocapitalize: 'off', value: state.text, oninput: edit('text') })),
+      h('details', { open: !!state.vars }, h('summary', {}, 'Variables of the file'),
+        h('textarea', { class: 'source', rows: 4, spellcheck: 'false', 'aria-label': 'Variables, one a line: name = "value"', placeholder: 'name = "value"', value: state.vars || '', oninput: edit('vars') })),
+      state.error ? errorNotice(state.error) : null,
+      h('div', { class: 'actions' },
+        state.plan ? button(`Run ${state.job.ID}`, () => registerJob(state, route), 'main') : button(state.busy ? 'Planning…' : 'Plan', () => planJob(state), 'main', { disabled: state.busy || !state.text.trim() }),
+        state.text ? null : button('Start from an example', () => ((state.text = EXAMPLE), redraw()))),
+      state.plan ? planSection(state) : null,
+    ],
+  };
+}

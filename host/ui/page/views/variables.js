@@ -1,0 +1,111 @@
+// SPDX-License-Identifier: Apache-2.0
+// The pages of variables. Writes use check-and-set, so that they never overwrite the change of another client.
+import { h, redraw } from '../view.js';
+import { ApiError, call, poll, read, invalidate } from '../api.js';
+import { link, openDialog, button, emptyState, facts, moreButton, namespaceSelect, showToast, searchField, table, time, paths, errorNotice, placeholder } from '../components.js';
+
+const PAGE_SIZE = 200;
+const variableUrl = (path, ns, rest = '') => `/v1/var/${path.split('/').map(encodeURIComponent).join('/')}?namespace=${encodeURIComponent(ns)}${rest}`;
+
+export function variablesView(route, state) {
+  const { q = '', ns = '*' } = route.query;
+  const filter = q ? `&filter=${encodeURIComponent(`Path contains ${JSON.stringify(q)}`)}` : '';
+  const res = poll(`/v1/vars?namespace=${encodeURIComponent(ns)}&per_page=${(state.pages || 1) * PAGE_SIZE}${filter}`, 5000, ['Variable'], 'vars'); // Events of variables need a management token.
+  return {
+    title: 'Variables',
+    body: [
+      h('header', { class: 'head' }, h('h1', {}, 'Variables'),
+        h('div', { class: 'tools' }, searchField(route, 'Filter variables'), namespaceSelect(route), link('/ui/variables/new', 'New variable'))),
+      placeholder(res) || (res.data.length ? [table('Variables', [
+        ['Path', (v) => link(paths.variable(v.Path, v.Namespace), v.Path), 'name'],
+        ['Namespace', (v) => v.Namespace, 'wide'],
+        ['Changed', (v) => time(v.ModifyTime), 'num'],
+      ], res.data, (v) => `${v.Namespace}/${v.Path}`), moreButton(res, res.data.length, () => ((state.pages = (state.pages || 1) + 1), redraw()))]
+        : q ? emptyState('No variable matches', 'The filter searches paths, and is case-sensitive.')
+          : emptyState('No variables', 'A task of job ', h('code', {}, 'x'), ' can read ', h('code', {}, 'nomad/jobs/x'), '. ', link('/ui/variables/new', 'Make one'), '.')),
+    ],
+  };
+}
+
+function startEditing(state, v) {
+  state.rows = Object.entries(v?.Items || { '': '' }).sort().map(([k, x], i) => ({ id: i, k, v: x }));
+  state.next = state.rows.length;
+  state.error = null;
+}
+
+async function saveVariable(state, route, path, ns, index) {
+  const Items = Object.fromEntries(state.rows.filter((x) => x.k).map((x) => [x.k, x.v]));
+  state.error = null;
+  try {
+    await call('PUT', variableUrl(path, ns, `&cas=${index}`), { Path: path, Namespace: ns, Items });
+    state.rows = null;
+    showToast(`${path} is saved`);
+    route.navigate(paths.variable(path, ns));
+  } catch (e) {
+    state.error = e.status === 409 ? new ApiError(409, index
+      ? 'Another client changed the variable after you opened it. Your values are still here: copy what you need, then discard them to see the new ones.'
+      : 'A variable exists at this path already.') : e;
+  }
+  redraw();
+}
+
+function itemEditor(state) {
+  return h('div', { class: 'items' },
+    state.rows.map((x) => h('div', { key: x.id },
+      h('input', { 'aria-label': 'Key', placeholder: 'key', value: x.k, oninput: (e) => ((x.k = e.target.value), redraw()), autocomplete: 'off', spellcheck: 'false' }),
+      h('textarea', { 'aria-label': `Value of ${x.k || 'the new key'}`, placeholder: 'value', rows: Math.min(8, x.v.split('\n').length), value: x.v, oninput: (e) => ((x.v = e.target.value), redraw()), autocomplete: 'off', spellcheck: 'false' }),
+      button('Remove', () => ((state.rows = state.rows.filter((y) => y !== x)), redraw()), 'quiet'))),
+    button('Add a key', () => (state.rows.push({ id: state.next++, k: '', v: '' }), redraw()), 'quiet'));
+}
+
+async function deleteVariable(route, v) {
+  if (!(await openDialog({ title: `Delete ${v.Path}?`, text: 'Tasks that read it wait when they start the next time.', verb: 'Delete', tone: 'bad' }))) return;
+  try {
+    await call('DELETE', variableUrl(v.Path, v.Namespace, `&cas=${v.ModifyIndex}`));
+    showToast(`${v.Path} is deleted`);
+    route.navigate('/ui/variables');
+  } catch (e) {
+    showToast(e.status === 409 ? 'Another client changed the variable meanwhile. Check its new values first.' : e.message, 'bad');
+    invalidate('Variable');
+  }
+}
+
+export function variableView(route, state) {
+  const { path, ns } = route.params;
+  const res = read(variableUrl(path, ns), []);
+  const wait = placeholder(res, `variable ${path}`);
+  if (wait) return { title: path, body: wait };
+  const v = res.data;
+  const secret = (x) => (state.open ? x : '•'.repeat(8));
+  return {
+    title: path,
+    body: [
+      h('header', { class: 'head' }, h('h1', {}, path), state.rows ? null : h('div', { class: 'tools' },
+        button(state.open ? 'Hide values' : 'Show values', () => ((state.open = !state.open), redraw())),
+        button('Edit', () => (startEditing(state, v), (state.index = v.ModifyIndex), redraw())), button('Delete', () => deleteVariable(route, v)))),
+      facts([['Namespace', v.Namespace], ['Changed', time(v.ModifyTime)], ['Created', time(v.CreateTime)]]),
+      state.error ? errorNotice(state.error) : null,
+      state.rows ? [itemEditor(state), h('div', { class: 'actions' }, button('Save', () => saveVariable(state, route, path, ns, state.index), 'main'), button('Discard', () => ((state.rows = state.error = null), invalidate('*'), redraw())))]
+        : table('Values', [['Key', ([k]) => h('code', {}, k)], ['Value', ([, x]) => h('pre', { class: 'value' }, secret(x)), 'text']], Object.entries(v.Items || {}).sort(), ([k]) => k),
+    ],
+  };
+}
+
+export function newVariableView(route, state) {
+  if (!state.rows) startEditing(state);
+  const all = read('/v1/namespaces', []).data || [{ Name: 'default' }];
+  state.ns ||= route.query.ns || 'default';
+  state.path ??= route.query.path; // The page of a waiting job links here with the path.
+  return {
+    title: 'New variable',
+    body: [
+      h('header', { class: 'head' }, h('h1', {}, 'New variable')),
+      h('label', { class: 'field' }, h('span', {}, 'Path'), h('input', { value: state.path || '', placeholder: 'nomad/jobs/…', autocomplete: 'off', spellcheck: 'false', oninput: (e) => ((state.path = e.target.value), redraw()) }),
+        h('small', {}, 'A job reads nomad/jobs/<job>, and below it <group>/<task>.')),
+      all.length > 1 ? h('label', { class: 'field' }, h('span', {}, 'Namespace'), h('select', { value: state.ns, onchange: (e) => (state.ns = e.target.value) }, all.map((n) => h('option', { key: n.Name }, n.Name)))) : null,
+      itemEditor(state),
+      state.error ? errorNotice(state.error) : null,
+      h('div', { class: 'actions' }, button('Save', () => saveVariable(state, route, state.path.trim(), state.ns, 0), 'main', { disabled: !state.path?.trim() })),
+    ],
+  };
+}
