@@ -95,6 +95,10 @@ class Large:
             rows = {'a': self.allocs, 'j': self.jobs, 'n': self.nodes}[path[4]]
             some = re.search(r'NodeID matches "([^"]+)"', query.get('filter', ''))
             rows = [a for a in rows if re.search(some[1], a['NodeID'])] if some else rows
+            if 'ClientStatus != "running"' in query.get('filter', ''):
+                rows = [a for a in rows if a['ClientStatus'] != 'running']
+            if query.get('task_states') == 'false':
+                rows = [a | {'TaskStates': None} for a in rows]
             at, n = int(query.get('next_token', 0)), int(query.get('per_page', len(rows)))
             return rows[at:at + n], str(at + n) if at + n < len(rows) else ''
         if path.startswith('/v1/allocation/'):

@@ -47,9 +47,9 @@ export const session = {
   down: false, // true while the agent does not answer
 };
 
-export const tokenHeaders = () => (session.token ? { 'X-Nomad-Token': session.token } : {});
+const tokenHeaders = () => (session.token ? { 'X-Nomad-Token': session.token } : {});
 
-export function buildUrl(path, query) {
+function buildUrl(path, query) {
   const q = new URLSearchParams();
   const all = { region: session.region, ...query };
   for (const [k, v] of Object.entries(all)) if (v !== undefined && v !== '' && v !== null) q.append(k, v);
@@ -81,13 +81,22 @@ export async function send(method, path, body, options) {
   return res;
 }
 
-export async function call(method, path, body) {
-  const text = await (await send(method, path, body)).text();
+// Sends a request that changes objects, and returns its response. The page then reads its data again.
+export async function call(method, path, body, headers) {
+  const text = await (await send(method, path, body, { headers: { ...tokenHeaders(), ...headers } })).text();
   invalidate('*');
   return text ? JSON.parse(text) : null;
 }
 
 export const get = async (path) => (await send('GET', path)).json();
+
+// Opens a WebSocket for a command in a task, and sends `firstFrame` after the token. The token is a
+// message, because a browser cannot set headers here, and addresses appear in logs.
+export function openSocket(path, query, firstFrame) {
+  const socket = new WebSocket(buildUrl(location.origin.replace(/^http/, 'ws') + path, { ...query, ws_handshake: true }));
+  socket.onopen = () => [{ version: 1, auth_token: session.token }, firstFrame].forEach((frame) => socket.send(JSON.stringify(frame)));
+  return socket;
+}
 
 // ---- cache of responses -------------------------------------------------------------------------
 
@@ -95,7 +104,7 @@ const entries = new Map(); // the last response for each path
 const slots = new Map(); // the last entry with data for each slot
 let drawCount = 0;
 
-// Returns { data, error, more } for a path. Views call it while they draw. The page is drawn again
+// Returns { data, error, more, receivedAt } for a path. Views call it while they draw. The page is drawn again
 // when the response arrives, and the path is read again after each event of one of the topics.
 // Until a new path has data, this function returns the data of the previous path of the same slot.
 export function read(path, topics = [], slot = '') {
@@ -142,6 +151,7 @@ async function refreshEntry(e, query = '') {
     e.index = Number(res.headers.get('X-Nomad-Index')) || 0;
     e.more = res.headers.get('X-Nomad-Nexttoken') || '';
     e.data = await res.json();
+    e.receivedAt = Date.now();
     e.error = null;
     if (e.slot) slots.set(e.slot, e);
   } catch (error) {
@@ -225,10 +235,16 @@ async function watchWithBlockingQuery(signal) {
   return sleep(1000, signal);
 }
 
-const sleep = (ms, signal) =>
-  new Promise((done) => {
-    const timer = setTimeout(done, ms);
-    signal.addEventListener('abort', () => (clearTimeout(timer), done()));
+// Waits for a time, or until the signal is aborted.
+export const sleep = (ms, signal) =>
+  new Promise((resolve) => {
+    const wake = () => {
+      clearTimeout(timer);
+      signal.removeEventListener('abort', wake);
+      resolve();
+    };
+    const timer = setTimeout(wake, ms);
+    signal.addEventListener('abort', wake);
   });
 
 async function watchChanges(signal) {

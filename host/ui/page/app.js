@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 // The frame of the page: routing, menu and keys. A view is a function of its route and its state,
-// and returns { title, body }.
+// and returns { title, body }. The body is an array with a heading, or one placeholder without it.
 import { setDrawFunction, h, patch, redraw } from './view.js';
 import { finishDrawing, read, session, startWatch } from './api.js';
 import { link, showToast, toastView, errorNotice } from './components.js';
@@ -12,7 +12,7 @@ const UUID = '([0-9a-f-]{36})';
 // A route is [path below /ui/, names of its groups, view, entry of the menu].
 const ROUTES = [
   [/^jobs\/run$/, [], lazyView('run', 'runJobView'), 'jobs'],
-  [/^jobs\/(.+?)(?:@([^/@]*))?(?:\/(versions|deployments|evaluations|definition|allocations|services|variables))?$/, ['id', 'ns', 'tab'], lazyView('job', 'jobView'), 'jobs'],
+  [/^jobs\/(.+?)(?:@([^/@]*))?(?:\/(logs|actions|versions|deployments|evaluations|definition|allocations|services|variables))?$/, ['id', 'ns', 'tab'], lazyView('job', 'jobView'), 'jobs'],
   [/^(?:jobs)?$/, [], jobsView, 'jobs'],
   [new RegExp(`^allocations/${UUID}(?:/(logs|fs|exec))?$`), ['id', 'tab'], lazyView('allocs', 'allocView'), 'allocations'],
   [/^allocations$/, [], lazyView('allocs', 'allocsView'), 'allocations'],
@@ -29,12 +29,13 @@ const ROUTES = [
   [/^storage/, [], lazyView('storage', 'storageView'), 'storage'],
   [/^evaluations$/, [], lazyView('cluster', 'evaluationsView'), 'evaluations'],
   [/^servers/, [], lazyView('cluster', 'serversView'), 'servers'],
+  [/^administration(?:\/(tokens|policies|roles))?$/, ['tab'], lazyView('administration', 'administrationView'), 'administration'],
   [/^settings/, [], lazyView('access', 'accessView'), 'settings/tokens'],
 ];
 
 const MENU = [
   ['jobs', 'Jobs'], ['allocations', 'Allocations'], ['services', 'Services'], ['variables', 'Variables'], ['storage', 'Storage'],
-  ['clients', 'Nodes'], ['topology', 'Topology'], ['servers', 'Servers'], ['evaluations', 'Evaluations'],
+  ['clients', 'Nodes'], ['topology', 'Topology'], ['servers', 'Servers'], ['evaluations', 'Evaluations'], ['administration', 'Administration'],
 ];
 
 const viewStates = new Map(); // the state of each visited path
@@ -56,10 +57,11 @@ function navigate(href) {
   document.querySelector('main')?.focus({ preventScroll: true });
 }
 
-// Changes parameters in the address. An empty value removes its parameter.
+// Changes parameters in the address. An empty value removes its parameter. Each change returns a list
+// to its first page, unless it names another one.
 function setQuery(change) {
   const q = new URLSearchParams(location.search);
-  for (const [k, v] of Object.entries(change)) v ? q.set(k, v) : q.delete(k);
+  for (const [k, v] of Object.entries({ page: '', after: '', ...change })) v ? q.set(k, v) : q.delete(k);
   const text = q.toString();
   history.replaceState(null, '', location.pathname + (text ? `?${text}` : ''));
   route.query = Object.fromEntries(q);
@@ -77,7 +79,7 @@ function resolveRoute() {
   if (viewStates.size > 50) viewStates.delete(viewStates.keys().next().value);
   route = { path, params, query: Object.fromEntries(new URLSearchParams(location.search)), place, state, navigate, setQuery, view: null };
   const mine = route;
-  if (!view) route.view = () => ({ title: 'Not found', body: h('div', { class: 'empty' }, h('h1', {}, 'This page does not exist'), link('/ui/jobs', 'All jobs')) });
+  if (!view) route.view = () => ({ title: 'Not found', body: [h('div', { class: 'empty' }, h('h1', {}, 'This page does not exist'), link('/ui/jobs', 'All jobs'))] });
   else if (view === jobsView) route.view = jobsView;
   else view().then((fn) => ((mine.view = fn), redraw()), () => location.reload()); // The import fails after an upgrade of the agent.
   redraw();
@@ -92,6 +94,8 @@ function renderView() {
     return { title: 'Nomad', body: errorNotice(new Error(`This page has a bug: ${e.message}`)) };
   }
 }
+
+const menuEntries = () => MENU.filter(([path]) => path !== 'administration' || read('/v1/agent/self').data?.config?.ACL?.Enabled !== false);
 
 function renderFrame() {
   const self = read('/v1/agent/self').data;
@@ -109,11 +113,12 @@ function renderFrame() {
       regions.length > 1 ? h('select', { 'aria-label': 'Region', value: own, onchange: (e) => (session.region = e.target.value) },
         regions.map((r) => h('option', { key: r, value: r }, r))) : null,
       h('button', { type: 'button', class: 'seek', onclick: openSearch, title: 'Ctrl+K' }, 'Go to …'),
-      h('nav', { 'aria-label': 'Main menu' }, MENU.map(menuLink)),
+      h('nav', { 'aria-label': 'Main menu' }, menuEntries().map(menuLink)),
       menuLink(['settings/tokens', session.token || self?.config?.ACL?.Enabled === false ? 'Access' : 'Log in'])),
     h('main', { id: 'main', tabindex: '-1' },
       session.down ? h('div', { class: 'notice wait', role: 'alert' }, h('strong', {}, 'The agent does not answer. '), 'The data on this page can be out of date. The page retries every few seconds.') : null,
-      h('div', { key: route.path.split('/').slice(0, 2).join('/') + (route.params.tab || ''), class: 'view' }, body)),
+      h('div', { key: route.path.split('/').slice(0, 2).join('/') + (route.params.tab || ''), class: 'view' },
+        Array.isArray(body) ? body : [h('header', { class: 'head' }, h('h1', {}, title)), body])),
     toastView(),
   ];
 }
@@ -128,10 +133,10 @@ function drawPage() {
   finishDrawing();
 }
 
-const openSearch = () => import('./search.js').then((m) => m.openSearchDialog(MENU, navigate));
+const openSearch = () => import('./search.js').then((m) => m.openSearchDialog(menuEntries(), navigate));
 
 function handleKey(e) {
-  const typing = /^(input|textarea|select)$/i.test(e.target.tagName);
+  const typing = /^(input|textarea|select)$/i.test(e.target.tagName) || document.querySelector('dialog[open]');
   const field = document.querySelector('[data-search]');
   if (e.key === '/' && !typing && !e.ctrlKey && !e.metaKey) {
     e.preventDefault();
@@ -159,7 +164,7 @@ async function startPage() {
   if (query.get('ott') || query.get('state')) {
     const login = await import('./views/access.js');
     history.replaceState(null, '', location.pathname); // Secrets must not stay in the history.
-    if (query.get('ott')) await login.exchangeOneTimeToken(query.get('ott')).catch((e) => console.warn(e.message));
+    if (query.get('ott')) await login.exchangeOneTimeToken(query.get('ott')).catch((e) => showToast(`The login link is not valid: ${e.message}`, 'bad'));
     else if (login.hasPendingLogin()) {
       const back = await login.completeProviderLogin(query).catch((e) => showToast(e.message, 'bad'));
       if (back) history.replaceState(null, '', back);

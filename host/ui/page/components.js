@@ -4,10 +4,17 @@ import { h, redraw, mount } from './view.js';
 import { ApiError, read, session } from './api.js';
 import * as format from './format.js';
 
+const CLOCK_SKEW_S = 30; // A time that is less far ahead counts as now.
+
 export const statusMark = ([tone, word]) => h('span', { class: `mark ${tone}` }, word);
-export const code = (text) => h('code', {}, text);
-export const time = (t, after = ' ago') =>
-  h('time', { title: format.exactTime(t), datetime: format.parseTime(t)?.toISOString() }, format.parseTime(t) ? format.age(t) + after : '–');
+
+// Returns a time relative to now, such as "3 min ago" or "in 8 h". Its tooltip has the exact time.
+export function time(t, suffix = ' ago') {
+  const date = format.parseTime(t);
+  const secondsAhead = (date - Date.now()) / 1000;
+  const text = !date ? '–' : secondsAhead > CLOCK_SKEW_S ? `in ${format.duration(secondsAhead)}` : format.age(t) + suffix;
+  return h('time', { title: date && format.localTime(date), datetime: date?.toISOString() }, text);
+}
 
 // ---- paths, which equal those of Nomad's web UI -------------------------------------------------
 
@@ -30,6 +37,13 @@ export const externalLink = (href, text) =>
 export function addressLink(ip, port) {
   const text = `${ip.includes(':') ? `[${ip}]` : ip}:${port}`;
   return h('code', { key: text }, externalLink(`http://${text}`, text));
+}
+
+// Saves data as a file. A plain link cannot do this, because the request needs the token.
+export function saveFile(blob, name) {
+  const href = URL.createObjectURL(blob);
+  mount(h('a', { href, download: name })).click();
+  setTimeout(() => URL.revokeObjectURL(href), 60000);
 }
 
 // ---- allocations as a strip of cells ------------------------------------------------------------
@@ -81,7 +95,7 @@ export const facts = (rows) =>
 export const emptyState = (title, ...what) => h('div', { class: 'empty' }, h('h2', {}, title), h('p', {}, ...what));
 
 // Returns a button that calls next() when it is clicked or scrolled into view.
-export function moreButton(res, n, next) {
+export function moreButton(res, next) {
   if (!res.more) return null;
   return h('button', {
     key: 'more', class: 'quiet more', onclick: next,
@@ -92,6 +106,24 @@ export function moreButton(res, n, next) {
       return () => seen.disconnect();
     },
   });
+}
+
+// Returns the buttons for the previous and the next page. A missing function disables its button.
+export function pagerView(text, previous, next) {
+  if (!previous && !next) return null;
+  const pageButton = (label, turn) => button(label, () => (turn(), scrollTo(0, 0)), '', { disabled: !turn });
+  return h('nav', { class: 'tools pager', 'aria-label': 'Pages' }, pageButton('Previous', previous), h('span', { class: 'soft' }, text), pageButton('Next', next));
+}
+
+// Returns the rows of the page that the address names, and the buttons for other pages.
+export function paginate(route, all, pageSize) {
+  const pageCount = Math.max(1, Math.ceil(all.length / pageSize));
+  const page = Math.min(pageCount, Math.max(1, parseInt(route.query.page, 10) || 1));
+  const goTo = (number) => () => route.setQuery({ page: number > 1 ? number : '' });
+  return {
+    rows: all.slice((page - 1) * pageSize, page * pageSize),
+    pager: pagerView(`Page ${page} of ${pageCount}`, page > 1 && goTo(page - 1), page < pageCount && goTo(page + 1)),
+  };
 }
 
 // ---- errors and their remedies ------------------------------------------------------------------
@@ -134,6 +166,8 @@ export const toastView = () =>
   h('div', { class: `said ${toast.tone}`, role: 'status', 'aria-live': 'polite', hidden: !toast.text },
     h('span', {}, toast.text), h('button', { class: 'quiet', onclick: () => showToast(null), 'aria-label': 'Dismiss' }, '×'));
 
+const errorText = (e) => (e instanceof ApiError && e.status === 403 ? `${e.message}: your token does not allow this.` : e.message);
+
 // Runs fn(), and shows the message `done` or the error. Returns true on success.
 export async function perform(done, fn) {
   try {
@@ -141,7 +175,7 @@ export async function perform(done, fn) {
     showToast(done);
     return true;
   } catch (e) {
-    showToast(e instanceof ApiError && e.status === 403 ? `${e.message}: your token does not allow this.` : e.message, 'bad');
+    showToast(errorText(e), 'bad');
     return false;
   }
 }
@@ -150,53 +184,90 @@ export const button = (text, onclick, cls = '', more = {}) => h('button', { type
 
 // ---- rights -------------------------------------------------------------------------------------
 
-// What the page offers, by the names of host/acl/needs.tbl.h.
-const NEEDS = ['REGISTER_JOB', 'DEREGISTER_JOB', 'REVERT_JOB', 'SCALE_JOB', 'DISPATCH_JOB', 'FORCE_PERIODIC', 'PROMOTE_DEPLOYMENT', 'PAUSE_DEPLOYMENT',
-  'FAIL_DEPLOYMENT', 'ALLOC_LIFECYCLE', 'NODE_WRITE', 'WRITE_INTENTION'];
+// The rights that one request checks for a namespace, by their names in host/acl/needs.tbl.h.
+const NEEDS = ['READ_JOB', 'PLAN_JOB', 'REGISTER_JOB', 'DEREGISTER_JOB', 'REVERT_JOB', 'SCALE_JOB', 'DISPATCH_JOB', 'FORCE_PERIODIC', 'PROMOTE_DEPLOYMENT',
+  'PAUSE_DEPLOYMENT', 'FAIL_DEPLOYMENT', 'ALLOC_LIFECYCLE', 'READ_LOGS', 'READ_FS', 'NODE_WRITE', 'WRITE_INTENTION', 'WRITE_VARIABLE', 'HOST_VOLUME_CREATE',
+  'HOST_VOLUME_DELETE', 'CSI_WRITE', 'MANAGEMENT'];
 
-// Does the token have this right?  While the answer is missing, everything is offered.
-export function isAllowed(need, ns) {
-  if (read('/v1/agent/self').data?.config?.ACL?.Enabled === false) return true;
-  return read(`/v1/acl/allows?namespace=${encode(ns || 'default')}&${NEEDS.map((n) => `need=${n}`).join('&')}`).data?.[need] !== false;
+const DENIED_HINT = 'Your token does not have the right to do this.';
+
+// Returns false if the token lacks a right. While the answer is missing, it returns true: the servers
+// check each request anyway. `object` is { alloc_id, task } or { prefix } for rights that depend on it.
+export function isAllowed(need, ns, object) {
+  const agent = read('/v1/agent/self');
+  if (agent.data ? agent.data.config?.ACL?.Enabled === false : !agent.error) return true;
+  const query = new URLSearchParams([['namespace', ns || 'default'], ...Object.entries(object || {}), ...(object ? [need] : NEEDS).map((name) => ['need', name])]);
+  const res = read(`/v1/acl/allows?${query}`);
+  return res.data ? res.data[need] !== false : res.error?.status !== 403;
 }
 
-// A button or a link that is disabled, with the reason, if the token lacks the right.
-const deniedButton = (text) => button(text, null, '', { disabled: true, title: 'Your token does not have the right to do this.' });
-export const allowedButton = (need, ns, text, onclick, cls) => (isAllowed(need, ns) ? button(text, onclick, cls) : deniedButton(text));
+// These functions return a button or a link, which is disabled if the token lacks the right.
+export const deniedButton = (text, cls = '', more = {}) => button(text, null, cls, { ...more, disabled: true, title: DENIED_HINT });
+export const allowedButton = (need, ns, text, onclick, cls, more) => (isAllowed(need, ns) ? button(text, onclick, cls, more) : deniedButton(text, cls, more));
 export const allowedLink = (need, ns, href, text) => (isAllowed(need, ns) ? link(href, text) : deniedButton(text));
 
-// Ask for a yes and for values.  fields: { name: { label, value, type, hint, options, rows } }.
-// The values, or null.
-export function openDialog({ title, text, fields = {}, verb, tone = '' }) {
+// Returns the notice that replaces a view which the token cannot use.
+export const deniedNotice = (activity, requirement) => h('div', { class: 'notice' },
+  h('strong', {}, session.token ? `Your token cannot ${activity}. ` : 'You are not logged in. '), `You need ${requirement}. `, link(loginPath(), 'Log in'), '.');
+
+// ---- dialogs ------------------------------------------------------------------------------------
+
+const checkbox = (props, label) => h('label', { class: 'check' }, h('input', { type: 'checkbox', ...props }), h('span', {}, label));
+
+function dialogField([name, field]) {
+  const { label, value, type = 'text', hint, options, choices, rows, min, required } = field;
+  if (type === 'checkbox') return checkbox({ name, checked: !!value }, label);
+  if (choices) {
+    return h('fieldset', {}, h('legend', {}, label),
+      choices.length ? choices.map(([id, text]) => checkbox({ name, value: id, checked: value.includes(id) }, text)) : h('small', {}, hint));
+  }
+  const control = options ? h('select', { name, value }, options.map(([id, text]) => h('option', { value: id }, text)))
+    : rows ? h('textarea', { name, rows, value: value || '', spellcheck: 'false' })
+      : h('input', { name, type, value: value ?? '', min, required, autocomplete: 'off' });
+  return h('label', {}, h('span', {}, label), control, hint ? h('small', {}, hint) : null);
+}
+
+function dialogValues(form, fields) {
+  const data = new FormData(form);
+  const valueOf = (name, { choices, type }) =>
+    (choices ? data.getAll(name) : type === 'checkbox' ? data.has(name) : type === 'number' ? Number(data.get(name)) : data.get(name));
+  return Object.fromEntries(Object.entries(fields).map(([name, field]) => [name, valueOf(name, field)]));
+}
+
+// Opens a dialog, and returns the values of its fields, or null if the user cancels it. A field has a
+// `label`, and can have `value`, `type`, `hint`, `rows`, `options` (one of them) or `choices` (several).
+// If submit(values) fails, the dialog stays open with the error; otherwise the page shows `done`.
+export function openDialog({ title, text, fields = {}, verb, tone = '', wide = false, cancel = true, submit, done }) {
   return new Promise((resolve) => {
-    const before = document.activeElement;
-    const input = ([name, f]) => h('label', { class: f.type === 'checkbox' ? 'check' : '' },
-      f.type === 'checkbox' ? null : h('span', {}, f.label),
-      f.options ? h('select', { name, value: f.value }, f.options.map((o) => h('option', { value: o[0] ?? o }, o[1] ?? o)))
-        : f.rows ? h('textarea', { name, rows: f.rows, value: f.value || '', spellcheck: 'false' })
-          : f.type === 'checkbox' ? h('input', { name, type: 'checkbox', checked: !!f.value })
-            : h('input', { name, type: f.type || 'text', value: f.value ?? '', min: f.min, required: f.required, autocomplete: 'off' }),
-      f.type === 'checkbox' ? h('span', {}, f.label) : null,
-      f.hint ? h('small', {}, f.hint) : null);
-    const end = (v) => {
+    const focused = document.activeElement;
+    const closeDialog = (values) => {
       dialog.remove();
-      before?.focus();
-      resolve(v);
+      focused?.focus();
+      resolve(values);
     };
-    const submit = (e) => {
-      e.preventDefault();
-      const v = {};
-      for (const [name, f] of Object.entries(fields)) {
-        const el = dialog.querySelector(`[name="${CSS.escape(name)}"]`);
-        v[name] = f.type === 'checkbox' ? el.checked : f.type === 'number' ? Number(el.value) : el.value;
+    const onsubmit = async (event) => {
+      const form = event.target;
+      const submitButton = form.querySelector('[type=submit]');
+      const values = dialogValues(form, fields);
+      event.preventDefault();
+      submitButton.disabled = true;
+      try {
+        await submit?.(values);
+        if (done) showToast(done);
+        closeDialog(values);
+      } catch (error) {
+        if (!dialog.isConnected) showToast(errorText(error), 'bad');
+        Object.assign(form.querySelector('[role=alert]'), { hidden: false, textContent: errorText(error) });
+        submitButton.disabled = false;
+        submitButton.focus();
       }
-      end(v);
     };
-    const dialog = mount(h('dialog', { oncancel: () => end(null), 'aria-labelledby': 'ask' },
-      h('form', { onsubmit: submit },
-        h('h2', { id: 'ask' }, title), text ? h('p', {}, text) : null, Object.entries(fields).map(input),
+    const dialog = mount(h('dialog', { class: wide ? 'large' : '', oncancel: () => closeDialog(null), 'aria-labelledby': 'dialog-title' },
+      h('form', { onsubmit },
+        h('h2', { id: 'dialog-title' }, title), text ? h('p', {}, text) : null, Object.entries(fields).map(dialogField),
+        h('div', { class: 'notice bad', role: 'alert', hidden: true }),
         h('div', { class: 'actions' },
-          h('button', { type: 'submit', class: `main ${tone}` }, verb), button('Cancel', () => end(null))))));
+          h('button', { type: 'submit', class: `main ${tone}` }, verb), cancel ? button('Cancel', () => closeDialog(null)) : null))));
     document.body.append(dialog);
     dialog.showModal();
   });
@@ -204,9 +275,10 @@ export function openDialog({ title, text, fields = {}, verb, tone = '' }) {
 
 // ---- tabs and choices ---------------------------------------------------------------------------
 
+// A tab is [ID, text, address, allowed]. It is disabled if `allowed` is false.
 export const tabs = (label, now, list) =>
-  h('nav', { class: 'tabs', 'aria-label': label }, list.filter(Boolean).map(([id, text, href]) =>
-    h('a', { key: id, href, 'aria-current': id === now ? 'page' : false }, text)));
+  h('nav', { class: 'tabs', 'aria-label': label }, list.filter(Boolean).map(([id, text, href, allowed = true]) =>
+    h('a', { key: id, 'aria-current': id === now ? 'page' : false, ...(allowed ? { href } : { role: 'link', 'aria-disabled': 'true', title: DENIED_HINT }) }, text)));
 
 export const choice = (label, now, list, pick) =>
   h('div', { class: 'choice', role: 'group', 'aria-label': label }, list.map(([id, text]) =>
@@ -223,7 +295,7 @@ export function namespaceSelect(route, label = 'Namespace') {
 }
 
 export const searchField = (route, label) =>
-  h('input', { type: 'search', 'aria-label': label, placeholder: `${label}  /`, value: route.query.q || '', 'data-search': true,
+  h('input', { type: 'search', 'aria-label': label, placeholder: `${label}  /`, value: route.query.q || '', 'data-search': 'true',
     oninput: (e) => route.setQuery({ q: e.target.value }) });
 
 // Returns the task that the address names, or the first one, and the buttons that select another.

@@ -22,7 +22,9 @@ export function age(t) {
   return d ? duration((Date.now() - d) / 1000) : '–';
 }
 
-export const exactTime = (t) => parseTime(t)?.toLocaleString('sv') || '';
+// Returns the local time as "2025-01-31 23:59:59". toLocaleString() is too slow for long lists.
+export const localTime = (date) => new Date(date - date.getTimezoneOffset() * 60000).toISOString().slice(0, 19).replace('T', ' ');
+export const clockTime = (date) => localTime(date).slice(11);
 
 export function bytes(n) {
   for (const unit of ['B', 'KiB', 'MiB', 'GiB', 'TiB']) {
@@ -35,6 +37,11 @@ export const mhz = (n) => (n >= 10000 ? `${(n / 1000).toFixed(1)} GHz` : `${Math
 
 // Returns the output of a check as one line, without HTML tags.
 export const plainText = (text = '') => (text.trim()[0] === '<' ? text.replace(/<[^>]*>/g, ' ') : text).replace(/\s+/g, ' ').trim();
+
+export const escapeRegExp = (text) => text.replace(/[.*+?^${}()|[\]\\]/g, '\\$&');
+
+// Returns the operand of `matches` in a filter that searches for a text and ignores case.
+export const searchPattern = (text) => JSON.stringify(`(?i)${escapeRegExp(text)}`);
 
 export const shortId = (id) => (id || '').slice(0, 8);
 
@@ -49,6 +56,13 @@ export const TONES = {
 };
 
 export const tone = (word) => TONES[word] || 'off';
+
+const URGENCY = { bad: 2, wait: 1 };
+
+export const needsAttention = ([statusTone]) => statusTone in URGENCY;
+
+// Returns a sorted copy: failed items, then waiting ones, then the others, each in their old order.
+export const attentionFirst = (items, statusOf) => [...items].sort((a, b) => (URGENCY[statusOf(b)[0]] || 0) - (URGENCY[statusOf(a)[0]] || 0));
 
 export const COUNTS = ['Running', 'Starting', 'Queued', 'Failed', 'Lost', 'Unknown', 'Complete'];
 

@@ -35,9 +35,11 @@ function setProperty(el, name, now, before) {
 
 const pendingInits = []; // nodes whose `init` function has not run yet
 
+const SVG_TAGS = new Set(['svg', 'path', 'title']);
+
 function createNode(node) {
   if (node.text !== undefined) return (node.el = document.createTextNode(node.text));
-  const el = (node.el = document.createElement(node.tag));
+  const el = (node.el = SVG_TAGS.has(node.tag) ? document.createElementNS('http://www.w3.org/2000/svg', node.tag) : document.createElement(node.tag));
   for (const [name, v] of Object.entries(node.props)) if (name !== 'value') setProperty(el, name, v);
   for (const kid of node.kids) el.append(createNode(kid));
   if ('value' in node.props) setProperty(el, 'value', node.props.value); // A select needs its options first.
@@ -67,8 +69,9 @@ function updateNode(old, now) {
   for (const name of Object.keys(old.props))
     if (!(name in now.props)) setProperty(el, name, undefined, old.props[name]);
   patch(el, old.kids, now.kids);
+  // The user decides whether a <details> is open; other properties always follow the description.
   for (const [name, v] of Object.entries(now.props))
-    if (v !== old.props[name] || PROPERTIES.has(name)) setProperty(el, name, v, old.props[name]);
+    if (v !== old.props[name] || (PROPERTIES.has(name) && name !== 'open')) setProperty(el, name, v, old.props[name]);
 }
 
 // Updates the children of `parent`. Children with a key are matched by it, the others by position.

@@ -69,13 +69,13 @@ export async function completeProviderLogin(query) {
 
 function tokenSummary(t) {
   return [
-    facts([['Name', t.Name || 'without a name'], ['Type', t.Type], ['Policies', (t.Policies || []).join(', ') || (t.Type === 'management' ? 'all rights' : 'none')],
-      ['Roles', (t.Roles || []).map((x) => x.Name).join(', ')], t.ExpirationTime ? ['Until', time(t.ExpirationTime, '')] : null, ['Accessor', h('code', {}, t.AccessorID)]]),
+    facts([['Name', t.Name || 'without a name'], ['Type', t.Type], ['Policies', (t.Policies || []).join(', ') || (t.Type === 'management' ? 'full access' : 'none')],
+      ['Roles', (t.Roles || []).map((x) => x.Name).join(', ')], t.ExpirationTime ? ['Expires', time(t.ExpirationTime)] : null, ['Accessor ID', h('code', {}, t.AccessorID)]]),
     h('div', { class: 'actions' }, button('Log out', () => ((session.token = ''), showToast('Logged out')))),
   ];
 }
 
-const aclDisabledView = () => ({
+export const aclDisabledView = () => ({
   title: 'Access',
   body: [h('header', { class: 'head' }, h('h1', {}, 'Access')),
     h('p', {}, 'Access control is off: everyone who can reach this agent has full access. ', h('code', {}, 'acl { enabled = true }'), ' in the configuration of all agents turns it on.')],

@@ -11,7 +11,7 @@ export function serversView() {
   const leader = poll('/v1/status/leader', 10000).data || '';
   const health = poll('/v1/operator/autopilot/health', 10000).data?.Servers || [];
   const wait = placeholder(res);
-  const rows = res.data?.Members || [];
+  const rows = format.attentionFirst(res.data?.Members || [], (m) => [format.tone(m.Status)]);
   const alive = rows.filter((m) => m.Status === 'alive').length;
   const spare = alive - Math.floor(rows.length / 2) - 1;
   return {
@@ -65,7 +65,7 @@ export function evaluationsView(route, s) {
       h('header', { class: 'head' }, h('h1', {}, 'Evaluations'), h('div', { class: 'tools' }, namespaceSelect(route))),
       route.query.currentEval ? evaluationSection(route, route.query.currentEval) : null,
       choice('Which evaluations', show, [['', 'All'], ['blocked', 'Blocked'], ['pending', 'Pending'], ['failed', 'Failed']], (id) => route.setQuery({ show: id })),
-      placeholder(res) || (res.data.length ? [evalTable(res.data, true), moreButton(res, res.data.length, () => ((s.pages = (s.pages || 1) + 1), redraw()))]
+      placeholder(res) || (res.data.length ? [evalTable(res.data, true), moreButton(res, () => ((s.pages = (s.pages || 1) + 1), redraw()))]
         : emptyState(show === 'blocked' ? 'No evaluation is blocked' : 'No evaluations', 'The servers create an evaluation when a job or a node changes.')),
     ],
   };

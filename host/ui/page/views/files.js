@@ -3,7 +3,7 @@
 import { h, redraw } from '../view.js';
 import { read, send } from '../api.js';
 import * as format from '../format.js';
-import { perform, button, table, time, errorNotice, placeholder } from '../components.js';
+import { perform, button, deniedNotice, isAllowed, saveFile, table, time, errorNotice, placeholder } from '../components.js';
 
 const PREVIEW_BYTES = 65536;
 
@@ -23,9 +23,7 @@ async function openFile(alloc, state, path, size) {
 
 const downloadFile = (alloc, path) => perform('The file is downloaded', async () => {
   const res = await send('GET', `/v1/client/fs/cat/${alloc.ID}?path=${encodeURIComponent(path)}`);
-  const href = URL.createObjectURL(await res.blob());
-  Object.assign(document.createElement('a'), { href, download: path.split('/').pop() }).click();
-  setTimeout(() => URL.revokeObjectURL(href), 60000);
+  saveFile(await res.blob(), path.split('/').pop());
 });
 
 function filePreview(alloc, state) {
@@ -38,6 +36,7 @@ function filePreview(alloc, state) {
 }
 
 export function filesTab(alloc, route, state) {
+  if (!isAllowed('READ_FS', alloc.Namespace)) return deniedNotice('read files', 'the capability read-fs');
   const path = route.query.path || '/';
   const res = read(`/v1/client/fs/ls/${alloc.ID}?path=${encodeURIComponent(path)}`, []);
   const steps = path.split('/').filter(Boolean);

@@ -1,12 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 // The page of a job: its groups, allocations and deployments, and the reasons for failures.
-import { h } from '../view.js';
+import { h, redraw } from '../view.js';
 import { call, get, poll, read } from '../api.js';
 import * as format from '../format.js';
-import { link, perform, addressLink, allowedButton, allowedLink, openDialog, emptyState, facts, statusMark, currentCounts, externalLink, allocStrip, table, tabs, allocTally, time, paths, placeholder } from '../components.js';
+import {
+  addressLink, allocStrip, allocTally, allowedButton, allowedLink, currentCounts, emptyState, externalLink, facts, isAllowed, link, moreButton, openDialog, paths,
+  perform, placeholder, statusMark, table, tabs, time,
+} from '../components.js';
+import { actionsTab, jobActions } from './actions.js';
 import { allocTable, hasNomadChecks } from './allocs.js';
 import { diffView } from './diff.js';
 import { findNearestNode } from './capacity.js';
+import { dependencyGraph, orderMark } from './graph.js';
+import { jobLogsTab } from './logs.js';
 
 const jobUrl = (id, ns, rest = '') => `/v1/job/${encodeURIComponent(id)}${rest}${rest.includes('?') ? '&' : '?'}namespace=${encodeURIComponent(ns)}`;
 
@@ -90,16 +96,26 @@ function variableRemedy(text, current) {
   const [, path, ns, denied] = /nomad\.var\.block\(([^@)]*)@?([^.)]*)[^)]*\)( \(Permission denied)?/.exec(text) || [];
   if (!path) return null;
   if (denied) return ['The job has no right to read it: ', h('code', {}, `nomad job status ${current}`), ' prints the command that gives it. '];
+  if (!isAllowed('WRITE_VARIABLE', ns, { prefix: path })) return null;
   return [link(`/ui/variables/new?path=${encodeURIComponent(path)}&ns=${encodeURIComponent(ns || 'default')}`, 'Make this variable'), ' · '];
 }
 
+// Returns one notice for each distinct failure of a task. Of the replaced allocations, it considers
+// only the newest, and only while no current one explains a failure.
 function failureNotices(allocs) {
-  const alloc = (allocs || []).find((x) => x.DesiredStatus === 'run' && ['failed', 'pending', 'running'].includes(x.ClientStatus) && findTaskFailure(x));
-  if (!alloc) return null;
-  const m = findTaskFailure(alloc);
-  return h('div', { class: `notice ${m.waits ? 'wait' : 'bad'}` }, h('strong', {}, `Task ${m.task} ${m.waits ? 'waits' : 'fails'}. `), m.text, ' (', time(m.time), '). ',
-    variableRemedy(m.text, alloc.JobID),
-    m.waits ? null : [link(paths.alloc(alloc.ID, `logs?task=${encodeURIComponent(m.task)}`), 'Logs'), ' · '], link(paths.alloc(alloc.ID), 'Allocation'));
+  const failures = allocs.filter((alloc) => alloc.DesiredStatus === 'run' && ['failed', 'pending', 'running'].includes(alloc.ClientStatus))
+    .map((alloc) => ({ alloc, ...findTaskFailure(alloc) })).filter(({ task }) => task);
+  const current = failures.filter(({ alloc }) => !alloc.NextAllocation);
+  const byCause = new Map();
+  for (const failure of current.length ? current : failures.slice(0, 1)) {
+    const cause = JSON.stringify([failure.alloc.TaskGroup, failure.task, failure.text]);
+    byCause.set(cause, [...(byCause.get(cause) || []), failure]);
+  }
+  return h('div', {}, [...byCause.values()].map(([{ alloc, task, text, waits, time: at }, ...others]) =>
+    h('div', { class: `notice ${waits ? 'wait' : 'bad'}` }, h('strong', {}, `Task ${task} ${waits ? 'waits' : 'fails'}. `), text, ' (', time(at), '). ',
+      variableRemedy(text, alloc.JobID),
+      waits || !isAllowed('READ_LOGS', alloc.Namespace) ? null : [link(paths.alloc(alloc.ID, `logs?task=${encodeURIComponent(task)}`), 'Logs'), ' · '],
+      link(paths.alloc(alloc.ID), 'Allocation'), others.length ? ` and ${format.plural(others.length, 'other')}` : null)));
 }
 
 const CHECKED_ALLOCS_MAX = 10; // Each allocation needs a request to its node.
@@ -114,7 +130,7 @@ function checkNotice(job, allocs) {
   const [c] = bad;
   const others = new Set(bad.map((x) => x.alloc)).size - 1;
   return h('div', { class: 'notice bad' }, h('strong', {}, `${c.Service} does not pass its check. `),
-    (format.plainText(c.Output) || 'No answer').slice(0, 300).replace(/([^.!?])$/, '$1.'), ' ', link(paths.alloc(c.alloc), 'Allocation'),
+    (format.plainText(c.Output) || 'No answer').replace(/([^.!?])$/, '$1.'), ' ', link(paths.alloc(c.alloc), 'Allocation'),
     others ? ` and ${format.plural(others, 'other')}` : null);
 }
 
@@ -165,23 +181,23 @@ function groupTable(job, summary) {
   ], job.TaskGroups || [], (g) => g.Name);
 }
 
-const jobFilter = (job) => encodeURIComponent(`JobID == ${JSON.stringify(job.ID)}`);
+const jobFilter = (job) => `JobID == ${JSON.stringify(job.ID)}`;
 
-const ADDRESSES_SHOWN = 6; // addresses that are shown; the others are on the pages of the allocations
+const ADDRESSES_SHOWN = 6; // The others are folded.
 
 // Returns links to the ports of running allocations.
 function addressList(allocs) {
   const running = (allocs || []).filter((x) => x.ClientStatus === 'running' && x.DesiredStatus === 'run');
   const ports = running.flatMap((x) => x.AllocatedResources?.Shared?.Ports || []);
   if (!ports.length) return null;
-  return h('p', { class: 'links', 'aria-label': 'Ports' }, ports.slice(0, ADDRESSES_SHOWN).map((p) => h('span', {}, h('span', { class: 'soft' }, `${p.Label} `), addressLink(p.HostIP, p.Value))),
-    ports.length > ADDRESSES_SHOWN ? h('span', { class: 'soft' }, `and ${ports.length - ADDRESSES_SHOWN} more`) : null);
+  const links = (list) => h('p', { class: 'links' }, list.map((p) => h('span', {}, h('span', { class: 'soft' }, `${p.Label} `), addressLink(p.HostIP, p.Value))));
+  const folded = ports.slice(ADDRESSES_SHOWN);
+  return h('div', {}, links(ports.slice(0, ADDRESSES_SHOWN)),
+    folded.length ? h('details', {}, h('summary', {}, format.plural(folded.length, 'more address', 'more addresses')), links(folded)) : null);
 }
 
 // ---- start order --------------------------------------------------------------------------------
 
-const ORDER_TONES = { released: 'good', met: 'good', failed: 'bad', waiting: 'wait', queued: 'wait', scheduled: 'wait' };
-const orderMark = (status) => statusMark([ORDER_TONES[status] || 'off', status]);
 const hasStartOrder = (b) => b && (b.DependsOn?.length || b.Schedule || b.Rebalance || b.MaxRunning);
 
 // Describes one dependency of a group.
@@ -193,7 +209,7 @@ function orderSection(job) {
   const o = read(jobUrl(job.ID, job.Namespace, '/order'), ['Job', 'Allocation', 'Evaluation']).data;
   if (o?.Queue) return h('p', { key: 'oq' }, `${o.Queue.Running} of at most ${o.Queue.MaxRunning} jobs run, and ${o.Queue.Queued} are queued.`);
   if (!o?.Groups?.length) return null;
-  return [h('h2', { key: 'oh' }, 'Start order'), table('Start order', [
+  return [h('h2', { key: 'oh' }, 'Start order'), dependencyGraph(job, o.Groups), table('Start order', [
     ['Group', (g) => g.Name],
     ['State', (g) => orderMark(g.State)],
     ['Depends on', (g) => (g.Dependencies?.length ? g.Dependencies.map((d) => dependencyLine(job, d)) : '–'), 'text'],
@@ -221,7 +237,7 @@ function recommendationSection(job) {
   ], list, (r) => r.ID)];
 }
 
-function overviewTab(job, state, summary) {
+function overviewTab(job, route, state, summary) {
   const asked = [read(jobUrl(job.ID, job.Namespace, '/evaluations'), ['Evaluation']), read(jobUrl(job.ID, job.Namespace, '/deployment'), ['Deployment'])];
   const [evals, last] = asked.map((x) => x.data);
   const allocs = allocTable(state, job.Namespace, jobFilter(job), { job: true });
@@ -230,18 +246,29 @@ function overviewTab(job, state, summary) {
     placementNotice(job, evals), failureNotices(allocs.data), checkNotice(job, allocs.data), addressList(allocs.data),
     h('h2', {}, 'Groups'), groupTable(job, summary), orderSection(job), recommendationSection(job),
     last ? [h('h2', { key: 'dh' }, 'Latest deployment'), deploymentSection(last)] : null,
-    format.isParentJob(job) ? childJobs(job) : [h('h2', { key: 'ah' }, 'Allocations'), allocs.view],
+    format.isParentJob(job) ? childJobs(job, state) : [h('h2', { key: 'ah' }, 'Allocations'), allocs.view],
   ];
 }
 
-function childJobs(job) {
-  const res = read(`/v1/jobs?namespace=${encodeURIComponent(job.Namespace)}&per_page=100&reverse=true&filter=${encodeURIComponent(`ParentID == ${JSON.stringify(job.ID)}`)}`, ['Job', 'Allocation']);
-  return [h('h2', { key: 'ch' }, 'Runs'), placeholder(res) || (res.data.length ? table('Runs', [
+const RUNS_PER_STEP = 100;
+const FAILED_FILTER = 'Status == dead and (any JobSummary.Summary as _, g { g.Failed != 0 }) and not (any JobSummary.Summary as _, g { g.Complete != 0 })';
+
+// Lists the child jobs of a periodic or parameterized job, the failed ones first.
+function childJobs(job, state) {
+  state.runCount ||= RUNS_PER_STEP;
+  const readRuns = (filter) => read(`/v1/jobs?namespace=${encodeURIComponent(job.Namespace)}&per_page=${state.runCount}&reverse=true&filter=${encodeURIComponent(filter)}`,
+    ['Job', 'Allocation'], `runs ${job.Namespace} ${filter}`);
+  const res = readRuns(`ParentID == ${JSON.stringify(job.ID)}`);
+  const failed = res.more ? readRuns(`ParentID == ${JSON.stringify(job.ID)} and ${FAILED_FILTER}`).data : null;
+  const runs = [...new Map([...(failed || []), ...(res.data || [])].map((run) => [run.ID, run])).values()].sort((a, b) => b.SubmitTime - a.SubmitTime);
+  return [h('h2', { key: 'ch' }, 'Runs'), placeholder(res) || (runs.length ? table('Runs', [
     ['Name', (c) => link(paths.job(c.ID, c.Namespace), c.ID), 'name'],
     ['Status', (c) => statusMark(format.jobState(c))],
     ['Allocations', (c) => allocTally(format.allocCounts(c.JobSummary)), 'cells'],
     ['Submitted', (c) => time(c.SubmitTime), 'num wide'],
-  ], res.data, (c) => c.ID) : emptyState('The job has not run yet', format.isPeriodic(job) ? 'The job runs at its next scheduled time. “Run now” starts a run at once.' : '“Dispatch” starts a run.'))];
+  ], format.attentionFirst(runs, (run) => format.jobState(run)), (c) => c.ID)
+    : emptyState('The job has not run yet', format.isPeriodic(job) ? 'The job runs at its next scheduled time. “Run now” starts a run at once.' : '“Dispatch” starts a run.')),
+  moreButton(res, () => ((state.runCount += RUNS_PER_STEP), redraw()))];
 }
 
 function versionsTab(job) {
@@ -290,7 +317,7 @@ function definitionTab(job) {
     h('pre', { class: 'source', tabindex: '0' }, source || JSON.stringify(job, null, 2))];
 }
 
-const TABS = { '': overviewTab, versions: versionsTab, deployments: deploymentsTab, evaluations: evaluationsTab, definition: definitionTab };
+const TABS = { '': overviewTab, logs: jobLogsTab, actions: actionsTab, versions: versionsTab, deployments: deploymentsTab, evaluations: evaluationsTab, definition: definitionTab };
 
 export function jobView(route, state) {
   const { id, ns, tab = '' } = route.params;
@@ -310,9 +337,12 @@ export function jobView(route, state) {
         job.ParentID ? ['Parent', link(paths.job(job.ParentID, job.Namespace), job.ParentID)] : null]),
       job.UI?.Description ? h('p', {}, job.UI.Description) : null,
       job.UI?.Links?.length ? h('p', { class: 'links' }, job.UI.Links.map((l) => externalLink(l.URL, l.Label))) : null,
-      tabs('Parts of the job', tab, [['', 'Overview'], ['versions', 'Versions'], ['deployments', 'Deployments'], ['evaluations', 'Evaluations'], ['definition', 'Definition']]
-        .map(([t, text]) => [t, text, paths.job(job.ID, job.Namespace, t)])),
-      (TABS[tab] || overviewTab)(job, state, summary),
+      tabs('Parts of the job', tab, [
+        ['', 'Overview'], !format.isParentJob(job) && ['logs', 'Logs', isAllowed('READ_LOGS', job.Namespace)],
+        !format.isParentJob(job) && jobActions(job).length && ['actions', 'Actions'],
+        ['versions', 'Versions'], ['deployments', 'Deployments'], ['evaluations', 'Evaluations'], ['definition', 'Definition'],
+      ].filter(Boolean).map(([name, text, allowed]) => [name, text, paths.job(job.ID, job.Namespace, name), allowed])),
+      (TABS[tab] || overviewTab)(job, route, state, summary),
     ],
   };
 }

@@ -1,101 +1,134 @@
 // SPDX-License-Identifier: Apache-2.0
-// All jobs, and how they are.
+// The list of jobs. Jobs that need attention come first. The others follow in pages, the most
+// recently changed first.
+//
+// A cluster with at most FIRST_JOBS jobs is filtered and sorted here. For a larger one, the servers
+// do this, so that the page never loads all jobs.
 import { h, redraw } from '../view.js';
 import { read } from '../api.js';
 import * as format from '../format.js';
-import { link, choice, allowedLink, emptyState, statusMark, moreButton, namespaceSelect, currentCounts, searchField, allocStrip, table, allocTally, time, paths, placeholder } from '../components.js';
+import {
+  allocStrip, allocTally, allowedLink, button, choice, currentCounts, emptyState, isAllowed, link, moreButton, namespaceSelect, pagerView, paginate, paths,
+  placeholder, searchField, statusMark, table, time,
+} from '../components.js';
 
-const STEP = 200;
-const quoted = (text) => JSON.stringify(text);
-const pattern = (text) => quoted('(?i)' + text.replace(/[.*+?^${}()|[\]\\]/g, '\\$&'));
+const FIRST_JOBS = 200;
+const PAGE_SIZE = 50;
+const ATTENTION_STEP = 500; // Further jobs are read when the user scrolls to the end of these.
+const TOPICS = ['Job', 'Allocation', 'Evaluation', 'Deployment'];
 
-// Does a group of the job have allocations in one of these states?
-const any = (...states) => `(any JobSummary.Summary as _, g { ${states.map((k) => `g.${k} != 0`).join(' or ')} })`;
+// Returns a filter for jobs that have allocations in one of these states.
+const hasAllocs = (...states) => `(any JobSummary.Summary as _, g { ${states.map((state) => `g.${state} != 0`).join(' or ')} })`;
 
-// The jobs that SHOW keeps, as filters of the servers.  They may match more.
-const FILTERS = {
-  all: '',
-  attention: `Stop == false and (Periodic is nil or Periodic.Enabled == false) and ParameterizedJob is nil and (Status == dead and ${any('Failed')} and not ${any('Complete')} or Status != dead and (${
-    any('Queued', 'Starting')} or not ${any('Running')}) or LatestDeployment is not nil and (LatestDeployment.Status == running or LatestDeployment.Status == failed))`,
-  running: 'Status == running',
-  ended: 'Status == dead',
-};
+// A filter for the jobs that can need attention; jobState() decides. Child jobs count only after they
+// have failed, because a queue can contain a million.
+const ATTENTION_FILTER = `Stop == false and (Status == dead and ${hasAllocs('Failed')} and not ${hasAllocs('Complete')} or `
+  + `ParentID == "" and (Periodic is nil or Periodic.Enabled == false) and ParameterizedJob is nil and (Status != dead and (${hasAllocs('Queued', 'Starting')} or `
+  + `not ${hasAllocs('Running')}) or LatestDeployment is not nil and (LatestDeployment.Status == running or LatestDeployment.Status == failed)))`;
 
-// Large clusters are searched by the servers, others here, which takes no time.
-function path(r, s, show) {
-  const { q = '', ns = '*' } = r.query;
-  const parts = [q ? '' : 'ParentID == ""', q && s.large ? `ID matches ${pattern(q)}` : '', FILTERS[show]].filter(Boolean);
-  const filter = parts.length ? `&filter=${encodeURIComponent(parts.join(' and '))}` : '';
-  return `/v1/jobs?namespace=${encodeURIComponent(ns)}&per_page=${(s.pages || 1) * STEP}${filter}`;
+const STATUS_OF_CHOICE = { running: 'running', ended: 'dead' };
+
+const jobKey = (job) => `${job.Namespace}/${job.ID}`;
+const newestFirst = (a, b) => b.ModifyIndex - a.ModifyIndex;
+
+// Returns the address of a list with the namespace and the search of the route, and further filters.
+function listUrl(path, route, filters, query) {
+  const { q, ns = '*' } = route.query;
+  const filter = [q && `ID matches ${format.searchPattern(q)}`, ...filters].filter(Boolean).map((part) => `(${part})`).join(' and ');
+  return `${path}?namespace=${encodeURIComponent(ns)}&${query}${filter ? `&filter=${encodeURIComponent(filter)}` : ''}`;
 }
 
-const SHOW = {
-  all: () => true,
-  attention: (j) => ['bad', 'wait'].includes(j.state[0]),
-  running: (j) => j.Status === 'running',
-  ended: (j) => j.Status === 'dead',
-};
+// Only a search lists child jobs.
+const parentFilter = (route) => (route.query.q ? '' : 'ParentID == ""');
 
-// Deployments that go on or have failed, the last one of each job.
-function deploying(ns) {
+// Returns a function that adds the member `state` to jobs. It considers running and failed deployments.
+function readJobStates(route) {
   const filter = encodeURIComponent('Status == "running" or Status == "failed"');
-  const all = read(`/v1/deployments?namespace=${encodeURIComponent(ns)}&per_page=1000&reverse=true&filter=${filter}`, ['Deployment'], 'deployments').data || [];
-  const last = new Map();
-  for (const d of all) {
-    const key = `${d.Namespace}/${d.JobID}`;
-    if (!(last.get(key)?.CreateIndex > d.CreateIndex)) last.set(key, d);
-  }
-  return last;
+  const all = read(`/v1/deployments?namespace=${encodeURIComponent(route.query.ns || '*')}&filter=${filter}`, ['Deployment'], 'deployments').data || [];
+  const latest = new Map([...all].sort((a, b) => a.CreateIndex - b.CreateIndex).map((d) => [`${d.Namespace}/${d.JobID}`, d]));
+  return (jobs) => (jobs || []).map((job) => ({ ...job, state: format.jobState(job, latest.get(jobKey(job))) }));
 }
 
-// The allocations of all jobs that run, wait or have failed, as one line over the list.
-function total(list) {
-  const sum = {};
-  for (const j of list.filter((x) => x.state[0] !== 'off'))
-    for (const [k, n] of Object.entries(currentCounts(j.Type, format.allocCounts(j.JobSummary)))) if (k !== 'complete') sum[k] = (sum[k] || 0) + n;
-  return Object.fromEntries(format.COUNTS.map((k) => k.toLowerCase()).filter((k) => sum[k]).map((k) => [k, sum[k]]));
+// Reads one page of a large cluster. /v1/jobs/statuses has the order but no summaries, which a second
+// request gets. It needs the capability read-job; without it, the jobs are sorted by name.
+function readServerPage(route, status) {
+  const tokens = route.query.after ? route.query.after.split(' ').map(decodeURIComponent) : [];
+  const query = `per_page=${PAGE_SIZE}${tokens.length ? `&next_token=${encodeURIComponent(tokens.at(-1))}` : ''}`;
+  const filters = [parentFilter(route), status && `Status == ${status}`];
+  const isOrdered = isAllowed('READ_JOB', route.query.ns || '*');
+  const page = read(listUrl(isOrdered ? '/v1/jobs/statuses' : '/v1/jobs', route, filters, `${query}&include_children=true`), TOPICS, `job page ${isOrdered}`);
+  const goTo = (list) => () => route.setQuery({ after: list.map(encodeURIComponent).join(' ') });
+  const pager = pagerView(`Page ${tokens.length + 1}`, tokens.length && goTo(tokens.slice(0, -1)), page.more && goTo([...tokens, page.more]));
+  if (!isOrdered || !page.data?.length) return { res: page, jobs: page.data, pager };
+  const ids = page.data.map((job) => format.escapeRegExp(job.ID)).sort().join('|');
+  const res = read(listUrl('/v1/jobs', route, [`ID matches ${JSON.stringify(`^(${ids})$`)}`], 'meta=false'), TOPICS, 'job summaries');
+  const listed = new Set(page.data.map(jobKey));
+  return { res, jobs: res.data?.filter((job) => res.busy || listed.has(jobKey(job))).sort(newestFirst), pager };
 }
 
-export function jobsView(r, s) {
-  const { q = '', show = 'all' } = r.query;
-  const last = deploying(r.query.ns || '*');
-  const list = (which) => {
-    const res = read(path(r, s, which), ['Job', 'Allocation', 'Evaluation'], `jobs ${which}`);
-    return { res, jobs: (res.data || []).map((j) => ({ ...j, state: format.jobState(j, last.get(`${j.Namespace}/${j.ID}`)) })) };
-  };
-  const first = list('all');
-  const all = first.jobs;
-  s.large ||= !!first.res.more;
-  const part = (which) => (s.large && which !== 'all' ? list(which) : first); // those of a large cluster are not all here
-  const { res, jobs: some } = part(show);
-  const word = q.toLowerCase();
-  const rows = some.filter((j) => (!word || j.ID.toLowerCase().includes(word)) && SHOW[show](j));
-  const many = !r.query.ns && all.some((j) => j.Namespace !== 'default');
-  const sick = part('attention');
-  const count = sick.jobs.filter(SHOW.attention).length;
-  const n = count && `${count.toLocaleString('en')}${s.large && sick.res.more ? '+' : ''}`;
+// Returns the page of a small cluster. `shownElsewhere` has the keys of the jobs to omit.
+function selectLocalPage(route, res, status, shownElsewhere) {
+  const found = (res.data || []).filter((job) => (!status || job.Status === status) && !shownElsewhere.has(jobKey(job)));
+  const { rows, pager } = paginate(route, found.sort(newestFirst), PAGE_SIZE);
+  return { res, jobs: rows, pager };
+}
+
+// Returns the sums of the running, waiting and failed allocations of jobs.
+function sumAllocs(jobs) {
+  const sums = Object.fromEntries(format.COUNTS.map((name) => [name.toLowerCase(), 0]));
+  for (const job of jobs.filter(({ state }) => state[0] !== 'off'))
+    for (const [name, count] of Object.entries(currentCounts(job.Type, format.allocCounts(job.JobSummary)))) sums[name] += count;
+  return Object.fromEntries(Object.entries(sums).filter(([name, count]) => count && name !== 'complete'));
+}
+
+const jobTable = (jobs, showNamespace) => table('Jobs', [
+  ['Name', (job) => link(paths.job(job.ID, job.Namespace), job.Name || job.ID), 'name'],
+  ['Status', (job) => statusMark(job.state)],
+  ['Allocations', (job) => (format.isParentJob(job) ? null : allocTally(currentCounts(job.Type, format.allocCounts(job.JobSummary)))), 'cells'],
+  ...(showNamespace ? [['Namespace', (job) => job.Namespace, 'wide']] : []),
+  ['Type', (job) => job.Type, 'wide'],
+  ['Priority', (job) => job.Priority, 'wide num'],
+  ['Submitted', (job) => time(job.SubmitTime), 'wide num'],
+], jobs, jobKey);
+
+function emptyList(route, hasJobs) {
+  if (hasJobs || Object.keys(route.query).length)
+    return emptyState('No job matches', 'Change the filter, or ', button('show all jobs', () => route.setQuery({ q: '', ns: '', show: '' }), 'link'), '.');
+  return emptyState('Nothing runs here yet', isAllowed('REGISTER_JOB', '*')
+    ? [link('/ui/jobs/run', 'Run a job'), ' by pasting its file, or use ', h('code', {}, 'nomad job run'), '.'] : 'Your token shows only the jobs that it can list.');
+}
+
+export function jobsView(route, state) {
+  const { show = '' } = route.query;
+  const status = STATUS_OF_CHOICE[show];
+  const withStates = readJobStates(route);
+  const first = read(listUrl('/v1/jobs', route, [parentFilter(route)], `per_page=${FIRST_JOBS}`), TOPICS, 'first jobs');
+  const firstJobs = withStates(first.data);
+
+  state.attentionCount ||= ATTENTION_STEP;
+  const candidates = read(listUrl('/v1/jobs', route, [ATTENTION_FILTER], `per_page=${state.attentionCount}`), TOPICS, 'attention jobs');
+  const attention = format.attentionFirst(withStates(candidates.data).sort(newestFirst), (job) => job.state).filter((job) => format.needsAttention(job.state));
+  const urgent = attention.filter((job) => !status || job.Status === status);
+  const urgentKeys = new Set(urgent.map(jobKey));
+  const page = show === 'attention' ? { res: candidates } : first.more ? readServerPage(route, status) : selectLocalPage(route, first, status, urgentKeys);
+  const isFirstPage = !route.query.after && !route.query.page;
+  const rows = [...(isFirstPage ? urgent : []), ...withStates(page.jobs).filter((job) => !urgentKeys.has(jobKey(job)))];
+
+  const countText = attention.length ? ` ${attention.length.toLocaleString('en')}${candidates.more ? '+' : ''}` : '';
+  const choices = [['', 'All'], ['attention', `Need attention${countText}`], ['running', 'Running'], ['ended', 'Ended']];
+  const readMore = () => ((state.attentionCount += ATTENTION_STEP), redraw());
   return {
     title: 'Jobs',
     body: [
-      h('header', { class: 'head' }, h('h1', {}, 'Jobs'),
-        h('div', { class: 'tools' }, searchField(r, 'Filter jobs'), namespaceSelect(r), allowedLink('REGISTER_JOB', r.query.ns || '*', '/ui/jobs/run', 'Run a job'))),
-      all.length ? h('div', { class: 'horizon' }, allocStrip(total(all)), first.res.more ? h('small', {}, `Allocations of the first ${all.length} jobs`) : null) : null,
-      all.length ? choice('Which jobs', show, [['all', 'All'], ['attention', n ? `Need attention ${n}` : 'Need attention'],
-        ['running', 'Running'], ['ended', 'Ended']], (id) => r.setQuery({ show: id === 'all' ? '' : id })) : null,
-      placeholder(res) || (rows.length
-        ? [table('Jobs', [
-          ['Name', (j) => link(paths.job(j.ID, j.Namespace), j.Name || j.ID), 'name'],
-          ['Status', (j) => statusMark(j.state)],
-          ['Allocations', (j) => (format.isParentJob(j) ? null : allocTally(currentCounts(j.Type, format.allocCounts(j.JobSummary)))), 'cells'],
-          ...(many ? [['Namespace', (j) => j.Namespace, 'wide']] : []),
-          ['Type', (j) => j.Type, 'wide'],
-          ['Priority', (j) => j.Priority, 'wide num'],
-          ['Submitted', (j) => time(j.SubmitTime), 'wide num'],
-        ], rows, (j) => `${j.Namespace}/${j.ID}`),
-        moreButton(res, rows.length, () => ((s.pages = (s.pages || 1) + 1), redraw()))]
-        : all.length || q || r.query.ns
-          ? emptyState('No job matches', 'Change the filter, or ', h('button', { class: 'link', onclick: () => r.setQuery({ q: '', ns: '', show: '' }) }, 'show all jobs'), '.')
-          : emptyState('Nothing runs here yet', link('/ui/jobs/run', 'Run a job'), ' by pasting its file, or use ', h('code', {}, 'nomad job run'), '.')),
+      h('header', { class: 'head' }, h('h1', {}, 'Jobs'), h('div', { class: 'tools' }, searchField(route, 'Filter jobs'), namespaceSelect(route),
+        allowedLink('REGISTER_JOB', route.query.ns || '*', '/ui/jobs/run', 'Run a job'))),
+      firstJobs.length ? h('div', { class: 'horizon' }, allocStrip(sumAllocs(firstJobs)), first.more ? h('small', {}, `Allocations of the first ${firstJobs.length} jobs`) : null) : null,
+      firstJobs.length ? choice('Which jobs', show, choices, (id) => route.setQuery({ show: id })) : null,
+      placeholder(first) || placeholder(candidates) || placeholder(page.res) || [
+        rows.length ? jobTable(rows, !route.query.ns && rows.some((job) => job.Namespace !== 'default')) : emptyList(route, firstJobs.length),
+        isFirstPage ? moreButton(candidates, readMore) : null,
+        page.pager,
+      ],
     ],
   };
 }

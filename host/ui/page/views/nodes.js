@@ -3,31 +3,54 @@
 import { h } from '../view.js';
 import { call, poll, read } from '../api.js';
 import * as format from '../format.js';
-import { link, perform, allowedButton, openDialog, emptyState, facts, gauge, statusMark, searchField, table, tabs, time, paths, placeholder } from '../components.js';
+import {
+  allowedButton, emptyState, externalLink, facts, gauge, link, openDialog, paginate, paths, perform, placeholder, searchField, statusMark, table, tabs, time,
+} from '../components.js';
+import { usageChart } from '../chart.js';
 import { allocTable } from './allocs.js';
 
-const SHOWN = 500; // rows; a filter finds the others
+const PAGE_SIZE = 25; // Each row polls its node.
+const LIST_STATS_MS = 10000;
+const STATS_MS = 2000;
+
+// Returns the response with the current use of a node. Only a ready node can answer.
+const pollStats = (node, intervalMs) => (node.Status === 'ready' ? poll(`/v1/client/stats?node_id=${node.ID}`, intervalMs) : {});
+const cpuCapacity = (node) => node.NodeResources?.Cpu?.CpuShares || 0;
+const memoryCapacity = (node) => (node.NodeResources?.Memory?.MemoryMB || 0) * 1048576;
+
+// Returns the cell with the use of a resource. select(stats) returns [used, capacity].
+function usageCell(node, select, formatValue) {
+  const res = pollStats(node, LIST_STATS_MS);
+  const [used, capacity] = select(res.error ? undefined : res.data);
+  const isKnown = used !== undefined && capacity > 0;
+  return gauge(used || 0, capacity, [isKnown ? `${Math.round((100 * used) / capacity)} %` : '–', h('span', { class: 'soft wide' }, ` of ${formatValue(capacity)}`)]);
+}
+
+const nodeTable = (nodes) => table('Nodes', [
+  ['Name', (node) => link(paths.node(node.ID), node.Name), 'name'],
+  ['Status', (node) => statusMark(format.nodeState(node))],
+  ['Address', (node) => h('code', {}, node.Address), 'wide'],
+  ['Datacenter', (node) => node.Datacenter, 'wide'],
+  ['Node pool', (node) => node.NodePool, 'wide'],
+  ['CPU', (node) => usageCell(node, (stats) => [stats?.CPUTicksConsumed, cpuCapacity(node)], format.mhz), 'use'],
+  ['Memory', (node) => usageCell(node, (stats) => [stats?.Memory?.Used, stats?.Memory?.Total || memoryCapacity(node)], format.bytes), 'use'],
+], nodes, (node) => node.ID);
 
 export function nodesView(route) {
   const res = read('/v1/nodes?resources=true', ['Node']);
   const word = (route.query.q || '').toLowerCase();
-  const rows = (res.data || []).filter((node) => [node.Name, node.ID, node.Datacenter, node.NodePool, node.NodeClass, node.Address].some((t) => t?.toLowerCase().includes(word)));
+  const found = format.attentionFirst((res.data || [])
+    .filter((node) => [node.Name, node.ID, node.Datacenter, node.NodePool, node.NodeClass, node.Address].some((text) => text?.toLowerCase().includes(word)))
+    .sort((a, b) => a.Name.localeCompare(b.Name, 'en', { numeric: true })), format.nodeState);
+  const urgent = found.filter((node) => format.needsAttention(format.nodeState(node)));
+  const { rows, pager } = paginate(route, found.slice(urgent.length), PAGE_SIZE);
   return {
     title: 'Nodes',
     body: [
       h('header', { class: 'head' }, h('h1', {}, 'Nodes'), h('div', { class: 'tools' }, searchField(route, 'Filter nodes'))),
-      placeholder(res) || (rows.length ? table('Nodes', [
-        ['Name', (node) => link(paths.node(node.ID), node.Name), 'name'],
-        ['Status', (node) => statusMark(format.nodeState(node))],
-        ['Address', (node) => h('code', {}, node.Address), 'wide'],
-        ['Datacenter', (node) => node.Datacenter, 'wide'],
-        ['Pool', (node) => node.NodePool, 'wide'],
-        ['CPU', (node) => format.mhz(node.NodeResources?.Cpu?.CpuShares || 0), 'num'],
-        ['Memory', (node) => format.bytes((node.NodeResources?.Memory?.MemoryMB || 0) * 1048576), 'num'],
-      ], rows.slice(0, SHOWN), (node) => node.ID)
-        : word ? emptyState('No node matches', 'Names, addresses, datacenters, pools and classes are looked at.')
+      placeholder(res) || (found.length ? [nodeTable(route.query.page && rows.length ? rows : [...urgent, ...rows]), pager]
+        : word ? emptyState('No node matches', 'The filter searches names, addresses, datacenters, node pools and classes.')
           : emptyState('There are no nodes', 'Start an agent with ', h('code', {}, 'client { enabled = true }'), ' that knows these servers.')),
-      rows.length > SHOWN ? h('p', { class: 'soft' }, `The first ${SHOWN} of ${format.plural(rows.length, 'node')}: the filter finds the others.`) : null,
     ],
   };
 }
@@ -51,27 +74,30 @@ const markEligible = (node) => perform(`${node.Name} is eligible`, () => (node.D
 const markIneligible = (node) => perform(`${node.Name} is ineligible`, () => call('PUT', `/v1/node/${node.ID}/eligibility`, { NodeID: node.ID, Eligibility: 'ineligible' }));
 
 function usageSection(node) {
-  const state = node.Status === 'ready' ? poll(`/v1/client/stats?node_id=${node.ID}`, 5000).data : null;
-  const cpu = node.NodeResources?.Cpu?.CpuShares || 0;
-  const disk = state?.AllocDirStats;
-  return h('div', { class: 'usage' },
-    h('span', {}, 'CPU'), gauge(state?.CPUTicksConsumed || 0, cpu, `${format.mhz(state?.CPUTicksConsumed || 0)} of ${format.mhz(cpu)}`),
-    h('span', {}, 'Memory'), gauge(state?.Memory?.Used || 0, state?.Memory?.Total, `${format.bytes(state?.Memory?.Used || 0)} of ${format.bytes(state?.Memory?.Total || 0)}`),
-    h('span', {}, 'Disk'), gauge(disk?.Used || 0, disk?.Size, `${format.bytes(disk?.Used || 0)} of ${format.bytes(disk?.Size || 0)}`));
+  if (node.Status !== 'ready') return h('p', { class: 'soft' }, 'The use of resources is unknown, because the node is not ready.');
+  const res = pollStats(node, STATS_MS);
+  const { CPUTicksConsumed: cpu, Memory: memory, AllocDirStats: disk } = res.data || {};
+  const common = { key: node.ID, res };
+  return h('div', { class: 'charts' },
+    usageChart({ ...common, name: 'CPU', value: cpu, limit: cpuCapacity(node), formatValue: format.mhz }),
+    usageChart({ ...common, name: 'Memory', value: memory?.Used, limit: memory?.Total || memoryCapacity(node), formatValue: format.bytes }),
+    usageChart({ ...common, name: 'Disk', value: disk?.Used, limit: disk?.Size || 0, formatValue: format.bytes }));
 }
 
 const overviewTab = (node, route, state) => [
   usageSection(node),
-  h('h2', {}, 'Allocations'), allocTable(state, '*', encodeURIComponent(`NodeID == "${node.ID}"`), { node: true }).view,
+  h('h2', {}, 'Allocations'), allocTable(state, '*', `NodeID == "${node.ID}"`, { node: true }).view,
   h('h2', {}, 'Events'),
   h('ol', { class: 'events' }, [...(node.Events || [])].reverse().map((e, i) => h('li', { key: i }, time(e.Timestamp), ' ', h('b', {}, e.Subsystem), ' ', h('span', {}, e.Message)))),
 ];
 
+const driverState = ([, driver]) => (driver.Healthy ? ['good', 'healthy'] : driver.Detected ? ['bad', 'unhealthy'] : ['off', 'not detected']);
+
 const driversTab = (node) => table('Drivers', [
   ['Driver', ([name]) => name],
-  ['State', ([, d]) => statusMark(d.Healthy ? ['good', 'healthy'] : d.Detected ? ['bad', 'unhealthy'] : ['off', 'not detected'])],
+  ['State', (entry) => statusMark(driverState(entry))],
   ['Description', ([, d]) => d.HealthDescription, 'text'],
-], Object.entries(node.Drivers || {}).sort(), ([name]) => name);
+], format.attentionFirst(Object.entries(node.Drivers || {}).sort(), driverState), ([name]) => name);
 
 function attributesTab(node, route) {
   const word = (route.query.q || '').toLowerCase();
@@ -95,7 +121,8 @@ export function nodeView(route, state) {
       h('header', { class: 'head' }, h('h1', {}, node.Name), statusMark(format.nodeState({ ...node, Drain: !!node.DrainStrategy })),
         h('div', { class: 'tools' }, open ? [allowedButton('NODE_WRITE', '', 'Drain', () => drainNode(node)), allowedButton('NODE_WRITE', '', 'Mark ineligible', () => markIneligible(node))]
           : allowedButton('NODE_WRITE', '', node.DrainStrategy ? 'Cancel drain' : 'Mark eligible', () => markEligible(node), 'main'))),
-      facts([['Address', h('code', {}, node.HTTPAddr)], ['Datacenter', node.Datacenter], ['Pool', node.NodePool], ['Class', node.NodeClass],
+      facts([['Address', h('code', {}, externalLink(`${node.TLSEnabled ? 'https' : 'http'}://${node.HTTPAddr}/ui/`, node.HTTPAddr))],
+        ['Datacenter', node.Datacenter], ['Node pool', node.NodePool], ['Class', node.NodeClass],
         ['Nomad version', node.Attributes?.['nomad.version']], ['Revision', node.Attributes?.['nomad.revision']], ['System', [node.Attributes?.['os.name'], node.Attributes?.['os.version']].filter(Boolean).join(' ')], ['ID', h('code', {}, node.ID)]]),
       tabs('Parts of the node', tab, [['', 'Overview'], ['drivers', 'Drivers'], ['attributes', 'Attributes']]
         .map(([t, text]) => [t, text, paths.node(id) + (t ? `/${t}` : '')])),

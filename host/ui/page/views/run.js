@@ -3,7 +3,7 @@
 import { h, redraw } from '../view.js';
 import { call, get, send } from '../api.js';
 import * as format from '../format.js';
-import { perform, button, paths, errorNotice } from '../components.js';
+import { perform, allowedButton, button, paths, errorNotice } from '../components.js';
 import { diffView } from './diff.js';
 
 const EXAMPLE = `job "hello" {
@@ -120,7 +120,8 @@ export function runJobView(route, state) {
         h('textarea', { class: 'source', rows: 4, spellcheck: 'false', 'aria-label': 'Variables, one a line: name = "value"', placeholder: 'name = "value"', value: state.vars || '', oninput: edit('vars') })),
       state.error ? errorNotice(state.error) : null,
       h('div', { class: 'actions' },
-        state.plan ? button(`Run ${state.job.ID}`, () => registerJob(state, route), 'main') : button(state.busy ? 'Planning…' : 'Plan', () => planJob(state), 'main', { disabled: state.busy || !state.text.trim() }),
+        state.plan ? allowedButton('REGISTER_JOB', state.job.Namespace, `Run ${state.job.ID}`, () => registerJob(state, route), 'main')
+          : allowedButton('PLAN_JOB', '*', state.busy ? 'Planning…' : 'Plan', () => planJob(state), 'main', { disabled: state.busy || !state.text.trim() }),
         state.text ? null : button('Start from an example', () => ((state.text = EXAMPLE), redraw()))),
       state.plan ? planSection(state) : null,
     ],

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // A shell inside of a task, over the WebSocket of alloc exec.
 import { h, redraw } from '../view.js';
-import { session, buildUrl } from '../api.js';
-import { selectTask } from '../components.js';
+import { openSocket } from '../api.js';
+import { deniedNotice, isAllowed, selectTask } from '../components.js';
 import { Screen } from '../vt.js';
 
 const KEYS = {
@@ -76,13 +76,9 @@ function createShell(alloc, task, command, state) {
     const screen = new Screen(cols, rows, type);
     const paint = createPainter(el, screen);
     const text = new TextDecoder();
-    const query = { task, tty: true, ws_handshake: true, command: JSON.stringify(command) };
-    const ws = new WebSocket(buildUrl(`${location.origin.replace(/^http/, 'ws')}/v1/client/allocation/${alloc.ID}/exec`, query));
+    const query = { task, tty: true, command: JSON.stringify(command) };
+    const ws = openSocket(`/v1/client/allocation/${alloc.ID}/exec`, query, { tty_size: { width: cols, height: rows } });
     const note = (t) => ((state.ended = t), redraw());
-    ws.onopen = () => {
-      ws.send(JSON.stringify({ version: 1, auth_token: session.token }));
-      sendMessage({ tty_size: { width: screen.cols, height: screen.rows } });
-    };
     ws.onmessage = (e) => {
       const m = JSON.parse(e.data);
       const data = (m.stdout || m.stderr)?.data;
@@ -118,6 +114,8 @@ function createShell(alloc, task, command, state) {
 
 export function terminalTab(alloc, route, state) {
   const [task, which] = selectTask(alloc, route);
+  if (!isAllowed('ALLOC_EXEC', alloc.Namespace, { alloc_id: alloc.ID, task }))
+    return [which, deniedNotice('run commands in this task', 'the capability alloc-exec, and for raw_exec also alloc-node-exec')];
   state.command ||= '/bin/sh';
   state.run ||= 1;
   return [

@@ -40,9 +40,9 @@ function nodeBox(n, allocs) {
 
 export function topologyView(route, state) {
   const nodes = read('/v1/nodes?resources=true', ['Node']);
-  const all = [...(nodes.data || [])].sort((x, y) => (x.Datacenter + x.Name < y.Datacenter + y.Name ? -1 : 1));
+  const byName = [...(nodes.data || [])].sort((x, y) => (x.Datacenter + x.Name < y.Datacenter + y.Name ? -1 : 1));
+  const all = format.attentionFirst(byName, format.nodeState);
   const by = {};
-  const dcs = {};
   const rows = [];
   let wait = placeholder(nodes);
   for (let page = 0; page < (state.pages || 1) && rows.length < all.length; page++) {
@@ -55,14 +55,18 @@ export function topologyView(route, state) {
     for (const x of allocs.data) (by[x.NodeID] ||= []).push(x);
     rows.push(...list);
   }
-  for (const n of rows) (dcs[n.Datacenter] ||= []).push(n);
+  const sections = new Map();
+  for (const node of rows) {
+    const title = format.needsAttention(format.nodeState(node)) ? 'Need attention' : node.Datacenter;
+    sections.set(title, [...(sections.get(title) || []), node]);
+  }
   return {
     title: 'Topology',
     body: [
       h('header', { class: 'head' }, h('h1', {}, 'Topology'), h('span', { class: 'soft' }, 'Resources that allocations have reserved on each node')),
       wait || (nodes.data.length
-        ? [Object.entries(dcs).map(([dc, list]) => h('section', { key: dc }, h('h2', {}, dc), h('ul', { class: 'boxes' }, list.map((n) => nodeBox(n, by[n.ID] || []))))),
-          moreButton({ more: rows.length < all.length }, rows.length, () => ((state.pages = (state.pages || 1) + 1), redraw()))]
+        ? [[...sections].map(([dc, list]) => h('section', { key: dc }, h('h2', {}, dc), h('ul', { class: 'boxes' }, list.map((n) => nodeBox(n, by[n.ID] || []))))),
+          moreButton({ more: rows.length < all.length }, () => ((state.pages = (state.pages || 1) + 1), redraw()))]
         : emptyState('There are no nodes', 'Start an agent with ', h('code', {}, 'client { enabled = true }'), ' that knows these servers.')),
     ],
   };

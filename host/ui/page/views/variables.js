@@ -2,10 +2,13 @@
 // The pages of variables. Writes use check-and-set, so that they never overwrite the change of another client.
 import { h, redraw } from '../view.js';
 import { ApiError, call, poll, read, invalidate } from '../api.js';
-import { link, openDialog, button, emptyState, facts, moreButton, namespaceSelect, showToast, searchField, table, time, paths, errorNotice, placeholder } from '../components.js';
+import { link, allowedLink, deniedButton, isAllowed, openDialog, button, emptyState, facts, moreButton, namespaceSelect, showToast, searchField, table, time, paths, errorNotice, placeholder } from '../components.js';
 
 const PAGE_SIZE = 200;
 const variableUrl = (path, ns, rest = '') => `/v1/var/${path.split('/').map(encodeURIComponent).join('/')}?namespace=${encodeURIComponent(ns)}${rest}`;
+
+// Returns a button that is disabled if the token lacks a right to the variable at this path.
+const variableButton = (need, ns, path, text, ...rest) => (isAllowed(need, ns, { prefix: path }) ? button(text, ...rest) : deniedButton(text));
 
 export function variablesView(route, state) {
   const { q = '', ns = '*' } = route.query;
@@ -15,14 +18,14 @@ export function variablesView(route, state) {
     title: 'Variables',
     body: [
       h('header', { class: 'head' }, h('h1', {}, 'Variables'),
-        h('div', { class: 'tools' }, searchField(route, 'Filter variables'), namespaceSelect(route), link('/ui/variables/new', 'New variable'))),
+        h('div', { class: 'tools' }, searchField(route, 'Filter variables'), namespaceSelect(route), allowedLink('WRITE_VARIABLE', ns, '/ui/variables/new', 'New variable'))),
       placeholder(res) || (res.data.length ? [table('Variables', [
         ['Path', (v) => link(paths.variable(v.Path, v.Namespace), v.Path), 'name'],
         ['Namespace', (v) => v.Namespace, 'wide'],
         ['Changed', (v) => time(v.ModifyTime), 'num'],
-      ], res.data, (v) => `${v.Namespace}/${v.Path}`), moreButton(res, res.data.length, () => ((state.pages = (state.pages || 1) + 1), redraw()))]
+      ], res.data, (v) => `${v.Namespace}/${v.Path}`), moreButton(res, () => ((state.pages = (state.pages || 1) + 1), redraw()))]
         : q ? emptyState('No variable matches', 'The filter searches paths, and is case-sensitive.')
-          : emptyState('No variables', 'A task of job ', h('code', {}, 'x'), ' can read ', h('code', {}, 'nomad/jobs/x'), '. ', link('/ui/variables/new', 'Make one'), '.')),
+          : emptyState('No variables', 'A task of job ', h('code', {}, 'x'), ' can read ', h('code', {}, 'nomad/jobs/x'), '. ', isAllowed('WRITE_VARIABLE', ns) ? [link('/ui/variables/new', 'Make one'), '.'] : null)),
     ],
   };
 }
@@ -82,7 +85,8 @@ export function variableView(route, state) {
     body: [
       h('header', { class: 'head' }, h('h1', {}, path), state.rows ? null : h('div', { class: 'tools' },
         button(state.open ? 'Hide values' : 'Show values', () => ((state.open = !state.open), redraw())),
-        button('Edit', () => (startEditing(state, v), (state.index = v.ModifyIndex), redraw())), button('Delete', () => deleteVariable(route, v)))),
+        variableButton('WRITE_VARIABLE', ns, path, 'Edit', () => (startEditing(state, v), (state.index = v.ModifyIndex), redraw())),
+        variableButton('DESTROY_VARIABLE', ns, path, 'Delete', () => deleteVariable(route, v)))),
       facts([['Namespace', v.Namespace], ['Changed', time(v.ModifyTime)], ['Created', time(v.CreateTime)]]),
       state.error ? errorNotice(state.error) : null,
       state.rows ? [itemEditor(state), h('div', { class: 'actions' }, button('Save', () => saveVariable(state, route, path, ns, state.index), 'main'), button('Discard', () => ((state.rows = state.error = null), invalidate('*'), redraw())))]
@@ -102,10 +106,11 @@ export function newVariableView(route, state) {
       h('header', { class: 'head' }, h('h1', {}, 'New variable')),
       h('label', { class: 'field' }, h('span', {}, 'Path'), h('input', { value: state.path || '', placeholder: 'nomad/jobs/…', autocomplete: 'off', spellcheck: 'false', oninput: (e) => ((state.path = e.target.value), redraw()) }),
         h('small', {}, 'A job reads nomad/jobs/<job>, and below it <group>/<task>.')),
-      all.length > 1 ? h('label', { class: 'field' }, h('span', {}, 'Namespace'), h('select', { value: state.ns, onchange: (e) => (state.ns = e.target.value) }, all.map((n) => h('option', { key: n.Name }, n.Name)))) : null,
+      all.length > 1 ? h('label', { class: 'field' }, h('span', {}, 'Namespace'), h('select', { value: state.ns, onchange: (e) => ((state.ns = e.target.value), redraw()) }, all.map((n) => h('option', { key: n.Name }, n.Name)))) : null,
       itemEditor(state),
       state.error ? errorNotice(state.error) : null,
-      h('div', { class: 'actions' }, button('Save', () => saveVariable(state, route, state.path.trim(), state.ns, 0), 'main', { disabled: !state.path?.trim() })),
+      h('div', { class: 'actions' }, variableButton('WRITE_VARIABLE', state.ns, state.path?.trim() || '', 'Save',
+        () => saveVariable(state, route, state.path.trim(), state.ns, 0), 'main', { disabled: !state.path?.trim() })),
     ],
   };
 }
