@@ -20,8 +20,8 @@ static bool node_matches_job(struct ctx *c, const struct nm_node *node)
            (nm_empty(pool) || nm_streq(pool, "all") || nm_streq(pool, node->node_pool));
 }
 
-/* Copies the ports and devices of an allocation to its new resources: they were assigned
- * once and do not change during an update. */
+/* Copies the ports, devices and cores of an allocation to its new resources: they were
+ * assigned once and do not change during an update. */
 static void resources_keep_assigned(struct ctx *c, struct nm_allocated_resources *to,
                                     const struct nm_allocated_resources *from)
 {
@@ -35,6 +35,8 @@ static void resources_keep_assigned(struct ctx *c, struct nm_allocated_resources
 
         t->networks = f ? f->networks : (nm_list){ 0 };
         t->devices = f ? f->devices : (nm_list){ 0 };
+        if (f && f->cpu && f->cpu->reserved_cores.n)
+            t->cpu = f->cpu;
     }
     if (from->shared) {
         to->shared->networks = from->shared->networks;

@@ -3,6 +3,7 @@
  * so that the next choice of a node takes it into account. */
 #include "sched/ctx.h"
 #include "sched/node/select.h"
+#include "sched/reconcile/reconcile.h"
 
 nm_list *plan_node_list(const nm_dict_list *d, const char *node_id)
 {
@@ -63,6 +64,24 @@ void plan_stop_alloc(struct ctx *c, const struct nm_alloc *alloc, const char *re
         view_set_alloc(c->v, stop);
         selector_count_alloc(c, alloc, -1);
     }
+}
+
+void plan_mark_stopped_as_lost(struct ctx *c, const struct nm_alloc *alloc)
+{
+    const struct nm_node *node;
+    bool is_evicted;
+
+    if (!sched_alloc_server_terminal(alloc) ||
+        (!nm_streq(alloc->client_status, "pending") &&
+         !nm_streq(alloc->client_status, "running")))
+        return;
+    node = store_node(c->st, alloc->node_id);
+    if (node && !nm_streq(node->status, "down"))
+        return;
+    /* The reason of the stop decides whether a replacement refers to the allocation. */
+    is_evicted = nm_streq(alloc->desired_status, "evict");
+    plan_stop_alloc(c, alloc, is_evicted ? WHY_LOST : nm_s(alloc->desired_description),
+                    "lost", "");
 }
 
 bool plan_cancel_stop(struct ctx *c, const struct nm_alloc *alloc)

@@ -41,6 +41,7 @@ static void system_load_allocs(struct system_eval *s)
 
         nm_list_push(c->scratch, sched_alloc_terminal(a) ? &n->ended : &n->live,
                      (void *)a);
+        plan_mark_stopped_as_lost(c, a);
         ctx_count_work(c, WORK_DECODE);
     }
 }

@@ -297,6 +297,29 @@ static const char *offer_add_task(struct offer_state *o, const struct nm_task *t
     return reason ? reason : offer_add_task_hardware(o, t, tr);
 }
 
+void offer_add_device_score(struct selector *s, uint32_t slot, struct score *score)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *a = NULL;
+    struct offer_state o = { .s = s, .vn = &s->c->v->node[slot] };
+    const struct nm_task_group *tg = s->request.tg;
+
+    if (!s->has_device_affinities)
+        return;
+    o.a = a = nm_arena_new();
+    o.node = o.vn->node;
+    if (offer_load_used(&o))
+        return;
+    for (uint32_t i = 0; i < tg->tasks.n; i++) {
+        struct nm_allocated_task_resources *tr = NM_NEW(a, nm_allocated_task_resources);
+
+        tr->cpu = NM_NEW(a, nm_allocated_cpu_resources);
+        if (offer_add_task_hardware(&o, NM_AT(nm_task, tg->tasks, i), tr))
+            return;
+    }
+    if (o.weights != 0)
+        score_add(score, SCORE_DEVICES, o.matched / o.weights, true);
+}
+
 const char *offer_make(struct selector *s, uint32_t slot,
                        struct nm_allocated_resources **ret, double *ret_dev_matched,
                        double *ret_dev_weights)

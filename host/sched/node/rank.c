@@ -94,17 +94,16 @@ static double spread_desired_count(const struct spread *s, const char *value,
     return found;
 }
 
-/* Finds the smallest and the largest number of uses of a value. */
+/* Finds the smallest and the largest number of uses among the values that are in use. */
 static void spread_update_range(struct spread *s)
 {
     s->least = s->most = 0;
     for (struct nm_map_iter i = { 0 }; nm_map_next(s->uses.count, &i);) {
         int64_t n = (intptr_t)i.val - 1;
 
-        if (!s->least || n < s->least)
+        if (n > 0 && (!s->least || n < s->least))
             s->least = n;
-        if (!s->most || n > s->most)
-            s->most = n;
+        s->most = NM_MAX(s->most, n);
     }
     s->is_even = true;
 }
@@ -115,15 +114,15 @@ static double spread_score_even(struct spread *s, const char *value)
 {
     int64_t here = uses_get(&s->uses, value);
 
-    if (!nm_map_count(s->uses.count))
-        return 0;
     if (!s->is_even)
         spread_update_range(s);
+    if (!s->most)
+        return 0;
     if (here != s->least)
-        return s->least ? (double)(s->least - here) / (double)s->least : -1;
+        return (double)(s->least - here) / (double)s->least;
     if (s->least == s->most)
         return -1;
-    return s->least ? (double)(s->most - s->least) / (double)s->least : 1;
+    return (double)(s->most - s->least) / (double)s->least;
 }
 
 static double spread_score_value(struct rank *r, struct spread *s, const char *value)

@@ -182,9 +182,35 @@ static void selector_apply_notes(struct selector *s, const struct job_group_allo
         }
 }
 
+/* Returns a cache of feasible classes for an older job version, which is placed beside
+ * canaries and has its own constraints. */
+static struct eligibility *eligibility_new(struct ctx *c, const struct nm_job *job)
+{
+    struct eligibility *own = NM_GET(c->scratch, struct eligibility);
+
+    eligibility_init(own, c->v, job, c->scratch);
+    /* A blocked evaluation must also wait for classes that only this version can use. */
+    c->elig.job_escaped = true;
+    return own;
+}
+
+static bool group_has_device_affinities(const struct nm_task_group *tg)
+{
+    for (uint32_t i = 0; i < tg->tasks.n; i++) {
+        const struct nm_resources *r = NM_AT(nm_task, tg->tasks, i)->resources;
+
+        for (uint32_t k = 0; r && k < r->devices.n; k++)
+            if (NM_AT(nm_requested_device, r->devices, k)->affinities.n)
+                return true;
+    }
+    return false;
+}
+
 struct selector *selector_get(struct ctx *c, const struct nm_job *job,
                               const struct nm_task_group *tg)
 {
+    bool is_current = !c->job || job->version == c->job->version;
+    double own_weights = 0;
     struct job_group_allocs *g;
     struct selector *s;
 
@@ -198,12 +224,15 @@ struct selector *selector_get(struct ctx *c, const struct nm_job *job,
     ctx_count_work(c, WORK_PREPARE);
     s = NM_GET(c->scratch, struct selector);
     s->c = c;
-    group_request_init(&s->request, job, tg, &c->elig, c->oversubscribe, c->a);
+    group_request_init(&s->request, job, tg,
+                       is_current ? &c->elig : eligibility_new(c, job), c->oversubscribe,
+                       c->a);
     s->request.c = c;
     s->request.st = c->st;
-    rank_init(&s->rank, &s->request, &c->spread_weights, c->spread_algorithm, c->system,
-              c->scratch);
+    rank_init(&s->rank, &s->request, is_current ? &c->spread_weights : &own_weights,
+              c->spread_algorithm, c->system, c->scratch);
     selector_init_distinct(s);
+    s->has_device_affinities = group_has_device_affinities(tg);
     for (size_t i = 0; i < s->n_distinct; i++)
         s->wide |= s->distinct[i].whole_job;
     s->set = nodeset_get(c, job);
@@ -264,7 +293,7 @@ static double scores_compute_leaf(struct selector *s, uint32_t leaf, bool penalt
 {
     uint32_t slot = s->candidates[leaf];
     struct res need = selector_node_need(s, slot);
-    double v;
+    struct score score;
 
     assert(leaf < s->n);
     s->rejected[leaf] = NULL;
@@ -278,8 +307,11 @@ static double scores_compute_leaf(struct selector *s, uint32_t leaf, bool penalt
         selector_check_own_allocs(s, slot))
         return -INFINITY;
     s->c->scores++;
-    v = rank_final(&s->rank, slot, &need, penalty);
-    return isnan(v) ? 0 : v; /* NaN cannot be compared and would break the tree */
+    rank_score(&s->rank, slot, &need, penalty, &score);
+    offer_add_device_score(s, slot, &score);
+    score_finish(&score);
+    /* NaN cannot be compared and would break the tree. */
+    return isnan(score.final) ? 0 : score.final;
 }
 
 void scores_set_leaf(struct selector *s, uint32_t leaf, double v)
@@ -494,6 +526,7 @@ static void selector_record_best(struct selector *s, const struct choice_options
             sc = *chosen_score;
         } else {
             selector_score_node(s, slot, o, &sc);
+            offer_add_device_score(s, slot, &sc);
             score_finish(&sc);
         }
         metric_add_score(s->c, m, s->c->v->node[slot].node, &sc);

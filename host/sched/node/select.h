@@ -45,6 +45,7 @@ struct selector {
     const char **rejected;            /* by leaf: why the node cannot be used, or NULL */
     struct distinct *distinct;
     size_t n_distinct;
+    bool has_device_affinities;
     bool built, wide; /* wide: allocations of other groups count, too */
     /* Members of shortlist.c. */
     bool by_group;    /* nodes of a group of the index are feasible, or none of them */
@@ -132,6 +133,9 @@ bool shortlist_lacks(const struct selector *s, uint32_t slot);
 const char *offer_make(struct selector *s, uint32_t slot,
                        struct nm_allocated_resources **ret, double *ret_dev_matched,
                        double *ret_dev_weights);
+/* Adds the score of the devices that offer_make() would assign, if the group has
+ * affinities for devices. */
+void offer_add_device_score(struct selector *s, uint32_t slot, struct score *score);
 /* Returns the resources that the group needs on this node: cores count with their speed.
  */
 struct res selector_node_need(const struct selector *s, uint32_t slot);

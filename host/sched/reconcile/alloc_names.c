@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Chooses indexes of allocation names: the lowest free one is used first, the highest is
- * stopped first. */
+/* Chooses indexes of allocation names: the lowest free one is used first. */
 #include "sched/reconcile/reconcile.h"
 
 #define NAME_INDEX_MAX (INT64_C(1) << 20) /* indexes beyond this are not tracked */
@@ -33,35 +32,12 @@ char *names_format(const struct names *x, int64_t i)
     return nm_arena_printf(x->a, "%s.%s[%lld]", x->job, x->group, (long long)i);
 }
 
-void names_release(struct names *x, int64_t i)
-{
-    if (i < 0 || i >= x->size)
-        return;
-    x->used[i] = 0;
-    x->lowest = NM_MIN(x->lowest, i);
-}
-
 bool names_reserve(struct names *x, int64_t i)
 {
     if (i < 0 || i >= x->size || x->used[i])
         return false;
     x->used[i] = 1;
     return true;
-}
-
-uint8_t *names_release_highest(struct names *x, int64_t n)
-{
-    uint8_t *want = nm_arena_get(x->a, (size_t)x->size);
-
-    assert(n > 0);
-    for (int64_t i = x->size - 1; i >= 0 && n > 0; i--) {
-        if (!x->used[i])
-            continue;
-        names_release(x, i);
-        want[i] = 1;
-        n--;
-    }
-    return want;
 }
 
 const char *names_reserve_next(struct names *x)

@@ -366,6 +366,7 @@ static void reconciler_load_allocs(struct reconciler *r, struct nm_map *groups)
         assert(g); /* both loops read the same allocations */
         g->v[g->n++] =
             (struct group_alloc){ .alloc = a, .index = sched_alloc_index(a->name) };
+        plan_mark_stopped_as_lost(r->c, a);
         ctx_count_work(r->c, WORK_INSPECT);
     }
     for (struct nm_map_iter i = { 0 }; nm_map_next(groups, &i);) {

@@ -182,7 +182,7 @@ int64_t group_count_kept(const struct group *g);
 /* Returns true if a newer allocation has the name of `x` and was not stopped. */
 bool group_alloc_is_replaced(const struct group *g, const struct group_alloc *x);
 /* Stops the allocations that exceed the count of the group, and the lost ones. */
-void group_stop_excess(struct group *g, struct names *names);
+void group_stop_excess(struct group *g);
 
 /* Computes the changes of one group. Returns true if the deployment of the group is
  * complete. */
@@ -203,12 +203,8 @@ struct names {
 void names_init(struct names *x, struct nm_arena *a, const char *job, const char *group,
                 int64_t count, const struct group *g, unsigned marks);
 char *names_format(const struct names *x, int64_t i);
-void names_release(struct names *x, int64_t i);
 /* Marks index `i` as used. Returns false if it already was. */
 bool names_reserve(struct names *x, int64_t i);
-/* Frees the `n` highest used indexes. Returns an array with `size` elements, where these
- * are 1. */
-uint8_t *names_release_highest(struct names *x, int64_t n);
 /* Returns the free name with the lowest index and marks it as used. */
 const char *names_reserve_next(struct names *x);
 nomad_strings names_reserve_canaries(struct names *x, int64_t n, const struct group *g);

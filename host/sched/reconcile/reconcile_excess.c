@@ -127,46 +127,29 @@ static int64_t group_stop_replaced_by_canaries(struct group *g, int64_t remove)
     return remove;
 }
 
-static int64_t group_stop_migrating(struct group *g, struct names *names, int64_t remove)
+/* The allocations of a group are sorted by index, so these two functions stop the highest
+ * index first. */
+static int64_t group_stop_migrating(struct group *g, int64_t remove)
 {
-    struct names moving;
-    uint8_t *want;
-
-    assert(remove > 0);
-    names_init(&moving, g->r->c->a, g->r->c->eval->job_id, g->name, g->tg->count, g,
-               RA_MIGRATE);
-    want = names_release_highest(&moving, remove);
-    for (size_t i = 0; i < g->n && remove > 0; i++) {
-        struct group_alloc *x = &g->v[i];
-
-        if (!(x->marks & RA_MIGRATE) || x->index < 0 || x->index >= moving.size ||
-            !want[x->index])
+    for (size_t i = g->n; i-- > 0 && remove > 0;) {
+        if (!(g->v[i].marks & RA_MIGRATE))
             continue;
-        group_stop_alloc(g, x);
-        names_release(names, x->index);
+        group_stop_alloc(g, &g->v[i]);
         remove--;
     }
     return remove;
 }
 
-static int64_t group_stop_highest(struct group *g, struct names *names, int64_t remove)
+static void group_stop_highest(struct group *g, int64_t remove)
 {
-    uint8_t *want = names_release_highest(names, remove);
+    for (size_t i = g->n; i-- > 0 && remove > 0;) {
+        struct group_alloc *x = &g->v[i];
 
-    /* the second pass stops allocations with duplicate names */
-    for (int pass = 0; pass < 2; pass++) {
-        for (size_t i = g->n; i-- > 0 && remove > 0;) {
-            struct group_alloc *x = &g->v[i];
-
-            if (!group_can_stop_alloc(g, x) || sched_alloc_terminal(x->alloc))
-                continue;
-            if (!pass && (x->index < 0 || x->index >= names->size || !want[x->index]))
-                continue;
-            group_stop_alloc(g, x);
-            remove--;
-        }
+        if (!group_can_stop_alloc(g, x) || sched_alloc_terminal(x->alloc))
+            continue;
+        group_stop_alloc(g, x);
+        remove--;
     }
-    return remove;
 }
 
 /* Cancels attempts that are due if the group has its full count without them: the count
@@ -193,7 +176,7 @@ static void group_stop_needless_attempts(struct group *g)
     }
 }
 
-void group_stop_excess(struct group *g, struct names *names)
+void group_stop_excess(struct group *g)
 {
     int64_t remove, all = 0;
 
@@ -217,7 +200,7 @@ void group_stop_excess(struct group *g, struct names *names)
     if (remove > 0 && !group_has_unpromoted_canaries(g))
         remove = group_stop_replaced_by_canaries(g, remove);
     if (remove > 0)
-        remove = group_stop_migrating(g, names, remove);
+        remove = group_stop_migrating(g, remove);
     if (remove > 0)
-        group_stop_highest(g, names, remove);
+        group_stop_highest(g, remove);
 }

@@ -8,6 +8,7 @@
  * allows; migrations; the deployment itself. */
 #include "sched/order/order.h"
 #include "sched/reconcile/reconcile.h"
+#include "sched/reconcile/reschedule.h"
 
 /* ---- canaries ---------------------------------------------------------------------- */
 
@@ -58,6 +59,10 @@ static void group_stop_old_canaries(struct group *g)
     for (size_t i = 0; i < g->n && own; i++) {
         struct group_alloc *x = &g->v[i];
 
+        /* A canary that was stopped does not count, or it would never be replaced. */
+        if (sched_alloc_server_terminal(x->alloc) &&
+            !sched_last_reschedule_failed(x->alloc))
+            continue;
         if (!(x->marks & RA_GONE) && strings_have(&own->placed_canaries, x->alloc->id))
             x->marks |= RA_CANARY;
     }
@@ -697,9 +702,9 @@ bool group_reconcile(struct group *g)
     assert(g->tg && !sched_job_stopped(r->job));
     group_load_deployment_state(g);
     group_classify(g, &delayed);
+    group_stop_excess(g);
     names_init(&names, r->c->a, r->c->eval->job_id, g->name, g->tg->count, g,
                RA_UNTAINTED | RA_MIGRATE | RA_NOW | RA_LOST);
-    group_stop_excess(g, &names);
     group_count_step(g);
     group_find_updates(g);
     if (!g->existing)
