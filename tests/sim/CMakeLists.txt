@@ -42,6 +42,12 @@ target_link_libraries(sim_form PRIVATE sim_env module_server)
 add_test(NAME sim.form COMMAND sim_form)
 set_tests_properties(sim.form PROPERTIES LABELS "fast;sim" TIMEOUT 600)
 
+# The journal of a client, with crashes of the agent and of the machine.
+add_executable(sim_journal sim_journal.c)
+target_link_libraries(sim_journal PRIVATE sim_env module_client)
+add_test(NAME sim.journal COMMAND sim_journal)
+set_tests_properties(sim.journal PROPERTIES LABELS "fast;sim" TIMEOUT 600)
+
 # Checks that the simulator finds the first twelve inserted bugs. contrib/check --full
 # inserts all of them.
 if(NOT NM_SANITIZE)

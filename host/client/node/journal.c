@@ -214,9 +214,10 @@ int journal_append(struct journal *j, const void *p, size_t n)
     if (j->fd < 0) {
         j->fd = journal_create(j->env, FILE_NAME);
         j->size = FILE_HEAD;
-        r = j->fd < 0 ? j->fd : journal_sync_folder(j->env);
-        if (r < 0) {
-            journal_close(j);
+        j->name_is_durable = false;
+        if (j->fd < 0) {
+            r = j->fd;
+            j->fd = -1;
             return r;
         }
     }
@@ -234,6 +235,10 @@ int journal_sync(struct journal *j)
 
     /* after a failed sync, the kernel may have dropped what was written */
     j->spoiled = j->spoiled || r < 0;
+    if (r == 0 && j->fd >= 0 && !j->name_is_durable) {
+        r = journal_sync_folder(j->env);
+        j->name_is_durable = r == 0;
+    }
     return r;
 }
 
@@ -273,7 +278,7 @@ int journal_rewrite(struct journal *j, struct journal_place *places, size_t n)
     int r = to.fd < 0 ? to.fd : journal_copy(j, &to, places, n);
 
     if (r == 0)
-        r = journal_sync(&to);
+        r = env->fs.sync(env, to.fd);
     if (r == 0)
         r = env->fs.rename(env, FILE_NAME ".new", FILE_NAME);
     if (r < 0) {
@@ -282,6 +287,5 @@ int journal_rewrite(struct journal *j, struct journal_place *places, size_t n)
     }
     journal_close(j);
     *j = to;
-    (void)journal_sync_folder(env); /* the old file has the same values */
     return 0;
 }

@@ -24,6 +24,9 @@ struct journal {
     /* A failed write may have left records behind the last one, or lost some: the next
      * write must be journal_rewrite(). */
     bool spoiled;
+    /* The folder was synced after the file got its name. An agent that was killed may
+     * have created or renamed the file without that, so this is false at the start. */
+    bool name_is_durable;
 };
 
 /* The position of a record, with its head. */
@@ -51,7 +54,8 @@ int journal_sync(struct journal *j);
 /* Appends the value of a record to `ret`. Returns -NM_ECORRUPT if it is damaged. */
 int journal_read(const struct journal *j, struct journal_place at, struct nm_buf *ret);
 /* Replaces the file by a new one that has only these records, and updates their places.
- * It is durable when the function returns. A damaged record gets the length 0. */
+ * The next journal_sync() makes the replacement durable. A damaged record gets the length
+ * 0. */
 int journal_rewrite(struct journal *j, struct journal_place *places, size_t n);
 /* Syncs the folder of the file, after files in it were deleted. */
 int journal_sync_folder(struct nm_env *env);
