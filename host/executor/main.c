@@ -50,7 +50,7 @@ static int super_read_spec(struct super *s, struct nm_error *reterr)
             ? SPEC_FD
             : openat(s->dir, "spec", O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
     _cleanup_free_ char *p = NULL;
-    struct stat st;
+    struct stat st, stored;
     ssize_t n;
 
     if (fd < 0 || fstat(fd, &st) < 0)
@@ -63,7 +63,9 @@ static int super_read_spec(struct super *s, struct nm_error *reterr)
     if (n != st.st_size)
         return nm_fail(reterr, -EIO, "cannot read the specification");
     n = exec_spec_decode(p, (size_t)n, s->arena, &s->spec, reterr);
-    if (n == 0)
+    /* A launcher of an earlier version has stored the complete specification. */
+    if (n == 0 && fstatat(s->dir, "spec", &stored, AT_SYMLINK_NOFOLLOW) == 0 &&
+        stored.st_size == st.st_size)
         spec_remove_environment(s);
     return (int)n;
 }

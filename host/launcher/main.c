@@ -401,26 +401,27 @@ static bool request_parse(struct launcher_state *l, const uint8_t *p,
 /* Processes all complete frames. Returns -EPROTO if the agent violates the protocol. */
 static int serve_process_requests(struct launcher_state *l)
 {
-    while (l->in.n >= sizeof(struct frame_request)) {
+    size_t at = 0;
+
+    while (l->in.n - at >= sizeof(struct frame_request)) {
         _cleanup_(nm_arena_freep) struct nm_arena *arena = NULL;
         struct op_request a = { 0 };
-        bool ok;
 
-        memcpy(&a.f, l->in.p, sizeof a.f);
+        memcpy(&a.f, l->in.p + at, sizeof a.f);
         if (a.f.size < sizeof a.f || a.f.size > LAUNCHER_FRAME_MAX)
             return -EPROTO;
-        if (l->in.n < a.f.size)
-            return 0;
+        if (l->in.n - at < a.f.size)
+            break;
         a.arena = arena = nm_arena_new();
-        ok = request_parse(l, l->in.p, &a);
-        if (ok)
-            op_dispatch(l, &a);
-        for (uint32_t i = 0; ok && i < a.f.fds_n; i++)
-            close(a.fds[i]);
-        if (!ok)
+        if (!request_parse(l, l->in.p + at, &a))
             return -EPROTO;
-        nm_buf_drop(&l->in, a.f.size);
+        op_dispatch(l, &a);
+        for (uint32_t i = 0; i < a.f.fds_n; i++)
+            close(a.fds[i]);
+        at += a.f.size;
     }
+    /* Only once: after a fork, the kernel copies each page that is written. */
+    nm_buf_drop(&l->in, at);
     return 0;
 }
 

@@ -128,9 +128,10 @@ static int executor_write_file(int dir, const char *name, const void *p, size_t 
     return code;
 }
 
-/* Creates <data dir>/executor/<id> with the specification and returns its descriptor. The
- * executor gives the folder to the agent's user after it has read the specification: root
- * must not act on a file that the agent can write. */
+/* Creates <data dir>/executor/<id> with a specification from which op_clean() finds the
+ * control group, and returns its descriptor. The executor gives the folder to the agent's
+ * user, and reads the complete specification from memory: root must not act on a file
+ * that the agent can write. */
 static int executor_create_dir(struct launcher_state *l, const char *id,
                                const struct nm_buf *spec, struct nm_error *e)
 {
@@ -232,7 +233,7 @@ static bool executor_was_started(struct launcher_state *l, const struct op_reque
 int op_exec(struct launcher_state *l, const struct op_request *a, struct nm_error *e)
 {
     const char *id = a->v[0];
-    _cleanup_(nm_buf_done) struct nm_buf spec = { 0 };
+    _cleanup_(nm_buf_done) struct nm_buf spec = { 0 }, stored = { 0 };
     _cleanup_close_ int own = -1, told = memfd_create("spec", MFD_CLOEXEC);
     struct exec_spec s;
     int code;
@@ -249,8 +250,11 @@ int op_exec(struct launcher_state *l, const struct op_request *a, struct nm_erro
     if (code == 0 && (told < 0 || write(told, spec.p, spec.n) != (ssize_t)spec.n))
         code = nm_fail(e, -errno, "cannot store the specification: %s",
                        nm_code_text(-errno));
-    if (code == 0)
-        code = own = executor_create_dir(l, id, &spec, e);
+    if (code < 0)
+        return code;
+    s.env = (nomad_strings){ 0 }; /* secrets must not be written to the disk */
+    exec_spec_encode(&s, &stored);
+    code = own = executor_create_dir(l, id, &stored, e);
     if (code < 0)
         return code;
     code = executor_start(l, id, (const int[]){ own, told }, a->f.seq, e);
