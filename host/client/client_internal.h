@@ -448,6 +448,7 @@ struct allocrun {
     /* monotonic; until then a storage plugin waits for its users */
     int64_t hold_until_ns;
     char *prev_id;    /* the predecessor on this node that it waits for, or NULL */
+    bool is_awaited;  /* prev_id of another allocation has named this one */
     int64_t dead_ns;  /* wall clock; 0 while alive */
     unsigned pending; /* number of unanswered requests to the launcher */
     void (*pending_done)(struct allocrun *a);

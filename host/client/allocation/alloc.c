@@ -207,6 +207,8 @@ static void alloc_start_removal(struct allocrun *a);
 
 static void alloc_wake_successors(struct allocrun *a)
 {
+    if (!a->is_awaited)
+        return;
     for (struct nm_map_iter i = { 0 }; nm_map_next(a->c->allocs, &i);) {
         struct allocrun *s = i.val;
 

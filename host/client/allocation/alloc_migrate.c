@@ -17,6 +17,7 @@ bool alloc_migrate_must_wait(struct allocrun *a)
         return false;
     free(a->prev_id);
     a->prev_id = nm_strdup(p->id);
+    p->is_awaited = true;
     alloc_prefetch_start(a, p);
     return true;
 }

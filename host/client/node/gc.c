@@ -48,8 +48,11 @@ static struct nm_map *gc_find_last_failures(const struct client *c)
 
 static bool gc_is_last_failure(const struct nm_map *failures, const struct allocrun *a)
 {
-    _cleanup_free_ char *key = gc_group_key(a);
+    _cleanup_free_ char *key = NULL;
 
+    if (!nm_streq(a->status, "failed"))
+        return false;
+    key = gc_group_key(a);
     return nm_map_get(failures, key) == a;
 }
 

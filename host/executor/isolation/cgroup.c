@@ -238,7 +238,10 @@ static int cgroup_each_process(const char *folder, bool kill_them)
 static int cgroup_each_nested(const char *folder, int depth,
                               int (*fn)(const char *folder))
 {
-    DIR *d = depth < NESTED_MAX ? opendir(folder) : NULL;
+    struct stat st;
+    /* A folder with two links has no subfolders, and listing its files is slow. */
+    bool is_leaf = stat(folder, &st) == 0 && st.st_nlink == 2;
+    DIR *d = depth < NESTED_MAX && !is_leaf ? opendir(folder) : NULL;
     int n = 0;
 
     if (d) {

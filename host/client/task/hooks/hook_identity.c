@@ -31,8 +31,7 @@ static void identity_on_written(struct taskrun *t, const struct nm_error *e)
         identity_finish(t, f);
 }
 
-static void identity_write_file(struct taskrun *t, struct files *f,
-                                const struct tenv *env, struct nm_arena *a,
+static void identity_write_file(struct taskrun *t, struct files *f, struct nm_arena *a,
                                 const struct nm_workload_identity *id, const char *file)
 {
     const char *token = alloc_token(t->a, t->task->name, id->name);
@@ -42,7 +41,7 @@ static void identity_write_file(struct taskrun *t, struct files *f,
 
     if (!id->file || !token)
         return;
-    rel = hook_path(t, env, a, path, true, &e);
+    rel = hook_path(t, taskrun_env(t, a), a, path, true, &e);
     if (!rel) {
         f->err = e;
         return;
@@ -55,7 +54,6 @@ static void identity_write_file(struct taskrun *t, struct files *f,
 static void identity_write_all(struct taskrun *t, bool hook)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *a = nm_arena_new();
-    const struct tenv *env = taskrun_env(t, a);
     struct files *f;
 
     if (t->hook_data[HOOK_identity])
@@ -65,12 +63,12 @@ static void identity_write_all(struct taskrun *t, bool hook)
     f->waiting = 1;
     t->hook_data[HOOK_identity] = f;
     if (t->task->identity)
-        identity_write_file(t, f, env, a, t->task->identity, "secrets/nomad_token");
+        identity_write_file(t, f, a, t->task->identity, "secrets/nomad_token");
     for (uint32_t i = 0; i < t->task->identities.n; i++) {
         const struct nm_workload_identity *id =
             NM_AT(nm_workload_identity, t->task->identities, i);
 
-        identity_write_file(t, f, env, a, id,
+        identity_write_file(t, f, a, id,
                             nm_arena_printf(a, "secrets/nomad_%s.jwt", id->name));
     }
     if (--f->waiting == 0)
