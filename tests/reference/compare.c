@@ -1,0 +1,441 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Compares the decision of the reference with the plan of the scheduler.
+ *
+ * A plan does not say in which order its allocations were placed, and the rules only
+ * demand that destructive updates are first. So this file searches for an order in which
+ * each allocation gets a node with the best score, and each missing one finds no node. */
+#include "reference.h"
+
+#include <math.h>
+#include <stdarg.h>
+
+#define SCORE_TOLERANCE 1e-9
+#define STEPS_MAX 32
+
+static char difference[512];
+
+__attribute__((format(printf, 1, 2))) static const char *
+difference_format(const char *format, ...)
+{
+    va_list arguments;
+
+    va_start(arguments, format);
+    vsnprintf(difference, sizeof difference, format, arguments);
+    va_end(arguments);
+    return difference;
+}
+
+/* ---- reading the plan -------------------------------------------------------------- */
+
+static void allocs_from_plan(const nm_dict_list *by_node, struct allocs *ret)
+{
+    for (uint32_t i = 0; i < by_node->n; i++)
+        FOR_EACH (nm_alloc, alloc, by_node->v[i])
+            allocs_add(ret, alloc);
+}
+
+static const struct nm_alloc *plan_find(const nm_dict_list *by_node, const char *id)
+{
+    for (uint32_t i = 0; i < by_node->n; i++)
+        FOR_EACH (nm_alloc, alloc, by_node->v[i])
+            if (nm_streq(alloc->id, id))
+                return alloc;
+    return NULL;
+}
+
+const struct nm_alloc *plan_find_stop(const struct nm_plan *plan,
+                                      const struct nm_alloc *alloc)
+{
+    return plan ? plan_find(&plan->node_update, alloc->id) : NULL;
+}
+
+bool plan_replaces(const struct nm_plan *plan, const struct nm_alloc *alloc)
+{
+    for (uint32_t i = 0; plan && i < plan->node_allocation.n; i++)
+        FOR_EACH (nm_alloc, placed, plan->node_allocation.v[i])
+            if (nm_streq(placed->previous_allocation, alloc->id))
+                return true;
+    return false;
+}
+
+static uint64_t plan_alloc_version(const struct nm_plan *plan,
+                                   const struct nm_alloc *alloc)
+{
+    return (alloc->job ? alloc->job : plan->job)->version;
+}
+
+/* ---- the order of placements ------------------------------------------------------- */
+
+/* A placement, and the allocation that the scheduler has created for it, or NULL. */
+struct step {
+    struct placement p;
+    const struct nm_alloc *alloc;
+};
+
+struct search {
+    const struct cluster *c;
+    const struct allocs *base; /* users of resources before the first step */
+    struct step steps[STEPS_MAX];
+    uint32_t n;
+    struct nm_map *dead_ends; /* sets of steps after which no order is left */
+    int depth;                /* of the step that `difference` describes */
+};
+
+static bool search_is_done(uint32_t done, uint32_t step)
+{
+    return done & (UINT32_C(1) << step);
+}
+
+/* Lists the users of resources when `next` is placed after the steps in `done`. */
+static void search_list_users(const struct search *s, uint32_t done,
+                              const struct step *next, struct allocs *ret)
+{
+    allocs_copy(ret, s->base);
+    for (uint32_t i = 0; i < s->n; i++) {
+        const struct step *step = &s->steps[i];
+
+        if (!search_is_done(done, i) || !step->alloc)
+            continue;
+        allocs_add(ret, step->alloc);
+        if (step->p.is_update)
+            allocs_remove(ret, step->p.previous);
+    }
+    if (next->p.is_update)
+        allocs_remove(ret, next->p.previous);
+}
+
+static bool node_is_candidate(const struct cluster *c, const struct allocs *users,
+                              const struct nm_node *node, const struct placement *p)
+{
+    return node_is_ready(node) && node_is_in_scope(node, p->job) &&
+           node_can_run(c, users, node, p);
+}
+
+/* Returns the node that the placement must get regardless of scores, or NULL. */
+static const struct nm_node *placement_fixed_node(const struct cluster *c,
+                                                  const struct allocs *users,
+                                                  const struct placement *p)
+{
+    const struct nm_node *node = p->node;
+
+    if (!node && p->previous && p->group->ephemeral_disk->sticky)
+        node = store_node(c->store, p->previous->node_id);
+    if (!node || !node_is_candidate(c, users, node, p))
+        return NULL;
+    APPLIES(STICKY, !p->node);
+    return node;
+}
+
+/* Returns a node that the placement can get, or NULL. Among nodes with the best score, it
+ * prefers `chosen`. */
+static const struct nm_node *placement_best_node(const struct cluster *c,
+                                                 const struct allocs *users,
+                                                 const struct placement *p,
+                                                 const struct nm_node *chosen)
+{
+    const struct nm_node *best = placement_fixed_node(c, users, p);
+    double best_score = -INFINITY;
+
+    if (best || p->node)
+        return best;
+    FOR_EACH (nm_node, node, c->nodes) {
+        double score;
+
+        if (!node_is_candidate(c, users, node, p))
+            continue;
+        score = node_score(c, users, node, p) + (node == chosen ? SCORE_TOLERANCE : 0);
+        if (score > best_score) {
+            best = node;
+            best_score = score;
+        }
+    }
+    return best;
+}
+
+static double alloc_reported_score(const struct nm_alloc *alloc)
+{
+    FOR_EACH (nm_node_score_meta, meta, alloc->metrics->score_meta_data)
+        if (nm_streq(meta->node_id, alloc->node_id))
+            return meta->norm_score;
+    return NAN;
+}
+
+/* Returns false, and writes the reason to `why`, if the step cannot be the next one. */
+static bool step_check(const struct cluster *c, const struct allocs *users,
+                       const struct step *step, char *why, size_t size)
+{
+    const struct nm_alloc *alloc = step->alloc;
+    const struct nm_node *chosen = alloc ? store_node(c->store, alloc->node_id) : NULL;
+    const struct nm_node *best = placement_best_node(c, users, &step->p, chosen);
+    const char *fault;
+    double score;
+
+    if (best != chosen) {
+        snprintf(why, size, "expected node %s, got %s", best ? best->id : "none",
+                 chosen ? chosen->id : "none");
+        return false;
+    }
+    if (APPLIES(NO_NODE, !alloc))
+        return true;
+    fault = alloc_check_resources(alloc, users, chosen, &step->p);
+    if (fault) {
+        snprintf(why, size, "%s", fault);
+        return false;
+    }
+    if (step->p.node)
+        return true;
+    score = node_score(c, users, chosen, &step->p);
+    snprintf(why, size, "expected score %.6f on %s, got %.6f", score, chosen->id,
+             alloc_reported_score(alloc));
+    return fabs(score - alloc_reported_score(alloc)) < SCORE_TOLERANCE;
+}
+
+/* Returns the steps that are done after step `next`, or 0 if it cannot follow `done`.
+ * After a placement without a node, the scheduler tries no other one of its group. */
+static uint32_t search_advance(const struct search *s, uint32_t done, uint32_t next)
+{
+    const struct step *step = &s->steps[next];
+    uint32_t after = done | UINT32_C(1) << next;
+
+    for (uint32_t i = 0; i < s->n; i++) {
+        const struct step *other = &s->steps[i];
+
+        if (search_is_done(after, i))
+            continue;
+        if (other->p.is_update && !step->p.is_update)
+            return 0;
+        if (step->alloc || !nm_streq(other->p.group->name, step->p.group->name))
+            continue;
+        if (other->alloc)
+            return 0;
+        after |= UINT32_C(1) << i;
+    }
+    return after;
+}
+
+static bool search_step_is_valid(struct search *s, uint32_t done, const struct step *step)
+{
+    struct allocs users;
+    char why[128];
+
+    search_list_users(s, done, step, &users);
+    if (step_check(s->c, &users, step, why, sizeof why))
+        return true;
+    if (__builtin_popcount(done) > s->depth) {
+        s->depth = __builtin_popcount(done);
+        difference_format("%s[%d], after %d other placements: %s", step->p.group->name,
+                          step->p.index, s->depth, why);
+    }
+    return false;
+}
+
+/* Returns true if the steps that are not in `done` can follow in some order. */
+static bool search_order(struct search *s, uint32_t done)
+{
+    char key[16];
+
+    if ((uint32_t)__builtin_popcount(done) == s->n)
+        return true;
+    snprintf(key, sizeof key, "%x", done);
+    if (nm_map_get(s->dead_ends, key))
+        return false;
+    for (uint32_t i = 0; i < s->n; i++) {
+        uint32_t after = search_is_done(done, i) ? 0 : search_advance(s, done, i);
+
+        if (after && search_step_is_valid(s, done, &s->steps[i]) &&
+            search_order(s, after))
+            return true;
+    }
+    nm_map_put(s->dead_ends, key, s);
+    return false;
+}
+
+/* Checks the steps for one node of a system job, or all steps if `node` is NULL. */
+static const char *steps_check(const struct cluster *c, const struct allocs *base,
+                               const struct step *steps, uint32_t n,
+                               const struct nm_node *node)
+{
+    struct search s = { .c = c, .base = base, .dead_ends = nm_map_new(), .depth = -1 };
+    bool found;
+
+    for (uint32_t i = 0; i < n; i++)
+        if (steps[i].p.node == node) {
+            assert(s.n < STEPS_MAX);
+            s.steps[s.n++] = steps[i];
+        }
+    difference_format("a placement is missing, and a later one of its group exists");
+    found = search_order(&s, 0);
+    nm_map_free(s.dead_ends);
+    return found ? NULL : difference;
+}
+
+/* ---- new allocations --------------------------------------------------------------- */
+
+static bool placement_matches(const struct cluster *c, const struct placement *p,
+                              const struct nm_alloc *alloc)
+{
+    char name[64];
+
+    snprintf(name, sizeof name, "%s.%s[%d]", c->job->id, p->group->name, p->index);
+    if (!nm_streq(alloc->name, name) || !nm_streq(alloc->task_group, p->group->name) ||
+        alloc_is_canary(alloc) != p->is_canary ||
+        plan_alloc_version(c->plan, alloc) != p->job->version)
+        return false;
+    if (p->node)
+        return nm_streq(alloc->node_id, p->node->id);
+    return nm_streq(alloc->previous_allocation, p->previous ? p->previous->id : "");
+}
+
+static const char *step_check_attempt(const struct cluster *c, const struct step *step)
+{
+    const struct nm_reschedule_tracker *tracker = step->alloc->reschedule_tracker;
+    const struct nm_alloc *failed = step->p.previous;
+    const struct nm_reschedule_event *event =
+        tracker && tracker->events.n ? tracker->events.v[tracker->events.n - 1] : NULL;
+
+    if (!event || !nm_streq(event->prev_alloc_id, failed->id) ||
+        !nm_streq(event->prev_node_id, failed->node_id) ||
+        event->reschedule_time != c->now_ns ||
+        event->delay.ns != alloc_next_delay_ns(failed))
+        return difference_format("%s does not record its attempt", step->alloc->name);
+    return NULL;
+}
+
+/* Finds the new allocation of each placement. */
+static const char *steps_match(const struct cluster *c, const struct decision *decision,
+                               struct step *ret)
+{
+    struct allocs left;
+
+    left.n = 0;
+    if (c->plan)
+        allocs_from_plan(&c->plan->node_allocation, &left);
+    for (uint32_t i = 0; i < decision->n_placements; i++) {
+        struct step *step = &ret[i];
+
+        *step = (struct step){ decision->placements[i], NULL };
+        FOR_EACH (nm_alloc, alloc, left)
+            if (!step->alloc && !store_alloc(c->store, alloc->id) &&
+                placement_matches(c, &step->p, alloc))
+                step->alloc = alloc;
+        if (!step->alloc)
+            continue;
+        allocs_remove(&left, step->alloc);
+        if (step->p.is_reschedule && step_check_attempt(c, step))
+            return difference;
+    }
+    FOR_EACH (nm_alloc, alloc, left)
+        if (!store_alloc(c->store, alloc->id))
+            return difference_format("unexpected new allocation %s", alloc->name);
+    return NULL;
+}
+
+/* ---- existing allocations ---------------------------------------------------------- */
+
+static int64_t followup_time_ns(const struct nm_alloc *update, const nm_list *evals)
+{
+    FOR_EACH (nm_eval, eval, *evals)
+        if (update && nm_streq(eval->id, update->followup_eval_id))
+            return nm_time_to_ns(eval->wait_until);
+    return 0;
+}
+
+static const char *alloc_compare(const struct cluster *c, const struct decision *decision,
+                                 const struct nm_alloc *alloc, bool stops,
+                                 const nm_list *evals)
+{
+    const struct nm_alloc *stop = plan_find_stop(c->plan, alloc);
+    const struct nm_alloc *update =
+        c->plan ? plan_find(&c->plan->node_allocation, alloc->id) : NULL;
+    bool is_updated =
+        update && plan_alloc_version(c->plan, update) != alloc->job->version;
+    int64_t later_ns = 0;
+
+    for (uint32_t i = 0; i < decision->later.n; i++)
+        if (decision->later.v[i] == alloc)
+            later_ns = decision->later_ns[i];
+    if (stops != (stop != NULL))
+        return stops ? "must stop" : "must not stop";
+    if (allocs_has(&decision->lost, alloc) !=
+        (stop && nm_streq(stop->client_status, "lost")))
+        return "has the wrong client status";
+    if (alloc_is_live(alloc) && allocs_has(&decision->in_place, alloc) != is_updated)
+        return is_updated ? "must not be updated in place" : "must be updated in place";
+    if (is_updated &&
+        (!nm_streq(update->node_id, alloc->node_id) ||
+         !nm_equal(&nm_allocated_resources_schema, update->allocated_resources,
+                   alloc->allocated_resources)))
+        return "must keep its node and its resources";
+    if (!stops && followup_time_ns(update, evals) != later_ns)
+        return "has the wrong time for its next attempt";
+    return NULL;
+}
+
+/* An allocation is lost if its node goes down before the client confirms the stop. */
+static const char *stopped_alloc_compare(const struct cluster *c,
+                                         const struct nm_alloc *alloc)
+{
+    const struct nm_alloc *stop = plan_find_stop(c->plan, alloc);
+    bool is_lost =
+        APPLIES(STOPPED_LOST, !alloc_has_ended(alloc) && alloc_node_is_down(c, alloc));
+
+    if (!alloc_has_ended(alloc) &&
+        is_lost != (stop && nm_streq(stop->client_status, "lost")))
+        return "is stopped, and has the wrong client status";
+    return NULL;
+}
+
+static const char *deployment_compare(const struct cluster *c,
+                                      const struct decision *decision)
+{
+    const char *status = "", *expected = nm_s(decision->deployment_status);
+    bool is_new = c->plan && c->plan->deployment &&
+                  !store_deployment(c->store, c->plan->deployment->id);
+
+    if (c->plan)
+        FOR_EACH (nm_deployment_status_update, update, c->plan->deployment_updates)
+            status = update->status;
+    if (is_new != decision->creates_deployment)
+        return is_new ? "unexpected deployment" : "a deployment is missing";
+    if (!nm_streq(status, expected) &&
+        !(decision->may_succeed && nm_streq(status, "successful")))
+        return difference_format("expected the deployment status \"%s\", got \"%s\"",
+                                 expected, status);
+    return NULL;
+}
+
+const char *decision_compare(const struct cluster *c, const struct decision *decision,
+                             const struct nm_eval *result, const nm_list *evals)
+{
+    struct step steps[PLACEMENTS_MAX];
+    uint32_t n = decision->n_placements;
+    const char *fault = steps_match(c, decision, steps);
+    struct allocs base;
+
+    if (fault)
+        return fault;
+    FOR_EACH (nm_alloc, alloc, c->own) {
+        bool stops = allocs_has(&decision->stop, alloc);
+
+        for (uint32_t i = 0; i < n; i++)
+            stops |= steps[i].alloc && steps[i].p.previous == alloc &&
+                     (steps[i].p.is_update || steps[i].p.is_reschedule);
+        fault = alloc_is_stopped(alloc) ? stopped_alloc_compare(c, alloc)
+                                        : alloc_compare(c, decision, alloc, stops, evals);
+        if (fault)
+            return difference_format("%s (%.8s) %s", alloc->name, alloc->id, fault);
+    }
+    for (uint32_t i = 0; i < n; i++)
+        if (!steps[i].alloc && !steps[i].p.node &&
+            !nm_dict_get(&result->failed_tg_allocs, steps[i].p.group->name))
+            return difference_format("%s[%d] is neither placed nor reported as failed",
+                                     steps[i].p.group->name, steps[i].p.index);
+    allocs_copy(&base, &c->users);
+    FOR_EACH (nm_alloc, alloc, decision->stop)
+        allocs_remove(&base, alloc);
+    fault = steps_check(c, &base, steps, n, NULL);
+    FOR_EACH (nm_node, node, c->nodes)
+        if (!fault && n && steps[0].p.node)
+            fault = steps_check(c, &base, steps, n, node);
+    return fault ? fault : deployment_compare(c, decision);
+}

@@ -1,0 +1,442 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Compares the scheduler with the reference implementation (reference.h).
+ *
+ * usage: sched_reference [CASES [SEED]]
+ *
+ * A seed determines a cluster and a history of random events. Each evaluation in this
+ * history is a case; its plan is applied, so later cases start from states that the
+ * scheduler itself has created. The seeds of a run are consecutive. */
+#include "reference.h"
+
+#include <time.h>
+
+#include "world.h"
+
+#define DEFAULT_CASES 5000
+#define CASES_PER_SEED 40
+#define JOBS_MAX 3
+/* If a run with its random seeds has missed a rule, it continues up to this number. */
+#define CASES_FOR_ALL_RULES 100000
+
+static const char *const rule_descriptions[] = {
+#define RULE(name, description) description,
+#include "rules.tbl.h"
+#undef RULE
+};
+static bool rule_is_in_case[RULE_COUNT];
+static uint64_t rule_cases[RULE_COUNT];
+
+bool rule_applies(enum rule rule, bool applies)
+{
+    rule_is_in_case[rule] |= applies;
+    return applies;
+}
+
+struct history {
+    struct world w;
+    uint64_t seed;
+    int n_cases, n_nodes, n_jobs;
+    bool with_devices;
+};
+
+/* ---- printing a case --------------------------------------------------------------- */
+
+static void object_print(const char *title, const struct nomad_schema *schema,
+                         const void *object)
+{
+    _cleanup_(nm_buf_done) struct nm_buf text = { 0 };
+
+    if (!object)
+        return;
+    nm_json_encode(schema, object, 0, &text);
+    printf("%s: %.*s\n", title, (int)text.n, (const char *)text.p);
+}
+
+static void alloc_print(const char *title, const struct nm_alloc *alloc)
+{
+    const struct nm_alloc_deployment_status *status = alloc->deployment_status;
+    bool has_health = status && NM_HAS(nm_alloc_deployment_status, status, healthy);
+
+    printf("%s: %.8s %s on %s, %s/%s, version %d, deployment %.8s, previous %.8s, next "
+           "%.8s, follow-up %.8s%s%s%s\n",
+           title, alloc->id, alloc->name, alloc->node_id, alloc->desired_status,
+           alloc->client_status, alloc->job ? (int)alloc->job->version : -1,
+           alloc->deployment_id, alloc->previous_allocation, alloc->next_allocation,
+           alloc->followup_eval_id, alloc_is_canary(alloc) ? ", canary" : "",
+           alloc_must_migrate(alloc) ? ", migrate" : "",
+           !has_health       ? ""
+           : status->healthy ? ", healthy"
+                             : ", unhealthy");
+}
+
+static void plan_print_allocs(const char *title, const nm_dict_list *by_node)
+{
+    for (uint32_t i = 0; i < by_node->n; i++)
+        FOR_EACH (nm_alloc, alloc, by_node->v[i])
+            alloc_print(title, alloc);
+}
+
+static void case_print(const struct cluster *c, const struct decision *decision)
+{
+    FOR_EACH (nm_node, node, c->nodes)
+        object_print("node", &nm_node_schema, node);
+    object_print("job", &nm_job_schema, c->job);
+    object_print("deployment", &nm_deployment_schema,
+                 store_latest_deployment(c->store, c->job->namespace, c->job->id));
+    FOR_EACH (nm_alloc, alloc, c->users)
+        if (!allocs_has(&c->own, alloc))
+            alloc_print("other job", alloc);
+    FOR_EACH (nm_alloc, alloc, c->own)
+        alloc_print("exists", alloc);
+    FOR_EACH (nm_alloc, alloc, decision->stop)
+        alloc_print("reference stops", alloc);
+    FOR_EACH (nm_alloc, alloc, decision->in_place)
+        alloc_print("reference updates", alloc);
+    for (uint32_t i = 0; i < decision->n_placements; i++) {
+        const struct placement *p = &decision->placements[i];
+
+        printf("reference places: %s[%d], version %d, previous %.8s%s%s%s\n",
+               p->group->name, p->index, (int)p->job->version,
+               p->previous ? p->previous->id : "", p->is_canary ? ", canary" : "",
+               p->is_update ? ", update" : "", p->is_reschedule ? ", reschedule" : "");
+    }
+    if (c->plan) {
+        plan_print_allocs("scheduler stops", &c->plan->node_update);
+        plan_print_allocs("scheduler places or updates", &c->plan->node_allocation);
+    }
+}
+
+/* ---- one case ---------------------------------------------------------------------- */
+
+static void cluster_read(struct cluster *c, const struct world *w,
+                         const struct nm_eval *eval)
+{
+    struct store_iter it = store_nodes(w->st, "");
+    const struct nm_alloc *alloc;
+    const struct nm_node *node;
+
+    c->store = w->st;
+    c->job = store_job(w->st, eval->namespace, eval->job_id);
+    c->eval = eval;
+    c->now_ns = w->now;
+    c->spread_algorithm = w->config != NULL;
+    c->plan = w->out.plan;
+    c->nodes.n = c->own.n = c->users.n = 0;
+    while ((node = store_next(&it)) != NULL)
+        c->nodes.v[c->nodes.n++] = node;
+    it = store_allocs(w->st, "");
+    while ((alloc = store_next(&it)) != NULL) {
+        if (nm_streq(alloc->job_id, c->job->id))
+            allocs_add(&c->own, alloc);
+        if (alloc_is_live(alloc))
+            allocs_add(&c->users, alloc);
+    }
+}
+
+static struct nm_eval *eval_create(struct world *w, const char *job_id)
+{
+    const struct nm_job *job = store_job(w->st, "default", job_id);
+    struct nm_eval *eval = world_new_eval(w, job->type, "job-register");
+
+    eval->job_id = nm_arena_str(nm_arena_of(eval), job_id);
+    return eval;
+}
+
+/* Evaluates the job in both ways, and applies the plan. Ends the process if they differ.
+ */
+static void case_run(struct history *h, const char *job_id)
+{
+    _cleanup_unref_ struct nm_eval *eval = eval_create(&h->w, job_id);
+    struct decision decision = { 0 };
+    const char *difference;
+    struct cluster c;
+
+    world_process_eval(&h->w, eval, false, NULL);
+    cluster_read(&c, &h->w, eval);
+    memset(rule_is_in_case, 0, sizeof rule_is_in_case);
+    if (nm_has_prefix(c.job->type, "sys"))
+        system_job_decide(&c, &decision);
+    else
+        job_decide(&c, &decision);
+    difference = decision_compare(&c, &decision, h->w.out.eval, &h->w.out.evals);
+    h->n_cases++;
+    if (difference) {
+        case_print(&c, &decision);
+        printf("VIOLATION seed %llu: case %d, %s job: %s\n"
+               "To repeat it, run: sched_reference %d %llu\n",
+               (unsigned long long)h->seed, h->n_cases, c.job->type, difference,
+               CASES_PER_SEED, (unsigned long long)h->seed);
+        fflush(stdout);
+        _Exit(1);
+    }
+    for (int i = 0; i < RULE_COUNT; i++)
+        rule_cases[i] += rule_is_in_case[i];
+    world_apply_plan(&h->w, h->w.out.plan);
+}
+
+/* ---- events of nodes --------------------------------------------------------------- */
+
+static void node_change(struct history *h)
+{
+    int number = (int)random_below(h->n_nodes);
+    int64_t choice = random_below(100);
+    struct nm_node *node;
+    char id[16];
+
+    snprintf(id, sizeof id, "n%d", number);
+    /* Most nodes must stay ready, or few allocations would find a node. */
+    if (!store_node(h->w.st, id) ||
+        (node_is_ready(store_node(h->w.st, id)) && random_chance(60)))
+        return;
+    if (choice < 3) {
+        store_begin(h->w.st, ++h->w.index);
+        store_delete(h->w.st, STORE_NODES, store_node(h->w.st, id));
+        store_end(h->w.st);
+        return;
+    }
+    node = world_copy_node(&h->w, id);
+    if (!node_is_ready(node)) {
+        node->status = "ready";
+        node->scheduling_eligibility = "eligible";
+        node->drain_strategy = NULL;
+    } else if (choice < 35) {
+        node->status = "down";
+    } else if (choice < 75) {
+        node->scheduling_eligibility = "ineligible";
+        if (choice < 65)
+            node->drain_strategy = NM_NEW(nm_arena_of(node), nm_drain_strategy);
+    } else {
+        nm_map_set(nm_arena_of(node), &node->meta, "rack", RANDOM_OF("r1", "r2", "r3"));
+    }
+    world_put_node(&h->w, node);
+}
+
+/* ---- events of allocations and deployments ----------------------------------------- */
+
+/* Records the health of a running allocation, as its client and the deployment do. */
+static void alloc_set_health(struct world *w, struct nm_alloc *alloc, bool healthy)
+{
+    const struct nm_deployment *stored = store_deployment(w->st, alloc->deployment_id);
+    _cleanup_unref_ struct nm_deployment *deployment = NULL;
+    struct nm_deployment_state *state;
+
+    if (!stored || !deployment_is_active(stored))
+        return;
+    if (!alloc->deployment_status)
+        alloc->deployment_status = NM_NEW(nm_arena_of(alloc), nm_alloc_deployment_status);
+    if (NM_HAS(nm_alloc_deployment_status, alloc->deployment_status, healthy))
+        return;
+    alloc->deployment_status->healthy = healthy;
+    NM_SET(nm_alloc_deployment_status, alloc->deployment_status, healthy);
+    deployment = NM_COPY(NULL, nm_deployment, stored);
+    state = nm_dict_get(&deployment->task_groups, alloc->task_group);
+    if (state)
+        (*(healthy ? &state->healthy_allocs : &state->unhealthy_allocs))++;
+    store_put_deployment(w->st, w->index, deployment);
+}
+
+static void alloc_end(struct world *w, struct nm_alloc *alloc, const char *status)
+{
+    struct nm_arena *a = nm_arena_of(alloc);
+
+    alloc->client_status = status;
+    FOR_EACH (nm_task, task, job_find_group(alloc->job, alloc->task_group)->tasks) {
+        struct nm_task_state *state = NM_NEW(a, nm_task_state);
+
+        state->state = "dead";
+        state->failed = nm_streq(status, "failed");
+        state->finished_at = nm_time_from_ns(w->now - random_below(7) * NM_SECOND);
+        nm_dict_put(a, &alloc->task_states, task->name, state);
+    }
+}
+
+static void alloc_fail(struct world *w, struct nm_alloc *alloc)
+{
+    alloc_end(w, alloc, "failed");
+    alloc_set_health(w, alloc, false);
+    if (*alloc->deployment_id && random_chance(60)) {
+        alloc->desired_transition->reschedule = true;
+        NM_SET(nm_desired_transition, alloc->desired_transition, reschedule);
+    }
+}
+
+/* Changes an allocation as its client, a drain or a deployment would. */
+static void alloc_change(struct world *w, const char *id, int percent_failing)
+{
+    const struct nm_node *node = store_node(w->st, store_alloc(w->st, id)->node_id);
+    struct nm_alloc *alloc;
+
+    if (!node || nm_streq(node->status, "down"))
+        return;
+    alloc = world_copy_alloc(w, id);
+    w->index++;
+    if (alloc_is_stopped(alloc)) {
+        alloc_end(w, alloc, "complete");
+    } else if (node->drain_strategy && random_chance(60)) {
+        alloc->desired_transition->migrate = true;
+        NM_SET(nm_desired_transition, alloc->desired_transition, migrate);
+    } else if (random_chance(percent_failing)) {
+        alloc_fail(w, alloc);
+    } else if (strstr(alloc->job->type, "batch") && random_chance(20)) {
+        alloc_end(w, alloc, "complete");
+    } else {
+        alloc->client_status = "running";
+        alloc_set_health(w, alloc, random_chance(95));
+    }
+    world_put_alloc(w, alloc);
+}
+
+/* Returns the IDs of the job's allocations whose tasks have not ended. */
+static nomad_strings job_list_allocs(struct world *w, const char *job_id,
+                                     struct nm_arena *a)
+{
+    struct store_iter it = store_allocs_by_job(w->st, "default", job_id);
+    const struct nm_alloc *alloc;
+    nomad_strings ids = { 0 };
+
+    while ((alloc = store_next(&it)) != NULL)
+        if (!alloc_has_ended(alloc))
+            nm_strings_push(a, &ids, nm_arena_str(a, alloc->id));
+    return ids;
+}
+
+/* Promotes the canaries if all of them are healthy. */
+static void deployment_promote(struct world *w, struct nm_deployment *deployment)
+{
+    nomad_strings ids = job_list_allocs(w, deployment->job_id, nm_arena_of(deployment));
+
+    FOR_EACH (nm_deployment_state, state, deployment->task_groups)
+        if (state->healthy_allocs < state->desired_canaries)
+            return;
+    for (uint32_t i = 0; i < deployment->task_groups.n; i++) {
+        struct nm_deployment_state *state = deployment->task_groups.v[i];
+
+        state->promoted = state->desired_canaries > 0;
+    }
+    for (uint32_t i = 0; i < ids.n; i++) {
+        struct nm_alloc *alloc = world_copy_alloc(w, ids.v[i]);
+
+        if (alloc_is_canary(alloc) && nm_streq(alloc->deployment_id, deployment->id))
+            alloc->deployment_status->canary = false;
+        world_put_alloc(w, alloc);
+    }
+}
+
+static void deployment_change(struct world *w, const char *job_id)
+{
+    const struct nm_deployment *stored =
+        store_latest_deployment(w->st, "default", job_id);
+    _cleanup_unref_ struct nm_deployment *deployment = NULL;
+
+    if (!stored || !deployment_is_active(stored))
+        return;
+    deployment = NM_COPY(NULL, nm_deployment, stored);
+    w->index++;
+    if (nm_streq(deployment->status, "paused"))
+        deployment->status = "running";
+    else if (random_chance(20))
+        deployment->status = RANDOM_OF("paused", "failed");
+    else
+        deployment_promote(w, deployment);
+    store_put_deployment(w->st, w->index, deployment);
+}
+
+/* ---- histories --------------------------------------------------------------------- */
+
+static void history_step(struct history *h, int percent_failing, int percent_changing)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *a = nm_arena_new();
+    const char *job_id = nm_arena_printf(a, "job%d", (int)random_below(h->n_jobs));
+    const struct nm_job *job = store_job(h->w.st, "default", job_id);
+    nomad_strings ids = job_list_allocs(&h->w, job_id, a);
+
+    if (!job)
+        world_put_job(&h->w,
+                      job_generate(job_id,
+                                   RANDOM_OF("service", "service", "service", "service",
+                                             "batch", "batch", "system", "sysbatch"),
+                                   h->with_devices));
+    else if (job->stop || random_chance(percent_changing))
+        world_put_job(&h->w, job_generate_version(job, h->with_devices));
+    while (random_chance(50))
+        node_change(h);
+    h->w.now += random_below(random_chance(80) ? 8 : 60) * NM_SECOND;
+    for (uint32_t i = 0; i < ids.n; i++)
+        if (random_chance(70))
+            alloc_change(&h->w, ids.v[i], percent_failing);
+    if (random_chance(50))
+        deployment_change(&h->w, job_id);
+    case_run(h, job_id);
+}
+
+/* Runs an allocation that uses a device during the whole history. It keeps the average
+ * resources of such allocations defined (see generate.c). */
+static void history_add_device_user(struct history *h)
+{
+    _cleanup_unref_ struct nm_eval *eval = NULL;
+
+    world_put_node(&h->w, node_generate_for_device_user());
+    world_put_job(&h->w, job_generate_device_user());
+    eval = eval_create(&h->w, "device-user");
+    world_run_eval(&h->w, eval);
+}
+
+static void history_run(uint64_t seed)
+{
+    struct history h = { .seed = seed };
+    int percent_failing, percent_changing;
+
+    random_seed(seed);
+    world_init(&h.w);
+    nm_rng_seed(&h.w.rng, ~seed);
+    if (random_chance(25)) {
+        h.w.config = NM_MAKE(nm_scheduler_configuration);
+        h.w.config->scheduler_algorithm = "spread";
+    }
+    h.with_devices = random_chance(25);
+    h.n_nodes = 1 + (int)random_below(random_chance(93) ? 16 : NODES_MAX - 1);
+    h.n_jobs = 1 + (int)random_below(JOBS_MAX);
+    percent_failing = random_chance(30) ? 40 : 5;
+    percent_changing = random_chance(50) ? 40 : 15;
+    for (int i = 0; i < h.n_nodes; i++)
+        world_put_node(&h.w, node_generate(i, h.with_devices));
+    if (h.with_devices)
+        history_add_device_user(&h);
+    while (h.n_cases < CASES_PER_SEED)
+        history_step(&h, percent_failing, percent_changing);
+    world_done(&h.w);
+}
+
+static int rules_count_missed(void)
+{
+    int missed = 0;
+
+    for (int i = 0; i < RULE_COUNT; i++)
+        missed += !rule_cases[i];
+    return missed;
+}
+
+int main(int argc, char **argv)
+{
+    uint64_t wanted = DEFAULT_CASES, seed = (uint64_t)time(NULL) % 10000 * 100000,
+             done = 0;
+    bool has_seed = argc > 2;
+
+    if (argc > 3 || (argc > 1 && nm_parse_u64(argv[1], &wanted) < 0) ||
+        (has_seed && nm_parse_u64(argv[2], &seed) < 0)) {
+        fprintf(stderr, "usage: sched_reference [CASES [SEED]]\n");
+        return 2;
+    }
+    printf("first seed %llu\n", (unsigned long long)seed);
+    fflush(stdout);
+    while (done < wanted ||
+           (!has_seed && rules_count_missed() && done < CASES_FOR_ALL_RULES)) {
+        history_run(seed++);
+        done += CASES_PER_SEED;
+    }
+    for (int i = 0; i < RULE_COUNT; i++)
+        printf("%9llu  %s\n", (unsigned long long)rule_cases[i], rule_descriptions[i]);
+    printf("%llu cases agree; %d of %d rules were not exercised\n",
+           (unsigned long long)done, rules_count_missed(), RULE_COUNT);
+    return rules_count_missed() && wanted >= DEFAULT_CASES;
+}

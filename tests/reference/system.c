@@ -1,0 +1,152 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Decides which allocations of a system or sysbatch job stop, change and start. */
+#include "reference.h"
+
+static void system_reconcile_alloc(const struct cluster *c, struct decision *decision,
+                                   const struct nm_alloc *alloc, struct allocs *outdated)
+{
+    const struct nm_task_group *group = job_find_group(c->job, alloc->task_group);
+    const struct nm_node *node = store_node(c->store, alloc->node_id);
+    enum update kind;
+
+    if (APPLIES(SYSTEM_STOP, c->job->stop || !group)) {
+        allocs_add(&decision->stop, alloc);
+        return;
+    }
+    if (APPLIES(SYSTEM_MIGRATE, alloc_must_migrate(alloc)) ||
+        APPLIES(SYSTEM_LOST, alloc_node_is_down(c, alloc))) {
+        decision_stop(c, decision, alloc);
+        return;
+    }
+    if (!node_is_ready(node))
+        return;
+    if (APPLIES(SYSTEM_STOP, !node_is_in_scope(node, c->job))) {
+        decision_stop(c, decision, alloc);
+        return;
+    }
+    kind = alloc_update_kind(c, alloc);
+    if (APPLIES(SYSTEM_IN_PLACE, kind == UPDATE_IN_PLACE))
+        allocs_add(&decision->in_place, alloc);
+    if (kind == UPDATE_DESTRUCTIVE)
+        allocs_add(outdated, alloc);
+}
+
+/* Returns the newest allocation of the group on the node, or NULL. */
+static const struct nm_alloc *node_newest_alloc(const struct cluster *c,
+                                                const struct nm_node *node,
+                                                const struct nm_task_group *group)
+{
+    const struct nm_alloc *newest = NULL;
+
+    FOR_EACH (nm_alloc, alloc, c->own)
+        if (nm_streq(alloc->node_id, node->id) &&
+            nm_streq(alloc->task_group, group->name) &&
+            (!newest || alloc->create_index > newest->create_index))
+            newest = alloc;
+    return newest;
+}
+
+static void system_reconcile_node(const struct cluster *c, struct decision *decision,
+                                  const struct nm_node *node,
+                                  const struct nm_task_group *group)
+{
+    const struct nm_alloc *newest = node_newest_alloc(c, node, group);
+
+    if (newest && alloc_is_live(newest))
+        return;
+    if (newest && nm_streq(c->job->type, "sysbatch") && !alloc_was_interrupted(newest) &&
+        !nm_streq(newest->client_status, "lost")) {
+        if (APPLIES(SYSBATCH_COMPLETE, alloc_update_kind(c, newest) == UPDATE_NONE))
+            return;
+        decision_stop(c, decision, newest);
+    }
+    EXERCISE(SYSTEM_PLACE);
+    decision_place(decision,
+                   (struct placement){ .job = c->job, .group = group, .node = node });
+}
+
+static bool group_needs_deployment(const struct cluster *c,
+                                   const struct decision *decision,
+                                   const struct nm_task_group *group,
+                                   const struct allocs *outdated)
+{
+    const struct nm_deployment *latest =
+        store_latest_deployment(c->store, c->job->namespace, c->job->id);
+    bool has_node = false, is_updated = false;
+    bool version_has_run = latest && latest->job_version == c->job->version;
+
+    FOR_EACH (nm_node, node, c->nodes)
+        has_node |= node_is_ready(node) && node_is_in_scope(node, c->job);
+    FOR_EACH (nm_alloc, alloc, c->own)
+        if (nm_streq(alloc->task_group, group->name)) {
+            is_updated |=
+                allocs_has(outdated, alloc) || allocs_has(&decision->in_place, alloc);
+            version_has_run |= alloc->job->version == c->job->version;
+        }
+    return group->update && has_node && (is_updated || !version_has_run);
+}
+
+/* Replaces as many outdated allocations of the group as the deployment allows. An
+ * allocation whose node cannot run the new version stops at once. */
+static void group_replace_outdated(const struct cluster *c, struct decision *decision,
+                                   const struct nm_task_group *group,
+                                   const struct allocs *outdated, int64_t limit)
+{
+    for (int turn = 0; turn < 2; turn++) /* any of them: first those of the scheduler */
+        FOR_EACH (nm_alloc, alloc, *outdated) {
+            struct placement p = { .job = c->job,
+                                   .group = group,
+                                   .previous = alloc,
+                                   .node = store_node(c->store, alloc->node_id) };
+
+            if (!nm_streq(alloc->task_group, group->name) ||
+                (plan_find_stop(c->plan, alloc) != NULL) != (turn == 0))
+                continue;
+            if (node_is_suitable(p.node, &p) &&
+                APPLIES(SYSTEM_MAX_PARALLEL, limit-- <= 0)) {
+                decision->may_succeed = false;
+                continue;
+            }
+            EXERCISE(SYSTEM_DESTRUCTIVE);
+            decision_stop(c, decision, alloc);
+            decision_place(decision, p);
+        }
+}
+
+static void system_reconcile_group(const struct cluster *c, struct decision *decision,
+                                   const struct nm_deployment *deployment,
+                                   const struct nm_task_group *group,
+                                   const struct allocs *outdated)
+{
+    bool is_deployed = deployment
+                           ? nm_dict_get(&deployment->task_groups, group->name) != NULL
+                           : group_needs_deployment(c, decision, group, outdated);
+    struct allocs live;
+
+    live.n = 0;
+    FOR_EACH (nm_alloc, alloc, c->own)
+        if (alloc_is_live(alloc) && nm_streq(alloc->task_group, group->name))
+            allocs_add(&live, alloc);
+    decision->creates_deployment |= is_deployed && !deployment;
+    group_replace_outdated(c, decision, group, outdated,
+                           is_deployed ? group_update_limit(group, deployment, &live)
+                                       : INT32_MAX);
+    FOR_EACH (nm_node, node, c->nodes)
+        if (node_is_ready(node) && node_is_in_scope(node, c->job))
+            system_reconcile_node(c, decision, node, group);
+}
+
+void system_job_decide(const struct cluster *c, struct decision *decision)
+{
+    const struct nm_deployment *deployment = job_choose_deployment(c, decision);
+    struct allocs outdated;
+
+    outdated.n = 0;
+    decision->may_succeed = !c->job->stop;
+    FOR_EACH (nm_alloc, alloc, c->own)
+        if (alloc_is_live(alloc))
+            system_reconcile_alloc(c, decision, alloc, &outdated);
+    FOR_EACH (nm_task_group, group, c->job->task_groups)
+        if (!c->job->stop)
+            system_reconcile_group(c, decision, deployment, group, &outdated);
+}
