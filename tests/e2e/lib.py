@@ -372,6 +372,8 @@ bind_addr = "{ip}"
                 own = f'{self.dir}/'.encode()
                 if program.startswith(own) or program.endswith(b'nomad-executor') and rest.startswith(own):
                     os.kill(int(p.name), signal.SIGKILL)
+                elif (cwd := os.readlink(p / 'cwd')).startswith(f'{self.dir}/') and '/alloc/' in cwd:
+                    os.kill(int(p.name), signal.SIGKILL)  # the children of a task do not end with its executor
         self.unmount()
         self.remove_networks()
         shutil.rmtree(self.dir, ignore_errors=True)

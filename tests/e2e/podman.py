@@ -63,6 +63,8 @@ class Podman:
         self.stop()
         for pid in [c['State']['ConmonPid'] for c in containers] + [c['State']['Pid'] for c in containers]:
             os.kill(pid, signal.SIGKILL)
+        for network in filter(None, (c['NetworkSettings']['SandboxKey'] for c in containers)):  # Podman is about to forget them.
+            subprocess.run(['ip', 'netns', 'del', os.path.basename(network)], capture_output=True, check=False)
         for left in 'run', 'tmp':  # Podman keeps them in /run
             subprocess.run(['umount', '-l', self.dir / left], capture_output=True, check=False)
             shutil.rmtree(self.dir / left, ignore_errors=True)
