@@ -9,7 +9,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
-#include "cli/cli_internal.h"
+#include "cli/operator/snapshot_agent.h"
 #include "model/model.h"
 
 #define RETRY_NS (10 * NM_SECOND)
@@ -158,6 +158,24 @@ static int option_count(const struct cli *c, const char *name, int64_t *ret)
     return 0;
 }
 
+int cli_snapshot_agent_read_settings(struct cli *c,
+                                     struct cli_snapshot_agent_settings *ret)
+{
+    *ret = (struct cli_snapshot_agent_settings){ 0 };
+    if (c->args_n && config_read(c) != 0)
+        return 1;
+    if (nm_duration_parse(option_text(c, "interval"), &ret->interval_ns) < 0 ||
+        (ret->interval_ns != 0 && ret->interval_ns < NM_SECOND))
+        return cli_fail("Error: interval must be 0, or a duration of at least 1s such as "
+                        "\"30m\", not \"%s\"",
+                        option_text(c, "interval"));
+    if (option_count(c, "retain", &ret->retain) != 0 ||
+        option_count(c, "max-failures", &ret->failures_max) != 0)
+        return 1;
+    ret->storage = storage_from_options(c);
+    return ret->storage ? 0 : 1;
+}
+
 /* ---- snapshots --------------------------------------------------------------------- */
 /* Delays signals meanwhile: an exit would leave a temporary copy of the snapshot. */
 static int storage_access(struct cli *c, struct cli_snapshot_access *s)
@@ -255,25 +273,17 @@ static int snapshots_store_forever(struct cli *c, struct cli_snapshot_access *s,
 int cli_operator_snapshot_agent(struct cli *c)
 {
     struct cli_snapshot_access s = { 0 };
-    int64_t interval_ns, failures_max;
+    struct cli_snapshot_agent_settings settings;
 
     if (!c->hooks->access_snapshots || !c->hooks->at_rest)
         return cli_fail("Error: this program cannot run the plugins of storages");
-    if (c->args_n && config_read(c) != 0)
+    if (cli_snapshot_agent_read_settings(c, &settings) != 0)
         return 1;
-    if (nm_duration_parse(option_text(c, "interval"), &interval_ns) < 0 ||
-        (interval_ns != 0 && interval_ns < NM_SECOND))
-        return cli_fail("Error: interval must be 0, or a duration of at least 1s such as "
-                        "\"30m\", not \"%s\"",
-                        option_text(c, "interval"));
-    if (option_count(c, "retain", &s.retain) != 0 ||
-        option_count(c, "max-failures", &failures_max) != 0)
-        return 1;
-    s.storage = storage_from_options(c);
-    if (!s.storage)
-        return 1;
-    if (interval_ns)
-        return snapshots_store_forever(c, &s, interval_ns, failures_max);
+    s.storage = settings.storage;
+    s.retain = settings.retain;
+    if (settings.interval_ns)
+        return snapshots_store_forever(c, &s, settings.interval_ns,
+                                       settings.failures_max);
     return snapshot_store(c, &s) < 0
                ? cli_fail("Error storing a snapshot: %s", c->err.what)
                : 0;
