@@ -477,8 +477,24 @@ static void hint_stopped(struct cli *c, const char *id)
     json_decref(job);
 }
 
-/* Prints that child jobs of a periodic or parameterized job continue to run. */
-static void hint_child_jobs(struct cli *c, const char *id)
+/* Returns true if a child in a list of jobs has left the queue of its parent: it runs, or
+ * it waits for a node. */
+static bool child_has_left_queue(const json_t *child)
+{
+    json_t *groups = json_member(json_member(child, "JobSummary"), "Summary"), *group;
+    const char *name;
+
+    json_object_foreach(groups, name, group)
+    {
+        if (json_int(group, "Queued"))
+            return true;
+    }
+    return !strcmp(json_text(child, "Status"), "running");
+}
+
+/* Prints that child jobs of a periodic or parameterized job continue to run. If
+ * `queue_ends` is true, the servers are about to stop the queued ones. */
+static void hint_child_jobs(struct cli *c, const char *id, bool queue_ends)
 {
     const char *names = "";
     json_t *list = NULL, *j;
@@ -490,7 +506,8 @@ static void hint_child_jobs(struct cli *c, const char *id)
     json_array_foreach(list, i, j)
     {
         if (strcmp(json_text(j, "ParentID"), id) ||
-            !strcmp(json_text(j, "Status"), "dead"))
+            !strcmp(json_text(j, "Status"), "dead") ||
+            (queue_ends && !child_has_left_queue(j)))
             continue;
         if (n++ < 5)
             names = nm_arena_printf(c->arena, "%s %s", names,
@@ -508,7 +525,7 @@ static int stop_one(struct cli *c, const char *arg)
     const char *id, *ns, *eval, *prio = cli_value(c, "eval-priority");
     json_t *answer = NULL, *job = NULL;
     int r = cli_find_job(c, arg, &id, &ns);
-    bool before;
+    bool before, has_queue;
 
     if (r)
         return r;
@@ -517,6 +534,8 @@ static int stop_one(struct cli *c, const char *arg)
         0) /* a complete name that was not looked up */
         return cli_fail("Error querying job \"%s\": %s", id, c->err.what);
     before = json_bool(job, "Stop");
+    has_queue = json_int(json_member(job, "Periodic"), "MaxRunning") ||
+                json_int(json_member(job, "ParameterizedJob"), "MaxRunning");
     json_decref(job);
     if (strcmp(id, arg)) { /* the argument was a prefix */
         r = cli_confirm(
@@ -541,7 +560,7 @@ static int stop_one(struct cli *c, const char *arg)
                 before ? "was already stopped" : "is stopped",
                 cli_flag(c, "purge") ? ", and is removed" : "");
     if (!*eval) {
-        hint_child_jobs(c, id);
+        hint_child_jobs(c, id, has_queue && cli_flag(c, "purge"));
         return 0;
     }
     if (cli_flag(c, "detach")) {
