@@ -10,6 +10,7 @@
 
 #include "sched/quota.h"
 #include "sched/node/volumes.h"
+#include "sched/order/order.h"
 #include "sched/reconcile/reschedule.h"
 
 struct system_node *system_get_node(struct system_eval *s, const char *id)
@@ -82,6 +83,7 @@ static void system_load_groups(struct system_eval *s)
         struct system_group *g = &s->group[s->n_groups];
 
         g->tg = c->job->task_groups.v[s->n_groups];
+        g->order = c->order ? c->order->groups.v[s->n_groups] : NULL;
         g->desired = system_get_updates(s, g->tg->name);
     }
 }
@@ -189,9 +191,15 @@ static void system_check_alloc(struct system_eval *s, struct system_node *n,
         system_stop_alloc(s, a, WHY_NOT_NEEDED);
         return;
     }
+    g->has_live = true;
     if (t && t->migrate) {
         plan_stop_alloc(c, a, WHY_TAINTED, "", "");
         g->desired->migrate++;
+        return;
+    }
+    if (group_order_is_closed(g->order) && n->node &&
+        !nm_streq(n->node->status, "down")) {
+        system_stop_alloc(s, a, WHY_SCHEDULE);
         return;
     }
     if (node_is_tainted(n)) {
@@ -202,7 +210,7 @@ static void system_check_alloc(struct system_eval *s, struct system_node *n,
         system_stop_alloc(s, a, WHY_NOT_NEEDED);
         return;
     }
-    if (!n->eligible || alloc_is_current(c, a)) {
+    if (!n->eligible || alloc_is_current(c, a) || !group_order_is_released(g->order)) {
         g->desired->ignore++;
         return;
     }
@@ -300,6 +308,12 @@ static bool alloc_awaits_retry(const struct ctx *c, const struct nm_alloc *a)
                RESCHEDULE_WINDOW_NS;
 }
 
+/* Returns true if the end of a schedule has stopped work that was not finished. */
+static bool alloc_was_cut_by_schedule(const struct nm_alloc *a)
+{
+    return nm_streq(a->desired_description, WHY_SCHEDULE) && !sched_alloc_has_finished(a);
+}
+
 static void system_place_copy(struct system_eval *s, struct system_node *n,
                               struct system_group *g, int64_t index)
 {
@@ -314,7 +328,7 @@ static void system_place_copy(struct system_eval *s, struct system_node *n,
     if (!is_sysbatch(c) && ended && alloc_awaits_retry(c, ended))
         return;
     if (is_sysbatch(c) && ended && ended->job && !sched_alloc_was_interrupted(ended) &&
-        !alloc_is_retried(ended)) {
+        !alloc_is_retried(ended) && !alloc_was_cut_by_schedule(ended)) {
         system_check_ended_alloc(s, g, ended);
         return;
     }
@@ -341,6 +355,8 @@ static void system_place_missing(struct system_eval *s, struct system_node *n)
         int64_t all = group_copies_per_node(s->c, g->tg), k;
         size_t had = s->n;
 
+        if (!group_order_is_released(g->order))
+            continue;
         for (k = 0; k < all && s->n - had < system_places_per_node(s); k++) {
             system_place_copy(s, n, g, k);
             ctx_count_work(s->c, (n->live.n + n->ended.n) / 8 * WORK_VISIT);
@@ -442,6 +458,7 @@ static void placement_record_alloc(struct system_eval *s, const struct placement
     al->client_status = "pending";
     al->create_time = c->in->now_ns;
     al->modify_time = c->in->now_ns;
+    al->results = dependency_get_results(c, g->tg);
     al->previous_allocation = p->prev ? p->prev->id : "";
     if (!p->downgrade)
         al->deployment_id = system_deployment_id(s, g);
@@ -509,14 +526,13 @@ static nm_dict system_desired_updates(struct system_eval *s)
     return all;
 }
 
-int system_process(struct ctx *c, struct nm_error *reterr)
+static void system_plan(struct ctx *c)
 {
     struct system_eval s = { .c = c,
                              .by_id = nm_map_new(),
                              .rec = { .c = c, .job = c->job, .batch = is_sysbatch(c) } };
     nm_dict touched;
 
-    (void)reterr;
     s.last = &s.first;
     if (!sched_job_stopped(c->job)) {
         s.set = nodeset_get(c, c->job);
@@ -549,5 +565,14 @@ int system_process(struct ctx *c, struct nm_error *reterr)
     touched = system_desired_updates(&s);
     plan_annotate(c, &touched);
     nm_map_free(s.by_id);
+}
+
+int system_process(struct ctx *c, struct nm_error *reterr)
+{
+    (void)reterr;
+    order_decide(c);
+    if (!c->in->order_only)
+        system_plan(c);
+    dependency_free_all(c);
     return 0;
 }

@@ -17,12 +17,14 @@ struct system_node {
 
 struct system_group {
     const struct nm_task_group *tg;
+    const struct nm_group_order *order; /* NULL: nothing delays the group */
     struct nm_desired_updates *desired;
     struct nm_deployment_state *ds; /* state of the group in the deployment, or NULL */
     nm_list update;                 /* live nm_alloc that must be replaced */
     nm_list inplace;  /* changed copies of allocations that are updated in place */
     int64_t feasible; /* number of nodes that can run the group */
     bool has_allocs;  /* this version of the job already has allocations */
+    bool has_live;    /* the group has allocations that have not ended */
     bool fresh;       /* this evaluation created `ds` */
     bool unpromoted; /* canaries wait for their promotion, and the other nodes for them */
     bool busy;       /* an allocation was placed, or must be */

@@ -11,6 +11,8 @@
  * A new node gets its allocation at once, except while canaries run. */
 #include "sched/system.h"
 
+#include "sched/order/order.h"
+
 /* ---- before anything is placed ----------------------------------------------------- */
 
 static bool system_node_is_feasible(struct system_eval *s, const struct system_group *g,
@@ -48,6 +50,13 @@ static bool job_was_deployed(const struct reconciler *r)
            d->job_create_index == r->job->create_index;
 }
 
+/* Returns true if the start order has released the group after the last deployment. */
+static bool group_starts_again(const struct reconciler *r, const struct system_group *g)
+{
+    return g->order && group_order_is_released(g->order) && !g->has_live &&
+           (!r->old_deployment || g->order->since > r->old_deployment->modify_time);
+}
+
 /* Adds the group to a new deployment if the group changes. */
 static void group_start_deployment(struct system_eval *s, struct system_group *g)
 {
@@ -55,7 +64,11 @@ static void group_start_deployment(struct system_eval *s, struct system_group *g
 
     if (!s->set || !s->set->n)
         return; /* without a node there is no deployment */
-    if (!g->update.n && !g->inplace.n && (g->has_allocs || job_was_deployed(r)))
+    if (group_order_is_closed(g->order) ||
+        (g->order && nm_streq(g->order->state, "failed")))
+        return; /* the deployment would not end */
+    if (!g->update.n && !g->inplace.n && (g->has_allocs || job_was_deployed(r)) &&
+        !group_starts_again(r, g))
         return;
     group_count_feasible_nodes(s, g);
     if (!r->deployment)
@@ -195,7 +208,8 @@ static bool group_is_complete(const struct system_eval *s, const struct system_g
 {
     if (!g->ds || !g->ds->desired_total)
         return true;
-    if (g->unpromoted || g->busy || nm_dict_get(&s->c->failed, g->tg->name))
+    if (g->unpromoted || g->busy || !group_order_is_released(g->order) ||
+        nm_dict_get(&s->c->failed, g->tg->name))
         return false;
     for (const struct system_node *n = s->first; n; n = n->next) {
         for (uint32_t i = 0; n->eligible && i < n->live.n; i++) {

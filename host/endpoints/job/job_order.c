@@ -166,7 +166,7 @@ void job_get_order(struct srv_call *c)
 
     if (!j)
         return;
-    if (!job_has_allocations_of_its_own(j) || nm_has_prefix(j->type, "sys") ||
+    if (!job_has_allocations_of_its_own(j) ||
         !(in->rebalance || nm_job_has_order_settings(j) ||
           store_job_is_queued(srv_store(c), j))) {
         order_reply(c, j, NULL);

@@ -45,7 +45,8 @@ static void dependency_validate(const struct order_scope *in, const char *who,
     else if (nm_places_get(&in->groups, d->group) == NM_NOWHERE)
         faults_add(f, "%s: depends_on names the group %s, which the job does not have",
                    who, nm_quoted(f->a, d->group));
-    else if (nm_streq(d->condition, "complete") && !nm_job_is(in->j, "batch"))
+    else if (nm_streq(d->condition, "complete") && !nm_job_is(in->j, "batch") &&
+             !nm_job_is(in->j, "sysbatch"))
         faults_add(f,
                    "%s: groups of a service are never complete: use the condition "
                    "healthy, or move group %s to a batch job",
@@ -212,15 +213,6 @@ static void launches_validate(const struct nm_job *j, struct faults *f)
                       "max_running = 1 instead");
 }
 
-static bool job_orders_own_groups(const struct nm_job *j)
-{
-    struct nm_job plain = { .task_groups = j->task_groups,
-                            .depends_on = j->depends_on,
-                            .schedule = j->schedule };
-
-    return j->all_or_nothing || nm_job_has_order(&plain);
-}
-
 void job_order_validate(const struct nm_job *j, struct faults *f)
 {
     struct order_scope in = { .j = j, .f = f };
@@ -228,15 +220,11 @@ void job_order_validate(const struct nm_job *j, struct faults *f)
     launches_validate(j, f);
     if (!nm_job_has_order_settings(j))
         return;
-    if ((nm_job_is(j, "system") || nm_job_is(j, "sysbatch")) &&
-        job_orders_own_groups(j)) {
-        faults_add(
-            f,
-            "Jobs of type %s cannot have depends_on, all_or_nothing, or a schedule "
-            "or max_running of a group: use lifecycle and schedule of their tasks",
-            j->type);
-        return;
-    }
+    if ((nm_job_is(j, "system") || nm_job_is(j, "sysbatch")) && j->all_or_nothing)
+        faults_add(f,
+                   "Jobs of type %s cannot have all_or_nothing, because nodes come and "
+                   "go: remove it, or use a batch job with distinct_hosts",
+                   j->type);
     for (uint32_t i = 0; i < j->task_groups.n; i++)
         nm_places_put(&in.groups, NM_AT(nm_task_group, j->task_groups, i)->name, i);
     dependencies_validate(&in, "Job", false, &j->depends_on);

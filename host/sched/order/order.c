@@ -189,7 +189,8 @@ static bool group_decide_early(struct decision *d, const struct nm_task_group *t
     }
     if (!c->job->depends_on.n && !c->job->schedule && !tg->depends_on.n && !tg->schedule)
         return true;
-    if (c->batch && tg->count && dependency_group_has_ended(c, tg))
+    /* A sysbatch job never ends for good: another node can join. */
+    if (nm_streq(c->job->type, "batch") && tg->count && dependency_group_has_ended(c, tg))
         return true;
     if (!group_passes_schedule(d, c->job->schedule, g) ||
         !group_passes_schedule(d, tg->schedule, g))

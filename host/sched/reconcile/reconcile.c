@@ -16,7 +16,7 @@ const char WHY_UNKNOWN[] = "alloc is unknown since its node is disconnected";
 const char WHY_TAINTED[] = "alloc not needed as node is tainted";
 const char WHY_FAILOVER[] = "alloc runs instead of one in an unreachable region: ";
 const char WHY_REGION_BACK[] = "alloc not needed as its region runs it again";
-static const char WHY_SCHEDULE[] = "alloc not needed outside of its schedule";
+const char WHY_SCHEDULE[] = "alloc not needed outside of its schedule";
 static const char CANCELED_BY_SCHEDULE[] =
     "Cancelled because the schedule of a group ended";
 

@@ -188,9 +188,9 @@ void group_stop_excess(struct group *g);
  * complete. */
 bool group_reconcile(struct group *g); /* reconcile_group.c */
 
-extern const char WHY_NOT_NEEDED[], WHY_LOST[], WHY_MIGRATING[], WHY_UPDATING[],
-    WHY_RECONNECTED[], WHY_RESCHEDULED[], WHY_UNKNOWN[], WHY_TAINTED[], WHY_FAILOVER[],
-    WHY_REGION_BACK[];
+extern const char WHY_NOT_NEEDED[], WHY_SCHEDULE[], WHY_LOST[], WHY_MIGRATING[],
+    WHY_UPDATING[], WHY_RECONNECTED[], WHY_RESCHEDULED[], WHY_UNKNOWN[], WHY_TAINTED[],
+    WHY_FAILOVER[], WHY_REGION_BACK[];
 
 /* ---- alloc_names.c: indexes of names "job.group[n]" -------------------------------- */
 struct names {

@@ -67,6 +67,52 @@ static void a_released_group_stays_released(void **state)
     world_done(&w);
 }
 
+static void a_system_group_waits_for_all_nodes(void **state)
+{
+    struct nm_job *j = job_new("system", 1);
+    struct world w;
+
+    (void)state;
+    world_init(&w);
+    world_add_nodes(&w, 3);
+    job_add_dependent(j)->condition = "started";
+    world_put_job(&w, j);
+    evaluate_and_store(&w);
+    assert_string_equal(group_order(&w, 1)->state, "waiting");
+    assert_int_equal(world_count_running(&w), 3);
+    world_report_all(&w, "running");
+    evaluate_and_store(&w);
+    assert_int_equal(world_count_running(&w), 6);
+    world_done(&w);
+}
+
+/* Sysbatch work that the end of its time has stopped runs again in the next one. */
+static void system_jobs_follow_their_schedule(void **state)
+{
+    static const char *const types[] = { "system", "sysbatch" };
+
+    (void)state;
+    for (size_t i = 0; i < NM_COUNT(types); i++) {
+        struct nm_job *j = job_new(types[i], 1);
+        struct nm_arena *a = nm_arena_of(j);
+        struct world w;
+
+        world_init(&w);
+        world_add_nodes(&w, 2);
+        j->schedule = NM_NEW(a, nm_schedule);
+        j->schedule->cron = NM_NEW(a, nm_task_schedule_cron);
+        j->schedule->cron->start = "0 6 * * * *";
+        j->schedule->cron->end = "0 18";
+        world_put_job(&w, j);
+        for (int step = 0; step < 4; step++) {
+            w.now = date_ns("2025-01-01T00:00:00Z") + step * 12 * NM_HOUR;
+            evaluate_and_store(&w);
+            assert_int_equal(world_count_running(&w), step % 2 * 2);
+        }
+        world_done(&w);
+    }
+}
+
 static void the_policy_decides_after_a_timeout(void **state)
 {
     static const char *const cases[][2] = { { "", "failed" }, { "start", "released" } };
@@ -295,6 +341,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_released_group_stays_released),
+        cmocka_unit_test(a_system_group_waits_for_all_nodes),
+        cmocka_unit_test(system_jobs_follow_their_schedule),
         cmocka_unit_test(the_policy_decides_after_a_timeout),
         cmocka_unit_test(a_schedule_follows_the_clock_of_its_zone),
         cmocka_unit_test(an_array_keeps_the_place_of_a_failed_alloc),
