@@ -170,8 +170,9 @@ job "blocks" {
       }
 
       secret "database" {
-        provider = "vault"
-        path     = "secret/data/shop"
+        provider    = "vault"
+        path        = "secret/data/shop"
+        change_mode = "noop"
 
         config {
           engine = "kv_v2"
@@ -196,6 +197,15 @@ EOF
           min = "2s"
           max = "30s"
         }
+      }
+
+      artifact {
+        source           = "https://example.com/prices.json"
+        destination      = "local/prices"
+        refresh          = "change"
+        refresh_interval = "1m"
+        change_mode      = "signal"
+        change_signal    = "SIGHUP"
       }
 
       artifact {

@@ -26,6 +26,7 @@
 #include "base/env.h"
 #include "base/logging/log.h"
 #include "client/client.h"
+#include "client/task/task_changes.h"
 #include "client/task/restart.h"
 #include "client/task/taskenv.h"
 
@@ -667,9 +668,8 @@ struct taskrun {
     struct nm_buf driver_state; /* what the driver needs to recover the task */
     /* saved secrets of its templates (secret_store_saved.c) */
     struct store_memory *store_memory;
-    char *templates_known; /* which template versions the task knows (template_versions.c)
-                            */
-    bool wants_rollout;    /* the servers do not know of a changed template yet */
+    char *templates_known; /* the versions that the task knows (template_versions.c) */
+    struct task_changes changes;
     /* identity -> root and time of renewal (hook_certificates.c); can be NULL */
     struct nm_value *certificates;
     struct nm_arena *certificates_arena;

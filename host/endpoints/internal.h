@@ -297,6 +297,10 @@ int srv_denied(struct nm_error *e);
 /* Returns the identity of the node to which a token belongs; its `node` is NULL if there
  * is none. Works without access control, too. */
 struct srv_who srv_resolve_node(struct server *s, const char *token, struct nm_arena *a);
+/* Returns the allocation to which a workload identity belongs, or NULL. Works without
+ * access control, too. */
+const struct nm_alloc *srv_alloc_by_token(struct server *s, const char *token,
+                                          struct nm_arena *a);
 
 /* Returns true if all servers know the log entries of the authority and of intentions.
  * Otherwise fails the call. (rpc_authority.c) */

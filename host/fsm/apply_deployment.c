@@ -163,6 +163,7 @@ static void deployment_put_job_and_eval(struct fsm_tx *tx, struct nm_job *j,
     if (j) {
         struct nm_job *own = NM_COPY(NULL, nm_job, j);
 
+        kept_variables_on_revert(tx, own);
         job_upsert(tx, own, NULL, false);
         nm_unref(own);
     }

@@ -353,6 +353,8 @@ void job_set_stability(struct fsm_tx *tx, const char *ns, const char *id,
     j = job_copy_shared(v);
     j->stable = stable;
     job_upsert(tx, j, NULL, true);
+    if (stable && store_job(tx->s, ns, id) == j)
+        kept_variables_on_stable(tx, j);
     nm_unref(j);
 }
 
@@ -387,9 +389,15 @@ static int job_check_index(struct fsm_tx *tx, const struct nm_job_register_reque
  * block the loop for too long, so large jobs stay in the arena of their request. */
 #define LARGE 200
 
-static struct nm_job *job_copy_small(struct nm_job *j)
+static struct nm_job *job_copy_small(struct fsm_tx *tx, struct nm_job *j)
 {
-    return j->task_groups.n > LARGE ? nm_ref(j) : NM_COPY(NULL, nm_job, j);
+    struct nm_job *child = NULL;
+
+    if (j->task_groups.n > LARGE)
+        return nm_ref(j);
+    if (!nm_empty(j->parent_id))
+        child = job_copy_sharing(j, store_job(tx->s, j->namespace, j->parent_id));
+    return child ? child : NM_COPY(NULL, nm_job, j);
 }
 
 int apply_job_register(struct fsm_tx *tx, struct nm_job_register_request *req)
@@ -402,7 +410,7 @@ int apply_job_register(struct fsm_tx *tx, struct nm_job_register_request *req)
     r = job_check_index(tx, req);
     if (r < 0)
         return r;
-    j = job_copy_small(j);
+    j = job_copy_small(tx, j);
     job_upsert(tx, j, req->submission, false);
     job_record_launch(tx, j);
     if (req->eval) {
@@ -557,6 +565,7 @@ static void job_purge(struct fsm_tx *tx, const struct nm_job *j, int64_t now_ns)
     if ((o = store_scaling_events(tx->s, j->namespace, j->id)) != NULL)
         store_delete(tx->s, STORE_SCALING_EVENTS, o);
     job_order_delete(tx, j);
+    kept_variables_delete_for_job(tx, j);
     job_delete_policies(tx, j, NULL);
     job_delete_recommendations(tx, j, NULL);
     assert(!store_summary(tx->s, j->namespace, j->id));
@@ -589,6 +598,7 @@ static void job_stop(struct fsm_tx *tx, const struct nm_job *old, int64_t submit
     j->version_tag = NULL;
     if (submit_time)
         j->submit_time = submit_time;
+    kept_variables_delete_for_job(tx, j);
     job_upsert(tx, j, NULL, false);
     launch = store_periodic_launch(tx->s, j->namespace, j->id);
     if (launch)

@@ -75,6 +75,21 @@ void summary_update_for_alloc(struct fsm_tx *tx, const struct nm_alloc *alloc,
                               const struct nm_alloc *old);
 void summary_update_for_eval(struct fsm_tx *tx, const struct nm_eval *e);
 
+/* Returns a copy of a child job that shares the groups of `other`, or NULL if their
+ * groups differ. `other` can be NULL. (shared_groups.c) */
+struct nm_job *job_copy_sharing(const struct nm_job *j, const struct nm_job *other);
+/* Returns a copy of a job with these groups, which it shares. The list is not empty. */
+struct nm_job *job_copy_with_groups(const struct nm_job *j, const nm_list *groups);
+/* Replaces an object by a copy whose arena has no unused space. */
+void *row_take_compact(const struct nomad_schema *s, void *row);
+
+/* kept_variables.c */
+void kept_variables_on_stable(struct fsm_tx *tx, const struct nm_job *j);
+void kept_variables_on_revert(struct fsm_tx *tx, const struct nm_job *stable);
+void kept_variables_on_write(struct fsm_tx *tx, const struct nm_variable_encrypted *v);
+void kept_variables_delete_for_job(struct fsm_tx *tx, const struct nm_job *j);
+void kept_variables_delete_for_path(struct fsm_tx *tx, const char *ns, const char *path);
+
 /* apply_alloc.c */
 void alloc_upsert(struct fsm_tx *tx, struct nm_alloc *alloc_take, struct touched_jobs *t);
 struct nm_desired_transition;

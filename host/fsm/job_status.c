@@ -104,6 +104,9 @@ struct nm_job *job_copy_shared(const struct nm_job *old)
 
     if (!old->task_groups.n)
         return NM_COPY(NULL, nm_job, old);
+    /* The groups of a child can be in another arena than its other members. */
+    if (!nm_empty(old->parent_id))
+        return job_copy_with_groups(old, &old->task_groups);
     a = nm_arena_new();
     j = nm_arena_get(a, sizeof *j);
     nm_object_assign(&nm_job_schema, j, old, a);
@@ -208,7 +211,7 @@ static void job_enqueue(struct fsm_tx *tx, const struct nm_job *j,
     q->runs_in = "";
     q->priority = (uint64_t)NM_MAX(j->priority, 0);
     q->create_index = tx->index;
-    tx_put_silent(tx, STORE_QUEUED_JOBS, q);
+    tx_put_silent(tx, STORE_QUEUED_JOBS, row_take_compact(&nm_queued_job_schema, q));
 }
 
 void job_order_update_for_job(struct fsm_tx *tx, const struct nm_job *j,

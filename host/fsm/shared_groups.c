@@ -7,8 +7,12 @@
  *      no version keeps the previous one alive.
  * [S2] To change a group, get it with shared_group_. The first call in an entry copies
  *      the part of the group.
- * [S3] Code that adds groups copies all of them; then each group is a part of its own. */
+ * [S3] Code that adds groups copies all of them; then each group is a part of its own.
+ *
+ * Child jobs share groups, too: a queue can hold a million children of one parent. */
 #include "fsm/shared_groups.h"
+
+#include "base/memory/arena_fit.h"
 
 #define PART 64u
 
@@ -91,4 +95,65 @@ void *shared_group_(struct fsm_tx *tx, void *obj, const struct nomad_schema *s, 
     nm_arena_keep(nm_arena_of(obj), a);
     nm_arena_unref(a);
     return d->v[i];
+}
+
+/* ---- child jobs -------------------------------------------------------------------- */
+
+#define SHARING_BYTES 64u /* for the reference to the arena of shared groups */
+
+/* Copies an object twice, because only the first copy shows how much space it needs. */
+static void *object_copy_sized(const struct nomad_schema *s, const void *obj,
+                               size_t spare)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *trial = nm_arena_new();
+
+    (void)nm_copy_(s, obj, trial);
+    return nm_copy_(s, obj, nm_arena_new_sized(nm_arena_get_used(trial) + spare));
+}
+
+void *row_take_compact(const struct nomad_schema *s, void *row)
+{
+    void *copy = object_copy_sized(s, row, 0);
+
+    nm_unref(row);
+    return copy;
+}
+
+/* Returns true if the group has a scaling policy. A registration writes to those. */
+static bool group_has_policies(const struct nm_task_group *g)
+{
+    for (uint32_t i = 0; i < g->tasks.n; i++)
+        if (NM_AT(nm_task, g->tasks, i)->scaling_policies.n)
+            return true;
+    return g->scaling != NULL;
+}
+
+static bool jobs_can_share_groups(const struct nm_job *j, const struct nm_job *other)
+{
+    if (!other || !j->task_groups.n || j->task_groups.n != other->task_groups.n)
+        return false;
+    for (uint32_t i = 0; i < j->task_groups.n; i++)
+        if (group_has_policies(j->task_groups.v[i]) ||
+            !nm_equal(&nm_task_group_schema, j->task_groups.v[i],
+                      other->task_groups.v[i]))
+            return false;
+    return true;
+}
+
+struct nm_job *job_copy_with_groups(const struct nm_job *j, const nm_list *groups)
+{
+    struct nm_job rest, *copy;
+
+    nm_object_assign(&nm_job_schema, &rest, j, nm_arena_of(j));
+    rest.task_groups = (nm_list){ 0 };
+    copy = object_copy_sized(&nm_job_schema, &rest, SHARING_BYTES);
+    copy->task_groups = *groups; /* the list is in the arena of its members */
+    nm_arena_keep(nm_arena_of(copy), nm_arena_of(groups->v[0]));
+    return copy;
+}
+
+struct nm_job *job_copy_sharing(const struct nm_job *j, const struct nm_job *other)
+{
+    return jobs_can_share_groups(j, other) ? job_copy_with_groups(j, &other->task_groups)
+                                           : NULL;
 }

@@ -24,6 +24,9 @@
 
 #define MAGIC "NMSNAP1\n"
 #define MAGIC_LEN 8
+#define SMALL_GROUPS_MAX                                                                 \
+    16u /* with more, the unused space of an arena does not matter                       \
+         */
 #define RECORD_MAX (1u << 30)
 
 enum record {
@@ -286,6 +289,8 @@ struct fsm_restore {
     size_t jobs_n, jobs_cap;
     void **extra; /* jobs of JOB records, with references of our own */
     size_t extra_n, extra_cap;
+    const struct nm_job *last_job; /* the job that was read last; borrowed from rows */
+    size_t next_job; /* position in rows of the next job that a version can be equal to */
     struct nm_pack_loader texts;
     bool untrusted; /* the data comes from outside: validate everything */
     uint32_t crc;   /* of everything except the last record */
@@ -360,6 +365,57 @@ static void *object_decode(const struct nomad_schema *schema, const uint8_t *p, 
     return o;
 }
 
+/* Returns the row of the table of jobs that is equal to a version, or NULL. Both tables
+ * have the same order, so that the search continues where the last one has ended. */
+static const struct nm_job *restore_find_job(struct fsm_restore *r,
+                                             const struct nm_job *v)
+{
+    for (; r->next_job < r->n; r->next_job++) {
+        const struct row *row = &r->rows[r->next_job];
+        const struct nm_job *j = row->obj;
+        int order;
+
+        if (row->table == STORE_JOB_VERSIONS)
+            break;
+        if (row->table != STORE_JOBS)
+            continue;
+        order = strcmp(nm_s(j->namespace), nm_s(v->namespace));
+        order = order ? order : strcmp(nm_s(j->id), nm_s(v->id));
+        if (order >= 0)
+            return !order && nm_equal(&nm_job_schema, j, v) ? j : NULL;
+    }
+    return NULL;
+}
+
+/* Makes a child job as small as it was before the snapshot: it shares its groups with its
+ * parent or a sibling, which precede it, and it is its own current version. Takes `j`. */
+static void *restore_share_job(struct fsm_restore *r, struct nm_job *j)
+{
+    const struct nm_job *last = r->last_job, *shared = NULL;
+    bool is_child = !nm_empty(j->parent_id);
+
+    if (is_child && r->table == STORE_JOB_VERSIONS)
+        shared = nm_ref(restore_find_job(r, j));
+    else if (is_child && last &&
+             (nm_streq(last->id, j->parent_id) ||
+              nm_streq(last->parent_id, j->parent_id)))
+        shared = job_copy_sharing(j, last);
+    if (shared)
+        nm_unref(j);
+    r->last_job = shared ? shared : j;
+    return (void *)(uintptr_t)r->last_job;
+}
+
+/* Returns true for the small rows of which each child in a queue has one. */
+static bool row_is_of_child(int table, const void *row)
+{
+    const struct nm_job_summary *summary = row;
+
+    return table == STORE_QUEUED_JOBS ||
+           (table == STORE_JOB_SUMMARIES && summary->summary.n <= SMALL_GROUPS_MAX &&
+            strchr(nm_s(summary->job_id), '/'));
+}
+
 static int restore_read_row(struct fsm_restore *r, const uint8_t *p, size_t n,
                             struct nm_error *e)
 {
@@ -370,6 +426,10 @@ static int restore_read_row(struct fsm_restore *r, const uint8_t *p, size_t n,
     o = object_decode(store_table_schema((enum store_table)r->table), p, n, e);
     if (!o)
         return NM_ECORRUPT;
+    if (r->table == STORE_JOBS || r->table == STORE_JOB_VERSIONS)
+        o = restore_share_job(r, o);
+    else if (row_is_of_child(r->table, o))
+        o = row_take_compact(store_table_schema((enum store_table)r->table), o);
     restore_add_row(r, o);
     if (r->table == STORE_JOB_VERSIONS)
         pointers_add(&r->jobs, &r->jobs_n, &r->jobs_cap, o);

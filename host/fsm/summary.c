@@ -93,6 +93,8 @@ void summary_update_for_job(struct fsm_tx *tx, const struct nm_job *j)
     s = old ? NM_COPY(NULL, nm_job_summary, old) : summary_new(tx, j);
     if (more)
         summary_add_groups(s, j, more);
+    if (store_job_is_queued(tx->s, j))
+        s = row_take_compact(&nm_job_summary_schema, s);
     summary_put(tx, s, true);
 }
 

@@ -34,7 +34,8 @@
  *   KEYS       for ANY: an object or null
  *   REPLACE    for jobs: a change of the field replaces running tasks (a destructive
  *              update); other changes are made in place
- *   ADDED      not in Nomad's objects: omitted from every format if it is zero
+ *   ADDED      not in Nomad's objects: omitted from every format if it is zero, or,
+ *              with PTR, if it is not set
  *   PARTS      for an object or a list in a job: a change replaces running tasks only if
  *              the row of the changed member has REPLACE. PARTS | REPLACE: adding or
  *              removing the object replaces them, too

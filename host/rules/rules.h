@@ -160,6 +160,16 @@ enum nm_region_step nm_region_next(const struct nm_multiregion *m,
  * HCL names if the object has any, else those of the API. */
 void nm_reference(const struct nomad_schema *s, struct nm_buf *out);
 
+/* ---- updates and rollouts (rollout.c) ---------------------------------------------- */
+/* Returns true if updates of the group download before the old allocation stops. */
+bool nm_group_prefetches(const struct nm_task_group *g);
+/* Returns true if a changed template, secret or artifact starts a rollout of the group.
+ */
+bool nm_group_rolls_out(const struct nm_task_group *g);
+/* Returns the paths of the variables whose values auto_revert restores, in arena `a`.
+ * The list can contain other strings, too. */
+nomad_strings nm_job_reverted_variables(const struct nm_job *j, struct nm_arena *a);
+
 /* The other public headers of the module. */
 #include "rules/cron.h"
 #include "rules/csi.h"

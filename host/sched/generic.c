@@ -2,6 +2,7 @@
 /* The scheduler for service and batch jobs: compares the job with its allocations
  * (reconcile.h), then chooses a node for each wanted allocation. */
 #include "sched/order/order.h"
+#include "rules/rules.h"
 #include "sched/quota.h"
 #include "sched/reconcile/reconcile.h"
 #include "sched/reconcile/reschedule.h"
@@ -215,13 +216,65 @@ static void placement_set_penalties(struct ctx *c, const struct placement *p,
     o->penalty = ids;
 }
 
-static const char *placement_preferred_node(const struct placement *p,
+static const char *task_image(const struct nm_task *t)
+{
+    return t->config && t->config->type == NM_MAP
+               ? nm_value_get_str(t->config, "image", "")
+               : "";
+}
+
+/* Returns true if a new allocation must download what one of group `old` does not have.
+ * Tasks are compared by their position, which is enough for a preference. */
+static bool group_needs_downloads(const struct nm_task_group *tg,
+                                  const struct nm_task_group *old)
+{
+    for (uint32_t i = 0; i < tg->tasks.n; i++) {
+        const struct nm_task *t = tg->tasks.v[i];
+
+        if (t->artifacts.n ||
+            !nm_streq(task_image(t), i < old->tasks.n ? task_image(old->tasks.v[i]) : ""))
+            return true;
+    }
+    return false;
+}
+
+/* Returns true if the client of a node is this program, which reports its version as the
+ * revision. Nomad's client reports a commit, and does not prefetch. */
+static bool node_prefetches(const struct nm_node *n)
+{
+    return n && strchr(nm_s(nm_map_value(&n->attributes, "nomad.revision")), '.');
+}
+
+/* Returns true if an update keeps its node, because only the same node can keep the old
+ * allocation running during the downloads. The default for prefetch changes a placement
+ * only if that helps, and if the job has no preferences of its own. */
+static bool update_stays_on_node(const struct ctx *c, const struct nm_alloc *old,
+                                 const struct nm_task_group *tg)
+{
+    const struct nm_task_group *old_group;
+
+    if (!nm_group_prefetches(tg))
+        return false;
+    if (tg->update->prefetch)
+        return true;
+    old_group = sched_group(old->job, old->task_group);
+    if (!old_group || c->job->affinities.n || c->job->spreads.n || tg->affinities.n ||
+        tg->spreads.n)
+        return false;
+    for (uint32_t i = 0; i < tg->tasks.n; i++)
+        if (NM_AT(nm_task, tg->tasks, i)->affinities.n)
+            return false;
+    return group_needs_downloads(tg, old_group) &&
+           node_prefetches(store_node(c->st, old->node_id));
+}
+
+static const char *placement_preferred_node(const struct ctx *c,
+                                            const struct placement *p,
                                             const struct nm_task_group *tg)
 {
     const struct nm_ephemeral_disk *d = tg->ephemeral_disk;
 
-    /* Only the same node can keep the old allocation running during the download. */
-    if (p->stop && tg->update && tg->update->prefetch)
+    if (p->stop && update_stays_on_node(c, p->stop, tg))
         return p->stop->node_id;
     return p->prev && d && d->sticky ? p->prev->node_id : NULL;
 }
@@ -325,7 +378,7 @@ static void placement_try(struct ctx *c, const struct placement *p)
             deployment = c->deployment->id;
     }
     placement_set_penalties(c, p, &o);
-    o.preferred = placement_preferred_node(p, tg);
+    o.preferred = placement_preferred_node(c, p, tg);
     if (p->stop)
         plan_stop_alloc(c, p->stop, WHY_UPDATING, "", "");
     if (selector_choose(selector_get(c, other ? other : c->job, tg), &o, &ch)) {

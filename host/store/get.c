@@ -265,6 +265,25 @@ bool store_job_is_queued(const struct store *s, const struct nm_job *j)
     return q && !nm_empty(q->waits_in);
 }
 
+const struct nm_kept_variable *store_kept_variable(const struct store *s, const char *ns,
+                                                   const char *path, const char *job_id)
+{
+    struct store_iter it = store_scan(s, STORE_BY_KEPT_VARIABLES, 2, ns, path, job_id);
+    const struct nm_kept_variable *k = store_next(&it);
+
+    return k && nm_streq(k->job_id, job_id) ? k : NULL;
+}
+
+const struct nm_kept_variable *
+store_variable_substitute(const struct store *s, const struct nm_variable_encrypted *v,
+                          const char *job_id)
+{
+    const struct nm_kept_variable *k =
+        store_kept_variable(s, v->namespace, v->path, job_id);
+
+    return k && k->rejected_index && k->rejected_time == v->modify_time ? k : NULL;
+}
+
 const struct nm_job_failover *store_job_failover(const struct store *s, const char *ns,
                                                  const char *id)
 {

@@ -37,7 +37,8 @@ struct store {
     struct nm_list fired;
     struct nm_scheduler_configuration *scheduler_default;
     struct nm_autopilot_config *autopilot_default;
-    struct usages *usage; /* by namespace; NULL in a frozen store */
+    size_t jobs_by_status[3]; /* pending, running, dead; 0 in a frozen store */
+    struct usages *usage;     /* by namespace; NULL in a frozen store */
     /* Index of the last entry that deleted an allocation, for each node. gone_before
      * applies to all nodes: it is the index of the state that was loaded. */
     struct nm_map *removal_index;

@@ -331,6 +331,8 @@ void store_swap(struct store *s, struct store *beside)
     SWAP(s->latest, beside->latest);
     SWAP(s->heap, beside->heap);
     SWAP(s->usage, beside->usage);
+    for (size_t i = 0; i < NM_COUNT(s->jobs_by_status); i++)
+        SWAP(s->jobs_by_status[i], beside->jobs_by_status[i]);
     SWAP(s->removal_index, beside->removal_index);
     SWAP(s->loaded_index, beside->loaded_index);
     SWAP(s->retired, beside->retired);

@@ -95,6 +95,15 @@ const struct nm_job_failover *store_job_failover(const struct store *s, const ch
                                                  const char *id);
 const struct nm_job_order *store_job_order(const struct store *s, const char *ns,
                                            const char *id);
+const struct nm_kept_variable *store_kept_variable(const struct store *s, const char *ns,
+                                                   const char *path, const char *job_id);
+/* Returns the value that the tasks of a job read instead of `v`, because the rollout of
+ * `v` was reverted. Returns NULL if they read `v`. */
+const struct nm_kept_variable *
+store_variable_substitute(const struct store *s, const struct nm_variable_encrypted *v,
+                          const char *job_id);
+/* Returns the number of jobs with the status "pending", "running" or "dead". */
+size_t store_count_jobs(const struct store *s, const char *status);
 const struct nm_queued_job *store_queued_job(const struct store *s, const char *ns,
                                              const char *id);
 /* Returns true if the job waits in the queue of its parent. */

@@ -81,6 +81,10 @@ T(JOB_ORDERS, nm_job_order, "job_orders", 2, P(nm_job_order, namespace, STR),
   P(nm_job_order, job_id, STR))
 T(QUEUED_JOBS, nm_queued_job, "queued_jobs", 2, P(nm_queued_job, namespace, STR),
   P(nm_queued_job, job_id, STR))
+/* Earlier values of variables, for auto_revert. */
+T(KEPT_VARIABLES, nm_kept_variable, "kept_variables", 3,
+  P(nm_kept_variable, namespace, STR), P(nm_kept_variable, path, STR),
+  P(nm_kept_variable, job_id, STR))
 
 X(ACL_TOKENS_BY_SECRET, ACL_TOKENS, nm_acl_token, OPT, 2, P(nm_acl_token, secret_id, STR),
   P(nm_acl_token, accessor_id, STR))
@@ -112,6 +116,11 @@ X(JOBS_BY_TYPE, JOBS, nm_job, 0, 3, P(nm_job, type, STR), P(nm_job, namespace, S
   P(nm_job, id, STR))
 X(JOBS_BY_PARENT, JOBS, nm_job, OPT, 3, P(nm_job, parent_id, STR),
   P(nm_job, namespace, STR), P(nm_job, id, STR))
+X(JOBS_BY_TOKEN, JOBS, nm_job, OPT, 4, P(nm_job, dispatch_idempotency_token, STR),
+  P(nm_job, namespace, STR), P(nm_job, parent_id, STR), P(nm_job, id, STR))
+X(KEPT_VARIABLES_BY_JOB, KEPT_VARIABLES, nm_kept_variable, 0, 3,
+  P(nm_kept_variable, namespace, STR), P(nm_kept_variable, job_id, STR),
+  P(nm_kept_variable, path, STR))
 X(JOBS_BY_MODIFY, JOBS, nm_job, 0, 3, P(nm_job, modify_index, U64),
   P(nm_job, namespace, STR), P(nm_job, id, STR))
 X(QUEUED_JOBS_WAITING, QUEUED_JOBS, nm_queued_job, OPT, 4, P(nm_queued_job, waits_in, STR),

@@ -202,6 +202,35 @@ int64_t store_volume_bytes(const struct nm_host_volume *v)
     return NM_MAX(NM_MIN(asked, VOLUME_MAX), 0);
 }
 
+/* Returns the position of a status in store.jobs_by_status, or -1. */
+static int job_status_position(const char *status)
+{
+    return nm_streq(status, "pending")   ? 0
+           : nm_streq(status, "running") ? 1
+           : nm_streq(status, "dead")    ? 2
+                                         : -1;
+}
+
+static void usage_update_job(struct store *s, const struct nm_job *old,
+                             const struct nm_job *now)
+{
+    int from = old ? job_status_position(old->status) : -1;
+    int to = now ? job_status_position(now->status) : -1;
+
+    if (from >= 0)
+        s->jobs_by_status[from]--;
+    if (to >= 0)
+        s->jobs_by_status[to]++;
+}
+
+size_t store_count_jobs(const struct store *s, const char *status)
+{
+    int at = job_status_position(status);
+
+    assert(at >= 0);
+    return s->jobs_by_status[at];
+}
+
 void usage_update(struct store *s, enum store_table t, const void *old, const void *now,
                   uint64_t index)
 {
@@ -211,6 +240,8 @@ void usage_update(struct store *s, enum store_table t, const void *old, const vo
     assert(old || now);
     if (t == STORE_ALLOCS) {
         usage_update_alloc(s, old, now, index);
+    } else if (t == STORE_JOBS) {
+        usage_update_job(s, old, now);
     } else if (t == STORE_VARIABLES || t == STORE_HOST_VOLUMES) {
         usage_count_bytes(s, t, old, -1, index);
         usage_count_bytes(s, t, now, 1, index);

@@ -62,19 +62,36 @@ static void group_measure(struct nm_env *env, const struct nm_labels *labels,
         env_measure(env, NM_M_JOB_SUMMARY, v[i].name, labels->v, (double)v[i].value);
 }
 
+/* Returns the part of a child's ID that follows the ID of its parent, or NULL. */
+static const char *child_find_infix(const char *job_id)
+{
+    const char *infix = strstr(job_id, "/dispatch-");
+
+    return infix ? infix : strstr(job_id, "/periodic-");
+}
+
 bool summaries_measure(struct nm_env *env, struct store_iter it, bool without_dispatched)
 {
+    const struct store_iter first = it;
     _cleanup_(nm_arena_freep) struct nm_arena *a = nm_arena_new();
     const struct nm_job_summary *s;
     size_t group_count = 0;
 
     while ((s = store_next(&it)) != NULL) {
+        const char *infix = without_dispatched ? child_find_infix(s->job_id) : NULL;
+
+        /* A queue can have a million children. Their IDs precede "<parent>/dispatch.". */
+        if (infix) {
+            it = first;
+            store_iter_seek(&it, nm_arena_printf(a, "%s.%.*s.", s->namespace,
+                                                 (int)(strchr(infix, '-') - s->job_id),
+                                                 s->job_id));
+            continue;
+        }
         for (uint32_t i = 0; i < s->summary.n; i++) {
             struct nm_labels labels = { 0 };
 
-            if (nm_labels_add_job(&labels, a, s->namespace, s->job_id) &&
-                without_dispatched)
-                break;
+            (void)nm_labels_add_job(&labels, a, s->namespace, s->job_id);
             if (++group_count > SUMMARY_GROUPS_MAX)
                 return false;
             nm_labels_add(&labels, "task_group", s->summary.k[i]);

@@ -33,9 +33,24 @@ static void note_print_task(struct nm_buf *out, const json_t *task)
                 "replaces the allocations as the update block says.\n",
                 json_text(item, "DestPath"), json_text(task, "Name"));
     }
+    json_array_foreach(json_member(task, "Secrets"), i, item)
+    {
+        if (!strcmp(json_text(item, "ChangeMode"), "rollout"))
+            nm_buf_printf(out,
+                          "  - If secret \"%s\" of task \"%s\" changes, a deployment "
+                          "replaces the allocations as the update block says.\n",
+                          json_text(item, "Name"), json_text(task, "Name"));
+    }
     json_array_foreach(json_member(task, "Artifacts"), i, item)
     {
-        if (*json_text(item, "Refresh"))
+        const char *mode = json_text(item, "ChangeMode");
+
+        if (!strcmp(json_text(item, "Refresh"), "change"))
+            nm_buf_printf(out,
+                          "  - The source of artifact %zu of task \"%s\" is checked for "
+                          "changes. The change_mode is %s.\n",
+                          i + 1, json_text(task, "Name"), *mode ? mode : "restart");
+        else if (*json_text(item, "Refresh"))
             nm_buf_printf(out,
                           "  - Artifact %zu of task \"%s\" is downloaded again whenever "
                           "the task restarts.\n",
@@ -55,7 +70,8 @@ void plan_print_node_notes(const json_t *job)
 
         if (own ? json_is_true(own) : json_bool(json_member(job, "Update"), "Prefetch"))
             nm_buf_printf(&notes, "  - During an update, each allocation runs until its "
-                                  "node has pulled the images of its replacement.\n");
+                                  "node has pulled the images of its replacement, and "
+                                  "downloaded its artifacts.\n");
         note_print_disk(&notes, json_member(group, "EphemeralDisk"));
         json_array_foreach(json_member(group, "Tasks"), k, task)
             note_print_task(&notes, task);

@@ -1,15 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Downloads the images of a new allocation while its predecessor on this node still runs,
- * if the group has update { prefetch = true }.
+/* Downloads the images and artifacts of a new allocation while its predecessor on this
+ * node still runs, unless the group has update { prefetch = false }.
  *
  * The servers stop the predecessor when they place its successor. The client postpones
  * this stop until the downloads have ended, with or without success. Nothing of this is
- * saved: after a restart of the agent the successor starts its downloads again. */
-#include "client/task/task_run.h"
+ * saved: after a restart of the agent the successor starts its downloads again.
+ *
+ * Artifacts are staged in the folder of the predecessor, because the successor has none
+ * yet. They are removed with that folder if the successor never starts. */
+#include "client/task/hooks/artifact_stage.h"
+#include "rules/rules.h"
 
 struct download {
     struct taskrun *t;
-    struct driver_task *handle; /* NULL: the download has ended, or never began */
+    /* Each is NULL if the download has ended, or never began. */
+    struct driver_task *handle;
+    struct artifacts *artifacts;
 };
 
 struct prefetch {
@@ -17,27 +23,67 @@ struct prefetch {
     struct download v[]; /* one for each task */
 };
 
+/* Adds an event only if the job requests prefetching. For other jobs a failure is normal,
+ * for example if a template names the image, and the start reports real errors. */
 static void prefetch_report_failure(struct taskrun *t, const struct nm_error *e)
 {
     _cleanup_free_ char *text = nm_asprintf(
         "The previous allocation stops although the download has failed: %s", e->what);
 
-    taskrun_message(t, "Prefetch Failed", text);
+    if (t->a->tg->update && t->a->tg->update->prefetch)
+        taskrun_message(t, "Prefetch Failed", text);
+    else
+        log_info(CLIENT_LOG, "a download before the start of a task has failed",
+                 "alloc_id", t->a->id, "task", t->task->name, "reason", e->what, NULL);
 }
 
-static void prefetch_on_downloaded(const struct nm_error *e, void *arg)
+static void download_finish(struct download *d, const struct nm_error *e)
 {
-    struct download *d = arg;
     struct allocrun *a = d->t->a;
 
     if (e)
         prefetch_report_failure(d->t, e);
-    driver_task_free(nm_take(&d->handle));
     if (--a->prefetch->running == 0)
         alloc_prefetch_cancel(a);
 }
 
-static void prefetch_start_download(struct download *d)
+static void download_on_image(const struct nm_error *e, void *arg)
+{
+    struct download *d = arg;
+    struct nm_error err = e ? *e : (struct nm_error){ 0 };
+
+    driver_task_free(nm_take(&d->handle));
+    download_finish(d, e ? &err : NULL);
+}
+
+static void download_on_artifacts(const struct nm_error *e, void *arg)
+{
+    struct download *d = arg;
+
+    d->artifacts = NULL;
+    download_finish(d, e);
+}
+
+static bool group_enforces_disk(const struct nm_task_group *g)
+{
+    return g->ephemeral_disk && g->ephemeral_disk->enforce;
+}
+
+static void download_start_artifacts(struct download *d,
+                                     const struct allocrun *predecessor)
+{
+    struct allocrun *a = d->t->a;
+
+    /* The files must not fill the disk of a running task, and cannot be moved to another
+     * file system. */
+    if (!d->t->task->artifacts.n || group_enforces_disk(a->tg) ||
+        group_enforces_disk(predecessor->tg))
+        return;
+    a->prefetch->running++;
+    d->artifacts = artifacts_prefetch(d->t, predecessor->id, download_on_artifacts, d);
+}
+
+static void download_start_image(struct download *d)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     struct taskrun *t = d->t;
@@ -54,18 +100,23 @@ static void prefetch_start_download(struct download *d)
     }
     d->handle = driver_task_new(t->plugin, &o, &ev);
     t->a->prefetch->running++;
-    driver_task_prefetch(d->handle, prefetch_on_downloaded, d);
+    driver_task_prefetch(d->handle, download_on_image, d);
 }
 
 void alloc_prefetch_start(struct allocrun *a, const struct allocrun *predecessor)
 {
-    if (!a->tg->update || !a->tg->update->prefetch || a->ending || predecessor->ending ||
+    if (!nm_group_prefetches(a->tg) || a->prefetch || a->ending || predecessor->ending ||
         predecessor->phase != ALLOC_RUNNING)
+        return;
+    /* By default only an update waits, and not the stop that an operator requests. */
+    if (!a->tg->update->prefetch &&
+        a->alloc->job->version == predecessor->alloc->job->version)
         return;
     a->prefetch = nm_alloc(sizeof *a->prefetch + a->tasks_n * sizeof *a->prefetch->v);
     for (size_t i = 0; i < a->tasks_n; i++) {
         a->prefetch->v[i].t = a->tasks[i];
-        prefetch_start_download(&a->prefetch->v[i]);
+        download_start_image(&a->prefetch->v[i]);
+        download_start_artifacts(&a->prefetch->v[i], predecessor);
     }
     if (!a->prefetch->running)
         free(nm_take(&a->prefetch));
@@ -77,9 +128,12 @@ void alloc_prefetch_cancel(struct allocrun *a)
 
     if (!a->prefetch)
         return;
-    for (size_t i = 0; i < a->tasks_n; i++)
+    for (size_t i = 0; i < a->tasks_n; i++) {
         if (a->prefetch->v[i].handle)
             driver_task_free(a->prefetch->v[i].handle);
+        if (a->prefetch->v[i].artifacts)
+            artifacts_abandon(a->prefetch->v[i].artifacts);
+    }
     free(nm_take(&a->prefetch));
     predecessor = client_alloc(a->c, a->alloc->previous_allocation);
     if (predecessor && !a->detached)

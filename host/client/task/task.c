@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Creates, saves and restores a task, and passes events to its state machine. The states
  * are in task_states.tbl.h, the actions in task_run.c. */
+#include "client/task/hooks/hooks.h"
 #include "client/task/log_sinks.h"
 #include "client/template/secret_store.h"
 #include "client/task/task_run.h"
@@ -69,6 +70,7 @@ void taskrun_free(struct taskrun *t)
         return;
     env_timer_cancel(t->a->c->env, &t->timer);
     task_logs_stop(t);
+    hook_artifacts_stop(t); /* a prefetch can end after its task */
     for (size_t i = 0; i < t->events_n; i++)
         nm_unref(t->events[i]);
     if (t->handle)
@@ -83,6 +85,7 @@ void taskrun_free(struct taskrun *t)
     free(t->exit_error);
     free(t->result);
     free(t->templates_known);
+    free(t->changes.digests);
     nm_arena_free(t->certificates_arena);
     store_memory_free(t);
     free(t);
@@ -180,7 +183,7 @@ static const struct {
     F("Restarting", restarting),
     F("RestartCounts", restart_counts),
     F("Pausing", pausing),
-    F("WantsRollout", wants_rollout),
+    F("WantsRollout", changes.wants_rollout),
 #undef F
 };
 
@@ -243,6 +246,8 @@ void taskrun_save(struct taskrun *t)
     task_save_int(a, m, "Count", t->tracker.count);
     task_save_int(a, m, "WaitUntil", t->wait_until_ns);
     nm_value_put(a, m, "Told", nm_value_str(a, nm_s(t->templates_known)));
+    if (!nm_empty(t->changes.digests))
+        nm_value_put(a, m, "Digests", nm_value_str(a, t->changes.digests));
     if (t->certificates)
         nm_value_put(a, m, "Certificates", t->certificates);
     task_save_end(t, a, m);
@@ -341,6 +346,7 @@ void taskrun_restore(struct taskrun *t)
     t->tracker.count = nm_value_get_int(m, "Count", 0);
     t->wait_until_ns = nm_value_get_int(m, "WaitUntil", 0);
     t->templates_known = nm_strdup(nm_value_get_str(m, "Told", ""));
+    t->changes.digests = nm_strdup(nm_value_get_str(m, "Digests", ""));
     if (nm_value_get(m, "Certificates")) {
         t->certificates_arena = nm_arena_new();
         t->certificates =

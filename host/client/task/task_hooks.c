@@ -30,6 +30,7 @@ static void (*const stops[HOOKS_N])(struct taskrun *t) = {
     [HOOK_consul] = hook_consul_stop,
     [HOOK_vault] = hook_vault_stop, /* before the hooks that use its token */
     [HOOK_artifacts] = hook_artifacts_stop,
+    [HOOK_secrets] = hook_secrets_stop,
     [HOOK_template] = hook_template_stop,
     [HOOK_services] = hook_services_stop,
     [HOOK_certificates] = hook_certificates_stop,
@@ -112,6 +113,9 @@ void task_hooks_started(struct taskrun *t)
 
 void task_hooks_running(struct taskrun *t)
 {
+    hook_artifacts_running(t);
+    hook_secrets_running(t);
+    task_rollout_send(t);
     hook_template_running(t);
     hook_services_running(t);
     hook_mesh_running(t);
@@ -129,4 +133,5 @@ void task_hooks_stop(struct taskrun *t)
     for (size_t i = 0; i < HOOKS_N; i++)
         if (stops[i])
             stops[i](t);
+    task_rollout_stop(t);
 }

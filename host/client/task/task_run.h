@@ -61,6 +61,24 @@ void task_hooks_started(struct taskrun *t);   /* before task_hooks_running */
 void task_hooks_running(struct taskrun *t);
 void task_hooks_prekill(struct taskrun *t);
 void task_hooks_stop(struct taskrun *t);
+/* Requests a rollout. `kind` names the block in the task event, such as "Secret".
+ * is_restored: the data is again that with which the task has started. (task_rollout.c)
+ */
+void task_rollout_request(struct taskrun *t, const char *kind, bool is_restored);
+/* Sends the request if the task needs one, also for an earlier run of the agent. */
+void task_rollout_send(struct taskrun *t);
+void task_rollout_stop(struct taskrun *t);
+/* Digests of watched data, by the position of its block. taskrun_save() stores them. */
+#define TASK_DIGEST_LEN 16 /* hex digits; further ones are ignored */
+enum task_digest {
+    DIGEST_ARTIFACT = 'a',       /* the download that was placed or reported last */
+    DIGEST_SECRET_STARTED = 's', /* the values with which the task has started */
+    DIGEST_SECRET_SEEN = 'r',    /* the values that were read last */
+};
+bool task_digest_equals(const struct taskrun *t, enum task_digest kind, uint32_t index,
+                        const char *hex);
+void task_digest_set(struct taskrun *t, enum task_digest kind, uint32_t index,
+                     const char *hex);
 /* Fills in the options for the driver, in arena `a`. (task_options.c) */
 int task_driver_options(struct taskrun *t, struct nm_arena *a,
                         struct driver_task_options *ret, struct nm_error *reterr);

@@ -43,8 +43,6 @@ struct templates {
     struct nm_timer missing_event; /* delays the event about missing data */
     /* digest of the data that the current rendering has read */
     struct nm_digest_ctx *inputs;
-    struct rpc_pending *rollout_call; /* the request for a rollout, or NULL */
-    struct nm_timer rollout_retry;
     struct nm_error err;
 };
 
@@ -74,14 +72,8 @@ void template_mark_known(struct taskrun *t); /* the program has read the current
 void template_mark_handled(struct templates *s, const struct template_file *f);
 
 /* Returns true if changes of the file replace the allocation, and the task has already
- * started with it. (template_rollout.c) */
+ * started with it. A change of the data of such a file is not written. */
 bool template_is_pinned(const struct templates *s, const struct template_file *f);
-/* Requests a rollout if the last rendering of a pinned file differs from the one before.
- */
-void template_rollout_check(struct templates *s, const struct template_file *f);
-/* Sends the request if the task needs one, also for an earlier run of the agent. */
-void template_rollout_send(struct templates *s);
-void template_rollout_stop(struct templates *s);
 
 /* Returns the mounts of the task, and those for templates that are written outside the
  * task's own folders. (template_mounts.c) */

@@ -51,6 +51,11 @@ bool template_has_changed(const struct templates *s, const struct template_file 
                   2 * TEMPLATE_MARK) != 0;
 }
 
+bool template_is_pinned(const struct templates *s, const struct template_file *f)
+{
+    return nm_streq(f->spec->change_mode, "rollout") && !nm_empty(s->t->templates_known);
+}
+
 void template_mark_handled(struct templates *s, const struct template_file *f)
 {
     char *at = s->t->templates_known + (size_t)(f - s->files) * MARK;

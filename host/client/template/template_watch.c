@@ -91,7 +91,6 @@ void template_free(struct templates *s)
     if (t->hook_data[HOOK_template] == s)
         t->hook_data[HOOK_template] = NULL;
     template_watch_stop(s);
-    template_rollout_stop(s);
     env_timer_cancel(t->a->c->env, &s->quiet);
     env_timer_cancel(t->a->c->env, &s->splay);
     nm_map_free(s->deps);

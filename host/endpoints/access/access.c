@@ -274,6 +274,17 @@ struct srv_who srv_resolve_node(struct server *s, const char *token, struct nm_a
     return caller;
 }
 
+const struct nm_alloc *srv_alloc_by_token(struct server *s, const char *token,
+                                          struct nm_arena *a)
+{
+    struct srv_who caller = { 0 };
+
+    if (nm_empty(token) || nm_is_uuid(token) ||
+        who_resolve_jwt(s, token, a, &caller, NM_UNREAD) < 0)
+        return NULL;
+    return caller.alloc;
+}
+
 int srv_resolve_token(struct server *s, const char *token, struct nm_arena *a,
                       struct srv_who *ret, struct nm_error *e)
 {

@@ -115,6 +115,19 @@ static size_t root_key_count_secrets(struct server *s, const char *key_id)
     return n;
 }
 
+/* Returns true if the key encrypts an earlier value that auto_revert can restore. */
+static bool root_key_encrypts_kept_value(struct server *s, const char *key_id)
+{
+    struct store_iter it =
+        store_scan(server_store(s), STORE_BY_KEPT_VARIABLES, 0, NULL, NULL, NULL);
+    const struct nm_kept_variable *k;
+
+    while ((k = store_next(&it)) != NULL)
+        if (nm_streq(k->key_id, key_id))
+            return true;
+    return false;
+}
+
 /* Returns whether a running allocation or a node has an identity signed with this key, or
  * a variable is encrypted with it. */
 static bool root_key_is_used(struct server *s, const char *key_id)
@@ -131,7 +144,8 @@ static bool root_key_is_used(struct server *s, const char *key_id)
     while ((n = store_next(&it)) != NULL)
         if (nm_streq(n->identity_signing_key_id, key_id))
             return true;
-    return root_key_count_secrets(s, key_id) > 0;
+    return root_key_count_secrets(s, key_id) > 0 ||
+           root_key_encrypts_kept_value(s, key_id);
 }
 
 /* Encrypts the variables of a rekeying key with the active one. When none is left, sets
@@ -342,7 +356,8 @@ static void keyring_delete(struct srv_call *c)
         srv_fail_http(c, 0, "active root key cannot be deleted - call rotate first");
         return;
     }
-    if (!in->force && root_key_count_secrets(c->s, key->key_id)) {
+    if (!in->force && (root_key_count_secrets(c->s, key->key_id) ||
+                       root_key_encrypts_kept_value(c->s, key->key_id))) {
         srv_fail_http(c, 0, "root key in use, cannot delete");
         return;
     }

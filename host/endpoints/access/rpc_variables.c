@@ -215,6 +215,45 @@ static void variable_list(struct srv_call *c)
     srv_read(c, &r->meta, variable_watch_list, variable_run_list);
 }
 
+/* Returns the value that replaces `v` for the caller, or NULL. */
+static const struct nm_kept_variable *
+variable_find_substitute(struct srv_call *c, const struct nm_variable_encrypted *v)
+{
+    struct store_iter it =
+        store_scan(srv_store(c), STORE_BY_KEPT_VARIABLES, 2, v->namespace, v->path, NULL);
+    const struct nm_alloc *a = c->caller.alloc;
+    const struct nm_kept_variable *k;
+
+    do
+        k = store_next(&it);
+    while (k && k->rejected_time != v->modify_time);
+    if (!k)
+        return NULL;
+    if (!a) /* without access control, the token has not been read yet */
+        a = srv_alloc_by_token(c->s, c->q->auth_token, c->a);
+    return a && nm_streq(a->namespace, v->namespace)
+               ? store_variable_substitute(srv_store(c), v, a->job_id)
+               : NULL;
+}
+
+/* Returns the variable as the caller sees it. A task whose job has reverted the rollout
+ * of the current value gets the previous one (kept_variables.c). */
+static const struct nm_variable_encrypted *
+variable_for_caller(struct srv_call *c, const struct nm_variable_encrypted *v)
+{
+    const struct nm_kept_variable *kept = variable_find_substitute(c, v);
+    struct nm_variable_encrypted *earlier;
+
+    if (!kept)
+        return v;
+    earlier = NM_COPY(c->a, nm_variable_encrypted, v);
+    earlier->data = kept->data;
+    earlier->key_id = kept->key_id;
+    earlier->modify_time = kept->modify_time;
+    srv_set_index(c, NM_MAX(v->modify_index, kept->rejected_index));
+    return earlier;
+}
+
 static int variable_run_read(struct srv_call *c, struct nm_error *e)
 {
     const struct nm_variables_read_request *in = c->req;
@@ -228,7 +267,7 @@ static int variable_run_read(struct srv_call *c, struct nm_error *e)
         return 0;
     }
     srv_set_index(c, v->modify_index);
-    r->data = variable_decrypt(c, v, e);
+    r->data = variable_decrypt(c, variable_for_caller(c, v), e);
     return r->data ? 0 : e->code;
 }
 
@@ -237,6 +276,7 @@ static void variable_watch_read(struct srv_call *c, struct store_watch *w)
     const struct nm_variables_read_request *in = c->req;
 
     store_watch_key(w, STORE_BY_VARIABLES, srv_ns(c), in->path);
+    store_watch_key(w, STORE_BY_KEPT_VARIABLES, srv_ns(c), in->path);
 }
 
 static void variable_read(struct srv_call *c)

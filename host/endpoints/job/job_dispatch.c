@@ -83,17 +83,15 @@ static int dispatch_validate(struct srv_call *c, const struct nm_job *parent,
 static const struct nm_job *dispatch_find_earlier(struct srv_call *c,
                                                   const struct nm_job *parent)
 {
-    struct store_iter it = store_jobs_by_parent(srv_store(c), parent->id);
     const struct nm_job *j;
+    struct store_iter it;
 
     if (nm_empty(c->w->idempotency_token))
         return NULL;
-    while ((j = store_next(&it)) != NULL) {
-        if (nm_streq(j->namespace, parent->namespace) &&
-            nm_streq(j->dispatch_idempotency_token, c->w->idempotency_token))
-            return j;
-    }
-    return NULL;
+    it = store_scan(srv_store(c), STORE_JOBS_BY_TOKEN, 2, c->w->idempotency_token,
+                    parent->namespace, parent->id);
+    j = store_next(&it); /* the ID of the parent is matched as a prefix */
+    return j && nm_streq(j->parent_id, parent->id) ? j : NULL;
 }
 
 static char *dispatch_make_job_id(struct srv_call *c, const struct nm_job *parent)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Method Alloc.RollOutTemplates: a node reports that the data of a template with
- * change_mode "rollout" has changed.
+/* Method Alloc.RollOutTemplates: a node reports that the data of a template, a secret or
+ * an artifact with change_mode "rollout" has changed.
  *
  * The method registers a new version of the job, in which only template_version of the
  * group differs. That is a destructive update, so an ordinary deployment replaces the
@@ -29,18 +29,6 @@ void job_keep_template_versions(struct nm_job *j, const struct nm_job *old)
     nm_places_done(&rolled_out);
 }
 
-static bool group_rolls_out_templates(const struct nm_task_group *g)
-{
-    for (uint32_t i = 0; i < g->tasks.n; i++) {
-        const nm_list *templates = &NM_AT(nm_task, g->tasks, i)->templates;
-
-        for (uint32_t k = 0; k < templates->n; k++)
-            if (nm_streq(NM_AT(nm_template, *templates, k)->change_mode, "rollout"))
-                return true;
-    }
-    return false;
-}
-
 /* Returns false if the allocation has ended, or if a deployment will replace it anyway. A
  * deployment with unhealthy allocations may never get that far. */
 static bool alloc_needs_rollout(struct srv_call *c, const struct nm_alloc *a,
@@ -52,10 +40,11 @@ static bool alloc_needs_rollout(struct srv_call *c, const struct nm_alloc *a,
     const struct nm_deployment *d;
 
     if (!own || !now || j->stop || sched_alloc_terminal(a) ||
-        a->job->create_index != j->create_index || !group_rolls_out_templates(now))
+        a->job->create_index != j->create_index || !nm_group_rolls_out(now))
         return false;
+    /* After a revert, the allocations that were not replaced see their own data again. */
     if (own->template_version == now->template_version)
-        return true;
+        return !((const struct nm_template_rollout_request *)c->req)->restored;
     d = store_latest_deployment(srv_store(c), j->namespace, j->id);
     if (!d || d->job_version != j->version)
         return false; /* the scheduler has not created the deployment yet */

@@ -263,6 +263,8 @@ static bool json_includes_member(const struct nomad_schema *s, const void *obj,
 
     if (format == NM_JSON_FULL)
         return true;
+    if (format == NM_JSON_CLIENT && flags & NM_C_ADDED && flags & NM_C_PTR)
+        return nm_has_bit(obj, i);
     if (format == NM_JSON_CLIENT)
         return !(flags & NM_C_UNSEEN) && !(flags & (NM_C_GIVEN | NM_C_ADDED) &&
                                            nm_is_zero(f, NM_CAT_OFFSET(obj, f)));

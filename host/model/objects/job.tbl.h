@@ -43,7 +43,7 @@ F(nm_update_strategy, DURATION, progress_deadline, "ProgressDeadline", "progress
 F(nm_update_strategy, BOOL, auto_revert, "AutoRevert", "auto_revert", 0, "return to the last stable version when the deployment fails")
 F(nm_update_strategy, BOOL, auto_promote, "AutoPromote", "auto_promote", 0, "promote the deployment when all canaries are healthy")
 F(nm_update_strategy, INT, canary, "Canary", "canary", 0, "number of new allocations that run beside the old ones until the promotion; for system jobs: percentage of the nodes")
-F(nm_update_strategy, BOOL, prefetch, "Prefetch", "prefetch", ADDED, "pull the images of a new allocation before the old one stops; Nomad does not have this field")
+F(nm_update_strategy, BOOL, prefetch, "Prefetch", "prefetch", ADDED | PTR, "download the images and artifacts of a new allocation before the old one stops; default: true; Nomad does not have this field")
 END(nm_update_strategy)
 
 OBJECT(nm_migrate_strategy, "MigrateStrategy", 0)
@@ -425,6 +425,7 @@ F(nm_secret, STRING, provider, "Provider", "provider", CV, "nomad, vault, or the
 F(nm_secret, STRING, path, "Path", "path", CV, "path of the secret in the store")
 F(nm_secret, ANY, config, "Config", "config", KEYS, "settings of the providers nomad and vault")
 F(nm_secret, MAP, env, "Env", "env", 0, "environment variables for the plugin")
+F(nm_secret, STRING, change_mode, "ChangeMode", "change_mode", ADDED, "action when the secret changes: noop (default), or rollout (replace the allocations as the update block says); Nomad does not have this field")
 END(nm_secret)
 
 OBJECT(nm_consul, "Consul", 0)
@@ -484,7 +485,10 @@ F(nm_task_artifact, STRING, getter_mode, "GetterMode", "mode", 0, "kind of downl
 F(nm_task_artifact, BOOL, getter_insecure, "GetterInsecure", "insecure", 0, "accept any TLS certificate")
 F(nm_task_artifact, STRING, relative_dest, "RelativeDest", "destination", 0, "path for the download; default: local/ and, for a file, its name")
 F(nm_task_artifact, BOOL, chown, "Chown", "chown", CV, "make the user of the task the owner of the files")
-F(nm_task_artifact, STRING, refresh, "Refresh", "refresh", ADDED, "restart: download the artifact again whenever the task restarts; Nomad does not have this field")
+F(nm_task_artifact, STRING, refresh, "Refresh", "refresh", ADDED, "when the artifact is downloaded again: restart (whenever the task restarts) or change (when its source has changed); Nomad does not have this field")
+F(nm_task_artifact, DURATION, refresh_interval, "RefreshInterval", "refresh_interval", ADDED, "time between two checks of the source for a change; default: 5m; Nomad does not have this field")
+F(nm_task_artifact, STRING, change_mode, "ChangeMode", "change_mode", ADDED, "action when the source has changed: restart (default), signal, noop or rollout; Nomad does not have this field")
+F(nm_task_artifact, STRING, change_signal, "ChangeSignal", "change_signal", ADDED, "signal for the change_mode signal; Nomad does not have this field")
 END(nm_task_artifact)
 
 OBJECT(nm_task_csi_plugin_config, "TaskCSIPluginConfig", 0)

@@ -33,3 +33,16 @@ F(nm_variable_metadata, INT, create_time, "CreateTime", NULL, 0, "")
 F(nm_variable_metadata, UINT, modify_index, "ModifyIndex", NULL, 0, "")
 F(nm_variable_metadata, INT, modify_time, "ModifyTime", NULL, 0, "")
 END(nm_variable_metadata)
+
+/* The value of a variable with which a job was stable last (kept_variables.c). A value
+ * is identified by its ModifyTime, which a new key or a lock does not change. */
+OBJECT(nm_kept_variable, "KeptVariable", 0)
+F(nm_kept_variable, STRING, namespace, "Namespace", NULL, 0, "")
+F(nm_kept_variable, STRING, path, "Path", NULL, 0, "")
+F(nm_kept_variable, STRING, job_id, "JobID", NULL, 0, "")
+F(nm_kept_variable, BYTES, data, "Data", NULL, 0, "encrypted, as in the variable")
+F(nm_kept_variable, STRING, key_id, "KeyID", NULL, 0, "")
+F(nm_kept_variable, INT, modify_time, "ModifyTime", NULL, 0, "of the kept value")
+F(nm_kept_variable, INT, rejected_time, "RejectedTime", NULL, 0, "ModifyTime of the value whose rollout was reverted; 0: none")
+F(nm_kept_variable, UINT, rejected_index, "RejectedIndex", NULL, 0, "index of that revert")
+END(nm_kept_variable)

@@ -65,7 +65,9 @@ nomad_map diff_flat(struct differ *d, const struct nomad_schema *s, const void *
         if (!f->api || nm_row_flags(s, i) & NM_C_CLIENT ||
             filter_excludes(without, f->api))
             continue;
-        if (nm_row_flags(s, i) & NM_C_ADDED && nm_is_zero(f, NM_CAT_OFFSET(obj, f)))
+        if (nm_row_flags(s, i) & NM_C_ADDED &&
+            (nm_row_flags(s, i) & NM_C_PTR ? !nm_has_bit(obj, i)
+                                           : nm_is_zero(f, NM_CAT_OFFSET(obj, f))))
             continue;
         if (!(nm_row_flags(s, i) & NM_C_PTR) || nm_has_bit(obj, i))
             fields_add_field(d, f, NM_CAT_OFFSET(obj, f), &out);

@@ -64,6 +64,10 @@ void group_validate(const struct nm_job *j, const struct nm_task_group *tg,
                     struct faults *f);
 void networks_validate(const struct nm_task_group *tg, struct faults *f);
 void task_validate(const struct scope *in, const struct nm_task *t, struct faults *f);
+/* validate_rollout.c */
+void artifact_refresh_validate(const struct nm_task_artifact *t, struct faults *f);
+void task_rollout_validate(const struct scope *in, const struct nm_task *t,
+                           struct faults *f);
 void resources_validate(const struct nm_resources *r, struct faults *f);
 void workload_identity_validate(const struct nm_workload_identity *w, struct faults *f);
 void template_validate(const struct nm_template *t, struct faults *f);

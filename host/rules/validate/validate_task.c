@@ -201,9 +201,7 @@ void artifact_validate(const struct nm_task_artifact *t, struct faults *f)
                    nm_quoted(f->a, t->getter_mode));
     if (path_escapes(t->relative_dest, TASK_DEPTH))
         faults_add(f, "destination escapes allocation directory");
-    if (!nm_empty(t->refresh) && !nm_streq(t->refresh, "restart"))
-        faults_add(f, "invalid refresh %s; must be \"restart\" or empty",
-                   nm_quoted(f->a, t->refresh));
+    artifact_refresh_validate(t, f);
     if (sum)
         checksum_validate(sum, f);
 }
@@ -543,26 +541,6 @@ static void task_name_validate(const struct nm_task *t, struct faults *f)
         faults_add(f, "Task cannot be named %s", nm_quoted(f->a, t->name));
     if (nm_empty(t->driver))
         faults_add(f, "Missing task driver");
-}
-
-/* Checks that a deployment can roll out the changes of the task's templates. */
-static void task_rollout_validate(const struct scope *in, const struct nm_task *t,
-                                  struct faults *f)
-{
-    for (uint32_t i = 0; i < t->templates.n; i++) {
-        if (!nm_streq(NM_AT(nm_template, t->templates, i)->change_mode, "rollout"))
-            continue;
-        if (!in->tg->update || in->tg->update->max_parallel < 1)
-            faults_add(f,
-                       "Template %u: change_mode \"rollout\" needs a service or system "
-                       "job whose update block has a max_parallel of at least 1",
-                       i + 1);
-        else if (in->j->multiregion)
-            faults_add(f,
-                       "Template %u: change_mode \"rollout\" is not supported in "
-                       "multiregion jobs; use \"restart\" with a splay",
-                       i + 1);
-    }
 }
 
 void task_validate(const struct scope *in, const struct nm_task *t, struct faults *f)

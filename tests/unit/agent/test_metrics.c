@@ -197,10 +197,29 @@ static void number_of_summary_gauges_is_limited(void **state)
     store_free(st);
 }
 
+static void summaries_of_children_are_skipped(void **state)
+{
+    static const char *const ids[] = { "a.b",   "a.b/dispatch-1", "a.b/dispatch-2",
+                                       "a.b/e", "a.b/periodic-1", "c" };
+    struct store *st = store_new();
+    size_t gauges = 0;
+    struct nm_env counting = {
+        .now = clock_now, .mono = clock_now, .measure = gauge_count, .ctx = &gauges
+    };
+
+    (void)state;
+    for (size_t i = 0; i < NM_COUNT(ids); i++)
+        summary_add(st, ids[i], 1);
+    assert_true(summaries_measure(&counting, store_summaries(st, NULL, NULL), true));
+    assert_int_equal(gauges, 3 * 7);
+    store_free(st);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(complete_interval_is_returned),
+        cmocka_unit_test(summaries_of_children_are_skipped),
         cmocka_unit_test(longest_prefix_filter_wins),
         cmocka_unit_test(exporters_get_sums_since_the_start),
         cmocka_unit_test(process_metrics_are_for_prometheus_only),

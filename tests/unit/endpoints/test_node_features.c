@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Tests the servers' part of features that nodes carry out: recovery of system jobs,
- * retained disks, and rollouts of templates. */
+ * retained disks, prefetching, and rollouts of templates with their revert. */
 #include "world.h"
 
 #define ROLLOUT                                                                          \
     "\"Templates\":[{\"DestPath\":\"local/a\",\"EmbeddedTmpl\":\"a\","                   \
     "\"ChangeMode\":\"rollout\"}],"
+#define ARTIFACT(members) "\"Artifacts\":[{\"GetterSource\":\"a\"," members "}],"
+#define WATCHED(members) ARTIFACT("\"Refresh\":\"change\"," members)
 #define RETAIN "\"EphemeralDisk\":{\"Sticky\":true,\"Retain\":600000000000},"
 
 /* Returns the job "j". `group` and `task` are further members, each with a comma. */
@@ -145,6 +147,101 @@ static void reports_of_one_change_create_one_version(void **state)
     call_fails(w, RPC_alloc_roll_out_templates, foreign, 403, "Permission denied");
 }
 
+static void variable_put(struct world *w, const char *op, const char *value)
+{
+    struct nm_variables_apply_request *req = REQ(w, nm_variables_apply_request);
+
+    world_advance(w, NM_SECOND);
+    req->op = op;
+    req->var = NM_NEW(nm_arena_of(req), nm_variable_decrypted);
+    req->var->path = "nomad/jobs/j";
+    nm_map_set(nm_arena_of(req), &req->var->items, "k", value);
+    CALL(w, nm_variables_apply_response, RPC_variables_apply, req);
+}
+
+/* Reads the variable as a task of this allocation, or as a user if `name` is NULL. */
+static const char *variable_get(struct world *w, const char *name)
+{
+    struct nm_variables_read_request *req = REQ(w, nm_variables_read_request);
+    struct nm_allocs_get_request *get = REQ(w, nm_allocs_get_request);
+    const struct nm_alloc *a;
+
+    req->path = "nomad/jobs/j";
+    if (name) {
+        nm_strings_push(nm_arena_of(get), &get->alloc_ids,
+                        alloc_find_running(w, name)->id);
+        get->opt.auth_token = w->toy[0].secret;
+        a = CALL(w, nm_allocs_get_response, RPC_alloc_get_allocs, get)->allocs.v[0];
+        req->opt.auth_token = nm_map_value(&a->signed_identities, "t");
+    }
+    return nm_map_value(
+        &CALL(w, nm_variables_read_response, RPC_variables_read, req)->data->items, "k");
+}
+
+static void revert_restores_the_values_for_the_job_only(void **state)
+{
+    struct world *w = *state;
+    struct nm_deployment_fail_request *fail = REQ(w, nm_deployment_fail_request);
+    struct nm_template_rollout_request *restored;
+
+    toy_new(w);
+    variable_put(w, "set", "good");
+    job_submit(w, job_with(w, "service", "\"Count\":2,\"Update\":{\"AutoRevert\":true},",
+                           ROLLOUT));
+    world_advance(w, 5 * NM_SECOND);
+    variable_put(w, "set", "bad");
+    assert_string_equal(variable_get(w, "j.g[0]"), "bad");
+    w->behavior = TOY_SILENT;
+    assert_int_equal(rollout_report(w, "j.g[0]"), 1);
+    world_advance(w, 2 * NM_SECOND);
+    fail->deployment_id =
+        nm_arena_str(nm_arena_of(fail), job_latest_deployment(w, "j")->id);
+    CALL(w, nm_deployment_update_response, RPC_deployment_fail, fail);
+    w->behavior = TOY_HEALTHY;
+    world_advance(w, 10 * NM_SECOND);
+    assert_int_equal(job_count_running(w, "j", 2), 2);
+    assert_string_equal(variable_get(w, "j.g[0]"), "good");
+    assert_string_equal(variable_get(w, NULL), "bad");
+
+    restored = rollout_request(w, "j.g[1]");
+    restored->restored = true;
+    CALL(w, nm_generic_response, RPC_alloc_roll_out_templates, restored);
+    assert_int_equal(store_job(w->s->store, "default", "j")->version, 2);
+    variable_put(w, "set", "bad"); /* another attempt */
+    assert_string_equal(variable_get(w, "j.g[0]"), "bad");
+    variable_put(w, "delete", "");
+    assert_int_equal(store_count(w->s->store, STORE_KEPT_VARIABLES), 0);
+}
+
+static void update_with_downloads_keeps_its_node(void **state)
+{
+    struct world *w = *state;
+    const char *node;
+
+    for (int i = 0; i < 2; i++) {
+        struct nm_node *n =
+            NM_COPY(NULL, nm_node, store_node(w->s->store, toy_new(w)->id));
+        struct nm_node_register_request *req = REQ(w, nm_node_register_request);
+
+        nm_map_set(nm_arena_of(n), &n->attributes, "nomad.revision", NM_VERSION);
+        req->node = world_keep(w, n);
+        req->opt.auth_token = w->toy[i].secret;
+        CALL(w, nm_node_update_response, RPC_node_register, req);
+        if (i == 0)
+            job_submit(w, job_with(w, "service", "", "\"Config\":{\"image\":\"1\"},"));
+        world_advance(w, 5 * NM_SECOND);
+    }
+    node = w->toy[0].id;
+    job_submit(w, job_with(w, "service", "", "\"Config\":{\"image\":\"2\"},"));
+    world_advance(w, 5 * NM_SECOND);
+    assert_string_equal(alloc_find_running(w, "j.g[0]")->node_id, node);
+    assert_int_equal(alloc_find_running(w, "j.g[0]")->metrics->score_meta_data.n, 1);
+    job_submit(w, job_with(w, "service", "\"Update\":{\"Prefetch\":false},",
+                           "\"Config\":{\"image\":\"3\"},"));
+    world_advance(w, 5 * NM_SECOND);
+    assert_int_equal(alloc_find_running(w, "j.g[0]")->metrics->score_meta_data.n, 2);
+}
+
 static void job_without_rollout_gets_no_version(void **state)
 {
     struct world *w = *state;
@@ -167,6 +264,14 @@ static void invalid_settings_are_rejected(void **state)
         { "service", "\"Update\":{\"MaxParallel\":0},", ROLLOUT, "max_parallel of" },
         { "service", "", "\"Artifacts\":[{\"GetterSource\":\"a\",\"Refresh\":\"5m\"}],",
           "invalid refresh \"5m\"" },
+        { "service", "", ARTIFACT("\"ChangeMode\":\"noop\""), "have no effect" },
+        { "service", "", WATCHED("\"RefreshInterval\":1"), "at least 1s" },
+        { "service", "", WATCHED("\"ChangeMode\":\"signal\""), "need each other" },
+        { "batch", "", WATCHED("\"ChangeMode\":\"rollout\""), "Artifact 1: change_mode" },
+        { "service", "",
+          "\"Secrets\":[{\"Name\":\"s\",\"Provider\":\"nomad\",\"Path\":\"p\","
+          "\"ChangeMode\":\"restart\"}],",
+          "use noop or rollout" },
     };
     struct world *w = *state;
 
@@ -186,6 +291,8 @@ int main(void)
         WORLD_TEST(system_job_is_retried_with_growing_delay),
         WORLD_TEST(retained_disk_has_a_successor_until_it_expires),
         WORLD_TEST(reports_of_one_change_create_one_version),
+        WORLD_TEST(revert_restores_the_values_for_the_job_only),
+        WORLD_TEST(update_with_downloads_keeps_its_node),
         WORLD_TEST(job_without_rollout_gets_no_version),
         WORLD_TEST(invalid_settings_are_rejected),
     };

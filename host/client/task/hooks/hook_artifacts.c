@@ -9,7 +9,8 @@
  *   5. Change its owner.
  *
  * The first failure cancels the others. When the task restarts, only artifacts with
- * refresh = "restart" are downloaded again.
+ * refresh = "restart" are downloaded again. Steps 1 to 3 can also run in advance
+ * (artifact_stage.h).
  *
  * [I1] The agent never opens a file that a task could have created: the separate folder
  * is outside the tasks' folders, and only the launcher moves files out of it. */
@@ -18,7 +19,7 @@
 #include <unistd.h>
 
 #include "client/task/hooks/artifact.h"
-#include "client/task/hooks/hooks.h"
+#include "client/task/hooks/artifact_stage.h"
 
 #define UNPACK_TIMEOUT (30 * NM_MINUTE)
 #define IDLE_TIMEOUT (2 * NM_MINUTE)
@@ -26,12 +27,24 @@
 #define PARALLEL_MAX 3
 #define SUMS_BYTES_MAX (1 << 20)
 
+enum purpose {
+    FOR_START,    /* the hook: all steps, or steps 4 and 5 for a staged download */
+    FOR_PREFETCH, /* steps 1 to 3 */
+    FOR_CHECK,    /* steps 1 to 3; an unchanged download is removed */
+    FOR_REPLACE,  /* steps 4 and 5 */
+};
+
 struct artifact;
 struct artifacts {
     struct taskrun *t;
+    enum purpose purpose;
+    const char *alloc_id; /* the allocation that contains the separate folders */
+    artifacts_cb *cb;     /* NULL for the hook, and after artifacts_abandon() */
+    void *arg;
     struct nm_arena *arena;
     const struct tenv *env;
-    nm_list specs; /* a copy, because the job may be updated meanwhile */
+    /* copies, because the job may be updated meanwhile; NULL: a skipped artifact */
+    nm_list specs;
     uint32_t next; /* index of the next artifact in specs */
     struct artifact *running[PARALLEL_MAX];
     size_t running_n;
@@ -44,6 +57,9 @@ struct artifact {
     struct nm_arena *arena;
     const struct tenv *env;
     const struct nm_task_artifact *spec;
+    uint32_t index;                   /* of the artifact in the task */
+    const char *request;              /* source and headers after interpolation */
+    char digest[TASK_DIGEST_LEN + 1]; /* only for refresh = "change" */
     struct artifact_source src;
     const char *folder;      /* the separate folder; relative to alloc_dir */
     const char *file, *sums; /* the fetched file and the list of checksums; absolute */
@@ -74,9 +90,13 @@ static void artifacts_finish(struct artifacts *all)
     struct taskrun *t = all->t;
     struct nm_error err = all->err;
 
-    t->hook_data[HOOK_artifacts] = NULL;
+    if (all->purpose == FOR_START) {
+        t->hook_data[HOOK_artifacts] = NULL;
+        taskrun_hook_end(t, err.code ? &err : NULL);
+    } else if (all->cb) {
+        all->cb(err.code ? &err : NULL, all->arg);
+    }
     nm_arena_free(all->arena);
-    taskrun_hook_end(t, err.code ? &err : NULL);
     taskrun_request_end(t);
 }
 
@@ -99,7 +119,7 @@ static void artifacts_cancel_fetches(struct artifacts *all)
             plugin_fetch_cancel(all->running[i]->fetch);
 }
 
-static void artifact_on_removed_after_failure(const struct launcher_answer *r, void *arg)
+static void artifact_on_discarded(const struct launcher_answer *r, void *arg)
 {
     (void)r;
     artifact_finish(arg);
@@ -114,18 +134,19 @@ static void artifact_fail(struct artifact *f, const struct nm_error *e)
     if (!all->err.code) {
         nm_fail(&all->err, e->code, "failed to download artifact \"%s\": %s",
                 f->spec->getter_source, e->what);
-        if (!all->cancelled) {
+        if (!all->cancelled && all->purpose == FOR_START) {
             ev = task_event_new("Failed Artifact Download");
             ev->download_error = nm_arena_str(nm_arena_of(ev), all->err.what);
             task_event_detail(ev, "download_error", all->err.what);
             taskrun_emit(t, ev);
         }
-        t->failure_reported = true;
-        t->start_retry = true; /* its source may be available later */
-        artifacts_cancel_fetches(all);
+        if (all->purpose == FOR_START) {
+            t->failure_reported = true;
+            t->start_retry = true; /* its source may be available later */
+            artifacts_cancel_fetches(all);
+        }
     }
-    launcher_remove(artifact_launcher(f), f->folder, artifact_on_removed_after_failure,
-                    f);
+    launcher_remove(artifact_launcher(f), f->folder, artifact_on_discarded, f);
 }
 
 static void artifact_fail_with_answer(struct artifact *f, const struct launcher_answer *r,
@@ -147,6 +168,8 @@ static void artifact_on_removed(const struct launcher_answer *r, void *arg)
         artifact_fail_with_answer(f, r, "cannot remove temporary files");
         return;
     }
+    if (*f->digest)
+        task_digest_set(f->t, DIGEST_ARTIFACT, f->index, f->digest);
     artifact_finish(f);
 }
 
@@ -284,19 +307,70 @@ static void artifact_on_dest_created(const struct launcher_answer *r, void *arg)
     launcher_rename(artifact_launcher(f), from, f->dest, artifact_on_moved, f);
 }
 
+/* Returns true if there is nothing to place: in mode "dir", a web server provides only
+ * archives. This is not an error. (go-getter asks for the address of a repository then,
+ * and Nomad follows none.) */
+static bool artifact_has_no_content(const struct artifact *f)
+{
+    return !f->tree && nm_streq(f->spec->getter_mode, "dir") && nm_empty(f->src.archive);
+}
+
 static void artifact_place(struct artifact *f)
 {
-    launcher_mkdir(artifact_launcher(f), artifact_dest_folder(f), 0, NULL,
-                   artifact_on_dest_created, f);
+    if (artifact_has_no_content(f))
+        artifact_on_placed(f);
+    else
+        launcher_mkdir(artifact_launcher(f), artifact_dest_folder(f), 0, NULL,
+                       artifact_on_dest_created, f);
+}
+
+/* ---- staging ----------------------------------------------------------------------- */
+
+static void artifact_discard(struct artifact *f)
+{
+    launcher_remove(artifact_launcher(f), f->folder, artifact_on_discarded, f);
+}
+
+/* Returns true if a check has found the digest of the artifact that the task has. */
+static bool artifact_is_unchanged(const struct artifact *f, const char *digest)
+{
+    return f->all->purpose == FOR_CHECK &&
+           task_digest_equals(f->t, DIGEST_ARTIFACT, f->index, digest);
+}
+
+static void artifact_stage(struct artifact *f)
+{
+    struct artifact_slot *slot;
+
+    if (f->all->cancelled || artifact_is_unchanged(f, f->digest)) {
+        artifact_discard(f);
+        return;
+    }
+    slot = artifact_slot_get(f->t, f->index);
+    nm_arena_free(slot->arena);
+    slot->arena = nm_arena_new();
+    slot->folder = nm_arena_str(slot->arena, f->folder);
+    slot->request = nm_arena_str(slot->arena, f->request);
+    slot->archive = nm_arena_str(slot->arena, f->src.archive);
+    slot->tree = f->tree;
+    memcpy(slot->digest, f->digest, sizeof slot->digest);
+    artifact_finish(f);
 }
 
 /* ---- checksum ---------------------------------------------------------------------- */
 
+static bool artifact_is_watched(const struct artifact *f)
+{
+    return nm_streq(f->spec->refresh, "change");
+}
+
 static void artifact_verify_checksum(void *arg)
 {
     struct artifact *f = arg;
-    struct nm_digest_ctx *d =
-        f->src.digest >= 0 ? nm_digest_new((enum nm_digest)f->src.digest) : NULL;
+    struct nm_digest_ctx *d = f->src.digest >= 0
+                                  ? nm_digest_new((enum nm_digest)f->src.digest)
+                              : artifact_is_watched(f) ? nm_digest_new(NM_SHA256)
+                                                       : NULL;
     int fd = open(f->file, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
     uint8_t buf[65536], sum[64];
     char hex[129];
@@ -312,9 +386,23 @@ static void artifact_verify_checksum(void *arg)
     if (!d)
         return;
     nm_hex(sum, nm_digest_end(d, sum), hex);
-    if (!f->err.code && !nm_streq(hex, f->src.sum))
+    if (artifact_is_watched(f))
+        nm_hex(sum, TASK_DIGEST_LEN / 2, f->digest);
+    if (!f->err.code && f->src.digest >= 0 && !nm_streq(hex, f->src.sum))
         nm_fail(&f->err, NM_EINVALID, "checksums did not match: expected %s, got %s",
                 f->src.sum, hex);
+}
+
+static void artifact_digest_repository(void *arg)
+{
+    struct artifact *f = arg;
+    uint8_t sum[64];
+    int r = artifact_digest_tree(f->file, sum);
+
+    if (r < 0)
+        nm_fail(&f->err, r, "cannot read the downloaded files: %s", strerror(-r));
+    else
+        nm_hex(sum, TASK_DIGEST_LEN / 2, f->digest);
 }
 
 static void artifact_on_verified(void *arg)
@@ -323,16 +411,10 @@ static void artifact_on_verified(void *arg)
 
     if (f->err.code)
         artifact_fail(f, &f->err);
-    else
+    else if (f->all->purpose == FOR_START)
         artifact_place(f);
-}
-
-/* Returns true if there is nothing to place: in mode "dir", a web server provides only
- * archives. This is not an error. (go-getter asks for the address of a repository then,
- * and Nomad follows none.) */
-static bool artifact_has_no_content(const struct artifact *f)
-{
-    return !f->tree && nm_streq(f->spec->getter_mode, "dir") && nm_empty(f->src.archive);
+    else
+        artifact_stage(f);
 }
 
 static void artifact_on_fetched(const struct nm_error *e,
@@ -349,15 +431,12 @@ static void artifact_on_fetched(const struct nm_error *e,
     f->tree = r->tree;
     if (*r->name && nm_empty(f->src.archive)) /* the fetcher knows the file's name */
         f->src.archive = artifact_archive(f->arena, r->name);
-    if (artifact_has_no_content(f)) {
-        artifact_on_placed(f);
+    if ((f->tree || artifact_has_no_content(f)) && !artifact_is_watched(f)) {
+        artifact_on_verified(f);
         return;
     }
-    if (f->tree) {
-        artifact_place(f);
-        return;
-    }
-    f->work = (struct nm_work){ .run = artifact_verify_checksum,
+    f->work = (struct nm_work){ .run = f->tree ? artifact_digest_repository
+                                               : artifact_verify_checksum,
                                 .done = artifact_on_verified,
                                 .arg = f };
     env->work(env, &f->work);
@@ -413,6 +492,8 @@ static void artifact_on_checksums_fetched(const struct nm_error *e,
         artifact_sum_from(text, f->arena, &f->src, &err);
     if (err.code)
         artifact_fail(f, &err);
+    else if (artifact_is_unchanged(f, f->src.sum))
+        artifact_discard(f);
     else
         artifact_fetch(f, f->src.scheme, f->src.url, f->file,
                        NM_MAX(artifact_limits(f)->file_bytes, 0), artifact_on_fetched);
@@ -456,36 +537,113 @@ static int artifact_set_destination(struct artifact *f, struct nm_error *reterr)
     return 0;
 }
 
+static void artifact_set_folder(struct artifact *f, const char *folder)
+{
+    const char *alloc_dir = f->t->a->c->o.alloc_dir;
+
+    f->folder = folder;
+    f->file = nm_arena_printf(f->arena, "%s/%s/file", alloc_dir, folder);
+    f->sums = nm_arena_printf(f->arena, "%s/%s/sums", alloc_dir, folder);
+}
+
+/* Creates the separate folder. The error of its removal does not matter. */
+static void artifact_on_folder_removed(const struct launcher_answer *r, void *arg)
+{
+    _cleanup_free_ char *owner = nm_asprintf("%u:%u", geteuid(), getegid());
+    struct artifact *f = arg;
+
+    (void)r;
+    launcher_mkdir(artifact_launcher(f), f->folder, 0700, owner,
+                   artifact_on_folder_created, f);
+}
+
+/* Starts with an empty folder: an earlier run of the agent may have left files there. */
+static void artifact_download(struct artifact *f)
+{
+    launcher_remove(artifact_launcher(f), f->folder, artifact_on_folder_removed, f);
+}
+
+/* The folder of a predecessor may have been collected since the download. */
+static void artifact_on_staged_moved(const struct launcher_answer *r, void *arg)
+{
+    struct artifact *f = arg;
+
+    if (r->code < 0)
+        artifact_download(f);
+    else
+        artifact_place(f);
+}
+
+/* Continues with a staged download. Returns false if there is none, or if the request has
+ * changed since then, for example because a hook has added a variable. */
+static bool artifact_use_staged(struct artifact *f)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *staged = NULL;
+    struct artifact_slot *slot;
+    const char *folder;
+
+    if (!artifact_is_staged(f->t, f->index))
+        return false;
+    slot = artifact_slot_get(f->t, f->index);
+    staged = nm_take(&slot->arena);
+    if (f->all->purpose == FOR_START && !nm_streq(slot->request, f->request))
+        return false;
+    folder = nm_arena_str(f->arena, slot->folder);
+    f->tree = slot->tree;
+    f->src.archive = nm_arena_str(f->arena, slot->archive);
+    memcpy(f->digest, slot->digest, sizeof f->digest);
+    if (f->all->purpose == FOR_REPLACE)
+        artifact_place(f);
+    else
+        launcher_rename(artifact_launcher(f), folder, f->folder, artifact_on_staged_moved,
+                        f);
+    return true;
+}
+
+static const char *artifact_describe_request(struct artifact *f, const char *source)
+{
+    nomad_map headers = tenv_replace_map(f->env, f->arena, &f->spec->getter_headers);
+
+    for (uint32_t i = 0; i < headers.n; i++)
+        source = nm_arena_printf(f->arena, "%s\n%s", source, headers.v[i]);
+    return source;
+}
+
 static void artifact_start(struct artifact *f)
 {
+    const char *source = tenv_replace(f->env, f->arena, f->spec->getter_source);
+    enum purpose purpose = f->all->purpose;
     struct nm_error e = { 0 };
-    _cleanup_free_ char *owner = nm_asprintf("%u:%u", geteuid(), getegid());
-    struct taskrun *t = f->t;
+    /* A predecessor can have several successors, one after the other. */
+    const char *prefix = purpose == FOR_START      ? "fetch"
+                         : purpose == FOR_PREFETCH ? f->t->a->id
+                                                   : "refresh";
 
-    f->folder = nm_arena_printf(f->arena, "%s/.fetch-%s-%u", t->a->id, t->task->name,
-                                f->all->next);
-    f->file = nm_arena_printf(f->arena, "%s/%s/file", t->a->c->o.alloc_dir, f->folder);
-    f->sums = nm_arena_printf(f->arena, "%s/%s/sums", t->a->c->o.alloc_dir, f->folder);
-    if (artifact_parse(tenv_replace(f->env, f->arena, f->spec->getter_source),
-                       &f->spec->getter_options, f->arena, &f->src, &e) < 0 ||
+    f->request = artifact_describe_request(f, source);
+    artifact_set_folder(f, nm_arena_printf(f->arena, "%s/.%s-%s-%u", f->all->alloc_id,
+                                           prefix, f->t->task->name, f->index + 1));
+    if (artifact_parse(source, &f->spec->getter_options, f->arena, &f->src, &e) < 0 ||
         artifact_set_destination(f, &e) < 0)
         artifact_fail(f, &e);
-    else
-        launcher_mkdir(artifact_launcher(f), f->folder, 0700, owner,
-                       artifact_on_folder_created, f);
+    else if (!artifact_use_staged(f))
+        artifact_download(f);
 }
 
 static void artifacts_start_next(struct artifacts *all)
 {
     while (all->running_n < PARALLEL_MAX && all->next < all->specs.n && !all->cancelled) {
-        struct artifact *f = NM_GET(all->arena, struct artifact);
+        uint32_t index = all->next++;
+        struct artifact *f;
 
+        if (!all->specs.v[index])
+            continue;
+        f = NM_GET(all->arena, struct artifact);
         f->all = all;
         f->t = all->t;
         f->arena = all->arena;
         f->env = all->env;
-        f->spec = NM_AT(nm_task_artifact, all->specs, all->next);
-        all->next++;
+        f->spec = all->specs.v[index];
+        f->index = index;
         all->running[all->running_n++] = f;
         artifact_start(f);
     }
@@ -493,53 +651,119 @@ static void artifacts_start_next(struct artifacts *all)
         artifacts_finish(all);
 }
 
-static bool artifact_is_due(const struct taskrun *t, const struct nm_task_artifact *spec)
+/* Prepares an operation that skips all artifacts. artifacts_finish() frees it. */
+static struct artifacts *artifacts_new(struct taskrun *t, enum purpose purpose,
+                                       artifacts_cb *cb, void *arg)
 {
-    return !(t->hooks_done & (1u << HOOK_artifacts)) || !nm_empty(spec->refresh);
+    struct nm_arena *arena = nm_arena_new();
+    struct artifacts *all = NM_GET(arena, struct artifacts);
+
+    *all = (struct artifacts){ .t = t,
+                               .purpose = purpose,
+                               .alloc_id = t->a->id,
+                               .cb = cb,
+                               .arg = arg,
+                               .arena = arena };
+    all->env = taskrun_env(t, arena);
+    for (uint32_t i = 0; i < t->task->artifacts.n; i++)
+        nm_list_push(arena, &all->specs, NULL);
+    taskrun_request_begin(t);
+    return all;
+}
+
+static void artifacts_include(struct artifacts *all, uint32_t index)
+{
+    all->specs.v[index] =
+        NM_COPY(all->arena, nm_task_artifact, all->t->task->artifacts.v[index]);
+}
+
+/* ---- operations outside the hook --------------------------------------------------- */
+
+struct artifacts *artifacts_prefetch(struct taskrun *t, const char *alloc_id,
+                                     artifacts_cb *cb, void *arg)
+{
+    struct artifacts *all = artifacts_new(t, FOR_PREFETCH, cb, arg);
+
+    assert(all->specs.n); /* otherwise the callback would be called at once */
+    all->alloc_id = nm_arena_str(all->arena, alloc_id);
+    for (uint32_t i = 0; i < all->specs.n; i++)
+        artifacts_include(all, i);
+    artifacts_start_next(all);
+    return all;
+}
+
+static struct artifacts *slot_start_run(struct artifact_slot *slot, enum purpose purpose,
+                                        artifacts_cb *cb, void *arg)
+{
+    struct artifacts *all = artifacts_new(slot->t, purpose, cb, arg);
+
+    artifacts_include(all, slot->index);
+    artifacts_start_next(all);
+    return all;
+}
+
+struct artifacts *artifact_check(struct artifact_slot *slot, artifacts_cb *cb, void *arg)
+{
+    assert(!slot->arena);
+    return slot_start_run(slot, FOR_CHECK, cb, arg);
+}
+
+struct artifacts *artifact_replace(struct artifact_slot *slot, artifacts_cb *cb,
+                                   void *arg)
+{
+    assert(slot->arena);
+    return slot_start_run(slot, FOR_REPLACE, cb, arg);
+}
+
+void artifacts_abandon(struct artifacts *all)
+{
+    all->cb = NULL;
+    artifacts_cancel_fetches(all);
+}
+
+/* ---- hook -------------------------------------------------------------------------- */
+
+static bool artifact_is_due(const struct taskrun *t, uint32_t index)
+{
+    return !(t->hooks_done & (1u << HOOK_artifacts)) || artifact_is_staged(t, index) ||
+           nm_streq(NM_AT(nm_task_artifact, t->task->artifacts, index)->refresh,
+                    "restart");
 }
 
 bool hook_artifacts_are_due(const struct taskrun *t)
 {
     for (uint32_t i = 0; i < t->task->artifacts.n; i++)
-        if (artifact_is_due(t, t->task->artifacts.v[i]))
+        if (artifact_is_due(t, i))
+            return true;
+    return false;
+}
+
+bool hook_artifacts_can_change(const struct taskrun *t)
+{
+    for (uint32_t i = 0; i < t->task->artifacts.n; i++)
+        if (!nm_empty(NM_AT(nm_task_artifact, t->task->artifacts, i)->refresh))
             return true;
     return false;
 }
 
 void hook_artifacts_start(struct taskrun *t)
 {
-    struct nm_arena *arena;
-    struct artifacts *f;
+    struct artifacts *all;
 
     if (t->task->artifacts.n == 0) {
         taskrun_hook_end(t, NULL);
         return;
     }
     taskrun_emit(t, task_event_new("Downloading Artifacts"));
-    arena = nm_arena_new();
-    f = NM_GET(arena, struct artifacts);
-    f->t = t;
-    f->arena = arena;
-    f->env = taskrun_env(t, arena);
-    for (uint32_t i = 0; i < t->task->artifacts.n; i++)
-        if (artifact_is_due(t, t->task->artifacts.v[i]))
-            nm_list_push(arena, &f->specs,
-                         NM_COPY(arena, nm_task_artifact, t->task->artifacts.v[i]));
-    t->hook_data[HOOK_artifacts] = f;
-    taskrun_request_begin(t);
-    artifacts_start_next(f);
+    all = t->hook_data[HOOK_artifacts] = artifacts_new(t, FOR_START, NULL, NULL);
+    for (uint32_t i = 0; i < all->specs.n; i++)
+        if (artifact_is_due(t, i))
+            artifacts_include(all, i);
+    artifacts_start_next(all);
 }
 
 void hook_artifacts_cancel(struct taskrun *t)
 {
-    struct artifacts *f = t->hook_data[HOOK_artifacts];
-
-    if (!f)
-        return;
-    artifacts_cancel_fetches(f);
-}
-
-void hook_artifacts_stop(struct taskrun *t)
-{
-    (void)t; /* canceled fetches end by themselves */
+    if (t->hook_data[HOOK_artifacts])
+        artifacts_cancel_fetches(t->hook_data[HOOK_artifacts]);
 }

@@ -7,7 +7,9 @@
  *   a program   in <common_plugin_dir>/secrets, called with "fetch <path>". It prints
  *               {"result": {"key": "value"}} or {"error": "reason"}.
  *
- * Values are kept in memory only, and fetched again for each start. */
+ * Values are kept in memory only, and fetched again for each start. A block with
+ * change_mode "rollout" is different: the task keeps its values when it restarts, and a
+ * watch reports their changes (task_rollout.c). */
 #include <dirent.h>
 
 #include "base/crypto/secret.h"
@@ -15,7 +17,12 @@
 #include "client/template/secret_store.h"
 
 #define FETCH_TIME (30 * NM_SECOND)
+#define FETCH_RETRY_NS NM_SECOND /* pause before a variable is requested again */
 #define FINGERPRINT_TIME (10 * NM_SECOND)
+#define WATCH_BLOCK_NS (5 * NM_MINUTE) /* time for which a read of a variable waits */
+/* Pause between two reads from a plugin or a program, which cannot report a change. */
+#define WATCH_POLL_NS NM_MINUTE
+#define WATCH_RETRY_NS (5 * NM_SECOND) /* pause after a read of a variable has failed */
 #define SECRETS_VERSION "1.0.0"
 
 struct secrets {
@@ -26,12 +33,27 @@ struct secrets {
     nm_list specs; /* a copy, because the job may be updated meanwhile */
     uint32_t next;
     struct rpc_pending *call;
+    struct nm_timer retry;
+    int64_t retry_until_ns; /* monotonic; later errors of the servers fail the start */
     struct secret_call *asked;
-    nomad_map found;         /* "name.key" -> value                            */
-    bool cancelled, running; /* running: a program, which cannot be canceled */
+    nomad_map found;            /* "name.key" -> value                            */
+    bool cancelled, running;    /* running: a program, which cannot be canceled */
+    bool is_watch;              /* the values are read for a watch, not for the hook */
+    struct secret_watch *watch; /* NULL after that watch has stopped */
+};
+
+struct secret_watch {
+    struct secret_watch *next;
+    struct taskrun *t;
+    uint32_t index;          /* of the block in the task */
+    struct secrets *read;    /* the read in progress, or NULL */
+    uint64_t variable_index; /* of the last answer of the servers; 0: none or an error */
+    struct nm_timer timer;
+    bool is_failing; /* the last read has failed, which was logged */
 };
 
 static void secrets_fetch_next(struct secrets *s);
+static void secret_watch_on_read(struct secrets *s, const char *reason);
 
 static const struct nm_secret *secrets_current(const struct secrets *s)
 {
@@ -39,11 +61,57 @@ static const struct nm_secret *secrets_current(const struct secrets *s)
 }
 
 /* ---- result ------------------------------------------------------------------------ */
+static bool secret_has_key(const struct nm_secret *spec, const char *key)
+{
+    return nm_has_prefix(key, spec->name) && key[strlen(spec->name)] == '.';
+}
+
+/* Computes the digest of the values of one block. The ID of the allocation is a part of
+ * it, because it is stored on the disk. */
+static void secrets_digest(const struct secrets *s, const struct nm_secret *spec,
+                           char ret[TASK_DIGEST_LEN + 1])
+{
+    struct nm_digest_ctx *d = nm_digest_new(NM_SHA256);
+    uint8_t sum[64];
+
+    nm_digest_add(d, s->t->a->id, strlen(s->t->a->id));
+    for (uint32_t i = 0; i < s->found.n; i++) {
+        if (!secret_has_key(spec, s->found.k[i]))
+            continue;
+        nm_digest_add(d, s->found.k[i], strlen(s->found.k[i]) + 1);
+        nm_digest_add(d, s->found.v[i], strlen(s->found.v[i]) + 1);
+    }
+    (void)nm_digest_end(d, sum);
+    nm_hex(sum, TASK_DIGEST_LEN / 2, ret);
+}
+
+static void secrets_record_digests(const struct secrets *s)
+{
+    char hex[TASK_DIGEST_LEN + 1];
+
+    for (uint32_t i = 0; i < s->specs.n; i++) {
+        if (!nm_streq(NM_AT(nm_secret, s->specs, i)->change_mode, "rollout"))
+            continue;
+        secrets_digest(s, s->specs.v[i], hex);
+        if (task_digest_equals(s->t, DIGEST_SECRET_STARTED, i, hex))
+            continue; /* a change that was reported must not be reported again */
+        task_digest_set(s->t, DIGEST_SECRET_STARTED, i, hex);
+        task_digest_set(s->t, DIGEST_SECRET_SEEN, i, hex);
+    }
+}
+
 static void secrets_finish(struct secrets *s, const char *reason)
 {
     struct taskrun *t = s->t;
     struct nm_error e = { 0 };
 
+    if (s->is_watch) {
+        if (s->watch)
+            secret_watch_on_read(s, reason);
+        nm_arena_free(s->arena);
+        taskrun_request_end(t);
+        return;
+    }
     t->hook_data[HOOK_secrets] = NULL;
     if (reason) {
         nm_fail(&e, -EIO, "failed to fetch secret \"%s\": %s", secrets_current(s)->name,
@@ -53,6 +121,7 @@ static void secrets_finish(struct secrets *s, const char *reason)
         nm_arena_free(t->secrets_arena);
         t->secrets_arena = s->arena;
         t->secrets = s->found;
+        secrets_record_digests(s);
     }
     t->start_retry = reason != NULL;
     taskrun_hook_end(t, reason ? &e : NULL);
@@ -76,13 +145,38 @@ static const char *secrets_namespace(const struct secrets *s)
     return nm_empty(ns) ? s->t->a->alloc->namespace : ns;
 }
 
+static void secrets_on_retry(void *arg)
+{
+    secrets_fetch_next(arg);
+}
+
+/* Requests the variable again if a server has failed. Otherwise the loss of one server
+ * would use up a restart of the task, and could fail its deployment. */
+static bool secrets_schedule_retry(struct secrets *s, const struct nm_error *e)
+{
+    struct nm_env *env = s->t->a->c->env;
+
+    if (s->is_watch || !rpc_error_is_unanswered(e))
+        return false;
+    if (!s->retry_until_ns)
+        s->retry_until_ns = env_mono(env) + FETCH_TIME;
+    if (env_mono(env) >= s->retry_until_ns)
+        return false;
+    env_timer(env, &s->retry, FETCH_RETRY_NS, secrets_on_retry, s);
+    return true;
+}
+
 static void secrets_on_variable(const struct nm_error *e, void *resp, void *arg)
 {
     const struct nm_variables_read_response *r = resp;
     struct secrets *s = arg;
 
     s->call = NULL;
+    if (e && secrets_schedule_retry(s, e))
+        return;
     nm_guard_memory();
+    if (s->watch)
+        s->watch->variable_index = e ? 0 : r->meta.index;
     if (e || !r->data) {
         const char *path = tenv_replace(s->env, s->arena, secrets_current(s)->path);
         _cleanup_free_ char *none =
@@ -110,6 +204,10 @@ static void secrets_read_variable(struct secrets *s, const char *path)
     rq->opt.auth_token =
         nm_arena_str(a, nm_s(alloc_token(s->t->a, s->t->task->name, "default")));
     rq->opt.allow_stale = true;
+    if (s->watch) {
+        rq->opt.min_query_index = s->watch->variable_index;
+        rq->opt.max_query_time.ns = WATCH_BLOCK_NS;
+    }
     s->call =
         rpc_call(s->t->a->c->servers, RPC_variables_read, rq, secrets_on_variable, s);
     nm_unref(rq);
@@ -219,11 +317,30 @@ static void secrets_run_program(struct secrets *s, const char *path)
 }
 
 /* ---- hook -------------------------------------------------------------------------- */
+/* Copies the values of the current block from the previous start of the task, if it is
+ * one that keeps them. Returns false if they must be fetched. */
+static bool secrets_keep_values(struct secrets *s)
+{
+    const struct nm_secret *spec = secrets_current(s);
+    const nomad_map *had = &s->t->secrets;
+
+    if (s->is_watch || !s->t->secrets_arena || !s->t->started_ns ||
+        !nm_streq(spec->change_mode, "rollout"))
+        return false;
+    for (uint32_t i = 0; i < had->n; i++)
+        if (secret_has_key(spec, had->k[i]))
+            secrets_add_value(s, had->k[i] + strlen(spec->name) + 1,
+                              nm_arena_str(s->arena, had->v[i]));
+    return true;
+}
+
 static void secrets_fetch_next(struct secrets *s)
 {
     struct plugin *store;
     const char *path;
 
+    while (s->next < s->specs.n && secrets_keep_values(s))
+        s->next++;
     if (s->next == s->specs.n) {
         secrets_finish(s, NULL);
         return;
@@ -242,36 +359,37 @@ static void secrets_fetch_next(struct secrets *s)
         secrets_run_program(s, path);
 }
 
+/* Prepares the reads of `n` blocks of the task. secrets_finish() ends them. */
+static struct secrets *secrets_new(struct taskrun *t, uint32_t first, uint32_t n)
+{
+    struct nm_arena *arena = nm_arena_new();
+    struct secrets *s = NM_GET(arena, struct secrets);
+
+    s->t = t;
+    s->arena = arena;
+    s->env = taskrun_env(t, arena);
+    for (uint32_t i = first; i < first + n; i++)
+        nm_list_push(arena, &s->specs, NM_COPY(arena, nm_secret, t->task->secrets.v[i]));
+    taskrun_request_begin(t);
+    return s;
+}
+
 void hook_secrets_start(struct taskrun *t)
 {
-    struct nm_arena *arena;
-    struct secrets *s;
-
     if (t->task->secrets.n == 0) {
         taskrun_hook_end(t, NULL);
         return;
     }
-    arena = nm_arena_new();
-    s = NM_GET(arena, struct secrets);
-    s->t = t;
-    s->arena = arena;
-    s->env = taskrun_env(t, arena);
-    for (uint32_t i = 0; i < t->task->secrets.n; i++)
-        nm_list_push(arena, &s->specs, NM_COPY(arena, nm_secret, t->task->secrets.v[i]));
-    t->hook_data[HOOK_secrets] = s;
-    taskrun_request_begin(t);
-    secrets_fetch_next(s);
+    t->hook_data[HOOK_secrets] = secrets_new(t, 0, t->task->secrets.n);
+    secrets_fetch_next(t->hook_data[HOOK_secrets]);
 }
 
-void hook_secrets_cancel(struct taskrun *t)
+static void secrets_cancel(struct secrets *s)
 {
-    struct secrets *s = t->hook_data[HOOK_secrets];
-
-    if (!s)
-        return;
     s->cancelled = true;
-    if (!s->call && !s->asked)
+    if (!s->call && !s->asked && !s->retry.armed)
         return;
+    env_timer_cancel(s->t->a->c->env, &s->retry);
     if (s->call)
         rpc_call_cancel(s->call);
     if (s->asked)
@@ -279,6 +397,86 @@ void hook_secrets_cancel(struct taskrun *t)
     s->call = NULL;
     s->asked = NULL;
     secrets_finish(s, "the task is being stopped");
+}
+
+void hook_secrets_cancel(struct taskrun *t)
+{
+    if (t->hook_data[HOOK_secrets])
+        secrets_cancel(t->hook_data[HOOK_secrets]);
+}
+
+/* ---- watches ----------------------------------------------------------------------- */
+static void secret_watch_read(void *arg)
+{
+    struct secret_watch *w = arg;
+    const nm_list *blocks = &w->t->task->secrets;
+
+    if (w->index >= blocks->n ||
+        !nm_streq(NM_AT(nm_secret, *blocks, w->index)->change_mode, "rollout"))
+        return; /* an update in place has changed the order of the blocks */
+    w->read = secrets_new(w->t, w->index, 1);
+    w->read->is_watch = true;
+    w->read->watch = w;
+    secrets_fetch_next(w->read);
+}
+
+static void secret_watch_on_read(struct secrets *s, const char *reason)
+{
+    const struct nm_secret *spec = s->specs.v[0];
+    struct secret_watch *w = s->watch;
+    struct taskrun *t = s->t;
+    char hex[TASK_DIGEST_LEN + 1];
+    int64_t pause_ns = !nm_streq(spec->provider, "nomad") ? WATCH_POLL_NS
+                       : w->variable_index                ? 0
+                                                          : WATCH_RETRY_NS;
+
+    w->read = NULL;
+    env_timer(t->a->c->env, &w->timer, pause_ns, secret_watch_read, w);
+    if (reason && !w->is_failing)
+        log_warn(CLIENT_LOG, "cannot check a secret for changes", "alloc_id", t->a->id,
+                 "task", t->task->name, "secret", spec->name, "reason", reason, NULL);
+    w->is_failing = reason != NULL;
+    if (reason)
+        return;
+    secrets_digest(s, spec, hex);
+    if (task_digest_equals(t, DIGEST_SECRET_SEEN, w->index, hex))
+        return;
+    task_digest_set(t, DIGEST_SECRET_SEEN, w->index, hex);
+    task_rollout_request(t, "Secret",
+                         task_digest_equals(t, DIGEST_SECRET_STARTED, w->index, hex));
+}
+
+void hook_secrets_running(struct taskrun *t)
+{
+    if (t->changes.secret_watches)
+        return; /* the watches continue while the task restarts */
+    for (uint32_t i = 0; i < t->task->secrets.n; i++) {
+        struct secret_watch *w;
+
+        if (!nm_streq(NM_AT(nm_secret, t->task->secrets, i)->change_mode, "rollout"))
+            continue;
+        w = nm_alloc(sizeof *w);
+        *w = (struct secret_watch){ .next = t->changes.secret_watches,
+                                    .t = t,
+                                    .index = i };
+        t->changes.secret_watches = w;
+        env_timer(t->a->c->env, &w->timer, 0, secret_watch_read, w);
+    }
+}
+
+void hook_secrets_stop(struct taskrun *t)
+{
+    while (t->changes.secret_watches) {
+        struct secret_watch *w = t->changes.secret_watches;
+
+        t->changes.secret_watches = w->next;
+        env_timer_cancel(t->a->c->env, &w->timer);
+        if (w->read) {
+            w->read->watch = NULL;
+            secrets_cancel(w->read);
+        }
+        free(w);
+    }
 }
 
 /* ---- available providers ----------------------------------------------------------- */

@@ -412,7 +412,6 @@ static void templates_finish_round(struct templates *s)
         templates_fail(s, &e);
         return;
     }
-    template_rollout_send(s);
     if (s->first && s->check_files) {
         templates_write_missing(s);
         return;
@@ -470,7 +469,10 @@ static void template_update_file(struct templates *s, struct template_file *f,
     bool known;
 
     if (template_is_pinned(s, f) && (f->rendered || !s->first)) {
-        template_rollout_check(s, f);
+        if (template_has_changed(s, f)) {
+            template_mark_handled(s, f);
+            task_rollout_request(s->t, "Template", same);
+        }
         if (f->rendered)
             return;
     }
@@ -494,7 +496,7 @@ static void template_update_file(struct templates *s, struct template_file *f,
  * all files are written, because an archive can contain files of the same names. */
 static void templates_write_missing(struct templates *s)
 {
-    bool overwritten = hook_artifacts_are_due(s->t);
+    bool overwritten = hook_artifacts_can_change(s->t);
 
     s->check_files = false;
     s->busy = true;
@@ -723,7 +725,6 @@ void hook_template_stop(struct taskrun *t)
     if (!s)
         return;
     template_watch_stop(s);
-    template_rollout_stop(s);
     env_timer_cancel(t->a->c->env, &s->quiet);
     env_timer_cancel(t->a->c->env, &s->splay);
     if (s->writing) {

@@ -10,10 +10,15 @@
 #undef H
 /* Returns true if an artifact must be downloaded before the next start. */
 bool hook_artifacts_are_due(const struct taskrun *t);
+/* Returns true if an artifact can be downloaded more than once. */
+bool hook_artifacts_can_change(const struct taskrun *t);
 void hook_artifacts_cancel(struct taskrun *t);
+void hook_artifacts_running(struct taskrun *t); /* artifact_watch.c */
 void hook_artifacts_stop(struct taskrun *t);
 void hook_devices_cancel(struct taskrun *t);
 void hook_secrets_cancel(struct taskrun *t);
+void hook_secrets_running(struct taskrun *t);
+void hook_secrets_stop(struct taskrun *t);
 void hook_consul_cancel(struct taskrun *t);
 void hook_consul_recovered(struct taskrun *t);
 void hook_consul_stop(struct taskrun *t);

@@ -60,6 +60,7 @@ static void variable_put(struct fsm_tx *tx, struct nm_variable_encrypted *v,
     v->modify_index = tx->index;
     assert(!old || nm_streq(old->path, v->path));
     tx_put(tx, STORE_VARIABLES, v, FACT_VARIABLE, old);
+    kept_variables_on_write(tx, v);
     tx->res->obj = v;
     tx->res->flag = true;
     nm_unref(v);
@@ -131,6 +132,7 @@ int apply_variable_apply(struct fsm_tx *tx, struct nm_var_apply_state_request *r
         return 0;
     }
     if (nm_has_prefix(req->op, "delete")) {
+        kept_variables_delete_for_path(tx, v->namespace, v->path);
         if (old)
             tx_delete(tx, STORE_VARIABLES, old, FACT_VARIABLE_DELETED);
         tx->res->flag = true;

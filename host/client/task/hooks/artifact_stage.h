@@ -1,0 +1,56 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Downloads of artifacts outside the hook: while the predecessor of the allocation still
+ * runs (alloc_prefetch.c), and to find changes of a source (artifact_watch.c). Such a
+ * download is staged: it stays in its separate folder until it is placed. */
+#ifndef CLIENT_ARTIFACT_STAGE_H
+#define CLIENT_ARTIFACT_STAGE_H
+
+#include "client/task/hooks/hooks.h"
+
+struct artifacts;
+
+/* The state of one artifact of a task. */
+struct artifact_slot {
+    struct taskrun *t;
+    uint32_t index; /* of the artifact in the task */
+    /* The staged download. */
+    struct nm_arena *arena; /* owns its strings; NULL: nothing is staged */
+    const char *folder;     /* relative to alloc_dir */
+    const char *request;    /* source and headers after interpolation */
+    const char *archive;    /* as in struct artifact_source */
+    bool tree;
+    char digest[TASK_DIGEST_LEN + 1]; /* only for refresh = "change" */
+    /* The watch of the source. */
+    struct artifacts *run; /* the check or replacement in progress, or NULL */
+    struct nm_timer timer;
+    bool is_failing; /* the last check has failed, which was reported */
+};
+
+struct artifact_state {
+    uint32_t n;
+    struct artifact_slot v[];
+};
+
+/* ---- artifact_watch.c -------------------------------------------------------------- */
+/* Returns the slot of an artifact, which lasts until hook_artifacts_stop(). */
+struct artifact_slot *artifact_slot_get(struct taskrun *t, uint32_t index);
+bool artifact_is_staged(const struct taskrun *t, uint32_t index);
+/* Computes the digest of the names, links and contents of a folder, without .git. Blocks.
+ * Returns 0 or a negative errno value. */
+int artifact_digest_tree(const char *path, uint8_t ret[64]);
+
+/* ---- hook_artifacts.c -------------------------------------------------------------- */
+typedef void artifacts_cb(const struct nm_error *e, void *arg);
+/* Stages all artifacts of a task in the folder of another allocation. The task must have
+ * at least one. */
+struct artifacts *artifacts_prefetch(struct taskrun *t, const char *alloc_id,
+                                     artifacts_cb *cb, void *arg);
+/* Stages an artifact if it differs from the one that the task has. */
+struct artifacts *artifact_check(struct artifact_slot *slot, artifacts_cb *cb, void *arg);
+/* Places a staged artifact while the task runs. */
+struct artifacts *artifact_replace(struct artifact_slot *slot, artifacts_cb *cb,
+                                   void *arg);
+/* Cancels one of these three operations. Its callback is not called. */
+void artifacts_abandon(struct artifacts *all);
+
+#endif

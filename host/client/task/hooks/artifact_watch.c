@@ -1,0 +1,236 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Watches the sources of artifacts with refresh = "change", and applies their
+ * change_mode. A source cannot report a change, so it is checked at an interval: the
+ * artifact is downloaded, and its digest is compared with that of the previous download.
+ * If the artifact has a list of checksums, a check downloads only this list.
+ *
+ * A running task never depends on its source: after a failed check it keeps its files,
+ * and a restart because of a change uses the download of the check. */
+#include <fcntl.h>
+#include <fts.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "client/task/hooks/artifact_stage.h"
+
+#define REFRESH_INTERVAL_DEFAULT_NS (5 * NM_MINUTE)
+
+/* ---- digest of a repository -------------------------------------------------------- */
+
+static int entry_compare_names(const FTSENT **a, const FTSENT **b)
+{
+    return strcmp((*a)->fts_name, (*b)->fts_name);
+}
+
+static int entry_add_content(struct nm_digest_ctx *d, const FTSENT *entry)
+{
+    _cleanup_close_ int fd = -1;
+    char buf[65536];
+    ssize_t n = 0;
+
+    if (entry->fts_info == FTS_SL) {
+        n = readlink(entry->fts_path, buf, sizeof buf);
+        if (n > 0)
+            nm_digest_add(d, buf, (size_t)n);
+    } else if (entry->fts_info == FTS_F) {
+        fd = open(entry->fts_path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+        if (fd < 0)
+            return -errno;
+        while ((n = read(fd, buf, sizeof buf)) > 0)
+            nm_digest_add(d, buf, (size_t)n);
+    }
+    return n < 0 ? -errno : 0;
+}
+
+int artifact_digest_tree(const char *path, uint8_t ret[64])
+{
+    char *roots[] = { (char *)(uintptr_t)path, NULL };
+    FTS *tree = fts_open(roots, FTS_PHYSICAL | FTS_NOCHDIR, entry_compare_names);
+    struct nm_digest_ctx *d;
+    FTSENT *entry;
+    int r = 0;
+
+    if (!tree)
+        return -errno;
+    d = nm_digest_new(NM_SHA256);
+    while (r == 0 && (entry = fts_read(tree)) != NULL) {
+        const char *name = entry->fts_path + strlen(path);
+
+        if (entry->fts_info == FTS_NS || entry->fts_info == FTS_DNR ||
+            entry->fts_info == FTS_ERR) {
+            r = -entry->fts_errno;
+        } else if (nm_streq(entry->fts_name, ".git")) { /* differs in each clone */
+            fts_set(tree, entry, FTS_SKIP);
+        } else {
+            nm_digest_add(d, name, strlen(name) + 1);
+            r = entry_add_content(d, entry);
+        }
+    }
+    fts_close(tree);
+    (void)nm_digest_end(d, ret);
+    return r;
+}
+
+/* ---- slots ------------------------------------------------------------------------- */
+
+struct artifact_slot *artifact_slot_get(struct taskrun *t, uint32_t index)
+{
+    struct artifact_state *s = t->changes.artifact_state;
+
+    if (!s) {
+        s = t->changes.artifact_state =
+            nm_alloc(sizeof *s + t->task->artifacts.n * sizeof *s->v);
+        for (; s->n < t->task->artifacts.n; s->n++)
+            s->v[s->n] = (struct artifact_slot){ .t = t, .index = s->n };
+    }
+    assert(index < s->n); /* other artifacts would replace the allocation */
+    return &s->v[index];
+}
+
+bool artifact_is_staged(const struct taskrun *t, uint32_t index)
+{
+    const struct artifact_state *s = t->changes.artifact_state;
+
+    return s && index < s->n && s->v[index].arena;
+}
+
+static const struct nm_task_artifact *slot_spec(const struct artifact_slot *slot)
+{
+    return slot->t->task->artifacts.v[slot->index];
+}
+
+/* ---- checks ------------------------------------------------------------------------ */
+
+static void slot_check(void *arg);
+
+/* The interval varies by a tenth, so that the tasks of a group are not in step. */
+static void slot_schedule_check(struct artifact_slot *slot)
+{
+    struct client *c = slot->t->a->c;
+    int64_t interval_ns = slot_spec(slot)->refresh_interval.ns;
+
+    if (interval_ns <= 0)
+        interval_ns = REFRESH_INTERVAL_DEFAULT_NS;
+    interval_ns -= (int64_t)nm_rng_below(&c->rng, (uint64_t)interval_ns / 10 + 1);
+    env_timer(c->env, &slot->timer, interval_ns, slot_check, slot);
+}
+
+/* Ends a check or a replacement. Only the first of several failures has an event. */
+static void slot_end_run(struct artifact_slot *slot, const struct nm_error *e)
+{
+    _cleanup_free_ char *text = NULL;
+
+    slot->run = NULL;
+    slot_schedule_check(slot);
+    if (e && !slot->is_failing) {
+        text = nm_asprintf("The task continues, and the source is checked again: %s",
+                           e->what);
+        taskrun_message(slot->t, "Artifact Refresh Failed", text);
+    }
+    slot->is_failing = e != NULL;
+}
+
+static void task_on_artifact_signal(const struct nm_error *e, void *arg)
+{
+    struct taskrun *t = arg;
+
+    if (e)
+        log_warn(CLIENT_LOG, "a task did not receive its signal", "task", t->task->name,
+                 "reason", e->what, NULL);
+    allocrun_unref(t->a);
+}
+
+static void slot_on_replaced(const struct nm_error *e, void *arg)
+{
+    struct artifact_slot *slot = arg;
+    const struct nm_task_artifact *spec = slot_spec(slot);
+    struct taskrun *t = slot->t;
+
+    slot_end_run(slot, e);
+    if (e)
+        return;
+    taskrun_save(t);
+    taskrun_message(t, "Artifact Changed", "The files of an artifact were replaced");
+    if (nm_streq(spec->change_mode, "signal") && t->st == TASK_RUNNING) {
+        allocrun_ref(t->a);
+        taskrun_signal(t, spec->change_signal, "Artifact changed",
+                       task_on_artifact_signal, t);
+    }
+}
+
+static void task_on_staged_removed(const struct launcher_answer *r, void *arg)
+{
+    (void)r; /* a folder that remains is removed with the allocation */
+    taskrun_request_end(arg);
+}
+
+static void slot_discard_staged(struct artifact_slot *slot)
+{
+    taskrun_request_begin(slot->t);
+    launcher_remove(slot->t->a->c->launcher, slot->folder, task_on_staged_removed,
+                    slot->t);
+    nm_arena_free(nm_take(&slot->arena));
+}
+
+static void slot_on_checked(const struct nm_error *e, void *arg)
+{
+    struct artifact_slot *slot = arg;
+    const char *mode = slot_spec(slot)->change_mode;
+    struct taskrun *t = slot->t;
+
+    if (slot->arena && t->st != TASK_RUNNING)
+        slot_discard_staged(slot); /* the next check finds the change again */
+    if (slot->arena && (nm_streq(mode, "signal") || nm_streq(mode, "noop"))) {
+        slot->run = artifact_replace(slot, slot_on_replaced, slot);
+        return;
+    }
+    slot_end_run(slot, e);
+    if (!slot->arena)
+        return;
+    if (nm_streq(mode, "rollout")) {
+        task_digest_set(t, DIGEST_ARTIFACT, slot->index, slot->digest);
+        slot_discard_staged(slot);
+        task_rollout_request(t, "Artifact", false);
+    } else {
+        (void)taskrun_restart(t, "Artifact with change_mode restart changed", false,
+                              NM_UNREAD);
+    }
+}
+
+static void slot_check(void *arg)
+{
+    struct artifact_slot *slot = arg;
+
+    if (slot->t->st != TASK_RUNNING)
+        return; /* hook_artifacts_running() continues */
+    if (!nm_streq(slot_spec(slot)->refresh, "change"))
+        return; /* an update in place has changed the order of the artifacts */
+    nm_arena_free(nm_take(&slot->arena)); /* the check uses the same folder */
+    slot->run = artifact_check(slot, slot_on_checked, slot);
+}
+
+void hook_artifacts_running(struct taskrun *t)
+{
+    for (uint32_t i = 0; i < t->task->artifacts.n; i++) {
+        struct artifact_slot *slot;
+
+        if (!nm_streq(NM_AT(nm_task_artifact, t->task->artifacts, i)->refresh, "change"))
+            continue;
+        slot = artifact_slot_get(t, i);
+        if (!slot->run && !slot->timer.armed)
+            slot_schedule_check(slot);
+    }
+}
+
+void hook_artifacts_stop(struct taskrun *t)
+{
+    struct artifact_state *s = nm_take(&t->changes.artifact_state);
+
+    for (uint32_t i = 0; s && i < s->n; i++) {
+        env_timer_cancel(t->a->c->env, &s->v[i].timer);
+        if (s->v[i].run)
+            artifacts_abandon(s->v[i].run);
+        nm_arena_free(s->v[i].arena);
+    }
+    free(s);
+}

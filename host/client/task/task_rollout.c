@@ -1,0 +1,113 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Reports a changed template, secret or artifact with change_mode "rollout" to the
+ * servers, which replace the allocations of the group with a deployment
+ * (endpoints/job/job_templates.c). The task itself keeps its data. If that deployment
+ * fails, the remaining allocations therefore still have the values that work.
+ *
+ * Each change is reported until the servers have answered, and then never again: a
+ * deployment that has failed is repeated only after the next change. */
+#include "client/task/task_run.h"
+
+#define ROLLOUT_RETRY_NS (5 * NM_SECOND)
+
+static void rollout_on_retry(void *arg)
+{
+    task_rollout_send(arg);
+}
+
+static void rollout_on_answer(const struct nm_error *e, void *resp, void *arg)
+{
+    struct taskrun *t = arg;
+
+    (void)resp;
+    t->changes.rollout_call = NULL;
+    if (e) {
+        log_warn(CLIENT_LOG, "cannot request the rollout of changed data", "alloc_id",
+                 t->a->id, "task", t->task->name, "reason", e->what, NULL);
+        env_timer(t->a->c->env, &t->changes.rollout_retry, ROLLOUT_RETRY_NS,
+                  rollout_on_retry, t);
+        return;
+    }
+    t->changes.wants_rollout = false;
+    taskrun_save(t);
+}
+
+void task_rollout_send(struct taskrun *t)
+{
+    struct allocrun *a = t->a;
+    struct nm_template_rollout_request *rq;
+    struct nm_arena *arena;
+
+    if (!t->changes.wants_rollout || t->changes.rollout_call ||
+        t->changes.rollout_retry.armed)
+        return;
+    rq = NM_MAKE(nm_template_rollout_request);
+    arena = nm_arena_of(rq);
+    rq->alloc_id = nm_arena_str(arena, a->id);
+    rq->job_id = nm_arena_str(arena, a->alloc->job_id);
+    rq->restored = t->changes.is_restored;
+    node_write(a->c, &rq->opt);
+    rq->opt.auth_token = nm_arena_str(arena, rq->opt.auth_token);
+    rq->opt.namespace = nm_arena_str(arena, a->alloc->namespace);
+    t->changes.rollout_call =
+        rpc_call(a->c->servers, RPC_alloc_roll_out_templates, rq, rollout_on_answer, t);
+    nm_unref(rq);
+}
+
+void task_rollout_request(struct taskrun *t, const char *kind, bool is_restored)
+{
+    _cleanup_free_ char *type = nm_asprintf("%s Changed", kind);
+
+    t->changes.is_restored =
+        is_restored && (t->changes.is_restored || !t->changes.wants_rollout);
+    t->changes.wants_rollout = true;
+    taskrun_save(t);
+    taskrun_message(t, type,
+                    is_restored ? "The data is again that with which the task has started"
+                                : "The data has changed. The task keeps the previous "
+                                  "data until a deployment replaces the allocation");
+    task_rollout_stop(t); /* the servers may have answered before this change */
+    task_rollout_send(t);
+}
+
+void task_rollout_stop(struct taskrun *t)
+{
+    env_timer_cancel(t->a->c->env, &t->changes.rollout_retry);
+    if (t->changes.rollout_call)
+        rpc_call_cancel(nm_take(&t->changes.rollout_call));
+}
+
+/* ---- digests ----------------------------------------------------------------------- */
+
+/* Returns the position of a digest in t->changes.digests, or NULL. That text consists of
+ * items " <kind><index>=<digest>". */
+static char *digest_find(const struct taskrun *t, enum task_digest kind, uint32_t index)
+{
+    _cleanup_free_ char *key = nm_asprintf(" %c%u=", kind, index);
+    char *at = t->changes.digests ? strstr(t->changes.digests, key) : NULL;
+
+    return at && strlen(at + strlen(key)) >= TASK_DIGEST_LEN ? at + strlen(key) : NULL;
+}
+
+bool task_digest_equals(const struct taskrun *t, enum task_digest kind, uint32_t index,
+                        const char *hex)
+{
+    const char *at = digest_find(t, kind, index);
+
+    return at && strncmp(at, hex, TASK_DIGEST_LEN) == 0;
+}
+
+void task_digest_set(struct taskrun *t, enum task_digest kind, uint32_t index,
+                     const char *hex)
+{
+    char *at = digest_find(t, kind, index), *old = t->changes.digests;
+
+    assert(strlen(hex) >= TASK_DIGEST_LEN);
+    if (at) {
+        memcpy(at, hex, TASK_DIGEST_LEN);
+        return;
+    }
+    t->changes.digests =
+        nm_asprintf("%s %c%u=%.*s", nm_s(old), kind, index, TASK_DIGEST_LEN, hex);
+    free(old);
+}
