@@ -11,11 +11,15 @@
  * - No node has more allocations than fit, and no two running allocations have the same
  *   name.
  * - With every third seed, all jobs share a quota that is too small, and never exceed it.
+ * - With half of the seeds, jobs have dependencies, schedules, rebalancing, limits and
+ *   rollouts (sim_order.h). No array exceeds its max_running, and no allocation is
+ * created before the start of its schedule.
  * - At the end, every evaluation is complete or blocked, and every job that fits runs
  *   completely.
  *
  * SIM_SEEDS, SIM_SEED and SIM_VERBOSE are the same as in sim_consensus. */
 #include "checks.h"
+#include "sim_order.h"
 #include "simenv.h"
 
 #include "base/logging/log.h"
@@ -102,26 +106,6 @@ static void report_violation(struct world *w, const char *fmt, ...)
         }                                                                                \
     } while (0)
 
-static struct nm_eval *eval_new(struct server *s, struct nm_arena *a,
-                                const struct nm_job *j, const char *trigger,
-                                const char *node_id)
-{
-    struct nm_eval *e = NM_NEW(a, nm_eval);
-    char id[37];
-
-    nm_rng_uuid(&s->rng, id);
-    e->id = nm_arena_str(a, id);
-    e->namespace = nm_arena_str(a, j->namespace);
-    e->priority = j->priority;
-    e->type = nm_arena_str(a, j->type);
-    e->triggered_by = trigger;
-    e->job_id = nm_arena_str(a, j->id);
-    e->node_id = nm_arena_str(a, node_id ? node_id : "");
-    e->status = "pending";
-    e->create_time = e->modify_time = server_now(s);
-    return e;
-}
-
 /* ---- checks ------------------------------------------------------------------------ */
 static void check_hash(struct srv *v)
 {
@@ -189,9 +173,13 @@ static void check_state(struct srv *v)
 {
     check_hash(v);
     if (v->s->leader && sim_chance(v->w->sim, 0.2)) {
+        const char *job = store_find_disorder(v->s->store);
+
         check_nodes(v->w, v->s->store);
         check_names(v->w, v->s->store);
         check_quota(v->w, v->s->store);
+        if (job)
+            report_violation(v->w, "%s ignores its max_running or its schedule", job);
     }
 }
 
@@ -254,6 +242,11 @@ static void server_crash(struct srv *v)
     v->w->crashes++;
 }
 
+static bool world_has_order(const struct world *w)
+{
+    return w->seed / 2 % 2;
+}
+
 static void server_boot(struct srv *v)
 {
     struct world *w = v->w;
@@ -281,6 +274,7 @@ static void server_boot(struct srv *v)
 
     for (int i = 0; i < w->n; i++)
         peers[i] = (struct server_peer){ (uint64_t)i + 1, w->srv[i + 1].address };
+    o.methods = world_has_order(w) ? &no_methods : NULL;
     o.peers = peers;
     o.peers_n = (size_t)w->n;
     if (w->faults && sim_chance(w->sim, 0.2))
@@ -289,8 +283,7 @@ static void server_boot(struct srv *v)
     if (r >= 0) {
         sched_check_choices(v->s->sched);
         r = server_start(v->s, &e);
-    }
-    else
+    } else
         v->s = NULL;
     if (r < 0 && !v->node->dead) {
         char text[2500];
@@ -372,13 +365,15 @@ static void client_report(struct client *c, struct server *s)
         struct nm_alloc *u;
 
         if (fsm_alloc_is_client_terminal(x) ||
-            (run && nm_streq(x->client_status, "running")))
+            (run && nm_streq(x->client_status, "running") && !alloc_lacks_health(x)))
             continue;
         u = NM_NEW(a, nm_alloc);
         u->id = x->id;
         u->node_id = x->node_id;
         u->client_status = run ? "running" : "complete";
         u->modify_time = server_now(s);
+        if (run)
+            alloc_report_health(u, x, a);
         nm_list_push(a, &req->alloc, u);
     }
     if (req->alloc.n)
@@ -524,6 +519,8 @@ static void user_register_job(struct world *w, struct user_job *u, struct server
     q->j = u;
     q->count = u->count;
     req->job = job_new(w, a, u, u->count);
+    if (world_has_order(w))
+        job_add_order(w->sim, req->job, (int)(u - w->job), server_now(s), a);
     req->eval = eval_new(s, a, req->job, "job-register", NULL);
     w->writes++;
     server_propose(s, FSM_job_register, &nm_job_register_request_schema, req,
@@ -670,7 +667,7 @@ static const char *world_find_problem(struct world *w, char *text, size_t size)
         bool blocked = false, delayed = false;
 
         if (j && !j->stop)
-            want = NM_AT(nm_task_group, j->task_groups, 0)->count;
+            want = job_count_wanted(j);
         while ((x = store_next(&al)) != NULL)
             if (nm_streq(x->desired_status, "run")) {
                 live += nm_streq(x->client_status, "running");
@@ -684,7 +681,8 @@ static const char *world_find_problem(struct world *w, char *text, size_t size)
              * allocations. */
             delayed |= nm_streq(e->status, "pending") && e->wait.ns > 0;
         }
-        if (!delayed && (live > want || (live + done < want && !blocked))) {
+        if (!delayed && (live > want ||
+                         (live + done < want && !blocked && !job_is_at_limit(j, live)))) {
             snprintf(text, size, "%s runs %lld of %lld", w->job[i].id, (long long)live,
                      (long long)want);
             return text;
