@@ -20,26 +20,24 @@
  * one interval later, up to HEAP_SKIP_MAX intervals. */
 #define HEAP_PIECES 5000u
 #define HEAP_SKIP_MAX 60u
-#define STATUSES 3
 
-/* The number of jobs or nodes with each status. A table is counted again only after it
- * has changed, and in several loop iterations if it is large. */
+/* The number of ready nodes. The nodes are counted again only after they have changed,
+ * and in several loop iterations if there are many. */
 struct census {
     struct agent *ag;
-    enum store_table table;
     uint64_t index; /* of the table when the last count began */
     struct store_iter it;
     struct nm_timer more; /* armed while `it` is in use */
-    double counting[STATUSES], result[STATUSES];
+    double counting, result;
 };
 
 struct collector {
-    struct census jobs, nodes;
+    struct census nodes;
     struct mallinfo2 heap;
     size_t heap_skips; /* intervals until `heap` is measured again */
 };
 
-static const char *const job_statuses[STATUSES] = { "pending", "running", "dead" };
+static const char *const job_statuses[] = { "pending", "running", "dead" };
 
 static void metric_record(struct agent *ag, enum nm_metric m, double v)
 {
@@ -162,29 +160,24 @@ static void census_continue(void *arg)
 
         if (!row) {
             store_iter_release(&c->it);
-            memcpy(c->result, c->counting, sizeof c->result);
+            c->result = c->counting;
             return;
         }
-        if (c->table == STORE_NODES)
-            c->counting[0] += nm_streq(((const struct nm_node *)row)->status, "ready");
-        for (size_t i = 0; c->table == STORE_JOBS && i < STATUSES; i++)
-            c->counting[i] +=
-                nm_streq(((const struct nm_job *)row)->status, job_statuses[i]);
+        c->counting += nm_streq(((const struct nm_node *)row)->status, "ready");
     }
     env_timer(c->ag->env, &c->more, 0, census_continue, c);
 }
 
 /* Returns the latest result. That of a large table is from an earlier interval. */
-static const double *census_update(struct census *c)
+static double census_update(struct census *c)
 {
     const struct store *s = server_store(c->ag->server);
 
-    if (!c->more.armed && c->index != store_index(s, c->table)) {
-        c->index = store_index(s, c->table);
-        c->it =
-            c->table == STORE_NODES ? store_nodes(s, NULL) : store_jobs(s, NULL, NULL);
+    if (!c->more.armed && c->index != store_index(s, STORE_NODES)) {
+        c->index = store_index(s, STORE_NODES);
+        c->it = store_nodes(s, NULL);
         store_iter_hold(&c->it);
-        memset(c->counting, 0, sizeof c->counting);
+        c->counting = 0;
         census_continue(c);
     }
     return c->result;
@@ -200,14 +193,14 @@ static void census_stop(struct census *c)
 static void state_measure(struct agent *ag)
 {
     const struct store *s = server_store(ag->server);
-    const double *jobs = census_update(&ag->collector->jobs);
     _cleanup_(nm_arena_freep) struct nm_arena *a = nm_arena_new();
     struct store_iter it;
     const void *row;
 
-    for (size_t i = 0; i < STATUSES; i++)
-        env_measure(ag->env, NM_M_JOB_STATUS, job_statuses[i], NULL, jobs[i]);
-    metric_record(ag, NM_M_HEARTBEAT_ACTIVE, census_update(&ag->collector->nodes)[0]);
+    for (size_t i = 0; i < NM_COUNT(job_statuses); i++)
+        env_measure(ag->env, NM_M_JOB_STATUS, job_statuses[i], NULL,
+                    (double)store_count_jobs(s, job_statuses[i]));
+    metric_record(ag, NM_M_HEARTBEAT_ACTIVE, census_update(&ag->collector->nodes));
     if (!summaries_measure(ag->env, store_summaries(s, NULL, NULL),
                            ag->cfg->telemetry->disable_dispatched_job_summary_metrics) &&
         !ag->summaries_cut) {
@@ -358,8 +351,7 @@ void collect_start(struct agent *ag)
         every = NM_SECOND;
     if (!ag->collector) {
         ag->collector = nm_alloc(sizeof *ag->collector);
-        ag->collector->jobs = (struct census){ .ag = ag, .table = STORE_JOBS };
-        ag->collector->nodes = (struct census){ .ag = ag, .table = STORE_NODES };
+        ag->collector->nodes = (struct census){ .ag = ag };
     }
     ag->collect_push = (uint64_t)NM_MAX(10 * NM_SECOND / every, 1);
     ag->collect_due = env_mono(ag->env) + every;
@@ -371,7 +363,6 @@ void collect_stop(struct agent *ag)
     env_timer_cancel(ag->env, &ag->collect);
     if (!ag->collector)
         return;
-    census_stop(&ag->collector->jobs);
     census_stop(&ag->collector->nodes);
     free(nm_take(&ag->collector));
 }
