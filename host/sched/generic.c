@@ -7,7 +7,7 @@
 #include "sched/reconcile/reconcile.h"
 #include "sched/reconcile/reschedule.h"
 #include "sched/node/select.h"
-#include "sched/node/volumes.h"
+#include "sched/volume/volumes.h"
 #include "rules/rules.h"
 
 /* ---- updates: in place or destructive ---------------------------------------------- */

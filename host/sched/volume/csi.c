@@ -11,7 +11,7 @@
  * of Nomad 2.0.5. */
 #include "rules/rules.h"
 #include "sched/sched.h"
-#include "sched/node/volumes.h"
+#include "sched/volume/volumes.h"
 
 #define MISSING "missing CSI volume(s) "
 
