@@ -292,7 +292,11 @@ uint64_t nm_hash64(const void *p, size_t n, uint64_t seed)
     for (;;) {
         uint64_t v = 0;
         __uint128_t m;
-        memcpy(&v, b, NM_MIN(remaining, 8));
+
+        if (remaining >= 8) /* A constant length needs no call. */
+            memcpy(&v, b, 8);
+        for (size_t i = 0; remaining < 8 && i < remaining; i++)
+            v |= (uint64_t)b[i] << 8 * i;
         m = (__uint128_t)(h ^ v) * UINT64_C(0xe7037ed1a0b428db);
         h = (uint64_t)m ^ (uint64_t)(m >> 64) ^ remaining;
         if (remaining <= 8)

@@ -64,7 +64,15 @@ static void *heap_check(void *p)
 
 void *nm_alloc(size_t size)
 {
-    return heap_check(calloc(1, size ? size : 1));
+    void *p;
+
+    if (size > CACHED_MAX)
+        return heap_check(calloc(1, size));
+    /* Before version 2.41, calloc() of glibc does not use the cache of the thread. The
+     * compiler would turn malloc() and memset() into calloc() again. */
+    p = heap_check(malloc(size ? size : 1));
+    explicit_bzero(p, size);
+    return p;
 }
 
 /* Frees memory. In a process with secrets it overwrites the memory first, because malloc
