@@ -131,6 +131,7 @@ struct nm_column {
  * too. */
 #define NM_ROW_OWN (1u << 15)
 struct nm_rows {
+    const struct nm_layout *layout;  /* layout.h */
     const struct nm_column *columns; /* one per row */
     uint32_t object_flags;           /* enum nm_object_flags */
     struct nomad_field fields[];

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Generates code from the tables, one kind of code per inclusion: the C structs with
  * NM_PASS_STRUCT, the presence bits with NM_PASS_ENUM, the schemas with NM_PASS_COLUMNS,
- * _FIELDS and _SCHEMAS (only in objects.c). This header has no include guard. */
+ * _LAYOUTS, _FIELDS and _SCHEMAS (only in objects.c). There is no include guard. */
 #include "model/kinds.h"
 
 #if defined(NM_PASS_STRUCT)
@@ -34,7 +34,7 @@
 #elif defined(NM_PASS_FIELDS)
 #define OBJECT(o, go, fl)                                                                \
     static const struct nm_rows o##_rows = {                                             \
-        .columns = o##_columns, .object_flags = fl, .fields = {
+        .layout = &o##_layout, .columns = o##_columns, .object_flags = fl, .fields = {
 #define F(o, k, m, api_, hcl_, fl, text)                                                 \
     { .size = sizeof(struct nomad_field),                                                \
       .kind = NM_K_##k,                                                                  \
@@ -74,9 +74,19 @@
 #define END(o)                                                                           \
     }                                                                                    \
     ;
+#elif defined(NM_PASS_LAYOUTS)
+#define OBJECT(o, go, fl)                                                                \
+    static struct o o##_blank;                                                           \
+    static struct nm_member o##_members[o##_F_COUNT_ + 1];                               \
+    static struct nm_layout o##_layout;
+#define F(o, k, m, ...)
+#define S(o, k, m, ...)
+#define E(o, m, sub)
+#define END(o)
 #elif defined(NM_PASS_SCHEMAS)
 #define OBJECT(o, go, fl)                                                                \
-    _Static_assert(o##_F_COUNT_ <= 128, "presence bits");                                \
+    _Static_assert(o##_F_COUNT_ <= NM_ROWS_MAX, "presence bits");                        \
+    _Static_assert(sizeof(struct o) <= UINT16_MAX, "offsets of the layout");             \
     const struct nomad_schema o##_schema = { .size = sizeof(struct nomad_schema),        \
                                              .object_size = sizeof(struct o),            \
                                              .field_size = sizeof(struct nomad_field),   \
@@ -88,7 +98,8 @@
 #define E(o, m, sub)
 #define END(o)
 #elif defined(NM_PASS_LIST)
-#define OBJECT(o, go, fl) { &o##_schema, o##_columns },
+#define OBJECT(o, go, fl)                                                                \
+    { &o##_schema, o##_columns, &o##_layout, o##_members, &o##_blank },
 #define F(o, k, m, ...)
 #define S(o, k, m, ...)
 #define E(o, m, sub)

@@ -1,24 +1,36 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Creates, copies and compares objects. */
+#include "model/layout.h"
 #include "model/walk.h"
 
 static const char empty[] = "";
 
+void nm_member_init(const struct nomad_field *f, void *p)
+{
+    if (f->kind == NOMAD_STRING)
+        *(const char **)p = empty;
+    else if (f->kind == NM_K_TIME)
+        *(struct nm_time *)p = (struct nm_time){ NM_TIME_ZERO_SEC, 0, -1 };
+}
+
 void nm_object_init(const struct nomad_schema *s, void *obj, struct nm_arena *a)
 {
-    if (nm_columns(s))
-        ((struct nm_head *)obj)->arena = a;
-    for (uint32_t i = 0; i < s->n; i++) {
-        const struct nomad_field *f = nm_row(s, i);
-        void *p = NM_AT_OFFSET(obj, f);
-        if (f->kind == NOMAD_STRING)
-            *(const char **)p = empty;
-        else if (f->kind == NM_K_TIME)
-            *(struct nm_time *)p = (struct nm_time){ NM_TIME_ZERO_SEC, 0, -1 };
-        else if (f->kind == NM_K_EMBED)
-            nm_object_init(f->sub, p, a);
-        else if (nm_row_flags(s, i) & NM_C_VALUE)
-            *(void **)p = nm_new_(f->sub, a);
+    const struct nm_layout *l = nm_layout_of(s);
+
+    if (!l) {
+        for (uint32_t i = 0; i < s->n; i++)
+            nm_member_init(nm_row(s, i), NM_AT_OFFSET(obj, nm_row(s, i)));
+        return;
+    }
+    memcpy(obj, l->blank, s->object_size);
+    ((struct nm_head *)obj)->arena = a;
+    NM_FOR_EACH_ROW (i, l->nested) {
+        const struct nomad_field *f = &s->fields[i];
+
+        if (f->kind == NM_K_EMBED)
+            nm_object_init(f->sub, NM_AT_OFFSET(obj, f), a);
+        else
+            *(void **)NM_AT_OFFSET(obj, f) = nm_new_(f->sub, a);
     }
 }
 
@@ -197,29 +209,44 @@ static void copy_field(const struct nomad_field *f, uint32_t flags, struct nm_ar
     }
 }
 
-static void copy_members(const struct nomad_schema *s, void *to, const void *from,
-                         struct nm_arena *a)
+/* Replaces the pointers in `to`, which has the bytes of `from`, by pointers to copies. */
+static void copy_indirect_members(const struct nomad_schema *s, void *to,
+                                  const void *from, struct nm_arena *a)
 {
-    if (nm_columns(s))
-        memcpy(((struct nm_head *)to)->set, ((const struct nm_head *)from)->set,
-               sizeof((struct nm_head *)to)->set);
-    for (uint32_t i = 0; i < s->n; i++) {
-        const struct nomad_field *f = nm_row(s, i);
-        if (f->kind == NM_K_EMBED)
-            copy_members(f->sub, NM_AT_OFFSET(to, f), NM_CAT_OFFSET(from, f), a);
-        else
-            copy_field(f, nm_row_flags(s, i), a, NM_AT_OFFSET(to, f),
-                       NM_CAT_OFFSET(from, f));
+    const struct nm_layout *l = nm_layout_of(s);
+
+    ((struct nm_head *)to)->arena = a;
+    NM_FOR_EACH_ROW (i, l->indirect) {
+        const struct nm_member *m = &l->members[i];
+        const struct nomad_field *f = &s->fields[i];
+        const void *source = NM_CAT_OFFSET(from, m);
+        void *p = NM_AT_OFFSET(to, m);
+
+        if (m->kind == NM_K_EMBED)
+            copy_indirect_members(f->sub, p, source, a);
+        else if (m->flags & NM_C_VALUE && !*(void *const *)source)
+            *(void **)p = nm_new_(f->sub, a);
+        else if (!nm_member_is_blank(m, source))
+            copy_field(f, m->flags, a, p, source);
+        else if (m->kind == NOMAD_STRING)
+            *(const char **)p = empty;
     }
 }
 
 void *nm_copy_(const struct nomad_schema *s, const void *obj, struct nm_arena *a)
 {
-    struct nm_arena *own_arena =
-        a ? a : nm_arena_new(); /* an object of a plugin has no head */
-    void *to = nm_new_(s, own_arena);
+    void *to;
 
-    copy_members(s, to, obj, own_arena);
+    a = a ? a : nm_arena_new();
+    if (nm_layout_of(s)) {
+        to = nm_arena_mem(a, obj, s->object_size);
+        copy_indirect_members(s, to, obj, a);
+        return to;
+    }
+    to = nm_new_(s, a); /* an object of a plugin */
+    for (uint32_t i = 0; i < s->n; i++)
+        copy_field(nm_row(s, i), 0, a, NM_AT_OFFSET(to, nm_row(s, i)),
+                   NM_CAT_OFFSET(obj, nm_row(s, i)));
     return to;
 }
 
@@ -227,7 +254,7 @@ static void embedded_set_arena(const struct nomad_schema *s, void *obj,
                                struct nm_arena *a)
 {
     ((struct nm_head *)obj)->arena = a;
-    for (uint32_t i = 0; i < s->n; i++)
+    NM_FOR_EACH_ROW (i, nm_layout_of(s)->nested)
         if (nm_row(s, i)->kind == NM_K_EMBED)
             embedded_set_arena(nm_row(s, i)->sub, NM_AT_OFFSET(obj, nm_row(s, i)), a);
 }

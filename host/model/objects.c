@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The schemas of all objects, and the order of their sorted members. */
+/* The schemas of all objects, their layouts, and the order of their sorted members. */
+#include "model/layout.h"
 #include "model/walk.h"
 
 #define PTR NM_C_PTR
@@ -33,6 +34,9 @@
 #define NM_PASS_COLUMNS
 #include "model/object.h"
 #undef NM_PASS_COLUMNS
+#define NM_PASS_LAYOUTS
+#include "model/object.h"
+#undef NM_PASS_LAYOUTS
 #define NM_PASS_FIELDS
 #include "model/object.h"
 #undef NM_PASS_FIELDS
@@ -40,9 +44,12 @@
 #include "model/object.h"
 #undef NM_PASS_SCHEMAS
 
-static const struct {
+static const struct object_tables {
     const struct nomad_schema *schema;
     struct nm_column *columns;
+    struct nm_layout *layout;
+    struct nm_member *members;
+    void *blank;
 } all[] = {
 #define NM_PASS_LIST
 #include "model/object.h"
@@ -86,11 +93,70 @@ static void schema_mark_shadows(const struct nomad_schema *s, struct nm_column *
     }
 }
 
-/* Runs before main, so that the columns are constant for all other code. */
-__attribute__((constructor)) static void schemas_sort_rows(void)
+/* ---- layouts ----------------------------------------------------------------------- */
+
+/* Returns the key of an API name: FNV-1a, reduced to 16 bits. Logs on disk contain keys,
+ * so this function must never change. */
+static uint16_t name_compute_key(const char *name)
+{
+    uint32_t hash = 2166136261u;
+
+    for (; *name; name++)
+        hash = (hash ^ (uint8_t)*name) * 16777619u;
+    return (uint16_t)(hash % 65521); /* the largest prime below 65,536 */
+}
+
+static void row_set_add(nm_row_set set, uint32_t row)
+{
+    set[row / 64] |= UINT64_C(1) << row % 64;
+}
+
+static bool kind_has_no_pointer(uint8_t kind)
+{
+    return kind == NOMAD_BOOL || kind == NOMAD_INT || kind == NOMAD_UINT ||
+           kind == NOMAD_FLOAT || kind == NOMAD_DURATION || kind == NM_K_TIME;
+}
+
+static void layout_add_row(const struct object_tables *o, uint32_t i)
+{
+    const uint32_t optional = NM_C_PTR | NM_C_ADDED | NM_C_HTTP_ONLY | NM_C_CLIENT;
+    const struct nomad_field *f = &o->schema->fields[i];
+    struct nm_member *m = &o->members[i];
+    struct nm_layout *l = o->layout;
+
+    *m = (struct nm_member){ .flags = o->columns[i].flags,
+                             .offset = (uint16_t)f->offset,
+                             .key = name_compute_key(nm_s(f->api)),
+                             .kind = (uint8_t)f->kind,
+                             .name_length = (uint8_t)strlen(nm_s(f->api)),
+                             .has_unique_key = f->api != NULL };
+    for (uint32_t k = 0; k < i; k++)
+        if (o->members[k].key == m->key)
+            o->members[k].has_unique_key = m->has_unique_key = false;
+    l->has_embedded |= m->kind == NM_K_EMBED;
+    if (m->kind == NM_K_EMBED || m->flags & NM_C_VALUE)
+        row_set_add(l->nested, i);
+    if (!kind_has_no_pointer(m->kind))
+        row_set_add(l->indirect, i);
+    if ((kind_has_no_pointer(m->kind) || m->kind == NOMAD_STRING) &&
+        !(m->flags & optional) && !(nm_object_flags(o->schema) & NM_O_OMIT_ZERO))
+        row_set_add(l->always_present, i);
+    nm_member_init(f, NM_AT_OFFSET(o->blank, f));
+}
+
+static void layout_init(const struct object_tables *o)
+{
+    o->layout->blank = o->blank;
+    o->layout->members = o->members;
+    for (uint32_t i = 0; i < o->schema->n; i++)
+        layout_add_row(o, i);
+}
+
+/* Runs before main, so that columns and layouts are constant for all other code. */
+__attribute__((constructor)) static void schemas_init(void)
 {
     for (size_t i = 0; i < NM_COUNT(all); i++) {
-        uint16_t order[128];
+        uint16_t order[NM_ROWS_MAX];
         for (uint16_t k = 0; k < all[i].schema->n; k++)
             order[k] = k;
         sorting = all[i].schema->fields;
@@ -101,6 +167,7 @@ __attribute__((constructor)) static void schemas_sort_rows(void)
         for (uint16_t k = 0; k < all[i].schema->n; k++)
             all[i].columns[k].sorted = order[k];
         schema_mark_shadows(all[i].schema, all[i].columns);
+        layout_init(&all[i]);
     }
 }
 

@@ -164,6 +164,15 @@ void nm_json_pretty(const char *text, size_t n, struct nm_buf *out);
 int nm_msgpack_decode(const struct nomad_schema *s, void *obj, const void *p, size_t n,
                       struct nm_arena *a, struct nm_error *reterr);
 void nm_msgpack_encode(const struct nomad_schema *s, const void *obj, struct nm_buf *out);
+/* Encodes an object in the compact format of the log (codec/compact.h), or in Nomad's
+ * format if it is large. With `share_objects`, an object that occurs several times is
+ * written once, and is one object after decoding: the reader must not change it. */
+void nm_msgpack_encode_compact(const struct nomad_schema *s, const void *obj,
+                               bool share_objects, struct nm_buf *out);
+/* Decodes either format, with the same result. A compact message can need far more memory
+ * for each of its bytes, so do not use this function for requests. */
+int nm_msgpack_decode_stored(const struct nomad_schema *s, void *obj, const void *p,
+                             size_t n, struct nm_arena *a, struct nm_error *reterr);
 /* Returns the length of the msgpack value at p; 0: incomplete, negative: malformed. */
 int64_t nm_msgpack_skip(const void *p, size_t n);
 /* Decode and encode values of any type in the same format. */

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Fuzzes the parsers and codecs of the model. The first byte selects one: f filter, c
  * cron, v version constraint, z time zone, s size and duration, r regular expression, J
- * an object as JSON, M an object as msgpack. The second byte selects the type of an
- * object.
+ * an object as JSON, M an object as msgpack, C an object in the compact format of the
+ * log. The second byte selects the type of an object.
  *
  * Checked besides crashes: a decoded object can be encoded, decoded and encoded again
  * with the same result. */
@@ -150,6 +150,20 @@ static void check_object(bool json, const uint8_t *p, size_t n, struct nm_arena 
     nm_buf_done(&twice);
 }
 
+static void check_compact(const uint8_t *p, size_t n, struct nm_arena *a)
+{
+    const struct nomad_schema *s = nm_schema_find(types[n ? p[0] % NM_COUNT(types) : 0]);
+    void *obj = nm_new_(s, a), *back = nm_new_(s, a);
+    struct nm_buf again = { 0 };
+
+    if (!n || nm_msgpack_decode_stored(s, obj, p + 1, n - 1, a, NM_UNREAD) < 0)
+        return;
+    nm_msgpack_encode_compact(s, obj, true, &again);
+    if (nm_msgpack_decode_stored(s, back, again.p, again.n, a, NM_UNREAD) < 0)
+        abort();
+    nm_buf_done(&again);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct nm_arena *a = nm_arena_new();
@@ -179,6 +193,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     case 'M':
         check_object(false, data + 1, size - 1, a);
         break;
+    case 'C':
+        /* Only servers write this format. Its expansion is larger than the budget. */
+        check_compact(data + 1, size - 1, a);
+        nm_arena_free(a);
+        return 0;
     default:
         check_filter(text, a);
     }

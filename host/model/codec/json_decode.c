@@ -6,6 +6,7 @@
  * number of members and size are checked before memory is allocated. */
 #include "base/text/duration.h"
 #include "model/codec/json_text.h"
+#include "model/layout.h"
 
 #include <ctype.h>
 #include <strings.h>
@@ -306,8 +307,13 @@ static int json_decode_field(struct json_in *j, const struct nomad_schema *s,
 const struct nomad_field *nm_find_row(const struct nomad_schema **s, void **obj,
                                       const char *key, size_t n, uint32_t *ret_i)
 {
+    const struct nm_layout *l = nm_layout_of(*s);
+
     for (uint32_t i = 0; i < (*s)->n; i++) {
         const struct nomad_field *f = nm_row(*s, i);
+
+        if (l && l->members[i].name_length != n && l->members[i].kind != NM_K_EMBED)
+            continue;
         if (f->kind == NM_K_EMBED) {
             const struct nomad_schema *sub = f->sub;
             void *inner = NM_AT_OFFSET(*obj, f);

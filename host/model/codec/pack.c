@@ -11,6 +11,7 @@
  * Floats are written with reversed bytes, so that round numbers are short; 1 means the
  * last float again. */
 #include "model/codec/pool.h"
+#include "model/layout.h"
 #include "model/walk.h"
 
 #define TEXT_SHARED_MAX 80 /* bytes; longer texts rarely occur twice */
@@ -55,28 +56,25 @@ static void pack_put_float(struct nm_pool *p, double v)
 }
 
 /* ---- texts ------------------------------------------------------------------------- */
-/* Accepts lower case only, because the decoder writes lower case. */
-static int hex_digit(char c)
-{
-    return c >= '0' && c <= '9' ? c - '0' : c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
-}
+/* The value of each hexadecimal digit, plus one. Upper case is missing, because the
+ * decoder writes lower case. */
+static const uint8_t hex_digits[256] = {
+    ['0'] = 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, ['a'] = 11, 12, 13, 14, 15, 16,
+};
 
-static bool uuid_parse(const char *s, size_t len, uint8_t out[16])
+/* Parses a text of NM_UUID_LEN bytes. */
+static bool uuid_parse(const char *s, uint8_t out[16])
 {
-    size_t n = 0;
+    for (size_t n = 0; n < 16; n++, s += 2) {
+        uint8_t high, low;
 
-    if (len != NM_UUID_LEN)
-        return false;
-    for (size_t i = 0; i < len; i++) {
-        if (i == 8 || i == 13 || i == 18 || i == 23) {
-            if (s[i] != '-')
-                return false;
-            continue;
-        }
-        if (hex_digit(s[i]) < 0 || hex_digit(s[i + 1]) < 0)
+        if ((n == 4 || n == 6 || n == 8 || n == 10) && *s++ != '-')
             return false;
-        out[n++] = (uint8_t)(hex_digit(s[i]) << 4 | hex_digit(s[i + 1]));
-        i++;
+        high = hex_digits[(uint8_t)s[0]];
+        low = hex_digits[(uint8_t)s[1]];
+        if (!high || !low)
+            return false;
+        out[n] = (uint8_t)((high - 1) << 4 | (low - 1));
     }
     return true;
 }
@@ -125,14 +123,12 @@ static void pack_put_text(struct nm_pool *p, const char *s)
     uint8_t id[16];
     uint32_t number;
 
-    if (n == NM_UUID_LEN && uuid_parse(s, n, id)) {
-        t = pool_find(p, s); /* a node or an evaluation that other objects refer to */
-        if (t) {
-            buf_put_varint(&p->body, TEXT_SHARED + pack_add_shared(p, t, false));
-        } else {
-            buf_put_varint(&p->body, TEXT_UUID);
-            nm_buf_put(&p->body, id, sizeof id);
-        }
+    /* The pool has the IDs of nodes and evaluations that other objects refer to. */
+    if (n == NM_UUID_LEN && (t = pool_find(p, s)) != NULL) {
+        buf_put_varint(&p->body, TEXT_SHARED + pack_add_shared(p, t, false));
+    } else if (n == NM_UUID_LEN && uuid_parse(s, id)) {
+        buf_put_varint(&p->body, TEXT_UUID);
+        nm_buf_put(&p->body, id, sizeof id);
     } else if (n && n <= TEXT_SHARED_MAX &&
                (base = text_split_number(s, n, &number)) != 0) {
         char text[TEXT_SHARED_MAX + 1];
@@ -273,47 +269,25 @@ static void pack_put_value(struct nm_pool *p, const struct nomad_field *f, const
 
 /* Returns true if the member needs no space. An empty list is not absent: it differs from
  * nil. */
-static bool member_is_absent(const struct nomad_field *f, uint32_t flags, const void *v)
+static bool member_is_absent(const struct nm_member *m, const void *v)
 {
-    if (!nm_is_zero(f, v))
-        return (flags & NM_C_REF) != 0;
-    switch (f->kind) {
-    case NM_K_TIME: /* zero for Go, but with a time zone */
-        return ((const struct nm_time *)v)->zone_min == -1;
-    case NM_K_BYTES:
-    case NOMAD_STRINGS:
-    case NM_K_INTS:
-    case NOMAD_BLOCKS:
-        return !((const nm_list *)v)->v;
-    case NOMAD_MAP:
-    case NM_K_INTMAP:
-    case NM_K_UINTMAP:
-    case NM_K_BOOLMAP:
-    case NM_K_FLOATMAP:
-    case NM_K_STRINGSMAP:
-    case NM_K_DICT:
-    case NM_K_DICTLIST:
-        return !((const nomad_map *)v)->k;
-    default:
-        return true;
-    }
-}
-
-static bool member_has_bit(const struct nomad_schema *s, const void *obj, uint32_t i)
-{
-    return nm_columns(s) && nm_has_bit((void *)(uintptr_t)obj, i);
+    return m->flags & NM_C_REF || nm_member_is_blank(m, v) ||
+           (m->kind == NOMAD_BLOCK && !*(void *const *)v);
 }
 
 static void pack_put_object(struct nm_pool *p, const struct nomad_schema *s,
                             const void *obj)
 {
+    const struct nm_layout *l = nm_layout_of(s);
     uint32_t last = 0;
 
     for (uint32_t i = 0; i < s->n; i++) {
         const struct nomad_field *f = nm_row(s, i);
-        const void *v = NM_CAT_OFFSET(obj, f);
-        uint32_t flags = nm_row_flags(s, i);
-        bool set = member_has_bit(s, obj, i), empty = member_is_absent(f, flags, v);
+        struct nm_member m = l ? l->members[i]
+                               : (struct nm_member){ .offset = (uint16_t)f->offset,
+                                                     .kind = (uint8_t)f->kind };
+        const void *v = NM_CAT_OFFSET(obj, &m);
+        bool set = l && nm_has_bit(obj, i), empty = member_is_absent(&m, v);
         size_t before = p->body.n, begin;
 
         if (empty && !set)
@@ -324,7 +298,7 @@ static void pack_put_object(struct nm_pool *p, const struct nomad_schema *s,
         if (!empty)
             pack_put_value(p, f, v);
         /* An embedded or VALUE object without any member takes no space. */
-        if (!set && (f->kind == NM_K_EMBED || flags & NM_C_VALUE) &&
+        if (!set && (m.kind == NM_K_EMBED || m.flags & NM_C_VALUE) &&
             p->body.n == begin + 1) {
             p->body.n = before;
             continue;

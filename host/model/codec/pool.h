@@ -64,9 +64,9 @@ static inline size_t varint_write(uint8_t p[UINT_MAX_BYTES], uint64_t v)
 
 static inline void buf_put_varint(struct nm_buf *b, uint64_t v)
 {
-    uint8_t p[UINT_MAX_BYTES];
-
-    nm_buf_put(b, p, varint_write(p, v));
+    if (b->cap - b->n <= UINT_MAX_BYTES)
+        nm_buf_reserve(b, UINT_MAX_BYTES);
+    b->n += varint_write(b->p + b->n, v);
 }
 
 /* Allocates a packed object from its parts: length, list of texts, body. */

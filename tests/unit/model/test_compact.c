@@ -1,0 +1,238 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Tests the compact format of log entries. The program prints its seed; NM_SEED sets it.
+ */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include <time.h>
+
+#include "model/layout.h"
+#include "random_object.h"
+
+static void *message_decode(const struct nomad_schema *s, const struct nm_buf *b,
+                            struct nm_arena *a)
+{
+    struct nm_error e = { 0 };
+    void *obj = nm_new_(s, a);
+
+    if (nm_msgpack_decode_stored(s, obj, b->p, b->n, a, &e) < 0)
+        fail_msg("%s: %s: %s", s->name, e.where, e.what);
+    return obj;
+}
+
+/* A packed object has the presence bits, and distinguishes nil from empty. */
+static void assert_objects_identical(const struct nomad_schema *s, const void *x,
+                                     const void *y)
+{
+    struct nm_pool *pool = nm_pool_new();
+    uint8_t *p = nm_pack(pool, s, x), *q = nm_pack(pool, s, y);
+    uint32_t n, m;
+
+    memcpy(&n, p, sizeof n); /* a packed block begins with its length */
+    memcpy(&m, q, sizeof m);
+    if (n != m || memcmp(p, q, n) != 0 || !nm_equal(s, x, y))
+        fail_msg("%s: the two formats decode to different objects", s->name);
+    nm_pack_free(pool, p);
+    nm_pack_free(pool, q);
+    nm_pool_free(pool);
+}
+
+/* Returns the object after its way through the compact format, and the size of that. */
+static void *object_pass(const struct nomad_schema *s, const void *obj, bool share,
+                         struct nm_arena *a, size_t *ret_size)
+{
+    struct nm_buf full = { 0 }, compact = { 0 };
+    void *back;
+
+    nm_msgpack_encode(s, obj, &full);
+    nm_msgpack_encode_compact(s, obj, share, &compact);
+    back = message_decode(s, &compact, a);
+    assert_objects_identical(s, message_decode(s, &full, a), back);
+    *ret_size = compact.n;
+    nm_buf_done(&full);
+    nm_buf_done(&compact);
+    return back;
+}
+
+static void both_formats_decode_to_the_same_object(void **state)
+{
+    (void)state;
+    for (size_t i = 0; i < NM_COUNT(all_schemas); i++)
+        for (int round = 0; round < 8; round++) {
+            const struct nomad_schema *s = all_schemas[i];
+            struct nm_arena *a = nm_arena_new();
+            void *obj = round ? random_object(s, a, round % DEPTH) : nm_new_(s, a);
+            size_t size;
+
+            /* Code that fills an object sets the bits of only some members. */
+            if (round > 5)
+                ((struct nm_head *)obj)->set[0] &= nm_rng_u64(&rng);
+            object_pass(s, obj, round & 1, a, &size);
+            nm_arena_free(a);
+        }
+}
+
+/* An old entry names a member by its key. A new row with the same key would make that
+ * ambiguous: choose another name for it. */
+static void keys_of_each_object_are_unique(void **state)
+{
+    (void)state;
+    for (size_t i = 0; i < NM_COUNT(all_schemas); i++) {
+        const struct nomad_schema *s = all_schemas[i];
+        const struct nm_layout *l = nm_layout_of(s);
+
+        for (uint32_t k = 0; k < s->n; k++)
+            if (s->fields[k].api && !l->members[k].has_unique_key)
+                fail_msg("%s.%s has the key of another member", s->name,
+                         s->fields[k].api);
+    }
+}
+
+static struct nm_apply_plan_results_request *plan_new(struct nm_arena *a, int allocs)
+{
+    struct nm_apply_plan_results_request *req = NM_NEW(a, nm_apply_plan_results_request);
+    struct nm_alloc *first = NM_NEW(a, nm_alloc);
+
+    first->namespace = "production";
+    first->job_id = "the-name-of-a-job";
+    first->allocated_resources = random_object(&nm_allocated_resources_schema, a, 2);
+    first->allocated_resources->shared->disk_mb = 300;
+    for (int i = 0; i < allocs; i++) {
+        struct nm_alloc *x = NM_SHALLOW(a, nm_alloc, first);
+
+        x->id = nm_arena_printf(a, "%036d", i);
+        nm_list_push(a, &req->allocs_updated, x);
+    }
+    return req;
+}
+
+static void plans_keep_their_values(void **state)
+{
+    const struct nomad_schema *s = &nm_apply_plan_results_request_schema;
+    struct nm_arena *a = nm_arena_new();
+    struct nm_apply_plan_results_request *req = plan_new(a, 5), *back;
+    size_t size;
+
+    (void)state;
+    object_pass(s, req, true, a, &size);
+    back = object_pass(s, req, false, a, &size);
+    assert_ptr_not_equal(NM_AT(nm_alloc, back->allocs_updated, 0)->allocated_resources,
+                         NM_AT(nm_alloc, back->allocs_updated, 1)->allocated_resources);
+    nm_arena_free(a);
+}
+
+static void repeated_values_are_written_once(void **state)
+{
+    const struct nomad_schema *s = &nm_job_schema;
+    struct nm_arena *a = nm_arena_new();
+    struct nm_job *j = NM_NEW(a, nm_job), *back;
+    struct nm_constraint *c = NM_NEW(a, nm_constraint);
+    size_t size;
+
+    (void)state;
+    c->l_target = "${attr.kernel.name}";
+    j->datacenters = (nomad_strings){ 100, NM_GET_N(a, 100, const char *) };
+    for (int i = 0; i < 100; i++) {
+        j->datacenters.v[i] = "the-name-of-a-datacenter";
+        nm_list_push(a, &j->constraints, c);
+    }
+    back = object_pass(s, j, true, a, &size);
+    assert_in_range(size, 200 * 4, 200 * 4 + 80);
+    assert_ptr_equal(back->constraints.v[0], back->constraints.v[99]);
+    nm_arena_free(a);
+}
+
+static void large_object_uses_the_format_of_nomad(void **state)
+{
+    const struct nomad_schema *s = &nm_apply_plan_results_request_schema;
+    struct nm_arena *a = nm_arena_new();
+    struct nm_buf full = { 0 }, compact = { 0 };
+    const void *req = plan_new(a, 1000);
+
+    (void)state;
+    nm_buf_putc(&full, 13);
+    nm_buf_putc(&compact, 13);
+    nm_msgpack_encode(s, req, &full);
+    nm_msgpack_encode_compact(s, req, true, &compact);
+    assert_int_equal(compact.n, full.n);
+    assert_memory_equal(compact.p, full.p, full.n);
+    nm_buf_done(&full);
+    nm_buf_done(&compact);
+    nm_arena_free(a);
+}
+
+/* The keys are on users' disks. The first member stands for one of a later version, and
+ * the second one refers to its value. */
+#define KEY_NAME "\xcd\x61\x35"
+static const char later_version[] =
+    "\xc1\xdc\x00\x04"
+    "\xcd\xff\xff\xacweb-frontend" KEY_NAME "\xd5\x01\x00\x06";
+
+static void entry_of_a_later_version_is_read(void **state)
+{
+    struct nm_arena *a = nm_arena_new();
+    struct nm_buf b = { 0 };
+    struct nm_namespace *n;
+
+    (void)state;
+    nm_buf_put(&b, later_version, sizeof later_version - 1);
+    n = message_decode(&nm_namespace_schema, &b, a);
+    assert_string_equal(n->name, "web-frontend");
+    /* Requests cannot use the format. */
+    assert_true(nm_msgpack_decode(&nm_namespace_schema, n, b.p, b.n, a, NM_UNREAD) < 0);
+    assert_true(
+        nm_msgpack_decode(&nm_namespace_schema, n, b.p + 1, b.n - 1, a, NM_UNREAD) < 0);
+    nm_buf_done(&b);
+    nm_arena_free(a);
+}
+
+static void damaged_message_is_rejected_or_decoded(void **state)
+{
+    const struct nomad_schema *s = &nm_apply_plan_results_request_schema;
+    struct nm_arena *source = nm_arena_new();
+    struct nm_buf b = { 0 };
+    size_t rejected = 0;
+
+    (void)state;
+    nm_msgpack_encode_compact(s, plan_new(source, 4), true, &b);
+    for (int round = 0; round < 5000; round++) {
+        struct nm_arena *a = nm_arena_new();
+        uint8_t *damaged = nm_arena_mem(a, b.p, b.n);
+        void *obj = nm_new_(s, a);
+
+        damaged[nm_rng_below(&rng, b.n)] = (uint8_t)nm_rng_u64(&rng);
+        if (nm_msgpack_decode_stored(s, obj, damaged, b.n, a, NM_UNREAD) < 0)
+            rejected++;
+        else
+            nm_unref(nm_copy_(s, obj, NULL));
+        assert_true(nm_msgpack_decode_stored(s, nm_new_(s, a), b.p,
+                                             nm_rng_below(&rng, b.n), a, NM_UNREAD) < 0);
+        nm_arena_free(a);
+    }
+    assert_true(rejected > 0);
+    nm_buf_done(&b);
+    nm_arena_free(source);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(both_formats_decode_to_the_same_object),
+        cmocka_unit_test(keys_of_each_object_are_unique),
+        cmocka_unit_test(plans_keep_their_values),
+        cmocka_unit_test(repeated_values_are_written_once),
+        cmocka_unit_test(large_object_uses_the_format_of_nomad),
+        cmocka_unit_test(entry_of_a_later_version_is_read),
+        cmocka_unit_test(damaged_message_is_rejected_or_decoded),
+    };
+
+    if (nm_parse_u64(nm_s(getenv("NM_SEED")), &seed) < 0)
+        seed = (uint64_t)time(NULL);
+    print_message("seed %llu\n", (unsigned long long)seed);
+    nm_rng_seed(&rng, seed);
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
