@@ -112,27 +112,43 @@ static void record_remove_open(struct store_alloc *r)
     X(namespace) X(job_id) X(node_id) X(eval_id) X(deployment_id) X(task_group)
 #define NUMBERS(X) X(create_index) X(modify_index) X(alloc_modify_index)
 
+/* Copies the members that the record holds. Equal texts of two records then have the same
+ * address, so the indexes compare them without reading them. */
+static void record_set_head(struct store_alloc *r, const struct nm_alloc *head)
+{
+    struct nm_pool *p = record_heap(r)->pool;
+    size_t n = strlen(head->id);
+
+    assert(!r->owns_texts);
+    r->owns_texts = true;
+    if (n < sizeof r->own_id)
+        r->id = memcpy(r->own_id, head->id, n + 1);
+    else
+        r->id = nm_pool_ref(p, head->id);
+#define X(m) r->m = nm_pool_ref(p, head->m);
+    TEXTS(X)
+#undef X
+#define X(m) r->m = head->m;
+    NUMBERS(X)
+#undef X
+}
+
 static void record_pack(struct store_alloc *r)
 {
     struct alloc_heap *h = record_heap(r);
     /* The allocation without the members that the record holds. */
     struct nm_alloc rest = *r->open;
-    size_t n = strlen(r->id);
 
+    if (!r->owns_texts)
+        record_set_head(r, r->open);
     rest.id = "";
-#define X(m)                                                                             \
-    r->m = nm_pool_ref(h->pool, r->open->m);                                             \
-    rest.m = "";
+#define X(m) rest.m = "";
     TEXTS(X)
 #undef X
 #define X(m) rest.m = 0;
     NUMBERS(X)
 #undef X
     r->packed = nm_pack(h->pool, &nm_alloc_schema, &rest);
-    if (n < sizeof r->own_id)
-        r->id = memcpy(r->own_id, r->open->id, n + 1);
-    else
-        r->id = nm_pool_ref(h->pool, r->open->id);
 }
 
 static void record_close(struct store_alloc *r)
@@ -320,6 +336,7 @@ const struct store_alloc *alloc_put(struct alloc_heap *h, const struct nm_alloc 
 {
     struct store_alloc *r = record_make(h, a);
 
+    record_set_head(r, a);
     record_add_open(r);
     return r;
 }
@@ -363,7 +380,7 @@ void store_alloc_unref(const struct store_alloc *r)
     record_remove_open(m);
     nm_unref(r->open);
     nm_unref(r->job);
-    if (r->packed) {
+    if (r->owns_texts) {
         struct nm_pool *p = h->pool;
 
 #define X(m_) nm_pool_unref(p, r->m_);
@@ -371,8 +388,8 @@ void store_alloc_unref(const struct store_alloc *r)
 #undef X
         if (r->id != r->own_id)
             nm_pool_unref(p, r->id);
-        nm_pack_free(p, r->packed);
     }
+    nm_pack_free(h->pool, r->packed);
     record_free(h, m);
 }
 
@@ -409,23 +426,6 @@ void store_alloc_save(const struct store_alloc *r, struct nm_pack_saver *sv,
         (uint8_t)(r->is_exclusive | r->is_terminal << 1 | r->is_client_terminal << 2 |
                   r->lacks_memory_max << 3 | r->devices << 4);
     nm_buf_put(out, tail, TAIL);
-}
-
-static void record_set_head(struct store_alloc *r, const struct nm_alloc *head)
-{
-    struct nm_pool *p = record_heap(r)->pool;
-    size_t n = strlen(head->id);
-
-    if (n < sizeof r->own_id)
-        r->id = memcpy(r->own_id, head->id, n + 1);
-    else
-        r->id = nm_pool_ref(p, head->id);
-#define X(m) r->m = nm_pool_ref(p, head->m);
-    TEXTS(X)
-#undef X
-#define X(m) r->m = head->m;
-    NUMBERS(X)
-#undef X
 }
 
 const struct store_alloc *store_alloc_load(struct store *s, struct nm_pack_loader *ld,

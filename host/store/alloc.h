@@ -42,6 +42,7 @@ struct store_alloc {
      * an older version. */
     uint8_t devices : 4;
     char own_id[NM_UUID_LEN + 1];
+    bool owns_texts; /* the texts above are in the pool or in own_id, not in `open` */
 };
 
 /* Returns the complete allocation [A2]. */

@@ -21,12 +21,29 @@ struct store_iter store_scan(const struct store *s, enum store_index_id ix, size
 }
 
 /* Returns the only row with these leading parts, or NULL. */
+static const void *index_get_row(const struct store *s, enum store_index_id ix, size_t n,
+                                 const char *a, const char *b)
+{
+    const struct store_index_def *d = &store_defs[ix];
+    struct store_iter it;
+    const void *row;
+
+    if (!s->tree[ix].count)
+        return NULL;
+    if (d->primary && n == d->n && n &&
+        (row = recent_find(s->recent, d->table, nm_s(a), n == 2 ? nm_s(b) : NULL)))
+        return row;
+    it = store_scan(s, ix, n, a, b, NULL);
+    return iter_next_row(&it);
+}
+
+/* Returns the object of that row. */
 static const void *index_get_only(const struct store *s, enum store_index_id ix, size_t n,
                                   const char *a, const char *b)
 {
-    struct store_iter it = store_scan(s, ix, n, a, b, NULL);
+    const void *row = index_get_row(s, ix, n, a, b);
 
-    return store_next(&it);
+    return row && store_defs[ix].table == STORE_ALLOCS ? store_alloc_open(row) : row;
 }
 
 static const void *index_get_version(const struct store *s, enum store_index_id ix,
@@ -143,9 +160,7 @@ const struct nm_alloc *store_alloc(const struct store *s, const char *id)
 
 const struct store_alloc *store_alloc_record(const struct store *s, const char *id)
 {
-    struct store_iter it = store_scan(s, STORE_BY_ALLOCS, 1, id, NULL, NULL);
-
-    return store_next_alloc(&it);
+    return index_get_row(s, STORE_BY_ALLOCS, 1, id, NULL);
 }
 
 const struct nm_deployment *store_deployment(const struct store *s, const char *id)

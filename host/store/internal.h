@@ -37,8 +37,9 @@ struct store {
     struct nm_list fired;
     struct nm_scheduler_configuration *scheduler_default;
     struct nm_autopilot_config *autopilot_default;
-    size_t jobs_by_status[3]; /* pending, running, dead; 0 in a frozen store */
-    struct usages *usage;     /* by namespace; NULL in a frozen store */
+    size_t jobs_by_status[3];   /* pending, running, dead; 0 in a frozen store */
+    struct recent_rows *recent; /* NULL in a frozen store */
+    struct usages *usage;       /* by namespace; NULL in a frozen store */
     /* Index of the last entry that deleted an allocation, for each node. gone_before
      * applies to all nodes: it is the index of the state that was loaded. */
     struct nm_map *removal_index;
@@ -60,6 +61,15 @@ const struct store_alloc *alloc_put(struct alloc_heap *h, const struct nm_alloc 
 /* Fills a record that serves as a search key. */
 void alloc_key(const struct nm_alloc *a, struct store_alloc *ret);
 void alloc_close(const struct store_alloc *r);
+
+/* recent.c: finds rows that were written lately without a search of their tree. */
+struct recent_rows *recent_new(void); /* Free the result with free(). */
+void recent_put(struct recent_rows *r, enum store_table t, const void *row);
+void recent_remove(struct recent_rows *r, enum store_table t, const void *row);
+/* Returns the row whose key consists of `a` and `b` (NULL: of `a` alone). NULL means that
+ * the caller must search the tree. */
+const void *recent_find(const struct recent_rows *r, enum store_table t, const char *a,
+                        const char *b);
 
 /* usage.c */
 struct usages *usages_new(void);

@@ -75,20 +75,10 @@ static int node_count_before(const struct store_tnode *n, const uint32_t *key,
 {
     int lo = 0, hi = n->n;
 
-    while (key && lo < hi) {
-        int mid = (lo + hi) / 2;
-
-        if (n->key[mid] == *key)
-            break;
-        if (n->key[mid] < *key)
-            lo = mid + 1;
-        else
-            hi = mid;
-    }
     while (lo < hi) {
         int mid = (lo + hi) / 2;
 
-        if (before(n->item[mid], arg))
+        if (key && n->key[mid] != *key ? n->key[mid] < *key : before(n->item[mid], arg))
             lo = mid + 1;
         else
             hi = mid;
@@ -269,7 +259,7 @@ void store_iter_reverse(struct store_iter *it)
     it->reverse = true;
 }
 
-static const void *iter_next_row(struct store_iter *it)
+const void *iter_next_row(struct store_iter *it)
 {
     const void *item;
 

@@ -67,6 +67,7 @@ struct store *store_new(void)
     }
     nm_list_init(&s->fired);
     s->heap = alloc_heap_new();
+    s->recent = recent_new();
     s->usage = usages_new();
     s->removal_index = nm_map_new();
     s->node_templates = node_templates_new();
@@ -113,6 +114,7 @@ void store_free(struct store *s)
         tree_clear(&s->tree[i]);
     store_free_retired(s);
     free(s->retired);
+    free(s->recent);
     usages_free(s->usage);
     nm_map_free(s->removal_index);
     alloc_heap_free(s->heap);
@@ -220,6 +222,7 @@ static void store_put_row(struct store *s, enum store_table t, const void *row)
 
     assert(s->writing);
     old = tree_put(&s->tree[t], row);
+    recent_put(s->recent, t, row);
     store_update_indexes(s, t, old, row);
     store_row_changed(s, t, old, row);
     if (old)
@@ -242,6 +245,7 @@ void store_put_quiet(struct store *s, enum store_table t, const void *obj)
 
     assert(s->writing);
     old = tree_put(&s->tree[t], row);
+    recent_put(s->recent, t, row);
     store_update_indexes(s, t, old, row);
     store_call_hooks(s, t, old, row);
     if (old)
@@ -261,6 +265,7 @@ bool store_delete(struct store *s, enum store_table t, const void *obj)
     old = tree_delete(&s->tree[t], obj);
     if (!old)
         return false;
+    recent_remove(s->recent, t, old);
     store_update_indexes(s, t, old, NULL);
     if (t == STORE_ALLOCS)
         nm_map_put(s->removal_index, ((const struct store_alloc *)old)->node_id,
@@ -299,6 +304,8 @@ void store_clear(struct store *s)
     store_free_retired(s);
     for (int i = STORE_INDEXES - 1; i >= 0; i--)
         tree_clear(&s->tree[i]);
+    free(s->recent);
+    s->recent = recent_new();
     usages_free(s->usage);
     s->usage = usages_new();
     nm_map_free(s->removal_index);
@@ -330,6 +337,7 @@ void store_swap(struct store *s, struct store *beside)
         SWAP(s->index[t], beside->index[t]);
     SWAP(s->latest, beside->latest);
     SWAP(s->heap, beside->heap);
+    SWAP(s->recent, beside->recent);
     SWAP(s->usage, beside->usage);
     for (size_t i = 0; i < NM_COUNT(s->jobs_by_status); i++)
         SWAP(s->jobs_by_status[i], beside->jobs_by_status[i]);

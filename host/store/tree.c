@@ -9,8 +9,11 @@ static int part_compare(const struct store_part *p, const void *a, const void *b
     const char *pa = (const char *)a + p->offset, *pb = (const char *)b + p->offset;
     uint64_t ua, ub;
 
-    if (p->kind == STORE_STR)
-        return nm_strcmp(*(const char *const *)pa, *(const char *const *)pb);
+    if (p->kind == STORE_STR) {
+        const char *sa = *(const char *const *)pa, *sb = *(const char *const *)pb;
+
+        return sa == sb ? 0 : strcmp(nm_s(sa), nm_s(sb));
+    }
     ua = *(const uint64_t *)pa;
     ub = *(const uint64_t *)pb;
     if (ua == ub)

@@ -100,5 +100,7 @@ struct store_tree tree_share(const struct store_tree *t);
 typedef bool tree_before(const void *item, void *arg);
 void tree_seek(struct store_iter *it, tree_before *before, void *arg);
 const void *tree_step(struct store_iter *it);
+/* Returns the next row of the query: for allocations the record, not the object. */
+const void *iter_next_row(struct store_iter *it);
 
 #endif

@@ -132,6 +132,7 @@ static void random_writes_match_a_simple_table(void **state)
             there[id] = false;
         }
         store_end(s);
+        assert_ptr_equal(store_alloc(s, a->id), there[id] ? a : NULL);
         nm_unref(a);
     }
     {
@@ -491,11 +492,49 @@ static void nodes_outlive_their_templates(void **state)
         }
 }
 
+static void job_put(struct store *s, const char *namespace, const char *id,
+                    uint64_t index)
+{
+    struct nm_job *j = NM_MAKE(nm_job);
+
+    j->namespace = namespace;
+    j->id = id;
+    j->modify_index = index;
+    row_put(s, index, STORE_JOBS, j);
+}
+
+/* The cache of recent rows has one slot for equal IDs of different namespaces. */
+static void recent_rows_are_never_outdated(void **state)
+{
+    _cleanup_(store_freep) struct store *s = store_new();
+    _cleanup_(store_freep) struct store *other = store_new();
+
+    (void)state;
+    job_put(s, "a", "web", 1);
+    job_put(s, "b", "web", 2);
+    job_put(s, "a", "web", 3);
+    assert_int_equal(store_job(s, "a", "web")->modify_index, 3);
+    assert_int_equal(store_job(s, "b", "web")->modify_index, 2);
+    assert_null(store_job(s, "c", "web"));
+    store_begin(s, 4);
+    store_delete(s, STORE_JOBS, store_job(s, "a", "web"));
+    store_end(s);
+    assert_null(store_job(s, "a", "web"));
+    job_put(s, "b", "web", 5);
+    job_put(other, "b", "db", 1);
+    store_swap(s, other);
+    assert_null(store_job(s, "b", "web"));
+    store_clear(other);
+    job_put(other, "b", "db", 1);
+    assert_null(store_job(other, "b", "web"));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(loaded_table_equals_one_filled_by_row),
         cmocka_unit_test(unsorted_table_is_rejected),
+        cmocka_unit_test(recent_rows_are_never_outdated),
         cmocka_unit_test(rows_are_found_by_each_index),
         cmocka_unit_test(random_writes_match_a_simple_table),
         cmocka_unit_test(held_iterator_continues_after_writes),
