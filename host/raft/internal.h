@@ -231,7 +231,7 @@ struct consensus {
         void *arg;
     } delayed;
     struct stored_configuration conf;
-    struct nm_timer timer, flush, notify, change_timer, trim_timer;
+    struct nm_timer timer, flush, notify, change_timer, trim_timer, idle_timer;
     struct {
         struct c_entry *e;
         size_t n, cap;
@@ -246,7 +246,8 @@ struct consensus {
         int64_t used;
     } serving[SNAPSHOT_READERS_MAX];
     uint64_t snap_index, snap_term, bytes_since; /* last snapshot; bytes applied since */
-    uint64_t snap_bytes; /* size of the last snapshot of this run, or 0 */
+    uint64_t bytes_before_pause; /* bytes_since when idle_timer was started */
+    uint64_t snap_bytes;         /* size of the last snapshot of this run, or 0 */
     /* monotonic time before which no automatic snapshot starts after a failure */
     int64_t snap_again;
     unsigned snap_fails; /* number of failures in a row */

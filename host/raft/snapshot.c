@@ -25,6 +25,10 @@
 #define SNAPSHOT_SMALL (4u << 20) /* bytes; a snapshot of this size costs little */
 #define SNAPSHOT_SHARE 4u /* the log reaches at least this part of a larger snapshot */
 #define TRIM_MAX 64u      /* entries that are freed in one loop iteration */
+/* A server is idle if it applies fewer than IDLE_BYTES within IDLE_NS. */
+#define IDLE_NS (3 * NM_SECOND)
+#define IDLE_BYTES (32u << 10)
+#define IDLE_SHARE 16u /* SNAPSHOT_SHARE of an idle server */
 #define PIECE_RETRY_NS (300 * NM_MILLISECOND)
 #define SNAPSHOT_RETRY_MIN_NS NM_SECOND /* delay after a failure, doubled each time */
 #define SNAPSHOT_RETRY_MAX_NS (5 * NM_MINUTE)
@@ -187,10 +191,31 @@ static bool snapshot_is_due(const struct consensus *c)
             c->bytes_since >= c->snap_bytes / SNAPSHOT_SHARE);
 }
 
+/* The log since the last snapshot is in memory, and is applied again at each start. After
+ * a burst of writes, an idle server therefore takes its next snapshot early. */
+static bool snapshot_is_useful(const struct consensus *c)
+{
+    return c->bytes_since >= NM_MAX(SNAPSHOT_SMALL, c->snap_bytes / IDLE_SHARE);
+}
+
+static void snapshot_on_idle_timer(void *arg)
+{
+    struct consensus *c = arg;
+
+    if (!c->taking.active && !c->snap_fails && snapshot_is_useful(c) &&
+        c->bytes_since - c->bytes_before_pause < IDLE_BYTES)
+        c->snap_wanted = true;
+    consensus_advance(c);
+}
+
 void consensus_snapshot_if_due(struct consensus *c)
 {
     bool due = c->snap_wanted || snapshot_is_due(c);
 
+    if (!due && !c->idle_timer.armed && !c->stopping && snapshot_is_useful(c)) {
+        c->bytes_before_pause = c->bytes_since;
+        env_timer(c->env, &c->idle_timer, IDLE_NS, snapshot_on_idle_timer, c);
+    }
     /* [G5] If applied entries are not durable here yet, the snapshot waits. */
     if (!c->snap_wanted && c->snap_fails && env_mono(c->env) < c->snap_again)
         return; /* the disk is probably full: do not try again at each commit */

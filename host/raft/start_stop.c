@@ -327,6 +327,7 @@ void consensus_free(struct consensus *c)
     env_timer_cancel(c->env, &c->notify);
     env_timer_cancel(c->env, &c->change_timer);
     env_timer_cancel(c->env, &c->trim_timer);
+    env_timer_cancel(c->env, &c->idle_timer);
     consensus_stop_snapshots(c);
     handover_cancel(c);
     wal_close(c->wal);

@@ -280,6 +280,33 @@ static void large_state_is_saved_less_often(void **state)
     free(large);
 }
 
+static uint64_t fixture_snapshot_index(const struct fixture *f)
+{
+    struct consensus_stats stats;
+
+    consensus_get_stats(f->c, &stats);
+    return stats.snapshot_index;
+}
+
+static void snapshot_follows_a_burst_of_writes(void **state)
+{
+    static const char block[1 << 18];
+    struct fixture *f = *state;
+
+    fixture_start(f);
+    fixture_run(f, 1);
+    fixture_submit(f, block, sizeof block, on_done);
+    fixture_run(f, NM_MINUTE);
+    assert_int_equal(fixture_snapshot_index(f), 0); /* the log is short */
+    for (int i = 0; i < 24; i++) {
+        fixture_submit(f, block, sizeof block, on_done);
+        fixture_run(f, NM_SECOND);
+    }
+    assert_int_equal(fixture_snapshot_index(f), 0); /* the server is busy */
+    fixture_run(f, NM_MINUTE);
+    assert_int_equal(fixture_snapshot_index(f), f->index);
+}
+
 static void full_disk_rejects_writes_until_there_is_space(void **state)
 {
     struct fixture *f = *state;
@@ -554,6 +581,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(log_is_replaced_by_snapshots, fixture_new,
                                         fixture_free),
         cmocka_unit_test_setup_teardown(large_state_is_saved_less_often, fixture_new,
+                                        fixture_free),
+        cmocka_unit_test_setup_teardown(snapshot_follows_a_burst_of_writes, fixture_new,
                                         fixture_free),
         cmocka_unit_test_setup_teardown(full_disk_rejects_writes_until_there_is_space,
                                         fixture_new, fixture_free),
