@@ -100,8 +100,8 @@ enum update_kind alloc_compare_with_job(struct ctx *c, const struct nm_alloc *al
     *ret = plan_copy_alloc(c, alloc);
     assert(!choice.preempted.n); /* an update in place preempts nothing */
     (*ret)->eval_id = c->eval->id;
-    (*ret)->allocated_resources = choice.resources;
-    resources_keep_assigned(c, choice.resources, alloc->allocated_resources);
+    (*ret)->allocated_resources = NM_COPY(c->a, nm_allocated_resources, choice.resources);
+    resources_keep_assigned(c, (*ret)->allocated_resources, alloc->allocated_resources);
     return UPDATE_INPLACE;
 }
 
@@ -135,17 +135,6 @@ static const struct nm_job *job_find_promoted_version(struct ctx *c,
     return job && (!job->update || !job->update->max_parallel) ? job : NULL;
 }
 
-static struct nm_resources *shared_resources_new(struct ctx *c,
-                                                 const struct nm_task_group *tg,
-                                                 const struct nm_allocated_resources *r)
-{
-    struct nm_resources *out = NM_NEW(c->a, nm_resources);
-
-    out->disk_mb = group_disk(tg);
-    out->networks = r->shared->networks;
-    return out;
-}
-
 static struct nm_alloc *placement_new_alloc(struct ctx *c, const struct placement *p,
                                             const struct choice *ch,
                                             const struct nm_task_group *tg)
@@ -164,7 +153,7 @@ static struct nm_alloc *placement_new_alloc(struct ctx *c, const struct placemen
     al->node_id = node->id;
     al->node_name = node->name;
     al->allocated_resources = ch->resources;
-    al->shared_resources = shared_resources_new(c, tg, ch->resources);
+    al->shared_resources = ch->shared;
     al->desired_status = "run";
     al->desired_description = nm_s(p->why);
     al->client_status = "pending";

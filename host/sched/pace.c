@@ -4,10 +4,13 @@
  *    begin --> works on a frozen store and on a view that only it changes
  *      ^         |  ^
  *      |         v  |
- *      |        pause: the state changes; the changes for the view are deferred
- * (deferred.c) |         | |         v |        decided: the deferred changes are
- * applied, the plan is in flight |         |        | |         v        v
- *      `--- plan is stale  plan is valid
+ *      |        pause: the state changes; deferred.c keeps the changes
+ *      |         |
+ *      |         v
+ *      |        decided: the deferred changes are applied
+ *      |         |        |
+ *      |         v        v
+ *      `--- plan is stale  plan is valid, and in flight
  *
  * [E1] Small evaluations end before their first pause and see no change of the state.
  * [E2] Objects that an evaluation got from the state stay alive until the plan is freed,
@@ -172,11 +175,13 @@ static bool plan_has_changes(const struct nm_plan *p)
 void pace_undo_plan(struct ctx *c, int result)
 {
     const struct nm_plan *p = c->plan;
+    /* Deferred changes must be applied before the plan if they can concern the same
+     * allocations. New allocations are not in the state yet. */
+    bool commutes =
+        !c->s->deferred_count || c->placed.n == lists_count_allocs(&p->node_allocation);
 
-    /* Changes of the state that were deferred must be applied before the plan. */
-    c->plan_kept = !result && c->in->inflight && !ctx_is_canceled(c) &&
-                   !c->s->deferred_count && p->node_allocation.n && !p->node_update.n &&
-                   !p->node_preemptions.n;
+    c->plan_kept = !result && c->in->inflight && !ctx_is_canceled(c) && commutes &&
+                   p->node_allocation.n && !p->node_update.n && !p->node_preemptions.n;
     while (!(c->plan_kept ? view_keep_some(c->v, UNDO_PART)
                           : view_undo_some(c->v, UNDO_PART)))
         ctx_count_work(c, UNDO_PART * (c->plan_kept ? WORK_VISIT : WORK_DECODE));

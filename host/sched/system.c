@@ -451,9 +451,7 @@ static void placement_record_alloc(struct system_eval *s, const struct placement
     al->node_id = n->node->id;
     al->node_name = n->node->name;
     al->allocated_resources = ch->resources;
-    al->shared_resources = NM_NEW(c->a, nm_resources);
-    al->shared_resources->disk_mb = group_disk(p->tg);
-    al->shared_resources->networks = ch->resources->shared->networks;
+    al->shared_resources = ch->shared;
     al->desired_status = "run";
     al->client_status = "pending";
     al->create_time = c->in->now_ns;

@@ -211,11 +211,13 @@ static bool node_has_driver(const struct nm_node *node, const char *name)
 /* Returns the driver that runs a task on this node. */
 static const char *node_get_driver(const struct nm_node *node, const struct nm_task *t)
 {
-    const char *proxies = nm_map_value(&node->attributes, NM_PROXY_DRIVER);
+    const char *driver = NULL;
 
-    if (nm_task_is_own_proxy(t) && nm_map_value(&node->attributes, NM_MESH_DRIVER))
-        return nm_map_value(&node->attributes, NM_MESH_DRIVER);
-    return proxies && nm_task_is_standard_proxy(t) ? proxies : t->driver;
+    if (nm_task_is_own_proxy(t))
+        driver = nm_map_value(&node->attributes, NM_MESH_DRIVER);
+    if (!driver && nm_task_is_standard_proxy(t))
+        driver = nm_map_value(&node->attributes, NM_PROXY_DRIVER);
+    return driver ? driver : t->driver;
 }
 
 static const char *request_check_drivers(struct group_request *k,

@@ -320,9 +320,9 @@ void offer_add_device_score(struct selector *s, uint32_t slot, struct score *sco
         score_add(score, SCORE_DEVICES, o.matched / o.weights, true);
 }
 
-const char *offer_make(struct selector *s, uint32_t slot,
-                       struct nm_allocated_resources **ret, double *ret_dev_matched,
-                       double *ret_dev_weights)
+static const char *offer_assign(struct selector *s, uint32_t slot,
+                                struct nm_allocated_resources **ret,
+                                double *ret_dev_matched, double *ret_dev_weights)
 {
     struct offer_state o = { .s = s, .a = s->c->a, .vn = &s->c->v->node[slot] };
     const struct nm_task_group *tg = s->request.tg;
@@ -330,9 +330,6 @@ const char *offer_make(struct selector *s, uint32_t slot,
     const char *reason;
 
     o.node = o.vn->node;
-    assert(o.node); /* the node passed the filter */
-    if (o.node->node_max_allocs > 0 && (int64_t)o.vn->n >= o.node->node_max_allocs)
-        return "plan exceeds max allocation";
     o.out = NM_NEW(o.a, nm_allocated_resources);
     o.out->shared = NM_NEW(o.a, nm_allocated_shared_resources);
     o.out->shared->disk_mb = group_disk(tg);
@@ -351,4 +348,40 @@ const char *offer_make(struct selector *s, uint32_t slot,
     *ret_dev_matched = o.matched;
     *ret_dev_weights = o.weights;
     return NULL;
+}
+
+/* Returns true if the group gets the same resources on every node. */
+static bool request_is_plain(const struct group_request *k)
+{
+    for (uint32_t i = 0; i < k->tg->tasks.n; i++)
+        if (task_has_numa(NM_AT(nm_task, k->tg->tasks, i)))
+            return false;
+    return !request_needs_ports(k) && !k->has_devices && !k->cores;
+}
+
+const char *offer_make(struct selector *s, uint32_t slot,
+                       struct nm_allocated_resources **ret, double *ret_dev_matched,
+                       double *ret_dev_weights)
+{
+    const struct view_node *vn = &s->c->v->node[slot];
+    const char *reason;
+
+    assert(vn->node); /* the node passed the filter */
+    if (vn->node->node_max_allocs > 0 && (int64_t)vn->n >= vn->node->node_max_allocs)
+        return "plan exceeds max allocation";
+    if (s->plain_offer) {
+        /* Each allocation is stored with all its tasks, although they are shared. */
+        ctx_count_work(s->c, (uint64_t)s->request.tg->tasks.n * WORK_DECODE);
+        reason = view_exhausted_dimension(s->c->v, slot, &s->plain_need);
+        if (!reason)
+            *ret = s->plain_offer;
+        *ret_dev_matched = *ret_dev_weights = 0;
+        return reason;
+    }
+    reason = offer_assign(s, slot, ret, ret_dev_matched, ret_dev_weights);
+    if (!reason && request_is_plain(&s->request)) {
+        s->plain_offer = *ret;
+        s->plain_need = res_of_allocated(*ret);
+    }
+    return reason;
 }

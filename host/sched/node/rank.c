@@ -145,8 +145,24 @@ static double spread_score_value(struct rank *r, struct spread *s, const char *v
     return boost;
 }
 
-static double rank_sum_spreads(struct rank *r, const struct nm_node *node)
+bool rank_spreads_by_class(const struct rank *r)
 {
+    for (size_t i = 0; i < r->n_spreads; i++) {
+        const nm_list *targets = &r->spread[i].block->spread_target;
+
+        if (sched_target_escapes(r->spread[i].attribute))
+            return false;
+        /* A target without allocations gets the lowest score of the nodes before it. */
+        for (uint32_t k = 0; k < targets->n; k++)
+            if (!NM_AT(nm_spread_target, *targets, k)->percent || !r->k->tg->count)
+                return false;
+    }
+    return true;
+}
+
+double rank_spread_score(struct rank *r, uint32_t slot)
+{
+    const struct nm_node *node = r->v->node[slot].node;
     double total = 0;
 
     for (size_t i = 0; i < r->n_spreads; i++) {
@@ -409,7 +425,7 @@ void rank_score(struct rank *r, uint32_t slot, const struct res *need, bool pena
     score_add(ret, SCORE_AFFINITY, v, r->n_affinities > 0);
     if (!r->n_spreads)
         return;
-    v = rank_sum_spreads(r, r->v->node[slot].node);
+    v = rank_spread_score(r, slot);
     if (v != 0)
         score_add(ret, SCORE_SPREAD, v, true);
 }

@@ -143,6 +143,11 @@ double rank_final(struct rank *r, uint32_t slot, const struct res *need, bool pe
 double rank_fit(const struct rank *r, uint32_t slot, const struct res *need);
 /* Returns the score of the affinities. */
 double rank_affinity_score(const struct rank *r, uint32_t slot);
+/* Returns the sum of the scores of the spreads. The mean of a node leaves out a sum of 0.
+ */
+double rank_spread_score(struct rank *r, uint32_t slot);
+/* Returns true if this sum is the same for all nodes of a class. */
+bool rank_spreads_by_class(const struct rank *r);
 void rank_done(struct rank *r);
 
 int64_t uses_get(const struct uses *u, const char *value);

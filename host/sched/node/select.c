@@ -6,60 +6,7 @@
 
 #include "sched/quota.h"
 
-/* ---- distinct_property ------------------------------------------------------------- */
-
-static void distinct_add_constraints(struct selector *s, const nm_list *l, bool whole_job)
-{
-    for (uint32_t i = 0; i < l->n; i++) {
-        const struct nm_constraint *con = NM_AT(nm_constraint, *l, i);
-        struct distinct *d;
-
-        if (!nm_streq(con->operand, "distinct_property"))
-            continue;
-        d = &s->distinct[s->n_distinct++];
-        d->target = con->l_target;
-        d->whole_job = whole_job;
-        d->uses.count = nm_map_new();
-        if (nm_parse_i64(con->r_target, &d->allowed) < 0)
-            d->allowed = 1;
-    }
-}
-
-static void selector_init_distinct(struct selector *s)
-{
-    const struct nm_task_group *tg = s->request.tg;
-    size_t n = s->request.job->constraints.n + tg->constraints.n;
-
-    for (uint32_t i = 0; i < tg->tasks.n; i++)
-        n += NM_AT(nm_task, tg->tasks, i)->constraints.n;
-    s->distinct = NM_GET_N(s->c->scratch, n + 1, struct distinct);
-    distinct_add_constraints(s, &s->request.job->constraints, true);
-    distinct_add_constraints(s, &tg->constraints, false);
-    for (uint32_t i = 0; i < tg->tasks.n; i++)
-        distinct_add_constraints(s, &NM_AT(nm_task, tg->tasks, i)->constraints, false);
-    assert(s->n_distinct <= n);
-}
-
-/* own_group: the allocation belongs to the selector's group, not only to its job. */
-static void distinct_count_alloc(struct selector *s, uint32_t slot, int delta,
-                                 bool own_group)
-{
-    const struct nm_node *node = s->c->v->node[slot].node;
-
-    for (size_t i = 0; node && i < s->n_distinct; i++) {
-        struct distinct *d = &s->distinct[i];
-        const char *value;
-
-        pace_count_check(s->c);
-        if (!d->whole_job && !own_group)
-            continue;
-        if (sched_resolve_target(d->target, node, &value)) {
-            int64_t n = uses_get(&d->uses, value) + delta;
-
-            nm_map_put(d->uses.count, value, (void *)(intptr_t)(NM_MAX(n, 0) + 1));
-        }
-    }
-}
+/* ---- existing allocations of the job ----------------------------------------------- */
 
 /* The changes in the number of allocations of one group, by node. A selector that is
  * created later applies them, too. */
@@ -74,32 +21,6 @@ struct job_group_allocs {
     struct job_group_allocs *next;
 };
 
-/* Returns why the allocations of the job itself exclude this node, or NULL. */
-static const char *selector_check_own_allocs(struct selector *s, uint32_t slot)
-{
-    const struct nm_node *node = s->c->v->node[slot].node;
-
-    if ((s->request.distinct_job && tally_get(&s->c->job_allocs->of_job, slot)) ||
-        (s->request.distinct_group && tally_get(&s->rank.collisions, slot)))
-        return "distinct_hosts";
-    for (size_t i = 0; i < s->n_distinct; i++) {
-        struct distinct *d = &s->distinct[i];
-        const char *value;
-        int64_t used;
-
-        pace_count_check(s->c);
-        if (!sched_resolve_target(d->target, node, &value))
-            return nm_arena_printf(s->c->a, "missing property \"%s\"", d->target);
-        used = uses_get(&d->uses, value);
-        if (used >= d->allowed)
-            return nm_arena_printf(s->c->a,
-                                   "distinct_property: %s=%s used by %lld allocs",
-                                   d->target, value, (long long)used);
-    }
-    return NULL;
-}
-
-/* ---- existing allocations of the job ----------------------------------------------- */
 static struct job_group_allocs *job_allocs_get_group(struct ctx *c, const char *name)
 {
     struct job_group_allocs *g = nm_map_get(c->job_allocs->by_name, name);
@@ -231,7 +152,7 @@ struct selector *selector_get(struct ctx *c, const struct nm_job *job,
     s->request.st = c->st;
     rank_init(&s->rank, &s->request, is_current ? &c->spread_weights : &own_weights,
               c->spread_algorithm, c->system, c->scratch);
-    selector_init_distinct(s);
+    distinct_init(s);
     s->has_device_affinities = group_has_device_affinities(tg);
     for (size_t i = 0; i < s->n_distinct; i++)
         s->wide |= s->distinct[i].whole_job;
@@ -303,8 +224,7 @@ static double scores_compute_leaf(struct selector *s, uint32_t leaf, bool penalt
         s->rejected[leaf] = "devices: no devices match request";
         return -INFINITY;
     }
-    if ((s->n_distinct || s->request.distinct_job || s->request.distinct_group) &&
-        selector_check_own_allocs(s, slot))
+    if (distinct_hosts_is_violated(s, slot) || distinct_find_violated(s, slot))
         return -INFINITY;
     s->c->scores++;
     rank_score(&s->rank, slot, &need, penalty, &score);
@@ -319,10 +239,11 @@ void scores_set_leaf(struct selector *s, uint32_t leaf, double v)
     uint32_t i = s->leaves + leaf;
 
     assert(leaf < s->n);
-    s->tree[i] = v;
-    for (i /= 2; i; i /= 2)
-        s->tree[i] =
-            s->tree[2 * i] >= s->tree[2 * i + 1] ? s->tree[2 * i] : s->tree[2 * i + 1];
+    for (; i && s->tree[i] != v; i /= 2) { /* an unchanged value changes no parent */
+        s->tree[i] = v;
+        if (i > 1 && s->tree[i ^ 1] > v)
+            v = s->tree[i ^ 1];
+    }
 }
 
 static void scores_compute_all(struct selector *s)
@@ -365,13 +286,21 @@ uint32_t scores_find_leaf(const struct selector *s, uint32_t slot)
     return first < s->n && s->candidates[first] == slot ? first : s->n;
 }
 
+void selector_reserve(struct selector *s, uint32_t n)
+{
+    if (s->capacity && n <= s->capacity)
+        return;
+    s->capacity = nm_array_capacity(n);
+    s->candidates = NM_GET_N(s->c->scratch, s->capacity, uint32_t);
+    s->tree = NM_GET_N(s->c->scratch, 2 * (size_t)s->capacity, double);
+    s->rejected = NM_GET_N(s->c->scratch, s->capacity, const char *);
+}
+
 void scores_build(struct selector *s)
 {
     for (s->leaves = 1; s->leaves < s->n; s->leaves *= 2)
         ;
-    assert(s->leaves >= s->n);
-    s->tree = NM_GET_N(s->c->scratch, 2 * (size_t)s->leaves, double);
-    s->rejected = nm_arena_get_n(s->c->scratch, s->n + 1, sizeof(char *));
+    assert(s->leaves >= s->n && s->leaves <= s->capacity);
     scores_compute_all(s);
 }
 
@@ -382,7 +311,7 @@ static void selector_filter_nodes(struct selector *s)
 
     nodeset_list_slots(c, s->set);
     s->filtered = metric_new(c, s->set);
-    s->candidates = NM_GET_N(c->scratch, s->set->n + 1, uint32_t);
+    selector_reserve(s, s->set->n);
     s->n = 0;
     for (uint32_t i = 0; i < s->set->n; i++) {
         uint32_t slot = s->set->slot[i];
@@ -484,6 +413,21 @@ static void selector_score_node(struct selector *s, uint32_t slot,
                ret);
 }
 
+static struct nm_resources *selector_get_shared(struct selector *s,
+                                                const struct nm_allocated_resources *r)
+{
+    struct nm_resources *shared = r == s->plain_offer ? s->plain_shared : NULL;
+
+    if (shared)
+        return shared;
+    shared = NM_NEW(s->c->a, nm_resources);
+    shared->disk_mb = group_disk(s->request.tg);
+    shared->networks = r->shared->networks;
+    if (r == s->plain_offer)
+        s->plain_shared = shared;
+    return shared;
+}
+
 /* Assigns resources of the node. On success fills `ret`, except for the metric, and
  * returns NULL. */
 static const char *selector_assign_resources(struct selector *s, uint32_t slot,
@@ -500,8 +444,34 @@ static const char *selector_assign_resources(struct selector *s, uint32_t slot,
         score_add(score, SCORE_DEVICES, matched / weights, true);
     score_finish(score);
     ret->slot = slot;
+    ret->shared = selector_get_shared(s, ret->resources);
     ret->score = score->final;
     return NULL;
+}
+
+static bool scores_are_equal(const struct score *a, const struct score *b)
+{
+    for (int i = 0; i < SCORE_KINDS; i++)
+        if (a->listed[i] != b->listed[i] || a->has[i] != b->has[i] || a->v[i] != b->v[i])
+            return false;
+    return true;
+}
+
+/* Adds a node's score to the metric. Most of the best nodes were among the best of the
+ * last choice, too: the metrics share their objects. */
+static void selector_list_score(struct selector *s, struct nm_alloc_metric *m,
+                                struct listed_score *x)
+{
+    for (int i = 0; i < SCORE_TOP && s->listed[i].meta; i++) {
+        if (s->listed[i].slot != x->slot ||
+            !scores_are_equal(&s->listed[i].score, &x->score))
+            continue;
+        x->meta = s->listed[i].meta;
+        nm_list_push(s->c->a, &m->score_meta_data, x->meta);
+        return;
+    }
+    metric_add_score(s->c, m, s->c->v->node[x->slot].node, &x->score);
+    x->meta = m->score_meta_data.v[m->score_meta_data.n - 1];
 }
 
 /* Adds the scores of the best nodes to the metric. The tree is restored afterwards. */
@@ -509,29 +479,31 @@ static void selector_record_best(struct selector *s, const struct choice_options
                                  struct nm_alloc_metric *m, uint32_t chosen,
                                  const struct score *chosen_score)
 {
+    struct listed_score listed[SCORE_TOP];
     uint32_t leaf[SCORE_TOP];
     double was[SCORE_TOP];
     int n = 0;
 
     for (; n < SCORE_TOP; n++) {
-        uint32_t w = scores_best_leaf(s), slot;
-        struct score sc;
+        uint32_t w = scores_best_leaf(s);
+        struct listed_score *x = &listed[n];
 
         if (w == s->n)
             break;
         leaf[n] = w;
         was[n] = s->tree[s->leaves + w];
-        slot = s->candidates[w];
-        if (slot == chosen) {
-            sc = *chosen_score;
+        x->slot = s->candidates[w];
+        if (x->slot == chosen) {
+            x->score = *chosen_score;
         } else {
-            selector_score_node(s, slot, o, &sc);
-            offer_add_device_score(s, slot, &sc);
-            score_finish(&sc);
+            selector_score_node(s, x->slot, o, &x->score);
+            offer_add_device_score(s, x->slot, &x->score);
+            score_finish(&x->score);
         }
-        metric_add_score(s->c, m, s->c->v->node[slot].node, &sc);
+        selector_list_score(s, m, x);
         scores_set_leaf(s, w, -INFINITY);
     }
+    memcpy(s->listed, listed, (size_t)n * sizeof *listed);
     while (n--)
         scores_set_leaf(s, leaf[n], was[n]);
 }
@@ -544,7 +516,7 @@ static void selector_record_failures(struct selector *s, struct nm_alloc_metric 
     for (uint32_t i = 0; i < s->n; i++) {
         const struct nm_node *node = c->v->node[s->candidates[i]].node;
         struct res need = selector_node_need(s, s->candidates[i]);
-        const char *reason = selector_check_own_allocs(s, s->candidates[i]);
+        const char *reason = distinct_explain(s, s->candidates[i]);
 
         ctx_count_work(c, WORK_VISIT);
         if (reason) {
@@ -610,6 +582,9 @@ bool selector_choose(struct selector *s, const struct choice_options *o,
     }
     if (selector_choose_preferred(s, o, ret))
         return true;
+    /* A penalty raises a mean that a spread has made lower than -1. */
+    if (o->n_penalty && s->rank.n_spreads)
+        shortlist_replace_by_all(s);
     scores_set_penalties(s, o, true);
     while ((leaf = selector_best_leaf(s, o)) < s->n) {
         const char *reason =
@@ -623,7 +598,7 @@ bool selector_choose(struct selector *s, const struct choice_options *o,
     }
     if (leaf < s->n) {
         assert(ret->resources && ret->slot == s->candidates[leaf]);
-        ret->metric = NM_COPY(s->c->a, nm_alloc_metric, s->filtered);
+        ret->metric = NM_SHALLOW(s->c->a, nm_alloc_metric, s->filtered);
         selector_record_best(s, o, ret->metric, ret->slot, &score);
     }
     scores_set_penalties(s, o, false);
@@ -691,7 +666,7 @@ static bool selector_check_node(struct selector *s, uint32_t slot,
     ret->metric->nodes_evaluated = 1;
     reason = group_request_check_node(&s->request, slot);
     if (!reason)
-        reason = selector_check_own_allocs(s, slot);
+        reason = distinct_explain(s, slot);
     if (reason) {
         metric_add_filtered(c, ret->metric, node, reason, 1);
         return false;
@@ -744,8 +719,8 @@ static bool selector_choose_with_preemption(struct selector *s,
         struct score score;
 
         ctx_count_work(s->c, WORK_DECODE);
-        if (selector_check_own_allocs(s, slot) ||
-            !selector_check_node(s, slot, o, &one, &score) || !one.preempted.n)
+        if (distinct_explain(s, slot) || !selector_check_node(s, slot, o, &one, &score) ||
+            !one.preempted.n)
             continue;
         if (score.final > best) {
             best = score.final;

@@ -15,6 +15,8 @@
 
 #include "sched/ctx.h"
 
+#define SCORE_TOP 5 /* number of nodes whose scores are kept in the metric */
+
 struct distinct {
     const char *target;
     int64_t allowed;
@@ -37,6 +39,7 @@ struct selector {
     struct nodeset *set;
     uint32_t *candidates; /* slots of feasible nodes, in the order of the set */
     uint32_t n, leaves;   /* number of candidates, and the next power of two */
+    uint32_t capacity;    /* number of candidates that the arrays have room for */
     uint32_t feasible;    /* number of all feasible nodes */
     double *tree;         /* the scores are at leaves..2*leaves-1 */
     size_t
@@ -47,6 +50,15 @@ struct selector {
     size_t n_distinct;
     bool has_device_affinities;
     bool built, wide; /* wide: allocations of other groups count, too */
+    /* Objects that the allocations of the group share. They must not be changed. */
+    struct nm_allocated_resources *plain_offer; /* without ports, devices and cores */
+    struct res plain_need;                      /* the sums of plain_offer */
+    struct nm_resources *plain_shared;          /* its part for the whole group */
+    struct listed_score {
+        uint32_t slot;
+        struct score score;
+        struct nm_node_score_meta *meta;
+    } listed[SCORE_TOP]; /* the best nodes of the last choice */
     /* Members of shortlist.c. */
     bool by_group;    /* nodes of a group of the index are feasible, or none of them */
     uint8_t *usable;  /* by group of the index: its nodes are feasible */
@@ -74,6 +86,7 @@ struct choice_options {
 struct choice {
     uint32_t slot;
     struct nm_allocated_resources *resources;
+    struct nm_resources *shared; /* the part of `resources` for the whole group */
     struct nm_alloc_metric *metric;
     nm_list preempted; /* const struct nm_alloc * */
     double score;
@@ -99,9 +112,22 @@ struct nodeset *nodeset_get(struct ctx *c, const struct nm_job *job);
 void nodeset_list_slots(struct ctx *c, struct nodeset *set);
 void ctx_update_index(struct ctx *c);
 
-/* ---- the tree of scores ------------------------------------------------------------ */
-#define SCORE_TOP 5 /* number of nodes whose scores are kept in the metric */
+/* ---- distinct.c -------------------------------------------------------------------- */
+void distinct_init(struct selector *s);
+/* Counts an allocation of the job on a node (delta 1), or stops to count it (-1).
+ * own_group: the allocation belongs to the selector's group. */
+void distinct_count_alloc(struct selector *s, uint32_t slot, int delta, bool own_group);
+bool distinct_hosts_is_violated(const struct selector *s, uint32_t slot);
+/* Returns the first distinct_property that excludes the node, or NULL. */
+const struct distinct *distinct_find_violated(struct selector *s, uint32_t slot);
+/* Returns why one of both constraints excludes the node, or NULL. */
+const char *distinct_explain(struct selector *s, uint32_t slot);
+/* Returns true if each property has the same value on all nodes of a class. */
+bool distinct_is_by_class(const struct selector *s);
 
+/* ---- the tree of scores ------------------------------------------------------------ */
+/* Makes room for n candidates. The present ones and their scores become invalid. */
+void selector_reserve(struct selector *s, uint32_t n);
 /* Scores the candidates. Nothing is rejected afterwards. */
 void scores_build(struct selector *s);
 void scores_set_leaf(struct selector *s, uint32_t leaf, double v);
@@ -128,8 +154,8 @@ bool shortlist_lacks(const struct selector *s, uint32_t slot);
 
 /* ---- offer.c: ports, devices, cores on a chosen node ------------------------------- */
 /* Assigns resources of the node and stores them in *ret, which lives in the arena of the
- * evaluation. Returns NULL, or the dimension that is exhausted. *ret_dev_matched and
- * *ret_dev_weights are the device affinities. */
+ * evaluation and can be shared with other allocations. Returns NULL, or the dimension
+ * that is exhausted. *ret_dev_matched and *ret_dev_weights are the device affinities. */
 const char *offer_make(struct selector *s, uint32_t slot,
                        struct nm_allocated_resources **ret, double *ret_dev_matched,
                        double *ret_dev_weights);

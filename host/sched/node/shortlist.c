@@ -33,9 +33,10 @@ void shortlist_init(struct selector *s)
     /* Otherwise single nodes differ in more than their free resources. */
     s->by_group = !s->c->system && !s->c->in->all_nodes && !k->elig->job_escaped &&
                   k->eg && !k->eg->escaped && !k->cores && !k->has_devices &&
-                  !k->has_volumes && !s->n_distinct && !s->rank.n_spreads &&
-                  !s->rank.n_of_node && need->cpu >= 0 && need->memory >= 0 &&
-                  need->disk >= 0 && !group_names_attributes(k->tg);
+                  !k->has_volumes && distinct_is_by_class(s) &&
+                  rank_spreads_by_class(&s->rank) && !s->rank.n_of_node &&
+                  need->cpu >= 0 && need->memory >= 0 && need->disk >= 0 &&
+                  !group_names_attributes(k->tg);
 }
 
 void shortlist_filter_groups(struct selector *s)
@@ -93,7 +94,7 @@ static void shortlist_use_all(struct selector *s)
 {
     nodeset_list_slots(s->c, s->set);
     s->shortlisted = false;
-    s->candidates = NM_GET_N(s->c->scratch, s->feasible + 1, uint32_t);
+    selector_reserve(s, s->feasible);
     s->n = 0;
     for (uint32_t i = 0; i < s->set->n; i++) {
         if (slot_is_feasible(s, s->set->slot[i]))
@@ -125,15 +126,19 @@ static void shortlist_search(struct selector *s, struct index_search *search)
     struct ctx *c = s->c;
 
     for (uint32_t i = 0; i < s->set->n_groups; i++) {
-        uint32_t group = s->set->group[i];
+        uint32_t group = s->set->group[i], any = c->v->index.group[group].root - 1;
+        double spread;
 
         if (!s->usable[group])
             continue;
-        if (s->rank.n_affinities)
-            search->extra =
-                rank_affinity_score(&s->rank, c->v->index.group[group].root - 1);
-        index_search_group(search, group);
         ctx_count_work(c, WORK_VISIT);
+        if (distinct_find_violated(s, any))
+            continue;
+        spread = rank_spread_score(&s->rank, any);
+        search->extra =
+            spread + (s->rank.n_affinities ? rank_affinity_score(&s->rank, any) : 0);
+        search->parts = 1 + (s->rank.n_affinities > 0) + (spread != 0);
+        index_search_group(search, group);
     }
 }
 
@@ -149,13 +154,13 @@ void shortlist_build(struct selector *s)
 {
     struct ctx *c = s->c;
     const struct tally *own = &c->job_allocs->of_job;
+    _cleanup_free_ struct index_match *matches = NULL;
     struct index_search search = { .v = c->v,
                                    .need = s->request.need,
                                    .spread = c->spread_algorithm,
                                    .from = s->set->from,
                                    .score = shortlist_score_node,
-                                   .arg = s,
-                                   .parts = s->rank.n_affinities ? 2 : 1 };
+                                   .arg = s };
 
     /* The simulator has few nodes and must use shortlists, too. */
     s->wanted = NM_MAX(s->wanted, c->s->checked ? 1 : WANTED_FIRST);
@@ -166,12 +171,12 @@ void shortlist_build(struct selector *s)
     }
     ctx_update_index(c);
     search.max = s->wanted;
-    search.match = NM_GET_N(c->scratch, search.max, struct index_match);
+    search.match = matches = nm_realloc(NULL, search.max, sizeof *matches);
     shortlist_search(s, &search);
     s->shortlisted = true;
     s->last = search.n < search.max ? (struct index_match){ -INFINITY, 0 }
                                     : search.match[search.n - 1];
-    s->candidates = NM_GET_N(c->scratch, search.n + own->used + 1, uint32_t);
+    selector_reserve(s, search.n + own->used);
     for (s->n = 0; s->n < search.n; s->n++)
         s->candidates[s->n] = search.match[s->n].slot;
     for (uint32_t i = 0; i < own->cap; i++)

@@ -419,12 +419,40 @@ void view_remove_alloc(struct view *v, const char *id)
     view_unlink_alloc(v, r);
 }
 
+/* Returns true if the records differ in nothing that the sums of the view contain. */
+static bool records_use_the_same(const struct view *v, const struct store_alloc *a,
+                                 const struct store_alloc *b)
+{
+    return !v->counted && !a->devices && !b->devices &&
+           a->is_terminal == b->is_terminal && a->cpu == b->cpu &&
+           a->memory == b->memory && a->disk == b->disk &&
+           nm_streq(a->node_id, b->node_id);
+}
+
+static void view_replace_record(struct view *v, const struct store_alloc *was,
+                                const struct store_alloc *r)
+{
+    uint32_t hash = id_hash(r->id);
+    struct view_ids *t = view_id_table(v, hash);
+
+    assert(v->node[was->seat_node].allocs[was->seat_at] == was);
+    store_alloc_seat(r, was->seat_node, was->seat_at);
+    v->node[r->seat_node].allocs[r->seat_at] = store_alloc_ref(r);
+    t->v[ids_find_place(t, r->id, hash)] = r;
+    store_alloc_unref(was);
+}
+
 void view_set_record(struct view *v, const struct store_alloc *alloc)
 {
     const struct store_alloc *was = view_find_alloc(v, alloc->id);
 
     if (was == alloc || (!was && alloc->is_terminal))
         return;
+    /* The usual case: a plan is applied, or a client reports that a task runs. */
+    if (was && !v->journal && records_use_the_same(v, was, alloc)) {
+        view_replace_record(v, was, alloc);
+        return;
+    }
     view_journal_add(v, alloc->id, was);
     store_alloc_ref(alloc);
     if (was)

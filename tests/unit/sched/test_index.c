@@ -87,6 +87,24 @@ static void job_add_affinity(struct nm_job *j, nm_list *to)
     nm_list_push(nm_arena_of(j), to, f);
 }
 
+static void job_add_spread(struct nm_job *j, nm_list *to)
+{
+    struct nm_arena *a = nm_arena_of(j);
+    struct nm_spread *s = NM_NEW(a, nm_spread);
+
+    s->attribute = CHOOSE("${attr.rack}", "${attr.rack}", "${node.class}",
+                          "${node.datacenter}", "${meta.none}", "${node.unique.name}");
+    s->weight = 1 + (int64_t)random_below(100);
+    for (uint64_t n = chance(50) ? random_below(3) : 0; n; n--) {
+        struct nm_spread_target *t = NM_NEW(a, nm_spread_target);
+
+        t->value = CHOOSE("a", "b", "large", "dc1");
+        t->percent = (int64_t)random_below(6) * 10;
+        nm_list_push(a, &s->spread_target, t);
+    }
+    nm_list_push(a, to, s);
+}
+
 static void job_put(struct world *w, const char *id)
 {
     struct nm_job *j =
@@ -109,6 +127,12 @@ static void job_put(struct world *w, const char *id)
                            "distinct_hosts", "true");
     if (chance(20))
         job_add_affinity(j, chance(50) ? &j->affinities : &tg->affinities);
+    while (chance(30))
+        job_add_spread(j, chance(50) ? &j->spreads : &tg->spreads);
+    if (chance(15))
+        job_add_constraint(j, chance(50) ? &j->constraints : &tg->constraints,
+                           CHOOSE("${attr.rack}", "${node.class}", "${node.unique.name}"),
+                           "distinct_property", CHOOSE("1", "2", "9"));
     if (chance(25))
         group_add_port(j, tg);
     if (chance(20))
@@ -232,11 +256,34 @@ static void small_job_visits_few_nodes(void **state)
     world_done(&w);
 }
 
+static void spread_job_visits_few_nodes(void **state)
+{
+    struct nm_job *j = job_new("service", 10);
+    struct nm_spread *spread = NM_NEW(nm_arena_of(j), nm_spread);
+    struct world w;
+
+    (void)state;
+    world_init(&w);
+    world_add_nodes(&w, 2000);
+    j->id = j->name = "j";
+    spread->attribute = "${node.datacenter}";
+    spread->weight = 50;
+    nm_list_push(nm_arena_of(j), &j->spreads, spread);
+    job_add_constraint(j, &j->constraints, "${node.datacenter}", "distinct_property",
+                       "10");
+    world_put_job(&w, j);
+    job_evaluate(&w, "j");
+    assert_int_equal(w.s->stats.placed, 10);
+    assert_in_range(w.s->stats.node_scores, 10, 10 * 60);
+    world_done(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(index_chooses_the_same_nodes_as_a_full_visit),
         cmocka_unit_test(small_job_visits_few_nodes),
+        cmocka_unit_test(spread_job_visits_few_nodes),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
