@@ -159,7 +159,7 @@ void fsm_entry_decode(struct fsm_entry *e, uint64_t index, uint8_t cmd, const vo
     }
     e->a = nm_arena_new();
     e->req = nm_new_(c->schema, e->a);
-    if (nm_msgpack_decode(c->schema, e->req, bytes, n, e->a, &err) < 0) {
+    if (nm_msgpack_decode_stored(c->schema, e->req, bytes, n, e->a, &err) < 0) {
         e->req = NULL;
         nm_fail(&e->error, NM_ECORRUPT, "entry %llu, command %s: %s",
                 (unsigned long long)index, c->name, err.what);

@@ -46,17 +46,17 @@ static void plan_put_diffs(struct fsm_tx *tx, const nm_list *diffs,
 }
 
 /* Stores placed allocations. `job` is NULL if the job was purged in the meantime: then no
- * new allocation is created. */
+ * new allocation is created. New allocations are stored without a copy. They share parts
+ * with each other, and keep the entry's memory until the store packs them. */
 static void plan_put_allocs(struct fsm_tx *tx, const nm_list *allocs,
                             const struct nm_job *job, struct touched_jobs *jobs)
 {
     for (uint32_t i = 0; i < allocs->n; i++) {
-        const struct nm_alloc *x = allocs->v[i];
-        struct nm_alloc *a;
+        struct nm_alloc *a = allocs->v[i];
 
-        if (!x->job && !job && !store_alloc_record(tx->s, x->id))
+        if (!a->job && !job && !store_alloc_record(tx->s, a->id))
             continue;
-        a = NM_COPY(NULL, nm_alloc, x);
+        a = a->create_index ? NM_COPY(NULL, nm_alloc, a) : nm_ref(a);
         if (!a->job && job && !fsm_alloc_is_terminal(a)) {
             nm_arena_keep(nm_arena_of(a), nm_arena_of(job));
             a->job = (struct nm_job *)(uintptr_t)job;
@@ -153,7 +153,8 @@ int apply_apply_plan_results(struct fsm_tx *tx, struct nm_apply_plan_results_req
             job = NULL;
     }
     plan_put_deployment(tx, req);
-    plan_touch_eval(tx, req->eval_id);
+    if (!req->evals.n || !nm_streq(NM_AT(nm_eval, req->evals, 0)->id, req->eval_id))
+        plan_touch_eval(tx, req->eval_id); /* otherwise it is replaced below */
     plan_put_diffs(tx, &req->allocs_stopped, &jobs);
     plan_put_allocs(tx, &req->allocs_updated, job, &jobs);
     plan_put_diffs(tx, &req->allocs_preempted, &jobs);

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* All commands that a log entry can contain: C(name, number, request object).
  *
- * A log entry consists of one byte, the number, and the request object as msgpack in
- * Nomad's format. A command that Nomad has too has the same number as in Nomad's log; our
- * own commands begin at 128. Never reuse a number for another command, because old logs
- * must stay readable. */
+ * A log entry consists of one byte, the number, and the request object as msgpack
+ * (nm_msgpack_decode_stored). A command that Nomad has too has the same number as in
+ * Nomad's log; our own commands begin at 128. Never reuse a number for another command,
+ * because old logs must stay readable. */
 C(node_register, 0, nm_node_register_request)
 C(node_deregister, 1, nm_node_deregister_request)
 C(node_update_status, 2, nm_node_update_status_request)

@@ -61,6 +61,9 @@ void job_update_status(struct fsm_tx *tx, const char *ns, const char *id,
  * first change. */
 struct touched_jobs {
     struct nm_map *m;
+    /* Key and value that were added last, because most entries concern one job. */
+    char *last_key;
+    bool last_is_forced;
 };
 void touched_jobs_add(struct touched_jobs *t, const char *ns, const char *id,
                       const char *force);

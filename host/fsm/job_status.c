@@ -141,26 +141,40 @@ void job_update_status(struct fsm_tx *tx, const char *ns, const char *id,
 
 /* ---- jobs of one entry ------------------------------------------------------------- */
 
-static char *job_key(const char *ns, const char *id)
+/* A key is the namespace, a line end, and the ID. */
+static char *job_key_new(const char *ns, const char *id)
 {
-    return nm_asprintf("%s\n%s", nm_s(ns), nm_s(id));
+    char *key = nm_alloc(strlen(ns) + strlen(id) + 2);
+
+    stpcpy(stpcpy(stpcpy(key, ns), "\n"), id);
+    return key;
+}
+
+static bool job_key_matches(const char *key, const char *ns, const char *id)
+{
+    size_t n = strlen(ns);
+
+    return !strncmp(key, ns, n) && key[n] == '\n' && !strcmp(key + n + 1, id);
 }
 
 void touched_jobs_add(struct touched_jobs *t, const char *ns, const char *id,
                       const char *force)
 {
-    _cleanup_free_ char *key = job_key(ns, id);
-
     /* Any other status is computed. */
     assert(nm_empty(force) || nm_streq(force, "running"));
     if (nm_empty(id))
         return;
     if (!t->m)
         t->m = nm_map_new();
-    /* A single live allocation is enough to force the status. */
-    if (nm_map_get(t->m, key) && nm_empty(force))
+    else if ((t->last_is_forced || nm_empty(force)) &&
+             job_key_matches(t->last_key, nm_s(ns), id))
         return;
-    nm_map_put(t->m, key, (void *)(uintptr_t)(nm_empty(force) ? "" : force));
+    free(t->last_key);
+    t->last_key = job_key_new(nm_s(ns), id);
+    t->last_is_forced = !nm_empty(force);
+    /* A single live allocation is enough to force the status. */
+    if (t->last_is_forced || !nm_map_get(t->m, t->last_key))
+        nm_map_put(t->m, t->last_key, (void *)(uintptr_t)nm_s(force));
 }
 
 void touched_jobs_update(struct fsm_tx *tx, struct touched_jobs *t, bool eval_delete)
@@ -175,7 +189,8 @@ void touched_jobs_update(struct fsm_tx *tx, struct touched_jobs *t, bool eval_de
         job_update_status(tx, ns, cut + 1, eval_delete, i.val);
     }
     nm_map_free(t->m);
-    t->m = NULL;
+    free(t->last_key);
+    *t = (struct touched_jobs){ 0 };
 }
 
 /* ---- start order and queues -------------------------------------------------------- */

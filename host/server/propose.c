@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Turns objects into changes of the state, and reports the result to the proposer.
  *
- *    server_propose   encode -> consensus_submit    the struct pending is the entry's
- * origin propose_apply    fsm_apply, on every server    facts -> listeners the callback
- * gets the result of fsm_apply, or the reason why it is unknown */
+ *    server_propose   encodes the object and submits it; a struct pending is its origin
+ *    propose_apply    applies the entry on every server, and reports its facts
+ *    the callback     gets the result of fsm_apply, or the reason why it is unknown */
 #include "server/internal.h"
 #include "server/state/restore.h"
 
@@ -14,6 +14,9 @@
 #define CLIENT_WAIT_NS                                                                   \
     (5 * NM_SECOND) /* longest wait of a client while the disk is full */
 #define FULL_DISK_CHECK_NS NM_SECOND
+#define ENTRY_USUAL_BYTES                                                                \
+    2000u /* most entries are encoded without growing the buffer                         \
+           */
 
 struct pending {
     struct server *s;
@@ -163,6 +166,15 @@ static void command_encode(enum fsm_command cmd, const struct nomad_schema *sche
     nm_msgpack_encode(schema, obj, out);
 }
 
+static void command_encode_compact(enum fsm_command cmd,
+                                   const struct nomad_schema *schema, const void *obj,
+                                   struct nm_buf *out)
+{
+    nm_buf_putc(out, (int)cmd);
+    /* Other commands change the objects of their entry while they are applied. */
+    nm_msgpack_encode_compact(schema, obj, cmd == FSM_apply_plan_results, out);
+}
+
 static void pending_propose(struct pending *p, enum fsm_command cmd,
                             const struct nomad_schema *schema, const void *obj,
                             bool asked)
@@ -176,7 +188,11 @@ static void pending_propose(struct pending *p, enum fsm_command cmd,
     }
     p->replaces_state = cmd == FSM_state_restore;
     p->s->restores_proposed += p->replaces_state;
-    command_encode(cmd, schema, obj, &buf);
+    nm_buf_reserve(&buf, ENTRY_USUAL_BYTES);
+    if (server_cluster_speaks(p->s, SERVER_SPEAKS_COMPACT))
+        command_encode_compact(cmd, schema, obj, &buf);
+    else
+        command_encode(cmd, schema, obj, &buf);
     pending_submit(p, &buf, asked);
     nm_buf_done(&buf);
 }

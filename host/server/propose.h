@@ -5,7 +5,8 @@
  *                                                   -> callback on the proposing server
  *
  * A log entry has one byte, the number of the command (fsm/commands.tbl.h), and the
- * request object in Nomad's msgpack.
+ * request object: in the compact format (model/codec/compact.h) if all servers know it,
+ * otherwise in Nomad's msgpack.
  *
  * All functions run on the loop. The caller chooses IDs and times before it proposes;
  * fsm_apply never does, so that all servers get the same state. */

@@ -195,9 +195,14 @@ void server_outgoing_closed(struct server *s, uint64_t id);
 #define SERVER_SPEAKS_ORDER 5
 /* 6 also stores the ingress settings of jobs, services and namespaces. */
 #define SERVER_SPEAKS_INGRESS 6
+/* 7 also knows the compact format of log entries. */
+#define SERVER_SPEAKS_COMPACT 7
 /* Returns true if all servers of this region have at least this value, so that the log
  * can contain what they know. */
 bool server_all_speak(const struct server *s, int64_t version);
+/* Returns true if that is certain. After a start, the cluster has servers that the gossip
+ * has not reported yet: server_all_speak() ignores them, and this function does not. */
+bool server_cluster_speaks(const struct server *s, int64_t version);
 struct server_member {
     const char *name; /* "web-1.global" */
     const char *host; /* gossip address */

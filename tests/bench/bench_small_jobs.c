@@ -36,7 +36,9 @@ static void node_register(struct world *w, int number)
     struct nm_node *n = req->node = NM_NEW(a, nm_node);
     struct nm_error e = { 0 };
 
-    n->id = nm_arena_printf(a, "%08x-0000-4000-8000-000000000000", number + 1);
+    /* Like real IDs, these differ in their first characters. */
+    n->id = nm_arena_printf(a, "%08x-0000-4000-8000-000000000000",
+                            (unsigned)(number + 1) * 2654435761u);
     n->secret_id = n->id;
     n->name = nm_arena_printf(a, "client-%d", number);
     n->datacenter = "dc1";

@@ -132,19 +132,35 @@ size_t server_get_other_addresses(const struct server *s, const char **out, size
     return n;
 }
 
+static bool member_speaks(const struct member *m, int64_t version)
+{
+    const char *speaks = nm_map_value(&m->pub.tags, SERVER_SPEAKS);
+    int64_t v;
+
+    return speaks && nm_parse_i64(speaks, &v) == 0 && v >= version;
+}
+
 bool server_all_speak(const struct server *s, int64_t version)
 {
-    for (const struct member *m = member_next(s, NULL); m; m = member_next(s, m)) {
-        const char *speaks = nm_map_value(&m->pub.tags, SERVER_SPEAKS);
-        int64_t v;
+    for (const struct member *m = member_next(s, NULL); m; m = member_next(s, m))
+        if (m->same_region && !m->doubted && !m->foreign && !member_is_self(s, m) &&
+            !nm_streq(m->pub.status, "left") && !member_speaks(m, version))
+            return false;
+    return true;
+}
 
-        if (!m->same_region || m->doubted || m->foreign || member_is_self(s, m) ||
-            nm_streq(m->pub.status, "left"))
-            continue;
-        if (!speaks || nm_parse_i64(speaks, &v) < 0 || v < version)
+bool server_cluster_speaks(const struct server *s, int64_t version)
+{
+    struct consensus_server servers[CONSENSUS_SERVERS_MAX];
+    size_t n = consensus_get_servers(s->consensus, servers);
+
+    for (size_t i = 0; i < n; i++) {
+        const struct member *m = member_by_id(s, servers[i].id);
+
+        if (servers[i].id != s->id && (!m || !member_speaks(m, version)))
             return false;
     }
-    return true;
+    return server_all_speak(s, version);
 }
 
 /* ---- other regions ----------------------------------------------------------------- */
@@ -352,7 +368,7 @@ void server_tags(const struct server *s, struct nm_arena *a, nomad_map *ret)
     bool six = *addr == '[';
 
     nm_map_set(a, ret, "role", SERVER_ROLE);
-    nm_map_set(a, ret, SERVER_SPEAKS, "6");
+    nm_map_set(a, ret, SERVER_SPEAKS, "7");
     nm_map_set(a, ret, "region", s->o.region);
     nm_map_set(a, ret, "dc", s->o.datacenter);
     nm_map_set(a, ret, "id", s->node_id);

@@ -201,7 +201,8 @@ static void dump_command(const struct wal_entry *e, struct nm_buf *out)
     nm_buf_puts(out, ",\"CommandType\":\"");
     dump_command_name(p[0], out);
     nm_buf_puts(out, "\",\"Body\":");
-    if (o && nm_msgpack_decode(schema, o, p + 1, e->n - 1, nm_arena_of(o), &err) == 0) {
+    if (o &&
+        nm_msgpack_decode_stored(schema, o, p + 1, e->n - 1, nm_arena_of(o), &err) == 0) {
         nm_json_encode(schema, o, NM_JSON_HTTP, out);
     } else {
         if (!o)

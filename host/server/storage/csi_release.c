@@ -416,11 +416,15 @@ static void volume_watch_start(struct csi *c, const char *ns, const char *volume
 
 static void csi_on_alloc(struct csi *c, const struct nm_alloc *al, bool deleted)
 {
-    const struct nm_node *n = store_node(server_store(c->s), al->node_id);
-    bool gone = deleted || !n || nm_streq(n->status, "down");
     const struct nm_task_group *g;
+    const struct nm_node *n;
     struct nm_arena *a;
+    bool gone;
 
+    if (!store_count(server_store(c->s), STORE_CSI_VOLUMES))
+        return;
+    n = store_node(server_store(c->s), al->node_id);
+    gone = deleted || !n || nm_streq(n->status, "down");
     if (!gone && !fsm_alloc_is_client_terminal(al))
         return;
     g = sched_group(al->job, al->task_group); /* finds the group with a linear search */
