@@ -128,6 +128,10 @@ class Failure(Exception):
     """An expected state or result is missing."""
 
 
+class Unavailable(Exception):
+    """A test needs a program that Debian does not package, and this machine lacks. The test neither passes nor fails."""
+
+
 def fail_unless(condition, message):
     """Raises a Failure with this message if the condition is false."""
     if not condition:
@@ -426,7 +430,7 @@ def run_tests(*tests):
     """Runs test functions, or those that the command line names, and prints a line for each. Ends this program."""
     build = sys.argv[1] if len(sys.argv) > 1 else ROOT / 'build' / 'dev'
     only = sys.argv[2:]
-    passed = failed = 0
+    passed = failed = unchecked = 0
     for test in tests:
         if only and test.__name__ not in only:
             continue
@@ -435,11 +439,14 @@ def run_tests(*tests):
             test(build)
             passed += 1
             print(f'ok      {test.__name__} ({time.monotonic() - began:.1f} s)', flush=True)
+        except Unavailable as e:
+            unchecked += 1
+            print(f'NOT CHECKED  {test.__name__}: {e}', flush=True)
         except Exception as e:  # noqa: BLE001 - a test may fail in any way
             failed += 1
             print(f'FAILED  {test.__name__}: {e}', flush=True)
         finally:
             for agent in list(Agent.all):
                 agent.abandon()
-    print(f'{passed} passed, {failed} failed')
-    sys.exit(1 if failed or not passed else 0)
+    print(f'{passed} passed, {failed} failed' + f', {unchecked} not checked' * bool(unchecked))
+    sys.exit(1 if failed or not passed + unchecked else 0)

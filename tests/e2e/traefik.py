@@ -9,7 +9,7 @@ import socket
 import subprocess
 import threading
 
-from lib import Failure, installation_folder
+from lib import Failure, Unavailable, installation_folder
 
 VERSION = '3.7'
 
@@ -22,10 +22,18 @@ def program():
         path = folder / 'bin' / 'traefik'
         if not path.exists():
             if not shutil.which('micromamba'):
-                raise Failure('Traefik is missing: install micromamba, or set TRAEFIK to the path of the program')
+                raise Unavailable('Traefik is missing: install micromamba, or set TRAEFIK to the path of the program')
             subprocess.run(['micromamba', 'create', '-q', '-y', '-p', folder, '-c', 'conda-forge', f'traefik={VERSION}'],
                            check=True, stdout=subprocess.DEVNULL)
         return str(path)
+
+
+def is_available():
+    """Installs Traefik if that is possible. This needs the network of the machine."""
+    try:
+        return bool(program())
+    except Unavailable:
+        return False
 
 
 def create_image(engine, authority=None):
