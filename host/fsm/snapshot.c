@@ -24,9 +24,8 @@
 
 #define MAGIC "NMSNAP1\n"
 #define MAGIC_LEN 8
-#define SMALL_GROUPS_MAX                                                                 \
-    16u /* with more, the unused space of an arena does not matter                       \
-         */
+/* With more groups, the unused space of an arena does not matter. */
+#define SMALL_GROUPS_MAX 16u
 #define RECORD_MAX (1u << 30)
 
 enum record {
