@@ -144,8 +144,10 @@ int cli_job_revert(struct cli *c)
     r = cli_put(c, body, &answer, "/v1/job/%s/revert", cli_esc(c, id));
     json_decref(body);
     if (r < 0) {
+        if (!strstr(c->err.what, "not found"))
+            return cli_fail("Error reverting job: %s", c->err.what);
         cli_fail("Error retrieving job versions: %s", c->err.what);
-        return strstr(c->err.what, "not found") ? cli_fail_no_version(c, id) : 1;
+        return cli_fail_no_version(c, id);
     }
     return cli_monitor_answer(c, answer, NULL);
 }

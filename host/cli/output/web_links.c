@@ -33,15 +33,21 @@ bool cli_hints_disabled(void)
     return !strcmp(env, "0") || !strcasecmp(env, "false") || !strcasecmp(env, "f");
 }
 
+/* Keeps the result of the last request, because the hints explain that one. */
 static bool hints_are_wanted(struct cli *c)
 {
+    const struct nm_error error = c->err;
+    const char *error_region = c->err_region;
+    const long status = c->status;
     json_t *self = NULL;
     bool off;
 
     if (cli_hints_disabled())
         return false;
-    if (cli_get(c, &self, "/v1/agent/self") < 0)
-        return true;
+    (void)cli_get(c, &self, "/v1/agent/self"); /* most tokens are denied */
+    c->err = error;
+    c->err_region = error_region;
+    c->status = status;
     off = json_is_false(
         json_member(json_member(json_member(self, "config"), "UI"), "ShowCLIHints"));
     json_decref(self);
