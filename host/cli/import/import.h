@@ -6,6 +6,7 @@
  *   compose_text.c       variables in Compose files: ${TAG:-latest}
  *   import_kubernetes.c  manifests -> struct import_job
  *   import_ingress.c     objects of the kind Ingress -> blocks of services
+ *   import_traefik.c     labels of Compose for Traefik -> blocks of services
  *   import_mounts.c      files and folders of this machine that containers mount
  *   import_write.c       struct import_job -> HCL
  *
@@ -38,12 +39,18 @@ struct import_file {
     struct import_file *next;
 };
 
+/* A block `ingress` of a service. */
+struct import_ingress {
+    const char *text;
+    const char *obstacle; /* NULL, or the reason why the block is written as a comment */
+};
+
 struct import_port {
     const char *label;
     int64_t inside, outside; /* outside 0: the node chooses a free port */
     const struct import_task *task;
     const char *check_path; /* path of a HTTP check, or NULL: a TCP check */
-    nomad_strings ingress;  /* blocks `ingress` of its service, as text */
+    nm_list ingress;        /* struct import_ingress */
     bool is_published;      /* reachable from outside; others only avoid conflicts */
     struct import_port *next;
 };
@@ -166,10 +173,20 @@ const struct nm_value *object_list(const struct nm_value *v, const char *path);
 /* A path of an Ingress, with the port of a Service to which it leads. */
 struct import_route {
     const char *ingress, *service, *port; /* names; the port can be a number */
-    const char *block;                    /* the block `ingress`, as text */
+    const char *host, *path;              /* an empty host means any */
+    const char *block;                    /* as text; NULL if no block can express it */
+    const char *guard; /* NULL, or an annotation that restricts the access */
     bool is_used;
     struct import_route *next;
 };
+/* Returns the text of a block. Host and path must be valid; an empty host means any. */
+const char *import_format_ingress(struct import *im, const char *host, const char *path,
+                                  bool has_tls);
+/* Adds a block to a port, unless the port has it already. */
+void import_add_ingress(struct import *im, struct import_port *to, const char *text,
+                        const char *obstacle);
+/* Returns the path without the slash or wildcard at its end, which a prefix implies. */
+const char *import_make_prefix(struct import *im, const char *path);
 /* Appends the routes of an Ingress to a list. */
 void import_read_ingress(struct import *im, const struct nm_value *ingress,
                          struct import_route **routes);
@@ -179,6 +196,12 @@ void import_apply_routes(struct import *im, struct import_route *routes,
                          struct import_port *to);
 /* Adds notes about the proxy, and about routes that lead to no container. */
 void import_finish_routes(struct import *im, const struct import_route *routes);
+
+/* ---- import_traefik.c -------------------------------------------------------------- */
+/* Converts the routers in the labels of a container, whose names must be in lowercase.
+ * Publishes the ports to which they lead, and adds those that are missing. */
+void import_traefik_labels(struct import *im, struct import_task *t,
+                           const nomad_map *labels, struct import_port **ports);
 
 /* ---- import_compose.c, compose_text.c, import_kubernetes.c, import_write.c --------- */
 int import_compose(struct import *im, const struct nm_value *file);

@@ -2,6 +2,8 @@
 /* Converts the services of a Compose file to tasks.
  *
  * Reference: the Compose specification (github.com/compose-spec/compose-spec). */
+#include <ctype.h>
+
 #include "cli/import/import.h"
 
 /* A service of the file while it is converted. */
@@ -10,7 +12,9 @@ struct compose_service {
     const struct nm_value *file; /* the whole file */
     struct import_task *t;
     struct import_port *ports;
-    const char *context; /* folder from which the image is built, or NULL */
+    const char *context;    /* folder from which the image is built, or NULL */
+    const char *check_path; /* of the health check, or NULL */
+    nomad_map labels;       /* those for Traefik, with names in lowercase */
     int64_t replicas;
     bool host_network;
 };
@@ -130,12 +134,17 @@ static void service_add_label(struct compose_service *s, const char *name,
                               const char *value)
 {
     const char *expression;
+    char *key;
 
     if (!nm_has_prefix(name, "traefik."))
         return; /* other labels have no effect on the container */
     compose_expand(s->im, nm_arena_printf(s->im->a, "%s=%s", name, nm_s(value)),
                    &expression);
     nm_strings_push(s->im->a, &s->t->tags, expression);
+    key = nm_arena_str(s->im->a, compose_expand(s->im, name, NULL));
+    for (char *p = key; *p; p++)
+        *p = (char)tolower((unsigned char)*p);
+    nm_map_set(s->im->a, &s->labels, key, compose_expand(s->im, nm_s(value), NULL));
 }
 
 static void service_set_labels(struct compose_service *s, const struct nm_value *v)
@@ -250,9 +259,8 @@ static void service_set_healthcheck(struct compose_service *s, const struct nm_v
     if (url) {
         const char *path = url + 7 + strcspn(url + 7, "/ '\"|");
 
-        path = *path == '/' ? nm_arena_strn(s->im->a, path, strcspn(path, " '\"|")) : "/";
-        for (struct import_port *p = s->ports; p; p = p->next)
-            p->check_path = path;
+        s->check_path =
+            *path == '/' ? nm_arena_strn(s->im->a, path, strcspn(path, " '\"|")) : "/";
     }
     nm_buf_done(&line);
 }
@@ -626,6 +634,7 @@ static const struct {
     { "environment", service_set_env },
     { "expose", service_set_expose },
     { "extra_hosts", service_set_hosts },
+    { "healthcheck", service_set_healthcheck },
     { "hostname", service_add_name },
     { "image", service_set_image },
     { "labels", service_set_labels },
@@ -640,8 +649,6 @@ static const struct {
     { "tmpfs", service_set_tmpfs },
     { "user", service_set_user },
     { "volumes", service_set_volumes },
-    /* after the settings that they complete */
-    { "healthcheck", service_set_healthcheck },
 };
 
 /* Settings without a counterpart that needs a decision. */
@@ -713,6 +720,9 @@ static void service_convert(struct import *im, const struct nm_value *file,
     s.t->name = import_make_name(im, name);
     s.t->hook = service_get_hook(services, name);
     service_convert_settings(&s, v);
+    import_traefik_labels(im, s.t, &s.labels, &s.ports);
+    for (struct import_port *p = s.ports; p; p = p->next)
+        p->check_path = s.check_path;
     if (!s.t->image) {
         s.t->image = "\"\"";
         import_add_note(im, &s.t->notes, "The service has no image: name one.");

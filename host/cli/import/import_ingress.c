@@ -30,13 +30,58 @@ static bool ingress_has_tls(struct import *im, const struct nm_value *ingress,
     return false;
 }
 
-/* Returns the path without the slash or wildcard at its end, which a prefix implies. */
-static const char *path_make_prefix(struct import *im, const char *path)
+const char *import_make_prefix(struct import *im, const char *path)
 {
     size_t n = strlen(path) - nm_has_suffix(path, "/*");
 
     n -= n && path[n - 1] == '/';
     return n ? nm_arena_strn(im->a, path, n) : "/";
+}
+
+const char *import_format_ingress(struct import *im, const char *host, const char *path,
+                                  bool has_tls)
+{
+    const char *tls =
+        !has_tls ? ""
+        : !*host || nm_ingress_host_is_in(host, "localhost")
+            ? "tls = \"cluster\"\n"
+            : "tls = \"acme\" # decide: or \"cluster\", for a name that is not public\n";
+
+    return nm_arena_printf(
+        im->a, "ingress {\nhosts = [\"%s\"]%s\npaths = [\"%s\"]\n%s}\n",
+        *host ? host : "localhost",
+        *host ? "" : " # replace: the Ingress accepted any host", path, tls);
+}
+
+void import_add_ingress(struct import *im, struct import_port *to, const char *text,
+                        const char *obstacle)
+{
+    struct import_ingress *block;
+
+    for (uint32_t i = 0; i < to->ingress.n; i++)
+        if (nm_streq(((struct import_ingress *)to->ingress.v[i])->text, text))
+            return;
+    block = NM_GET(im->a, struct import_ingress);
+    *block = (struct import_ingress){ .text = text, .obstacle = obstacle };
+    nm_list_push(im->a, &to->ingress, block);
+}
+
+/* Returns the name of an annotation that can restrict the access, or NULL. Each ingress
+ * controller has its own names, so this looks for parts of them. */
+static const char *ingress_find_guard(const struct nm_value *ingress)
+{
+    static const char *const parts[] = {
+        "auth",      "whitelist",    "allowlist", "allow-list", "denylist",   "deny-list",
+        "blacklist", "source-range", "cidr",      "security",   "middleware", "plugins",
+        "snippet",   "oidc",         "jwt",       "waf"
+    };
+    const struct nm_value *all = object_get(ingress, "metadata.annotations");
+
+    for (size_t i = 0; all && all->type == NM_MAP && i < all->n; i++)
+        for (size_t k = 0; k < NM_COUNT(parts); k++)
+            if (strcasestr(all->k[i], parts[k]))
+                return all->k[i];
+    return NULL;
 }
 
 /* `entry` is an item of a rule's paths, or NULL for the default backend. */
@@ -45,9 +90,21 @@ static void route_add(struct import *im, const struct nm_value *ingress, const c
                       struct import_route **routes)
 {
     const char *name = object_text(im, ingress, "metadata.name"),
-               *path = path_make_prefix(im, object_text(im, entry, "path")), *tls = "";
+               *path = import_make_prefix(im, object_text(im, entry, "path"));
     struct import_route *route;
 
+    route = NM_GET(im->a, struct import_route);
+    route->ingress = name;
+    route->service = object_text_or(im, backend, "service.name", "serviceName");
+    route->port = object_text_or(im, backend, "service.port.number", "service.port.name");
+    if (!*route->port)
+        route->port = object_text(im, backend, "servicePort");
+    route->host = host;
+    route->path = path;
+    route->guard = ingress_find_guard(ingress);
+    while (*routes)
+        routes = &(*routes)->next;
+    *routes = route;
     if ((*host && !nm_ingress_host_is_valid(host)) || !nm_ingress_path_is_valid(path)) {
         import_add_note(im, &im->notes,
                         "The route %s%s of the Ingress %s was not converted: wildcards "
@@ -60,21 +117,16 @@ static void route_add(struct import *im, const struct nm_value *ingress, const c
                         "The exact path %s of the Ingress %s now includes the paths "
                         "below it.",
                         path, name);
-    if (ingress_has_tls(im, ingress, host))
-        tls = "tls = \"acme\" # decide: or \"cluster\", for a name that is not public\n";
-    route = NM_GET(im->a, struct import_route);
-    route->ingress = name;
-    route->service = object_text_or(im, backend, "service.name", "serviceName");
-    route->port = object_text_or(im, backend, "service.port.number", "service.port.name");
-    if (!*route->port)
-        route->port = object_text(im, backend, "servicePort");
-    route->block = nm_arena_printf(
-        im->a, "ingress {\nhosts = [\"%s\"]%s\npaths = [\"%s\"]\n%s}\n",
-        *host ? host : "localhost",
-        *host ? "" : " # replace: the Ingress accepted any host", path, tls);
-    while (*routes)
-        routes = &(*routes)->next;
-    *routes = route;
+    route->block =
+        import_format_ingress(im, host, path, ingress_has_tls(im, ingress, host));
+}
+
+/* Returns true if a route leaves no request for a default backend. */
+static bool routes_match_all(const struct import_route *r)
+{
+    while (r && (*r->host || !nm_streq(r->path, "/")))
+        r = r->next;
+    return r != NULL;
 }
 
 void import_read_ingress(struct import *im, const struct nm_value *ingress,
@@ -93,7 +145,7 @@ void import_read_ingress(struct import *im, const struct nm_value *ingress,
     }
     if (!fallback)
         fallback = object_get(ingress, "spec.backend");
-    if (fallback)
+    if (fallback && !routes_match_all(*routes))
         route_add(im, ingress, "", NULL, fallback, routes);
     /* An annotation can restrict the access, so none is dropped silently. */
     for (size_t i = 0; annotations && annotations->type == NM_MAP && i < annotations->n;
@@ -103,16 +155,31 @@ void import_read_ingress(struct import *im, const struct nm_value *ingress,
                         annotations->k[i], object_text(im, ingress, "metadata.name"));
 }
 
+/* Returns why a route must not be published, or NULL. Without a protected route, its
+ * requests would reach the same Service through an open route with a shorter path. */
+static const char *route_find_obstacle(struct import *im, const struct import_route *all,
+                                       const struct import_route *open)
+{
+    for (const struct import_route *r = all; r; r = r->next)
+        if (r->guard && nm_streq(r->service, open->service) &&
+            nm_streq(r->host, open->host) && nm_has_prefix(r->path, open->path))
+            return nm_arena_printf(im->a,
+                                   "the annotation %s of the Ingress %s can restrict the "
+                                   "access, and this block would admit everyone",
+                                   r->guard, r->ingress);
+    return NULL;
+}
+
 void import_apply_routes(struct import *im, struct import_route *routes,
                          const char *service, const struct nm_value *service_port,
                          struct import_port *to)
 {
     for (struct import_route *r = routes; r; r = r->next) {
-        if (!*r->port || !nm_streq(r->service, service) ||
+        if (!r->block || !*r->port || !nm_streq(r->service, service) ||
             (!nm_streq(r->port, object_text(im, service_port, "port")) &&
              !nm_streq(r->port, object_text(im, service_port, "name"))))
             continue;
-        nm_strings_push(im->a, &to->ingress, r->block);
+        import_add_ingress(im, to, r->block, route_find_obstacle(im, routes, r));
         r->is_used = true;
     }
 }
@@ -123,7 +190,7 @@ void import_finish_routes(struct import *im, const struct import_route *routes)
 
     for (const struct import_route *r = routes; r; r = r->next) {
         needs_proxy |= r->is_used;
-        if (!r->is_used)
+        if (r->block && !r->is_used)
             import_add_note(im, &im->notes,
                             "A route of the Ingress %s was not converted: port %s of the "
                             "Service %s leads to no container of these manifests.",

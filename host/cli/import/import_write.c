@@ -170,6 +170,32 @@ static void write_task(struct import *im, struct nm_buf *b, const struct import_
 }
 
 /* ---- groups ------------------------------------------------------------------------ */
+/* Returns why a block `ingress` is written as a comment, or NULL. */
+static const char *ingress_find_obstacle(const struct import_group *g,
+                                         const struct import_ingress *block)
+{
+    if (block->obstacle || !g->has_host_network)
+        return block->obstacle;
+    return "the container has a fixed port in the network of the node. Remove static, "
+           "and "
+           "let it listen on $NOMAD_PORT_<label>";
+}
+
+static bool port_has_ingress(const struct import_group *g, const struct import_port *p)
+{
+    for (uint32_t i = 0; i < p->ingress.n; i++)
+        if (!ingress_find_obstacle(g, p->ingress.v[i]))
+            return true;
+    return false;
+}
+
+/* An ingress cannot lead to a static port, so its service gets a second, dynamic one. */
+static const char *port_get_service_suffix(const struct import_group *g,
+                                           const struct import_port *p)
+{
+    return p->outside && port_has_ingress(g, p) ? "-ingress" : "";
+}
+
 static void write_network(struct nm_buf *b, const struct import_group *g)
 {
     bool host = g->has_host_network, any = false;
@@ -190,18 +216,41 @@ static void write_network(struct nm_buf *b, const struct import_group *g)
         if (!host)
             nm_buf_printf(b, "to = %lld\n", (long long)p->inside);
         nm_buf_puts(b, "}\n");
+        if (*port_get_service_suffix(g, p))
+            write_block(b, "port \"%s%s\" {\nto = %lld\n}\n", p->label,
+                        port_get_service_suffix(g, p), (long long)p->inside);
     }
     nm_buf_puts(b, "}\n");
 }
 
-static void write_service(struct import *im, struct nm_buf *b,
-                          const struct import_port *p)
+static void write_ingress(struct import *im, struct nm_buf *b,
+                          const struct import_group *g,
+                          const struct import_ingress *block)
 {
-    write_block(b, "service {\nname = \"%s\"\nprovider = \"nomad\"\nport = \"%s\"\n",
-                p->label, p->label);
+    const char *obstacle = ingress_find_obstacle(g, block);
+    nomad_strings lines = { 0 };
+
+    if (!obstacle) {
+        write_block(b, "%s", block->text);
+        return;
+    }
+    import_add_note(im, &lines, "Not published: %s.", obstacle);
+    for (const char *at = block->text, *end; (end = strchr(at, '\n')) != NULL;
+         at = end + 1)
+        import_add_note(im, &lines, "%s%.*s", at == block->text || !end[1] ? "" : "  ",
+                        (int)(end - at), at);
+    write_gap(b);
+    write_notes(b, &lines);
+}
+
+static void write_service(struct import *im, struct nm_buf *b,
+                          const struct import_group *g, const struct import_port *p)
+{
+    write_block(b, "service {\nname = \"%s\"\nprovider = \"nomad\"\nport = \"%s%s\"\n",
+                p->label, p->label, port_get_service_suffix(g, p));
     write_list(b, "tags", p->task->tags.v, p->task->tags.n);
     for (uint32_t i = 0; i < p->ingress.n; i++)
-        write_block(b, "%s", p->ingress.v[i]);
+        write_ingress(im, b, g, p->ingress.v[i]);
     write_block(b, "check {\ntype = \"%s\"\n", p->check_path ? "http" : "tcp");
     if (p->check_path)
         write_attribute(b, "path", import_quote(im, p->check_path));
@@ -229,7 +278,7 @@ static bool group_has_ingress(const struct import_group *g)
 {
     const struct import_port *p = g->ports;
 
-    while (p && !p->ingress.n)
+    while (p && !port_has_ingress(g, p))
         p = p->next;
     return p != NULL;
 }
@@ -252,7 +301,7 @@ static void write_group(struct import *im, struct nm_buf *b, const struct import
     write_network(b, g);
     for (const struct import_port *p = g->ports; p && service; p = p->next)
         if (p->is_published)
-            write_service(im, b, p);
+            write_service(im, b, g, p);
     write_volumes(im, b, g);
     for (const struct import_task *t = g->tasks; t; t = t->next)
         write_task(im, b, g, t);

@@ -52,12 +52,20 @@ static const char *text_import(struct cli *c, struct import *im, const char *tex
     return ret;
 }
 
-#define INGRESS(spec)                                                                    \
+#define INGRESS_WITH(port, annotations, spec)                                            \
     "apiVersion: v1\nkind: Pod\nmetadata: {name: w, labels: {app: w}}\nspec: "           \
-    "{containers: [{name: c, image: c, ports: [{containerPort: 3000}]}]}\n---\n"         \
+    "{containers: [{name: c, image: c, ports: [{containerPort: 3000" port "}]}]}\n---\n" \
     "apiVersion: v1\nkind: Service\nmetadata: {name: w}\nspec: {selector: {app: w}, "    \
     "ports: [{name: web, port: 80, targetPort: 3000}]}\n---\napiVersion: v1\n"           \
-    "kind: Ingress\nmetadata: {name: i, annotations: {auth: basic}}\nspec: " spec "\n"
+    "kind: Ingress\nmetadata: {name: i, annotations: {" annotations "}}\nspec: " spec    \
+    "\n"
+#define INGRESS(spec) INGRESS_WITH("", "color: blue", spec)
+#define BACKEND "{serviceName: w, servicePort: 80}"
+#define PATH_RULE(path)                                                                  \
+    "rules: [{http: {paths: [{path: " path ", backend: " BACKEND "}]}}]"
+#define TRAEFIK(rule, labels)                                                            \
+    "services: {a: {image: a, expose: [80], labels: ['traefik.http.routers.r.rule=" rule \
+    "', " labels "]}}"
 
 static const struct {
     const char *yaml;
@@ -77,13 +85,55 @@ static const struct {
               "[{path: /api/, backend: {service: {name: w, port: {name: web}}}}]}}]}"),
       { "hosts = [\"www.a.test\"]", "paths = [\"/api\"]", "tls   = \"acme\"",
         "shutdown_delay = \"5s\"", "run the example ingress.nomad.hcl",
-        "annotation auth of the Ingress i was not converted" } },
+        "annotation color of the Ingress i was not converted" } },
     { INGRESS("{backend: {serviceName: w, servicePort: 80}}"),
       { "hosts = [\"localhost\"] # replace", "paths = [\"/\"]", "!tls" } },
     { INGRESS("{rules: [{host: 'a\"', http: {paths: [{}]}}, {http: {paths: [{path: "
               "'/(.*)'}, {backend: {service: {name: w, port: {number: 81}}}}]}}]}"),
       { "!ingress {", "The route a\"/ of", "The route /(.*) of",
         "port 81 of the Service w leads to no container" } },
+    { INGRESS("{tls: [{}], defaultBackend: " BACKEND ", " PATH_RULE("/") "}"),
+      { "tls   = \"cluster\"\n      }\n\n      check {", "!}\n\n      ingress {" } },
+    { INGRESS_WITH("", "nginx.ingress.kubernetes.io/auth-url: x", "{" PATH_RULE("/") "}"),
+      { "# Not published: the annotation nginx.ingress.kubernetes.io/auth-url",
+        "# ingress {", "!  ingress {", "!shutdown_delay" } },
+    { INGRESS_WITH("", "x/whitelist-source-range: x",
+                   "{" PATH_RULE("/admin") "}\n---\n"
+                                           "apiVersion: v1\nkind: Ingress\nmetadata: "
+                                           "{name: open}\nspec: {" PATH_RULE("/") "}"),
+      { "#   paths = [\"/admin\"]", "#   paths = [\"/\"]", "!  ingress {" } },
+    { INGRESS_WITH(
+          "", "x/auth-type: basic",
+          "{" PATH_RULE("'/admin(.*)'") "}\n---\n"
+                                        "apiVersion: v1\nkind: Ingress\nmetadata: {name: "
+                                        "open}\nspec: {" PATH_RULE("/") "}"),
+      { "# Not published: the annotation x/auth-type", "!  ingress {" } },
+    { INGRESS_WITH(", hostPort: 81", "", "{" PATH_RULE("/") "}"),
+      { "static = 81", "port \"w-ingress\" {\n        to = 3000",
+        "port     = \"w-ingress\"" } },
+    { TRAEFIK("Host(`a.test`) || Host(`b.test`)", ""),
+      { "hosts = [\"a.test\"]", "hosts = [\"b.test\"]", "to = 80", "!tls",
+        "need a proxy" } },
+    { TRAEFIK("(Host(`a.test`, `b.test`)) && PathPrefix(`/api/`)",
+              "traefik.http.routers.r.tls.certResolver=x, "
+              "traefik.http.routers.r.entrypoints=websecure, "
+              "traefik.http.services.s.loadbalancer.server.port=90"),
+      { "hosts = [\"b.test\"]", "paths = [\"/api\"]", "tls   = \"acme\"", "to = 90",
+        "!to = 80" } },
+    { TRAEFIK("Host(`a.test`) || Host(`b.test`) && PathPrefix(`/api`)", ""),
+      { "router r was not converted: only Host", "!ingress {" } },
+    { TRAEFIK("Host(`a.test`) && ClientIP(`10.0.0.1`)", ""),
+      { "router r was not converted", "!ingress {" } },
+    { TRAEFIK("Host(`a.test`)", "traefik.http.routers.r.service=api@internal"),
+      { "do not show its port", "!ingress {" } },
+    { TRAEFIK("Host(`a.test`)", "traefik.http.routers.r.middlewares=login"),
+      { "# Not published: the label", "!ingress {", "!to = 80" } },
+    { TRAEFIK("Host(`a.test`)", "traefik.http.routers.r.entrypoints=vpn"),
+      { "# Not published: the label", "!ingress {" } },
+    { TRAEFIK("Host(`a.test`)", "traefik.enable=false"), { "!ingress {" } },
+    { "services: {a: {image: a, network_mode: host, ports: ['80:80'], labels: "
+      "{traefik.http.routers.r.rule: 'Host(`a.test`)'}}}",
+      { "# Not published: the container has a fixed port", "!  ingress {" } },
     { "services: {a: {image: a, ports: ['5000-5001:6000-6001']}}",
       { "static = 5001", "to     = 6001" } },
     { "services: {a: {image: a, command: [\"$${A}\", \"${9}\", \"$\", \"%{b}\"]}}",
