@@ -95,6 +95,10 @@ job "blocks" {
         to     = 80
       }
 
+      port "public" {
+        to = 80
+      }
+
       dns {
         servers  = ["10.0.0.53"]
         searches = ["shop.example.com"]
@@ -127,10 +131,14 @@ job "blocks" {
     service {
       name     = "shop-web"
       provider = "nomad"
-      port     = "http"
+      port     = "public"
       tags     = ["front"]
 
       ingress {
+        # The service needs provider = "nomad", and a port that is not static.
+        # Limits: 64 combinations of host and path in a service, 1000 in a namespace; 256 hosts in a job.
+        # A path consists of letters, digits and "-._~" between slashes, and has no slash at its end.
+        # While no allocation runs, as with count = 0, the route does not exist: HTTP status 404.
         hosts      = ["shop.example.com"]
         paths      = ["/pictures"]
         strip_path = true
@@ -336,6 +344,9 @@ EOF
       user   = "65532:65532"
 
       ingress_plugin {
+        # The task needs a user other than root, and is the only proxy of its group.
+        # The group needs the ports "http" and "https", each with a service with provider = "nomad".
+        # The default of secrets in the block resources is 64 MB for this task.
         type              = "traefik"
         public_http_port  = 80
         public_https_port = 443

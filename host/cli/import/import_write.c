@@ -177,8 +177,7 @@ static const char *ingress_find_obstacle(const struct import_group *g,
     if (block->obstacle || !g->has_host_network)
         return block->obstacle;
     return "the container has a fixed port in the network of the node. Remove static, "
-           "and "
-           "let it listen on $NOMAD_PORT_<label>";
+           "and let it listen on $NOMAD_PORT_<label>";
 }
 
 static bool port_has_ingress(const struct import_group *g, const struct import_port *p)

@@ -110,6 +110,7 @@ static json_t *job_regions(const json_t *job)
 static int after_register(struct cli *c, const json_t *job, const json_t *answer)
 {
     const char *eval = json_text(answer, "EvalID");
+    int r;
 
     if (!*eval || is_periodic(job) || is_parameterized(job)) {
         puts("Job registration successful");
@@ -133,7 +134,10 @@ static int after_register(struct cli *c, const json_t *job, const json_t *answer
     }
     if (cli_print_job_order(c, job))
         putchar('\n');
-    return cli_monitor_eval(c, eval);
+    r = cli_monitor_eval(c, eval);
+    if (r == 0)
+        cli_print_job_ingress(c, job);
+    return r;
 }
 
 /* Prints the request of `job run -json`. */

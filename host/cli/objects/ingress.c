@@ -1,11 +1,25 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The command ingress list, and the public addresses in the output of job status. */
+/* The command ingress list, and the public addresses in the output of job run and job
+ * status. */
 #include "cli/cli_internal.h"
+
+static const struct {
+    const char *status, *remedy;
+} remedies[] = {
+    { "no proxy",
+      "Run a job with an ingress_plugin, such as the example ingress.nomad.hcl." },
+    { "denied",
+      "The host is not assigned to the namespace. 'nomad job plan' prints the remedy." },
+    { "conflict", "Another service has this path with another strip_path. Write the same "
+                  "value in both." },
+    { "over limit", "The namespace has too many routes, or too many instances behind "
+                    "them. Remove hosts or paths, or use another namespace." },
+};
 
 static void routes_print(const json_t *routes)
 {
     struct cli_table t = { 0 };
-    bool lacks_proxy = false, is_denied = false;
+    bool is_seen[NM_COUNT(remedies)] = { 0 };
     json_t *r;
     size_t i;
 
@@ -17,16 +31,13 @@ static void routes_print(const json_t *routes)
         cli_row(&t, "%s|%s|%s|%s|%zu|%s", json_text(r, "URL"), json_text(r, "Namespace"),
                 json_text(r, "JobID"), json_text(r, "Service"),
                 json_array_size(json_member(r, "Endpoints")), status);
-        lacks_proxy |= nm_streq(status, "no proxy");
-        is_denied |= nm_streq(status, "denied");
+        for (size_t k = 0; k < NM_COUNT(remedies); k++)
+            is_seen[k] |= nm_streq(status, remedies[k].status);
     }
     cli_table_print(&t, "");
-    if (lacks_proxy)
-        puts("\nno proxy: Run a job with an ingress_plugin, such as the example "
-             "ingress.nomad.hcl.");
-    if (is_denied)
-        puts("\ndenied: The host is not assigned to the namespace. 'nomad job plan' "
-             "prints the remedy.");
+    for (size_t k = 0; k < NM_COUNT(remedies); k++)
+        if (is_seen[k])
+            printf("\n%s: %s\n", remedies[k].status, remedies[k].remedy);
 }
 
 int cli_ingress_list(struct cli *c)

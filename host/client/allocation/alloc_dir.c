@@ -11,6 +11,7 @@
  *
  * The launcher does all of this, because only the launcher may be privileged. */
 #include "client/client_internal.h"
+#include "client/ingress/ingress.h"
 #include "rules/rules.h"
 
 #define SECRETS_BYTES (INT64_C(1) << 20)
@@ -104,7 +105,9 @@ static const char *alloc_dir_task_owner(const struct allocrun *a, const struct n
 static void folders_add_task(struct folders *f, const struct allocrun *a,
                              const struct nm_task *t)
 {
-    int64_t secrets = t->resources ? t->resources->secrets_mb << 20 : 0;
+    int64_t secrets = t->ingress_plugin ? ingress_get_secrets_size(t)
+                      : t->resources    ? t->resources->secrets_mb << 20
+                                        : 0;
     /* A proxy follows changes of its files, so other accounts must not replace them. */
     unsigned mode = nm_has_prefix(t->kind, "connect-proxy:") &&
                             nm_task_find_certificate(t, NM_MESH_IDENTITY)

@@ -7,11 +7,22 @@
  *
  * The proxy watches this folder, and has neither a token nor a connection to the agent.
  * While the agent or the servers are away, it continues with the last files. There are
- * two files, so that routes never wait for a certificate. */
+ * two files, so that routes never wait for a certificate, and certificates get only a
+ * part of the folder, so that they never take the space of the routes. */
+#include "base/backoff.h"
 #include "client/ingress/ingress.h"
 
 /* Changes within this time after an answer arrive together with the next one. */
 #define ROUTES_COALESCE_NS (100 * NM_MILLISECOND)
+/* Certificates that are signed within this time are written together. */
+#define CERTIFICATES_COALESCE_NS (100 * NM_MILLISECOND)
+#define REWRITE_MIN_NS (250 * NM_MILLISECOND)
+#define REWRITE_MAX_NS (10 * NM_SECOND)
+#define SECRETS_DEFAULT_MB 64 /* only the files in the folder use memory */
+/* Each of the two files exists twice while it is replaced. */
+#define FILES_AT_ONCE 4
+#define EVENT_TYPE "Ingress"
+#define SPACE_REMEDY "raise secrets in the block resources of this task"
 
 struct ingress_file {
     struct ingress *ingress;
@@ -29,8 +40,11 @@ struct ingress {
     struct certificate **certificates; /* sorted by host */
     size_t certificates_n;
     struct ingress_file routes_file, certificates_file;
-    bool has_routes; /* the file exists */
-    bool hook;       /* the start of the task waits */
+    struct mesh_call collect; /* its timer writes the certificates */
+    bool is_collecting;       /* this timer runs */
+    bool lacks_space;         /* the last file omits certificates */
+    bool has_routes;          /* the file exists */
+    bool hook;                /* the start of the task waits */
 };
 
 static void ingress_watch(void *arg);
@@ -45,17 +59,50 @@ static void ingress_end_hook(struct ingress *in, const struct nm_error *e)
 }
 
 /* ---- files ------------------------------------------------------------------------- */
+int64_t ingress_get_secrets_size(const struct nm_task *t)
+{
+    int64_t mb = t->resources ? t->resources->secrets_mb : 0;
+
+    return (mb > 0 ? mb : SECRETS_DEFAULT_MB) << 20;
+}
+
+static void ingress_warn(struct ingress *in, const char *text)
+{
+    log_warn(CLIENT_LOG, "the files of an ingress proxy are out of date", "alloc_id",
+             in->t->a->id, "task", in->t->task->name, "reason", text, NULL);
+    taskrun_message(in->t, EVENT_TYPE, text);
+}
+
+static void ingress_file_retry(struct ingress_file *f, const struct nm_error *e)
+{
+    if (!f->rewrite.failures) {
+        _cleanup_free_ char *text = nm_asprintf(
+            "The proxy gets no changes, because secrets/%s cannot be written: %s. The "
+            "client tries again. If the folder is full, " SPACE_REMEDY,
+            f->name, e->what);
+
+        ingress_warn(f->ingress, text);
+    }
+    env_timer(f->ingress->t->a->c->env, &f->rewrite.timer,
+              nm_backoff_pause(f->rewrite.failures++, REWRITE_MIN_NS, REWRITE_MAX_NS),
+              ingress_file_write, f);
+}
+
 static void ingress_file_on_written(void *arg, const struct nm_error *e)
 {
     struct ingress_file *f = arg;
     struct ingress *in = f->ingress;
 
     f->writing = NULL;
-    if (e)
-        mesh_call_retry(in->t, &f->rewrite, "The files of the proxy cannot be written", e,
-                        ingress_file_write, f);
-    else
+    if (e) {
+        ingress_file_retry(f, e);
+    } else if (f->rewrite.failures) {
+        _cleanup_free_ char *text =
+            nm_asprintf("secrets/%s is up to date again", f->name);
+
         f->rewrite.failures = 0;
+        taskrun_message(in->t, EVENT_TYPE, text);
+    }
     if (f != &in->routes_file)
         return;
     in->has_routes |= !e;
@@ -101,19 +148,41 @@ static void ingress_file_set(struct ingress_file *f, struct nm_buf *text)
 /* ---- certificates ------------------------------------------------------------------ */
 /* Writes nothing until all are signed: after a restart of the agent, only the file has
  * the certificates that the proxy uses. */
-static void ingress_write_certificates(void *arg, bool is_new)
+static void ingress_write_certificates(void *arg)
 {
     struct ingress *in = arg;
+    size_t space = (size_t)ingress_get_secrets_size(in->t->task) / FILES_AT_ONCE, count;
     struct nm_buf text = { 0 };
 
-    (void)is_new;
+    in->is_collecting = false;
     for (size_t i = 0; i < in->certificates_n; i++)
         if (!in->certificates[i]->key.n)
             return;
-    for (size_t i = 0; i < in->certificates_n; i++)
-        traefik_write_certificate(&text, nm_buf_cstr(&in->certificates[i]->chain),
-                                  nm_buf_cstr(&in->certificates[i]->key));
+    for (count = 0; count < in->certificates_n && text.n < space; count++)
+        traefik_write_certificate(&text, nm_buf_cstr(&in->certificates[count]->chain),
+                                  nm_buf_cstr(&in->certificates[count]->key));
+    if (count < in->certificates_n && !in->lacks_space) {
+        _cleanup_free_ char *message =
+            nm_asprintf("The folder secrets/ has space for only %zu of %zu certificates. "
+                        "To serve the other hosts with HTTPS, " SPACE_REMEDY,
+                        count, in->certificates_n);
+
+        ingress_warn(in, message);
+    }
+    in->lacks_space = count < in->certificates_n;
     ingress_file_set(&in->certificates_file, &text);
+}
+
+static void ingress_schedule_certificates(void *arg, bool is_new)
+{
+    struct ingress *in = arg;
+
+    (void)is_new;
+    if (in->is_collecting)
+        return;
+    in->is_collecting = true;
+    env_timer(in->t->a->c->env, &in->collect.timer, CERTIFICATES_COALESCE_NS,
+              ingress_write_certificates, in);
 }
 
 /* Keeps one certificate for each host with tls = "cluster". Routes are sorted by host. */
@@ -132,17 +201,17 @@ static void ingress_update_certificates(struct ingress *in, const nm_list *route
             continue;
         while (at < in->certificates_n && strcmp(old[at]->host, host) < 0)
             certificate_free(old[at++]);
-        now[n++] =
-            at < in->certificates_n && nm_streq(old[at]->host, host)
-                ? old[at++]
-                : certificate_new_for_host(in->t, host, ingress_write_certificates, in);
+        now[n++] = at < in->certificates_n && nm_streq(old[at]->host, host)
+                       ? old[at++]
+                       : certificate_new_for_host(in->t, host,
+                                                  ingress_schedule_certificates, in);
     }
     while (at < in->certificates_n)
         certificate_free(old[at++]);
     free(old);
     in->certificates = now;
     in->certificates_n = n;
-    ingress_write_certificates(in, false);
+    ingress_schedule_certificates(in, false);
 }
 
 /* ---- routes ------------------------------------------------------------------------ */
@@ -161,9 +230,9 @@ static void ingress_on_routes(const struct nm_error *e, void *resp, void *arg)
     in->watch.failures = 0;
     in->index = r->meta.index;
     env_timer(in->t->a->c->env, &in->watch.timer, ROUTES_COALESCE_NS, ingress_watch, in);
-    ingress_update_certificates(in, &r->routes);
     traefik_write_routes(&text, &r->routes, alloc_get_ingress_port(in->t->a, "https"));
     ingress_file_set(&in->routes_file, &text);
+    ingress_update_certificates(in, &r->routes);
 }
 
 /* Asks the leader, because a server that lags would bring back stopped instances. */
@@ -233,6 +302,7 @@ void hook_ingress_stop(struct taskrun *t)
     if (!in)
         return;
     mesh_call_cancel(t, &in->watch);
+    mesh_call_cancel(t, &in->collect);
     for (size_t i = 0; i < in->certificates_n; i++)
         certificate_free(in->certificates[i]);
     free(in->certificates);

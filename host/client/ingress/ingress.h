@@ -13,6 +13,9 @@
  * proxy, or 0. (registration.c) */
 int64_t alloc_get_ingress_port(const struct allocrun *a, const char *label);
 
+/* Returns the size of the folder secrets/ of a proxy, in bytes. (hook_ingress.c) */
+int64_t ingress_get_secrets_size(const struct nm_task *t);
+
 /* Appends the routes (struct nm_ingress_route), in the order of Ingress.View. Requests
  * without TLS for a host with TLS are redirected to `https_port`. */
 void traefik_write_routes(struct nm_buf *out, const nm_list *routes, int64_t https_port);

@@ -129,8 +129,12 @@ void job_deregister_in_parts(struct srv_call *c, const struct nm_job *j,
 /* Adds an error message if the dependencies of the job form a cycle with those of stored
  * jobs, or if a server of the region does not know its settings. */
 void job_check_order(struct srv_call *c, const struct nm_job *j, nomad_strings *errors);
-/* job_ingress.c: adds an error for each service with a host of another namespace. */
-void job_check_ingress(struct srv_call *c, const struct nm_job *j, nomad_strings *errors);
+/* The combinations of host name, path and service that proxies serve for a namespace. */
+#define INGRESS_NAMESPACE_ROUTES_MAX 1000
+/* job_ingress.c: adds errors for hosts of other namespaces and for too many routes, and
+ * warnings for settings that contradict those of other services. */
+void job_check_ingress(struct srv_call *c, const struct nm_job *j, nomad_strings *errors,
+                       nomad_strings *warnings);
 /* Removes the names of nodes from an order (NULL: none) if the caller may not read them.
  */
 void job_order_hide_nodes(struct srv_call *c, struct nm_job_order *order);

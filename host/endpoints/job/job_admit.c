@@ -230,7 +230,7 @@ static void check_read_state(struct srv_call *c, struct check *k)
 {
     job_check_namespace_and_pool(c, k->j, &k->admission.elsewhere);
     job_check_order(c, k->j, &k->admission.elsewhere);
-    job_check_ingress(c, k->j, &k->admission.elsewhere);
+    job_check_ingress(c, k->j, &k->admission.elsewhere, &k->found.warnings);
     k->admission.catalogues = nodes_get_catalogs(c, k->j);
 }
 

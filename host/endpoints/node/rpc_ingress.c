@@ -2,7 +2,11 @@
 /* Methods Ingress.*: the routes from host names to services, for users and for proxies
  * (server/state/ingress.h). */
 #include "acl/acl.h"
-#include "endpoints/internal.h"
+#include "endpoints/job/job.h"
+
+/* A proxy lists each instance once for each of its routes. */
+#define NAMESPACE_ENDPOINTS_MAX 32000
+#define INGRESS_OVER_LIMIT "over limit" /* a status; proxies do not get such a route */
 
 static void routes_watch(struct srv_call *c, struct store_watch *w)
 {
@@ -17,6 +21,61 @@ static void routes_set_index(struct srv_call *c)
     srv_set_index_of_table(c, STORE_NAMESPACES);
 }
 
+/* ---- the share of a namespace ------------------------------------------------------ */
+struct claim {
+    struct nm_ingress_route *route;
+    uint64_t job_index; /* at which the job was created */
+    uint32_t position;  /* in the sorted routes */
+};
+
+static int claim_compare(const void *left, const void *right)
+{
+    const struct claim *x = left, *y = right;
+    int order = strcmp(x->route->namespace, y->route->namespace);
+
+    if (order)
+        return order;
+    if (x->job_index != y->job_index)
+        return x->job_index < y->job_index ? -1 : 1;
+    return (x->position > y->position) - (x->position < y->position);
+}
+
+/* Returns the routes of the namespaces that `wanted` accepts. Each namespace gets a
+ * bounded part of a shared proxy. Older jobs have precedence, so that a new job cannot
+ * displace their routes. */
+static nm_list routes_list_limited(struct srv_call *c, ingress_namespace_filter *wanted,
+                                   void *arg)
+{
+    nm_list routes = ingress_list_routes(c->s, c->a, wanted, arg);
+    _cleanup_free_ struct claim *claims = nm_alloc((routes.n + 1) * sizeof *claims);
+    size_t claims_n = 0, routes_used = 0, endpoints_used = 0;
+
+    for (uint32_t i = 0; i < routes.n; i++) {
+        struct nm_ingress_route *r = routes.v[i];
+        const struct nm_job *j = store_job(srv_store(c), r->namespace, r->job_id);
+
+        if (!nm_streq(r->status, INGRESS_DENIED))
+            claims[claims_n++] = (struct claim){
+                .route = r, .job_index = j ? j->create_index : UINT64_MAX, .position = i
+            };
+    }
+    qsort(claims, claims_n, sizeof *claims, claim_compare);
+    for (size_t i = 0; i < claims_n; i++) {
+        struct nm_ingress_route *r = claims[i].route;
+
+        if (i && !nm_streq(r->namespace, claims[i - 1].route->namespace))
+            routes_used = endpoints_used = 0;
+        routes_used++;
+        endpoints_used += r->endpoints.n;
+        if (routes_used > INGRESS_NAMESPACE_ROUTES_MAX ||
+            endpoints_used > NAMESPACE_ENDPOINTS_MAX) {
+            r->status = INGRESS_OVER_LIMIT;
+            r->endpoints.n = 0;
+        }
+    }
+    return routes;
+}
+
 /* ---- List -------------------------------------------------------------------------- */
 static bool namespace_is_listed(void *arg, const char *ns)
 {
@@ -29,7 +88,7 @@ static int routes_run_list(struct srv_call *c, struct nm_error *e)
 {
     const struct nm_ingress_list_request *in = c->req;
     struct nm_ingress_routes_response *r = c->resp;
-    nm_list all = ingress_list_routes(c->s, c->a, namespace_is_listed, c);
+    nm_list all = routes_list_limited(c, namespace_is_listed, c);
 
     (void)e;
     r->routes = (nm_list){ 0, NM_GET_N(c->a, 1, void *) };
@@ -73,11 +132,14 @@ static int routes_run_view(struct srv_call *c, struct nm_error *e)
         !ingress_find_proxy_task(alloc, in->task))
         return nm_fail_http(e, 404, "the allocation has ended, or has no such proxy");
     viewer.ns = alloc->namespace;
-    all = ingress_list_routes(c->s, c->a, namespace_is_served, &viewer);
+    all = routes_list_limited(c, namespace_is_served, &viewer);
     r->routes = (nm_list){ 0 };
-    for (uint32_t i = 0; i < all.n; i++)
-        if (!nm_streq(NM_AT(nm_ingress_route, all, i)->status, INGRESS_DENIED))
+    for (uint32_t i = 0; i < all.n; i++) {
+        const char *status = NM_AT(nm_ingress_route, all, i)->status;
+
+        if (!nm_streq(status, INGRESS_DENIED) && !nm_streq(status, INGRESS_OVER_LIMIT))
             nm_list_push(c->a, &r->routes, all.v[i]);
+    }
     routes_set_index(c);
     return 0;
 }

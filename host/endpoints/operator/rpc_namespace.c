@@ -201,6 +201,13 @@ static const char *namespace_find_ingress_fault(struct srv_call *c,
     if (!nm_empty(ingress->proxy_namespace) &&
         !nm_name_is_valid(ingress->proxy_namespace, "-"))
         return "ingress: proxy_namespace must be the name of one namespace";
+    if (!nm_empty(ingress->proxy_namespace) &&
+        !nm_streq(ingress->proxy_namespace, n->name) &&
+        !store_namespace(srv_store(c), ingress->proxy_namespace))
+        return nm_arena_printf(c->a,
+                               "ingress: the proxy_namespace \"%s\" does not exist; "
+                               "create it first with 'nomad namespace apply'",
+                               ingress->proxy_namespace);
     if (ingress->hosts.n > INGRESS_PATTERNS_MAX)
         return nm_arena_printf(c->a, "ingress: more than %d hosts; use \"*.DOMAIN\"",
                                INGRESS_PATTERNS_MAX);

@@ -112,6 +112,11 @@ static const char *rule_find_fault(const struct nm_ingress *rule, struct nm_aren
         if (tls != NM_INGRESS_TLS_NONE && host_is_numeric(host))
             return nm_arena_printf(a, "the host %s is an address; tls needs a name",
                                    nm_quoted(a, host));
+        if (tls == NM_INGRESS_TLS_ACME && nm_ingress_host_is_in(host, "localhost"))
+            return nm_arena_printf(a,
+                                   "no ACME server can reach the host %s; write tls = "
+                                   "\"cluster\", or use a public name",
+                                   nm_quoted(a, host));
     }
     for (uint32_t i = 0; i < rule->paths.n; i++)
         if (!nm_ingress_path_is_valid(rule->paths.v[i]))

@@ -6,6 +6,11 @@
 #define PORT_MAX 65535
 
 /* ---- services ---------------------------------------------------------------------- */
+static bool service_uses_alloc_address(const struct nm_service *s)
+{
+    return ONE_OF(nm_s(s->address_mode), "alloc", "alloc_ipv6");
+}
+
 /* Returns true if the service leads to a port of its own allocation. Otherwise a job
  * could publish any address that the proxy reaches, such as a cloud's metadata service.
  */
@@ -15,11 +20,44 @@ static bool service_has_own_port(const struct nm_service *s)
 
     if (!nm_empty(s->address) || nm_empty(s->port_label) || strchr(s->port_label, '$'))
         return false;
-    return nm_parse_i64(s->port_label, &number) < 0 ||
-           ONE_OF(nm_s(s->address_mode), "alloc", "alloc_ipv6");
+    return nm_parse_i64(s->port_label, &number) < 0 || service_uses_alloc_address(s);
 }
 
-static const char *service_find_ingress_fault(const struct nm_service *s,
+static bool group_has_own_network(const struct nm_task_group *tg)
+{
+    const char *mode =
+        tg->networks.n ? nm_s(NM_AT(nm_network_resource, tg->networks, 0)->mode) : "";
+
+    return nm_streq(mode, "bridge") || nm_has_prefix(mode, "cni/");
+}
+
+static bool networks_have_static_port(const nm_list *networks, const char *label)
+{
+    for (uint32_t i = 0; i < networks->n; i++) {
+        const struct nm_network_resource *n = networks->v[i];
+
+        for (uint32_t k = 0; k < n->reserved_ports.n; k++)
+            if (nm_streq(NM_AT(nm_port, n->reserved_ports, k)->label, label))
+                return true;
+    }
+    return false;
+}
+
+/* A job chooses the number of a static port, and its tasks need not listen there. So it
+ * could publish any program of the node. */
+static bool group_has_static_port(const struct nm_task_group *tg, const char *label)
+{
+    for (uint32_t i = 0; i < tg->tasks.n; i++) {
+        const struct nm_resources *r = NM_AT(nm_task, tg->tasks, i)->resources;
+
+        if (r && networks_have_static_port(&r->networks, label))
+            return true;
+    }
+    return networks_have_static_port(&tg->networks, label);
+}
+
+static const char *service_find_ingress_fault(const struct nm_task_group *tg,
+                                              const struct nm_service *s,
                                               struct nm_arena *a)
 {
     if (!nm_streq(s->provider, "nomad"))
@@ -31,6 +69,13 @@ static const char *service_find_ingress_fault(const struct nm_service *s,
     if (!service_has_own_port(s))
         return "the service must lead to a port of its group; set port to the label of "
                "this port, and remove address";
+    if (service_uses_alloc_address(s) && !group_has_own_network(tg))
+        return "the group has no address of its own; remove address_mode, or write in "
+               "the network block mode = \"bridge\"";
+    if (!service_uses_alloc_address(s) && group_has_static_port(tg, s->port_label))
+        return "the port is static, so another program of the node could get the "
+               "requests; remove static and listen on $NOMAD_PORT_<label>, or keep the "
+               "program's port with mode = \"bridge\" and to = <port>";
     return nm_ingress_find_fault(&s->ingress, a);
 }
 
@@ -38,7 +83,7 @@ static void group_ingress_validate(const struct nm_task_group *tg, struct faults
 {
     for (uint32_t i = 0; i < tg->services.n && !faults_are_full(f); i++) {
         const struct nm_service *s = tg->services.v[i];
-        const char *fault = s->ingress.n ? service_find_ingress_fault(s, f->a) : NULL;
+        const char *fault = s->ingress.n ? service_find_ingress_fault(tg, s, f->a) : NULL;
 
         if (fault)
             faults_add(f, "Group %s, service %s, ingress: %s", nm_quoted(f->a, tg->name),

@@ -125,7 +125,57 @@ struct entry {
     const struct nm_ingress *rule;
     const struct nm_service_registration *instance;
     enum rank rank;
+    bool is_on_trial; /* a canary beside the instances that it will replace */
 };
+
+/* Remembers which services and groups of jobs have instances that are no canaries. */
+struct incumbents {
+    const struct store *store;
+    struct nm_arena *a;
+    struct nm_map *keys;
+};
+
+static const char *registration_make_key(struct incumbents *in,
+                                         const struct nm_service_registration *r,
+                                         const char *kind, const char *name)
+{
+    return nm_arena_printf(in->a, "%s %s %s %s", r->namespace, kind,
+                           nm_quoted(in->a, nm_s(r->job_id)), nm_s(name));
+}
+
+static const char *registration_make_group_key(struct incumbents *in,
+                                               const struct nm_service_registration *r)
+{
+    const struct nm_alloc *alloc = store_alloc(in->store, r->alloc_id);
+
+    return registration_make_key(in, r, "group", alloc ? alloc->task_group : r->id);
+}
+
+/* Returns true for a canary whose service has other instances. The routes of its group
+ * count too, because the new version can have a new service. */
+static bool instance_is_on_trial(struct incumbents *in,
+                                 const struct nm_service_registration *r)
+{
+    if (!r->ingress->canary)
+        return false;
+    if (!nm_map_put(in->keys, registration_make_key(in, r, "job", ""), in)) {
+        struct store_iter it = store_services_by_job(in->store, r->namespace, r->job_id);
+        const struct nm_service_registration *other;
+
+        while ((other = store_next(&it)) != NULL) {
+            if (other->ingress && other->ingress->canary)
+                continue;
+            nm_map_put(in->keys,
+                       registration_make_key(in, other, "service", other->service_name),
+                       in);
+            if (other->ingress)
+                nm_map_put(in->keys, registration_make_group_key(in, other), in);
+        }
+    }
+    return nm_map_get(in->keys,
+                      registration_make_key(in, r, "service", r->service_name)) ||
+           nm_map_get(in->keys, registration_make_group_key(in, r));
+}
 
 static bool instance_has_address(const struct nm_service_registration *r)
 {
@@ -146,13 +196,16 @@ static enum rank instance_get_rank(const struct nm_service_registration *r)
 }
 
 static void entries_add_instance(nm_list *entries, struct nm_arena *a,
+                                 struct incumbents *incumbents,
                                  const struct nm_service_registration *r)
 {
+    bool is_on_trial;
     enum rank rank;
 
     if (!r->ingress || nm_ingress_find_fault(&r->ingress->rules, a))
         return;
     rank = instance_get_rank(r);
+    is_on_trial = instance_is_on_trial(incumbents, r);
     for (uint32_t i = 0; i < r->ingress->rules.n; i++) {
         const struct nm_ingress *rule = r->ingress->rules.v[i];
         nomad_strings paths = nm_ingress_get_paths(rule);
@@ -164,7 +217,8 @@ static void entries_add_instance(nm_list *entries, struct nm_arena *a,
                                  .path = paths.v[k % paths.n],
                                  .rule = rule,
                                  .instance = r,
-                                 .rank = rank };
+                                 .rank = rank,
+                                 .is_on_trial = is_on_trial };
             nm_list_push(a, entries, e);
         }
     }
@@ -204,6 +258,31 @@ static nm_list entries_take_run(nm_list *rest, enum key last)
     if (run.n)
         *rest = (nm_list){ .n = rest->n - run.n, .v = rest->v + run.n };
     return run;
+}
+
+/* Returns the entries without the rules of canaries on trial. Such a canary remains as a
+ * reserve for the routes that its service has already. */
+static nm_list entries_drop_trial_rules(nm_list entries, struct nm_arena *a)
+{
+    nm_list kept = { 0 }, run;
+
+    while ((run = entries_take_run(&entries, KEY_SERVICE)).n) {
+        const struct nm_ingress *rule = NULL;
+
+        for (uint32_t i = 0; i < run.n && !rule; i++) {
+            const struct entry *e = run.v[i];
+
+            rule = e->is_on_trial ? NULL : e->rule;
+        }
+        for (uint32_t i = 0; i < run.n && rule; i++) {
+            struct entry *e = run.v[i];
+
+            if (e->is_on_trial)
+                e->rule = rule;
+            nm_list_push(a, &kept, e);
+        }
+    }
+    return kept;
 }
 
 /* ---- routes ------------------------------------------------------------------------ */
@@ -255,23 +334,54 @@ static struct site site_describe(const struct server *s, struct nm_arena *a, nm_
     return site;
 }
 
+/* A proxy treats all requests for a path alike, so the oldest job decides. */
+static bool path_is_stripped(const struct server *s, nm_list path)
+{
+    uint64_t oldest = UINT64_MAX;
+    bool is_stripped = ((const struct entry *)path.v[0])->rule->strip_path;
+    nm_list service;
+
+    while ((service = entries_take_run(&path, KEY_SERVICE)).n) {
+        const struct entry *e = service.v[0];
+        const struct nm_job *j =
+            store_job(s->store, e->instance->namespace, e->instance->job_id);
+
+        if (j && j->create_index < oldest) {
+            oldest = j->create_index;
+            is_stripped = e->rule->strip_path;
+        }
+    }
+    return is_stripped;
+}
+
+/* Returns true if the instance would get other paths than it expects. */
+static bool entry_is_in_conflict(const struct entry *e, bool is_stripped)
+{
+    return e->rule->strip_path != is_stripped && !nm_streq(e->path, "/");
+}
+
 /* Returns the route of one service, with its instances of this rank. */
 static struct nm_ingress_route *route_new(struct nm_arena *a, const struct site *site,
-                                          nm_list run, enum rank rank)
+                                          nm_list run, enum rank rank, bool is_stripped)
 {
     struct nm_ingress_route *route = NM_NEW(a, nm_ingress_route);
     const struct entry *first = run.v[0];
+    bool is_in_conflict = entry_is_in_conflict(first, is_stripped);
 
     route->host = nm_arena_str(a, first->host);
     route->path = nm_arena_str(a, first->path);
     route->tls = nm_ingress_tls_name(site->tls);
-    route->strip_path = first->rule->strip_path;
+    route->strip_path = is_stripped;
     route->url = nm_arena_printf(a, "%s%s", site->origin, first->path);
     route->namespace = nm_arena_str(a, first->instance->namespace);
     route->job_id = nm_arena_str(a, first->instance->job_id);
     route->service = nm_arena_str(a, first->instance->service_name);
     route->endpoints = (nm_list){ 0, NM_GET_N(a, 1, void *) };
-    for (uint32_t i = 0; i < run.n && rank != RANK_UNUSABLE && !site->is_denied; i++) {
+    if (site->is_denied || is_in_conflict) {
+        route->status = site->is_denied ? INGRESS_DENIED : "conflict";
+        return route;
+    }
+    for (uint32_t i = 0; i < run.n && rank != RANK_UNUSABLE; i++) {
         const struct entry *e = run.v[i], *previous = i ? run.v[i - 1] : NULL;
         struct nm_mesh_endpoint *endpoint;
 
@@ -282,33 +392,38 @@ static struct nm_ingress_route *route_new(struct nm_arena *a, const struct site 
         endpoint->port = e->instance->port;
         nm_list_push(a, &route->endpoints, endpoint);
     }
-    route->status = site->is_denied       ? INGRESS_DENIED
-                    : !site->has_proxy    ? "no proxy"
+    route->status = !site->has_proxy      ? "no proxy"
                     : !route->endpoints.n ? "no instance"
                                           : "ready";
     return route;
 }
 
 static void routes_add_path(nm_list *routes, struct nm_arena *a, const struct site *site,
-                            nm_list path)
+                            nm_list path, bool is_stripped)
 {
     enum rank best = RANK_UNUSABLE;
-    nm_list service;
+    nm_list rest = path, service;
 
-    for (uint32_t i = 0; i < path.n; i++) {
-        const struct entry *e = path.v[i];
+    while ((service = entries_take_run(&rest, KEY_SERVICE)).n) {
+        if (entry_is_in_conflict(service.v[0], is_stripped))
+            continue;
+        for (uint32_t i = 0; i < service.n; i++) {
+            const struct entry *e = service.v[i];
 
-        if (e->rank < best)
-            best = e->rank;
+            if (e->rank < best)
+                best = e->rank;
+        }
     }
     while ((service = entries_take_run(&path, KEY_SERVICE)).n)
-        nm_list_push(a, routes, route_new(a, site, service, best));
+        nm_list_push(a, routes, route_new(a, site, service, best, is_stripped));
 }
 
 nm_list ingress_list_routes(struct server *s, struct nm_arena *a,
                             ingress_namespace_filter *wanted, void *arg)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *tmp = nm_arena_new();
+    _cleanup_(nm_map_freep) struct nm_map *keys = nm_map_new();
+    struct incumbents incumbents = { .store = s->store, .a = tmp, .keys = keys };
     struct store_iter it = store_scan(s->store, STORE_SERVICES_BY_INGRESS, 1,
                                       NM_INGRESS_BACKEND, NULL, NULL);
     nm_list routes = { 0, NM_GET_N(a, 1, void *) }, entries = { 0 }, host, path;
@@ -316,14 +431,15 @@ nm_list ingress_list_routes(struct server *s, struct nm_arena *a,
 
     while ((r = store_next(&it)) != NULL)
         if (wanted(arg, r->namespace))
-            entries_add_instance(&entries, tmp, r);
+            entries_add_instance(&entries, tmp, &incumbents, r);
     if (entries.n)
         qsort(entries.v, entries.n, sizeof *entries.v, entry_compare);
+    entries = entries_drop_trial_rules(entries, tmp);
     while ((host = entries_take_run(&entries, KEY_NAMESPACE)).n) {
         struct site site = site_describe(s, tmp, host);
 
         while ((path = entries_take_run(&host, KEY_PATH)).n)
-            routes_add_path(&routes, a, &site, path);
+            routes_add_path(&routes, a, &site, path, path_is_stripped(s, path));
     }
     return routes;
 }

@@ -11,6 +11,8 @@
 #define RULE(host, more) ",\"Ingress\":[{\"Hosts\":[\"" host "\"]" more "}]"
 #define WEB(host, more) SERVICE("web", "http", RULE(host, more))
 #define PATH(path) WEB("a.test", ",\"Paths\":[\"" path "\"]")
+#define ALLOC ",\"AddressMode\":\"alloc\""
+#define STRIP ",\"Paths\":[\"/api\"],\"StripPath\":true"
 #define PORTS SERVICE("a", "http", "") "," SERVICE("b", "https", "")
 #define PLUGIN(user) ",\"User\":\"" user "\",\"IngressPlugin\":{\"Type\":\"traefik\"}"
 
@@ -36,8 +38,10 @@ static void call_fails_with(struct world *w, enum rpc_method_id id, const void *
         fail_msg("expected an error with '%s', got '%s'", part, w->e.what);
 }
 
-static void namespace_assign(struct world *w, const char *name, const char *pattern,
-                             const char *proxy_ns)
+static struct nm_namespace_upsert_request *assignment_new(struct world *w,
+                                                          const char *name,
+                                                          const char *pattern,
+                                                          const char *proxy_ns)
 {
     struct nm_namespace_upsert_request *req = REQ(w, nm_namespace_upsert_request);
     struct nm_arena *a = nm_arena_of(req);
@@ -48,7 +52,13 @@ static void namespace_assign(struct world *w, const char *name, const char *patt
     n->ingress_configuration->proxy_namespace = proxy_ns;
     nm_strings_push(a, &n->ingress_configuration->hosts, pattern);
     nm_list_push(a, &req->namespaces, n);
-    world_call(w, RPC_namespace_upsert, req);
+    return req;
+}
+
+static void namespace_assign(struct world *w, const char *name, const char *pattern,
+                             const char *proxy_ns)
+{
+    world_call(w, RPC_namespace_upsert, assignment_new(w, name, pattern, proxy_ns));
 }
 
 /* ---- jobs -------------------------------------------------------------------------- */
@@ -61,6 +71,8 @@ static void unsafe_jobs_are_refused(void **state)
         { WEB("a.test:80", ""), "", "is not valid" },
         { WEB("${NOMAD_META_host}", ""), "", "is not valid" },
         { WEB("10.0.0.1", ",\"TLS\":\"acme\""), "", "tls needs a name" },
+        { WEB("a.localhost", ",\"TLS\":\"acme\""), "", "no ACME server can reach" },
+        { SERVICE("web", "http", ALLOC RULE("a.test", "")), "", "no address of its own" },
         { WEB("a.test", ",\"TLS\":\"yes\""), "", "tls is \"yes\"" },
         { WEB("a.test", ",\"TLS\":\"cluster\""), "", "which tls = \"cluster\" requires" },
         { PATH("api"), "", "the path \"api\" is not valid" },
@@ -86,6 +98,24 @@ static void unsafe_jobs_are_refused(void **state)
     for (size_t i = 0; i < NM_COUNT(cases); i++)
         call_fails_with(w, RPC_job_register, request_new(w, cases[i][0], cases[i][1]),
                         cases[i][2]);
+}
+
+static void static_port_needs_the_address_of_the_allocation(void **state)
+{
+    struct world *w = *state;
+    struct nm_job_register_request *req = request_new(w, WEB("a.test", ""), "");
+    struct nm_task_group *tg = req->job->task_groups.v[0];
+    struct nm_network_resource *network = tg->networks.v[0];
+
+    network->reserved_ports = network->dynamic_ports;
+    network->reserved_ports.n = 1;
+    network->dynamic_ports = (nm_list){ 0 };
+    NM_AT(nm_port, network->reserved_ports, 0)->value = 9999;
+    call_fails_with(w, RPC_job_register, req, "the port is static");
+    network->mode = "bridge";
+    call_fails_with(w, RPC_job_register, req, "the port is static");
+    NM_AT(nm_service, tg->services, 0)->address_mode = "alloc";
+    world_call(w, RPC_job_register, req);
 }
 
 static void job_gets_a_shutdown_delay_and_a_warning(void **state)
@@ -119,6 +149,16 @@ static void most_specific_pattern_owns_a_host(void **state)
             assert_int_equal(ingress_check_host(w->s, names[k], cases[i][0],
                                                 NM_INGRESS_TLS_NONE, NM_UNREAD) == 0,
                              nm_streq(names[k], cases[i][1]));
+}
+
+static void proxy_namespace_must_exist(void **state)
+{
+    struct world *w = *state;
+
+    call_fails_with(w, RPC_namespace_upsert, assignment_new(w, "team", "a.test", "edge"),
+                    "the proxy_namespace \"edge\" does not exist");
+    namespace_assign(w, "edge", "b.test", "edge");
+    namespace_assign(w, "team", "a.test", "edge");
 }
 
 /* ---- proxies and routes ------------------------------------------------------------ */
@@ -157,10 +197,10 @@ static struct nm_ingress_view_request *world_run_proxy(struct world *w)
     return req;
 }
 
-/* Registers an instance as a node does. Its address is also its ID. */
-static void instance_register(struct world *w, const struct nm_ingress_view_request *on,
-                              const char *host, const char *address, const char *health,
-                              bool canary)
+/* Returns the request of a node for an instance. Its address is also its ID. */
+static struct nm_service_registration_upsert_request *
+instance_new(struct world *w, const struct nm_ingress_view_request *on, const char *host,
+             const char *address, const char *health, bool canary)
 {
     struct nm_service_registration_upsert_request *req =
         REQ(w, nm_service_registration_upsert_request);
@@ -183,7 +223,77 @@ static void instance_register(struct world *w, const struct nm_ingress_view_requ
     nm_list_push(a, &r->ingress->rules, rule);
     nm_list_push(a, &req->services, r);
     req->opt.auth_token = on->opt.auth_token;
-    world_call(w, RPC_service_upsert, req);
+    return req;
+}
+
+static void instance_register(struct world *w, const struct nm_ingress_view_request *on,
+                              const char *host, const char *address, const char *health,
+                              bool canary)
+{
+    world_call(w, RPC_service_upsert, instance_new(w, on, host, address, health, canary));
+}
+
+/* Registers one passing instance of each service of a job. Their addresses are
+ * 10.0.`subnet`.1 and the following ones. */
+static void instances_register(struct world *w, const struct nm_ingress_view_request *on,
+                               const struct nm_job *j, unsigned subnet, bool canary)
+{
+    const nm_list *services = &NM_AT(nm_task_group, j->task_groups, 0)->services;
+    const struct nm_alloc *alloc;
+    struct store_iter it;
+    const char *alloc_id;
+
+    world_advance(w, NM_SECOND);
+    it = store_allocs_by_node(w->s->store, w->toy[0].id);
+    do {
+        alloc = store_next(&it);
+        assert_non_null(alloc);
+    } while (!nm_streq(alloc->job_id, j->id));
+    alloc_id = nm_arena_str(nm_arena_of(on), alloc->id);
+    for (uint32_t i = 0; i < services->n; i++) {
+        struct nm_service_registration_upsert_request *req =
+            instance_new(w, on, "", "", "passing", canary);
+        struct nm_service_registration *r = req->services.v[0];
+
+        r->id = r->address =
+            nm_arena_printf(nm_arena_of(req), "10.0.%u.%u", subnet, i + 1);
+        r->namespace = nm_empty(j->namespace) ? "default" : j->namespace;
+        r->job_id = j->id;
+        r->alloc_id = alloc_id;
+        r->service_name = NM_AT(nm_service, *services, i)->name;
+        r->ingress->rules = NM_AT(nm_service, *services, i)->ingress;
+        world_call(w, RPC_service_upsert, req);
+    }
+}
+
+static struct nm_job_register_request *request_new_named(struct world *w, const char *id,
+                                                         const char *services)
+{
+    struct nm_job_register_request *req = request_new(w, services, "");
+
+    req->job->id = req->job->name = id;
+    return req;
+}
+
+static nm_list routes_list(struct world *w)
+{
+    return CALL(w, nm_ingress_routes_response, RPC_ingress_list,
+                REQ(w, nm_ingress_list_request))
+        ->routes;
+}
+
+static void assert_list(struct world *w, const char *expected)
+{
+    _cleanup_(nm_buf_done) struct nm_buf text = { 0 };
+    nm_list routes = routes_list(w);
+
+    for (uint32_t i = 0; i < routes.n; i++) {
+        const struct nm_ingress_route *r = routes.v[i];
+
+        nm_buf_printf(&text, "%s %s %s%s %u;", r->url, r->job_id,
+                      r->strip_path ? "strip " : "", r->status, r->endpoints.n);
+    }
+    assert_string_equal(nm_buf_cstr(&text), expected);
 }
 
 static void assert_view(struct world *w, const struct nm_ingress_view_request *req,
@@ -223,6 +333,112 @@ static void best_instances_get_the_requests(void **state)
     world_restart_server(w, 0, 0);
     world_advance(w, 10 * NM_SECOND);
     assert_view(w, req, "a.test: 10.0.0.1 10.0.0.4");
+}
+
+static void rules_of_canaries_wait_for_the_promotion(void **state)
+{
+    struct world *w = *state;
+    const struct nm_ingress_view_request *proxy = world_run_proxy(w);
+    struct nm_service_registration_delete_by_id_request *stop =
+        REQ(w, nm_service_registration_delete_by_id_request);
+    const struct nm_job *next =
+        request_new(w,
+                    WEB("a.test", ",\"TLS\":\"acme\",\"Paths\":[\"/api\",\"/new\"],"
+                                  "\"StripPath\":true") "," SERVICE("added", "http",
+                                                                    RULE("b.test", "")),
+                    "")
+            ->job;
+
+    instances_register(w, proxy, request_new(w, PATH("/api"), "")->job, 2, false);
+    instances_register(w, proxy, next, 1, true);
+    assert_list(w, "http://a.test/api j no proxy 1;");
+    assert_view(w, proxy, "a.test: 10.0.2.1");
+    /* The old instance can stop before the node of the canary reports the promotion. */
+    stop->id = "10.0.2.1";
+    stop->opt.namespace = "default";
+    stop->opt.auth_token = proxy->opt.auth_token;
+    world_call(w, RPC_service_delete_by_id, stop);
+    assert_list(w, "https://a.test/api j strip no proxy 1;"
+                   "https://a.test/new j strip no proxy 1;http://b.test/ j no proxy 1;");
+}
+
+static void jobs_that_disagree_get_warnings(void **state)
+{
+    struct world *w = *state;
+    const struct nm_ingress_view_request *proxy = world_run_proxy(w);
+    struct nm_job_register_request
+        *older = request_new_named(w, "older", WEB("a.test", STRIP)),
+        *equal = request_new_named(w, "equal", WEB("a.test", STRIP)),
+        *newer = request_new_named(
+            w, "newer", WEB("a.test", ",\"Paths\":[\"/api\"],\"TLS\":\"acme\""));
+    const char *warnings;
+
+    world_call(w, RPC_job_register, older);
+    instances_register(w, proxy, older->job, 1, false);
+    warnings = CALL(w, nm_job_register_response, RPC_job_register, equal)->warnings;
+    assert_null(strstr(warnings, "Write the same value"));
+    warnings = CALL(w, nm_job_register_response, RPC_job_register, newer)->warnings;
+    assert_non_null(
+        strstr(warnings, "\"acme\" in this job, and \"none\" in job \"older\""));
+    assert_non_null(strstr(warnings, "a.test/api has another strip_path"));
+    instances_register(w, proxy, newer->job, 2, false);
+    assert_list(w, "https://a.test/api newer strip conflict 0;"
+                   "https://a.test/api older strip no proxy 1;");
+}
+
+/* Returns a job with 64 routes in each of its services, for the host ID.test. */
+static struct nm_job_register_request *request_new_large(struct world *w, const char *id,
+                                                         unsigned services)
+{
+    _cleanup_(nm_buf_done) struct nm_buf text = { 0 };
+
+    for (unsigned i = 0; i < services; i++) {
+        nm_buf_printf(&text, "%s" SERVICE("s%u", "http", RULE("%s.test", ",\"Paths\":[")),
+                      i ? "," : "", i, id);
+        text.n -= strlen("}]}");
+        for (unsigned k = 0; k < NM_INGRESS_ROUTES_MAX; k++)
+            nm_buf_printf(&text, "%s\"/%u/%u\"", k ? "," : "", i, k);
+        nm_buf_puts(&text, "]}]}");
+    }
+    return request_new_named(w, id, nm_buf_cstr(&text));
+}
+
+static void namespace_has_a_bounded_number_of_routes(void **state)
+{
+    struct world *w = *state;
+    const struct nm_ingress_view_request *proxy = world_run_proxy(w);
+    struct nm_job_register_request *older = request_new_large(w, "z", 15),
+                                   *newer = request_new_large(w, "a", 1),
+                                   *other = request_new_large(w, "team", 1);
+    unsigned over = 0;
+    nm_list routes;
+
+    /* Jobs without instances do not count yet, so both are admitted. */
+    world_call(w, RPC_job_register, older);
+    world_call(w, RPC_job_register, newer);
+    instances_register(w, proxy, older->job, 1, false);
+    instances_register(w, proxy, newer->job, 2, false);
+    routes = routes_list(w);
+    for (uint32_t i = 0; i < routes.n; i++) {
+        const struct nm_ingress_route *r = routes.v[i];
+
+        if (nm_streq(r->status, "over limit")) {
+            assert_string_equal(r->job_id, "a");
+            over++;
+        }
+    }
+    assert_int_equal(over, 24);
+    call_fails_with(w, RPC_job_register, request_new_large(w, "b", 1),
+                    "would have 1088 routes, and the limit is 1000");
+    world_call(w, RPC_job_register, newer);
+
+    namespace_assign(w, "team", "team.test", "default");
+    other->job->namespace = other->opt.namespace = "team";
+    world_call(w, RPC_job_register, other);
+    instances_register(w, proxy, other->job, 3, false);
+    assert_int_equal(
+        CALL(w, nm_ingress_routes_response, RPC_ingress_view, proxy)->routes.n,
+        1000 + 64);
 }
 
 static void proxy_gets_only_its_own_routes(void **state)
@@ -281,9 +497,14 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         WORLD_TEST(unsafe_jobs_are_refused),
+        WORLD_TEST(static_port_needs_the_address_of_the_allocation),
         WORLD_TEST(job_gets_a_shutdown_delay_and_a_warning),
         WORLD_TEST(most_specific_pattern_owns_a_host),
+        WORLD_TEST(proxy_namespace_must_exist),
         WORLD_TEST(best_instances_get_the_requests),
+        WORLD_TEST(rules_of_canaries_wait_for_the_promotion),
+        WORLD_TEST(jobs_that_disagree_get_warnings),
+        WORLD_TEST(namespace_has_a_bounded_number_of_routes),
         WORLD_TEST(proxy_gets_only_its_own_routes),
         WORLD_TEST(proxy_gets_only_certificates_of_assigned_hosts),
     };
