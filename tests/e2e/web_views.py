@@ -5,6 +5,7 @@ import pathlib
 import re
 import subprocess
 import tempfile
+import time
 
 from lib import ROOT, Agent, check_contains, check_that
 from web_lib import JOB, PICTURES, RAW_EXEC, check_accessibility, check_page, check_width, expect_equal, get_browser
@@ -16,6 +17,9 @@ DIALOG = 'document.querySelector("dialog")'
 MARKUP = '<img src=x onerror=alert(1)>'  # It must appear as text wherever users can write it.
 LOG_LINES = '[...document.querySelectorAll(".logs pre > span")].map((e) => e.textContent.trimEnd())'
 FIRST_CELLS = '[...document.querySelectorAll("tbody td:first-child")].map((e) => e.innerText)'
+# True if the list has the job arguments[0], and its status has the tone arguments[1] and matches arguments[2].
+ROW_IS = '''[...document.querySelectorAll("tbody tr")].some(({ cells: [name, status] }) =>
+    name.innerText == arguments[0] && status.querySelector(`.mark.${arguments[1]}`) && new RegExp(arguments[2]).test(status.innerText))'''
 TICKS = 'n=0; while sleep 0.3; do n=$((n+1)); echo tick $n; done'
 
 
@@ -40,8 +44,8 @@ def dialog_select(browser, label, value):
     browser.js('arguments[0].value = arguments[1]', browser.find(label, 'select', DIALOG), value)
 
 
-def acl_agent_start(build, config):
-    agent = Agent(build, config=ACL + config).start(node=False)
+def acl_agent_start(build, config, acl=ACL):
+    agent = Agent(build, config=acl + config).start(node=False)
     agent.token = agent.put('/v1/acl/bootstrap')['SecretID']
     return agent
 
@@ -116,7 +120,8 @@ READ_STATES = '''const [states] = arguments;
         }).join(''));
     };
     return import(document.querySelector('script[src]').src.replace('app.js', 'log_reader.js')).then(async ({ LogReader }) => {
-        const reader = new LogReader('/log?task=a', 10, { text: (text, date) => (output += (date ? '' : '?') + text), gap: () => (output += '[gap]') });
+        const reader = new LogReader('/log?task=a', 10, { text: (text, date) => (output += (date ? '' : '?') + text), gap: () => (output += '[gap]'),
+            cut: () => (output += '[cut]') });
         for (const state of states) {
             if (state === 'pause') reader.currentAt = 1;
             else files = state, await reader.readToEnd(new AbortController().signal);
@@ -127,16 +132,23 @@ READ_STATES = '''const [states] = arguments;
 LONG_LINE = 'x' * 5000 + '\n'
 READER_CASES = [
     ([[[0, 'first line\nsecond\n']]], '?second\n'),  # The window begins inside a line.
+    ([[[0, LONG_LINE]]], '[cut]?xxxxxxxxx\n'),  # The window contains only the end of a line.
     ([[[0, 'a\n']], [[0, 'a\n']], [[0, 'a\nb\n']]], '?a\nb\n'),
     ([[[0, 'a\n']], [[0, 'a\nb\n'], [1, 'c\n']], [[1, 'c\nd\n'], [2, 'e\n']]], '?a\nb\nc\nd\ne\n'),  # The files rotate.
     ([[[0, 'a\n']], [[0, 'a\n' + LONG_LINE]]], '?a\n' + LONG_LINE),  # The first window is too small.
     ([[[0, 'a\n']], [[2, 'z\n']]], '?a\n[gap]z\n'),  # Unread files were deleted.
     ([[[0, 'a\n']], 'pause', [[0, 'a\nb\n']]], '?a\n?b\n'),
 ]
+ADDRESS_LINKS = [('db.example', 'http://db.example:80'), ('10.0.0.1', 'http://10.0.0.1:80'), ('fd00::1', 'http://[fd00::1]:80'),
+                 ('good.example@evil.example/x?', None), ('a.example\\b', None), ('', None)]
+# The beginning of a script that uses components of the page. The script ends with "})".
+MODULES = '''const load = (name) => import(document.querySelector('script[src]').src.replace('app.js', name));
+    return Promise.all(['view.js', 'components.js', 'chart.js'].map(load)).then(([{ mount }, { addressLink }, { usageChart }]) => {'''
 
 
 def log_reader_survives_rotation(build):
-    """The reader of logs reports each byte once, reports gaps, and gives no time to text of an unknown age."""
+    """The reader of logs reports each byte once, reports gaps, and gives no time to text of an unknown age. Two other components
+    are checked in the same page: only valid addresses become links, and a chart has a gap after an error."""
     agent = Agent(build, config=NO_CLIENT).start(node=False)
     browser = get_browser(800, 600)
     try:
@@ -144,6 +156,12 @@ def log_reader_survives_rotation(build):
         browser.see('Nothing runs here yet')
         for states, expected in READER_CASES:
             expect_equal(browser.js(READ_STATES, states), expected, f'the text for {str(states)[:100]}')
+        for host, href in ADDRESS_LINKS:
+            expect_equal(browser.js(MODULES + '''const link = addressLink(arguments[0], 80);
+                return mount(link).querySelector('a')?.getAttribute('href') })''', host), href, f'the link for {host}')
+        expect_equal(browser.js(MODULES + '''const draw = (res) => usageChart({ name: 'CPU', key: 'k', res, value: 1, limit: 2, formatValue: String });
+            const charts = [{ receivedAt: 1000 }, { receivedAt: 2000 }, { receivedAt: 2000, error: new Error() }, { receivedAt: 5000 }].map(draw);
+            return mount(charts.at(-1)).querySelector('.line').getAttribute('d').match(/M/g).length })'''), 2, 'the parts of a line with an outage')
     finally:
         browser.open('about:blank')
     agent.stop()
@@ -184,6 +202,7 @@ def actions_are_run(build):
         browser.picture(PICTURES / 'actions.png')
         browser.click('Cancel')
         browser.see('canceled')
+        browser.until('document.activeElement.closest("section")?.innerText.includes("canceled")', 'the focus in the canceled run')
         agent.until(lambda: not pathlib.Path(f'/proc/{pid}').exists(), 'the end of the canceled action')
         check_page(browser)
     finally:
@@ -269,6 +288,9 @@ def access_is_administered(build):
         browser.click('Administration')
         browser.click('Policies')
         browser.click('New policy')
+        browser.type('Name', '..')
+        browser.click('Save', inside=DIALOG)
+        browser.see('“..” is not a valid name')
         browser.type('Name', 'readers')
         browser.type('Rules', 'node { policy = "fly" }')
         browser.click('Save', inside=DIALOG)
@@ -303,7 +325,10 @@ def access_is_administered(build):
         browser.click('New token')
         browser.type('Name', 'robot')
         browser.click('crew', 'input')
-        browser.type('Lifetime', '8h30m')
+        browser.type('Lifetime', 'long')
+        browser.click('Save', inside=DIALOG)
+        browser.see('“long” is not a duration')
+        browser.type('Lifetime', '0.25d 2h30m')
         check_accessibility(browser, 'the dialog of a token')
         browser.picture(PICTURES / 'token-dialog.png')
         browser.click('Save', inside=DIALOG)
@@ -317,6 +342,10 @@ def access_is_administered(build):
         dialog_submit(browser, 'Save')
         token = agent.get('/v1/acl/token/' + next(t['AccessorID'] for t in agent.get('/v1/acl/tokens') if t['Name'] == 'robot'))
         expect_equal((token['SecretID'], token['Policies'], token['Roles'][0]['Name'], token['ExpirationTTL']), (secret, ['readers'], 'crew', '8h30m0s'), 'the token')
+        browser.click('Edit robot')
+        dialog_select(browser, 'Type', 'management')
+        dialog_submit(browser, 'Save')
+        expect_equal(agent.get(f'/v1/acl/token/{token["AccessorID"]}')['Type'], 'management', 'the changed type')
 
         for tab, name in ('Tokens', 'robot'), ('Roles', 'crew'), ('Policies', 'readers'):
             browser.click(tab)
@@ -325,6 +354,63 @@ def access_is_administered(build):
             check_that(name not in [item['Name'] for item in agent.get(f'/v1/acl/{tab.lower()}')], f'{name} still exists')
         browser.see('No policies')
         check_page(browser, but=['403', '400'])
+    finally:
+        browser.js('sessionStorage.clear()')
+        browser.open('about:blank')
+    agent.stop()
+
+
+def token_of_one_namespace(build):
+    """A token that can write to one namespace runs and edits jobs there, and forms offer no other namespace. After a token has
+    expired or was deleted, the page reports that and sends no more requests."""
+    agent = acl_agent_start(build, NO_CLIENT, ACL.replace('}', '  token_min_expiration_ttl = "1s"\n}'))
+    browser = get_browser(1000, 900)
+    agent.put('/v1/namespace/team', {'Name': 'team'})
+    token = token_create(agent, 'team', 'namespace "default" { capabilities = ["list-jobs"] }\nnamespace "team" {\n policy = "write"\n'
+                                        'variables {\n path "*" { capabilities = ["write", "list"] }\n }\n }')
+    expiring = agent.put('/v1/acl/token', {'Type': 'client', 'Policies': ['team'], 'ExpirationTTL': '1s'})['SecretID']
+    set_text = 'const t = document.querySelector("textarea"); t.value = arguments[0]; t.dispatchEvent(new Event("input"))'
+    try:
+        page_log_in(browser, agent, token)
+        for path, name, text in (('jobs/run', 'named', JOB.replace('"clock" {', '"named" {\n namespace = "team"')), ('jobs/run', 'clock', JOB),
+                                 ('jobs/run?job=clock&ns=team', 'clock', JOB.replace('tick $n', 'tock $n'))):
+            page_navigate(browser, path)
+            browser.until('!!document.querySelector("textarea").value == arguments[0]', 'the editor', 'job=' in path)
+            browser.js(set_text, text)
+            browser.until(CONTROLS_ARE, 'Plan is enabled', ['Plan'], False)
+            browser.click('Plan')
+            browser.click(f'Run {name}')
+            browser.until('location.pathname == arguments[0]', 'the job in its namespace', f'/ui/jobs/{name}@team')
+        expect_equal(agent.get('/v1/job/clock?namespace=team')['Version'], 1, 'the version of the edited job')
+        for path, text in ('storage', 'New host volume'), ('intentions', 'New intention'):
+            page_navigate(browser, path)
+            browser.click(text)
+            expect_equal(browser.js('return [...arguments[0].options].map((e) => e.value)', browser.find('Namespace', 'select', DIALOG)), ['team'], text)
+            dialog_submit(browser, 'Cancel')
+        page_navigate(browser, 'variables/new?path=a')
+        browser.type('Key', 'k')
+        browser.click('Save')
+        browser.until('location.pathname == "/ui/variables/var/a@team"', 'the variable in the usable namespace')
+
+        browser.click('Jobs')
+        browser.see('named')
+        browser.until('fetch("/v1/jobs", { headers: { "X-Nomad-Token": arguments[0] } }).then((res) => res.status == 403)', 'the expiry', expiring)
+        browser.js('sessionStorage.setItem("nomad-token", arguments[0])', expiring)  # The token of the open page has now expired.
+        agent.cli('job', 'stop', '-detach', '-namespace', 'team', 'named', NOMAD_TOKEN=agent.token)
+        browser.see('Your token has expired')
+        browser.js('window.sent = []; const real = fetch; window.fetch = (url, options) => (sent.push(url), real(url, options))')
+        time.sleep(1.5)  # the time in which no request may be sent
+        expect_equal(browser.js('return sent'), [], 'requests with the expired token')
+        browser.open(f'{agent.addr}/ui/jobs')
+        browser.see('Your token has expired')
+        browser.click('Log in', inside='document.querySelector("main")')
+        browser.type('Secret ID of your token', token)
+        browser.click('Log in', 'button')
+        browser.see('named')
+        agent.cli('acl', 'token', 'delete', next(t['AccessorID'] for t in agent.get('/v1/acl/tokens') if t['Name'] == 'team'), NOMAD_TOKEN=agent.token)
+        page_navigate(browser, 'services')
+        browser.see('Your token is not valid')
+        check_page(browser, but=['403', '500'])
     finally:
         browser.js('sessionStorage.clear()')
         browser.open('about:blank')
@@ -366,13 +452,18 @@ def jobs_are_paged(build):
 
 
 def failed_allocations_come_first(build):
-    """An old failed allocation is listed before newer running ones that fill the first page, and a failed child job is listed among the jobs."""
+    """An old failed allocation is listed before newer running ones that fill the first page, and a failed child job is listed among the jobs.
+    So are a pipeline with a failed step, and a job whose task restarts after failures."""
     agent = Agent(build, config=RAW_EXEC).start()
     browser = get_browser(1000, 800)
     failing = JOB.replace(TICKS, 'exit 3').replace('group "g" {', 'group "g" {\n restart {\n attempts = 0\n mode = "fail"\n }\n reschedule {\n attempts = 0\n }')
     agent.cli('job', 'run', '-detach', agent.job_file(failing.replace('job "clock" {', 'job "broken" {\n type = "batch"\n parameterized {}')))
     run = agent.put('/v1/job/broken/dispatch')['DispatchedJobID']
     failed = agent.wait_for_alloc(run, 'failed')['ID']
+    group = failing[failing.index('group "g"'):failing.rindex('}')]
+    steps = group.replace('"g"', '"a"').replace('exit 3', 'true') + ''.join(
+        group.replace('"g" {', f'"{name}" {{\n depends_on {{ group = "{before}" }}') for before, name in ('ab', 'bc'))
+    crashing = JOB.replace(TICKS, 'echo last words; exit 1').replace('group "g" {', 'group "g" {\n restart {\n attempts = 100\n delay = "5s"\n }')
     agent.cli('job', 'run', '-detach', agent.job_file(JOB.replace('group "g" {', 'group "g" {\n count = 3')))
     agent.until(lambda: len(agent.allocs('clock', 'running')) == 3, 'three running allocations')
     try:
@@ -381,8 +472,21 @@ def failed_allocations_come_first(build):
         browser.js('const real = fetch; window.fetch = (url, options) => real(url.replace("per_page=100", "per_page=2"), options)')  # shorter pages
         browser.click('Allocations')
         browser.until(f'{FIRST_CELLS}[0] == arguments[0] && {FIRST_CELLS}.length >= 3', 'the failed allocation first', failed[:8])
+        agent.cli('job', 'run', '-detach', agent.job_file(f'job "pipe" {{\n type = "batch"\n{steps}}}'))
+        agent.cli('job', 'run', '-detach', agent.job_file(crashing.replace('"clock"', '"crash"')))
         page_navigate(browser, 'jobs/broken')
         browser.see(run)
+
+        page_navigate(browser, 'jobs')
+        browser.until(ROW_IS, 'the failed pipeline', 'pipe', 'bad', 'failed')
+        browser.until(ROW_IS, 'the crash loop', 'crash', 'bad', r'failing\s+\d+ restart')
+        browser.until(f'{FIRST_CELLS}[3] == "clock"', 'the failed jobs before the running one')
+        browser.click('pipe')
+        browser.until('[...document.querySelectorAll(".graph .mark")].map((e) => e.className).join() == "mark good,mark bad,mark bad"', 'the failed steps')
+        page_navigate(browser, 'jobs/crash')
+        browser.until('document.querySelector(".head .mark.bad") && /Task tick fails.* \\d+ restart/.test(document.querySelector(".notice.bad").innerText)', 'the notice')
+        browser.click('Logs', inside='document.querySelector(".notice.bad")')
+        browser.see('last words')
         check_page(browser)
     finally:
         browser.open('about:blank')
@@ -601,5 +705,5 @@ def secure_quickstart_opens(build):
             command_run(ROOT / 'contrib/quickstart', '--stop')
 
 
-TESTS = [logs_of_all_allocations, log_reader_survives_rotation, actions_are_run, volumes_are_edited, access_is_administered, jobs_are_paged,
-         failed_allocations_come_first, every_page, secure_quickstart_opens]
+TESTS = [logs_of_all_allocations, log_reader_survives_rotation, actions_are_run, volumes_are_edited, access_is_administered, token_of_one_namespace,
+         jobs_are_paged, failed_allocations_come_first, every_page, secure_quickstart_opens]

@@ -26,7 +26,7 @@ const tabChannel = new BroadcastChannel('nomad-token');
 tabChannel.onmessage = ({ data }) => {
   const { token } = session;
   if (data.wanted && token) tabChannel.postMessage({ token });
-  else if (data.token && !token) storeSessionValue('nomad-token', data.token);
+  else if (data.token && data.token !== token && (!token || session.rejection)) storeSessionValue('nomad-token', data.token);
   else if (data.dropped && data.dropped === token) storeSessionValue('nomad-token', '');
 };
 
@@ -45,6 +45,7 @@ export const session = {
     storeSessionValue('nomad-region', v);
   },
   down: false, // true while the agent does not answer
+  rejection: '', // the message for a token that has expired or does not exist, or ''
 };
 
 const tokenHeaders = () => (session.token ? { 'X-Nomad-Token': session.token } : {});
@@ -63,12 +64,38 @@ function setReachable(yes) {
   redraw();
 }
 
+const EXPIRED = /ACL token expired/;
+let tokenCheck = null;
+
+// Asks whether the token is still valid, because the status 403 does not distinguish that from a
+// missing right. If it is not, this function sets session.rejection and stops watching for changes.
+async function checkToken() {
+  const { token, region } = session;
+  const res = await fetch(buildUrl('/v1/acl/token/self'), { headers: tokenHeaders() });
+  const text = await res.text();
+  if (res.ok || token !== session.token || region !== session.region) return;
+  if (EXPIRED.test(text)) clearCache('Your token has expired.');
+  else if (res.status === 403) clearCache('Your token is not valid: it has expired, was deleted, or belongs to another region.');
+}
+
+// Returns the error for a failed request that was sent with `token`.
+async function responseError(res, token) {
+  const text = await res.text();
+  if (!token || token !== session.token || (res.status !== 403 && !EXPIRED.test(text))) return new ApiError(res.status, text);
+  if (!session.rejection) await (tokenCheck ||= checkToken().catch(() => {}).finally(() => (tokenCheck = null))); // The next error repeats a failed check.
+  return session.rejection ? new ApiError(401, session.rejection) : new ApiError(res.status, text);
+}
+
 export async function send(method, path, body, options) {
+  // A browser resolves these parts of an address, so the request would reach another object.
+  const dots = path.split('?')[0].split('/').find((part) => part === '.' || part === '..');
+  if (dots) throw new ApiError(400, `“${dots}” is not a valid name or part of a path. Choose another one.`);
+  const headers = options?.headers || tokenHeaders();
   let res;
   try {
     res = await fetch(buildUrl(path), {
       method,
-      headers: tokenHeaders(),
+      headers,
       body: body === undefined ? undefined : typeof body === 'string' ? body : JSON.stringify(body),
       ...options,
     });
@@ -77,7 +104,7 @@ export async function send(method, path, body, options) {
     throw e.name === 'AbortError' ? e : new ApiError(0, 'The agent does not answer.');
   }
   setReachable(true);
-  if (!res.ok) throw new ApiError(res.status, await res.text());
+  if (!res.ok) throw await responseError(res, headers['X-Nomad-Token']);
   return res;
 }
 
@@ -182,7 +209,8 @@ export function invalidate(topic) {
     if (topic === '*' || e.topics.includes(topic) || e.topics.includes('*')) scheduleRefresh(e);
 }
 
-function clearCache() {
+function clearCache(rejection = '') {
+  session.rejection = rejection;
   entries.clear();
   slots.clear();
   redraw();
@@ -223,7 +251,7 @@ async function watchEvents(signal, topics) {
 
 // Waits for a change of the first entry on the page, and then reads all entries again.
 async function watchWithBlockingQuery(signal) {
-  const e = [...entries.values()].find((x) => isShown(x) && x.data !== undefined && x.topics.length);
+  const e = [...entries.values()].find((x) => isShown(x) && x.data !== undefined && !x.error?.status && x.topics.length);
   if (!e) return sleep(1000, signal);
   const mark = e.path.includes('?') ? '&' : '?';
   const res = await send('GET', `${e.path}${mark}index=${e.index || 1}&wait=60s`, undefined, { signal });
@@ -251,6 +279,7 @@ async function watchChanges(signal) {
   let level = 0;
   for (let wait = 500; !signal.aborted; ) {
     const began = performance.now();
+    let failed = false;
     try {
       await (TOPICS[level] ? watchEvents(signal, TOPICS[level]) : watchWithBlockingQuery(signal));
     } catch (error) {
@@ -258,10 +287,11 @@ async function watchChanges(signal) {
         level++;
         continue;
       }
+      failed = true;
     }
     if (signal.aborted) return;
     wait = performance.now() - began > 5000 ? 500 : Math.min(15000, wait * 2);
-    if (!TOPICS[level]) wait = 500;
+    if (!TOPICS[level] && !failed) wait = 500;
     await sleep(wait, signal);
     if (TOPICS[level] && !signal.aborted) invalidate('*'); // Events may have been missed.
   }
@@ -270,7 +300,7 @@ async function watchChanges(signal) {
 function restartWatch() {
   watchController?.abort();
   watchController = null;
-  if (document.hidden) return;
+  if (document.hidden || session.rejection) return;
   watchController = new AbortController();
   watchChanges(watchController.signal);
 }

@@ -3,7 +3,7 @@
 // and returns { title, body }. The body is an array with a heading, or one placeholder without it.
 import { setDrawFunction, h, patch, redraw } from './view.js';
 import { finishDrawing, read, session, startWatch } from './api.js';
-import { link, showToast, toastView, errorNotice } from './components.js';
+import { link, showToast, toastView, errorNotice, rejectionNotice } from './components.js';
 import { jobsView } from './views/jobs.js';
 
 const lazyView = (file, name) => () => import(`./views/${file}.js`).then((m) => m[name]);
@@ -86,6 +86,8 @@ function resolveRoute() {
 }
 
 function renderView() {
+  // A view that is not drawn sends no requests. Its state keeps unsaved input for the return from the login.
+  if (session.rejection && route.place !== 'settings/tokens') return { title: 'Log in again', body: rejectionNotice() };
   if (!route.view) return { title: 'Nomad', body: h('div', { class: 'loading' }) };
   try {
     return route.view(route, route.state);
@@ -114,7 +116,7 @@ function renderFrame() {
         regions.map((r) => h('option', { key: r, value: r }, r))) : null,
       h('button', { type: 'button', class: 'seek', onclick: openSearch, title: 'Ctrl+K' }, 'Go to …'),
       h('nav', { 'aria-label': 'Main menu' }, menuEntries().map(menuLink)),
-      menuLink(['settings/tokens', session.token || self?.config?.ACL?.Enabled === false ? 'Access' : 'Log in'])),
+      menuLink(['settings/tokens', (session.token && !session.rejection) || self?.config?.ACL?.Enabled === false ? 'Access' : 'Log in'])),
     h('main', { id: 'main', tabindex: '-1' },
       session.down ? h('div', { class: 'notice wait', role: 'alert' }, h('strong', {}, 'The agent does not answer. '), 'The data on this page can be out of date. The page retries every few seconds.') : null,
       h('div', { key: route.path.split('/').slice(0, 2).join('/') + (route.params.tab || ''), class: 'view' },
@@ -123,10 +125,24 @@ function renderFrame() {
   ];
 }
 
+// Returns a function that, if the focused element was removed meanwhile, focuses its nearest remaining ancestor.
+function trackFocus() {
+  const path = [];
+  for (let el = document.activeElement; el && el !== document.body; el = el.parentElement) path.push(el);
+  return () => {
+    const nearest = path.find((el) => el.isConnected);
+    if (!nearest || nearest === path[0]) return;
+    if (!nearest.hasAttribute('tabindex')) nearest.tabIndex = -1;
+    nearest.focus({ preventScroll: true });
+  };
+}
+
 function drawPage() {
   const now = renderFrame();
   const place = document.querySelector('.top [aria-current]');
+  const restoreFocus = trackFocus();
   patch(document.body, shownNodes, now);
+  restoreFocus();
   shownNodes = now;
   const here = document.querySelector('.top [aria-current]');
   if (here !== place) here?.scrollIntoView({ block: 'nearest', inline: 'nearest' }); // On a phone, the menu is wider than the screen.

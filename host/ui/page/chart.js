@@ -7,12 +7,12 @@ import { gauge } from './components.js';
 
 const SPAN_MIN_MS = 60000;
 const SPAN_MAX_MS = 900000;
-const GAP_MS = 20000; // Samples that are further apart are not connected.
+const GAP_MS = 10000; // Samples that are further apart are not connected.
 const SERIES_MAX = 100;
 const WIDTH = 600; // of the coordinates; the picture is stretched to its box
 const HEIGHT = 100;
 
-const seriesByKey = new Map(); // { samples: [{ at, value }], pointer }, the most recently drawn last
+const seriesByKey = new Map(); // { samples: [{ at, value, afterGap }], interrupted, pointer }, the most recently drawn last
 
 // Returns the series for a key, after adding the value if it is from a new response.
 function recordSample(key, res, value) {
@@ -20,15 +20,21 @@ function recordSample(key, res, value) {
   seriesByKey.delete(key);
   seriesByKey.set(key, series);
   if (seriesByKey.size > SERIES_MAX) seriesByKey.delete(seriesByKey.keys().next().value);
-  if (value !== undefined && !res.error && series.samples.at(-1)?.at !== res.receivedAt)
-    series.samples = [...series.samples.filter((sample) => sample.at > res.receivedAt - SPAN_MAX_MS), { at: res.receivedAt, value }];
+  const last = series.samples.at(-1);
+  if (value === undefined || res.error) {
+    series.interrupted = true;
+  } else if (last?.at !== res.receivedAt) {
+    const afterGap = series.interrupted || res.receivedAt - last?.at >= GAP_MS;
+    series.samples = [...series.samples.filter((sample) => sample.at > res.receivedAt - SPAN_MAX_MS), { at: res.receivedAt, value, afterGap }];
+    series.interrupted = false;
+  }
   return series;
 }
 
 // Splits samples into runs without gaps.
 function splitAtGaps(samples) {
   const runs = [];
-  samples.forEach((sample, i) => (i && sample.at - samples[i - 1].at < GAP_MS ? runs.at(-1).push(sample) : runs.push([sample])));
+  samples.forEach((sample, i) => (i && !sample.afterGap ? runs.at(-1).push(sample) : runs.push([sample])));
   return runs;
 }
 

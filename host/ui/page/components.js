@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Components that several views use.
 import { h, redraw, mount } from './view.js';
-import { ApiError, read, session } from './api.js';
+import { ApiError, get, read, session } from './api.js';
 import * as format from './format.js';
 
 const CLOCK_SKEW_S = 30; // A time that is less far ahead counts as now.
@@ -33,11 +33,14 @@ export const link = (href, ...kids) => h('a', { href }, ...kids);
 export const externalLink = (href, text) =>
   /^https?:\/\//i.test(href) ? h('a', { href, rel: 'noreferrer noopener', target: '_blank' }, text) : h('span', {}, text);
 
-// Returns a link that opens the address of a port in a new tab.
-export function addressLink(ip, port) {
-  const text = `${ip.includes(':') ? `[${ip}]` : ip}:${port}`;
-  return h('code', { key: text }, externalLink(`http://${text}`, text));
-}
+const HOST_AND_PORT = /^(?:[\w-]+(?:\.[\w-]+)*\.?|\[[\da-f:.]+\]):\d+$/i;
+
+// Returns a link that opens "host:port" in a new tab. Jobs and nodes can report any text as their
+// address, so only host names and IP addresses become links.
+export const hostLink = (address, scheme = 'http', path = '') =>
+  h('code', { key: address }, HOST_AND_PORT.test(address) ? externalLink(`${scheme}://${address}${path}`, address) : address);
+
+export const addressLink = (host, port) => hostLink(`${/^[\da-f]*:[\da-f:.]+$/i.test(host) ? `[${host}]` : host}:${port}`);
 
 // Saves data as a file. A plain link cannot do this, because the request needs the token.
 export function saveFile(blob, name) {
@@ -145,6 +148,9 @@ export function errorRemedy(e) {
 export const errorNotice = (e) =>
   h('div', { class: 'notice bad', role: 'alert' }, h('strong', {}, isLoggedOut(e) ? 'You are not logged in.' : e.message.replace(/([^.!?])$/, '$1.')), ' ', errorRemedy(e));
 
+export const rejectionNotice = () =>
+  h('div', { class: 'notice bad', role: 'alert' }, h('strong', {}, session.rejection), ' ', link(loginPath(), 'Log in'), ' to continue.');
+
 // Returns a loading indicator or an error for a response without data, and otherwise null.
 export function placeholder(res, what = '') {
   if (res.data !== undefined && res.data !== null) return null;
@@ -200,6 +206,39 @@ export function isAllowed(need, ns, object) {
   const res = read(`/v1/acl/allows?${query}`);
   return res.data ? res.data[need] !== false : res.error?.status !== 403;
 }
+
+// Returns { value, options } for a field with the namespaces in which the token has a right. The value
+// is `preferred` if possible. If no namespace is known to be usable, the servers decide about `preferred`.
+export async function namespaceOptions(need, preferred) {
+  const wanted = preferred && preferred !== '*' ? preferred : 'default';
+  const allows = (name, ns) => get(`/v1/acl/allows?namespace=${encode(ns)}&need=${name}`).then((answer) => answer[name], () => false);
+  const all = (await get('/v1/namespaces').catch(() => [])).map((namespace) => namespace.Name);
+  const needsNoCheck = all.length < 2 || read('/v1/agent/self').data?.config?.ACL?.Enabled === false || await allows('MANAGEMENT', wanted);
+  const answers = await Promise.all(all.map((ns) => needsNoCheck || allows(need, ns)));
+  const usable = all.filter((_, i) => answers[i]);
+  if (!usable.length) usable.push(wanted);
+  return { value: usable.includes(wanted) ? wanted : usable[0], options: usable.map((ns) => [ns, ns]) };
+}
+
+// Returns the field of a page that selects `state.ns` with namespaceOptions(), or null if there is no
+// choice. `state.ns` is null until the namespaces are known.
+export function namespaceField(state, label, need, preferred, onchange) {
+  const key = JSON.stringify([session.token, session.region, preferred]);
+  if (state.nsKey !== key) {
+    Object.assign(state, { nsKey: key, ns: null, nsOptions: [] });
+    namespaceOptions(need, preferred).then(({ value, options }) => {
+      if (state.nsKey === key) Object.assign(state, { ns: value, nsOptions: options });
+      redraw();
+    });
+  }
+  if (state.nsOptions.length < 2) return null;
+  return h('label', { class: 'field' }, h('span', {}, label),
+    h('select', { value: state.ns, onchange: (e) => ((state.ns = e.target.value), onchange?.(), redraw()) },
+      state.nsOptions.map(([id, text]) => h('option', { key: id, value: id }, text))));
+}
+
+// Returns the address of a form that preselects the namespace of a list.
+export const formPath = (path, route) => (route.query.ns ? `${path}?ns=${encode(route.query.ns)}` : path);
 
 // These functions return a button or a link, which is disabled if the token lacks the right.
 export const deniedButton = (text, cls = '', more = {}) => button(text, null, cls, { ...more, disabled: true, title: DENIED_HINT });

@@ -83,6 +83,29 @@ export const isPeriodic = (job) => !job.ParentID && !!(job.Periodic === true || 
 export const isParameterized = (job) => !job.ParentID && !!job.ParameterizedJob;
 export const isParentJob = (job) => isPeriodic(job) || isParameterized(job);
 
+export const isBatch = (job) => ['batch', 'sysbatch'].includes(job.Type);
+
+const STABLE_AFTER_MS = 60000; // A task that has run for this time after a restart no longer counts as failing.
+
+// Returns true if a task waits for its restart after a failure, or has been running only briefly since then.
+export function isTaskFailing({ State, Restarts, Events }) {
+  if (!Restarts || State === 'dead') return false;
+  const types = (Events || []).map((event) => event.Type);
+  const restart = types.lastIndexOf('Restarting');
+  if (restart < 0 || types.lastIndexOf('Restart Signaled', restart) > types.lastIndexOf('Started', restart)) return false;
+  const start = types.lastIndexOf('Started');
+  return start < restart || Date.now() - Events[start].Time / 1e6 < STABLE_AFTER_MS;
+}
+
+// Returns the number of restarts of the failing tasks of an allocation.
+export const failingRestarts = (alloc) => Object.values(alloc.TaskStates || {}).filter(isTaskFailing).reduce((sum, task) => sum + task.Restarts, 0);
+
+// Returns true if the summary of a group has failed allocations, and no others that replace them.
+export const hasGroupFailed = (g) => !!g?.Failed && !g.Complete && !g.Running && !g.Starting && !g.Queued;
+
+// The filter for ended jobs with such a group.
+export const FAILED_FILTER = 'Status == dead and (any JobSummary.Summary as _, g { g.Failed != 0 and g.Complete == 0 })';
+
 // Returns the status that a deployment gives to a running job, or null.
 function deploymentState(job, d) {
   if (!d || d.JobSpecModifyIndex !== job.JobModifyIndex) return null;
@@ -91,23 +114,38 @@ function deploymentState(job, d) {
   return /promotion/.test(d.StatusDescription) ? ['wait', 'needs promotion'] : ['wait', 'updating'];
 }
 
-// Returns the status of a job. `d` is its latest deployment, if it is known.
-export function jobState(job, d) {
-  const c = allocCounts(job.JobSummary || job.summary);
+// Returns the status of a job, with a reason as its third element if one is known. The latest
+// deployment, the start order and the number of restarts of failing tasks are optional.
+export function jobState(job, { deployment, order, restarts } = {}) {
+  const c = allocCounts(job.JobSummary);
+  const orderState = (name, statusTone, word) => {
+    const group = order?.Groups?.find((g) => g.State === name);
+    return group && [statusTone, word, group.Reason];
+  };
   if (job.Stop) return ['off', 'stopped'];
-  if (job.Status === 'dead') return c.failed && !c.complete ? ['bad', 'failed'] : ['off', job.Type === 'service' ? 'ended' : 'complete'];
+  if (job.Status === 'dead') {
+    if (Object.values(job.JobSummary?.Summary || {}).some(hasGroupFailed)) return ['bad', 'failed'];
+    return orderState('failed', 'bad', 'failed') || ['off', job.Type === 'service' ? 'ended' : 'complete'];
+  }
   if (isPeriodic(job)) return ['off', 'scheduled'];
   if (isParameterized(job)) return ['off', 'ready to dispatch'];
+  if (restarts) return ['bad', 'failing', plural(restarts, 'restart')];
+  const blocked = orderState('failed', 'bad', 'dependency failed');
+  if (blocked) return blocked;
   if (c.queued) return ['wait', 'waiting for a node'];
   if (c.starting) return ['wait', 'starting'];
-  if (c.running) return deploymentState(job, d) || ['good', 'running'];
+  const waiting = orderState('waiting', 'wait', 'waiting');
+  // The later steps of a running pipeline always wait.
+  if (c.running) return (!isBatch(job) && waiting) || deploymentState(job, deployment) || ['good', 'running'];
   if (c.failed || c.lost) return ['bad', 'failing'];
-  return job.Status === 'running' ? ['good', 'running'] : ['wait', 'pending'];
+  return waiting || orderState('queued', 'wait', 'queued') || orderState('scheduled', 'off', 'scheduled')
+    || (job.Status === 'running' ? deploymentState(job, deployment) || ['good', 'running'] : ['wait', 'pending']);
 }
 
 export function allocState(a) {
   const word = a.ClientStatus;
   if (word === 'running' && a.DesiredStatus === 'stop') return ['wait', 'stopping'];
+  if (['running', 'pending'].includes(word) && a.DesiredStatus === 'run' && failingRestarts(a)) return ['bad', 'failing'];
   if (word === 'running' && a.DeploymentStatus?.Healthy === false) return ['bad', 'unhealthy'];
   return [tone(word), word];
 }

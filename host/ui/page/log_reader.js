@@ -13,6 +13,7 @@ const POLL_MS = 1000;
 const RETRY_MS = 3000;
 const WINDOW_BYTES = [2048, 65536, 1048576]; // A request is repeated with the next size if it misses text.
 const READS_AFTER_END = 2; // The last output can reach the file after the task has ended.
+const FRAGMENT_MAX = 1024; // If a window begins inside a line, a longer rest of that line is kept.
 const PARALLEL_READS = 2; // The other connections of the browser stay free for the page.
 
 const FRAME = /\{[^"{}]*(?:"[^"\\]*(?:\\.[^"\\]*)*"[^"{}]*)*\}/y;
@@ -57,7 +58,8 @@ export const decodeBase64 = (text) => Uint8Array.from(atob(text), (c) => c.charC
 
 export class LogReader {
   // `tailBytes` is the size of the first read; 0 reads the whole log. The reader calls
-  // listener.text(text, date or null), listener.gap() for missed text, and listener.status().
+  // listener.text(text, date or null), listener.gap() for missed text, listener.cut() before the
+  // rest of a line whose beginning is missing, and listener.status().
   constructor(path, tailBytes, listener) {
     Object.assign(this, { path, tailBytes, listener, decoder: new TextDecoder() });
     this.live = true; // The owner sets it to false when the task has ended.
@@ -74,6 +76,14 @@ export class LogReader {
 
   isCurrent() {
     return Date.now() - this.currentAt < TIME_ERROR_MS;
+  }
+
+  // Removes the rest of a line from the beginning of a text, unless it is long or no other line follows.
+  trimFragment(text) {
+    const end = text.indexOf('\n') + 1;
+    if (end && end <= FRAGMENT_MAX && end < text.length) return text.slice(end);
+    this.listener.cut();
+    return text.replace(/^\ufffd+/, ''); // The window can begin inside a character.
   }
 
   // Reports the new bytes of a frame. Returns false, and reports nothing, if text is missing before
@@ -95,7 +105,7 @@ export class LogReader {
     }
     let text = this.decoder.decode(bytes.subarray(file === this.file ? Math.max(0, this.offset - start) : 0), { stream: true });
     Object.assign(this, { file, offset: frame.Offset, contiguous: true });
-    if (this.insideLine) text = text.slice(text.indexOf('\n') + 1);
+    if (this.insideLine) text = this.trimFragment(text);
     this.insideLine = false;
     this.listener.text(text, this.isCurrent() ? new Date() : null);
     return true;

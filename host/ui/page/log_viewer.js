@@ -7,14 +7,14 @@ import { LogReader } from './log_reader.js';
 import { Screen } from './vt.js';
 
 export const LINES_MAX = 5000; // Older lines are removed.
-const LINE_LENGTH_MAX = 16384; // Longer lines are split.
+const LINE_LENGTH_MAX = 16384; // Further text of a longer line begins a new part.
 const TAIL_BYTES = 60000; // the first read of all logs together
 const TAIL_BYTES_MIN = 2048; // the first read of each log
 const FOLLOWED_MAX = 2; // More logs are polled, because a browser has six connections.
 
-// Escape sequences of terminals. Colors are shown, and other sequences are dropped.
-export const ESCAPES = /\x1b(?:\[([0-9;:?]*)[ -/]*([@-~])|\][^\x07\x1b]*(?:\x07|\x1b\\)?|[@-Z\\-_])/g;
-const UNFINISHED_END = /(?:\x1b(?:\[[0-9;:?]{0,40})?|\r)$/;
+// Escape sequences of terminals (ECMA-35 and ECMA-48). Colors are shown, and other sequences are dropped.
+export const ESCAPES = /\x1b(?:\[([0-?]*)[ -/]*([@-~])|\][^\x07\x1b]*(?:\x07|\x1b\\)?|[ -/]*[0-~])|[\x0e\x0f]/g;
+const UNFINISHED_END = /(?:\x1b(?:\[[0-?]{0,40})?[ -/]{0,4}|\r)$/;
 
 // Appends text to a line as runs of one color. `ink` keeps the color for the following text.
 function appendRuns(line, text, ink) {
@@ -27,7 +27,7 @@ function appendRuns(line, text, ink) {
   for (const match of text.matchAll(ESCAPES)) {
     addRun(match.index);
     from = match.index + match[0].length;
-    if (match[2] === 'm' && match[1][0] !== '?') ink.paint(match[1].split(/[;:]/).map(Number));
+    if (match[2] === 'm' && !/^[<-?]/.test(match[1])) ink.paint(match[1].split(/[;:]/).map(Number));
   }
   addRun(text.length);
 }
@@ -56,11 +56,13 @@ const renderTime = (date) => (date
   ? h('time', { class: 'soft', datetime: date.toISOString(), title: `Arrived ${localTime(date)}` }, `${clockTime(date)} `)
   : h('span', { class: 'soft', title: 'The time of this line is unknown.' }, '--:--:-- '));
 
+const renderCutMark = (text) => h('span', { class: 'origin' }, text);
+
 export class LogViewer {
   // With `wholeLog`, the viewer reads the logs from their start, and keeps only matching lines.
   constructor(wholeLog) {
     Object.assign(this, { wholeLog, element: null, controller: null, pattern: null, options: {}, droppedLines: false });
-    this.sources = new Map(); // by path: { label, reader, ink, openLine, unfinished }
+    this.sources = new Map(); // by path: { label, reader, ink, openLine, unfinished, isCut }
     this.lines = [];
     this.changedLines = new Set();
   }
@@ -115,7 +117,7 @@ export class LogViewer {
   }
 
   addSource({ path, label }, logCount) {
-    const source = { label, ink: new Screen(1, 1), openLine: null, unfinished: '' };
+    const source = { label, ink: new Screen(1, 1), openLine: null, unfinished: '', isCut: false };
     const tailBytes = this.wholeLog ? 0 : Math.max(TAIL_BYTES_MIN, Math.floor(TAIL_BYTES / logCount));
     source.reader = new LogReader(path, tailBytes, {
       text: (text, date) => this.addText(source, text, date),
@@ -123,6 +125,7 @@ export class LogViewer {
         this.closeLine(source);
         this.addText(source, '[Lines are missing here: the page could not read them in time. The download contains them.]\n', null);
       },
+      cut: () => (source.isCut = true),
       status: redraw,
     });
     this.sources.set(path, source);
@@ -147,16 +150,34 @@ export class LogViewer {
     text.slice(0, text.length - source.unfinished.length).split(/\r\n?|\n/).forEach((part, i, parts) => {
       const endsLine = i < parts.length - 1;
       if (!part && !endsLine) return;
-      if (!source.openLine) this.lines.push(source.openLine = { label: source.label, date, runs: [], text: '', element: null });
+      if (part && source.openLine?.text.length > LINE_LENGTH_MAX) this.splitLine(source, date);
+      if (!source.openLine) this.beginLine(source, date);
       appendRuns(source.openLine, part, source.ink);
       this.changedLines.add(source.openLine);
-      if (endsLine || source.openLine.text.length > LINE_LENGTH_MAX) this.closeLine(source);
+      if (endsLine) this.closeLine(source);
     });
     if (this.lines.length > LINES_MAX) {
       this.lines.splice(0, this.lines.length - LINES_MAX).forEach((line) => this.discardLine(line));
       this.droppedLines = true;
     }
     this.renderFrame ||= requestAnimationFrame(() => this.renderChanges());
+  }
+
+  beginLine(source, date) {
+    source.openLine = { label: source.label, date, runs: [], text: '', element: null, cutAtStart: source.isCut, cutAtEnd: false };
+    source.isCut = false;
+    this.lines.push(source.openLine);
+  }
+
+  // Continues the open line in a new part. In a search of the whole log, the parts overlap, so that
+  // each match is within one part.
+  splitLine(source, date) {
+    const line = source.openLine;
+    line.cutAtEnd = source.isCut = true;
+    this.changedLines.add(line);
+    this.closeLine(source);
+    this.beginLine(source, date);
+    if (this.wholeLog) appendRuns(source.openLine, line.text.slice(line.text.length - this.options.query.length + 1), source.ink);
   }
 
   closeLine(source) {
@@ -190,7 +211,8 @@ export class LogViewer {
     for (const line of this.changedLines) {
       if (!this.matches(line)) continue;
       const node = mount(h('span', {}, options.times ? renderTime(line.date) : [],
-        options.labels ? h('span', { class: 'origin' }, `${line.label} `) : [], renderRuns(line, this.pattern), '\n'));
+        options.labels ? h('span', { class: 'origin' }, `${line.label} `) : [], line.cutAtStart ? renderCutMark('[line cut] …') : [],
+        renderRuns(line, this.pattern), line.cutAtEnd ? renderCutMark('… [line cut]') : [], '\n'));
       if (line.element) line.element.replaceWith(node);
       else element.append(node);
       line.element = node;

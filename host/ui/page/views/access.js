@@ -7,6 +7,9 @@ import { button, facts, showToast, time, errorNotice } from '../components.js';
 // Returns the address that required the login, or ''.
 const returnPath = (query) => (query.back?.startsWith('/ui/') ? query.back : '');
 
+// Sends a step of a login without the old token, which can have expired.
+const callLogin = (path, body) => call('POST', path, body, { 'X-Nomad-Token': '' });
+
 async function logIn(state, route, get) {
   state.error = null;
   state.busy = true;
@@ -24,11 +27,11 @@ async function logIn(state, route, get) {
   redraw();
 }
 
-const logInWithJwt = (state, route, method) => logIn(state, route, async () => (await call('POST', '/v1/acl/login', { AuthMethodName: method, LoginToken: state.jwt.trim() })).SecretID);
+const logInWithJwt = (state, route, method) => logIn(state, route, async () => (await callLogin('/v1/acl/login', { AuthMethodName: method, LoginToken: state.jwt.trim() })).SecretID);
 
 // Logs in with the one-time token from a link of `nomad ui -authenticate`.
 export async function exchangeOneTimeToken(ott) {
-  const { Token } = await call('POST', '/v1/acl/token/onetime/exchange', { OneTimeSecretID: ott });
+  const { Token } = await callLogin('/v1/acl/token/onetime/exchange', { OneTimeSecretID: ott });
   session.token = Token.SecretID;
 }
 
@@ -44,7 +47,7 @@ async function startProviderLogin(state, route, method) {
   state.error = null;
   redraw();
   try {
-    const { AuthURL } = await call('POST', '/v1/acl/oidc/auth-url', start);
+    const { AuthURL } = await callLogin('/v1/acl/oidc/auth-url', start);
     sessionStorage.setItem(PENDING_LOGIN_KEY, JSON.stringify({ start, back: returnPath(route.query) }));
     location.assign(AuthURL);
   } catch (e) {
@@ -61,7 +64,7 @@ export async function completeProviderLogin(query) {
   const { start, back: asked } = JSON.parse(sessionStorage.getItem(PENDING_LOGIN_KEY));
   sessionStorage.removeItem(PENDING_LOGIN_KEY);
   if (!query.get('code')) throw new Error(`The provider refused: ${query.get('error_description') || query.get('error')}`);
-  const token = await call('POST', '/v1/acl/oidc/complete-auth', { ...start, State: query.get('state'), Code: query.get('code') });
+  const token = await callLogin('/v1/acl/oidc/complete-auth', { ...start, State: query.get('state'), Code: query.get('code') });
   session.token = token.SecretID;
   showToast(`Logged in as ${token.Name}`);
   return asked;
@@ -85,7 +88,7 @@ export function accessView(route, state) {
   const agent = read('/v1/agent/self'); // This request fails without a token.
   if (agent.data === undefined && !agent.error) return { title: 'Access', body: h('div', { class: 'loading' }) };
   if (agent.data?.config?.ACL?.Enabled === false) return aclDisabledView();
-  const self = session.token ? read('/v1/acl/token/self') : null;
+  const self = session.token && !session.rejection ? read('/v1/acl/token/self') : null;
   const all = read('/v1/acl/auth-methods').data || [];
   const methods = all.filter((m) => m.Type === 'JWT');
   const providers = all.filter((m) => m.Type === 'OIDC').sort((m) => (m.Default ? -1 : 1));
@@ -95,7 +98,7 @@ export function accessView(route, state) {
     title: 'Access',
     body: [
       h('header', { class: 'head' }, h('h1', {}, self?.data ? 'You are logged in' : 'Log in')),
-      state.error ? errorNotice(state.error) : null,
+      state.error ? errorNotice(state.error) : session.rejection ? h('p', { class: 'notice wait' }, session.rejection) : null,
       self?.data ? tokenSummary(self.data) : [
         providers.length ? h('div', { class: 'actions' }, providers.map((m) => button(`Log in with ${m.Name}`, () => startProviderLogin(state, route, m.Name), 'main', { disabled: state.busy }))) : null,
         form(({ token }) => logIn(state, route, async () => token.value.trim()),

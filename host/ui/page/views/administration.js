@@ -48,24 +48,33 @@ function showSecret(token) {
   });
 }
 
+// Returns a lifetime such as "1d12h" as a duration of the API, which has no unit for days.
+function parseLifetime(text) {
+  const compact = text.replace(/\s/g, '');
+  if (!/^(?:\d+(?:\.\d+)?[dhms])*$/.test(compact))
+    throw new Error(`Lifetime: “${text}” is not a duration. Write a number and one of the units s, m, h and d, such as 8h.`);
+  return compact.replace(/([\d.]+)d/g, (_, days) => `${days * 24}h`) || undefined;
+}
+
 // Creates a token, or edits the token of a row.
 async function editToken(row) {
   const [policies, roles, old] = await Promise.all([get('/v1/acl/policies'), get('/v1/acl/roles'), row && get(`/v1/acl/token/${row.AccessorID}`)]);
   let saved;
   const submit = async (values) => {
     const token = { ...old, Name: values.name.trim(), Type: values.type, Policies: values.policies, Roles: values.roles.map((ID) => ({ ID })) };
-    if (!old) Object.assign(token, { Global: values.global, ExpirationTTL: values.ttl.trim() || undefined });
+    if (token.Type === 'management') token.Policies = token.Roles = null; // The servers reject them.
+    if (!old) Object.assign(token, { Global: values.global, ExpirationTTL: parseLifetime(values.ttl) });
     saved = await call('PUT', old ? `/v1/acl/token/${old.AccessorID}` : '/v1/acl/token', token);
   };
   await openDialog({
     title: old ? `Edit ${tokenName(old)}` : 'New token', verb: 'Save', done: 'The token is saved', submit,
     fields: {
       name: { label: 'Name', value: old?.Name },
-      type: { label: 'Type', value: old?.Type || 'client', options: [['client', 'Client: the rights of its policies and roles'], ['management', 'Management: full access']] },
+      type: { label: 'Type', value: old?.Type || 'client', options: [['client', 'Client: the rights of its policies and roles'], ['management', 'Management: full access, without policies and roles']] },
       policies: policyField(policies, old?.Policies || []),
       roles: { label: 'Roles', value: (old?.Roles || []).map((role) => role.ID), choices: roles.map((role) => [role.ID, role.Name]), hint: 'There are no roles yet.' },
       ...(old ? {} : {
-        ttl: { label: 'Lifetime', hint: 'For example 30m or 8h. Without a lifetime, the token does not expire.' },
+        ttl: { label: 'Lifetime', hint: 'For example 30m, 8h or 1d. Without a lifetime, the token does not expire.' },
         global: { label: 'Valid in all regions', type: 'checkbox' },
       }),
     },

@@ -2,7 +2,7 @@
 // The intentions of the cluster's own service mesh: which service can connect to which.
 import { h } from '../view.js';
 import { call, poll, invalidate } from '../api.js';
-import { link, perform, allowedButton, openDialog, emptyState, statusMark, namespaceSelect, searchField, table, paths, placeholder } from '../components.js';
+import { link, perform, allowedButton, openDialog, emptyState, statusMark, namespaceOptions, namespaceSelect, searchField, table, paths, placeholder } from '../components.js';
 
 const TOPIC = 'Intention'; // the event stream has no such topic, so the list is polled
 const encode = encodeURIComponent;
@@ -16,12 +16,13 @@ function splitServiceName(text, own) {
   return at < 0 ? [own, text] : [text.slice(0, at), text.slice(at + 1)];
 }
 
-async function createIntention(own) {
+async function createIntention(preferred) {
   const hint = 'A service, namespace/service, or * for all services of the namespace.';
   const v = await openDialog({
     title: 'New intention',
     verb: 'Save',
     fields: {
+      ns: { label: 'Namespace', ...await namespaceOptions('WRITE_INTENTION', preferred) },
       source: { label: 'Source', required: true, hint },
       destination: { label: 'Destination', required: true },
       action: { label: 'Action', value: 'allow', options: [['allow', 'Allow'], ['deny', 'Deny']] },
@@ -29,8 +30,8 @@ async function createIntention(own) {
     },
   });
   if (!v) return;
-  const [SourceNamespace, Source] = splitServiceName(v.source.trim(), own);
-  const [ns, Destination] = splitServiceName(v.destination.trim(), own);
+  const [SourceNamespace, Source] = splitServiceName(v.source.trim(), v.ns);
+  const [ns, Destination] = splitServiceName(v.destination.trim(), v.ns);
   const body = { SourceNamespace, Source, Destination, Action: v.action, Description: v.description };
   await perform('The intention is saved.', () => call('PUT', `/v1/intention?namespace=${encode(ns)}`, body));
   invalidate(TOPIC);
@@ -45,8 +46,8 @@ async function deleteIntention(x) {
 }
 
 export function intentionsView(route) {
-  const res = poll(`/v1/intentions?namespace=${encode(route.query.ns || '*')}`, 10000, [TOPIC]);
-  const own = route.query.ns && route.query.ns !== '*' ? route.query.ns : 'default';
+  const ns = route.query.ns || '*';
+  const res = poll(`/v1/intentions?namespace=${encode(ns)}`, 10000, [TOPIC]);
   const word = (route.query.q || '').toLowerCase();
   const all = res.data || [];
   const rows = all.filter((x) => `${source(x)} ${destination(x)} ${x.Description}`.toLowerCase().includes(word));
@@ -54,7 +55,7 @@ export function intentionsView(route) {
     title: 'Intentions',
     body: [
       h('header', { class: 'head' }, h('h1', {}, 'Intentions'),
-        h('div', { class: 'tools' }, searchField(route, 'Filter intentions'), namespaceSelect(route), allowedButton('WRITE_INTENTION', own, 'New intention', () => createIntention(own)))),
+        h('div', { class: 'tools' }, searchField(route, 'Filter intentions'), namespaceSelect(route), allowedButton('WRITE_INTENTION', ns, 'New intention', () => createIntention(ns)))),
       placeholder(res) || (rows.length ? table('Intentions', [
         ['Source', (x) => serviceLink(x.SourceNamespace, x.Source), 'name'],
         ['Destination', (x) => serviceLink(x.Namespace, x.Destination)],

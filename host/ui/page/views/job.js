@@ -12,6 +12,7 @@ import { allocTable, hasNomadChecks } from './allocs.js';
 import { diffView } from './diff.js';
 import { findNearestNode } from './capacity.js';
 import { dependencyGraph, orderMark } from './graph.js';
+import { countRestarts, hasIdleGroup, readFailingAllocs, readStartOrder } from './job_status.js';
 import { jobLogsTab } from './logs.js';
 
 const jobUrl = (id, ns, rest = '') => `/v1/job/${encodeURIComponent(id)}${rest}${rest.includes('?') ? '&' : '?'}namespace=${encodeURIComponent(ns)}`;
@@ -85,8 +86,10 @@ export function findTaskFailure(alloc) {
   for (const [task, st] of Object.entries(alloc.TaskStates || {})) {
     const events = [...(st.Events || [])].reverse();
     const started = events.findIndex((x) => x.Type === 'Started');
-    const e = events.find((x, i) => explainsFailure(x, started >= 0 && started < i));
-    if (e && (st.Failed || st.Restarts || st.State === 'pending')) return { task, text: e.DisplayMessage || e.Type, time: e.Time, waits: st.State === 'pending' };
+    const isFailing = format.isTaskFailing(st); // A service is restarted after the exit code 0, too.
+    const e = events.find((x, i) => explainsFailure(x, started >= 0 && started < i) || (isFailing && x.Type === 'Terminated'));
+    if (e && (st.Failed || st.Restarts || st.State === 'pending'))
+      return { task, text: e.DisplayMessage || e.Type, time: e.Time, restarts: st.Restarts, waits: st.State === 'pending' && !isFailing };
   }
   return null;
 }
@@ -111,9 +114,9 @@ function failureNotices(allocs) {
     const cause = JSON.stringify([failure.alloc.TaskGroup, failure.task, failure.text]);
     byCause.set(cause, [...(byCause.get(cause) || []), failure]);
   }
-  return h('div', {}, [...byCause.values()].map(([{ alloc, task, text, waits, time: at }, ...others]) =>
+  return h('div', {}, [...byCause.values()].map(([{ alloc, task, text, waits, restarts, time: at }, ...others]) =>
     h('div', { class: `notice ${waits ? 'wait' : 'bad'}` }, h('strong', {}, `Task ${task} ${waits ? 'waits' : 'fails'}. `), text, ' (', time(at), '). ',
-      variableRemedy(text, alloc.JobID),
+      restarts ? `${format.plural(restarts, 'restart')}. ` : null, variableRemedy(text, alloc.JobID),
       waits || !isAllowed('READ_LOGS', alloc.Namespace) ? null : [link(paths.alloc(alloc.ID, `logs?task=${encodeURIComponent(task)}`), 'Logs'), ' · '],
       link(paths.alloc(alloc.ID), 'Allocation'), others.length ? ` and ${format.plural(others.length, 'other')}` : null)));
 }
@@ -204,17 +207,19 @@ const hasStartOrder = (b) => b && (b.DependsOn?.length || b.Schedule || b.Rebala
 const dependencyLine = (job, d) => h('div', {}, '→ ', d.Job ? link(paths.job(d.Job, job.Namespace), d.Job) : null, d.Job && d.Group ? ' / ' : null, d.Group || null,
   ` (${d.Condition}) `, orderMark(d.State), ' ', h('span', { class: 'soft' }, d.Reason));
 
-function orderSection(job) {
+function orderSection(job, summary) {
   if (job.Stop || !([job, job.Periodic, job.ParameterizedJob, ...(job.TaskGroups || [])].some(hasStartOrder) || (job.ParentID && job.Status === 'pending'))) return null;
-  const o = read(jobUrl(job.ID, job.Namespace, '/order'), ['Job', 'Allocation', 'Evaluation']).data;
+  const o = readStartOrder(job);
   if (o?.Queue) return h('p', { key: 'oq' }, `${o.Queue.Running} of at most ${o.Queue.MaxRunning} jobs run, and ${o.Queue.Queued} are queued.`);
   if (!o?.Groups?.length) return null;
-  return [h('h2', { key: 'oh' }, 'Start order'), dependencyGraph(job, o.Groups), table('Start order', [
+  // A group stays "released" in the start order, whatever happens to its allocations.
+  const groups = o.Groups.map((g) => (g.State === 'released' && format.hasGroupFailed(summary?.Summary?.[g.Name]) ? { ...g, State: 'failed' } : g));
+  return [h('h2', { key: 'oh' }, 'Start order'), dependencyGraph(job, groups), table('Start order', [
     ['Group', (g) => g.Name],
     ['State', (g) => orderMark(g.State)],
     ['Depends on', (g) => (g.Dependencies?.length ? g.Dependencies.map((d) => dependencyLine(job, d)) : '–'), 'text'],
     ['Details', (g) => (g.Unstarted ? `${g.Unstarted} wait because of max_running` : g.Reason), 'text'],
-  ], o.Groups, (g) => g.Name)];
+  ], groups, (g) => g.Name)];
 }
 
 // ---- recommendations ----------------------------------------------------------------------------
@@ -244,14 +249,13 @@ function overviewTab(job, route, state, summary) {
   if (asked.some((x) => x.data === undefined && !x.error)) return h('div', { class: 'loading' }); // Waiting for both prevents a shift of the layout.
   return [
     placementNotice(job, evals), failureNotices(allocs.data), checkNotice(job, allocs.data), addressList(allocs.data),
-    h('h2', {}, 'Groups'), groupTable(job, summary), orderSection(job), recommendationSection(job),
+    h('h2', {}, 'Groups'), groupTable(job, summary), orderSection(job, summary), recommendationSection(job),
     last ? [h('h2', { key: 'dh' }, 'Latest deployment'), deploymentSection(last)] : null,
     format.isParentJob(job) ? childJobs(job, state) : [h('h2', { key: 'ah' }, 'Allocations'), allocs.view],
   ];
 }
 
 const RUNS_PER_STEP = 100;
-const FAILED_FILTER = 'Status == dead and (any JobSummary.Summary as _, g { g.Failed != 0 }) and not (any JobSummary.Summary as _, g { g.Complete != 0 })';
 
 // Lists the child jobs of a periodic or parameterized job, the failed ones first.
 function childJobs(job, state) {
@@ -259,7 +263,7 @@ function childJobs(job, state) {
   const readRuns = (filter) => read(`/v1/jobs?namespace=${encodeURIComponent(job.Namespace)}&per_page=${state.runCount}&reverse=true&filter=${encodeURIComponent(filter)}`,
     ['Job', 'Allocation'], `runs ${job.Namespace} ${filter}`);
   const res = readRuns(`ParentID == ${JSON.stringify(job.ID)}`);
-  const failed = res.more ? readRuns(`ParentID == ${JSON.stringify(job.ID)} and ${FAILED_FILTER}`).data : null;
+  const failed = res.more ? readRuns(`ParentID == ${JSON.stringify(job.ID)} and ${format.FAILED_FILTER}`).data : null;
   const runs = [...new Map([...(failed || []), ...(res.data || [])].map((run) => [run.ID, run])).values()].sort((a, b) => b.SubmitTime - a.SubmitTime);
   return [h('h2', { key: 'ch' }, 'Runs'), placeholder(res) || (runs.length ? table('Runs', [
     ['Name', (c) => link(paths.job(c.ID, c.Namespace), c.ID), 'name'],
@@ -319,6 +323,12 @@ function definitionTab(job) {
 
 const TABS = { '': overviewTab, logs: jobLogsTab, actions: actionsTab, versions: versionsTab, deployments: deploymentsTab, evaluations: evaluationsTab, definition: definitionTab };
 
+const readJobState = (job) => format.jobState(job, {
+  deployment: format.isBatch(job) ? null : read(jobUrl(job.ID, job.Namespace, '/deployment'), ['Deployment']).data,
+  order: hasIdleGroup(job) ? readStartOrder(job) : null,
+  restarts: countRestarts(job, readFailingAllocs(job.Namespace, job.ID)),
+});
+
 export function jobView(route, state) {
   const { id, ns, tab = '' } = route.params;
   const res = read(jobUrl(id, ns), ['Job']);
@@ -327,11 +337,11 @@ export function jobView(route, state) {
   const wait = placeholder(res, `job ${id}`) || (sum.error ? null : placeholder(sum));
   if (wait) return { title: id, body: wait };
   const job = res.data;
-  const status = format.jobState({ ...job, summary }, job.Type === 'service' || job.Type === 'system' ? read(jobUrl(job.ID, job.Namespace, '/deployment'), ['Deployment']).data : null);
+  const status = readJobState({ ...job, JobSummary: summary });
   return {
     title: job.ID,
     body: [
-      h('header', { class: 'head' }, h('h1', {}, job.Name), statusMark(status), jobButtons(job)),
+      h('header', { class: 'head' }, h('h1', {}, job.Name), statusMark(status), status[2] ? h('small', { class: 'reason' }, status[2]) : null, jobButtons(job)),
       facts([['Type', job.Type], ['Namespace', job.Namespace], ['Priority', job.Priority], ['Node pool', job.NodePool],
         ['Version', job.Version], ['Submitted', time(job.SubmitTime)], format.isPeriodic(job) ? ['Schedule', (job.Periodic.Specs || [job.Periodic.Spec]).join('; ')] : null,
         job.ParentID ? ['Parent', link(paths.job(job.ParentID, job.Namespace), job.ParentID)] : null]),

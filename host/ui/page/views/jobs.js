@@ -8,13 +8,15 @@ import { h, redraw } from '../view.js';
 import { read } from '../api.js';
 import * as format from '../format.js';
 import {
-  allocStrip, allocTally, allowedLink, button, choice, currentCounts, emptyState, isAllowed, link, moreButton, namespaceSelect, pagerView, paginate, paths,
+  allocStrip, allocTally, allowedLink, button, choice, currentCounts, emptyState, formPath, isAllowed, link, moreButton, namespaceSelect, pagerView, paginate, paths,
   placeholder, searchField, statusMark, table, time,
 } from '../components.js';
+import { countRestarts, hasIdleGroup, readFailingAllocs, readStartOrder } from './job_status.js';
 
 const FIRST_JOBS = 200;
 const PAGE_SIZE = 50;
 const ATTENTION_STEP = 500; // Further jobs are read when the user scrolls to the end of these.
+const START_ORDERS_MAX = 20; // Each one needs a request.
 const TOPICS = ['Job', 'Allocation', 'Evaluation', 'Deployment'];
 
 // Returns a filter for jobs that have allocations in one of these states.
@@ -22,7 +24,8 @@ const hasAllocs = (...states) => `(any JobSummary.Summary as _, g { ${states.map
 
 // A filter for the jobs that can need attention; jobState() decides. Child jobs count only after they
 // have failed, because a queue can contain a million.
-const ATTENTION_FILTER = `Stop == false and (Status == dead and ${hasAllocs('Failed')} and not ${hasAllocs('Complete')} or `
+const ATTENTION_FILTER = `Stop == false and (${format.FAILED_FILTER} or `
+  + 'ParentID == "" and Status == dead and (any JobSummary.Summary as _, g { g.Complete == 0 }) or '
   + `ParentID == "" and (Periodic is nil or Periodic.Enabled == false) and ParameterizedJob is nil and (Status != dead and (${hasAllocs('Queued', 'Starting')} or `
   + `not ${hasAllocs('Running')}) or LatestDeployment is not nil and (LatestDeployment.Status == running or LatestDeployment.Status == failed)))`;
 
@@ -38,15 +41,25 @@ function listUrl(path, route, filters, query) {
   return `${path}?namespace=${encodeURIComponent(ns)}&${query}${filter ? `&filter=${encodeURIComponent(filter)}` : ''}`;
 }
 
+const idFilter = (ids) => `ID matches ${JSON.stringify(`^(${[...new Set(ids)].map(format.escapeRegExp).sort().join('|')})$`)}`;
+
 // Only a search lists child jobs.
 const parentFilter = (route) => (route.query.q ? '' : 'ParentID == ""');
 
-// Returns a function that adds the member `state` to jobs. It considers running and failed deployments.
-function readJobStates(route) {
+// Returns a function that adds the member `state` to jobs. It considers running and failed deployments,
+// restarts, and the start order of the first jobs that need one.
+function readJobStates(route, failingAllocs) {
   const filter = encodeURIComponent('Status == "running" or Status == "failed"');
   const all = read(`/v1/deployments?namespace=${encodeURIComponent(route.query.ns || '*')}&filter=${filter}`, ['Deployment'], 'deployments').data || [];
   const latest = new Map([...all].sort((a, b) => a.CreateIndex - b.CreateIndex).map((d) => [`${d.Namespace}/${d.JobID}`, d]));
-  return (jobs) => (jobs || []).map((job) => ({ ...job, state: format.jobState(job, latest.get(jobKey(job))) }));
+  const orders = new Map();
+  return (jobs) => (jobs || []).map((job) => {
+    const key = jobKey(job);
+    const known = { deployment: latest.get(key), restarts: countRestarts(job, failingAllocs) };
+    const isExplained = job.Status === 'dead' && format.needsAttention(format.jobState(job));
+    if (orders.size < START_ORDERS_MAX && hasIdleGroup(job) && !isExplained) orders.set(key, readStartOrder(job));
+    return { ...job, state: format.jobState(job, { ...known, order: orders.get(key) }) };
+  });
 }
 
 // Reads one page of a large cluster. /v1/jobs/statuses has the order but no summaries, which a second
@@ -60,8 +73,7 @@ function readServerPage(route, status) {
   const goTo = (list) => () => route.setQuery({ after: list.map(encodeURIComponent).join(' ') });
   const pager = pagerView(`Page ${tokens.length + 1}`, tokens.length && goTo(tokens.slice(0, -1)), page.more && goTo([...tokens, page.more]));
   if (!isOrdered || !page.data?.length) return { res: page, jobs: page.data, pager };
-  const ids = page.data.map((job) => format.escapeRegExp(job.ID)).sort().join('|');
-  const res = read(listUrl('/v1/jobs', route, [`ID matches ${JSON.stringify(`^(${ids})$`)}`], 'meta=false'), TOPICS, 'job summaries');
+  const res = read(listUrl('/v1/jobs', route, [idFilter(page.data.map((job) => job.ID))], 'meta=false'), TOPICS, 'job summaries');
   const listed = new Set(page.data.map(jobKey));
   return { res, jobs: res.data?.filter((job) => res.busy || listed.has(jobKey(job))).sort(newestFirst), pager };
 }
@@ -83,7 +95,7 @@ function sumAllocs(jobs) {
 
 const jobTable = (jobs, showNamespace) => table('Jobs', [
   ['Name', (job) => link(paths.job(job.ID, job.Namespace), job.Name || job.ID), 'name'],
-  ['Status', (job) => statusMark(job.state)],
+  ['Status', (job) => [statusMark(job.state), job.state[2] ? h('small', { class: 'reason' }, job.state[2]) : null]],
   ['Allocations', (job) => (format.isParentJob(job) ? null : allocTally(currentCounts(job.Type, format.allocCounts(job.JobSummary)))), 'cells'],
   ...(showNamespace ? [['Namespace', (job) => job.Namespace, 'wide']] : []),
   ['Type', (job) => job.Type, 'wide'],
@@ -101,13 +113,15 @@ function emptyList(route, hasJobs) {
 export function jobsView(route, state) {
   const { show = '' } = route.query;
   const status = STATUS_OF_CHOICE[show];
-  const withStates = readJobStates(route);
+  const failingAllocs = readFailingAllocs(route.query.ns || '*');
+  const withStates = readJobStates(route, failingAllocs);
   const first = read(listUrl('/v1/jobs', route, [parentFilter(route)], `per_page=${FIRST_JOBS}`), TOPICS, 'first jobs');
-  const firstJobs = withStates(first.data);
 
   state.attentionCount ||= ATTENTION_STEP;
-  const candidates = read(listUrl('/v1/jobs', route, [ATTENTION_FILTER], `per_page=${state.attentionCount}`), TOPICS, 'attention jobs');
+  const attentionFilter = ATTENTION_FILTER + (failingAllocs.length ? ` or ${idFilter(failingAllocs.map((alloc) => alloc.JobID))}` : '');
+  const candidates = read(listUrl('/v1/jobs', route, [attentionFilter], `per_page=${state.attentionCount}`), TOPICS, 'attention jobs');
   const attention = format.attentionFirst(withStates(candidates.data).sort(newestFirst), (job) => job.state).filter((job) => format.needsAttention(job.state));
+  const firstJobs = withStates(first.data);
   const urgent = attention.filter((job) => !status || job.Status === status);
   const urgentKeys = new Set(urgent.map(jobKey));
   const page = show === 'attention' ? { res: candidates } : first.more ? readServerPage(route, status) : selectLocalPage(route, first, status, urgentKeys);
@@ -121,7 +135,7 @@ export function jobsView(route, state) {
     title: 'Jobs',
     body: [
       h('header', { class: 'head' }, h('h1', {}, 'Jobs'), h('div', { class: 'tools' }, searchField(route, 'Filter jobs'), namespaceSelect(route),
-        allowedLink('REGISTER_JOB', route.query.ns || '*', '/ui/jobs/run', 'Run a job'))),
+        allowedLink('REGISTER_JOB', route.query.ns || '*', formPath('/ui/jobs/run', route), 'Run a job'))),
       firstJobs.length ? h('div', { class: 'horizon' }, allocStrip(sumAllocs(firstJobs)), first.more ? h('small', {}, `Allocations of the first ${firstJobs.length} jobs`) : null) : null,
       firstJobs.length ? choice('Which jobs', show, choices, (id) => route.setQuery({ show: id })) : null,
       placeholder(first) || placeholder(candidates) || placeholder(page.res) || [

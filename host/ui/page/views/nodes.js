@@ -4,7 +4,7 @@ import { h } from '../view.js';
 import { call, poll, read } from '../api.js';
 import * as format from '../format.js';
 import {
-  allowedButton, emptyState, externalLink, facts, gauge, link, openDialog, paginate, paths, perform, placeholder, searchField, statusMark, table, tabs, time,
+  allowedButton, emptyState, facts, gauge, hostLink, link, openDialog, paginate, paths, perform, placeholder, searchField, statusMark, table, tabs, time,
 } from '../components.js';
 import { usageChart } from '../chart.js';
 import { allocTable } from './allocs.js';
@@ -121,7 +121,7 @@ export function nodeView(route, state) {
       h('header', { class: 'head' }, h('h1', {}, node.Name), statusMark(format.nodeState({ ...node, Drain: !!node.DrainStrategy })),
         h('div', { class: 'tools' }, open ? [allowedButton('NODE_WRITE', '', 'Drain', () => drainNode(node)), allowedButton('NODE_WRITE', '', 'Mark ineligible', () => markIneligible(node))]
           : allowedButton('NODE_WRITE', '', node.DrainStrategy ? 'Cancel drain' : 'Mark eligible', () => markEligible(node), 'main'))),
-      facts([['Address', h('code', {}, externalLink(`${node.TLSEnabled ? 'https' : 'http'}://${node.HTTPAddr}/ui/`, node.HTTPAddr))],
+      facts([['Address', hostLink(node.HTTPAddr, node.TLSEnabled ? 'https' : 'http', '/ui/')],
         ['Datacenter', node.Datacenter], ['Node pool', node.NodePool], ['Class', node.NodeClass],
         ['Nomad version', node.Attributes?.['nomad.version']], ['Revision', node.Attributes?.['nomad.revision']], ['System', [node.Attributes?.['os.name'], node.Attributes?.['os.version']].filter(Boolean).join(' ')], ['ID', h('code', {}, node.ID)]]),
       tabs('Parts of the node', tab, [['', 'Overview'], ['drivers', 'Drivers'], ['attributes', 'Attributes']]

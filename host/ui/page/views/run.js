@@ -3,7 +3,7 @@
 import { h, redraw } from '../view.js';
 import { call, get, send } from '../api.js';
 import * as format from '../format.js';
-import { perform, allowedButton, button, paths, errorNotice } from '../components.js';
+import { perform, allowedButton, button, namespaceField, paths, errorNotice } from '../components.js';
 import { diffView } from './diff.js';
 
 const EXAMPLE = `job "hello" {
@@ -27,11 +27,19 @@ const EXAMPLE = `job "hello" {
 
 const isJson = (text) => text.trimStart().startsWith('{');
 
-// Returns the job of a file in HCL or JSON.
-async function parseJob(state) {
-  if (!isJson(state.text)) return (await send('POST', '/v1/jobs/parse', { JobHCL: state.text, Canonicalize: true, Variables: state.vars || '' })).json();
-  const v = JSON.parse(state.text);
-  return v.Job || v;
+// Returns the job of a file in HCL or JSON. If the file names no namespace, the job gets `state.ns`.
+async function parseJob({ text, vars, ns }) {
+  if (isJson(text)) {
+    const file = JSON.parse(text);
+    const job = file.Job || file;
+    return { ...job, Namespace: job.Namespace || ns };
+  }
+  // The namespace of the file is not known yet. With "*", the right to parse in any namespace is enough.
+  const parse = async (Canonicalize) => (await send('POST', '/v1/jobs/parse?namespace=*', { JobHCL: text, Canonicalize, Variables: vars || '' })).json();
+  const job = await parse(true);
+  // A canonical job has the namespace "default" also if its file names none.
+  if (job.Namespace === 'default' && ns !== 'default') job.Namespace = (await parse(false)).Namespace || ns;
+  return job;
 }
 
 async function planJob(state) {
@@ -39,7 +47,7 @@ async function planJob(state) {
   redraw();
   try {
     state.job = await parseJob(state);
-    const ns = encodeURIComponent(state.job.Namespace || 'default');
+    const ns = encodeURIComponent(state.job.Namespace);
     state.plan = await (await send('POST', `/v1/job/${encodeURIComponent(state.job.ID)}/plan?namespace=${ns}`, { Job: state.job, Diff: true })).json();
   } catch (e) {
     state.error = e;
@@ -49,13 +57,14 @@ async function planJob(state) {
 }
 
 async function registerJob(state, route) {
-  const ns = state.job.Namespace || 'default';
+  const ns = state.job.Namespace;
   const body = {
     Job: state.job, EnforceIndex: true, JobModifyIndex: state.plan.JobModifyIndex,
     Submission: { Source: state.text, Format: isJson(state.text) ? 'json' : 'hcl2', Variables: state.vars || '' },
   };
-  if (await perform(`${state.job.ID} is submitted`, () => call('POST', `/v1/jobs?namespace=${encodeURIComponent(ns)}`, body)))
-    route.navigate(paths.job(state.job.ID, ns));
+  if (!await perform(`${state.job.ID} is submitted`, () => call('POST', `/v1/jobs?namespace=${encodeURIComponent(ns)}`, body))) return;
+  state.subject = null; // The next visit must not show this plan.
+  route.navigate(paths.job(state.job.ID, ns));
 }
 
 // Describes the later steps of a rolling or canary update, whose allocations the plan counts as ignored.
@@ -86,11 +95,12 @@ function planSection(state) {
 
 // Loads the file of an existing job into the editor.
 async function loadJobFile(state, id, ns) {
-  state.text = '';
+  const { subject } = state;
   try {
     const q = `namespace=${encodeURIComponent(ns)}`;
     const job = await get(`/v1/job/${encodeURIComponent(id)}?${q}`);
     const sub = await get(`/v1/job/${encodeURIComponent(id)}/submission?${q}&version=${job.Version}`).catch(() => ({}));
+    if (state.subject !== subject) return;
     state.text = sub.Source || JSON.stringify(job, null, 2); // A job without a file is shown as JSON.
     state.vars = sub.Variables || Object.entries(sub.VariableFlags || {}).map(([k, v]) => `${k} = ${JSON.stringify(v)}`).join('\n');
   } catch (e) {
@@ -101,10 +111,13 @@ async function loadJobFile(state, id, ns) {
 
 export function runJobView(route, state) {
   const { job, ns = 'default' } = route.query;
-  if (state.text === undefined) {
-    state.text = '';
+  const subject = job ? `${ns}/${job}` : ''; // All jobs share the state of this path.
+  if (state.subject !== subject) {
+    Object.assign(state, { subject, text: '', vars: '', plan: null, error: null, ns, nsKey: null });
     if (job) loadJobFile(state, job, ns);
   }
+  const nsField = job ? null : namespaceField(state, 'Namespace, if the file names none', 'PLAN_JOB', ns, () => (state.plan = null));
+  if (!state.ns) return { title: 'Run a job', body: h('div', { class: 'loading' }) };
   const edit = (name) => (e) => {
     state[name] = e.target.value;
     state.plan = null; // The plan belongs to the previous text.
@@ -116,6 +129,7 @@ export function runJobView(route, state) {
       h('header', { class: 'head' }, h('h1', {}, job ? ['Change ', job] : 'Run a job')),
       h('label', { class: 'field' }, h('span', {}, 'Job file, HCL or JSON'),
         h('textarea', { class: 'source', rows: 20, spellcheck: 'false', autocapitalize: 'off', value: state.text, oninput: edit('text') })),
+      nsField,
       h('details', { open: !!state.vars }, h('summary', {}, 'Variables of the file'),
         h('textarea', { class: 'source', rows: 4, spellcheck: 'false', 'aria-label': 'Variables, one a line: name = "value"', placeholder: 'name = "value"', value: state.vars || '', oninput: edit('vars') })),
       state.error ? errorNotice(state.error) : null,

@@ -5,7 +5,7 @@ import { h } from '../view.js';
 import { call, get, poll, session } from '../api.js';
 import * as format from '../format.js';
 import {
-  allowedButton, emptyState, errorNotice, facts, link, namespaceSelect, openDialog, paths, placeholder, searchField, statusMark, table, time,
+  allowedButton, emptyState, errorNotice, facts, link, namespaceOptions, namespaceSelect, openDialog, paths, placeholder, searchField, statusMark, table, time,
 } from '../components.js';
 
 const POLL_MS = 4000; // Events of volumes need rights that few tokens have.
@@ -47,11 +47,10 @@ const getOptional = (path) => get(path).catch(() => []);
 const toOptions = (values) => values.map((value) => [value, value]);
 
 // Returns the fields that both kinds of volumes have, around the fields of one kind.
-async function volumeFields(ns, accessModes, ownFields) {
-  const namespaces = (await getOptional('/v1/namespaces')).map((namespace) => namespace.Name);
+async function volumeFields(need, ns, accessModes, ownFields) {
   return {
     name: { label: 'Name', required: true },
-    ns: { label: 'Namespace', value: ns, options: toOptions([...new Set([...namespaces, ns])]) },
+    ns: { label: 'Namespace', ...await namespaceOptions(need, ns) },
     ...ownFields,
     access: { label: 'Access mode', value: accessModes[0], options: toOptions(accessModes) },
     attachment: { label: 'Attachment mode', value: 'file-system', options: toOptions(['file-system', 'block-device']) },
@@ -68,7 +67,7 @@ const commonMembers = (values) => ({
 
 async function createHostVolume(route, ns) {
   const nodes = (await getOptional('/v1/nodes')).filter((node) => node.Status === 'ready');
-  const fields = await volumeFields(ns, HOST_ACCESS_MODES, {
+  const fields = await volumeFields('HOST_VOLUME_CREATE', ns, HOST_ACCESS_MODES, {
     plugin: { label: 'Plugin', value: 'mkdir', required: true, hint: 'mkdir creates a folder on the node.' },
     node: { label: 'Node', value: '', options: [['', 'Any node'], ...nodes.map((node) => [node.ID, node.Name])] },
   });
@@ -84,7 +83,7 @@ async function createHostVolume(route, ns) {
 }
 
 async function createCsiVolume(route, ns, plugins) {
-  const fields = await volumeFields(ns, CSI_ACCESS_MODES, {
+  const fields = await volumeFields('CSI_WRITE', ns, CSI_ACCESS_MODES, {
     plugin: { label: 'Plugin', value: plugins[0]?.ID, required: true, options: plugins.length ? toOptions(plugins.map((plugin) => plugin.ID)) : null },
   });
   fields.secrets = { label: 'Secrets', rows: 2, hint: PAIRS_HINT };
@@ -160,14 +159,13 @@ export function storageView(route) {
     .map((path) => poll(path, POLL_MS));
   const [host, csi, plugins] = lists;
   const word = q.toLowerCase();
-  const ownNs = ns === '*' ? 'default' : ns;
   const missing = lists.find((res) => res.data === undefined && !res.error) || (lists.every((res) => res.error) && host);
   return {
     title: 'Storage',
     body: [
       h('header', { class: 'head' }, h('h1', {}, 'Storage'), h('div', { class: 'tools' }, searchField(route, 'Filter volumes'), namespaceSelect(route))),
-      h('div', { class: 'tools row' }, allowedButton('HOST_VOLUME_CREATE', ns, 'New host volume', () => createHostVolume(route, ownNs)),
-        plugins.data?.length || plugins.error ? allowedButton('CSI_WRITE', ns, 'New CSI volume', () => createCsiVolume(route, ownNs, plugins.data || [])) : null),
+      h('div', { class: 'tools row' }, allowedButton('HOST_VOLUME_CREATE', ns, 'New host volume', () => createHostVolume(route, ns)),
+        plugins.data?.length || plugins.error ? allowedButton('CSI_WRITE', ns, 'New CSI volume', () => createCsiVolume(route, ns, plugins.data || [])) : null),
       (missing && placeholder(missing)) || (lists.every((res) => res.data?.length === 0)
         ? emptyState('No volumes', 'A host volume is a folder on one node. A CSI volume needs a storage plugin that runs as a job.')
         : [listSection('Host volumes', host, word, hostTable), listSection('CSI volumes', csi, word, csiTable), listSection('CSI plugins', plugins, word, pluginTable)]),

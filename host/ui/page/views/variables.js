@@ -2,7 +2,7 @@
 // The pages of variables. Writes use check-and-set, so that they never overwrite the change of another client.
 import { h, redraw } from '../view.js';
 import { ApiError, call, poll, read, invalidate } from '../api.js';
-import { link, allowedLink, deniedButton, isAllowed, openDialog, button, emptyState, facts, moreButton, namespaceSelect, showToast, searchField, table, time, paths, errorNotice, placeholder } from '../components.js';
+import { link, allowedLink, deniedButton, isAllowed, openDialog, button, emptyState, facts, formPath, moreButton, namespaceField, namespaceSelect, showToast, searchField, table, time, paths, errorNotice, placeholder } from '../components.js';
 
 const PAGE_SIZE = 200;
 const variableUrl = (path, ns, rest = '') => `/v1/var/${path.split('/').map(encodeURIComponent).join('/')}?namespace=${encodeURIComponent(ns)}${rest}`;
@@ -18,14 +18,14 @@ export function variablesView(route, state) {
     title: 'Variables',
     body: [
       h('header', { class: 'head' }, h('h1', {}, 'Variables'),
-        h('div', { class: 'tools' }, searchField(route, 'Filter variables'), namespaceSelect(route), allowedLink('WRITE_VARIABLE', ns, '/ui/variables/new', 'New variable'))),
+        h('div', { class: 'tools' }, searchField(route, 'Filter variables'), namespaceSelect(route), allowedLink('WRITE_VARIABLE', ns, formPath('/ui/variables/new', route), 'New variable'))),
       placeholder(res) || (res.data.length ? [table('Variables', [
         ['Path', (v) => link(paths.variable(v.Path, v.Namespace), v.Path), 'name'],
         ['Namespace', (v) => v.Namespace, 'wide'],
         ['Changed', (v) => time(v.ModifyTime), 'num'],
       ], res.data, (v) => `${v.Namespace}/${v.Path}`), moreButton(res, () => ((state.pages = (state.pages || 1) + 1), redraw()))]
         : q ? emptyState('No variable matches', 'The filter searches paths, and is case-sensitive.')
-          : emptyState('No variables', 'A task of job ', h('code', {}, 'x'), ' can read ', h('code', {}, 'nomad/jobs/x'), '. ', isAllowed('WRITE_VARIABLE', ns) ? [link('/ui/variables/new', 'Make one'), '.'] : null)),
+          : emptyState('No variables', 'A task of job ', h('code', {}, 'x'), ' can read ', h('code', {}, 'nomad/jobs/x'), '. ', isAllowed('WRITE_VARIABLE', ns) ? [link(formPath('/ui/variables/new', route), 'Make one'), '.'] : null)),
     ],
   };
 }
@@ -97,8 +97,8 @@ export function variableView(route, state) {
 
 export function newVariableView(route, state) {
   if (!state.rows) startEditing(state);
-  const all = read('/v1/namespaces', []).data || [{ Name: 'default' }];
-  state.ns ||= route.query.ns || 'default';
+  const nsField = namespaceField(state, 'Namespace', 'WRITE_VARIABLE', route.query.ns);
+  if (!state.ns) return { title: 'New variable', body: h('div', { class: 'loading' }) };
   state.path ??= route.query.path; // The page of a waiting job links here with the path.
   return {
     title: 'New variable',
@@ -106,7 +106,7 @@ export function newVariableView(route, state) {
       h('header', { class: 'head' }, h('h1', {}, 'New variable')),
       h('label', { class: 'field' }, h('span', {}, 'Path'), h('input', { value: state.path || '', placeholder: 'nomad/jobs/…', autocomplete: 'off', spellcheck: 'false', oninput: (e) => ((state.path = e.target.value), redraw()) }),
         h('small', {}, 'A job reads nomad/jobs/<job>, and below it <group>/<task>.')),
-      all.length > 1 ? h('label', { class: 'field' }, h('span', {}, 'Namespace'), h('select', { value: state.ns, onchange: (e) => ((state.ns = e.target.value), redraw()) }, all.map((n) => h('option', { key: n.Name }, n.Name)))) : null,
+      nsField,
       itemEditor(state),
       state.error ? errorNotice(state.error) : null,
       h('div', { class: 'actions' }, variableButton('WRITE_VARIABLE', state.ns, state.path?.trim() || '', 'Save',
