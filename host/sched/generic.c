@@ -125,7 +125,7 @@ static const struct nm_job *job_find_promoted_version(struct ctx *c,
             best = d;
     }
     if (best) {
-        *ret_deployment = best->id;
+        *ret_deployment = nm_arena_str(c->a, best->id); /* the plan outlives the row */
         return store_job_version(c->st, c->job->namespace, c->job->id, best->job_version);
     }
     *ret_deployment = "";
