@@ -419,14 +419,14 @@ void view_remove_alloc(struct view *v, const char *id)
     view_unlink_alloc(v, r);
 }
 
-/* Returns true if the records differ in nothing that the sums of the view contain. */
-static bool records_use_the_same(const struct view *v, const struct store_alloc *a,
-                                 const struct store_alloc *b)
+/* Returns true if `now` differs from the view's record in nothing that the sums contain.
+ * The node ID of a planned record belongs to a node, which can have been freed. */
+static bool records_use_the_same(const struct view *v, const struct store_alloc *was,
+                                 const struct store_alloc *now)
 {
-    return !v->counted && !a->devices && !b->devices &&
-           a->is_terminal == b->is_terminal && a->cpu == b->cpu &&
-           a->memory == b->memory && a->disk == b->disk &&
-           nm_streq(a->node_id, b->node_id);
+    return !v->counted && !was->devices && !now->devices && !now->is_terminal &&
+           was->cpu == now->cpu && was->memory == now->memory && was->disk == now->disk &&
+           nm_streq(v->node[was->seat_node].id, now->node_id);
 }
 
 static void view_replace_record(struct view *v, const struct store_alloc *was,
