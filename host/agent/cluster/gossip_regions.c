@@ -159,6 +159,7 @@ static void finder_join_region(struct finder *f, const char *region,
 
     for (uint32_t i = first; i < l->n; i++)
         n += entry_is_in_region(l->v[i], region);
+    assert(n > 0); /* the entry at `first` is in the region */
     pick = f->next % n;
     for (uint32_t i = first; i < l->n; i++)
         if (entry_is_in_region(l->v[i], region) && !pick--)
