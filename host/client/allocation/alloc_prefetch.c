@@ -79,6 +79,8 @@ static void download_start_artifacts(struct download *d,
     if (!d->t->task->artifacts.n || group_enforces_disk(a->tg) ||
         group_enforces_disk(predecessor->tg))
         return;
+    taskrun_message(d->t, "Prefetching Artifacts",
+                    "The previous allocation runs until the downloads have ended");
     a->prefetch->running++;
     d->artifacts = artifacts_prefetch(d->t, predecessor->id, download_on_artifacts, d);
 }
