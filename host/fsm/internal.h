@@ -89,6 +89,11 @@ void *row_take_compact(const struct nomad_schema *s, void *row);
 /* kept_variables.c */
 void kept_variables_on_stable(struct fsm_tx *tx, const struct nm_job *j);
 void kept_variables_on_revert(struct fsm_tx *tx, const struct nm_job *stable);
+void kept_variables_before_write(struct fsm_tx *tx,
+                                 const struct nm_variable_encrypted *v);
+/* `old` is NULL for a new policy, and `now` for a deleted one. */
+void kept_variables_on_policy(struct fsm_tx *tx, const struct nm_acl_policy *old,
+                              const struct nm_acl_policy *now);
 void kept_variables_on_write(struct fsm_tx *tx, const struct nm_variable_encrypted *v);
 void kept_variables_delete_for_job(struct fsm_tx *tx, const struct nm_job *j);
 void kept_variables_delete_for_path(struct fsm_tx *tx, const char *ns, const char *path);

@@ -250,6 +250,8 @@ variable_for_caller(struct srv_call *c, const struct nm_variable_encrypted *v)
     earlier->data = kept->data;
     earlier->key_id = kept->key_id;
     earlier->modify_time = kept->modify_time;
+    /* A check-and-set with this index fails: the caller has not seen the value. */
+    earlier->modify_index = v->create_index;
     srv_set_index(c, NM_MAX(v->modify_index, kept->rejected_index));
     return earlier;
 }

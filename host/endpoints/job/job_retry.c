@@ -10,6 +10,7 @@
  * The evaluation comes last so that it sees all changes. Other writes to the job wait
  * meanwhile (call_locks.c), so that its version does not change. */
 #include "endpoints/job/job.h"
+#include "rules/rules.h"
 
 #define LOOK 1000u /* allocations read in one loop iteration */
 #define FOUND 32u  /* allocations changed by one log entry */
@@ -55,6 +56,12 @@ static void retry_add_alloc(struct srv_call *c, struct retry *r,
     t = NM_NEW(c->a, nm_desired_transition);
     t->force_reschedule = true;
     NM_SET(nm_desired_transition, t, force_reschedule);
+    /* A sysbatch job repeats failed work only with both flags. Without a start order it
+     * behaves as in Nomad. */
+    if (nm_streq(r->j->type, "sysbatch") && nm_job_has_order(r->j)) {
+        t->reschedule = true;
+        NM_SET(nm_desired_transition, t, reschedule);
+    }
     nm_dict_put(c->a, &r->req->allocs, a->id, t);
 }
 

@@ -59,6 +59,7 @@ static void variable_put(struct fsm_tx *tx, struct nm_variable_encrypted *v,
     v->create_time = old ? old->create_time : v->create_time;
     v->modify_index = tx->index;
     assert(!old || nm_streq(old->path, v->path));
+    kept_variables_before_write(tx, v);
     tx_put(tx, STORE_VARIABLES, v, FACT_VARIABLE, old);
     kept_variables_on_write(tx, v);
     tx->res->obj = v;

@@ -9,10 +9,20 @@
  * submitter of a job may not have the right. Instead, the tasks of this job read the kept
  * value for as long as the variable has the rejected one (store_variable_substitute).
  *
- * [K2] A kept value does not outlast its variable or its job. */
+ * [K2] A kept value does not outlast its variable or its job.
+ *
+ * [K3] A revert does not undo a change that caused no rollout, such as the change of an
+ * item that only another block reads. The nodes do not report which variable has changed,
+ * so a value counts as harmless if the job is still stable SETTLE_NS after its write.
+ *
+ * [K4] A job gets no value that was overwritten before it had the right to read it. The
+ * state machine does not evaluate policies. Instead, each kept value was the current one
+ * at some time after the last change of the job's policies, and each read is checked. */
 #include "base/text/strings.h"
 #include "fsm/internal.h"
 #include "rules/rules.h"
+
+#define SETTLE_NS NM_MINUTE /* [K3] */
 
 static struct store_iter kept_scan_job(struct fsm_tx *tx, const struct nm_job *j)
 {
@@ -97,6 +107,36 @@ void kept_variables_on_revert(struct fsm_tx *tx, const struct nm_job *stable)
     }
 }
 
+/* Keeps the current values that have caused no rollout of this job [K3]. */
+static void kept_accept_settled(struct fsm_tx *tx, const struct nm_job *j, int64_t now_ns)
+{
+    struct store_iter it = kept_scan_job(tx, j);
+    const struct nm_kept_variable *k;
+
+    while ((k = store_next(&it)) != NULL) {
+        const struct nm_variable_encrypted *v =
+            store_variable(tx->s, k->namespace, k->path);
+
+        if (v && v->modify_time != k->modify_time && v->modify_time != k->rejected_time &&
+            now_ns - v->modify_time >= SETTLE_NS)
+            kept_put(tx, v, j->id, NULL);
+    }
+}
+
+void kept_variables_before_write(struct fsm_tx *tx, const struct nm_variable_encrypted *v)
+{
+    struct store_iter it =
+        store_scan(tx->s, STORE_BY_KEPT_VARIABLES, 2, v->namespace, v->path, NULL);
+    const struct nm_kept_variable *k;
+
+    while ((k = store_next(&it)) != NULL) {
+        const struct nm_job *j = store_job(tx->s, k->namespace, k->job_id);
+
+        if (j && j->stable)
+            kept_accept_settled(tx, j, v->modify_time);
+    }
+}
+
 /* Follows a full rotation of the keys, which encrypts the same value again. */
 void kept_variables_on_write(struct fsm_tx *tx, const struct nm_variable_encrypted *v)
 {
@@ -107,6 +147,69 @@ void kept_variables_on_write(struct fsm_tx *tx, const struct nm_variable_encrypt
     while ((k = store_next(&it)) != NULL)
         if (k->modify_time == v->modify_time && !nm_streq(k->key_id, v->key_id))
             kept_put(tx, v, k->job_id, k);
+}
+
+/* Returns true for the path of the job, or of a group or task that it can have. Tasks
+ * read these paths unless a policy has a rule for exactly the path. */
+static bool kept_has_own_path(struct fsm_tx *tx, const struct nm_kept_variable *k)
+{
+    const char *own = nm_arena_printf(tx->a, "nomad/jobs/%s", k->job_id), *rest;
+    size_t depth = 0;
+
+    if (!nm_has_prefix(k->path, own))
+        return false;
+    rest = k->path + strlen(own);
+    for (const char *at = rest; *at; at++)
+        depth += *at == '/';
+    return !*rest || (*rest == '/' && depth <= 2);
+}
+
+/* Forgets the overwritten values of the jobs to which a policy is attached [K4]. */
+static void kept_reset_for_policy(struct fsm_tx *tx, const struct nm_acl_policy *p)
+{
+    const struct nm_job_acl *to = p ? p->job_acl : NULL;
+    const struct nm_kept_variable *k;
+    struct store_iter it;
+
+    if (!to || nm_empty(to->namespace))
+        return;
+    it = store_scan(tx->s, STORE_KEPT_VARIABLES_BY_JOB, 1, to->namespace, NULL, NULL);
+    while ((k = store_next(&it)) != NULL) {
+        const struct nm_job *j = store_job(tx->s, k->namespace, k->job_id);
+        const struct nm_variable_encrypted *v =
+            store_variable(tx->s, k->namespace, k->path);
+
+        if (!j || !v || v->modify_time == k->modify_time)
+            continue;
+        if (!nm_empty(to->job_id) && !nm_streq(to->job_id, j->id) &&
+            !nm_streq(to->job_id, j->parent_id))
+            continue;
+        if (kept_has_own_path(tx, k) && !strstr(nm_s(p->rules), k->path))
+            continue;
+        if (j->stable && v->modify_time != k->rejected_time)
+            kept_put(tx, v, j->id, NULL);
+        else
+            store_delete(tx->s, STORE_KEPT_VARIABLES, k);
+    }
+}
+
+static bool policy_gives_same_rights(const struct nm_acl_policy *a,
+                                     const struct nm_acl_policy *b)
+{
+    const struct nm_job_acl *x = a->job_acl, *y = b->job_acl;
+
+    return x && y && nm_streq(a->rules, b->rules) &&
+           nm_streq(x->namespace, y->namespace) && nm_streq(x->job_id, y->job_id) &&
+           nm_streq(x->group, y->group) && nm_streq(x->task, y->task);
+}
+
+void kept_variables_on_policy(struct fsm_tx *tx, const struct nm_acl_policy *old,
+                              const struct nm_acl_policy *now)
+{
+    if (old && now && policy_gives_same_rights(old, now))
+        return;
+    kept_reset_for_policy(tx, old);
+    kept_reset_for_policy(tx, now);
 }
 
 static void kept_delete_all(struct fsm_tx *tx, struct store_iter it)

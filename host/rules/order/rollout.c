@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Answers questions about the updates of a group that servers and clients both ask:
  * whether it prefetches, and which changes of data it rolls out and reverts. */
+#include "base/text/strings.h"
 #include "rules/rules.h"
 
 #define VARIABLE_PATH_MAX 128 /* bytes; the servers reject longer paths */
@@ -44,57 +45,108 @@ static void paths_add(nomad_strings *paths, struct nm_arena *a, const char *path
         nm_strings_push(a, paths, nm_arena_strn(a, path, n));
 }
 
-/* Adds the literal argument of each nomadVar, without its "@namespace". */
-static void template_add_paths(const char *text, nomad_strings *paths, struct nm_arena *a)
+/* The variables that some templates and secret blocks read. */
+struct variable_reads {
+    nomad_strings paths; /* the paths that are written out */
+    bool has_computed;   /* further paths are known only on the node */
+};
+
+/* Adds the argument of each nomadVar, without its "@namespace". */
+static void reads_add_template(struct variable_reads *reads, const char *text,
+                               struct nm_arena *a)
 {
     static const char function[] = "nomadVar";
 
     while ((text = strstr(text, function)) != NULL) {
         text += strlen(function);
+        if (*text >= 'A' && *text <= 'Z')
+            continue; /* another function, such as nomadVarList */
         text += strspn(text, " \t\r\n");
         if (*text == '"' || *text == '`')
-            paths_add(paths, a, text + 1, strcspn(text + 1, "\"`@"));
+            paths_add(&reads->paths, a, text + 1, strcspn(text + 1, "\"`@"));
+        else
+            reads->has_computed = true;
     }
 }
 
-static void task_add_paths(const struct nm_task *t, nomad_strings *paths,
-                           struct nm_arena *a)
+/* Adds the blocks of a task with change_mode "rollout", or else its other blocks. */
+static void reads_add_task(struct variable_reads *reads, const struct nm_task *t,
+                           bool rollout, struct nm_arena *a)
 {
     for (uint32_t i = 0; i < t->templates.n; i++) {
         const struct nm_template *m = t->templates.v[i];
 
-        if (nm_streq(m->change_mode, "rollout"))
-            template_add_paths(nm_s(m->embedded_tmpl), paths, a);
+        if (nm_streq(m->change_mode, "rollout") != rollout)
+            continue;
+        reads->has_computed |= nm_empty(m->embedded_tmpl);
+        reads_add_template(reads, nm_s(m->embedded_tmpl), a);
     }
     for (uint32_t i = 0; i < t->secrets.n; i++) {
         const struct nm_secret *s = t->secrets.v[i];
 
-        if (nm_streq(s->change_mode, "rollout") && nm_streq(s->provider, "nomad"))
-            paths_add(paths, a, s->path, strlen(nm_s(s->path)));
+        if (nm_streq(s->change_mode, "rollout") != rollout ||
+            !nm_streq(s->provider, "nomad"))
+            continue;
+        if (strstr(nm_s(s->path), "${"))
+            reads->has_computed = true;
+        else
+            paths_add(&reads->paths, a, s->path, strlen(nm_s(s->path)));
+    }
+}
+
+/* Returns the paths that the blocks without change_mode "rollout" name. */
+static nomad_strings job_other_variables(const struct nm_job *j, struct nm_arena *a)
+{
+    struct variable_reads reads = { 0 };
+
+    for (uint32_t i = 0; i < j->task_groups.n; i++) {
+        const struct nm_task_group *g = j->task_groups.v[i];
+
+        for (uint32_t k = 0; k < g->tasks.n; k++)
+            reads_add_task(&reads, g->tasks.v[k], false, a);
+    }
+    return reads.paths;
+}
+
+/* A computed path is most often one that the task can read without a policy. This
+ * function adds these paths, except those that the job names for other purposes. */
+static void reads_guess_computed(struct variable_reads *reads, const char *job,
+                                 const char *group, const char *task,
+                                 const nomad_strings *others, struct nm_arena *a)
+{
+    const char *const parts[] = { job, group, task };
+    const char *path = "nomad/jobs";
+
+    for (size_t i = 0; i < NM_COUNT(parts); i++) {
+        path = nm_arena_printf(a, "%s/%s", path, parts[i]);
+        if (!nm_strings_has(others, path))
+            paths_add(&reads->paths, a, path, strlen(path));
     }
 }
 
 nomad_strings nm_job_reverted_variables(const struct nm_job *j, struct nm_arena *a)
 {
-    nomad_strings paths = { 0 };
+    struct variable_reads reads = { 0 };
+    nomad_strings others = { 0 };
+    bool has_others = false;
 
-    for (uint32_t i = 0; i < j->task_groups.n && paths.n < REVERTED_MAX; i++) {
+    for (uint32_t i = 0; i < j->task_groups.n; i++) {
         const struct nm_task_group *g = j->task_groups.v[i];
-        const char *own;
 
-        if (!g->update || !g->update->auto_revert || !nm_group_rolls_out(g))
+        if (!g->update || !g->update->auto_revert)
             continue;
-        /* Templates often compute the paths that every task can read. */
-        own = nm_arena_printf(a, "nomad/jobs/%s/%s", j->id, g->name);
-        paths_add(&paths, a, own, strlen("nomad/jobs/") + strlen(j->id));
-        paths_add(&paths, a, own, strlen(own));
-        for (uint32_t k = 0; k < g->tasks.n; k++) {
+        for (uint32_t k = 0; k < g->tasks.n && reads.paths.n < REVERTED_MAX; k++) {
             const struct nm_task *t = g->tasks.v[k];
-            const char *path = nm_arena_printf(a, "%s/%s", own, t->name);
 
-            paths_add(&paths, a, path, strlen(path));
-            task_add_paths(t, &paths, a);
+            reads.has_computed = false;
+            reads_add_task(&reads, t, true, a);
+            if (!reads.has_computed)
+                continue;
+            if (!has_others)
+                others = job_other_variables(j, a);
+            has_others = true;
+            reads_guess_computed(&reads, j->id, g->name, t->name, &others, a);
         }
     }
-    return paths;
+    return reads.paths;
 }

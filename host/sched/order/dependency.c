@@ -28,13 +28,22 @@ struct job_progress {
 };
 
 /* ---- reading allocations ----------------------------------------------------------- */
+/* Returns true if a user has requested another attempt that the scheduler will make. */
+static bool alloc_will_be_retried(const struct nm_alloc *a)
+{
+    const struct nm_desired_transition *t = a->desired_transition;
+
+    return t && t->force_reschedule &&
+           (t->reschedule || !nm_streq(a->job->type, "sysbatch"));
+}
+
 static bool alloc_has_failed_for_good(const struct nm_alloc *a)
 {
     int64_t at;
 
     return nm_streq(a->client_status, "failed") && !sched_alloc_server_terminal(a) &&
            nm_empty(a->next_allocation) && !sched_next_reschedule(a, &at) &&
-           !(a->desired_transition && a->desired_transition->force_reschedule);
+           !alloc_will_be_retried(a);
 }
 
 static void progress_add_result(struct ctx *c, struct group_progress *g,

@@ -6,6 +6,11 @@
 #define ROLLOUT                                                                          \
     "\"Templates\":[{\"DestPath\":\"local/a\",\"EmbeddedTmpl\":\"a\","                   \
     "\"ChangeMode\":\"rollout\"}],"
+#define READS(path) "{{ nomadVar `" path "` }}"
+#define TEMPLATE(mode, text)                                                             \
+    "{\"DestPath\":\"local/" mode "\",\"EmbeddedTmpl\":\"" text "\","                    \
+    "\"ChangeMode\":\"" mode "\"}"
+#define TEMPLATES(list) "\"Templates\":[" list "],"
 #define ARTIFACT(members) "\"Artifacts\":[{\"GetterSource\":\"a\"," members "}],"
 #define WATCHED(members) ARTIFACT("\"Refresh\":\"change\"," members)
 #define RETAIN "\"EphemeralDisk\":{\"Sticky\":true,\"Retain\":600000000000},"
@@ -147,26 +152,40 @@ static void reports_of_one_change_create_one_version(void **state)
     call_fails(w, RPC_alloc_roll_out_templates, foreign, 403, "Permission denied");
 }
 
-static void variable_put(struct world *w, const char *op, const char *value)
+static const struct nm_variables_apply_response *
+variable_apply(struct world *w, const char *op, const char *path, const char *value,
+               uint64_t index)
 {
     struct nm_variables_apply_request *req = REQ(w, nm_variables_apply_request);
 
     world_advance(w, NM_SECOND);
     req->op = op;
     req->var = NM_NEW(nm_arena_of(req), nm_variable_decrypted);
-    req->var->path = "nomad/jobs/j";
+    req->var->path = path;
+    req->var->modify_index = index;
     nm_map_set(nm_arena_of(req), &req->var->items, "k", value);
-    CALL(w, nm_variables_apply_response, RPC_variables_apply, req);
+    return CALL(w, nm_variables_apply_response, RPC_variables_apply, req);
 }
 
-/* Reads the variable as a task of this allocation, or as a user if `name` is NULL. */
-static const char *variable_get(struct world *w, const char *name)
+static void variable_put(struct world *w, const char *op, const char *value)
+{
+    variable_apply(w, op, "nomad/jobs/j", value, 0);
+}
+
+static void variable_set(struct world *w, const char *path, const char *value)
+{
+    variable_apply(w, "set", path, value, 0);
+}
+
+/* Reads a variable as a task of this allocation, or as a user if `name` is NULL. */
+static const struct nm_variable_decrypted *
+variable_read(struct world *w, const char *path, const char *name)
 {
     struct nm_variables_read_request *req = REQ(w, nm_variables_read_request);
     struct nm_allocs_get_request *get = REQ(w, nm_allocs_get_request);
     const struct nm_alloc *a;
 
-    req->path = "nomad/jobs/j";
+    req->path = path;
     if (name) {
         nm_strings_push(nm_arena_of(get), &get->alloc_ids,
                         alloc_find_running(w, name)->id);
@@ -174,23 +193,45 @@ static const char *variable_get(struct world *w, const char *name)
         a = CALL(w, nm_allocs_get_response, RPC_alloc_get_allocs, get)->allocs.v[0];
         req->opt.auth_token = nm_map_value(&a->signed_identities, "t");
     }
-    return nm_map_value(
-        &CALL(w, nm_variables_read_response, RPC_variables_read, req)->data->items, "k");
+    return CALL(w, nm_variables_read_response, RPC_variables_read, req)->data;
 }
 
-static void revert_restores_the_values_for_the_job_only(void **state)
+static const char *variable_get(struct world *w, const char *name)
 {
-    struct world *w = *state;
-    struct nm_deployment_fail_request *fail = REQ(w, nm_deployment_fail_request);
-    struct nm_template_rollout_request *restored;
+    return nm_map_value(&variable_read(w, "nomad/jobs/j", name)->items, "k");
+}
 
-    toy_new(w);
-    variable_put(w, "set", "good");
-    job_submit(w, job_with(w, "service", "\"Count\":2,\"Update\":{\"AutoRevert\":true},",
-                           ROLLOUT));
+static const char *task_reads(struct world *w, const char *path)
+{
+    return nm_map_value(&variable_read(w, path, "j.g[0]")->items, "k");
+}
+
+static void toy_new_with(struct world *w, const char *attribute, const char *value)
+{
+    const struct toy *toy = toy_new(w);
+    struct nm_node *n = NM_COPY(NULL, nm_node, store_node(w->s->store, toy->id));
+    struct nm_node_register_request *req = REQ(w, nm_node_register_request);
+
+    nm_map_set(nm_arena_of(n), &n->attributes, attribute, value);
+    req->node = world_keep(w, n);
+    req->opt.auth_token = toy->secret;
+    CALL(w, nm_node_update_response, RPC_node_register, req);
+}
+
+/* Runs the job with auto_revert until it is stable. */
+static void reverting_job_run(struct world *w, const char *task)
+{
+    toy_new_with(w, "plugins.secrets.nomad.version", "1.0.0");
+    job_submit(
+        w, job_with(w, "service", "\"Count\":2,\"Update\":{\"AutoRevert\":true},", task));
     world_advance(w, 5 * NM_SECOND);
-    variable_put(w, "set", "bad");
-    assert_string_equal(variable_get(w, "j.g[0]"), "bad");
+}
+
+/* Starts the first rollout of the job, fails it, and waits for the revert. */
+static void rollout_fail(struct world *w)
+{
+    struct nm_deployment_fail_request *fail = REQ(w, nm_deployment_fail_request);
+
     w->behavior = TOY_SILENT;
     assert_int_equal(rollout_report(w, "j.g[0]"), 1);
     world_advance(w, 2 * NM_SECOND);
@@ -200,6 +241,18 @@ static void revert_restores_the_values_for_the_job_only(void **state)
     w->behavior = TOY_HEALTHY;
     world_advance(w, 10 * NM_SECOND);
     assert_int_equal(job_count_running(w, "j", 2), 2);
+}
+
+static void revert_restores_the_values_for_the_job_only(void **state)
+{
+    struct world *w = *state;
+    struct nm_template_rollout_request *restored;
+
+    variable_put(w, "set", "good");
+    reverting_job_run(w, TEMPLATES(TEMPLATE("rollout", READS("nomad/jobs/j"))));
+    variable_put(w, "set", "bad");
+    assert_string_equal(variable_get(w, "j.g[0]"), "bad");
+    rollout_fail(w);
     assert_string_equal(variable_get(w, "j.g[0]"), "good");
     assert_string_equal(variable_get(w, NULL), "bad");
 
@@ -213,20 +266,185 @@ static void revert_restores_the_values_for_the_job_only(void **state)
     assert_int_equal(store_count(w->s->store, STORE_KEPT_VARIABLES), 0);
 }
 
+static void check_and_set_of_a_previous_value_fails(void **state)
+{
+    struct world *w = *state;
+    uint64_t index;
+
+    variable_set(w, "a", "good");
+    reverting_job_run(w, TEMPLATES(TEMPLATE("rollout", READS("a"))));
+    variable_set(w, "a", "bad");
+    rollout_fail(w);
+    index = variable_read(w, "a", "j.g[0]")->modify_index;
+    assert_string_equal(variable_apply(w, "cas", "a", "x", index)->result, "conflict");
+}
+
+static void revert_spares_the_variables_of_other_blocks(void **state)
+{
+    static const char *const paths[] = { "nomad/jobs/j", "nomad/jobs/j/g",
+                                         "nomad/jobs/j/g/t" };
+    struct world *w = *state;
+
+    for (size_t i = 0; i < NM_COUNT(paths); i++)
+        variable_set(w, paths[i], "old");
+    reverting_job_run(w, "\"Secrets\":[{\"Name\":\"s\",\"Provider\":\"nomad\","
+                         "\"Path\":\"nomad/jobs/j/g/t\"}]," TEMPLATES(
+                             TEMPLATE("rollout", "{{ nomadVar $computed }}") "," TEMPLATE(
+                                 "restart", READS("nomad/jobs/j/g"))));
+    for (size_t i = 0; i < NM_COUNT(paths); i++)
+        variable_set(w, paths[i], "new");
+    rollout_fail(w);
+    for (size_t i = 0; i < NM_COUNT(paths); i++)
+        assert_string_equal(task_reads(w, paths[i]), i ? "new" : "old");
+}
+
+static void revert_spares_changes_that_caused_no_rollout(void **state)
+{
+    struct world *w = *state;
+
+    variable_set(w, "a", "old");
+    variable_set(w, "b", "old");
+    variable_set(w, "nomad/jobs/j", "old");
+    reverting_job_run(w, TEMPLATES(TEMPLATE("rollout", READS("a") READS("b"))));
+    variable_set(w, "a", "rotated");
+    variable_set(w, "b", "rotated");
+    world_advance(w, 2 * NM_MINUTE);
+    variable_set(w, "nomad/jobs/j", "new");
+    variable_set(w, "a", "bad");
+    variable_set(w, "a", "worse");
+    rollout_fail(w);
+    assert_string_equal(task_reads(w, "a"), "rotated");
+    assert_string_equal(task_reads(w, "b"), "rotated");
+    assert_string_equal(task_reads(w, "nomad/jobs/j"), "new");
+}
+
+static void command_on_applied(void *arg, const struct nm_error *e, uint64_t index,
+                               const struct fsm_result *res)
+{
+    (void)index;
+    (void)res;
+    assert_null(e);
+    ((struct world *)arg)->answered = true;
+}
+
+/* Writes a log entry whose method this world rejects, because it has no access control.
+ */
+static void command_apply(struct world *w, enum fsm_command cmd, const void *req)
+{
+    w->answered = false;
+    server_propose(w->s, cmd, fsm_command_schema((uint8_t)cmd), req, command_on_applied,
+                   w);
+    world_await(w);
+}
+
+/* Applies a change of the policy "p", which is attached to `job`. */
+static void policy_put(struct world *w, const char *job, const char *rules)
+{
+    struct nm_acl_policy_upsert_request *req = REQ(w, nm_acl_policy_upsert_request);
+    struct nm_acl_policy *p = NM_NEW(nm_arena_of(req), nm_acl_policy);
+
+    p->name = "p";
+    p->rules = rules;
+    p->job_acl = NM_NEW(nm_arena_of(req), nm_job_acl);
+    p->job_acl->namespace = "default";
+    p->job_acl->job_id = job;
+    nm_list_push(nm_arena_of(req), &req->policies, p);
+    command_apply(w, FSM_acl_policies_upsert, req);
+}
+
+static void new_rights_do_not_reveal_overwritten_values(void **state)
+{
+    struct world *w = *state;
+    struct nm_acl_policy_delete_request *del = REQ(w, nm_acl_policy_delete_request);
+
+    variable_set(w, "sec/y", "old");
+    variable_put(w, "set", "good");
+    reverting_job_run(
+        w, TEMPLATES(TEMPLATE("rollout", READS("sec/y") READS("nomad/jobs/j"))));
+    variable_set(w, "sec/y", "rotated");
+    variable_put(w, "set", "bad");
+    rollout_fail(w);
+    policy_put(w, "other", "# sec/*");
+    assert_string_equal(task_reads(w, "sec/y"), "old");
+    policy_put(w, "j", "# sec/*");
+    assert_string_equal(task_reads(w, "sec/y"), "rotated");
+    assert_string_equal(task_reads(w, "nomad/jobs/j"), "good");
+    policy_put(w, "j", "# nomad/jobs/j");
+    nm_strings_push(nm_arena_of(del), &del->names, "p");
+    command_apply(w, FSM_acl_policies_delete, del);
+    assert_string_equal(task_reads(w, "nomad/jobs/j"), "bad");
+}
+
+static void new_rights_before_a_revert_keep_the_current_value(void **state)
+{
+    struct world *w = *state;
+
+    variable_set(w, "sec/y", "old");
+    reverting_job_run(w, TEMPLATES(TEMPLATE("rollout", READS("sec/y"))));
+    variable_set(w, "sec/y", "rotated");
+    policy_put(w, "", "# sec/*");
+    variable_set(w, "sec/y", "bad");
+    policy_put(w, "", "# sec/*"); /* not a change */
+    rollout_fail(w);
+    assert_string_equal(task_reads(w, "sec/y"), "rotated");
+}
+
+static const char *group_state(struct world *w, uint32_t at)
+{
+    return NM_AT(nm_group_order, store_job_order(w->s->store, "default", "j")->groups, at)
+        ->state;
+}
+
+static void sysbatch_pipeline_continues_with_the_failed_step(void **state)
+{
+    struct world *w = *state;
+    const struct nm_job *job = job_from_json(
+        w, "{\"ID\":\"j\",\"Type\":\"sysbatch\",\"Datacenters\":[\"dc1\"],\"TaskGroups\":"
+           "[{\"Name\":\"a\",\"Tasks\":[{\"Name\":\"t\",\"Driver\":\"mock\"}]},"
+           "{\"Name\":\"b\",\"DependsOn\":[{\"Group\":\"a\"}],"
+           "\"Tasks\":[{\"Name\":\"t\",\"Driver\":\"mock\"}]}]}");
+
+    toy_new(w);
+    w->behavior = TOY_FAILS;
+    for (size_t run = 1; run <= 2; run++) {
+        job_submit(w, job);
+        world_advance(w, 5 * NM_SECOND);
+        assert_int_equal(allocs_count(w), run);
+        assert_string_equal(group_state(w, 1), "failed");
+    }
+    w->behavior = TOY_HEALTHY;
+    job_submit(w, job);
+    world_advance(w, 5 * NM_SECOND);
+    alloc_find_running(w, "j.a[0]");
+    assert_string_equal(group_state(w, 1), "waiting");
+}
+
+/* As in Nomad, a sysbatch job without a start order does not repeat failed work. */
+static void dependency_on_failed_sysbatch_work_stays_failed(void **state)
+{
+    struct world *w = *state;
+    const struct nm_job *first = job_from_json(
+        w, "{\"ID\":\"a\",\"Type\":\"sysbatch\",\"Datacenters\":[\"dc1\"],\"TaskGroups\":"
+           "[{\"Name\":\"a\",\"Tasks\":[{\"Name\":\"t\",\"Driver\":\"mock\"}]}]}");
+
+    toy_new(w);
+    w->behavior = TOY_FAILS;
+    for (int run = 0; run < 2; run++) {
+        job_submit(w, first);
+        world_advance(w, 5 * NM_SECOND);
+    }
+    job_submit(w, job_with(w, "batch", "\"DependsOn\":[{\"Job\":\"a\"}],", ""));
+    world_advance(w, 5 * NM_SECOND);
+    assert_string_equal(group_state(w, 0), "failed");
+}
+
 static void update_with_downloads_keeps_its_node(void **state)
 {
     struct world *w = *state;
     const char *node;
 
     for (int i = 0; i < 2; i++) {
-        struct nm_node *n =
-            NM_COPY(NULL, nm_node, store_node(w->s->store, toy_new(w)->id));
-        struct nm_node_register_request *req = REQ(w, nm_node_register_request);
-
-        nm_map_set(nm_arena_of(n), &n->attributes, "nomad.revision", NM_VERSION);
-        req->node = world_keep(w, n);
-        req->opt.auth_token = w->toy[i].secret;
-        CALL(w, nm_node_update_response, RPC_node_register, req);
+        toy_new_with(w, "nomad.revision", NM_VERSION);
         if (i == 0)
             job_submit(w, job_with(w, "service", "", "\"Config\":{\"image\":\"1\"},"));
         world_advance(w, 5 * NM_SECOND);
@@ -292,6 +510,13 @@ int main(void)
         WORLD_TEST(retained_disk_has_a_successor_until_it_expires),
         WORLD_TEST(reports_of_one_change_create_one_version),
         WORLD_TEST(revert_restores_the_values_for_the_job_only),
+        WORLD_TEST(check_and_set_of_a_previous_value_fails),
+        WORLD_TEST(revert_spares_the_variables_of_other_blocks),
+        WORLD_TEST(revert_spares_changes_that_caused_no_rollout),
+        WORLD_TEST(new_rights_do_not_reveal_overwritten_values),
+        WORLD_TEST(new_rights_before_a_revert_keep_the_current_value),
+        WORLD_TEST(sysbatch_pipeline_continues_with_the_failed_step),
+        WORLD_TEST(dependency_on_failed_sysbatch_work_stays_failed),
         WORLD_TEST(update_with_downloads_keeps_its_node),
         WORLD_TEST(job_without_rollout_gets_no_version),
         WORLD_TEST(invalid_settings_are_rejected),
