@@ -29,6 +29,8 @@
 #define IDLE_NS (3 * NM_SECOND)
 #define IDLE_BYTES (32u << 10)
 #define IDLE_SHARE 16u /* SNAPSHOT_SHARE of an idle server */
+/* The default of snapshot_entries. An operator who raises it wants to keep the log. */
+#define IDLE_THRESHOLD_MAX 8192u
 #define PIECE_RETRY_NS (300 * NM_MILLISECOND)
 #define SNAPSHOT_RETRY_MIN_NS NM_SECOND /* delay after a failure, doubled each time */
 #define SNAPSHOT_RETRY_MAX_NS (5 * NM_MINUTE)
@@ -195,7 +197,8 @@ static bool snapshot_is_due(const struct consensus *c)
  * a burst of writes, an idle server therefore takes its next snapshot early. */
 static bool snapshot_is_useful(const struct consensus *c)
 {
-    return c->bytes_since >= NM_MAX(SNAPSHOT_SMALL, c->snap_bytes / IDLE_SHARE);
+    return c->o.snapshot_entries <= IDLE_THRESHOLD_MAX &&
+           c->bytes_since >= NM_MAX(SNAPSHOT_SMALL, c->snap_bytes / IDLE_SHARE);
 }
 
 static void snapshot_on_idle_timer(void *arg)
