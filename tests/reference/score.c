@@ -4,7 +4,7 @@
 
 #include <math.h>
 
-static double clamp(double value, double min, double max)
+static double number_clamp(double value, double min, double max)
 {
     return fmin(fmax(value, min), max);
 }
@@ -18,9 +18,9 @@ static double fit_score(const struct cluster *c, struct amount capacity,
     double total = pow(10, free_cpu) + pow(10, free_memory);
 
     if (APPLIES(SPREAD_ALGORITHM, c->spread_algorithm))
-        return clamp(total - 2, 0, 18) / 18;
+        return number_clamp(total - 2, 0, 18) / 18;
     EXERCISE(BINPACK);
-    return clamp(20 - total, 0, 18) / 18;
+    return number_clamp(20 - total, 0, 18) / 18;
 }
 
 static bool node_has_penalty(const struct nm_node *node, const struct nm_alloc *previous)
@@ -212,9 +212,9 @@ static double stranded_score(const struct allocs *users, struct amount left,
     }
     if (left.devices <= 0 || !sum.devices)
         return 0;
-    return clamp(devices_stranded(left, sum) -
-                     devices_stranded(amount_subtract(left, need), sum),
-                 -1, 1);
+    return number_clamp(devices_stranded(left, sum) -
+                            devices_stranded(amount_subtract(left, need), sum),
+                        -1, 1);
 }
 
 /* ---- the mean ---------------------------------------------------------------------- */
