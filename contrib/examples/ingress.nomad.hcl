@@ -98,6 +98,7 @@ job "ingress" {
           "--providers.providersthrottleduration=100ms",
           "--serverstransport.forwardingtimeouts.dialtimeout=2s", # then another instance gets the request
           "--certificatesresolvers.acme.acme.caserver=${var.acme_server}",
+          "--certificatesresolvers.acme.acme.keytype=EC256", # an RSA key takes seconds of processor time
           "--certificatesresolvers.acme.acme.httpchallenge.entrypoint=http",
           "--certificatesresolvers.acme.acme.storage=${var.acme_volume == "" ? "/secrets" : "/acme"}/acme.json",
           "--global.checknewversion=false",

@@ -438,6 +438,7 @@ struct allocrun {
     struct disk *disk; /* download of the predecessor's data (alloc_disk.c), or NULL */
     struct disk_usage *usage;      /* measurements of its disk (alloc_limit.c), or NULL */
     struct prefetch *prefetch;     /* downloads in progress (alloc_prefetch.c), or NULL */
+    struct ingress_drain *drain;   /* waits for proxies (ingress/drain.c), or NULL */
     bool has_own_disk;             /* its folder is a file system of the requested size */
     bool is_mounting;              /* that file system is being mounted again */
     bool data_moved;               /* a successor has taken the data of its disk */

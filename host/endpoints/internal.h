@@ -33,7 +33,8 @@ struct methods {
     struct nm_list calls;    /* unanswered calls, struct srv_call */
     struct nm_list paused;   /* calls that wait in srv_wait_until_ready() */
     struct answers *answers; /* answers that several calls share (query.c) */
-    uint64_t restored;       /* index of the last restored snapshot; 0: none */
+    struct ingress_drains *ingress_drains; /* owned by rpc_ingress_drain.c */
+    uint64_t restored; /* index of the last restored snapshot; 0: none */
     /* admission policy (policy.c); its `ask` is NULL if there is none */
     struct server_policy policy;
     /* configuration of gateways (job_gateways.c); its `write` is NULL if there is none */
@@ -90,7 +91,7 @@ struct srv_call {
     const struct acl_need *need; /* right that the method requires */
     struct nm_list node;
     struct nm_timer timer;
-    struct nm_list paused;    /* link of methods.paused */
+    struct nm_list paused;    /* link of methods.paused, or of the method's own list */
     void (*retry)(void *arg); /* runs at the end of srv_wait_until_ready() */
     bool waiting, answered;
     bool was_forwarded;      /* another server forwarded the call to this one */
@@ -414,6 +415,10 @@ void rpc_sentinel_init(struct server *s);
 void rpc_service_init(struct server *s);
 void rpc_mesh_init(struct server *s);
 void rpc_ingress_init(struct server *s);
+void rpc_ingress_drain_init(struct server *s);
+void rpc_ingress_drain_free(struct server *s);
+/* Records the index of the routes that a proxy has loaded. */
+void rpc_ingress_set_loaded_index(struct server *s, const char *alloc_id, uint64_t index);
 void rpc_authority_init(struct server *s);
 void rpc_operator_init(struct server *s);
 void rpc_search_init(struct server *s);

@@ -532,6 +532,7 @@ static void methods_init(struct server *s)
     rpc_service_init(s);
     rpc_mesh_init(s);
     rpc_ingress_init(s);
+    rpc_ingress_drain_init(s);
     rpc_authority_init(s);
     rpc_operator_init(s);
     rpc_search_init(s);
@@ -574,6 +575,7 @@ static void methods_free(struct server *s)
     }
     events_free(s);
     rpc_node_alloc_free(s);
+    rpc_ingress_drain_free(s);
     rpc_variables_free(s);
     rpc_snapshot_free(s);
     rpc_volume_free(s);

@@ -306,21 +306,6 @@ static int policy_still_allows_folders(struct launcher_state *l, struct nm_error
                                 : code;
 }
 
-/* Reserves processors for containers, which are not in our control groups. */
-static int op_cores(struct launcher_state *l, const struct op_request *a,
-                    struct nm_error *e)
-{
-    const char *cpus = a->v[0];
-    int code;
-
-    if (cpus[strspn(cpus, "0123456789,-")])
-        return nm_fail(e, -EINVAL, "'%s' is not a list of processors", cpus);
-    code = cores_reserve_for_containers(CGROUP_MOUNT, getpid(), cpus, &l->reserved_cores);
-    return code < 0 ? nm_fail(e, code, "cannot reserve the processors '%s': %s", cpus,
-                              nm_code_text(code))
-                    : 0;
-}
-
 static void op_dispatch(struct launcher_state *l, const struct op_request *a)
 {
     typedef int op_fn(struct launcher_state * l, const struct op_request *a,
@@ -348,6 +333,7 @@ static void op_dispatch(struct launcher_state *l, const struct op_request *a)
         [OP_DISK] = { op_disk, 1, CHILD },
         [OP_COPY] = { op_copy, 2, CHILD },
         [OP_MEASURE] = { op_measure, 1, CHILD },
+        [OP_HOLD] = { op_hold, 1, CHILD },
     };
     struct nm_error e = { 0 };
     int code;

@@ -145,6 +145,8 @@ bool network_is_recorded(const struct launcher_state *l, const char *name);
 int op_netns(struct launcher_state *l, const struct op_request *a, struct nm_error *e);
 int op_netns_remove(struct launcher_state *l, const struct op_request *a,
                     struct nm_error *e);
+int op_cores(struct launcher_state *l, const struct op_request *a, struct nm_error *e);
+int op_hold(struct launcher_state *l, const struct op_request *a, struct nm_error *e);
 int op_clean(struct launcher_state *l, const struct op_request *a, struct nm_error *e);
 /* These operations send their answer themselves if they return 0. */
 int op_folders(struct launcher_state *l, const struct op_request *a, struct nm_error *e);

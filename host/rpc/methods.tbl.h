@@ -228,6 +228,8 @@ M(mesh_view, "Mesh.View", nm_mesh_view_request, nm_mesh_view_response, BLOCKING,
 M(ingress_list, "Ingress.List", nm_ingress_list_request, nm_ingress_routes_response, BLOCKING, READ_JOB, USER)
 M(ingress_view, "Ingress.View", nm_ingress_view_request, nm_ingress_routes_response, BLOCKING, NONE, NODE,
   .whose = ALLOC_IN("AllocID"))
+M(ingress_drain, "Ingress.Drain", nm_ingress_drain_request, nm_ingress_drain_response, READ, NONE, NODE,
+  .whose = ALLOC_IN("AllocID"))
 
 M(keyring_list, "Keyring.List", nm_generic_request, nm_keyring_list_response, BLOCKING, KEYRING_READ, USER)
 M(keyring_rotate, "Keyring.Rotate", nm_keyring_rotate_request, nm_keyring_rotate_root_key_response, WRITE, KEYRING_ROTATE, USER)

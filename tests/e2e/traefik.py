@@ -8,6 +8,7 @@ import shutil
 import socket
 import subprocess
 import threading
+import time
 
 from lib import Failure, Unavailable, installation_folder
 
@@ -87,7 +88,7 @@ class Visitor:
             if status == 200:
                 self.answers[text] += 1
             else:
-                self.failures.append((status, text))
+                self.failures.append((time.strftime('%T'), *args, status, text))
 
     def __enter__(self):
         self.thread.start()

@@ -8,6 +8,8 @@ static const struct {
 } remedies[] = {
     { "no proxy",
       "Run a job with an ingress_plugin, such as the example ingress.nomad.hcl." },
+    { "proxy outdated", "A proxy does not load the newest routes. 'nomad alloc status' "
+                        "of the proxy shows the reason." },
     { "denied",
       "The host is not assigned to the namespace. 'nomad job plan' prints the remedy." },
     { "conflict", "Another service has this path with another strip_path. Write the same "

@@ -12,7 +12,7 @@
  * Each change of a task calls allocrun_changed, which schedules alloc_process_changes
  * once per loop iteration. That function updates status, order of tasks, health and
  * phase. */
-#include "client/client_internal.h"
+#include "client/ingress/ingress.h"
 #include "client/task/log_sinks.h"
 
 static void alloc_enter_running(struct allocrun *a);
@@ -228,6 +228,7 @@ static void alloc_enter_dead(struct allocrun *a)
     alloc_health_poke(a);
     alloc_health_stop(a);
     alloc_limit_stop(a);
+    ingress_drain_cancel(a);
     alloc_services_stop(a);
     alloc_network_remove(a);
     alloc_volumes_release(a);
@@ -382,6 +383,15 @@ static void alloc_on_shutdown_delay_expired(void *arg)
     allocrun_changed(arg);
 }
 
+void alloc_start_shutdown_delay(struct allocrun *a, int64_t extra_ns)
+{
+    int64_t delay_ns = a->tg->shutdown_delay.ns + extra_ns;
+
+    a->delay_until_ns = env_now(a->c->env) + delay_ns;
+    env_timer(a->c->env, &a->delay, delay_ns, alloc_on_shutdown_delay_expired, a);
+    allocrun_save(a);
+}
+
 /* Starts the tasks' phase. After a restart of the agent, the timers continue from their
  * saved times. */
 static void alloc_enter_running(struct allocrun *a)
@@ -519,12 +529,10 @@ void allocrun_stop(struct allocrun *a)
     a->ending = true;
     alloc_health_stop(a); /* an intended stop must not make it unhealthy */
     if (a->phase == ALLOC_RUNNING && !no_delay &&
-        NM_HAS(nm_task_group, a->tg, shutdown_delay) && a->tg->shutdown_delay.ns > 0) {
-        a->delay_until_ns = env_now(a->c->env) + a->tg->shutdown_delay.ns;
-        env_timer(a->c->env, &a->delay, a->tg->shutdown_delay.ns,
-                  alloc_on_shutdown_delay_expired, a);
-    }
-    allocrun_save(a);
+        NM_HAS(nm_task_group, a->tg, shutdown_delay) && a->tg->shutdown_delay.ns > 0)
+        alloc_start_shutdown_delay(a, a->stopped_as_lost ? 0 : ingress_drain_start(a));
+    else
+        allocrun_save(a);
     if (a->phase == ALLOC_RUNNING) {
         a->phase = ALLOC_STOPPING;
         alloc_services_stop(a);
@@ -596,6 +604,7 @@ void allocrun_detach(struct allocrun *a)
     env_timer_cancel(a->c->env, &a->delay);
     env_timer_cancel(a->c->env, &a->max_run);
     alloc_limit_stop(a);
+    ingress_drain_cancel(a);
     alloc_prefetch_cancel(a);
     alloc_disk_cancel(a);
     alloc_volumes_cancel(a);

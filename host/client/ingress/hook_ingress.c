@@ -8,27 +8,42 @@
  * The proxy watches this folder, and has neither a token nor a connection to the agent.
  * While the agent or the servers are away, it continues with the last files. There are
  * two files, so that routes never wait for a certificate, and certificates get only a
- * part of the folder, so that they never take the space of the routes. */
+ * part of the folder, so that they never take the space of the routes.
+ *
+ * The next query reports the index of the routes that the proxy has loaded (marker.c).
+ * Instances that stop wait for this report (drain.c). */
 #include "base/backoff.h"
+#include "base/crypto/entropy.h"
 #include "client/ingress/ingress.h"
+#include "client/services/services.h"
+#include "net/net.h"
 
 /* Changes within this time after an answer arrive together with the next one. */
 #define ROUTES_COALESCE_NS (100 * NM_MILLISECOND)
 /* Certificates that are signed within this time are written together. */
 #define CERTIFICATES_COALESCE_NS (100 * NM_MILLISECOND)
+/* The next query waits this long for the proxy to load the last answer. */
+#define LOAD_WAIT_NS (5 * NM_SECOND)
+#define OUTDATED_AFTER_NS (30 * NM_SECOND)
+/* A new proxy that has its routes gets this time for its certificates. Then connections
+ * reach it nevertheless. */
+#define CERTIFICATES_WAIT_NS (10 * NM_SECOND)
+#define DEFAULT_CERTIFICATE_S (10LL * 365 * 24 * 3600)
 #define REWRITE_MIN_NS (250 * NM_MILLISECOND)
 #define REWRITE_MAX_NS (10 * NM_SECOND)
 #define SECRETS_DEFAULT_MB 64 /* only the files in the folder use memory */
 /* Each of the two files exists twice while it is replaced. */
 #define FILES_AT_ONCE 4
-#define EVENT_TYPE "Ingress"
 #define SPACE_REMEDY "raise secrets in the block resources of this task"
 
 struct ingress_file {
     struct ingress *ingress;
     const char *name;   /* below secrets/ */
-    struct nm_buf text; /* the content that is written, or will be */
-    bool is_known;      /* this run of the agent has set `text` */
+    struct nm_buf text; /* the content that is written, or will be, without `marker` */
+    char marker[NM_UUID_LEN + 1]; /* differs in each version */
+    bool is_written, is_loaded;
+    struct marker_watch *loading;
+    bool is_known; /* this run of the agent has set `text` */
     struct secret_files *writing;
     struct mesh_call rewrite;
 };
@@ -36,7 +51,11 @@ struct ingress_file {
 struct ingress {
     struct taskrun *t;
     struct mesh_call watch;
-    uint64_t index;                    /* of the last answer */
+    uint64_t index;                 /* of the last answer */
+    uint64_t loaded_index;          /* of the last answer that the proxy has loaded */
+    struct nm_timer outdated_timer; /* runs while these two differ */
+    bool is_outdated;
+    struct nm_buf routes_head;         /* the beginning of each file of routes */
     struct certificate **certificates; /* sorted by host */
     size_t certificates_n;
     struct ingress_file routes_file, certificates_file;
@@ -45,6 +64,12 @@ struct ingress {
     bool lacks_space;         /* the last file omits certificates */
     bool has_routes;          /* the file exists */
     bool hook;                /* the start of the task waits */
+
+    struct handover *handover;       /* to the next proxy */
+    bool must_release;               /* the previous proxy can have held the ports */
+    struct nm_timer release_timer;   /* CERTIFICATES_WAIT_NS */
+    char *acme_host;                 /* one host with tls = "acme", or NULL */
+    struct marker_watch *acme_watch; /* waits for the certificate of this host */
 };
 
 static void ingress_watch(void *arg);
@@ -58,19 +83,133 @@ static void ingress_end_hook(struct ingress *in, const struct nm_error *e)
     taskrun_hook_end(in->t, e);
 }
 
-/* ---- files ------------------------------------------------------------------------- */
-int64_t ingress_get_secrets_size(const struct nm_task *t)
+/* ---- what the proxy has loaded ----------------------------------------------------- */
+static bool proxy_is_running(const struct ingress *in)
 {
-    int64_t mb = t->resources ? t->resources->secrets_mb : 0;
-
-    return (mb > 0 ? mb : SECRETS_DEFAULT_MB) << 20;
+    return nm_streq(in->t->state, "running");
 }
 
 static void ingress_warn(struct ingress *in, const char *text)
 {
     log_warn(CLIENT_LOG, "the files of an ingress proxy are out of date", "alloc_id",
              in->t->a->id, "task", in->t->task->name, "reason", text, NULL);
-    taskrun_message(in->t, EVENT_TYPE, text);
+    taskrun_message(in->t, INGRESS_EVENT_TYPE, text);
+}
+
+static void ingress_set_outdated(struct ingress *in, bool is_outdated)
+{
+    if (in->is_outdated == is_outdated)
+        return;
+    in->is_outdated = is_outdated;
+    alloc_services_update_proxies(in->t->a);
+}
+
+static void ingress_on_outdated(void *arg)
+{
+    struct ingress *in = arg;
+
+    if (!in->is_outdated)
+        ingress_warn(in,
+                     "The proxy has not loaded secrets/ingress/routes.yml, or does not "
+                     "answer at its port http. Read the log of this task");
+    ingress_set_outdated(in, true);
+}
+
+bool alloc_has_outdated_proxy(const struct allocrun *a)
+{
+    for (size_t i = 0; i < a->tasks_n; i++) {
+        const struct ingress *in = a->tasks[i]->hook_data[HOOK_ingress];
+
+        if (in && in->is_outdated)
+            return true;
+    }
+    return false;
+}
+
+/* Reports the last answer as loaded if the proxy has its routes. A proxy that does not
+ * run sends no requests, and will start with the file. */
+static void ingress_update_loaded_index(struct ingress *in)
+{
+    const struct ingress_file *f = &in->routes_file;
+    struct nm_env *env = in->t->a->c->env;
+
+    if (!f->is_loaded && (!f->is_written || proxy_is_running(in))) {
+        if (f->is_known && !in->outdated_timer.armed)
+            env_timer(env, &in->outdated_timer, OUTDATED_AFTER_NS, ingress_on_outdated,
+                      in);
+        return;
+    }
+    env_timer_cancel(env, &in->outdated_timer);
+    ingress_set_outdated(in, false);
+    if (in->loaded_index == in->index)
+        return;
+    in->loaded_index = in->index;
+    mesh_call_cancel(in->t, &in->watch);
+    env_timer(env, &in->watch.timer, ROUTES_COALESCE_NS, ingress_watch, in);
+}
+
+static void ingress_cancel_release(struct ingress *in)
+{
+    in->must_release = false;
+    env_timer_cancel(in->t->a->c->env, &in->release_timer);
+    marker_watch_free(nm_take(&in->acme_watch));
+}
+
+static void ingress_release_ports(void *arg)
+{
+    struct ingress *in = arg;
+
+    ingress_cancel_release(in);
+    handover_release_ports(in->t);
+}
+
+/* Lets connections reach a new proxy when it has its routes and certificates. */
+static void ingress_continue_release(struct ingress *in)
+{
+    struct marker_query acme = { .id = in->t->a->id,
+                                 .port_label = "https",
+                                 .server_name = in->acme_host };
+
+    if (!in->must_release || !in->routes_file.is_loaded)
+        return;
+    if (!in->release_timer.armed)
+        env_timer(in->t->a->c->env, &in->release_timer, CERTIFICATES_WAIT_NS,
+                  ingress_release_ports, in);
+    if (!in->certificates_file.is_loaded || in->acme_watch)
+        return;
+    if (in->acme_host) /* Traefik reads these certificates after the files */
+        in->acme_watch = marker_watch_new(in->t, &acme, ingress_release_ports, in);
+    else
+        ingress_release_ports(in);
+}
+
+static void ingress_file_on_loaded(void *arg)
+{
+    struct ingress_file *f = arg;
+
+    marker_watch_free(nm_take(&f->loading));
+    f->is_loaded = true;
+    ingress_update_loaded_index(f->ingress);
+    ingress_continue_release(f->ingress);
+}
+
+/* Forgets that the proxy has the file, and waits until it has loaded it. */
+static void ingress_file_await_load(struct ingress_file *f)
+{
+    struct marker_query q = { .id = f->marker, .port_label = "http" };
+
+    marker_watch_free(nm_take(&f->loading));
+    f->is_loaded = false;
+    if (f->is_written && proxy_is_running(f->ingress))
+        f->loading = marker_watch_new(f->ingress->t, &q, ingress_file_on_loaded, f);
+}
+
+/* ---- files ------------------------------------------------------------------------- */
+int64_t ingress_get_secrets_size(const struct nm_task *t)
+{
+    int64_t mb = t->resources ? t->resources->secrets_mb : 0;
+
+    return (mb > 0 ? mb : SECRETS_DEFAULT_MB) << 20;
 }
 
 static void ingress_file_retry(struct ingress_file *f, const struct nm_error *e)
@@ -101,10 +240,15 @@ static void ingress_file_on_written(void *arg, const struct nm_error *e)
             nm_asprintf("secrets/%s is up to date again", f->name);
 
         f->rewrite.failures = 0;
-        taskrun_message(in->t, EVENT_TYPE, text);
+        taskrun_message(in->t, INGRESS_EVENT_TYPE, text);
     }
+    f->is_written = !e;
+    ingress_file_await_load(f);
     if (f != &in->routes_file)
         return;
+    if (e)
+        ingress_set_outdated(in, true);
+    ingress_update_loaded_index(in);
     in->has_routes |= !e;
     ingress_end_hook(in, e);
 }
@@ -113,23 +257,28 @@ static void ingress_file_cancel(struct ingress_file *f)
 {
     mesh_call_cancel(f->ingress->t, &f->rewrite);
     secret_files_cancel(nm_take(&f->writing));
-}
-
-static void ingress_file_write(void *arg)
-{
-    _cleanup_(nm_arena_freep) struct nm_arena *a = nm_arena_new();
-    struct ingress_file *f = arg;
-    nomad_map files = { 0 };
-
-    nm_map_add(a, &files, f->name, nm_buf_cstr(&f->text));
-    ingress_file_cancel(f);
-    f->writing = secret_files_write(f->ingress->t, &files, ingress_file_on_written, f);
+    marker_watch_free(nm_take(&f->loading));
+    f->is_written = f->is_loaded = false;
 }
 
 static void text_done(struct nm_buf *text)
 {
     nm_wipe(text->p, text->cap);
     nm_buf_done(text);
+}
+
+static void ingress_file_write(void *arg)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *a = nm_arena_new();
+    struct ingress_file *f = arg;
+    size_t length = f->text.n;
+    nomad_map files = { 0 };
+
+    traefik_write_marker(&f->text, f->marker);
+    nm_map_add(a, &files, f->name, nm_buf_cstr(&f->text));
+    f->text.n = length;
+    ingress_file_cancel(f);
+    f->writing = secret_files_write(f->ingress->t, &files, ingress_file_on_written, f);
 }
 
 /* Takes the text, and writes it if it has changed. */
@@ -142,6 +291,7 @@ static void ingress_file_set(struct ingress_file *f, struct nm_buf *text)
     text_done(&f->text);
     f->text = *text;
     f->is_known = true;
+    nm_entropy_uuid(f->marker);
     ingress_file_write(f);
 }
 
@@ -170,6 +320,7 @@ static void ingress_write_certificates(void *arg)
         ingress_warn(in, message);
     }
     in->lacks_space = count < in->certificates_n;
+    traefik_end_certificates(&text);
     ingress_file_set(&in->certificates_file, &text);
 }
 
@@ -215,6 +366,17 @@ static void ingress_update_certificates(struct ingress *in, const nm_list *route
 }
 
 /* ---- routes ------------------------------------------------------------------------ */
+static void ingress_find_acme_host(struct ingress *in, const nm_list *routes)
+{
+    free(nm_take(&in->acme_host));
+    for (uint32_t i = 0; i < routes->n && !in->acme_host; i++) {
+        const struct nm_ingress_route *r = routes->v[i];
+
+        if (nm_ingress_tls_parse(r->tls) == NM_INGRESS_TLS_ACME)
+            in->acme_host = nm_strdup(nm_s(r->host));
+    }
+}
+
 static void ingress_on_routes(const struct nm_error *e, void *resp, void *arg)
 {
     const struct nm_ingress_routes_response *r = resp;
@@ -229,9 +391,16 @@ static void ingress_on_routes(const struct nm_error *e, void *resp, void *arg)
     }
     in->watch.failures = 0;
     in->index = r->meta.index;
-    env_timer(in->t->a->c->env, &in->watch.timer, ROUTES_COALESCE_NS, ingress_watch, in);
+    nm_buf_put(&text, in->routes_head.p, in->routes_head.n);
     traefik_write_routes(&text, &r->routes, alloc_get_ingress_port(in->t->a, "https"));
+    traefik_write_marker(&text, in->t->a->id);
     ingress_file_set(&in->routes_file, &text);
+    env_timer(in->t->a->c->env, &in->watch.timer,
+              in->is_outdated || in->index == in->loaded_index ? ROUTES_COALESCE_NS
+                                                               : LOAD_WAIT_NS,
+              ingress_watch, in);
+    ingress_update_loaded_index(in);
+    ingress_find_acme_host(in, &r->routes);
     ingress_update_certificates(in, &r->routes);
 }
 
@@ -245,6 +414,7 @@ static void ingress_watch(void *arg)
 
     rq->alloc_id = nm_arena_str(a, in->t->a->id);
     rq->task = nm_arena_str(a, in->t->task->name);
+    rq->loaded_index = in->loaded_index;
     node_query(c, &rq->opt);
     rq->opt.auth_token = nm_arena_str(a, rq->opt.auth_token);
     rq->opt.min_query_index = in->watch.failures ? 0 : in->index;
@@ -252,6 +422,21 @@ static void ingress_watch(void *arg)
 }
 
 /* ---- the hook ---------------------------------------------------------------------- */
+static void ingress_init_routes_head(struct ingress *in)
+{
+    const struct cert_subject subject = { .common_name = "unused" };
+    struct nm_buf certificate = { 0 }, key = { 0 };
+
+    if (cert_make_ca(&subject, NULL, 0, DEFAULT_CERTIFICATE_S,
+                     env_now(in->t->a->c->env) / NM_SECOND, &certificate, &key,
+                     NM_UNREAD) < 0)
+        nm_buf_clear(&certificate); /* then the proxy is only slower */
+    traefik_write_default_certificate(&in->routes_head, nm_buf_cstr(&certificate),
+                                      nm_buf_cstr(&key));
+    nm_buf_done(&certificate);
+    text_done(&key);
+}
+
 /* Returns the state of a proxy task, after creating it if necessary; NULL for others. */
 static struct ingress *ingress_get(struct taskrun *t)
 {
@@ -264,6 +449,7 @@ static struct ingress *ingress_get(struct taskrun *t)
     in->routes_file.ingress = in->certificates_file.ingress = in;
     in->routes_file.name = "ingress/routes.yml";
     in->certificates_file.name = "ingress/certificates.yml";
+    ingress_init_routes_head(in);
     ingress_watch(in);
     return in;
 }
@@ -272,6 +458,10 @@ void hook_ingress_start(struct taskrun *t)
 {
     struct ingress *in = ingress_get(t);
 
+    if (in) { /* the previous process has ended */
+        ingress_cancel_release(in);
+        handover_free(nm_take(&in->handover));
+    }
     if (!in || in->has_routes)
         taskrun_hook_end(t, NULL);
     else
@@ -295,6 +485,30 @@ void hook_ingress_recovered(struct taskrun *t)
         in->has_routes = true;
 }
 
+void hook_ingress_running(struct taskrun *t)
+{
+    struct ingress *in = t->hook_data[HOOK_ingress];
+
+    if (!in)
+        return;
+    in->must_release = true;
+    ingress_file_await_load(&in->routes_file);
+    ingress_file_await_load(&in->certificates_file);
+    ingress_update_loaded_index(in);
+}
+
+bool hook_ingress_defers_stop(struct taskrun *t)
+{
+    struct ingress *in = t->hook_data[HOOK_ingress];
+
+    if (!in)
+        return false;
+    ingress_cancel_release(in);
+    if (!in->handover && !t->stop_tries)
+        in->handover = handover_new(t);
+    return handover_is_running(in->handover);
+}
+
 void hook_ingress_stop(struct taskrun *t)
 {
     struct ingress *in = nm_take(&t->hook_data[HOOK_ingress]);
@@ -303,6 +517,11 @@ void hook_ingress_stop(struct taskrun *t)
         return;
     mesh_call_cancel(t, &in->watch);
     mesh_call_cancel(t, &in->collect);
+    env_timer_cancel(t->a->c->env, &in->outdated_timer);
+    ingress_cancel_release(in);
+    handover_free(in->handover);
+    free(in->acme_host);
+    text_done(&in->routes_head);
     for (size_t i = 0; i < in->certificates_n; i++)
         certificate_free(in->certificates[i]);
     free(in->certificates);

@@ -3,7 +3,10 @@
  *
  *   registration.c ..... adds routes and health to the registrations of services
  *   hook_ingress.c ..... follows routes and certificates for a task with ingress_plugin
- *   traefik_config.c ... writes them in the format of Traefik's file provider */
+ *   traefik_config.c ... writes them in the format of Traefik's file provider
+ *   marker.c ........... finds out whether the proxy has loaded them
+ *   drain.c ............ keeps an instance running until no proxy has routes to it
+ *   handover.c ......... lets connections wait while a proxy is replaced */
 #ifndef CLIENT_INGRESS_H
 #define CLIENT_INGRESS_H
 
@@ -13,13 +16,64 @@
  * proxy, or 0. (registration.c) */
 int64_t alloc_get_ingress_port(const struct allocrun *a, const char *label);
 
-/* Returns the size of the folder secrets/ of a proxy, in bytes. (hook_ingress.c) */
-int64_t ingress_get_secrets_size(const struct nm_task *t);
+#define INGRESS_EVENT_TYPE "Ingress"
 
+/* ---- hook_ingress.c ---------------------------------------------------------------- */
+/* Returns the size of the folder secrets/ of a proxy, in bytes. */
+int64_t ingress_get_secrets_size(const struct nm_task *t);
+/* Returns true if the allocation has a proxy that does not load its newest routes. */
+bool alloc_has_outdated_proxy(const struct allocrun *a);
+
+/* ---- traefik_config.c -----------------------------------------------------------------
+ * Each file ends with at least one marker:
+ *
+ *   routes.yml ......... default certificate, routes, markers
+ *   certificates.yml ... certificates, end of the certificates, marker */
+#define TRAEFIK_MARKER_STATUS 418 /* the answer of the service noop@internal */
+/* Begins the file of the routes. Without this certificate, Traefik creates an RSA key for
+ * each change of a file. No client gets it. Omits it if `chain` is empty. */
+void traefik_write_default_certificate(struct nm_buf *out, const char *chain,
+                                       const char *key);
 /* Appends the routes (struct nm_ingress_route), in the order of Ingress.View. Requests
  * without TLS for a host with TLS are redirected to `https_port`. */
 void traefik_write_routes(struct nm_buf *out, const nm_list *routes, int64_t https_port);
 /* Appends one certificate to a file that contains nothing else. */
 void traefik_write_certificate(struct nm_buf *out, const char *chain, const char *key);
+void traefik_end_certificates(struct nm_buf *out);
+/* Appends a route at both ports that answers requests for the marker with this ID. */
+void traefik_write_marker(struct nm_buf *out, const char *id);
+
+/* ---- marker.c ---------------------------------------------------------------------- */
+struct marker_query {
+    const char *id; /* a UUID */
+    const char *port_label;
+    /* If set, the query uses TLS with this name, and accepts each HTTP answer. */
+    const char *server_name;
+    bool only_loopback;
+};
+const char *marker_make_host(struct nm_arena *a, const char *id);
+/* Sends requests to the proxy until it knows the marker. Then calls `seen`, which must
+ * free the watch. */
+struct marker_watch *marker_watch_new(struct taskrun *t, const struct marker_query *q,
+                                      void (*seen)(void *arg), void *arg);
+void marker_watch_free(struct marker_watch *w); /* ignores NULL */
+
+/* ---- drain.c ----------------------------------------------------------------------- */
+/* Begins to wait for the proxies if the allocation has routes. Returns the longest time
+ * that this can take, in nanoseconds, or 0. */
+int64_t ingress_drain_start(struct allocrun *a);
+void ingress_drain_cancel(struct allocrun *a);
+/* Sets the end of the group's shutdown_delay, counted from `extra_ns` after now.
+ * (allocation/alloc.c) */
+void alloc_start_shutdown_delay(struct allocrun *a, int64_t extra_ns);
+
+/* ---- handover.c -------------------------------------------------------------------- */
+/* Holds the ports of a proxy that is about to stop, and then sends it TASK_EV_TIMER.
+ * Returns NULL if no proxy will follow it on this node. */
+struct handover *handover_new(struct taskrun *t);
+bool handover_is_running(const struct handover *h); /* false for NULL */
+void handover_free(struct handover *h);             /* ignores NULL; the hold remains */
+/* Ends the hold of the proxy's ports, if there is one. */
+void handover_release_ports(struct taskrun *t);
 
 #endif

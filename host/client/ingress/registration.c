@@ -38,6 +38,8 @@ const char *registration_get_ingress_health(const struct registration *r)
         return NULL;
     if (!registration_has_running_task(r))
         return "failing";
+    if (!r->service->ingress.n && alloc_has_outdated_proxy(r->s->a))
+        return NM_INGRESS_OUTDATED;
     for (size_t i = 0; i < r->checks_n; i++) {
         if (r->checks[i].status == CHECK_FAILURE)
             return "failing";

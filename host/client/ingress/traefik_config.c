@@ -8,6 +8,7 @@
 #include "client/ingress/ingress.h"
 
 #define ATTEMPTS 3 /* Traefik repeats only requests that no instance has received */
+#define MARKER_PRIORITY 10000 /* that of a route is the length of its path */
 
 struct sections {
     struct nm_buf routers, middlewares, services;
@@ -101,8 +102,6 @@ void traefik_write_routes(struct nm_buf *out, const nm_list *routes, int64_t htt
     bool has_endpoints = false;
     unsigned number = 0;
 
-    /* These are written even without routes: Traefik ignores an empty configuration, and
-     * would keep the last route. */
     nm_buf_printf(
         &s.middlewares,
         "    retry:\n      retry: {attempts: %d}\n"
@@ -123,11 +122,12 @@ void traefik_write_routes(struct nm_buf *out, const nm_list *routes, int64_t htt
         endpoints_write(&s.services, &r->endpoints, &has_endpoints);
         last = r;
     }
-    nm_buf_puts(out, "tls:\n  options:\n    default:\n      minVersion: VersionTLS12\n"
+    nm_buf_puts(out, "  options:\n    default:\n      minVersion: VersionTLS12\n"
                      "      sniStrict: true\nhttp:\n");
-    section_write(out, "routers", &s.routers);
     section_write(out, "middlewares", &s.middlewares);
     section_write(out, "services", &s.services);
+    nm_buf_printf(out, "  routers:\n%s", nm_buf_cstr(&s.routers)); /* markers follow */
+    nm_buf_done(&s.routers);
 }
 
 static void pem_write(struct nm_buf *out, const char *pem)
@@ -135,7 +135,7 @@ static void pem_write(struct nm_buf *out, const char *pem)
     while (*pem) {
         size_t n = strcspn(pem, "\n");
 
-        nm_buf_printf(out, "        %.*s\n", (int)n, pem);
+        nm_buf_printf(out, "          %.*s\n", (int)n, pem);
         pem += n + (pem[n] == '\n');
     }
 }
@@ -148,4 +148,34 @@ void traefik_write_certificate(struct nm_buf *out, const char *chain, const char
     pem_write(out, chain);
     nm_buf_puts(out, "      keyFile: |\n");
     pem_write(out, key);
+}
+
+void traefik_end_certificates(struct nm_buf *out)
+{
+    nm_buf_puts(out, "http:\n  routers:\n");
+}
+
+void traefik_write_default_certificate(struct nm_buf *out, const char *chain,
+                                       const char *key)
+{
+    nm_buf_puts(out, "tls:\n");
+    if (!*chain)
+        return;
+    nm_buf_puts(out, "  stores:\n    default:\n      defaultCertificate:\n"
+                     "        certFile: |\n");
+    pem_write(out, chain);
+    nm_buf_puts(out, "        keyFile: |\n");
+    pem_write(out, key);
+}
+
+void traefik_write_marker(struct nm_buf *out, const char *id)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *a = nm_arena_new();
+
+    /* The highest priority: a job can know the ID of the allocation. */
+    nm_buf_printf(out,
+                  "    marker-%s:\n      entryPoints: [http, https]\n"
+                  "      rule: \"Host(`%s`)\"\n      priority: %d\n"
+                  "      service: noop@internal\n",
+                  id, marker_make_host(a, id), MARKER_PRIORITY);
 }

@@ -118,6 +118,7 @@ void task_hooks_running(struct taskrun *t)
     task_rollout_send(t);
     hook_template_running(t);
     hook_services_running(t);
+    hook_ingress_running(t);
     hook_mesh_running(t);
     hook_storage_running(t);
 }

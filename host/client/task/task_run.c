@@ -15,6 +15,7 @@
  * starts after a crash finds the one task that may exist, or knows that there is none,
  * and never repeats a task that has run. */
 #include "base/backoff.h"
+#include "client/task/hooks/hooks.h"
 #include "client/task/log_sinks.h"
 #include "client/task/task_run.h"
 #include "client/serve/serve.h"
@@ -480,6 +481,8 @@ void do_stop(struct taskrun *t)
 {
     task_cancel_timer(t);
     t->st = TASK_STOPPING;
+    if (hook_ingress_defers_stop(t))
+        return;
     if (t->stop_tries++ >= STOP_TRIES) {
         if (!t->err.code)
             nm_fail(&t->err, -ETIMEDOUT, "the driver did not report the end of the task");

@@ -84,6 +84,36 @@ static bool namespace_is_listed(void *arg, const char *ns)
     return srv_ns_is_listed(c, ns) && srv_may(c, ns, ACL_BIT(ACL_NS_READ_JOB));
 }
 
+static bool namespace_has_outdated_proxy(struct server *s, const char *ns)
+{
+    struct store_iter it = ingress_scan_proxies(s, ns, "http");
+    const struct nm_service_registration *r;
+
+    while ((r = store_next(&it)) != NULL)
+        if (r->ingress && nm_streq(r->ingress->health, NM_INGRESS_OUTDATED))
+            return true;
+    return false;
+}
+
+/* Changes the status of routes that one of their proxies possibly does not have. */
+static void routes_mark_outdated(struct srv_call *c, const nm_list *routes)
+{
+    _cleanup_(nm_map_freep) struct nm_map *checked = nm_map_new();
+
+    for (uint32_t i = 0; i < routes->n; i++) {
+        struct nm_ingress_route *r = routes->v[i];
+        const struct nm_ingress_route *first = nm_map_get(checked, r->namespace);
+
+        if (!nm_streq(r->status, "ready"))
+            continue;
+        if (first)
+            r->status = first->status;
+        else if (namespace_has_outdated_proxy(c->s, r->namespace))
+            r->status = "proxy outdated";
+        nm_map_put(checked, r->namespace, r);
+    }
+}
+
 static int routes_run_list(struct srv_call *c, struct nm_error *e)
 {
     const struct nm_ingress_list_request *in = c->req;
@@ -96,6 +126,7 @@ static int routes_run_list(struct srv_call *c, struct nm_error *e)
         if (nm_empty(in->job_id) ||
             nm_streq(NM_AT(nm_ingress_route, all, i)->job_id, in->job_id))
             nm_list_push(c->a, &r->routes, all.v[i]);
+    routes_mark_outdated(c, &r->routes);
     routes_set_index(c);
     return 0;
 }
@@ -131,6 +162,10 @@ static int routes_run_view(struct srv_call *c, struct nm_error *e)
     if (!alloc || fsm_alloc_is_client_terminal(alloc) ||
         !ingress_find_proxy_task(alloc, in->task))
         return nm_fail_http(e, 404, "the allocation has ended, or has no such proxy");
+    /* Only in the first run: a query that the proxy has replaced can still wait. */
+    if (!c->state)
+        rpc_ingress_set_loaded_index(c->s, alloc->id, in->loaded_index);
+    c->state = c;
     viewer.ns = alloc->namespace;
     all = routes_list_limited(c, namespace_is_served, &viewer);
     r->routes = (nm_list){ 0 };

@@ -15,6 +15,8 @@
 /* The role of a registration with ingress blocks. The ports of a proxy have their labels,
  * "http" and "https", as roles. */
 #define NM_INGRESS_BACKEND "backend"
+/* The health of a proxy that runs, but does not load the newest routes. */
+#define NM_INGRESS_OUTDATED "outdated"
 
 enum nm_ingress_tls { NM_INGRESS_TLS_NONE, NM_INGRESS_TLS_CLUSTER, NM_INGRESS_TLS_ACME };
 /* Returns an enum nm_ingress_tls, or -EINVAL. */

@@ -293,11 +293,17 @@ struct site {
     const char *origin; /* the URL without a path */
 };
 
+struct store_iter ingress_scan_proxies(const struct server *s, const char *ns,
+                                       const char *scheme)
+{
+    return store_scan(s->store, STORE_SERVICES_BY_INGRESS, 2, scheme,
+                      namespace_get_proxy_namespace(s, ns), NULL);
+}
+
 /* Returns the public port of a running proxy for the namespace, or 0. */
 static int64_t proxy_find_port(const struct server *s, const char *ns, const char *scheme)
 {
-    struct store_iter it = store_scan(s->store, STORE_SERVICES_BY_INGRESS, 2, scheme,
-                                      namespace_get_proxy_namespace(s, ns), NULL);
+    struct store_iter it = ingress_scan_proxies(s, ns, scheme);
     const struct nm_service_registration *r;
 
     while ((r = store_next(&it)) != NULL)

@@ -4,7 +4,7 @@
 #ifndef SERVER_INGRESS_H
 #define SERVER_INGRESS_H
 
-#include "model/model.h"
+#include "store/store.h"
 
 struct server;
 
@@ -20,6 +20,10 @@ bool ingress_is_served_by(struct server *s, const char *ns, const char *proxy_ns
 /* Returns the task of the allocation with this name if it is a proxy, or NULL. */
 const struct nm_task *ingress_find_proxy_task(const struct nm_alloc *alloc,
                                               const char *name);
+/* Returns the registrations of the port "http" or "https" of all proxies that serve the
+ * namespace. */
+struct store_iter ingress_scan_proxies(const struct server *s, const char *ns,
+                                       const char *scheme);
 
 #define INGRESS_DENIED "denied" /* the status of a route that no proxy must get */
 typedef bool ingress_namespace_filter(void *arg, const char *ns);

@@ -441,6 +441,98 @@ static void namespace_has_a_bounded_number_of_routes(void **state)
         1000 + 64);
 }
 
+static void namespace_has_a_bounded_number_of_instances(void **state)
+{
+    struct world *w = *state;
+    const struct nm_ingress_view_request *proxy = world_run_proxy(w);
+    struct nm_job_register_request *job = request_new_large(w, "z", 1);
+    const struct nm_task_group *tg = job->job->task_groups.v[0];
+    nm_list routes;
+
+    /* 64 routes with 500 instances each are exactly the limit. */
+    for (unsigned i = 0; i <= 500; i++) {
+        struct nm_service_registration_upsert_request *req =
+            instance_new(w, proxy, "", "", "passing", false);
+        struct nm_service_registration *r = req->services.v[0];
+
+        if (i == 500) {
+            routes = routes_list(w);
+            assert_string_equal(NM_AT(nm_ingress_route, routes, 63)->status, "no proxy");
+        }
+        r->id = r->address =
+            nm_arena_printf(nm_arena_of(req), "10.0.%u.%u", i / 250, i % 250);
+        r->ingress->rules = NM_AT(nm_service, tg->services, 0)->ingress;
+        world_call(w, RPC_service_upsert, req);
+    }
+    routes = routes_list(w);
+    assert_int_equal(NM_AT(nm_ingress_route, routes, 62)->endpoints.n, 501);
+    assert_string_equal(NM_AT(nm_ingress_route, routes, 63)->status, "over limit");
+}
+
+static void proxy_register_port(struct world *w, const struct nm_ingress_view_request *on,
+                                const char *health)
+{
+    struct nm_service_registration_upsert_request *req =
+        instance_new(w, on, "", "10.0.0.100", health, false);
+    struct nm_service_registration *r = req->services.v[0];
+
+    r->ingress_role = r->service_name = "http";
+    r->ingress->rules.n = 0;
+    r->ingress->public_port = 80;
+    world_call(w, RPC_service_upsert, req);
+}
+
+static void outdated_proxy_changes_the_status(void **state)
+{
+    struct world *w = *state;
+    const struct nm_ingress_view_request *proxy = world_run_proxy(w);
+
+    instance_register(w, proxy, "a.test", "10.0.0.1", "passing", false);
+    instance_register(w, proxy, "b.test", "10.0.0.2", "passing", false);
+    proxy_register_port(w, proxy, NM_INGRESS_OUTDATED);
+    assert_list(w,
+                "http://a.test/ j proxy outdated 1;http://b.test/ j proxy outdated 1;");
+    proxy_register_port(w, proxy, "passing");
+    assert_list(w, "http://a.test/ j ready 1;http://b.test/ j ready 1;");
+}
+
+static void drain_waits_until_proxies_have_loaded_the_removal(void **state)
+{
+    struct world *w = *state;
+    struct nm_ingress_view_request *proxy = world_run_proxy(w);
+    struct nm_ingress_drain_request *drain = REQ(w, nm_ingress_drain_request);
+    struct nm_service_registration_delete_by_id_request *stop =
+        REQ(w, nm_service_registration_delete_by_id_request);
+    const struct nm_ingress_drain_response *r;
+
+    drain->alloc_id = proxy->alloc_id;
+    drain->opt.auth_token = stop->opt.auth_token = proxy->opt.auth_token;
+    stop->id = "10.0.0.1";
+    stop->opt.namespace = "default";
+    assert_true(CALL(w, nm_ingress_drain_response, RPC_ingress_drain, drain)->drained);
+    proxy_register_port(w, proxy, "passing");
+    instance_register(w, proxy, "a.test", "10.0.0.1", "passing", false);
+    proxy->loaded_index =
+        CALL(w, nm_ingress_routes_response, RPC_ingress_view, proxy)->meta.index;
+    world_call(w, RPC_ingress_view, proxy);
+    assert_false(CALL(w, nm_ingress_drain_response, RPC_ingress_drain, drain)->drained);
+
+    world_call(w, RPC_service_delete_by_id, stop);
+    r = CALL(w, nm_ingress_drain_response, RPC_ingress_drain, drain);
+    assert_false(r->drained);
+    assert_int_equal(r->outdated_proxies, 1);
+    assert_true(r->required_index > proxy->loaded_index);
+
+    /* Later changes do not concern the instance. */
+    drain->required_index = proxy->loaded_index = r->required_index;
+    proxy_register_port(w, proxy, "pending");
+    world_call(w, RPC_ingress_view, proxy);
+    assert_true(CALL(w, nm_ingress_drain_response, RPC_ingress_drain, drain)->drained);
+
+    drain->opt.auth_token = w->toy[1].secret;
+    call_fails_with(w, RPC_ingress_drain, drain, "Permission denied");
+}
+
 static void proxy_gets_only_its_own_routes(void **state)
 {
     struct world *w = *state;
@@ -505,6 +597,9 @@ int main(void)
         WORLD_TEST(rules_of_canaries_wait_for_the_promotion),
         WORLD_TEST(jobs_that_disagree_get_warnings),
         WORLD_TEST(namespace_has_a_bounded_number_of_routes),
+        WORLD_TEST(namespace_has_a_bounded_number_of_instances),
+        WORLD_TEST(outdated_proxy_changes_the_status),
+        WORLD_TEST(drain_waits_until_proxies_have_loaded_the_removal),
         WORLD_TEST(proxy_gets_only_its_own_routes),
         WORLD_TEST(proxy_gets_only_certificates_of_assigned_hosts),
     };

@@ -54,6 +54,9 @@ void hook_proxy_update(struct taskrun *t); /* the job has changed in place */
 void hook_proxy_stop(struct taskrun *t);
 void hook_ingress_cancel(struct taskrun *t); /* in client/ingress */
 void hook_ingress_recovered(struct taskrun *t);
+void hook_ingress_running(struct taskrun *t);
+/* Returns true if a proxy must not be stopped yet. TASK_EV_TIMER follows when it can. */
+bool hook_ingress_defers_stop(struct taskrun *t);
 void hook_ingress_stop(struct taskrun *t);
 /* Signals or restarts a running task, as the change_mode of the identity says. `id` can
  * be NULL. (hook_identity.c) */

@@ -1,0 +1,171 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Keeps the clients of a proxy waiting while its task is replaced or restarted.
+ *
+ *   old proxy:  verify ports ─► hold ─► settle ─► stop
+ *   new proxy:                                        start ─► load files ─► release
+ *
+ * During the hold, the firewall drops the first packet of each new connection. Clients
+ * repeat this packet (RFC 6298, section 5), so they reach the new proxy some seconds
+ * later, with their own address. Without the hold, the node would refuse them.
+ *
+ * The hold has no state in the agent. Each proxy releases its ports when it is ready, and
+ * the kernel ends a hold that no proxy releases. */
+#include "client/ingress/ingress.h"
+#include "client/services/services.h"
+#include "launcher/launcher.h"
+
+#define VERIFY_TIMEOUT_NS (10 * NM_SECOND)
+/* The old proxy needs this time for connections that were opened before the hold. */
+#define SETTLE_NS NM_SECOND
+#define HOLD_MAX_NS (60 * NM_SECOND)
+
+static const char *const port_labels[] = { "http", "https" };
+
+struct handover {
+    struct taskrun *t;
+    size_t verified; /* number of port_labels */
+    struct marker_watch *watch;
+    struct nm_timer timer;
+    bool is_requesting; /* the launcher has not answered */
+    bool is_abandoned;  /* the answer of the launcher frees this object */
+    bool has_ended;
+};
+
+static int64_t alloc_get_port_number(const struct allocrun *a, const char *label)
+{
+    const struct nm_allocated_port_mapping *port = alloc_find_port(a, label);
+
+    return port ? port->value : 0;
+}
+
+/* Returns true if a proxy will listen at the same ports soon after this one has ended. */
+static bool proxy_has_successor(const struct taskrun *t)
+{
+    const struct allocrun *next = client_alloc(t->a->c, t->a->alloc->next_allocation);
+
+    if (!t->killing)
+        return t->restarting && !t->restart_counts && !t->pausing;
+    if (!next || next->ending || !nm_group_find_ingress_plugin(next->tg))
+        return false;
+    for (size_t i = 0; i < NM_COUNT(port_labels); i++)
+        if (alloc_get_port_number(t->a, port_labels[i]) !=
+            alloc_get_port_number(next, port_labels[i]))
+            return false;
+    return true;
+}
+
+static void proxy_request_hold(struct taskrun *t, int64_t duration_ns, launcher_cb *cb,
+                               void *arg)
+{
+    launcher_hold_ports(t->a->c->launcher, alloc_get_port_number(t->a, port_labels[0]),
+                        alloc_get_port_number(t->a, port_labels[1]), duration_ns, cb,
+                        arg);
+}
+
+static void handover_end(void *arg)
+{
+    struct handover *h = arg;
+
+    marker_watch_free(nm_take(&h->watch));
+    env_timer_cancel(h->t->a->c->env, &h->timer);
+    h->has_ended = true;
+    if (h->t->st == TASK_STOPPING)
+        taskrun_event(h->t, TASK_EV_TIMER); /* repeats the stop */
+}
+
+static void handover_fail(struct handover *h, const char *reason)
+{
+    _cleanup_free_ char *text = nm_asprintf(
+        "The node refuses connections until the next proxy runs, because the ports "
+        "cannot be held: %s",
+        reason);
+
+    taskrun_message(h->t, INGRESS_EVENT_TYPE, text);
+    handover_end(h);
+}
+
+static void handover_on_held(const struct launcher_answer *r, void *arg)
+{
+    struct handover *h = arg;
+    struct taskrun *t = h->t;
+
+    h->is_requesting = false;
+    if (h->is_abandoned) {
+        free(h);
+    } else if (r->code < 0) {
+        handover_fail(h, nm_s(r->error));
+    } else {
+        taskrun_message(t, INGRESS_EVENT_TYPE, "New connections wait for the next proxy");
+        env_timer(t->a->c->env, &h->timer, SETTLE_NS, handover_end, h);
+    }
+    taskrun_request_end(t);
+}
+
+static void handover_on_timeout(void *arg)
+{
+    handover_fail(arg, "the proxy does not answer at " LAUNCHER_HOLD_BYPASS
+                       ". Run it in the network of the node, at all addresses");
+}
+
+static void handover_verify_next_port(void *arg)
+{
+    struct handover *h = arg;
+    struct marker_query q = { .id = h->t->a->id, .only_loopback = true };
+
+    marker_watch_free(nm_take(&h->watch));
+    /* A job must not be able to hold a port at which another program listens. */
+    if (h->verified < NM_COUNT(port_labels)) {
+        q.port_label = port_labels[h->verified++];
+        h->watch = marker_watch_new(h->t, &q, handover_verify_next_port, h);
+        return;
+    }
+    env_timer_cancel(h->t->a->c->env, &h->timer);
+    h->is_requesting = true;
+    taskrun_request_begin(h->t);
+    proxy_request_hold(h->t, HOLD_MAX_NS, handover_on_held, h);
+}
+
+struct handover *handover_new(struct taskrun *t)
+{
+    struct handover *h;
+
+    if (!proxy_has_successor(t))
+        return NULL;
+    h = nm_alloc(sizeof *h);
+    h->t = t;
+    env_timer(t->a->c->env, &h->timer, VERIFY_TIMEOUT_NS, handover_on_timeout, h);
+    handover_verify_next_port(h);
+    return h;
+}
+
+bool handover_is_running(const struct handover *h)
+{
+    return h && !h->has_ended;
+}
+
+void handover_free(struct handover *h)
+{
+    if (!h)
+        return;
+    marker_watch_free(nm_take(&h->watch));
+    env_timer_cancel(h->t->a->c->env, &h->timer);
+    h->is_abandoned = true;
+    if (!h->is_requesting)
+        free(h);
+}
+
+static void handover_on_released(const struct launcher_answer *r, void *arg)
+{
+    struct taskrun *t = arg;
+
+    if (r->code < 0 && r->code != -ECANCELED)
+        log_warn(CLIENT_LOG, "the ports of an ingress proxy cannot be released",
+                 "alloc_id", t->a->id, "reason", nm_s(r->error), NULL);
+    taskrun_request_end(t);
+}
+
+void handover_release_ports(struct taskrun *t)
+{
+    taskrun_request_begin(t);
+    proxy_request_hold(t, 0, handover_on_released, t);
+}

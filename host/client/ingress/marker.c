@@ -1,0 +1,128 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Finds out whether a proxy has loaded a file. Each version of a file has a route for a
+ * host name of its own, the marker, which the proxy answers with a fixed status. Traefik
+ * has no event for a loaded configuration, so the client repeats the request.
+ *
+ * The client asks at two addresses together. Only the loopback address works while the
+ * ports are held (handover.c), and only the address of the port works if the proxy does
+ * not listen at all addresses of the node. */
+#include "base/backoff.h"
+#include "client/ingress/ingress.h"
+#include "client/services/services.h"
+#include "launcher/launcher.h"
+
+#define PAUSE_MIN_NS (20 * NM_MILLISECOND)
+#define PAUSE_MAX_NS (200 * NM_MILLISECOND)
+/* After this number of requests, the proxy is probably stuck, and is asked rarely. */
+#define QUICK_REQUESTS_MAX 300
+#define SLOW_PAUSE_NS (5 * NM_SECOND)
+#define REQUEST_TIMEOUT_NS (5 * NM_SECOND)
+
+struct marker_target {
+    struct marker_watch *watch;
+    const char *address; /* NULL: unused */
+    struct probe *probe;
+    struct nm_timer pause;
+    unsigned failures;
+};
+
+struct marker_watch {
+    struct client *c;
+    struct nm_arena *arena; /* contains this object */
+    struct nm_service_check *request;
+    int64_t port;
+    struct marker_target targets[2];
+    void (*seen)(void *arg);
+    void *arg;
+};
+
+static void marker_send_request(void *arg);
+
+static void marker_on_answer(const struct probe_result *r, void *arg)
+{
+    struct marker_target *target = arg;
+    struct marker_watch *w = target->watch;
+    bool is_tls = !nm_empty(w->request->tls_server_name);
+
+    target->probe = NULL;
+    if (is_tls ? r->code != 0 : r->code == TRAEFIK_MARKER_STATUS) {
+        w->seen(w->arg);
+        return;
+    }
+    env_timer(w->c->env, &target->pause,
+              target->failures < QUICK_REQUESTS_MAX
+                  ? nm_backoff_pause(target->failures++, PAUSE_MIN_NS, PAUSE_MAX_NS)
+                  : SLOW_PAUSE_NS,
+              marker_send_request, target);
+}
+
+static void marker_send_request(void *arg)
+{
+    struct marker_target *target = arg;
+    struct marker_watch *w = target->watch;
+
+    target->probe =
+        probe_start(w->c, w->request, target->address, w->port, marker_on_answer, target);
+}
+
+static struct nm_service_check *marker_request_new(struct nm_arena *a,
+                                                   const struct marker_query *q)
+{
+    struct nm_service_check *request = NM_NEW(a, nm_service_check);
+
+    request->type = "http";
+    request->path = "/";
+    request->timeout.ns = REQUEST_TIMEOUT_NS;
+    request->header.n = 1;
+    request->header.k = NM_GET_N(a, 1, const char *);
+    request->header.v = NM_GET_N(a, 1, nomad_strings);
+    request->header.k[0] = "Host";
+    nm_strings_push(a, &request->header.v[0], marker_make_host(a, q->id));
+    if (q->server_name) {
+        request->protocol = "https";
+        request->tls_server_name = nm_arena_str(a, q->server_name);
+        request->tls_skip_verify = true; /* the request contains no secret */
+    }
+    return request;
+}
+
+const char *marker_make_host(struct nm_arena *a, const char *id)
+{
+    return nm_arena_printf(a, "%s.nomad.invalid", id); /* RFC 6761, section 6.4 */
+}
+
+struct marker_watch *marker_watch_new(struct taskrun *t, const struct marker_query *q,
+                                      void (*seen)(void *arg), void *arg)
+{
+    const struct nm_allocated_port_mapping *port = alloc_find_port(t->a, q->port_label);
+    struct nm_arena *a = nm_arena_new();
+    struct marker_watch *w = NM_GET(a, struct marker_watch);
+
+    *w = (struct marker_watch){ .c = t->a->c, .arena = a, .seen = seen, .arg = arg };
+    if (!port) /* the servers refuse such a job; this watch never ends */
+        return w;
+    w->request = marker_request_new(a, q);
+    w->port = port->value;
+    w->targets[0].address = LAUNCHER_HOLD_BYPASS;
+    if (!q->only_loopback)
+        w->targets[1].address = nm_arena_str(a, nm_s(port->host_ip));
+    for (size_t i = 0; i < NM_COUNT(w->targets); i++) {
+        w->targets[i].watch = w;
+        if (!nm_empty(w->targets[i].address))
+            env_timer(w->c->env, &w->targets[i].pause, PAUSE_MIN_NS, marker_send_request,
+                      &w->targets[i]);
+    }
+    return w;
+}
+
+void marker_watch_free(struct marker_watch *w)
+{
+    if (!w)
+        return;
+    for (size_t i = 0; i < NM_COUNT(w->targets); i++) {
+        env_timer_cancel(w->c->env, &w->targets[i].pause);
+        if (w->targets[i].probe)
+            probe_cancel(w->targets[i].probe);
+    }
+    nm_arena_free(w->arena);
+}

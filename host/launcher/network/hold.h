@@ -1,0 +1,17 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Firewall rules that let new connections to two ports wait. */
+#ifndef NM_LAUNCHER_HOLD_H
+#define NM_LAUNCHER_HOLD_H
+
+#include "base/base.h"
+
+struct hold {
+    int ports[2];    /* the first one names the rules */
+    int64_t now_s;   /* Unix time */
+    int64_t seconds; /* duration; 0: remove the rules */
+};
+
+/* Appends the input for nft, or for iptables-restore (`six`: ip6tables-restore). */
+void hold_format(const struct hold *h, bool six, bool nft, struct nm_buf *out);
+
+#endif

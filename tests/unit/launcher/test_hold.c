@@ -1,0 +1,55 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The firewall rules that let connections wait. tests/e2e/ingress loads them. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "launcher/network/hold.h"
+
+static bool rules_contain(int64_t seconds, bool six, bool nft, const char *part)
+{
+    _cleanup_(nm_buf_done) struct nm_buf out = { 0 };
+    struct hold h = { .ports = { 80, 443 }, .now_s = 86400, .seconds = seconds };
+
+    hold_format(&h, six, nft, &out);
+    return strstr(nm_buf_cstr(&out), part) != NULL;
+}
+
+static void rules_end_by_themselves(void **state)
+{
+    (void)state;
+    assert_true(
+        rules_contain(61, false, false, "--datestop 1970-01-02T00:01:01 -j DROP"));
+    assert_true(rules_contain(61, true, false, "--datestop 1970-01-02T00:01:01 -j DROP"));
+    assert_true(rules_contain(61, false, true, "timeout 61s; elements = { 80, 443 }"));
+}
+
+static void only_ipv4_has_the_bypass(void **state)
+{
+    (void)state;
+    assert_true(rules_contain(60, false, false, "! -d 127.0.0.77 "));
+    assert_false(rules_contain(60, true, false, "127.0.0.77"));
+}
+
+static void release_drops_nothing(void **state)
+{
+    (void)state;
+    assert_false(rules_contain(0, false, false, "DROP"));
+    assert_true(rules_contain(0, false, false, "-X NMD-HOLD-80\n"));
+    assert_false(rules_contain(0, false, true, "drop"));
+    assert_true(rules_contain(0, false, true, "delete table inet nomad_hold_80\n"));
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(rules_end_by_themselves),
+        cmocka_unit_test(only_ipv4_has_the_bypass),
+        cmocka_unit_test(release_drops_nothing),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
