@@ -255,6 +255,17 @@ static int call_check_region(const struct srv_call *c, struct nm_error *e)
                                     : nm_code_text(NM_ENOREGION));
 }
 
+/* Lets the leader answer a task's read of a variable if this server does not know the
+ * allocation yet. Otherwise the task could start with a value that was replaced, or whose
+ * rollout was reverted, before the allocation was placed. */
+static void call_limit_staleness(struct srv_call *c)
+{
+    if (c->rpc->method->id == RPC_variables_read && c->q->allow_stale &&
+        !server_is_ready(c->s) && strchr(nm_s(c->q->auth_token), '.') /* a JWT */ &&
+        !srv_alloc_by_token(c->s, c->q->auth_token, c->a))
+        ((struct nm_query_options *)(uintptr_t)c->q)->allow_stale = false;
+}
+
 static void call_begin(void *arg)
 {
     struct srv_call *c = arg;
@@ -345,6 +356,7 @@ static void call_on_request(struct rpc_call *rpc, void *arg)
     c->deadline = c->arrived_ns + LEADER_WAIT;
     nm_list_add(&srv_methods(c->s)->calls, &c->node);
     rpc_on_cancel(rpc, call_on_cancel, c);
+    call_limit_staleness(c);
     call_begin(c);
 }
 

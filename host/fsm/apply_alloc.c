@@ -133,6 +133,17 @@ static bool report_is_outdated(const struct nm_alloc *old, const struct nm_alloc
            !client_status_is_terminal(rep->client_status);
 }
 
+/* Deletes the registrations that the client could not remove, for example because its
+ * agent was killed. */
+static void alloc_delete_services(struct fsm_tx *tx, const struct nm_alloc *a)
+{
+    struct store_iter it = store_services_by_alloc(tx->s, a->id);
+    const struct nm_service_registration *s;
+
+    while ((s = store_next(&it)) != NULL)
+        tx_delete(tx, STORE_SERVICES, s, FACT_SERVICE_DELETED);
+}
+
 static void alloc_update_from_client(struct fsm_tx *tx, const struct nm_alloc *rep,
                                      struct touched_jobs *jobs)
 {
@@ -161,6 +172,8 @@ static void alloc_update_from_client(struct fsm_tx *tx, const struct nm_alloc *r
     summary_update_for_alloc(tx, a, old);
     touched_jobs_add(jobs, a->namespace, a->job_id,
                      fsm_alloc_is_terminal(a) ? NULL : "running");
+    if (fsm_alloc_is_client_terminal(a))
+        alloc_delete_services(tx, a);
     tx_put_owned(tx, STORE_ALLOCS, a, FACT_ALLOC_CLIENT, old);
 }
 

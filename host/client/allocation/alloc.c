@@ -13,6 +13,8 @@
  * once per loop iteration. That function updates status, order of tasks, health and
  * phase. */
 #include "client/ingress/ingress.h"
+#include "client/client_internal.h"
+#include "client/services/services.h"
 #include "client/task/log_sinks.h"
 
 static void alloc_enter_running(struct allocrun *a);
@@ -671,6 +673,8 @@ void allocrun_restore(struct allocrun *a)
         alloc_volumes_release(a);
     } else {
         alloc_network_restore(a);
+        if (a->ending)
+            alloc_services_repeat_removal(a);
         alloc_enter_running(a);
         alloc_identity_resume(a);
     }

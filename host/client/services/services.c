@@ -569,6 +569,11 @@ void alloc_services_stop(struct allocrun *a)
     service_moves_finish(a);
 }
 
+void alloc_services_repeat_removal(struct allocrun *a)
+{
+    services_end(services_new(a, NULL, &a->tg->services), false);
+}
+
 void alloc_services_detach(struct allocrun *a)
 {
     services_end(nm_take(&a->services), true);

@@ -119,6 +119,8 @@ void registration_encode_ingress(struct nm_service_registration *to, struct nm_a
 void alloc_services_update_proxies(struct allocrun *a);
 /* Removes the service from the servers or its catalog. (services.c) */
 void service_remove(struct registration *r);
+/* Removes the registrations of a group that an earlier run of the agent may have left. */
+void alloc_services_repeat_removal(struct allocrun *a);
 /* Adds an event to the service's tasks: the catalog refuses the service. */
 void service_refused(struct registration *r, const char *reason);
 /* Requests identities that a newer version of the job has added. (alloc_identity.c) */

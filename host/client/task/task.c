@@ -184,6 +184,7 @@ static const struct {
     F("RestartCounts", restart_counts),
     F("Pausing", pausing),
     F("WantsRollout", changes.wants_rollout),
+    F("DataRestored", changes.is_restored),
 #undef F
 };
 
@@ -248,6 +249,8 @@ void taskrun_save(struct taskrun *t)
     nm_value_put(a, m, "Told", nm_value_str(a, nm_s(t->templates_known)));
     if (!nm_empty(t->changes.digests))
         nm_value_put(a, m, "Digests", nm_value_str(a, t->changes.digests));
+    if (t->changes.wants_rollout)
+        task_save_int(a, m, "DataIndex", (int64_t)t->changes.index);
     if (t->certificates)
         nm_value_put(a, m, "Certificates", t->certificates);
     task_save_end(t, a, m);
@@ -347,6 +350,7 @@ void taskrun_restore(struct taskrun *t)
     t->wait_until_ns = nm_value_get_int(m, "WaitUntil", 0);
     t->templates_known = nm_strdup(nm_value_get_str(m, "Told", ""));
     t->changes.digests = nm_strdup(nm_value_get_str(m, "Digests", ""));
+    t->changes.index = (uint64_t)nm_value_get_int(m, "DataIndex", CHANGE_INDEX_UNKNOWN);
     if (nm_value_get(m, "Certificates")) {
         t->certificates_arena = nm_arena_new();
         t->certificates =

@@ -46,6 +46,7 @@ void task_rollout_send(struct taskrun *t)
     rq->alloc_id = nm_arena_str(arena, a->id);
     rq->job_id = nm_arena_str(arena, a->alloc->job_id);
     rq->restored = t->changes.is_restored;
+    rq->data_index = t->changes.index == CHANGE_INDEX_UNKNOWN ? 0 : t->changes.index;
     node_write(a->c, &rq->opt);
     rq->opt.auth_token = nm_arena_str(arena, rq->opt.auth_token);
     rq->opt.namespace = nm_arena_str(arena, a->alloc->namespace);
@@ -54,12 +55,15 @@ void task_rollout_send(struct taskrun *t)
     nm_unref(rq);
 }
 
-void task_rollout_request(struct taskrun *t, const char *kind, bool is_restored)
+void task_rollout_request(struct taskrun *t, const char *kind, bool is_restored,
+                          uint64_t index)
 {
     _cleanup_free_ char *type = nm_asprintf("%s Changed", kind);
 
     t->changes.is_restored =
         is_restored && (t->changes.is_restored || !t->changes.wants_rollout);
+    t->changes.index = NM_MAX(t->changes.wants_rollout ? t->changes.index : 0,
+                              index ? index : CHANGE_INDEX_UNKNOWN);
     t->changes.wants_rollout = true;
     taskrun_save(t);
     taskrun_message(t, type,

@@ -62,9 +62,10 @@ void task_hooks_running(struct taskrun *t);
 void task_hooks_prekill(struct taskrun *t);
 void task_hooks_stop(struct taskrun *t);
 /* Requests a rollout. `kind` names the block in the task event, such as "Secret".
- * is_restored: the data is again that with which the task has started. (task_rollout.c)
- */
-void task_rollout_request(struct taskrun *t, const char *kind, bool is_restored);
+ * is_restored: the data is again that with which the task has started. index: the entry
+ * of the servers' log that has changed the data, or 0. (task_rollout.c) */
+void task_rollout_request(struct taskrun *t, const char *kind, bool is_restored,
+                          uint64_t index);
 /* Sends the request if the task needs one, also for an earlier run of the agent. */
 void task_rollout_send(struct taskrun *t);
 void task_rollout_stop(struct taskrun *t);

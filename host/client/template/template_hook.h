@@ -40,6 +40,8 @@ struct templates {
     struct nm_timer quiet; /* expires when nothing has changed for a while */
     /* monotonic time of the first change that was not rendered; 0: none */
     int64_t since_ns;
+    /* index of the newest change that was not rendered, as in task_changes; 0: none */
+    uint64_t change_index;
     struct nm_timer missing_event; /* delays the event about missing data */
     /* digest of the data that the current rendering has read */
     struct nm_digest_ctx *inputs;

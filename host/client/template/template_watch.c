@@ -236,6 +236,9 @@ static void dep_set_value(struct template_dep *d, struct nm_arena *a, struct nm_
     d->value = v;
     dep_set_error(d, NULL);
     if (changed || !d->known) {
+        d->s->change_index =
+            NM_MAX(d->s->change_index,
+                   d->known && d->kind == TMPL_VAR ? d->index : CHANGE_INDEX_UNKNOWN);
         d->known = true;
         template_changed(d->s);
     }

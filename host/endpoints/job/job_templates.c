@@ -29,6 +29,33 @@ void job_keep_template_versions(struct nm_job *j, const struct nm_job *old)
     nm_places_done(&rolled_out);
 }
 
+static uint64_t job_template_version(const struct nm_job *j, const char *group)
+{
+    const struct nm_task_group *g = sched_group(j, group);
+
+    return g ? g->template_version : 0;
+}
+
+/* Returns true if a rollout of the group has begun or was reverted since the reported
+ * change. The report of a slow or restarted node must not repeat that rollout. */
+static bool report_is_late(struct srv_call *c, const struct nm_alloc *a)
+{
+    const struct nm_template_rollout_request *in = c->req;
+    struct store_iter it = store_job_versions(srv_store(c), a->namespace, a->job_id);
+    uint64_t since = NM_MAX(in->data_index, a->create_index);
+    const struct nm_job *newer = store_next(&it), *older;
+
+    while (in->data_index && newer && newer->job_modify_index >= since) {
+        older = store_next(&it);
+        if (older && older->version + 1 == newer->version &&
+            job_template_version(older, a->task_group) !=
+                job_template_version(newer, a->task_group))
+            return true;
+        newer = older;
+    }
+    return false;
+}
+
 /* Returns false if the allocation has ended, or if a deployment will replace it anyway. A
  * deployment with unhealthy allocations may never get that far. */
 static bool alloc_needs_rollout(struct srv_call *c, const struct nm_alloc *a,
@@ -97,7 +124,7 @@ void job_roll_out_templates(struct srv_call *c)
         return;
     }
     j = store_job(srv_store(c), a->namespace, a->job_id);
-    if (j && alloc_needs_rollout(c, a, j))
+    if (j && alloc_needs_rollout(c, a, j) && !report_is_late(c, a))
         templates_register_version(c, j, a->task_group);
     else
         srv_reply(c);

@@ -291,6 +291,7 @@ F(nm_template_rollout_request, STRING, alloc_id, "AllocID", NULL, 0, "")
 F(nm_template_rollout_request, STRING, job_id, "JobID", NULL, 0, "")
 E(nm_template_rollout_request, opt, nm_write_options)
 F(nm_template_rollout_request, BOOL, restored, "Restored", NULL, ADDED, "the data is again that with which the task has started")
+F(nm_template_rollout_request, UINT, data_index, "DataIndex", NULL, ADDED, "no reported change is newer than this entry of the log; 0: unknown")
 END(nm_template_rollout_request)
 
 OBJECT(nm_deployment_list_response, "DeploymentListResponse", 0)

@@ -61,6 +61,28 @@ static void service_is_registered_while_its_task_runs(void **state)
     UNTIL(w, !nm_map_get(w->services, id) && alloc_has_status(w, ALLOC_1, "complete"));
 }
 
+/* The agent ends after it has saved the stop, and before the servers get the removal. */
+static void removal_is_repeated_after_a_restart(void **state)
+{
+    struct world *w = *state;
+    const char *id = "_nomad-task-" ALLOC_1 "-group-g-web-http";
+    void *registration;
+
+    world_start_client(w);
+    world_put_alloc(
+        w, alloc_new_with_service("", ",\"ShutdownDelay\":3600000000000", 24110));
+    UNTIL(w, alloc_has_status(w, ALLOC_1, "running") && nm_map_get(w->services, id));
+    registration = nm_map_get(w->services, id);
+    nm_ref_(registration);
+    world_set_desired_status(w, ALLOC_1, "stop");
+    UNTIL(w, !nm_map_get(w->services, id));
+    world_stop_client(w, false);
+    nm_map_put(w->services, id, registration);
+    world_start_client(w);
+    UNTIL(w, !nm_map_get(w->services, id));
+    assert_true(alloc_has_status(w, ALLOC_1, "running"));
+}
+
 /* If a port label does not exist, the task runs, and one of its events names the reason
  * why the service is not registered. */
 static void unknown_port_is_reported_as_event(void **state)
@@ -472,6 +494,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         WORLD_TEST(service_is_registered_while_its_task_runs),
+        WORLD_TEST(removal_is_repeated_after_a_restart),
         WORLD_TEST(check_results_decide_the_health),
         WORLD_TEST(service_uses_the_address_of_a_remote_task),
         WORLD_TEST(new_deployment_checks_the_health_again),

@@ -177,9 +177,9 @@ static void variable_set(struct world *w, const char *path, const char *value)
     variable_apply(w, "set", path, value, 0);
 }
 
-/* Reads a variable as a task of this allocation, or as a user if `name` is NULL. */
-static const struct nm_variable_decrypted *
-variable_read(struct world *w, const char *path, const char *name)
+/* Returns a read by a task of this allocation, or by a user if `name` is NULL. */
+static struct nm_variables_read_request *
+variable_request(struct world *w, const char *path, const char *name)
 {
     struct nm_variables_read_request *req = REQ(w, nm_variables_read_request);
     struct nm_allocs_get_request *get = REQ(w, nm_allocs_get_request);
@@ -193,6 +193,14 @@ variable_read(struct world *w, const char *path, const char *name)
         a = CALL(w, nm_allocs_get_response, RPC_alloc_get_allocs, get)->allocs.v[0];
         req->opt.auth_token = nm_map_value(&a->signed_identities, "t");
     }
+    return req;
+}
+
+static const struct nm_variable_decrypted *
+variable_read(struct world *w, const char *path, const char *name)
+{
+    const void *req = variable_request(w, path, name);
+
     return CALL(w, nm_variables_read_response, RPC_variables_read, req)->data;
 }
 
@@ -264,6 +272,87 @@ static void revert_restores_the_values_for_the_job_only(void **state)
     assert_string_equal(variable_get(w, "j.g[0]"), "bad");
     variable_put(w, "delete", "");
     assert_int_equal(store_count(w->s->store, STORE_KEPT_VARIABLES), 0);
+}
+
+/* The server is set back to the state before the revert, and acts as a follower. */
+static void outdated_server_gives_no_value_to_a_new_task(void **state)
+{
+    struct world *w = *state;
+    struct nm_snapshot_restore_request *restore = REQ(w, nm_snapshot_restore_request);
+    struct nm_variables_read_request *known, *unknown;
+
+    variable_set(w, "a", "good");
+    reverting_job_run(w, TEMPLATES(TEMPLATE("rollout", READS("a"))));
+    variable_set(w, "a", "bad");
+    known = variable_request(w, "a", "j.g[0]");
+    restore->archive = CALL(w, nm_snapshot_save_response, RPC_operator_snapshot_save,
+                            REQ(w, nm_generic_request))
+                           ->archive;
+    rollout_fail(w);
+    unknown = variable_request(w, "a", "j.g[0]");
+    world_call(w, RPC_operator_snapshot_restore, restore);
+    world_advance(w, 5 * NM_SECOND);
+    w->s->ready = false;
+    known->opt.allow_stale = unknown->opt.allow_stale = true;
+    assert_non_null(CALL(w, nm_variables_read_response, RPC_variables_read, known)->data);
+    call_fails(w, RPC_variables_read, unknown, 500, "No cluster leader");
+    w->s->ready = true;
+}
+
+/* Reports the change of variable "a" at `index`, and returns the version of the job. */
+static uint64_t rollout_report_index(struct world *w, uint64_t index)
+{
+    struct nm_template_rollout_request *req = rollout_request(w, "j.g[1]");
+
+    req->data_index = index;
+    CALL(w, nm_generic_response, RPC_alloc_roll_out_templates, req);
+    return store_job(w->s->store, "default", "j")->version;
+}
+
+static void late_report_repeats_no_rollout(void **state)
+{
+    struct world *w = *state;
+    uint64_t index;
+
+    variable_set(w, "a", "good");
+    reverting_job_run(w, TEMPLATES(TEMPLATE("rollout", READS("a"))));
+    variable_set(w, "a", "bad");
+    index = variable_read(w, "a", NULL)->modify_index;
+    rollout_fail(w);
+    assert_int_equal(rollout_report_index(w, index), 2);
+    index = store_kept_variable(w->s->store, "default", "a", "j")->rejected_index;
+    assert_int_equal(rollout_report_index(w, index), 2);
+
+    variable_set(w, "a", "better");
+    index = variable_read(w, "a", NULL)->modify_index;
+    job_submit(w, job_with(w, "service", "\"Count\":3,", /* replaces no allocation */
+                           TEMPLATES(TEMPLATE("rollout", READS("a")))));
+    assert_int_equal(rollout_report_index(w, index), 4);
+}
+
+static void service_is_deleted_when_its_alloc_ends(void **state)
+{
+    struct world *w = *state;
+    struct nm_service_registration_upsert_request *req =
+        REQ(w, nm_service_registration_upsert_request);
+    struct nm_service_registration *s = NM_NEW(nm_arena_of(req), nm_service_registration);
+
+    req->opt.auth_token = toy_new(w)->secret;
+    job_submit(w, job_with(w, "service", "", ""));
+    world_advance(w, 5 * NM_SECOND);
+    s->id = s->service_name = "web";
+    s->namespace = "default";
+    s->datacenter = "dc1";
+    s->job_id = "j";
+    s->node_id = w->toy[0].id;
+    s->alloc_id = alloc_find_running(w, "j.g[0]")->id;
+    nm_list_push(nm_arena_of(req), &req->services, s);
+    world_call(w, RPC_service_upsert, req);
+    job_submit(w, job_with(w, "service", "\"Count\":2,", "")); /* causes another report */
+    world_advance(w, 5 * NM_SECOND);
+    assert_int_equal(store_count(w->s->store, STORE_SERVICES), 1);
+    job_stop(w);
+    assert_int_equal(store_count(w->s->store, STORE_SERVICES), 0);
 }
 
 static void check_and_set_of_a_previous_value_fails(void **state)
@@ -510,6 +599,9 @@ int main(void)
         WORLD_TEST(retained_disk_has_a_successor_until_it_expires),
         WORLD_TEST(reports_of_one_change_create_one_version),
         WORLD_TEST(revert_restores_the_values_for_the_job_only),
+        WORLD_TEST(outdated_server_gives_no_value_to_a_new_task),
+        WORLD_TEST(late_report_repeats_no_rollout),
+        WORLD_TEST(service_is_deleted_when_its_alloc_ends),
         WORLD_TEST(check_and_set_of_a_previous_value_fails),
         WORLD_TEST(revert_spares_the_variables_of_other_blocks),
         WORLD_TEST(revert_spares_changes_that_caused_no_rollout),

@@ -190,7 +190,7 @@ static void slot_on_checked(const struct nm_error *e, void *arg)
     if (nm_streq(mode, "rollout")) {
         task_digest_set(t, DIGEST_ARTIFACT, slot->index, slot->digest);
         slot_discard_staged(slot);
-        task_rollout_request(t, "Artifact", false);
+        task_rollout_request(t, "Artifact", false, 0);
     } else {
         (void)taskrun_restart(t, "Artifact with change_mode restart changed", false,
                               NM_UNREAD);

@@ -443,7 +443,8 @@ static void secret_watch_on_read(struct secrets *s, const char *reason)
         return;
     task_digest_set(t, DIGEST_SECRET_SEEN, w->index, hex);
     task_rollout_request(t, "Secret",
-                         task_digest_equals(t, DIGEST_SECRET_STARTED, w->index, hex));
+                         task_digest_equals(t, DIGEST_SECRET_STARTED, w->index, hex),
+                         w->variable_index);
 }
 
 void hook_secrets_running(struct taskrun *t)

@@ -471,7 +471,7 @@ static void template_update_file(struct templates *s, struct template_file *f,
     if (template_is_pinned(s, f) && (f->rendered || !s->first)) {
         if (template_has_changed(s, f)) {
             template_mark_handled(s, f);
-            task_rollout_request(s->t, "Template", same);
+            task_rollout_request(s->t, "Template", same, s->change_index);
         }
         if (f->rendered)
             return;
@@ -591,6 +591,8 @@ static void templates_render(struct templates *s)
             template_report_no_value(s, &s->files[i], &out[i]);
             template_update_file(s, &s->files[i], &out[i]);
         }
+    if (!s->err.code && !missing)
+        s->change_index = 0;
     for (uint32_t i = 0; i < s->n; i++)
         nm_buf_done(&out[i]);
     free(out);
