@@ -196,11 +196,13 @@ class Agent:
     poll = 0.05  # seconds between two calls of until()
     reserve_task_ports = True  # tests that compare the recorded range of ports set it to False
 
-    def __init__(self, build, *, name='e2e', ip='127.0.0.1', ports=None, config='', dev=True, args=()):
+    def __init__(self, build, *, name='e2e', ip='127.0.0.1', ports=None, config='', dev=True, args=(), port_share=(0, 1)):
+        """With port_share=(i, n), tasks get the i-th of n parts of the program's ports. Clients on one machine need this if their
+        tasks listen: the scheduler can assign the same port on two nodes."""
         self.bin = str(pathlib.Path(build).resolve() / 'bin' / 'nomad')
         self.dir = pathlib.Path(tempfile.mkdtemp(prefix='nomad-e2e-'))
         self.dir.chmod(0o755)  # tasks of other users have their folders in it
-        self.ip = ip
+        self.ip, self.port_share = ip, port_share
         self.http, self.rpc, self.serf = ports or free_ports(3)
         self.config = self.dir / 'agent.hcl'
         self.config.write_text(f'''
@@ -221,8 +223,12 @@ bind_addr = "{ip}"
 
     def client_ports(self):
         """Returns the block of the configuration that keeps the ports of tasks apart from those of other tests."""
-        ports = task_ports() if self.reserve_task_ports else None
-        return f'client {{\n  min_dynamic_port = {ports.start}\n  max_dynamic_port = {ports.stop - 1}\n}}' if ports else ''
+        if not self.reserve_task_ports:
+            return ''
+        index, count = self.port_share
+        size = len(task_ports()) // count
+        first = task_ports().start + index * size
+        return f'client {{\n  min_dynamic_port = {first}\n  max_dynamic_port = {first + size - 1}\n}}'
 
     @property
     def addr(self):

@@ -2,6 +2,7 @@
 """Jobs whose task is a shell script, and a visitor for those that serve a page. `agent` is any object with the methods of
 lib.Agent that send requests."""
 import contextlib
+import datetime
 import http.client
 import http.server
 import json
@@ -50,6 +51,16 @@ WEB_GROUP = '''
       }
     }
 ''' + NO_RESTART
+SECRET = '''
+secret "page" {
+  provider    = "nomad"
+  path        = "nomad/jobs/web"
+  change_mode = "rollout"
+}
+env {
+  TEXT = "${secret.page.text}"
+}
+'''
 
 
 def job_file(agent, name, script, *, kind='service', group='', task=''):
@@ -109,6 +120,51 @@ def wait_for_deployment(agent, job, version, status):
 def job_stop(agent, job):
     agent.cli('job', 'stop', '-detach', job)
     agent.until(lambda: all(a['ClientStatus'] in ('complete', 'failed') for a in agent.allocs(job)), f'the end of {job}')
+
+
+def wait_for_pages(agent, text, timeout):
+    """Waits until both instances of the job "web" answer with the text, and its newest version is deployed."""
+    def is_rolled_out():
+        deployment = agent.get('/v1/job/web/deployment')
+        return Visitor(agent).read_pages() == [text, text] and deployment['Status'] == 'successful' and \
+            deployment['JobVersion'] == agent.get('/v1/job/web')['Version']
+    agent.until(is_rolled_out, f'both instances answer with "{text}"', timeout=timeout)
+
+
+def wait_for_revert(agent, timeout):
+    agent.until(lambda: any('rolling back' in d['StatusDescription'] for d in agent.get('/v1/job/web/deployments')), 'the revert', timeout=timeout)
+
+
+def secret_job_file(agent):
+    """Returns the job "web", whose page is the item "text" of its variable. The text "bad" causes a revert."""
+    return job_file(agent, 'web', '[ $TEXT != bad ] && printf $TEXT > local/page && exec busybox httpd -f -p $NOMAD_ADDR_http -h local',
+                    group=WEB_GROUP.replace('update {', 'update {\nauto_revert = true'), task=SECRET)
+
+
+def state_print(api, agents):
+    """Prints what explains a failure: the logs of the agents, and the objects of the jobs that are not stopped. The objects are last,
+    because tests/e2e/all shows only the end of the output."""
+    def row_print(kind, row, *members):
+        print(kind, row['ID'][:8], *(f'{member}={row[member]}' for member in members if row.get(member) not in (None, '')))
+    for agent in agents:
+        print(f'---- log of the agent with the RPC port {agent.rpc}\n{agent.tail(20)}')
+    try:
+        for job in (j['ID'] for j in api.get('/v1/jobs') if not j['Stop']):
+            print(f'---- job {job}')
+            for e in sorted(api.get(f'/v1/job/{job}/evaluations'), key=lambda e: e['CreateIndex'])[-10:]:
+                row_print('evaluation', e, 'CreateIndex', 'TriggeredBy', 'Status', 'StatusDescription', 'FailedTGAllocs')
+            for d in sorted(api.get(f'/v1/job/{job}/deployments'), key=lambda d: d['CreateIndex']):
+                row_print('deployment', d, 'JobVersion', 'Status', 'StatusDescription')
+            for s in api.get(f'/v1/job/{job}/services') or []:
+                print('service', s['AllocID'][:8], s['Port'])
+            for a in sorted(api.allocs(job), key=lambda a: a['CreateIndex']):
+                row_print('allocation', a, 'CreateIndex', 'NodeName', 'JobVersion', 'DesiredStatus', 'ClientStatus', 'DeploymentStatus')
+                for e in (e for state in (a['TaskStates'] or {}).values() for e in state['Events']):
+                    print(f'    {datetime.datetime.fromtimestamp(e["Time"] / 1e9).time()} {e["Type"]}: {e["DisplayMessage"]}')
+                if a['ClientStatus'] == 'failed':
+                    print('    stderr:', api.cli('alloc', 'logs', '-stderr', a['ID'], code=None).strip())
+    except (Failure, OSError) as e:
+        print(f'the state cannot be read: {e}')
 
 
 @contextlib.contextmanager
