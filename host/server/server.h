@@ -197,6 +197,8 @@ void server_outgoing_closed(struct server *s, uint64_t id);
 #define SERVER_SPEAKS_INGRESS 6
 /* 7 also knows the compact format of log entries. */
 #define SERVER_SPEAKS_COMPACT 7
+/* The value of this version. */
+#define SERVER_SPEAKS_OWN SERVER_SPEAKS_COMPACT
 /* Returns true if all servers of this region have at least this value, so that the log
  * can contain what they know. */
 bool server_all_speak(const struct server *s, int64_t version);

@@ -3,6 +3,7 @@
 #ifndef SERVER_CLUSTER_MEMBER_H
 #define SERVER_CLUSTER_MEMBER_H
 
+#include "raft/raft.h"
 #include "server/server.h"
 
 struct member {
@@ -15,6 +16,7 @@ struct member {
     const char *node_id, *rpc_address;
     int64_t since; /* monotonic time of its last change between alive and not alive */
     bool changing, refused;
+    bool outdated;    /* the log reports that its version is too old for the cluster */
     bool unreachable; /* it was added, and never received the state */
     /* The member must prove that it is a server (server_confirm_member), and has not done
      * so yet: the other modules do not see it. */
@@ -32,6 +34,16 @@ struct member {
 const struct member *member_next(const struct server *s, const struct member *after);
 /* Returns the server of this region with this ID, or NULL. */
 const struct member *member_by_id(const struct server *s, uint64_t id);
+
+/* Returns true if the log can contain entries that the member cannot read. `in` has the
+ * `n` servers of the cluster. */
+bool member_is_outdated(const struct server *s, const struct member *m,
+                        const struct consensus_server *in, size_t n);
+/* Logs once that the leader does not add the member. */
+void member_report_outdated(struct member *m);
+/* Logs a warning and returns true if this server has no log yet, and all other servers
+ * have a newer version. */
+bool server_report_if_outdated(const struct server *s);
 /* Returns true if the member is alive and a server of this region. */
 bool member_is_up(const struct member *m);
 /* Returns true if the member is this server; another member may claim its ID. */

@@ -53,6 +53,7 @@ struct members {
     uint64_t autopilot;  /* index of the autopilot configuration at that check */
     int64_t reconcile;   /* monotonic time of the next comparison */
     struct nm_repeat doubts, others, apart; /* limits for log lines of one kind */
+    bool outdated; /* the log reports that the other servers have a newer version */
 };
 
 /* ---- members ----------------------------------------------------------------------- */
@@ -130,37 +131,6 @@ size_t server_get_other_addresses(const struct server *s, const char **out, size
         if (member_is_up(m) && m->id != s->id)
             out[n++] = m->rpc_address;
     return n;
-}
-
-static bool member_speaks(const struct member *m, int64_t version)
-{
-    const char *speaks = nm_map_value(&m->pub.tags, SERVER_SPEAKS);
-    int64_t v;
-
-    return speaks && nm_parse_i64(speaks, &v) == 0 && v >= version;
-}
-
-bool server_all_speak(const struct server *s, int64_t version)
-{
-    for (const struct member *m = member_next(s, NULL); m; m = member_next(s, m))
-        if (m->same_region && !m->doubted && !m->foreign && !member_is_self(s, m) &&
-            !nm_streq(m->pub.status, "left") && !member_speaks(m, version))
-            return false;
-    return true;
-}
-
-bool server_cluster_speaks(const struct server *s, int64_t version)
-{
-    struct consensus_server servers[CONSENSUS_SERVERS_MAX];
-    size_t n = consensus_get_servers(s->consensus, servers);
-
-    for (size_t i = 0; i < n; i++) {
-        const struct member *m = member_by_id(s, servers[i].id);
-
-        if (servers[i].id != s->id && (!m || !member_speaks(m, version)))
-            return false;
-    }
-    return server_all_speak(s, version);
 }
 
 /* ---- other regions ----------------------------------------------------------------- */
@@ -368,7 +338,7 @@ void server_tags(const struct server *s, struct nm_arena *a, nomad_map *ret)
     bool six = *addr == '[';
 
     nm_map_set(a, ret, "role", SERVER_ROLE);
-    nm_map_set(a, ret, SERVER_SPEAKS, "7");
+    nm_map_set(a, ret, SERVER_SPEAKS, nm_arena_printf(a, "%d", SERVER_SPEAKS_OWN));
     nm_map_set(a, ret, "region", s->o.region);
     nm_map_set(a, ret, "dc", s->o.datacenter);
     nm_map_set(a, ret, "id", s->node_id);
@@ -681,6 +651,8 @@ static void members_reconcile(struct server *s)
                     "empty data_dir",
                     "name", m->pub.name, NM_REPEATED(hidden), NULL);
             m->refused = true;
+        } else if (member_is_up(m) && !inside && member_is_outdated(s, m, in, n)) {
+            member_report_outdated(m);
         } else if (member_is_up(m) && !inside && member_find_predecessor(s, m, in, n)) {
             const struct consensus_server *old = member_find_predecessor(s, m, in, n);
 
@@ -714,6 +686,8 @@ static void members_check(void *arg)
     if (s->stopping || s->dead)
         return;
     members_name_known_hosts(s);
+    if (!ms->outdated)
+        ms->outdated = server_report_if_outdated(s);
     NM_LIST_EACH(i, &ms->all)
     {
         struct member *m = NM_CONTAINER(i, struct member, item);

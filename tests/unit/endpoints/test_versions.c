@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tests that a server writes only log entries that all servers of its cluster can read.
- */
+/* Tests that a server writes only log entries that all servers of its cluster can read,
+ * and that a server that cannot read the log does not join. */
 #include "world.h"
+
+#include "base/logging/log.h"
 
 #define OTHER_ID "11111111-2222-4333-8444-555555555555"
 
-static void member_announce(struct world *w, const char *speaks)
+static void member_announce(struct server *s, const char *speaks)
 {
     const char *k[] = { "role", "region", "id", "rpc_addr", "port", SERVER_SPEAKS };
     const char *v[] = { SERVER_ROLE, "global", OTHER_ID, "10.0.0.2", "4647", speaks };
@@ -15,8 +17,8 @@ static void member_announce(struct world *w, const char *speaks)
                                .status = "alive",
                                .tags = { NM_COUNT(k), k, v } };
 
-    server_update_member(w->s, &m);
-    server_confirm_member(w->s, member_id(OTHER_ID), "10.0.0.2:4647");
+    server_update_member(s, &m);
+    server_confirm_member(s, member_id(OTHER_ID), "10.0.0.2:4647");
 }
 
 static void on_added(void *arg, const struct nm_error *e, uint64_t index)
@@ -38,16 +40,98 @@ static void compact_format_waits_for_all_servers(void **state)
         assert_true(sim_step(w->sim, sim_time(w->sim) + NM_SECOND));
     /* The gossip has not reported the other server yet. */
     assert_false(server_cluster_speaks(w->s, SERVER_SPEAKS_COMPACT));
-    member_announce(w, "6");
+    member_announce(w->s, "6");
     assert_false(server_cluster_speaks(w->s, SERVER_SPEAKS_COMPACT));
-    member_announce(w, "7");
+    member_announce(w->s, "7");
     assert_true(server_cluster_speaks(w->s, SERVER_SPEAKS_COMPACT));
+}
+
+struct log_search {
+    const char *text;
+    int lines;
+};
+
+static void log_search_line(enum nm_log_level level, const char *line, bool json,
+                            void *arg)
+{
+    struct log_search *search = arg;
+
+    (void)level;
+    (void)json;
+    search->lines += strstr(line, search->text) && strstr(line, "other.global");
+}
+
+static void leader_refuses_an_older_server(void **state)
+{
+    struct world *w = *state;
+    struct consensus_server in[CONSENSUS_SERVERS_MAX];
+    struct log_search search = { .text = "its version cannot read the log" };
+    void *sink = nm_log_sink_add(NM_LOG_ERROR, false, log_search_line, &search);
+
+    member_announce(w->s, "6");
+    world_advance(w, NM_SECOND);
+    assert_int_equal(consensus_get_servers(w->s->consensus, in), 1);
+    world_advance(w, 3 * NM_MINUTE);
+    assert_int_equal(consensus_get_servers(w->s->consensus, in), 1);
+    nm_log_sink_del(sink);
+    assert_int_equal(search.lines, 1);
+    member_announce(w->s, "7");
+    world_advance(w, NM_SECOND);
+    assert_int_equal(consensus_get_servers(w->s->consensus, in), 2);
+}
+
+static void mixed_cluster_accepts_its_oldest_version(void **state)
+{
+    struct world *w = *state;
+    struct consensus_server in[] = { { .id = w->s->id }, { .id = member_id(OTHER_ID) } };
+    const char *k[] = { SERVER_SPEAKS }, *v[] = { "6" };
+    struct member joining = { .pub.tags = { 1, k, v } };
+
+    member_announce(w->s, "6");
+    assert_true(member_is_outdated(w->s, &joining, in, 1));
+    assert_false(member_is_outdated(w->s, &joining, in, 2));
+    v[0] = "5";
+    assert_true(member_is_outdated(w->s, &joining, in, 2));
+}
+
+static void new_server_reports_a_newer_cluster(void **state)
+{
+    struct world *w = *state;
+    struct sim_node *node = sim_node_new(w->sim, 2);
+    struct rpc_server *rpc = rpc_server_new(&node->env);
+    struct server_options o = { .methods = &api_methods,
+                                .name = "s2",
+                                .data_dir = "server",
+                                .rpc_address = "10.0.0.3:4647",
+                                .bootstrap_expect = 3,
+                                .admission = &w->admission,
+                                .fatal = on_fatal };
+    struct log_search search = { .text = "upgrade this server" };
+    void *sink = nm_log_sink_add(NM_LOG_WARN, false, log_search_line, &search);
+    struct server *s;
+
+    assert_int_equal(server_new(&node->env, &o, rpc, &s, NM_UNREAD), 0);
+    assert_int_equal(server_start(s, NM_UNREAD), 0);
+    member_announce(s, "7");
+    world_advance(w, 5 * NM_SECOND);
+    assert_int_equal(search.lines, 0);
+    member_announce(s, "1000");
+    world_advance(w, 5 * NM_SECOND);
+    nm_log_sink_del(sink);
+    assert_int_equal(search.lines, 1);
+    server_free(s);
+    world_advance(w, NM_SECOND);
+    rpc_server_free(rpc);
+    sim_node_stop(node);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         WORLD_TEST(compact_format_waits_for_all_servers),
+        WORLD_TEST(leader_refuses_an_older_server),
+        WORLD_TEST(mixed_cluster_accepts_its_oldest_version),
+        WORLD_TEST(new_server_reports_a_newer_cluster),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
