@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Starts servers, simulated nodes and load, and measures what the servers use."""
+import argparse
 import contextlib
 import ctypes
 import json
@@ -50,6 +51,24 @@ http {
   server { listen 127.0.0.1:%d; location / { return 200 '%s'; } }
 }
 '''
+PROGRAMS = 'bin/nomad', 'bin/bench_fleet', 'bin/bench_load', 'bin/bench_bare', 'tests/bench_loop_probe.so'
+
+
+def argument_parse_count(text):
+    if not (text.isascii() and text.isdigit() and int(text)):
+        raise argparse.ArgumentTypeError(f'"{text}" is not a whole number above 0')
+    return int(text)
+
+
+def argument_parse_build(text):
+    """Returns the folder of a build that has all programs of the benchmarks."""
+    build = pathlib.Path(text)
+    if not build.is_dir():
+        raise argparse.ArgumentTypeError(f'the folder "{text}" does not exist; name a build, such as build/release')
+    missing = [pathlib.Path(program).stem for program in PROGRAMS if not (build / program).is_file()]
+    if missing:
+        raise argparse.ArgumentTypeError(f'programs are missing; build them with: ninja -C {text} {" ".join(missing)}')
+    return build
 
 
 def process_cpu_seconds(pid):
