@@ -118,6 +118,9 @@ void metrics_filter(struct metrics *m, const struct nm_agent_telemetry *t);
 /* Records a value. Use it with net_loop_on_metric(); `arg` is the struct metrics. */
 void metrics_record(int metric, const char *part, const char *const *labels, double v,
                     void *arg);
+/* Returns the time at which the current interval has begun. A gauge is kept if it is
+ * recorded once in each interval. */
+int64_t metrics_get_interval_start(struct metrics *m);
 /* Writes the last complete interval in the format of /v1/metrics. */
 void metrics_json(struct metrics *m, struct nm_buf *out);
 /* Returns all current entries for exporters, in `a`. `scraped` adds the metrics
@@ -133,9 +136,11 @@ void collect_stop(struct agent *ag);
 /* Task groups whose numbers are reported: seven entries each, of the 20000 that metrics.c
  * stores. */
 #define SUMMARY_GROUPS_MAX 2000
-/* Reports the allocation counts of task groups. Returns false if it has stopped at
- * SUMMARY_GROUPS_MAX: it runs on the event loop in each collection interval. */
-bool summaries_measure(struct nm_env *env, struct store_iter it, bool without_dispatched);
+/* Reports the allocation counts of task groups whose summary has at least the modify
+ * index `min_index`. Returns false if it has stopped at SUMMARY_GROUPS_MAX: it runs on
+ * the event loop in each collection interval. */
+bool summaries_measure(struct nm_env *env, struct store_iter it, bool without_dispatched,
+                       uint64_t min_index);
 
 /* ---- values that change at run time (routes_server.c) ------------------------------ */
 struct kept {

@@ -35,6 +35,10 @@ struct collector {
     struct census nodes;
     struct mallinfo2 heap;
     size_t heap_skips; /* intervals until `heap` is measured again */
+    /* The index of the state, and the start of the metrics' interval, when the summaries
+     * were last measured. */
+    uint64_t summaries_index;
+    int64_t summaries_interval;
 };
 
 static const char *const job_statuses[] = { "pending", "running", "dead" };
@@ -45,9 +49,11 @@ static void metric_record(struct agent *ag, enum nm_metric m, double v)
 }
 
 /* Reports the gauges of one task group. */
-static void group_measure(struct nm_env *env, const struct nm_labels *labels,
-                          const struct nm_task_group_summary *g)
+static void group_measure(struct nm_env *env, struct nm_arena *a,
+                          const struct nm_job_summary *s, uint32_t group)
 {
+    const struct nm_task_group_summary *g = s->summary.v[group];
+    struct nm_labels labels = { 0 };
     const struct {
         const char *name;
         int64_t value;
@@ -56,8 +62,10 @@ static void group_measure(struct nm_env *env, const struct nm_labels *labels,
               { "starting", g->starting }, { "lost", g->lost },
               { "unknown", g->unknown } };
 
+    (void)nm_labels_add_job(&labels, a, s->namespace, s->job_id);
+    nm_labels_add(&labels, "task_group", s->summary.k[group]);
     for (size_t i = 0; i < NM_COUNT(v); i++)
-        env_measure(env, NM_M_JOB_SUMMARY, v[i].name, labels->v, (double)v[i].value);
+        env_measure(env, NM_M_JOB_SUMMARY, v[i].name, labels.v, (double)v[i].value);
 }
 
 /* Returns the part of a child's ID that follows the ID of its parent, or NULL. */
@@ -68,7 +76,8 @@ static const char *child_find_infix(const char *job_id)
     return infix ? infix : strstr(job_id, "/periodic-");
 }
 
-bool summaries_measure(struct nm_env *env, struct store_iter it, bool without_dispatched)
+bool summaries_measure(struct nm_env *env, struct store_iter it, bool without_dispatched,
+                       uint64_t min_index)
 {
     const struct store_iter first = it;
     _cleanup_(nm_arena_freep) struct nm_arena *a = nm_arena_new();
@@ -87,13 +96,10 @@ bool summaries_measure(struct nm_env *env, struct store_iter it, bool without_di
             continue;
         }
         for (uint32_t i = 0; i < s->summary.n; i++) {
-            struct nm_labels labels = { 0 };
-
-            (void)nm_labels_add_job(&labels, a, s->namespace, s->job_id);
             if (++group_count > SUMMARY_GROUPS_MAX)
                 return false;
-            nm_labels_add(&labels, "task_group", s->summary.k[i]);
-            group_measure(env, &labels, s->summary.v[i]);
+            if (s->modify_index >= min_index)
+                group_measure(env, a, s, i);
         }
     }
     return true;
@@ -190,6 +196,28 @@ static void census_stop(struct census *c)
     env_timer_cancel(c->ag->env, &c->more);
 }
 
+/* Measures the summaries that have changed since the last call. Gauges keep their values,
+ * so the others are measured only once in each interval of the metrics. */
+static void summaries_measure_changed(struct agent *ag, const struct store *s)
+{
+    struct collector *c = ag->collector;
+    int64_t interval = metrics_get_interval_start(ag->metrics);
+    uint64_t min_index = interval == c->summaries_interval ? c->summaries_index + 1 : 0;
+
+    c->summaries_interval = interval;
+    c->summaries_index = store_latest_index(s);
+    if (!summaries_measure(ag->env, store_summaries(s, NULL, NULL),
+                           ag->cfg->telemetry->disable_dispatched_job_summary_metrics,
+                           min_index) &&
+        !ag->summaries_cut) {
+        ag->summaries_cut = true;
+        log_warn("agent",
+                 "too many task groups; additional groups have no "
+                 "metrics",
+                 "limit", LOG_INT(SUMMARY_GROUPS_MAX), NULL);
+    }
+}
+
 static void state_measure(struct agent *ag)
 {
     const struct store *s = server_store(ag->server);
@@ -201,15 +229,7 @@ static void state_measure(struct agent *ag)
         env_measure(ag->env, NM_M_JOB_STATUS, job_statuses[i], NULL,
                     (double)store_count_jobs(s, job_statuses[i]));
     metric_record(ag, NM_M_HEARTBEAT_ACTIVE, census_update(&ag->collector->nodes));
-    if (!summaries_measure(ag->env, store_summaries(s, NULL, NULL),
-                           ag->cfg->telemetry->disable_dispatched_job_summary_metrics) &&
-        !ag->summaries_cut) {
-        ag->summaries_cut = true;
-        log_warn("agent",
-                 "too many task groups; additional groups have no "
-                 "metrics",
-                 "limit", LOG_INT(SUMMARY_GROUPS_MAX), NULL);
-    }
+    summaries_measure_changed(ag, s);
     it = store_quotas(s, NULL);
     while (!ag->cfg->telemetry->disable_quota_utilization_metrics &&
            (row = store_next(&it)))

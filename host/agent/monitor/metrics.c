@@ -180,6 +180,12 @@ static void metrics_start_interval(struct metrics *m)
     m->now.start = now;
 }
 
+int64_t metrics_get_interval_start(struct metrics *m)
+{
+    metrics_start_interval(m);
+    return m->now.start;
+}
+
 /* Appends n bytes, or as many as fit, to the text of `length` bytes in a buffer of `size`
  * bytes. Returns the new length. Each request records several metrics, for which
  * snprintf() is too slow. */

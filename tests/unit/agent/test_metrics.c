@@ -166,11 +166,12 @@ static void summary_add(struct store *st, const char *job, int groups)
     struct nm_arena *a = nm_arena_of(s);
 
     s->namespace = "default";
+    s->modify_index = store_latest_index(st) + 1;
     s->job_id = nm_arena_str(a, job);
     for (int i = 0; i < groups; i++)
         nm_dict_put(a, &s->summary, nm_arena_printf(a, "g%d", i),
                     NM_NEW(a, nm_task_group_summary));
-    store_begin(st, 1);
+    store_begin(st, s->modify_index);
     store_put(st, STORE_JOB_SUMMARIES, s);
     store_end(st);
     nm_unref(s);
@@ -187,13 +188,30 @@ static void number_of_summary_gauges_is_limited(void **state)
 
     (void)state;
     summary_add(st, "a", 3);
-    assert_true(summaries_measure(&counting, store_summaries(st, NULL, NULL), false));
+    assert_true(summaries_measure(&counting, store_summaries(st, NULL, NULL), false, 0));
     assert_int_equal(gauges, 3 * 7);
     gauges = 0;
     summary_add(st, "b", 2 * SUMMARY_GROUPS_MAX);
     summary_add(st, "c", 2 * SUMMARY_GROUPS_MAX);
-    assert_false(summaries_measure(&counting, store_summaries(st, NULL, NULL), false));
+    assert_false(summaries_measure(&counting, store_summaries(st, NULL, NULL), false, 0));
     assert_int_equal(gauges, SUMMARY_GROUPS_MAX * 7);
+    store_free(st);
+}
+
+static void unchanged_summaries_are_skipped(void **state)
+{
+    struct store *st = store_new();
+    size_t gauges = 0;
+    struct nm_env counting = {
+        .now = clock_now, .mono = clock_now, .measure = gauge_count, .ctx = &gauges
+    };
+
+    (void)state;
+    summary_add(st, "a", SUMMARY_GROUPS_MAX - 2);
+    summary_add(st, "b", 3);
+    /* The unchanged groups count for the limit. */
+    assert_false(summaries_measure(&counting, store_summaries(st, NULL, NULL), false, 2));
+    assert_int_equal(gauges, 2 * 7);
     store_free(st);
 }
 
@@ -210,7 +228,7 @@ static void summaries_of_children_are_skipped(void **state)
     (void)state;
     for (size_t i = 0; i < NM_COUNT(ids); i++)
         summary_add(st, ids[i], 1);
-    assert_true(summaries_measure(&counting, store_summaries(st, NULL, NULL), true));
+    assert_true(summaries_measure(&counting, store_summaries(st, NULL, NULL), true, 0));
     assert_int_equal(gauges, 3 * 7);
     store_free(st);
 }
@@ -220,6 +238,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(complete_interval_is_returned),
         cmocka_unit_test(summaries_of_children_are_skipped),
+        cmocka_unit_test(unchanged_summaries_are_skipped),
         cmocka_unit_test(longest_prefix_filter_wins),
         cmocka_unit_test(exporters_get_sums_since_the_start),
         cmocka_unit_test(process_metrics_are_for_prometheus_only),
