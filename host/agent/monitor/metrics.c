@@ -43,6 +43,9 @@ struct metrics {
     char host[HOST_NAME_MAX + 1]; /* label of every entry; "": none */
     int64_t interval_ns;
     struct interval now, last;
+    /* The entries of `now` that have a fixed name and no labels; NULL: not known yet.
+     * Each request and each log entry records several of them. */
+    struct entry *plain[NM_METRICS];
     bool full;
     const struct nm_agent_telemetry *filter;
 };
@@ -147,9 +150,8 @@ static void labels_copy(nomad_map *to, const char *const *l, uint32_t n)
 
 /* Starts a new interval if the current one is over. Counters and gauges keep their
  * values. */
-static void metrics_start_interval(struct metrics *m)
+static void metrics_start_interval(struct metrics *m, int64_t now)
 {
-    int64_t now = env_now(m->env);
     struct nm_map *next;
 
     if (now - m->now.start < m->interval_ns)
@@ -178,11 +180,12 @@ static void metrics_start_interval(struct metrics *m)
     m->last = m->now;
     m->now.entries = next;
     m->now.start = now;
+    memset(m->plain, 0, sizeof m->plain);
 }
 
 int64_t metrics_get_interval_start(struct metrics *m)
 {
-    metrics_start_interval(m);
+    metrics_start_interval(m, env_now(m->env));
     return m->now.start;
 }
 
@@ -220,7 +223,6 @@ static struct entry *metrics_get_entry(struct metrics *m, enum nm_metric_type ty
     struct entry *e;
     uint32_t n = 0;
 
-    metrics_start_interval(m);
     entry_make_key(key, sizeof key, type, name, labels);
     e = nm_map_get(m->now.entries, key);
     if (e || (!metric_is_of_process(name) && !metric_passes_filter(m, name)))
@@ -268,13 +270,11 @@ static void entry_add_value(struct metrics *m, struct entry *e, double v)
     e->total += v;
 }
 
-void metrics_record(int metric, const char *part, const char *const *labels, double v,
-                    void *arg)
+static struct entry *metrics_get_entry_of_row(struct metrics *m,
+                                              const struct nm_metric_row *row,
+                                              const char *part, const char *const *labels)
 {
-    const struct nm_metric_row *row = nm_metric_row((enum nm_metric)metric);
     size_t n = strcspn(row->name, "*"), length;
-    struct metrics *m = arg;
-    struct entry *e;
     char name[160];
 
     assert(!row->name[n] == !part);
@@ -284,11 +284,28 @@ void metrics_record(int metric, const char *part, const char *const *labels, dou
         text_append(name, sizeof name, length, row->name + n + 1,
                     strlen(row->name + n + 1));
     }
-    e = metrics_get_entry(m, row->type, name, labels);
+    return metrics_get_entry(m, row->type, name, labels);
+}
+
+void metrics_record(int metric, const char *part, const char *const *labels, double v,
+                    void *arg)
+{
+    struct metrics *m = arg;
+    int64_t now = env_now(m->env);
+    bool is_plain = !part && !labels;
+    struct entry *e;
+
+    metrics_start_interval(m, now);
+    e = is_plain ? m->plain[metric] : NULL;
+    if (!e)
+        e = metrics_get_entry_of_row(m, nm_metric_row((enum nm_metric)metric), part,
+                                     labels);
     if (!e)
         return;
-    e->set_at = env_now(m->env);
-    if (row->type == NM_GAUGE)
+    if (is_plain)
+        m->plain[metric] = e;
+    e->set_at = now;
+    if (e->type == NM_GAUGE)
         e->value = v;
     else
         entry_add_value(m, e, v);
@@ -393,7 +410,7 @@ void metrics_json(struct metrics *m, struct nm_buf *out)
     struct nm_civil c;
     size_t n;
 
-    metrics_start_interval(m);
+    metrics_start_interval(m, env_now(m->env));
     in = m->last.entries ? &m->last : &m->now;
     c = nm_civil_from_unix(in->start / NM_SECOND);
     list = interval_sort_entries(in, &n);
@@ -464,7 +481,7 @@ void metrics_set(struct metrics *m, bool scraped, struct nm_arena *a,
     size_t n;
     uint32_t at = 0;
 
-    metrics_start_interval(m);
+    metrics_start_interval(m, env_now(m->env));
     list = interval_sort_entries(&m->now, &n);
     v = nm_arena_get_n(a, n + 1, sizeof *v);
     for (size_t i = 0; i < n; i++)
