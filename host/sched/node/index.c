@@ -10,6 +10,7 @@
 
 #define SHARE_BITS 20 /* precision of free resources in the first sort key */
 #define ROUNDING 1e-9 /* larger than all rounding errors of a score */
+#define SCAN_MAX 256u /* slots that are read faster than a path of a tree */
 
 /* ---- groups ------------------------------------------------------------------------ */
 void index_grow(struct node_index *x, uint32_t from, uint32_t to)
@@ -382,12 +383,35 @@ static void search_tree(struct index_search *s, uint32_t t)
     }
 }
 
+/* Searches a group without its tree, or returns false. If all members have the score of
+ * the last match, only those in the slots before that match can replace it. With many
+ * groups of empty nodes, these slots are few. */
+static bool search_ties(struct index_search *s, uint32_t group)
+{
+    const struct node_index *x = &s->v->index;
+    uint32_t root = x->group[group].root - 1;
+    const struct index_member *m = &x->member[root];
+    struct index_match last;
+
+    if (s->n < s->max || memcmp(m->least, m->most, INDEX_SCORED * sizeof m->least[0]))
+        return false;
+    last = s->match[s->n - 1];
+    if (slot_position(last.slot, s->from) > SCAN_MAX ||
+        s->score(s->arg, root) != last.score)
+        return false;
+    for (uint32_t slot = s->from; slot < last.slot; slot++)
+        if (x->group_of[slot] == group && x->member[slot].group && !search_visit(s, slot))
+            break;
+    return true;
+}
+
 void index_search_group(struct index_search *s, uint32_t group)
 {
     const struct node_index *x = &s->v->index;
     const struct index_member *root = member_get(x, x->group[group].root);
 
     assert(!x->n_changed); /* [N1] */
-    if (root && range_has_room(s, root) && !search_can_skip(s, range_limit(s, root)))
+    if (root && range_has_room(s, root) && !search_can_skip(s, range_limit(s, root)) &&
+        !search_ties(s, group))
         search_tree(s, x->group[group].root);
 }
