@@ -498,6 +498,36 @@ static void compact_encode_object(struct msgpack_writer *w, const struct nomad_s
         compact_remember(w, obj, from);
 }
 
+/* Writes the same bytes as object_count_members() and msgpack_encode_members(), for an
+ * object without embedded ones. The layout shows that most members are never omitted. */
+static void msgpack_encode_flat_object(struct msgpack_writer *w,
+                                       const struct nomad_schema *s, const void *obj)
+{
+    const uint32_t optional = NM_C_HTTP_ONLY | NM_C_CLIENT | NM_C_ADDED;
+    const struct nm_member *members = nm_layout_of(s)->members;
+    bool omits_zero = nm_object_flags(s) & NM_O_OMIT_ZERO;
+    uint8_t rows[NM_ROWS_MAX];
+    uint32_t n = 0;
+
+    for (uint32_t i = 0; i < s->n; i++)
+        if (!(omits_zero || members[i].flags & optional) || !member_is_omitted(s, obj, i))
+            rows[n++] = (uint8_t)i;
+    nm_msgpack_put_map(w->out, n);
+    for (uint32_t k = 0; k < n; k++) {
+        const struct nomad_field *f = &s->fields[rows[k]];
+        const struct nm_member *m = &members[rows[k]];
+
+        if (f->api)
+            nm_msgpack_put_str(w->out, f->api, m->name_length);
+        else
+            msgpack_encode_name(w, s, rows[k]);
+        if (m->flags & NM_C_PTR && !nm_has_bit(obj, rows[k]))
+            nm_msgpack_put_nil(w->out);
+        else
+            msgpack_encode_member(w, f, m->flags, NM_CAT_OFFSET(obj, m));
+    }
+}
+
 static void msgpack_encode_object(struct msgpack_writer *w, const struct nomad_schema *s,
                                   const void *obj)
 {
@@ -507,6 +537,10 @@ static void msgpack_encode_object(struct msgpack_writer *w, const struct nomad_s
         return;
     if (w->compact && l && !l->has_embedded) {
         compact_encode_object(w, s, obj);
+        return;
+    }
+    if (l && !l->has_embedded) {
+        msgpack_encode_flat_object(w, s, obj);
         return;
     }
     nm_msgpack_put_map(w->out, object_count_members(s, obj, NULL));
