@@ -22,7 +22,7 @@ from . import checker, workloads
 
 CONNECTIONS_MAX = 10000  # of the nodes together; a process can often open no more than 20,000 files
 CALLERS = 64  # connections of the load generator
-LOOP_COUNTERS = struct.Struct('qqq')  # struct counters of loop_probe.c
+LOOP_COUNTERS = struct.Struct('qqqq')  # struct counters of loop_probe.c
 
 # A node that misses a heartbeat on a busy machine must not lose its allocations.
 CONFIG = '''
@@ -158,7 +158,7 @@ class Run(contextlib.ExitStack):
             result = work()
             result.cpu = self.cpu_seconds() - cpu
             result.written = process_read_number(self.leader.proc.pid, 'io', 'write_bytes') - written
-            result.iterations, result.long_iterations, longest_ns = LOOP_COUNTERS.unpack(os.pread(loop.fileno(), LOOP_COUNTERS.size, 0))
+            result.iterations, result.long_iterations, longest_ns, result.syncs = LOOP_COUNTERS.unpack(os.pread(loop.fileno(), LOOP_COUNTERS.size, 0))
         result.longest_ms = longest_ns / 1e6
         return result
 

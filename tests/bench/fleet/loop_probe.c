@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Measures the iterations of an agent's event loop in CPU time, which other programs on
  * the machine do not change. Load it with LD_PRELOAD; an iteration is the time between
- * two waits of the main thread for events.
+ * two waits of the main thread for events. The probe also counts the syncs of files.
  *
  * BENCH_LOOP_FILE names an existing file of the size of struct counters. The benchmark
  * reads the counters from it, and resets them by writing zeros. */
@@ -17,12 +17,13 @@
 #define GOAL_NS 2000000 /* for one iteration */
 
 struct counters {
-    int64_t iterations, above_goal, longest_ns;
+    int64_t iterations, above_goal, longest_ns, syncs;
 };
 
 static volatile struct counters *counters; /* NULL: nothing is measured */
 static _Thread_local int is_main_thread;
 static int (*next_epoll_pwait)(int, struct epoll_event *, int, int, const sigset_t *);
+static int (*next_fdatasync)(int);
 
 __attribute__((constructor)) static void probe_init(void)
 {
@@ -31,6 +32,7 @@ __attribute__((constructor)) static void probe_init(void)
     void *shared;
 
     *(void **)&next_epoll_pwait = dlsym(RTLD_NEXT, "epoll_pwait");
+    *(void **)&next_fdatasync = dlsym(RTLD_NEXT, "fdatasync");
     if (fd < 0)
         return;
     shared = mmap(NULL, sizeof *counters, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
@@ -67,4 +69,11 @@ __attribute__((visibility("default"))) int epoll_wait(int fd, struct epoll_event
                                                       int count, int timeout_ms)
 {
     return epoll_pwait(fd, events, count, timeout_ms, NULL);
+}
+
+__attribute__((visibility("default"))) int fdatasync(int fd)
+{
+    if (counters)
+        __atomic_fetch_add(&counters->syncs, 1, __ATOMIC_RELAXED);
+    return next_fdatasync(fd);
 }
