@@ -111,8 +111,10 @@ static void run_seed_with_poison(uint64_t seed, void *arg)
     (void)arg;
     poisoned = 0;
     w->sim = sim_new(seed);
-    /* an odd number: the scheduler pauses as often as possible, and there is no quota */
-    w->seed = 6 * seed + 1;
+    /* With this number, the scheduler pauses as often as possible, and there is no quota.
+     * Jobs have no schedules, whose further evaluations would cost further leaders. */
+    w->seed = 12 * seed + 1;
+    assert(!world_has_order(w));
     w->n = SERVERS;
     for (int i = 1; i <= w->n; i++) {
         w->srv[i] = (struct srv){ .w = w, .id = i };
