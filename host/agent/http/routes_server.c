@@ -287,22 +287,39 @@ static bool schedulers_check_kinds(const struct nm_value *kinds)
     return core;
 }
 
+/* Returns the JSON object in the body of a request, or NULL. */
+static struct nm_value *request_parse_object(struct http_request *r,
+                                             struct nm_error *reterr)
+{
+    struct nm_value *v;
+    size_t size;
+    const char *body = http_body(r, &size);
+
+    if (!size) {
+        nm_fail(reterr, -EINVAL, "Request body is empty");
+        return NULL;
+    }
+    if (nm_value_from_json(http_arena(r), body, size, &v, reterr) < 0)
+        return NULL;
+    if (v->type != NM_MAP) {
+        nm_fail(reterr, -EINVAL, "the body must be a JSON object");
+        return NULL;
+    }
+    return v;
+}
+
 void agent_schedulers_set(struct agent *ag, struct http_request *r)
 {
     struct schedulers *l = &ag->schedulers;
     struct nm_error e = { 0 };
-    struct nm_value *v = NULL, *kinds;
+    struct nm_value *v, *kinds;
     nomad_strings names = { 0 };
-    size_t size;
-    const char *p = http_body(r, &size);
     int64_t n;
-    int code;
 
     if (!request_check_server(ag, r))
         return;
-    code = size ? nm_value_from_json(http_arena(r), p, size, &v, &e)
-                : nm_fail(&e, -EINVAL, "Request body is empty");
-    if (code < 0 || v->type != NM_MAP) {
+    v = request_parse_object(r, &e);
+    if (!v) {
         http_reply_text(
             r, 400, nm_arena_printf(http_arena(r), "Invalid request: %.400s", e.what));
         return;

@@ -64,7 +64,7 @@ int cli_operator_root_keyring_rotate(struct cli *c)
     const char *publish = cli_value(c, "prepublish");
     struct cli_table t = { 0 };
     json_t *answer = NULL;
-    int64_t wait = 0;
+    int64_t wait = 0, publish_ns;
 
     if (!cli_flag(c, "now") && !publish)
         return cli_fail("\nOne of \"-now\" or \"-prepublish\" must be used.\n\n"
@@ -77,10 +77,14 @@ int cli_operator_root_keyring_rotate(struct cli *c)
         return cli_fail("The \"-now\" and \"-prepublish\" flags cannot be used together");
     if (publish && nm_duration_parse(publish, &wait) < 0)
         return cli_fail("error: time: invalid duration \"%s\"", publish);
+    if (__builtin_add_overflow(nm_now_ns(), wait, &publish_ns))
+        return cli_fail("error: \"-prepublish %s\" ends after the year 2262: use a "
+                        "shorter duration",
+                        publish);
     if (cli_put(c, NULL, &answer, "/v1/operator/keyring/rotate?full=%s%s",
                 cli_flag(c, "full") ? "true" : "false",
                 publish ? nm_arena_printf(c->arena, "&publish_time=%lld",
-                                          (long long)(nm_now_ns() + wait))
+                                          (long long)publish_ns)
                         : "") < 0)
         return cli_fail("error: %s", c->err.what);
     cli_row(&t, "Key|State|Create Time|Publish Time");
