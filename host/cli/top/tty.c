@@ -24,6 +24,7 @@ static void terminal_write(const char *s, size_t n)
 {
     while (n) {
         ssize_t k = write(1, s, n);
+        /* NOLINTNEXTLINE(bugprone-signal-handler,cert-sig30-c): errno is safe to read */
         if (k < 0 && errno != EINTR && errno != EAGAIN)
             return;
         if (k > 0) {
@@ -58,6 +59,7 @@ static void terminal_restore(void)
 
 static void on_signal(int sig)
 {
+    /* NOLINTNEXTLINE(bugprone-signal-handler,cert-sig30-c): a handler must keep errno */
     int before = errno;
 
     if (sig == SIGWINCH)
@@ -79,6 +81,8 @@ static void on_crash(int sig)
 
 static void on_stop(int sig)
 {
+    /* NOLINTNEXTLINE(bugprone-signal-handler,cert-sig30-c): a handler must keep errno */
+    int before = errno;
     sigset_t set;
 
     (void)sig;
@@ -91,6 +95,7 @@ static void on_stop(int sig)
     signal(SIGTSTP, on_stop);
     terminal_set_raw();
     on_signal(SIGWINCH);
+    errno = before;
 }
 
 int tty_open(void)
