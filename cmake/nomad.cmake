@@ -73,6 +73,9 @@ function(nm_module name)
   endforeach()
 endfunction()
 
+# The headers that the build generates. contrib/tidy needs them without the rest of the build.
+add_custom_target(generated_headers)
+
 # nm_protos(<target> <file.proto>...): gives it the messages that the files describe.
 # csi.proto -> #include "csi.pb-c.h"
 function(nm_protos target)
@@ -87,6 +90,8 @@ function(nm_protos target)
     # Not our style.
     set_source_files_properties(${out}/${base}.pb-c.c PROPERTIES COMPILE_OPTIONS -w)
     target_sources(${target} PRIVATE ${out}/${base}.pb-c.c ${out}/${base}.pb-c.h)
+    add_custom_target(${target}.${base}.proto DEPENDS ${out}/${base}.pb-c.h)
+    add_dependencies(generated_headers ${target}.${base}.proto)
   endforeach()
   target_include_directories(${target} SYSTEM PRIVATE ${out})
   target_link_libraries(${target} PRIVATE PkgConfig::PROTOBUF_C)
