@@ -94,7 +94,7 @@ static struct hcl_val *convert_to_structure(struct hcl_run *r, struct hcl_val *v
     for (size_t i = 0; i < t->n; i++) {
         struct hcl_val *m = t->names ? hcl_val_member(v, t->names[i]) : v->v[i];
 
-        if (!m)
+        if (t->names && !m)
             return convert_fail(
                 ret_why,
                 nm_arena_printf(r->a, "map has no element for required attribute \"%s\"",

@@ -207,6 +207,7 @@ static int decode_integer(struct hcl_run *r, const struct hcl_val *v,
         return 0;
     }
     if (bits == -8) {
+        /* NOLINTNEXTLINE(bugprone-signed-char-misuse,cert-str34-c): a signed number */
         *(int64_t *)p = (int8_t)mpfr_get_sj(v->num, MPFR_RNDZ);
         return 0;
     }

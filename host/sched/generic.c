@@ -8,7 +8,6 @@
 #include "sched/reconcile/reschedule.h"
 #include "sched/node/select.h"
 #include "sched/volume/volumes.h"
-#include "rules/rules.h"
 
 /* ---- updates: in place or destructive ---------------------------------------------- */
 
@@ -363,7 +362,7 @@ static void placement_try(struct ctx *c, const struct placement *p)
             tg = sched_group(other, tg->name);
         else
             other = NULL;
-        if (!other && sched_deployment_active(c->deployment))
+        if (!other && c->deployment && sched_deployment_active(c->deployment))
             deployment = c->deployment->id;
     }
     placement_set_penalties(c, p, &o);

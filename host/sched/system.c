@@ -70,11 +70,14 @@ struct system_group *system_find_group(struct system_eval *s, const char *name)
 static void system_load_groups(struct system_eval *s)
 {
     struct ctx *c = s->c;
-    uint32_t n = sched_job_stopped(c->job) ? 0 : c->job->task_groups.n;
+    const struct nm_job *job = c->job;
+    uint32_t n = sched_job_stopped(job) ? 0 : job->task_groups.n;
 
     s->group = NM_GET_N(c->a, n + 1, struct system_group);
-    for (uint32_t i = 0; c->job && i < c->job->task_groups.n; i++) {
-        const struct nm_task_group *tg = c->job->task_groups.v[i];
+    if (!job)
+        return;
+    for (uint32_t i = 0; i < job->task_groups.n; i++) {
+        const struct nm_task_group *tg = job->task_groups.v[i];
 
         queued_set(c, tg->name, 0);
         (void)system_get_updates(s, tg->name);
@@ -82,7 +85,7 @@ static void system_load_groups(struct system_eval *s)
     for (; s->n_groups < n; s->n_groups++) {
         struct system_group *g = &s->group[s->n_groups];
 
-        g->tg = c->job->task_groups.v[s->n_groups];
+        g->tg = job->task_groups.v[s->n_groups];
         g->order = c->order ? c->order->groups.v[s->n_groups] : NULL;
         g->desired = system_get_updates(s, g->tg->name);
     }
@@ -441,6 +444,7 @@ static void placement_record_alloc(struct system_eval *s, const struct placement
     struct nm_alloc *al = NM_NEW(c->a, nm_alloc);
 
     assert(g && ch->slot == view_find_slot(c->v, n->id));
+    assert(p->prev || !p->downgrade); /* a downgrade uses the job of its predecessor */
     al->id = ctx_new_uuid(c);
     al->namespace = c->job->namespace;
     al->eval_id = c->eval->id;

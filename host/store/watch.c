@@ -97,6 +97,7 @@ static void watch_disarm(struct store_watch *w)
         if (nm_list_empty(&c->links)) {
             assert(w->s->watched[c->ix][c->depth] > 0);
             w->s->watched[c->ix][c->depth]--;
+            assert(w->s->chans); /* the table contains `c` */
             HASH_DEL(w->s->chans, c);
             free(c);
         }

@@ -50,10 +50,10 @@ int consul_login(struct nomad_instance *in, const struct nomad_entry *e,
             &answer);
     json_decref(meta);
     token = json_string_value(json_object_get(answer, "SecretID"));
-    if (r == 0 && !token)
+    if (r == 0 && !token) {
         r = nomad_fail(in, -EAGAIN, "Consul \"%s\" answered a log-in without a token",
                        c->name);
-    if (r == 0) {
+    } else if (r == 0) {
         out->item(out->ref, "", token, strlen(token));
         out->index(out->ref, token_get_expiration(answer));
     }

@@ -60,6 +60,7 @@ static void java_read_version(struct machine *m)
         (size_t)snprintf(command, sizeof command, "exec '%s' -version 2>&1", m->path) >=
             sizeof command)
         return;
+    /* NOLINTNEXTLINE(cert-env33-c): the path is quoted, and contains no quote */
     f = popen(command, "re");
     while (f && fgets(line, sizeof line, f)) {
         char *from = strstr(line, " version \"");

@@ -147,6 +147,7 @@ static void emulator_read_version(struct found *f)
     if (strchr(f->path, '\''))
         return;
     snprintf(command, sizeof command, "exec '%s' --version 2>/dev/null", f->path);
+    /* NOLINTNEXTLINE(cert-env33-c): the path is quoted, and contains no quote */
     out = popen(command, "re");
     while (out && fgets(line, sizeof line, out))
         if (!*f->version && (from = strstr(line, " version ")))

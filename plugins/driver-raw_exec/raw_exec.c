@@ -200,8 +200,9 @@ static int raw_exec_start(struct nomad_task *t, struct nomad_network *ret_networ
     (void)ret_network;
     if (r == 0)
         r = ids_check(t, t->user, "root", s->denied_host_uids, s->denied_host_gids, NULL);
-    if (r == 0)
-        r = cgroup_text(t, &c->cgroup_v1_override, cgroup_v1, sizeof cgroup_v1);
+    if (r < 0)
+        return r;
+    r = cgroup_text(t, &c->cgroup_v1_override, cgroup_v1, sizeof cgroup_v1);
     if (r < 0)
         return r;
     env = environment_filter(t);

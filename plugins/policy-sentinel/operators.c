@@ -142,11 +142,13 @@ static struct value compare_order(struct run *r, const struct node *at, enum ope
         order = value_to_float(a) - value_to_float(b);
     } else if (a.type == STRING && b.type == STRING) {
         size_t n = a.s->n < b.s->n ? a.s->n : b.s->n;
+        int difference;
 
         run_step(r, at, n / 64);
-        order = memcmp(a.s->s, b.s->s, n);
-        if (order == 0)
-            order = a.s->n < b.s->n ? -1 : a.s->n > b.s->n;
+        difference = memcmp(a.s->s, b.s->s, n);
+        if (difference == 0)
+            difference = a.s->n < b.s->n ? -1 : a.s->n > b.s->n;
+        order = difference;
     } else if (a.type == NULL_VALUE || b.type == NULL_VALUE) {
         return undefined_at(at);
     } else {

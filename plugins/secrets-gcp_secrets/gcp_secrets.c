@@ -92,7 +92,7 @@ static int answer_write(struct nomad_instance *in, const struct nomad_secrets_qu
         return peer_fail_format(in, "Google Cloud");
     v = secret_json_parse(text, n);
     secret_json_free(text);
-    if (v && q->plain && json_is_object(v)) {
+    if (q->plain && json_is_object(v)) {
         plain = secret_json_plain(v);
         json_decref(v);
         v = plain;

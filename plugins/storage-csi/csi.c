@@ -130,7 +130,7 @@ static STEP(describe)
         r = nomad_fail(in, -EPROTO, "the storage plugin does not return its name");
     else
         r = plugin_get_info(&t, &s, &node);
-    if (r == 0) {
+    if (info && r == 0) {
         s.provider = info->name;
         s.version = info->version;
         if (node && node->topology)

@@ -55,6 +55,8 @@ static void on_profile_signal(int sig)
 {
     (void)sig;
     if (profile.n < (int)NM_COUNT(profile.at)) {
+        /* profile_init() has loaded the library, so backtrace() does not allocate. */
+        /* NOLINTNEXTLINE(bugprone-signal-handler,cert-sig30-c): see above */
         profile.deep[profile.n] = backtrace(profile.at[profile.n], STACK_MAX);
         profile.n++;
     }

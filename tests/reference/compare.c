@@ -177,6 +177,7 @@ static bool step_check(const struct cluster *c, const struct allocs *users,
     }
     if (APPLIES(NO_NODE, !alloc))
         return true;
+    assert(chosen); /* the plan contains only nodes of the store */
     fault = alloc_check_resources(alloc, users, chosen, &step->p);
     if (fault) {
         snprintf(why, size, "%s", fault);

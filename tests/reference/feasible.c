@@ -299,8 +299,10 @@ static bool node_has_volume(const struct nm_node *node,
     else
         snprintf(source, sizeof source, "%s", request->source);
     volume = nm_dict_get(&node->host_volumes, source);
-    if (APPLIES(VOLUME_MISSING, !volume))
+    if (!volume) {
+        EXERCISE(VOLUME_MISSING);
         return false;
+    }
     APPLIES(VOLUME_PER_ALLOC, request->per_alloc);
     return !APPLIES(VOLUME_READ_ONLY, volume->read_only && !request->read_only);
 }

@@ -118,8 +118,10 @@ static double spread_desired_count(const struct nm_spread *spread,
 {
     double remainder = count;
 
-    if (APPLIES(SPREAD_TARGET, target != NULL))
+    if (target) {
+        EXERCISE(SPREAD_TARGET);
         return (double)target->percent / 100 * count;
+    }
     FOR_EACH (nm_spread_target, other, spread->spread_target)
         remainder -= (double)other->percent / 100 * count;
     APPLIES(SPREAD_REMAINDER, remainder > 0);

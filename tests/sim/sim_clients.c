@@ -130,8 +130,8 @@ static const char *random_update_block(struct world *w)
         "{\"MaxParallel\":2,\"ProgressDeadline\":20000000000,\"AutoRevert\":true}",
         "{\"MaxParallel\":1,\"ProgressDeadline\":0,\"AutoRevert\":true}",
         "{\"MaxParallel\":1,\"ProgressDeadline\":20000000000,\"Canary\":1}",
-        "{\"MaxParallel\":1,\"ProgressDeadline\":20000000000,\"Canary\":2,"
-        "\"AutoPromote\":true,\"AutoRevert\":true}",
+        ("{\"MaxParallel\":1,\"ProgressDeadline\":20000000000,\"Canary\":2,"
+         "\"AutoPromote\":true,\"AutoRevert\":true}"),
     };
 
     return kinds[sim_between(w->sim, 0, NM_COUNT(kinds) - 1)];

@@ -324,10 +324,14 @@ static int csi_volume_create(struct cli *c, const json_t *spec, bool create)
         return r;
     }
     json_decref(body);
-    json_array_foreach(json_member(answer, "Volumes"), i, made) if (create)
-        printf("Created external volume %s with ID %s\n", json_text(made, "ExternalID"),
-               json_text(made, "ID"));
-    else printf("Volume \"%s\" registered\n", json_text(made, "ID"));
+    json_array_foreach(json_member(answer, "Volumes"), i, made)
+    {
+        if (create)
+            printf("Created external volume %s with ID %s\n",
+                   json_text(made, "ExternalID"), json_text(made, "ID"));
+        else
+            printf("Volume \"%s\" registered\n", json_text(made, "ID"));
+    }
     json_decref(answer);
     return 0;
 }

@@ -300,9 +300,12 @@ static void host_and_log(struct debug *d, const char *folder, const char *key,
 static const char *option_to_environment(struct cli *c, const char *option,
                                          const char *env)
 {
+    const char *value;
+
     if (cli_value(c, option))
         setenv(env, cli_value(c, option), 1);
-    return getenv(env) && *getenv(env) ? getenv(env) : NULL;
+    value = getenv(env);
+    return nm_empty(value) ? NULL : value;
 }
 
 static void debug_get_consul(struct debug *d)
@@ -399,8 +402,7 @@ static int choose_clients(struct debug *d)
     if (r || d->clients.n)
         return r;
     if (strcmp(expected, "all"))
-        return cli_fail("No client matches -node-id=%s",
-                        expected);
+        return cli_fail("No client matches -node-id=%s", expected);
     puts("The cluster has no clients: the archive contains only servers.");
     return 0;
 }

@@ -198,6 +198,7 @@ static int column_width(enum top_view v, const struct column *c, int cols)
         fixed += (k->width < SHARE ? abs(k->width) : 0) + 1;
         shares += k->width < SHARE ? 0 : k->width - SHARE;
     }
+    assert(shares > 0); /* `c` is one of the columns, and has a share */
     return NM_MAX(4, (cols - fixed) * (c->width - SHARE) / shares);
 }
 

@@ -55,7 +55,7 @@ void task_adapt_own_proxy(const struct client *c, struct nm_task *t,
      * that denies them takes effect. */
     static const char *const envoy_args[] = {
         "-c",
-        "${NOMAD_SECRETS_DIR}/" ENVOY_FILE,
+        ("${NOMAD_SECRETS_DIR}/" ENVOY_FILE),
         "-l",
         "${meta.connect.log_level}",
         "--concurrency",

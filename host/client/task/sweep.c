@@ -21,9 +21,9 @@ static bool supervisor_is_claimed(const struct client *c, const char *name)
     a = nm_map_get(c->allocs, alloc_id);
     for (size_t i = 0; a && dot && i < a->tasks_n; i++) {
         const struct taskrun *t = a->tasks[i];
-        size_t n = t->driver_id ? strlen(t->driver_id) : 0;
+        size_t n = (size_t)(dot - name);
 
-        if (!taskrun_is_dead(t) && n == (size_t)(dot - name) &&
+        if (!taskrun_is_dead(t) && t->driver_id && strlen(t->driver_id) == n &&
             !memcmp(name, t->driver_id, n))
             return true;
     }

@@ -107,11 +107,11 @@ static int job_file_parse(struct hcl_run *r, const char *text, size_t n, struct 
     code = job_file_read_blocks(r, body, &f);
     if (code == 0)
         code = job_file_create_scope(r, &f, &scope);
-    if (code == 0 && !f.job)
-        code = hcl_error(r, (struct hcl_range){ 0 }, "Missing job block",
-                         "A job block is required");
     if (code < 0)
         return code;
+    if (!f.job)
+        return hcl_error(r, (struct hcl_range){ 0 }, "Missing job block",
+                         "A job block is required");
     hcl_read_object(&d, &nm_job_schema, j, f.job, f.job->body, &scope);
     return job_file_report_extra_jobs(r, &f);
 }

@@ -58,9 +58,7 @@ static void variable_set_default(struct hcl_run *r, struct hcl_var *v,
     v->invalid = true;
     if (!hcl_is_known(val))
         return;
-    if (v->type)
-        typed = hcl_convert(r, val, v->type, &reason);
-    if (!typed) {
+    if (v->type && !(typed = hcl_convert(r, val, v->type, &reason))) {
         hcl_error(r, e->range, "Invalid default value for variable",
                   "This default value is not compatible with the variable's type "
                   "constraint: %s.",

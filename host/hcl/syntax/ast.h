@@ -37,7 +37,7 @@ struct hcl_run {
 };
 
 /* Adds an error or a warning. hcl_error() returns -EINVAL, which callers can return. */
-int hcl_error(struct hcl_run *r, struct hcl_range cursor_is_at, const char *summary,
+int hcl_error(struct hcl_run *r, struct hcl_range range, const char *summary,
               const char *fmt, ...) NM_PRINTF(4, 5);
 void hcl_warn(struct hcl_run *r, struct hcl_range range, const char *summary,
               const char *fmt, ...) NM_PRINTF(4, 5);

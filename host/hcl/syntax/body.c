@@ -181,14 +181,17 @@ static void dynamic_expand_element(struct content *c, const struct expansion *x,
         struct hcl_val *l = hcl_eval(c->r, x->labels->items[i], s), *text;
 
         b->label_ranges[i] = x->labels->items[i]->range;
-        text = l->state == HCL_KNOWN ? hcl_convert(c->r, l, &hcl_string, &reason) : NULL;
+        if (l->state == HCL_UNKNOWN)
+            return;
+        if (l->state == HCL_NULL) {
+            hcl_error(c->r, b->label_ranges[i], "Invalid dynamic block label",
+                      "Cannot use a null value as a dynamic block label.");
+            return;
+        }
+        text = hcl_convert(c->r, l, &hcl_string, &reason);
         if (!text) {
-            if (l->state != HCL_UNKNOWN)
-                hcl_error(c->r, b->label_ranges[i], "Invalid dynamic block label",
-                          "Cannot use %s as a dynamic block label%s%s.",
-                          l->state == HCL_NULL ? "a null value" : "this value",
-                          l->state == HCL_NULL ? "" : ": ",
-                          l->state == HCL_NULL ? "" : reason);
+            hcl_error(c->r, b->label_ranges[i], "Invalid dynamic block label",
+                      "Cannot use this value as a dynamic block label: %s.", reason);
             return;
         }
         b->labels[i] = text->s;

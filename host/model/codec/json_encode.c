@@ -218,10 +218,14 @@ static void json_put_value(const struct nomad_field *f, const void *p,
         return;
     case NM_K_INTS: {
         const nm_ints *l = p;
-        nm_buf_puts(out, l->v ? "[" : "null");
+        if (!l->v) {
+            nm_buf_puts(out, "null");
+            return;
+        }
+        nm_buf_putc(out, '[');
         for (uint32_t i = 0; i < l->n; i++)
             nm_buf_printf(out, "%s%lld", i ? "," : "", (long long)l->v[i]);
-        nm_buf_puts(out, l->v ? "]" : "");
+        nm_buf_putc(out, ']');
         return;
     }
     case NM_K_ANY:
@@ -248,10 +252,14 @@ static void json_put_value(const struct nomad_field *f, const void *p,
 
 static void json_put_bytes_as_numbers(const nm_bytes *b, struct nm_buf *out)
 {
-    nm_buf_puts(out, b->p ? "[" : "null");
+    if (!b->p) {
+        nm_buf_puts(out, "null");
+        return;
+    }
+    nm_buf_putc(out, '[');
     for (uint32_t i = 0; i < b->n; i++)
         nm_buf_printf(out, "%s%u", i ? "," : "", ((const uint8_t *)b->p)[i]);
-    nm_buf_puts(out, b->p ? "]" : "");
+    nm_buf_putc(out, ']');
 }
 
 /* Returns true if this format includes the member. */

@@ -82,7 +82,7 @@ static int msgpack_read_head(struct msgpack_reader *m, struct msgpack_head *h)
     }
     if (t >= 0xe0) {
         h->type = T_INT;
-        h->i = (int8_t)t;
+        h->i = t - 0x100; /* -32 to -1 */
         return 0;
     }
     if (t < 0xc0) {

@@ -711,7 +711,7 @@ static bool selector_choose_with_preemption(struct selector *s,
 {
     double best = -INFINITY;
     struct score kept = { 0 };
-    struct choice found;
+    struct choice found = { 0 };
 
     for (uint32_t i = 0; i < s->n; i++) {
         uint32_t slot = s->candidates[i];

@@ -178,7 +178,7 @@ void reconciler_choose_deployment(struct reconciler *r, const struct nm_deployme
         store_rollout(r->c->st, job->namespace, job->id, job->version);
     if (!d)
         return;
-    if (sched_job_stopped(job)) {
+    if (!job || job->stop) {
         if (sched_deployment_active(d))
             reconciler_update_deployment(r, d, "cancelled",
                                          "Cancelled because job is stopped");
@@ -216,7 +216,7 @@ void reconciler_finish_deployment(struct reconciler *r, bool complete)
     else if (d && complete && !d->is_multiregion && sched_deployment_active(d))
         reconciler_update_deployment(r, d, "successful",
                                      "Deployment completed successfully");
-    if (!r->created || !sched_deployment_requires_promotion(d))
+    if (!d || !r->created || !sched_deployment_requires_promotion(d))
         return;
     d->status_description = sched_deployment_has_auto_promote(d)
                                 ? "Deployment is running pending automatic promotion"

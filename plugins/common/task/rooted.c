@@ -233,9 +233,9 @@ int rooted_start(struct nomad_task *t, const char *command, const nomad_strings 
     int64_t uid;
     int r = rooted_validate(t->instance, c);
 
-    if (r == 0)
-        r = ids_check(t, t->user, "nobody", s->denied_host_uids, s->denied_host_gids,
-                      &uid);
+    if (r < 0)
+        return r;
+    r = ids_check(t, t->user, "nobody", s->denied_host_uids, s->denied_host_gids, &uid);
     if (r < 0)
         return r;
     r = dns_write(t, resolv_path, sizeof resolv_path);

@@ -55,6 +55,7 @@ char *text_url_whole(const char *s)
     return url_escape(s, plain);
 }
 
+/* NOLINTBEGIN(clang-analyzer-valist.Uninitialized): the caller has initialized *ap */
 /* Writes one argument; fmt is behind its "%".  Returns the end of the conversion. */
 static const char *put_argument(FILE *f, const char *fmt, va_list *ap)
 {
@@ -92,6 +93,7 @@ static const char *put_argument(FILE *f, const char *fmt, va_list *ap)
     }
     return fmt + 1;
 }
+/* NOLINTEND(clang-analyzer-valist.Uninitialized) */
 
 char *text_url_vformat(const char *fmt, va_list ap)
 {

@@ -68,7 +68,13 @@ IS(nvmlSystemGetDriverVersion, char *s, unsigned n)
     snprintf(s, n, "535.10");
     return 0;
 }
-IS(nvmlDeviceGetCount_v2, unsigned *n) { for (*n = 0; card(*n); ++*n) ; return 0; }
+IS(nvmlDeviceGetCount_v2, unsigned *n)
+{
+    *n = 0;
+    while (card(*n))
+        ++*n;
+    return 0;
+}
 IS(nvmlDeviceGetHandleByIndex_v2, unsigned i, struct card **d)
 {
     *d = card(i);

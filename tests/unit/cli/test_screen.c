@@ -36,9 +36,11 @@ static void control_characters_are_escaped(void **state)
     CHECK_OUTPUT("a\rb\bc\177", "a\\x0db\\x08c\\x7f");
     CHECK_OUTPUT("Gr\303\274n \342\202\254", "Gr\303\274n \342\202\254");
     CHECK_OUTPUT("\360\237\230\200", "\360\237\230\200");
-    CHECK_OUTPUT("\302\2332J", "\\x9b2J");       /* CSI as one character */
-    CHECK_OUTPUT("\2332J", "\\x9b2J");           /* CSI in a Latin-1 terminal */
+    CHECK_OUTPUT("\302\2332J", "\\x9b2J"); /* CSI as one character */
+    CHECK_OUTPUT("\2332J", "\\x9b2J");     /* CSI in a Latin-1 terminal */
+    /* NOLINTNEXTLINE(misc-misleading-bidirectional): this character is the test */
     CHECK_OUTPUT("a\342\200\256b", "a\\u202eb"); /* writes the rest from right to left */
+    /* NOLINTNEXTLINE(misc-misleading-bidirectional): this character is the test */
     CHECK_OUTPUT("a\342\201\246b\302", "a\\u2066b\302"); /* a truncated character */
 }
 

@@ -127,7 +127,7 @@ static void environments_match_recorded_ones(void **state)
             }
             if (!have)
                 fail_msg("%s: %s is missing", name, want->k[k]);
-            if (strcmp(have, want->v[k]->s) != 0)
+            else if (strcmp(have, want->v[k]->s) != 0)
                 fail_msg("%s: %s is '%s', expected '%s'", name, want->k[k], have,
                          want->v[k]->s);
         }

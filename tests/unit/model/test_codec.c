@@ -155,8 +155,8 @@ static void similar_texts_are_kept_apart(void **state)
         "9b2a3c4d-0000-1111-2222-333344445555",
         "9B2A3C4D-0000-1111-2222-333344445555",
         "9b2a3c4d-0000-1111-2222-33334444555g",
-        "a text of more than eighty bytes, which is told once and hardly ever a second "
-        "time in a cluster"
+        ("a text of more than eighty bytes, which is told once and hardly ever a second "
+         "time in a cluster")
     };
     struct nm_pool *pool = nm_pool_new();
     struct nm_arena *a = nm_arena_new();

@@ -14,7 +14,7 @@ struct server {
 
 static int socket_port(int connection)
 {
-    struct sockaddr_in a;
+    struct sockaddr_in a = { 0 };
     socklen_t n = sizeof a;
 
     assert_int_equal(getsockname(connection, (struct sockaddr *)&a, &n), 0);

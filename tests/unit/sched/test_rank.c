@@ -178,7 +178,7 @@ static void check_listed_scores(const struct row *r, const struct score *sc)
 
 static void scores_match_recorded_answers(void **state)
 {
-    struct scene s;
+    struct scene s = { 0 };
     struct score sc[NODES_MAX];
     struct table t;
     struct row *r;
@@ -329,7 +329,7 @@ static bool preempt_case_check(struct preempt_case *h, const struct row *r)
 
 static void preemption_matches_recorded_answers(void **state)
 {
-    struct preempt_case h;
+    struct preempt_case h = { 0 };
     struct table t;
     struct row *r;
     int n = 0, good = 0;

@@ -423,7 +423,7 @@ static struct nm_node *machine_new(const char *id, uint64_t core_mhz)
     nm_list_push(a, &topology->cores, core);
     n->node_resources = NM_NEW(a, nm_node_resources);
     n->node_resources->processors->topology = topology;
-    n->node_resources->memory->memory_mb = id[0];
+    n->node_resources->memory->memory_mb = (unsigned char)id[0];
     n->reserved_resources = NM_NEW(a, nm_node_reserved_resources);
     return n;
 }

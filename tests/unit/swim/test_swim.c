@@ -175,8 +175,8 @@ static void world_advance(struct world *w, int64_t ns)
 static struct world *world_new(bool sealed)
 {
     struct world *w = nm_alloc(sizeof *w);
-    uint64_t seed =
-        getenv("SEED") ? strtoull(getenv("SEED"), NULL, 10) : (uint64_t)time(NULL);
+    const char *given = getenv("SEED");
+    uint64_t seed = given ? strtoull(given, NULL, 10) : (uint64_t)time(NULL);
 
     print_message("SEED=%llu\n", (unsigned long long)seed);
     nm_rng_seed(&w->rng, seed);

@@ -94,8 +94,9 @@ static bool case_check(const struct nm_value *v)
         ok = text && out.n == text->len && (!out.n || !memcmp(out.p, text->s, out.n));
     if (!ok)
         print_error("%s: %s\n  want: %s\n  have: %s%s\n",
-                    nm_value_get_str(v, "name", "?"), t->s, err ? err : text->s,
-                    e.code ? "ERROR " : "", e.code ? e.what : nm_buf_cstr(&out));
+                    nm_value_get_str(v, "name", "?"), t->s,
+                    err ? err : nm_value_get_str(v, "text", "?"), e.code ? "ERROR " : "",
+                    e.code ? e.what : nm_buf_cstr(&out));
     nm_buf_done(&out);
     return ok;
 }

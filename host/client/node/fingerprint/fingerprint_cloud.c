@@ -331,7 +331,7 @@ void clouds_probe(struct client *c)
         if (!fp_is_enabled(c, clouds[i].probe) || !c->o.loop ||
             !cloud_is_detected(&clouds[i]))
             continue;
-        url = nm_empty(url) ? clouds[i].url : url;
+        url = url && *url ? url : clouds[i].url;
         n = strlen(url);
         p = c->cloud = nm_alloc(sizeof *p);
         p->c = c;
