@@ -327,7 +327,7 @@ static void request_on_failed(void *arg)
 }
 
 /* Sends the request, or fails it in the next loop iteration. */
-static void request_send(struct kms_request *r)
+static void kms_request_send(struct kms_request *r)
 {
     struct plugins *all = agent_plugins(r->ag);
     struct plugin *p =
@@ -379,7 +379,7 @@ static void external_keys_call(void *arg, const char *provider_id, bool encrypt,
                 "the configuration has no keyring block '%s'; keep the block until no "
                 "root key needs it",
                 provider_id);
-    request_send(r);
+    kms_request_send(r);
 }
 
 /* ---- the token for Vault ----------------------------------------------------------- */

@@ -123,7 +123,7 @@ void http_route_with(struct http_server *s, const char *method, const char *patt
 
 /* Removes empty and dot segments: "/a//b/../c" becomes "/a/c". Returns true if the path
  * changes. */
-static bool path_clean(struct http_request *r, char **ret)
+static bool request_clean_path(struct http_request *r, char **ret)
 {
     char *out = nm_arena_get(r->arena, strlen(r->path) + 2);
     size_t n = 0;
@@ -201,7 +201,7 @@ bool http_dispatch(struct http_request *r)
         http_reply_text(r, 400, "400 Bad Request");
         return false;
     }
-    if (path_clean(r, &clean)) {
+    if (request_clean_path(r, &clean)) {
         http_redirect(r, clean);
         return false;
     }

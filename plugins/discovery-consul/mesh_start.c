@@ -86,7 +86,7 @@ int cluster_get_grpc_port(const struct cluster *c, const json_t *self)
 }
 
 /* ---- certificates ------------------------------------------------------------------ */
-static int file_read(struct nomad_instance *in, const char *path, char **ret)
+static int pem_file_read(struct nomad_instance *in, const char *path, char **ret)
 {
     FILE *f = *path ? fopen(path, "re") : NULL;
     size_t n;
@@ -113,12 +113,12 @@ struct pem {
 static int pem_read(struct nomad_instance *in, const struct cluster *c, const char *ca,
                     struct pem *ret)
 {
-    int r = file_read(in, ca, &ret->ca);
+    int r = pem_file_read(in, ca, &ret->ca);
 
     if (r == 0)
-        r = file_read(in, c->share_ssl ? c->cert_file : "", &ret->cert);
+        r = pem_file_read(in, c->share_ssl ? c->cert_file : "", &ret->cert);
     if (r == 0)
-        r = file_read(in, c->share_ssl ? c->key_file : "", &ret->key);
+        r = pem_file_read(in, c->share_ssl ? c->key_file : "", &ret->key);
     return r;
 }
 

@@ -42,7 +42,7 @@ static uint64_t decode_little_endian(const uint8_t *p, int n)
     return v;
 }
 
-static bool path_is_below(const char *path, const char *dir)
+static bool image_path_is_below(const char *path, const char *dir)
 {
     char real[QEMU_PATH_MAX];
     size_t n;
@@ -57,9 +57,10 @@ static bool image_path_is_allowed(const struct nomad_task *t, const char *path,
                                   const nomad_strings *dirs)
 {
     for (uint32_t i = 0; i < dirs->n; i++)
-        if (path_is_below(path, dirs->v[i]))
+        if (image_path_is_below(path, dirs->v[i]))
             return true;
-    return path_is_below(path, t->task_dir) || path_is_below(path, t->shared_dir);
+    return image_path_is_below(path, t->task_dir) ||
+           image_path_is_below(path, t->shared_dir);
 }
 
 /* ---- files that an image refers to ------------------------------------------------- */

@@ -393,7 +393,7 @@ static int response_check(struct nomad_instance *in, const struct nomad_http_res
                                       : "");
 }
 
-static int request_send(struct nomad_instance *in, const struct protobuf *b)
+static int metrics_send(struct nomad_instance *in, const struct protobuf *b)
 {
     const struct settings *s = in->config;
     struct exporter *x = in->state;
@@ -462,7 +462,7 @@ static int otlp_push(struct nomad_instance *in, const struct nomad_metrics_set *
                                   "not enough memory for %u "
                                   "metrics",
                                   end - i)
-                     : request_send(in, &b);
+                     : metrics_send(in, &b);
         protobuf_free(&b);
     }
     return r;

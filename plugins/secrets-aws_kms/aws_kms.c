@@ -45,7 +45,7 @@ static const char *parameter_get(const struct nomad_secrets_question *q, const c
 }
 
 /* KMS reports errors as { "__type": "NotFoundException", "message": "..." }. */
-static int response_fail(struct nomad_instance *in, int status, const json_t *answer)
+static int kms_response_fail(struct nomad_instance *in, int status, const json_t *answer)
 {
     const char *type = json_string_value(json_object_get(answer, "__type"));
     const char *text = json_string_value(json_object_get(answer, "message"));
@@ -94,7 +94,7 @@ static int kms_call(struct nomad_instance *in, const struct nomad_secrets_questi
         return r;
     *ret = json_loadb(rs.body ? rs.body : "", rs.body_n, 0, NULL);
     if (rs.status != 200) {
-        r = response_fail(in, (int)rs.status, *ret);
+        r = kms_response_fail(in, (int)rs.status, *ret);
         json_decref(*ret);
     }
     in->host->http_free(&rs);

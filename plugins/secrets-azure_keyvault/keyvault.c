@@ -127,8 +127,8 @@ static int secret_locate(struct nomad_instance *in, const char *path, const char
 }
 
 /* ---- requests ---------------------------------------------------------------------- */
-static int response_fail(struct nomad_instance *in, const struct where *w, int status,
-                         const json_t *answer)
+static int keyvault_response_fail(struct nomad_instance *in, const struct where *w,
+                                  int status, const json_t *answer)
 {
     const json_t *e = json_object_get(answer, "error");
     const char *code = json_string_value(json_object_get(e, "code"));
@@ -174,7 +174,7 @@ static int secret_request(struct nomad_instance *in, const struct where *w,
         r = peer_request(in, &st->peer, "Key Vault", &rq, &status, &a);
         secret_json_free(auth);
         if (r == 0 && status != 200)
-            r = response_fail(in, w, status, a);
+            r = keyvault_response_fail(in, w, status, a);
         else if (r == 0 && !json_is_object(a))
             r = peer_fail_format(in, "Key Vault");
         if (r == 0) {

@@ -134,7 +134,7 @@ static int admission_check(const struct admission *d, struct nm_error *e)
 }
 
 /* ---- certificate ------------------------------------------------------------------- */
-static int file_read(const char *path, struct nm_buf *ret, struct nm_error *e)
+static int pem_file_read(const char *path, struct nm_buf *ret, struct nm_error *e)
 {
     int r = agent_io.read_file(NULL, path, PEM_MAX, ret);
 
@@ -161,9 +161,10 @@ static size_t names_add(struct nm_arena *a, const char *names, const char *const
 }
 
 /* Signs a certificate with the issuer that also renews certificates. */
-static int certificate_sign(const struct admission *d, const struct nm_buf *issuer,
-                            const struct nm_buf *issuer_key, struct nm_buf *ret,
-                            struct nm_error *e)
+static int admission_sign_certificate(const struct admission *d,
+                                      const struct nm_buf *issuer,
+                                      const struct nm_buf *issuer_key, struct nm_buf *ret,
+                                      struct nm_error *e)
 {
     const struct nm_agent_tls *t = d->ag->cfg->tls;
     const char *name = nm_arena_printf(
@@ -181,7 +182,7 @@ static int certificate_sign(const struct admission *d, const struct nm_buf *issu
                               .ips_n = 2,
                               .public_key = &public_key };
     struct cert_info info = { 0 };
-    int r = file_read(t->cert_file, &own, e);
+    int r = pem_file_read(t->cert_file, &own, e);
 
     if (r == 0)
         r = cert_read(&own, d->a, &info, e);
@@ -246,13 +247,13 @@ static int machine_admit(const struct admission *d, struct nm_buf *ret,
     int r = admission_check(d, e);
 
     if (r == 0)
-        r = file_read(t->ca_file, &ca, e);
+        r = pem_file_read(t->ca_file, &ca, e);
     if (r == 0)
-        r = file_read(t->issuer_file, &issuer, e);
+        r = pem_file_read(t->issuer_file, &issuer, e);
     if (r == 0)
-        r = file_read(t->issuer_key_file, &key, e);
+        r = pem_file_read(t->issuer_key_file, &key, e);
     if (r == 0)
-        r = certificate_sign(d, &issuer, &key, &cert, e);
+        r = admission_sign_certificate(d, &issuer, &key, &cert, e);
     if (r == 0) {
         struct nm_value *o = response_make(d, &ca, &cert);
 

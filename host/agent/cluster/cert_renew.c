@@ -203,9 +203,9 @@ static void renewal_check(void *arg)
 }
 
 /* ---- signing, on servers ----------------------------------------------------------- */
-static int certificate_sign(const struct nm_agent_tls *t,
-                            const struct nm_cert_renew_request *in, struct nm_buf *cert,
-                            struct nm_error *e)
+static int renewal_sign_certificate(const struct nm_agent_tls *t,
+                                    const struct nm_cert_renew_request *in,
+                                    struct nm_buf *cert, struct nm_error *e)
 {
     struct nm_buf ca = { 0 }, issuer = { 0 }, key = { 0 };
     struct cert_request asked = { 0 };
@@ -242,7 +242,7 @@ static void certificate_on_renew_request(struct rpc_call *c, void *arg)
     struct nm_buf cert = { 0 };
     struct nm_error e = { 0 };
 
-    if (certificate_sign(ag->cfg->tls, c->req, &cert, &e) < 0) {
+    if (renewal_sign_certificate(ag->cfg->tls, c->req, &cert, &e) < 0) {
         log_warn("server", "a certificate was not renewed", "address", c->peer.address,
                  "reason", e.what, NULL);
         rpc_fail(c, &e);

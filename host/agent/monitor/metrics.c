@@ -192,8 +192,8 @@ int64_t metrics_get_interval_start(struct metrics *m)
 /* Appends n bytes, or as many as fit, to the text of `length` bytes in a buffer of `size`
  * bytes. Returns the new length. Each request records several metrics, for which
  * snprintf() is too slow. */
-static size_t text_append(char *text, size_t size, size_t length, const char *more,
-                          size_t n)
+static size_t metric_text_append(char *text, size_t size, size_t length, const char *more,
+                                 size_t n)
 {
     n = NM_MIN(n, size - 1 - length);
     memcpy(text + length, more, n);
@@ -206,12 +206,12 @@ static size_t text_append(char *text, size_t size, size_t length, const char *mo
 static void entry_make_key(char *key, size_t size, enum nm_metric_type type,
                            const char *name, const char *const *labels)
 {
-    size_t n = text_append(key, size, 0, &(char){ (char)('0' + type) }, 1);
+    size_t n = metric_text_append(key, size, 0, &(char){ (char)('0' + type) }, 1);
 
-    n = text_append(key, size, n, name, strlen(name));
+    n = metric_text_append(key, size, n, name, strlen(name));
     for (size_t i = 0; labels && labels[i]; i++) {
-        n = text_append(key, size, n, i % 2 ? "=" : ";", 1);
-        n = text_append(key, size, n, labels[i], strlen(labels[i]));
+        n = metric_text_append(key, size, n, i % 2 ? "=" : ";", 1);
+        n = metric_text_append(key, size, n, labels[i], strlen(labels[i]));
     }
 }
 
@@ -278,11 +278,11 @@ static struct entry *metrics_get_entry_of_row(struct metrics *m,
     char name[160];
 
     assert(!row->name[n] == !part);
-    length = text_append(name, sizeof name, 0, row->name, n);
+    length = metric_text_append(name, sizeof name, 0, row->name, n);
     if (part) {
-        length = text_append(name, sizeof name, length, part, strlen(part));
-        text_append(name, sizeof name, length, row->name + n + 1,
-                    strlen(row->name + n + 1));
+        length = metric_text_append(name, sizeof name, length, part, strlen(part));
+        metric_text_append(name, sizeof name, length, row->name + n + 1,
+                           strlen(row->name + n + 1));
     }
     return metrics_get_entry(m, row->type, name, labels);
 }

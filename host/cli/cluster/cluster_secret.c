@@ -298,8 +298,8 @@ static size_t response_append(char *p, size_t size, size_t n, void *arg)
 
 /* Sends the request to one server. curl connects to `server` and expects a certificate
  * for the name that all servers of the region have. */
-static CURLcode request_send(struct cli *c, const json_t *secret, const char *server,
-                             const char *body, struct nm_buf *answer)
+static CURLcode join_request_send(struct cli *c, const json_t *secret, const char *server,
+                                  const char *body, struct nm_buf *answer)
 {
     const char *role = json_text(secret, "Role"), *ca = json_text(secret, "CA");
     const char *url =
@@ -361,7 +361,7 @@ static bool server_ask(const struct cluster *k, const json_t *secret, const char
     body = asked ? json_dumps(asked, JSON_COMPACT) : NULL;
     json_decref(asked);
     answer->n = 0;
-    code = body ? request_send(c, secret, cli_host_port(c, host, port), body, answer)
+    code = body ? join_request_send(c, secret, cli_host_port(c, host, port), body, answer)
                 : CURLE_FAILED_INIT;
     free(body);
     if (code != CURLE_OK)

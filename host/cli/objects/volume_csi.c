@@ -22,7 +22,8 @@ static const char *topology_format(struct cli *c, const json_t *topology,
     return text;
 }
 
-static const char *strings_join(struct cli *c, const json_t *strings, const char *between)
+static const char *json_strings_join(struct cli *c, const json_t *strings,
+                                     const char *between)
 {
     struct nm_buf b = { 0 };
     const char *text;
@@ -43,7 +44,7 @@ static const char *mount_text(struct cli *c, const json_t *m)
     const char *text = *type ? nm_arena_printf(c->arena, "fs_type: %s", type) : "";
 
     return json_array_size(flags) ? nm_arena_printf(c->arena, "%s flags: %s", text,
-                                                    strings_join(c, flags, ", "))
+                                                    json_strings_join(c, flags, ", "))
                                   : text;
 }
 
@@ -110,7 +111,7 @@ static void print_external(struct cli *c, const json_t *list)
                 json_bool(v, "IsAbnormal")
                     ? nm_arena_printf(c->arena, "Abnormal (%s)", json_text(v, "Status"))
                     : "OK",
-                strings_join(c, json_member(v, "PublishedExternalNodeIDs"), ","));
+                json_strings_join(c, json_member(v, "PublishedExternalNodeIDs"), ","));
     cli_table_print(&t, "");
 }
 

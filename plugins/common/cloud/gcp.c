@@ -95,9 +95,9 @@ struct request {
     bool direct;                      /* the metadata service has no proxy */
 };
 
-static int request_send(struct nomad_instance *in, struct peer *p,
-                        const struct gcp_identity *who, const struct request *of,
-                        json_t **ret)
+static int request_perform(struct nomad_instance *in, struct peer *p,
+                           const struct gcp_identity *who, const struct request *of,
+                           json_t **ret)
 {
     const char *k[] = { of->header, "Content-Type" }, *v[] = { of->value, of->type };
     struct nomad_http_request rq = {
@@ -148,13 +148,13 @@ static int token_get_for_account(struct nomad_instance *in, struct peer *p,
     }
     if (asprintf(&body, "grant_type=%s&assertion=%s", GRANT, assertion) < 0)
         abort();
-    r = request_send(in, p, who,
-                     &(struct request){ .url = json_member(account, "token_uri"),
-                                        .header = "Accept",
-                                        .value = "application/json",
-                                        .type = "application/x-www-form-urlencoded",
-                                        .body = body },
-                     ret);
+    r = request_perform(in, p, who,
+                        &(struct request){ .url = json_member(account, "token_uri"),
+                                           .header = "Accept",
+                                           .value = "application/json",
+                                           .type = "application/x-www-form-urlencoded",
+                                           .body = body },
+                        ret);
     secret_json_free(body);
     secret_json_free(assertion);
     json_decref(account);
@@ -180,7 +180,7 @@ static int token_get(struct nomad_instance *in, struct peer *p,
     if (*path)
         return token_get_for_account(in, p, who, path, ret);
     metadata_url(who, TOKEN, url, sizeof url);
-    return request_send(
+    return request_perform(
         in, p, who,
         &(struct request){
             .url = url, .header = "Metadata-Flavor", .value = "Google", .direct = true },
@@ -200,13 +200,13 @@ int gcp_request_send(struct nomad_instance *in, struct peer *p,
     if (asprintf(&auth, "Bearer %s", json_member(token, "access_token")) < 0)
         abort();
     json_decref(token);
-    r = request_send(in, p, who,
-                     &(struct request){ .url = url,
-                                        .header = "Authorization",
-                                        .value = auth,
-                                        .type = "application/json",
-                                        .body = body },
-                     ret);
+    r = request_perform(in, p, who,
+                        &(struct request){ .url = url,
+                                           .header = "Authorization",
+                                           .value = auth,
+                                           .type = "application/json",
+                                           .body = body },
+                        ret);
     secret_json_free(auth);
     return r;
 }

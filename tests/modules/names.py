@@ -1,0 +1,30 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: Apache-2.0
+"""Checks that a function name identifies its function in a stack trace: few files define a function of the same name, and
+few names are one word. Tests are left out, because each of them is a program of its own.
+
+usage: names.py SOURCE"""
+import collections
+import pathlib
+import re
+import sys
+
+FILES_MAX = 3
+ONE_WORD_PERCENT_MAX = 3
+# A definition begins in the first column, and its body with a brace in a line of its own.
+DEFINITION = re.compile(r'^(?:\w[^;{}()\n]*?[ *])?([a-z]\w*)\([^;{}]*\)\n\{$', re.M)
+
+top = pathlib.Path(sys.argv[1])
+files = collections.defaultdict(set)
+for path in (p for folder in ('host', 'plugins', 'sdk', 'include') for p in (top / folder).rglob('*.[ch]')):
+    for name in set(DEFINITION.findall(path.read_text())) - {'main'}:
+        files[name].add(str(path.relative_to(top)))
+
+problems = [f'{name} is defined in more than {FILES_MAX} files; add its object to the name: {", ".join(sorted(paths))}'
+            for name, paths in sorted(files.items()) if len(paths) > FILES_MAX]
+count = sum(map(len, files.values()))
+one_word = [name for name, paths in sorted(files.items()) if '_' not in name for _ in paths]
+if len(one_word) * 100 > count * ONE_WORD_PERCENT_MAX:
+    problems.append(f'more than {ONE_WORD_PERCENT_MAX} % of the names are one word: {", ".join(one_word)}')
+print('\n'.join(problems) or f'{count} functions, {len(one_word)} with a name of one word')
+sys.exit(1 if problems or not count else 0)
