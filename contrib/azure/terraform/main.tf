@@ -1,3 +1,4 @@
+# SPDX-License-Identifier: Apache-2.0
 # A cluster on Azure: docs/AZURE.md describes how to use it.
 
 provider "azurerm" {

@@ -1,3 +1,4 @@
+# SPDX-License-Identifier: Apache-2.0
 output "nomad_addr" {
   description = "Address of the HTTP API in the virtual network (NOMAD_ADDR)."
   value       = "https://${module.network.load_balancer_address}:4646"

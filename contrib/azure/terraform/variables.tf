@@ -1,3 +1,4 @@
+# SPDX-License-Identifier: Apache-2.0
 variable "subscription_id" {
   description = "ID of the Azure subscription."
   type        = string

@@ -1,3 +1,5 @@
+// SPDX-License-Identifier: Apache-2.0
+
 // Uses the main functions of Nomad's client library with the agent at NOMAD_ADDR. Each step
 // is a function, and the first one that fails ends the program.
 package main

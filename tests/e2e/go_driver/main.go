@@ -1,3 +1,5 @@
+// SPDX-License-Identifier: Apache-2.0
+
 // A task driver that uses Nomad's plugin protocol with the libraries go-plugin and gRPC. It runs
 // shell scripts, and finds them by their process ID after a restart. If the name of the program
 // contains "device", it is a device plugin with two devices instead.

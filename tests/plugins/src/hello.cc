@@ -1,3 +1,4 @@
+// SPDX-License-Identifier: Apache-2.0
 // The driver hello in C++11 or later. This shows that all headers and macros can be used in C++. The
 // plugin must pass the same checks as the one in C.
 #include <cerrno>

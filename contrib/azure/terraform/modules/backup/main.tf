@@ -1,3 +1,4 @@
+# SPDX-License-Identifier: Apache-2.0
 # Daily backups of the servers' disks.
 
 resource "azurerm_recovery_services_vault" "this" {

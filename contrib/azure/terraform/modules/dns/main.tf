@@ -1,3 +1,4 @@
+# SPDX-License-Identifier: Apache-2.0
 # Private DNS zone in which the plugin "azure_dns" registers the services of jobs.
 
 resource "azurerm_private_dns_zone" "this" {

@@ -1,3 +1,4 @@
+# SPDX-License-Identifier: Apache-2.0
 variable "zone" {
   description = "Name of the private DNS zone, such as services.example.internal."
   type        = string

@@ -1,3 +1,4 @@
+# SPDX-License-Identifier: Apache-2.0
 # Public load balancer in front of the clients, for a job that accepts requests on static ports, such as HAProxy or Traefik.
 
 resource "azurerm_public_ip" "this" {

@@ -1,3 +1,4 @@
+# SPDX-License-Identifier: Apache-2.0
 output "address" {
   description = "Public address."
   value       = azurerm_public_ip.this.ip_address

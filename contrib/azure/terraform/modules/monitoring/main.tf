@@ -1,3 +1,4 @@
+# SPDX-License-Identifier: Apache-2.0
 # Log Analytics workspace, rules that collect the logs of tasks and the measurements of machines, and alerts.
 
 resource "azurerm_log_analytics_workspace" "this" {

@@ -1,3 +1,4 @@
+# SPDX-License-Identifier: Apache-2.0
 output "workspace_id" {
   value = azurerm_log_analytics_workspace.this.workspace_id
 }

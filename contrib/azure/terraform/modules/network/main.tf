@@ -1,3 +1,4 @@
+# SPDX-License-Identifier: Apache-2.0
 # Virtual network, subnets, firewall rules, outbound addresses, Azure Bastion, and the load balancer of the servers.
 
 locals {

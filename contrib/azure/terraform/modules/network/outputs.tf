@@ -1,3 +1,4 @@
+# SPDX-License-Identifier: Apache-2.0
 output "virtual_network_id" {
   value = azurerm_virtual_network.this.id
 }

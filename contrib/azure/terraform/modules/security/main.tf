@@ -1,3 +1,4 @@
+# SPDX-License-Identifier: Apache-2.0
 # Key Vaults, the identities of the machines, and their rights.
 
 data "azurerm_client_config" "current" {}

@@ -1,3 +1,4 @@
+# SPDX-License-Identifier: Apache-2.0
 output "key_vaults" {
   description = "The Key Vaults \"servers\", \"clients\" and \"jobs\"."
   value       = { for key, vault in azurerm_key_vault.this : key => { id = vault.id, name = vault.name, uri = vault.vault_uri } }

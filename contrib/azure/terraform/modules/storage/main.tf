@@ -1,3 +1,4 @@
+# SPDX-License-Identifier: Apache-2.0
 # Storage account for snapshots of the cluster's state and for artifacts of jobs.
 
 resource "azurerm_storage_account" "this" {

@@ -1,3 +1,4 @@
+# SPDX-License-Identifier: Apache-2.0
 output "account_name" {
   value = azurerm_storage_account.this.name
 }

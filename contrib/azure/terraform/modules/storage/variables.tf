@@ -1,3 +1,4 @@
+# SPDX-License-Identifier: Apache-2.0
 variable "account_name" {
   description = "Name of the storage account: 3 to 24 lower-case letters and digits, unique in all of Azure."
   type        = string

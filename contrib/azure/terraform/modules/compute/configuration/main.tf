@@ -1,3 +1,4 @@
+# SPDX-License-Identifier: Apache-2.0
 # The configuration of the agents, and what cloud-init does at the first start of a machine. This module creates no
 # resources.
 

@@ -1,3 +1,4 @@
+# SPDX-License-Identifier: Apache-2.0
 output "servers" {
   description = "Configuration for cloud-init, for each server."
   value       = slice(local.cloud_init, 0, var.servers)

@@ -1,3 +1,4 @@
+# SPDX-License-Identifier: Apache-2.0
 # The clients: a scale set of equal machines that run jobs.
 
 resource "azurerm_linux_virtual_machine_scale_set" "this" {

@@ -1,3 +1,4 @@
+# SPDX-License-Identifier: Apache-2.0
 # The servers: machines with fixed addresses and a disk of their own for the state of the cluster.
 
 locals {

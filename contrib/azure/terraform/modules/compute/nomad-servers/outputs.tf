@@ -1,3 +1,4 @@
+# SPDX-License-Identifier: Apache-2.0
 output "servers" {
   description = "ID, address and zone of each server, by name."
   value = { for i, machine in azurerm_linux_virtual_machine.this : machine.name => {

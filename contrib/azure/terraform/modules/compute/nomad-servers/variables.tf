@@ -1,3 +1,4 @@
+# SPDX-License-Identifier: Apache-2.0
 variable "name" {
   description = "Name of the cluster, and prefix of all names."
   type        = string
