@@ -42,7 +42,7 @@ if [ "$1" = 0 ]; then set -- remove; else set -- upgrade; fi
 /usr/bin/nomad
 /usr/libexec/nomad
 /usr/lib/nomad
-/usr/lib/systemd/system/nomad.service
+/usr/lib/systemd/system/*.service
 /usr/share/*/*
 %dir /etc/nomad
 %dir /etc/nomad/plugins
