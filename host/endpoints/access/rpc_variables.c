@@ -244,8 +244,12 @@ variable_for_caller(struct srv_call *c, const struct nm_variable_encrypted *v)
     const struct nm_kept_variable *kept = variable_find_substitute(c, v);
     struct nm_variable_encrypted *earlier;
 
-    if (!kept)
+    if (!kept) {
+        /* Only an answer with a previous value has had a greater index. */
+        if (c->q->min_query_index > v->modify_index)
+            srv_set_index_of_table(c, STORE_KEPT_VARIABLES);
         return v;
+    }
     earlier = NM_COPY(c->a, nm_variable_encrypted, v);
     earlier->data = kept->data;
     earlier->key_id = kept->key_id;

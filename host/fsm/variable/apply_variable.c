@@ -86,6 +86,7 @@ static int variable_lock(struct fsm_tx *tx, const struct nm_var_apply_state_requ
         v->data.n = old->data.n;
         v->data.p = nm_arena_mem(nm_arena_of(v), old->data.p, old->data.n);
         v->key_id = nm_arena_str(nm_arena_of(v), old->key_id);
+        v->modify_time = old->modify_time; /* it identifies the value in reverts */
     }
     variable_put(tx, v, old);
     return 0;

@@ -23,19 +23,44 @@
 #include "rules/rules.h"
 
 #define SETTLE_NS NM_MINUTE /* [K3] */
+/* Quotas do not count the copies, and each server makes them in one loop iteration. */
+#define JOB_BYTES_MAX (1u << 20)
 
 static struct store_iter kept_scan_job(struct fsm_tx *tx, const struct nm_job *j)
 {
     return store_scan(tx->s, STORE_KEPT_VARIABLES_BY_JOB, 2, j->namespace, j->id, NULL);
 }
 
-/* Stores the value of `v` for a job. `old` is the row whose rejection stays, or NULL. */
+/* Returns true if the job stays within JOB_BYTES_MAX with this value. */
+static bool kept_has_space(struct fsm_tx *tx, const struct nm_variable_encrypted *v,
+                           const char *job_id)
+{
+    struct store_iter it =
+        store_scan(tx->s, STORE_KEPT_VARIABLES_BY_JOB, 2, v->namespace, job_id, NULL);
+    const struct nm_kept_variable *k;
+    size_t bytes = v->data.n;
+
+    while (bytes <= JOB_BYTES_MAX && (k = store_next(&it)) != NULL)
+        bytes += nm_streq(k->path, v->path) ? 0 : k->data.n;
+    return bytes <= JOB_BYTES_MAX;
+}
+
+/* Stores the value of `v` for a job. `old` is the row whose rejection stays, or NULL.
+ * Without space, the job keeps no value of this variable. */
 static void kept_put(struct fsm_tx *tx, const struct nm_variable_encrypted *v,
                      const char *job_id, const struct nm_kept_variable *old)
 {
-    struct nm_kept_variable *k = NM_MAKE(nm_kept_variable);
-    struct nm_arena *a = nm_arena_of(k);
+    struct nm_kept_variable *k;
+    struct nm_arena *a;
 
+    if (!kept_has_space(tx, v, job_id)) {
+        old = store_kept_variable(tx->s, v->namespace, v->path, job_id);
+        if (old)
+            store_delete(tx->s, STORE_KEPT_VARIABLES, old);
+        return;
+    }
+    k = NM_MAKE(nm_kept_variable);
+    a = nm_arena_of(k);
     k->namespace = nm_arena_str(a, v->namespace);
     k->path = nm_arena_str(a, v->path);
     k->job_id = nm_arena_str(a, job_id);

@@ -355,6 +355,40 @@ static void service_is_deleted_when_its_alloc_ends(void **state)
     assert_int_equal(store_count(w->s->store, STORE_SERVICES), 0);
 }
 
+static void lock_does_not_undo_a_revert(void **state)
+{
+    struct world *w = *state;
+    struct nm_variables_apply_request *req = REQ(w, nm_variables_apply_request);
+
+    variable_set(w, "a", "good");
+    reverting_job_run(w, TEMPLATES(TEMPLATE("rollout", READS("a"))));
+    variable_set(w, "a", "bad");
+    rollout_fail(w);
+    req->op = "lock-acquire";
+    req->var = NM_NEW(nm_arena_of(req), nm_variable_decrypted);
+    req->var->path = "a";
+    assert_string_equal(
+        CALL(w, nm_variables_apply_response, RPC_variables_apply, req)->result, "ok");
+    assert_string_equal(task_reads(w, "a"), "good");
+}
+
+static void job_keeps_a_bounded_number_of_bytes(void **state)
+{
+    _cleanup_(nm_buf_done) struct nm_buf reads = { 0 }, value = { 0 };
+    _cleanup_free_ char *task = NULL;
+    struct world *w = *state;
+
+    while (value.n < 60000)
+        nm_buf_putc(&value, 'x');
+    for (char path[] = "a"; path[0] <= 'z'; path[0]++) {
+        variable_set(w, path, nm_buf_cstr(&value));
+        nm_buf_printf(&reads, READS("%s"), path);
+    }
+    task = nm_asprintf(TEMPLATES(TEMPLATE("rollout", "%s")), nm_buf_cstr(&reads));
+    reverting_job_run(w, task);
+    assert_int_equal(store_count(w->s->store, STORE_KEPT_VARIABLES), (1 << 20) / 60000);
+}
+
 static void check_and_set_of_a_previous_value_fails(void **state)
 {
     struct world *w = *state;
@@ -602,6 +636,8 @@ int main(void)
         WORLD_TEST(outdated_server_gives_no_value_to_a_new_task),
         WORLD_TEST(late_report_repeats_no_rollout),
         WORLD_TEST(service_is_deleted_when_its_alloc_ends),
+        WORLD_TEST(lock_does_not_undo_a_revert),
+        WORLD_TEST(job_keeps_a_bounded_number_of_bytes),
         WORLD_TEST(check_and_set_of_a_previous_value_fails),
         WORLD_TEST(revert_spares_the_variables_of_other_blocks),
         WORLD_TEST(revert_spares_changes_that_caused_no_rollout),
