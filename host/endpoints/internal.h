@@ -33,6 +33,7 @@ struct methods {
     struct nm_list calls;    /* unanswered calls, struct srv_call */
     struct nm_list paused;   /* calls that wait in srv_wait_until_ready() */
     struct answers *answers; /* answers that several calls share (query.c) */
+    struct ingress_views *ingress_views;   /* owned by rpc_ingress.c */
     struct ingress_drains *ingress_drains; /* owned by rpc_ingress_drain.c */
     uint64_t restored; /* index of the last restored snapshot; 0: none */
     /* admission policy (policy.c); its `ask` is NULL if there is none */
@@ -415,6 +416,9 @@ void rpc_sentinel_init(struct server *s);
 void rpc_service_init(struct server *s);
 void rpc_mesh_init(struct server *s);
 void rpc_ingress_init(struct server *s);
+void rpc_ingress_free(struct server *s);
+/* Returns the index with which Ingress.View answers now. */
+uint64_t rpc_ingress_get_routes_index(struct server *s);
 void rpc_ingress_drain_init(struct server *s);
 void rpc_ingress_drain_free(struct server *s);
 /* Records the index of the routes that a proxy has loaded. */

@@ -587,6 +587,7 @@ static void methods_free(struct server *s)
     }
     events_free(s);
     rpc_node_alloc_free(s);
+    rpc_ingress_free(s);
     rpc_ingress_drain_free(s);
     rpc_variables_free(s);
     rpc_snapshot_free(s);

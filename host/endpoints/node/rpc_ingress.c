@@ -43,16 +43,16 @@ static int claim_compare(const void *left, const void *right)
 /* Returns the routes of the namespaces that `wanted` accepts. Each namespace gets a
  * bounded part of a shared proxy. Older jobs have precedence, so that a new job cannot
  * displace their routes. */
-static nm_list routes_list_limited(struct srv_call *c, ingress_namespace_filter *wanted,
-                                   void *arg)
+static nm_list routes_list_limited(struct server *s, struct nm_arena *a,
+                                   ingress_namespace_filter *wanted, void *arg)
 {
-    nm_list routes = ingress_list_routes(c->s, c->a, wanted, arg);
+    nm_list routes = ingress_list_routes(s, a, wanted, arg);
     _cleanup_free_ struct claim *claims = nm_alloc((routes.n + 1) * sizeof *claims);
     size_t claims_n = 0, routes_used = 0, endpoints_used = 0;
 
     for (uint32_t i = 0; i < routes.n; i++) {
         struct nm_ingress_route *r = routes.v[i];
-        const struct nm_job *j = store_job(srv_store(c), r->namespace, r->job_id);
+        const struct nm_job *j = store_job(server_store(s), r->namespace, r->job_id);
 
         if (!nm_streq(r->status, INGRESS_DENIED))
             claims[claims_n++] = (struct claim){
@@ -118,7 +118,7 @@ static int routes_run_list(struct srv_call *c, struct nm_error *e)
 {
     const struct nm_ingress_list_request *in = c->req;
     struct nm_ingress_routes_response *r = c->resp;
-    nm_list all = routes_list_limited(c, namespace_is_listed, c);
+    nm_list all = routes_list_limited(c->s, c->a, namespace_is_listed, c);
 
     (void)e;
     r->routes = (nm_list){ 0, NM_GET_N(c->a, 1, void *) };
@@ -139,6 +139,49 @@ static void routes_list(struct srv_call *c)
 }
 
 /* ---- View: the routes that one proxy serves ---------------------------------------- */
+/* The routes of proxies, kept until an instance or a namespace changes. So many proxies
+ * cause the work of one, and other services cause none. */
+struct ingress_views {
+    struct store_watch watch;
+    uint64_t index;              /* of the routes; 0: they have changed */
+    struct nm_arena *arena;      /* answers keep it */
+    struct nm_map *by_namespace; /* namespace of the proxies -> nm_list of routes */
+};
+
+static void views_watch(struct srv_call *c, struct store_watch *w)
+{
+    (void)c;
+    store_watch_key(w, STORE_SERVICES_BY_INGRESS, NM_INGRESS_BACKEND, NULL);
+    store_watch_table(w, STORE_NAMESPACES);
+}
+
+static void views_clear(struct store_watch *w, uint64_t index, void *arg)
+{
+    struct ingress_views *v = arg;
+
+    (void)w;
+    (void)index;
+    v->index = 0;
+    nm_map_free(nm_take(&v->by_namespace));
+    nm_arena_unref(nm_take(&v->arena));
+}
+
+uint64_t rpc_ingress_get_routes_index(struct server *s)
+{
+    struct ingress_views *v = srv_methods(s)->ingress_views;
+    struct store *store = server_store(s);
+
+    if (v->index)
+        return v->index;
+    v->index = NM_MAX(store_index(store, STORE_SERVICES), 1);
+    v->index = NM_MAX(store_index(store, STORE_NAMESPACES), v->index);
+    v->arena = nm_arena_new();
+    v->by_namespace = nm_map_new();
+    store_watch_init(&v->watch, store, views_clear, v);
+    views_watch(NULL, &v->watch);
+    return v->index;
+}
+
 struct viewer {
     struct server *s;
     const char *ns; /* of the proxy */
@@ -151,13 +194,29 @@ static bool namespace_is_served(void *arg, const char *ns)
     return ingress_is_served_by(v->s, ns, v->ns);
 }
 
+static nm_list *view_new(struct server *s, struct nm_arena *a, const char *proxy_ns)
+{
+    struct viewer viewer = { .s = s, .ns = proxy_ns };
+    nm_list all = routes_list_limited(s, a, namespace_is_served, &viewer);
+    nm_list *view = NM_GET(a, nm_list);
+
+    *view = (nm_list){ 0 };
+    for (uint32_t i = 0; i < all.n; i++) {
+        const char *status = NM_AT(nm_ingress_route, all, i)->status;
+
+        if (!nm_streq(status, INGRESS_DENIED) && !nm_streq(status, INGRESS_OVER_LIMIT))
+            nm_list_push(a, view, all.v[i]);
+    }
+    return view;
+}
+
 static int routes_run_view(struct srv_call *c, struct nm_error *e)
 {
     const struct nm_ingress_view_request *in = c->req;
     struct nm_ingress_routes_response *r = c->resp;
     const struct nm_alloc *alloc = store_alloc(srv_store(c), in->alloc_id);
-    struct viewer viewer = { .s = c->s };
-    nm_list all;
+    struct ingress_views *views = srv_methods(c->s)->ingress_views;
+    nm_list *view;
 
     if (!alloc || fsm_alloc_is_client_terminal(alloc) ||
         !ingress_find_proxy_task(alloc, in->task))
@@ -166,16 +225,14 @@ static int routes_run_view(struct srv_call *c, struct nm_error *e)
     if (!c->state)
         rpc_ingress_set_loaded_index(c->s, alloc->id, in->loaded_index);
     c->state = c;
-    viewer.ns = alloc->namespace;
-    all = routes_list_limited(c, namespace_is_served, &viewer);
-    r->routes = (nm_list){ 0 };
-    for (uint32_t i = 0; i < all.n; i++) {
-        const char *status = NM_AT(nm_ingress_route, all, i)->status;
-
-        if (!nm_streq(status, INGRESS_DENIED) && !nm_streq(status, INGRESS_OVER_LIMIT))
-            nm_list_push(c->a, &r->routes, all.v[i]);
+    srv_set_index(c, rpc_ingress_get_routes_index(c->s));
+    view = nm_map_get(views->by_namespace, alloc->namespace);
+    if (!view) {
+        view = view_new(c->s, views->arena, alloc->namespace);
+        nm_map_put(views->by_namespace, alloc->namespace, view);
     }
-    routes_set_index(c);
+    nm_arena_keep(c->a, views->arena);
+    r->routes = *view;
     return 0;
 }
 
@@ -183,7 +240,7 @@ static void routes_view(struct srv_call *c)
 {
     struct nm_ingress_routes_response *r = c->resp;
 
-    srv_read(c, &r->meta, routes_watch, routes_run_view);
+    srv_read(c, &r->meta, views_watch, routes_run_view);
 }
 
 void rpc_ingress_init(struct server *s)
@@ -193,5 +250,15 @@ void rpc_ingress_init(struct server *s)
         { RPC_ingress_view, routes_view },
     };
 
+    srv_methods(s)->ingress_views = nm_alloc(sizeof(struct ingress_views));
     srv_register(s, rows, NM_COUNT(rows));
+}
+
+void rpc_ingress_free(struct server *s)
+{
+    struct ingress_views *v = srv_methods(s)->ingress_views;
+
+    store_watch_done(&v->watch);
+    views_clear(&v->watch, 0, v);
+    free(v);
 }

@@ -82,8 +82,9 @@ static bool drain_is_complete(struct srv_call *c, const struct proxy_indexes *pr
 
     if (alloc_is_backend(srv_store(c), in->alloc_id))
         r->required_index = 0;
-    else if (!r->required_index)
-        r->required_index = NM_MAX(store_index(srv_store(c), STORE_SERVICES), 1);
+    else /* another leader can have answered with a greater index for the same routes */
+        r->required_index = NM_MIN(r->required_index ? r->required_index : UINT64_MAX,
+                                   rpc_ingress_get_routes_index(c->s));
     return r->required_index && proxies->lowest >= r->required_index;
 }
 

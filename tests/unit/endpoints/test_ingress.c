@@ -533,6 +533,21 @@ static void drain_waits_until_proxies_have_loaded_the_removal(void **state)
     call_fails_with(w, RPC_ingress_drain, drain, "Permission denied");
 }
 
+static void other_services_do_not_change_the_view(void **state)
+{
+    struct world *w = *state;
+    const struct nm_ingress_view_request *proxy = world_run_proxy(w);
+    uint64_t index =
+        CALL(w, nm_ingress_routes_response, RPC_ingress_view, proxy)->meta.index;
+
+    proxy_register_port(w, proxy, "passing");
+    assert_int_equal(
+        CALL(w, nm_ingress_routes_response, RPC_ingress_view, proxy)->meta.index, index);
+    instance_register(w, proxy, "a.test", "10.0.0.1", "passing", false);
+    assert_true(CALL(w, nm_ingress_routes_response, RPC_ingress_view, proxy)->meta.index >
+                index);
+}
+
 static void proxy_gets_only_its_own_routes(void **state)
 {
     struct world *w = *state;
@@ -600,6 +615,7 @@ int main(void)
         WORLD_TEST(namespace_has_a_bounded_number_of_instances),
         WORLD_TEST(outdated_proxy_changes_the_status),
         WORLD_TEST(drain_waits_until_proxies_have_loaded_the_removal),
+        WORLD_TEST(other_services_do_not_change_the_view),
         WORLD_TEST(proxy_gets_only_its_own_routes),
         WORLD_TEST(proxy_gets_only_certificates_of_assigned_hosts),
     };
