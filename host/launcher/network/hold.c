@@ -86,7 +86,9 @@ int op_hold(struct launcher_state *l, const struct op_request *a, struct nm_erro
     if (l->policy && h.seconds && ports_check_unused(l, ports, NM_COUNT(ports), e) < 0)
         return nm_fail(e, -EACCES,
                        "the user of the proxy is not in 'users' of launcher.conf");
-    code = hold_apply(&h, false, nft, e);
+    code = h.seconds ? ports_check_exclusive(ports, NM_COUNT(ports), e) : 0;
+    if (code == 0)
+        code = hold_apply(&h, false, nft, e);
     if (code == 0 && !nft)
         (void)hold_apply(&h, true, false, NM_UNREAD); /* fails on nodes without IPv6 */
     return code;

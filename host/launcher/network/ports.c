@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Finds ports of the node that a service of another user listens on: forwarding rules
- * would redirect its clients to a task. */
+ * would redirect its clients to a task, and a hold would let them wait. */
+#include <limits.h>
 #include <unistd.h>
 
 #include "launcher/network/firewall.h"
@@ -57,4 +58,42 @@ int ports_check_unused(const struct launcher_state *l, const struct port_map *p,
                           "without root privileges cannot forward it to a task",
                           port)
                 : 0;
+}
+
+/* Returns false if a socket listens on the port at a single address, or belongs to
+ * another user than *uid. Sets *uid if it is ULONG_MAX. */
+static bool ports_match_listeners(const char *file, int wanted, unsigned long *uid)
+{
+    _cleanup_(nm_fclosep) FILE *f = fopen(file, "re");
+    unsigned long owner;
+    unsigned port, state;
+    char line[512], address[33];
+
+    while (f && fgets(line, sizeof line, f)) {
+        if (sscanf(line, " %*d: %32[0-9A-Fa-f]:%x %*s %x %*s %*s %*s %lu", address, &port,
+                   &state, &owner) != 4)
+            continue;
+        if (state != TCP_LISTEN)
+            break; /* the kernel lists the listening sockets first */
+        if (port != (unsigned)wanted)
+            continue;
+        if (address[strspn(address, "0")] || (*uid != ULONG_MAX && *uid != owner))
+            return false;
+        *uid = owner;
+    }
+    return true;
+}
+
+int ports_check_exclusive(const struct port_map *p, size_t n, struct nm_error *e)
+{
+    unsigned long uid = ULONG_MAX;
+
+    for (size_t i = 0; i < n; i++)
+        if (!ports_match_listeners("/proc/net/tcp", p[i].port, &uid) ||
+            !ports_match_listeners("/proc/net/tcp6", p[i].port, &uid))
+            return nm_fail(e, -EADDRINUSE,
+                           "a program listens on port %d at a single address, or as "
+                           "another user",
+                           p[i].port);
+    return 0;
 }

@@ -7,7 +7,12 @@
 
 #include <cmocka.h>
 
+#include <arpa/inet.h>
+#include <unistd.h>
+
+#include "launcher/network/firewall.h"
 #include "launcher/network/hold.h"
+#include "launcher/serve.h"
 
 static bool rules_contain(int64_t seconds, bool six, bool nft, const char *part)
 {
@@ -43,12 +48,34 @@ static void release_drops_nothing(void **state)
     assert_true(rules_contain(0, false, true, "delete table inet nomad_hold_80\n"));
 }
 
+static int listener_check_exclusive(in_addr_t address)
+{
+    _cleanup_close_ int fd = socket(AF_INET, SOCK_STREAM, 0);
+    struct sockaddr_in at = { .sin_family = AF_INET, .sin_addr.s_addr = htonl(address) };
+    socklen_t size = sizeof at;
+
+    assert_int_equal(bind(fd, (struct sockaddr *)&at, size), 0);
+    assert_int_equal(listen(fd, 1), 0);
+    assert_int_equal(getsockname(fd, (struct sockaddr *)&at, &size), 0);
+    return ports_check_exclusive(&(struct port_map){ .port = ntohs(at.sin_port) }, 1,
+                                 NM_UNREAD);
+}
+
+/* Another program could listen on the same port at another address. */
+static void port_of_a_single_address_is_not_held(void **state)
+{
+    (void)state;
+    assert_int_equal(listener_check_exclusive(INADDR_LOOPBACK), -EADDRINUSE);
+    assert_int_equal(listener_check_exclusive(INADDR_ANY), 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(rules_end_by_themselves),
         cmocka_unit_test(only_ipv4_has_the_bypass),
         cmocka_unit_test(release_drops_nothing),
+        cmocka_unit_test(port_of_a_single_address_is_not_held),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
