@@ -60,7 +60,8 @@ static void drain_on_answer(const struct nm_error *e, void *resp, void *arg)
     struct allocrun *a = d->a;
 
     d->pending = NULL;
-    if (!e && r->drained) {
+    /* The servers refuse the call if they have deleted the allocation. */
+    if (e ? !rpc_error_is_unanswered(e) : r->drained) {
         ingress_drain_cancel(a);
         alloc_start_shutdown_delay(a, 0);
         return;

@@ -34,6 +34,7 @@
 #define SECRETS_DEFAULT_MB 64 /* only the files in the folder use memory */
 /* Each of the two files exists twice while it is replaced. */
 #define FILES_AT_ONCE 4
+#define FILE_MAX (64 << 20) /* fits into one request to the launcher */
 #define SPACE_REMEDY "raise secrets in the block resources of this task"
 
 struct ingress_file {
@@ -58,6 +59,7 @@ struct ingress {
     struct nm_buf routes_head;         /* the beginning of each file of routes */
     struct certificate **certificates; /* sorted by host */
     size_t certificates_n;
+    struct certificate_pool pool;
     struct ingress_file routes_file, certificates_file;
     struct mesh_call collect; /* its timer writes the certificates */
     bool is_collecting;       /* this timer runs */
@@ -177,7 +179,9 @@ static void ingress_continue_release(struct ingress *in)
                   ingress_release_ports, in);
     if (!in->certificates_file.is_loaded || in->acme_watch)
         return;
-    if (in->acme_host) /* Traefik reads these certificates after the files */
+    /* Traefik reads these certificates from its volume after the files. Without a volume
+     * it must request them, which the hold prevents. */
+    if (in->acme_host && in->t->task->volume_mounts.n)
         in->acme_watch = marker_watch_new(in->t, &acme, ingress_release_ports, in);
     else
         ingress_release_ports(in);
@@ -250,7 +254,8 @@ static void ingress_file_on_written(void *arg, const struct nm_error *e)
         ingress_set_outdated(in, true);
     ingress_update_loaded_index(in);
     in->has_routes |= !e;
-    ingress_end_hook(in, e);
+    if (!e) /* otherwise the start waits for the next attempt */
+        ingress_end_hook(in, NULL);
 }
 
 static void ingress_file_cancel(struct ingress_file *f)
@@ -274,10 +279,20 @@ static void ingress_file_write(void *arg)
     size_t length = f->text.n;
     nomad_map files = { 0 };
 
+    ingress_file_cancel(f);
+    if (length > FILE_MAX) {
+        struct nm_error e = { 0 };
+
+        nm_fail(&e, -EFBIG,
+                "it would have more than %d MB. Use proxies in several "
+                "namespaces",
+                FILE_MAX >> 20);
+        ingress_file_on_written(f, &e);
+        return;
+    }
     traefik_write_marker(&f->text, f->marker);
     nm_map_add(a, &files, f->name, nm_buf_cstr(&f->text));
     f->text.n = length;
-    ingress_file_cancel(f);
     f->writing = secret_files_write(f->ingress->t, &files, ingress_file_on_written, f);
 }
 
@@ -354,7 +369,7 @@ static void ingress_update_certificates(struct ingress *in, const nm_list *route
             certificate_free(old[at++]);
         now[n++] = at < in->certificates_n && nm_streq(old[at]->host, host)
                        ? old[at++]
-                       : certificate_new_for_host(in->t, host,
+                       : certificate_new_for_host(in->t, &in->pool, host,
                                                   ingress_schedule_certificates, in);
     }
     while (at < in->certificates_n)
@@ -396,8 +411,7 @@ static void ingress_on_routes(const struct nm_error *e, void *resp, void *arg)
     traefik_write_marker(&text, in->t->a->id);
     ingress_file_set(&in->routes_file, &text);
     env_timer(in->t->a->c->env, &in->watch.timer,
-              in->is_outdated || in->index == in->loaded_index ? ROUTES_COALESCE_NS
-                                                               : LOAD_WAIT_NS,
+              in->index == in->loaded_index ? ROUTES_COALESCE_NS : LOAD_WAIT_NS,
               ingress_watch, in);
     ingress_update_loaded_index(in);
     ingress_find_acme_host(in, &r->routes);
@@ -449,6 +463,7 @@ static struct ingress *ingress_get(struct taskrun *t)
     in->routes_file.ingress = in->certificates_file.ingress = in;
     in->routes_file.name = "ingress/routes.yml";
     in->certificates_file.name = "ingress/certificates.yml";
+    certificate_pool_init(&in->pool);
     ingress_init_routes_head(in);
     ingress_watch(in);
     return in;

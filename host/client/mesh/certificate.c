@@ -15,6 +15,7 @@
  * together do not restart together. */
 #define RENEW_FROM_PERCENT 50
 #define RENEW_TO_PERCENT 60
+#define POOL_SIGNING_MAX 16
 
 static void certificate_request(void *arg);
 static void certificate_watch(void *arg);
@@ -64,6 +65,75 @@ const char *certificate_get_roots(const struct certificate *c, struct nm_arena *
     return nm_arena_str(a, nm_buf_cstr(&pem));
 }
 
+/* ---- pools ------------------------------------------------------------------------- */
+void certificate_pool_init(struct certificate_pool *pool)
+{
+    nm_list_init(&pool->members);
+    nm_list_init(&pool->queue);
+}
+
+/* Returns false if the certificate must wait. It is then requested again in its turn. */
+static bool certificate_take_turn(struct certificate *c)
+{
+    if (!c->pool || c->has_turn)
+        return true;
+    nm_list_del(&c->queued);
+    if (c->pool->signing == POOL_SIGNING_MAX) {
+        nm_list_add(&c->pool->queue, &c->queued);
+        return false;
+    }
+    c->pool->signing++;
+    c->has_turn = true;
+    return true;
+}
+
+static void certificate_pass_turn(struct certificate *c)
+{
+    struct certificate *next;
+
+    if (!c->has_turn)
+        return;
+    c->has_turn = false;
+    c->pool->signing--;
+    if (nm_list_empty(&c->pool->queue))
+        return;
+    next = NM_CONTAINER(c->pool->queue.next, struct certificate, queued);
+    (void)certificate_take_turn(next);
+    env_timer(c->t->a->c->env, &next->sign.timer, 0, certificate_request, next);
+}
+
+/* Replaces the running query for the roots, whose answer could be older than `index`. */
+static void certificate_restart_watch(struct certificate *c, uint64_t index)
+{
+    struct certificate *previous = c->pool ? c->pool->watcher : c;
+
+    if (previous)
+        mesh_call_cancel(c->t, &previous->watch);
+    if (c->pool)
+        c->pool->watcher = c;
+    c->index = index;
+    certificate_watch(c);
+}
+
+static void certificate_leave_pool(struct certificate *c)
+{
+    struct certificate_pool *pool = c->pool;
+
+    nm_list_del(&c->member);
+    nm_list_del(&c->queued);
+    certificate_pass_turn(c);
+    if (pool->watcher != c)
+        return;
+    pool->watcher = NULL;
+    if (nm_list_empty(&pool->members))
+        return;
+    /* Later, because the caller may be freeing all members. */
+    pool->watcher = NM_CONTAINER(pool->members.next, struct certificate, member);
+    pool->watcher->index = c->index;
+    env_timer(c->t->a->c->env, &pool->watcher->watch.timer, 0, certificate_watch,
+              pool->watcher);
+}
+
 /* ---- signing ----------------------------------------------------------------------- */
 static void certificate_schedule_renewal(struct certificate *c)
 {
@@ -88,6 +158,7 @@ static void certificate_on_signed(const struct nm_error *e, void *resp, void *ar
     int64_t step;
 
     c->sign.pending = NULL;
+    certificate_pass_turn(c);
     if (!e && (!r->bundle || !r->bundle->roots.n || r->ttl.ns < NM_CERTIFICATE_TTL_MIN)) {
         nm_fail(&empty, NM_EREMOTE, "the answer is incomplete");
         e = &empty;
@@ -111,10 +182,7 @@ static void certificate_on_signed(const struct nm_error *e, void *resp, void *ar
                   (int64_t)nm_rng_below(&client->rng, (uint64_t)step) *
                       (RENEW_TO_PERCENT - RENEW_FROM_PERCENT);
     certificate_schedule_renewal(c);
-    /* An answer to the running query could be older than this one. */
-    mesh_call_cancel(c->t, &c->watch);
-    c->index = r->meta.index;
-    certificate_watch(c);
+    certificate_restart_watch(c, r->meta.index);
     c->changed(c->arg, true);
 }
 
@@ -126,6 +194,8 @@ static void certificate_request(void *arg)
     struct client *client = c->t->a->c;
     struct nm_error e = { 0 };
 
+    if (!certificate_take_turn(c))
+        return;
     if (!c->next_key.n && cert_make_key(&c->next_public_key, &c->next_key, &e) < 0) {
         certificate_retry(c, &e);
         return;
@@ -150,6 +220,19 @@ static bool bundle_has_root(const struct nm_trust_bundle *bundle, const char *id
     return false;
 }
 
+static void certificate_apply_roots(struct certificate *c,
+                                    const struct nm_trust_bundle *bundle)
+{
+    if (!bundle_has_root(bundle, c->root_id)) {
+        /* The new roots come with the new certificate. */
+        mesh_call_cancel(c->t, &c->sign);
+        certificate_request(c);
+    } else if (!c->bundle || !nm_equal(&nm_trust_bundle_schema, c->bundle, bundle)) {
+        certificate_set_bundle(c, bundle);
+        c->changed(c->arg, false);
+    }
+}
+
 static void certificate_on_roots(const struct nm_error *e, void *resp, void *arg)
 {
     const struct nm_authority_response *r = resp;
@@ -164,13 +247,16 @@ static void certificate_on_roots(const struct nm_error *e, void *resp, void *arg
     c->watch.failures = 0;
     c->index = r->meta.index;
     certificate_watch(c);
-    if (!bundle_has_root(r->bundle, c->root_id)) {
-        /* The new roots come with the new certificate. */
-        mesh_call_cancel(c->t, &c->sign);
-        certificate_request(c);
-    } else if (!c->bundle || !nm_equal(&nm_trust_bundle_schema, c->bundle, r->bundle)) {
-        certificate_set_bundle(c, r->bundle);
-        c->changed(c->arg, false);
+    if (!c->pool) {
+        certificate_apply_roots(c, r->bundle);
+        return;
+    }
+    NM_LIST_EACH(i, &c->pool->members)
+    {
+        struct certificate *member = NM_CONTAINER(i, struct certificate, member);
+
+        if (member->root_id)
+            certificate_apply_roots(member, r->bundle);
     }
 }
 
@@ -201,13 +287,17 @@ static struct certificate *certificate_alloc(struct taskrun *t, const char *iden
     return c;
 }
 
-struct certificate *certificate_new_for_host(struct taskrun *t, const char *host,
+struct certificate *certificate_new_for_host(struct taskrun *t,
+                                             struct certificate_pool *pool,
+                                             const char *host,
                                              void (*changed)(void *arg, bool is_new),
                                              void *arg)
 {
     struct certificate *c = certificate_alloc(t, "", changed, arg);
 
     c->host = nm_strdup(host);
+    c->pool = pool;
+    nm_list_add(&pool->members, &c->member);
     certificate_request(c);
     return c;
 }
@@ -233,6 +323,8 @@ void certificate_free(struct certificate *c)
 {
     mesh_call_cancel(c->t, &c->sign);
     mesh_call_cancel(c->t, &c->watch);
+    if (c->pool)
+        certificate_leave_pool(c);
     key_done(&c->key);
     key_done(&c->next_key);
     nm_buf_done(&c->next_public_key);

@@ -28,6 +28,15 @@ void mesh_call_retry(struct taskrun *t, struct mesh_call *k, const char *what,
                      const struct nm_error *e, void (*send)(void *arg), void *arg);
 
 /* ---- one certificate (certificate.c) ----------------------------------------------- */
+/* The certificates of one ingress proxy. There can be thousands, and the client's session
+ * has few streams. So they share one query for the roots, and are signed in turns. */
+struct certificate_pool {
+    struct nm_list members, queue;
+    unsigned signing;            /* members with `has_turn` */
+    struct certificate *watcher; /* the member that has the query, or NULL */
+};
+void certificate_pool_init(struct certificate_pool *pool);
+
 struct certificate {
     struct taskrun *t;
     char *identity;
@@ -42,7 +51,10 @@ struct certificate {
     /* used by certificate.c */
     struct nm_buf next_key, next_public_key;
     struct mesh_call sign, watch;
-    uint64_t index; /* of `bundle` */
+    uint64_t index;                /* of `bundle` */
+    struct certificate_pool *pool; /* NULL without `host` */
+    struct nm_list member, queued;
+    bool has_turn;
 };
 /* Requests the first certificate. If root_id is not NULL, the task has one from an
  * earlier run of the agent, which is renewed at renew_ns. */
@@ -50,7 +62,9 @@ struct certificate *certificate_new(struct taskrun *t, const char *identity,
                                     const char *root_id, int64_t renew_ns,
                                     void (*changed)(void *arg, bool is_new), void *arg);
 /* Requests the first certificate for a host name that the task serves as a proxy. */
-struct certificate *certificate_new_for_host(struct taskrun *t, const char *host,
+struct certificate *certificate_new_for_host(struct taskrun *t,
+                                             struct certificate_pool *pool,
+                                             const char *host,
                                              void (*changed)(void *arg, bool is_new),
                                              void *arg);
 void certificate_free(struct certificate *c);
