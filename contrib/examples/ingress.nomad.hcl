@@ -37,6 +37,7 @@ job "ingress" {
   update {
     max_parallel     = 1
     min_healthy_time = "1s"
+    auto_revert      = true
   }
 
   group "ingress" {

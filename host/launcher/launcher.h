@@ -186,14 +186,14 @@ void launcher_create_netns(struct launcher *l, const struct launcher_network *n,
  * the last one. */
 void launcher_remove_netns(struct launcher *l, const char *name, launcher_cb *cb,
                            void *arg);
-/* Drops the first packet of new TCP connections to two ports of the node, so that clients
+/* Drops the first packet of new TCP connections to a port of the node, so that clients
  * repeat it, instead of being refused. Open connections, and connections to the address
  * LAUNCHER_HOLD_BYPASS, are not affected. The hold ends after `duration_ns`, at most five
- * minutes, or with the next request for the same first port. A duration of 0 only ends
- * it, and succeeds if there is none. */
+ * minutes, or with the next request for the port. A duration of 0 only ends it, and
+ * succeeds if there is none. */
 #define LAUNCHER_HOLD_BYPASS "127.0.0.77"
-void launcher_hold_ports(struct launcher *l, int64_t port, int64_t second_port,
-                         int64_t duration_ns, launcher_cb *cb, void *arg);
+void launcher_hold_port(struct launcher *l, int64_t port, int64_t duration_ns,
+                        launcher_cb *cb, void *arg);
 /* Returns NULL, or the reason why this node does not support bridges. The launcher owns
  * the text. */
 const char *launcher_bridge_error(const struct launcher *l);

@@ -333,7 +333,7 @@ static void op_dispatch(struct launcher_state *l, const struct op_request *a)
         [OP_DISK] = { op_disk, 1, CHILD },
         [OP_COPY] = { op_copy, 2, CHILD },
         [OP_MEASURE] = { op_measure, 1, CHILD },
-        [OP_HOLD] = { op_hold, 1, CHILD },
+        [OP_HOLD] = { op_hold, 0, CHILD },
     };
     struct nm_error e = { 0 };
     int code;

@@ -230,13 +230,10 @@ void launcher_remove_netns(struct launcher *l, const char *name, launcher_cb *cb
     request_send_paths(l, OP_NETNS_REMOVE, name, NULL, 0, 0, cb, arg);
 }
 
-void launcher_hold_ports(struct launcher *l, int64_t port, int64_t second_port,
-                         int64_t duration_ns, launcher_cb *cb, void *arg)
+void launcher_hold_port(struct launcher *l, int64_t port, int64_t duration_ns,
+                        launcher_cb *cb, void *arg)
 {
-    char seconds[24];
-
-    snprintf(seconds, sizeof seconds, "%lld", (long long)(duration_ns / NM_SECOND));
-    request_send_paths(l, OP_HOLD, seconds, NULL, port, second_port, cb, arg);
+    request_send_paths(l, OP_HOLD, NULL, NULL, port, duration_ns / NM_SECOND, cb, arg);
 }
 
 void launcher_reserve_cores(struct launcher *l, const char *cpus, launcher_cb *cb,

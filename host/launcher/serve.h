@@ -130,9 +130,9 @@ int shown_check_access(const struct launcher_state *l, const struct exec_spec *s
 struct port_map;
 int ports_check_unused(const struct launcher_state *l, const struct port_map *p, size_t n,
                        struct nm_error *e);
-/* Returns -EADDRINUSE unless all sockets that listen on these TCP ports belong to one
- * user and accept all addresses. Then no other program can have one of the ports. */
-int ports_check_exclusive(const struct port_map *p, size_t n, struct nm_error *e);
+/* Returns -EADDRINUSE unless all sockets that listen on this TCP port belong to one user
+ * and accept all addresses. Then no other program can have the port. */
+int port_check_exclusive(int port, struct nm_error *e);
 
 /* Operations. They return 0 or an error in *e; the caller sends the answer. */
 int op_mkdir(struct launcher_state *l, const struct op_request *a, struct nm_error *e);

@@ -7,7 +7,8 @@ static const struct {
     const char *status, *remedy;
 } remedies[] = {
     { "no proxy",
-      "Run a job with an ingress_plugin, such as the example ingress.nomad.hcl." },
+      "Run a job with an ingress_plugin, such as the example ingress.nomad.hcl. If it "
+      "exists, it is being updated, or 'nomad job status' shows why it does not run." },
     { "proxy outdated", "A proxy does not load the newest routes. 'nomad alloc status' "
                         "of the proxy shows the reason." },
     { "denied",

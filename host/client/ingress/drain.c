@@ -41,8 +41,8 @@ static void drain_on_deadline(void *arg)
     struct allocrun *a = d->a;
     _cleanup_free_ char *text =
         d->outdated
-            ? nm_asprintf("The task stops although %lld proxies have not confirmed its "
-                          "removal. 'nomad job status' of the proxy lists them",
+            ? nm_asprintf("The task stops although some proxies have not confirmed its "
+                          "removal (%lld). Read the events of the proxies",
                           (long long)d->outdated)
             : nm_strdup("The task stops although the servers have not confirmed its "
                         "removal from the proxies");

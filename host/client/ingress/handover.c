@@ -1,15 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Keeps the clients of a proxy waiting while its task is replaced or restarted.
  *
- *   old proxy:  verify ports ─► hold ─► settle ─► stop
- *   new proxy:                                        start ─► load files ─► release
+ *   old proxy:  verify and hold each port ─► settle ─► stop
+ *   new proxy:  start ─► load files ─► release
  *
  * During the hold, the firewall drops the first packet of each new connection. Clients
  * repeat this packet (RFC 6298, section 5), so they reach the new proxy some seconds
  * later, with their own address. Without the hold, the node would refuse them.
  *
- * The hold has no state in the agent. Each proxy releases its ports when it is ready, and
- * the kernel ends a hold that no proxy releases. */
+ * The hold has no state in the agent. Each proxy releases its ports when it is ready or
+ * ends without a successor, and the kernel ends a hold that no proxy releases. */
 #include "client/ingress/ingress.h"
 #include "client/services/services.h"
 #include "launcher/launcher.h"
@@ -23,7 +23,7 @@ static const char *const port_labels[] = { "http", "https" };
 
 struct handover {
     struct taskrun *t;
-    size_t verified; /* number of port_labels */
+    size_t at; /* in port_labels: the port that is being verified or held */
     struct marker_watch *watch;
     struct nm_timer timer;
     bool is_requesting; /* the launcher has not answered */
@@ -38,29 +38,26 @@ static int64_t alloc_get_port_number(const struct allocrun *a, const char *label
     return port ? port->value : 0;
 }
 
-/* Returns true if a proxy will listen at the same ports soon after this one has ended. */
-static bool proxy_has_successor(const struct taskrun *t)
+/* Returns true if a proxy will listen at this port soon after this one has ended. */
+static bool port_has_successor(const struct taskrun *t, const char *label)
 {
     const struct allocrun *next = client_alloc(t->a->c, t->a->alloc->next_allocation);
 
     if (!t->killing)
         return t->restarting && !t->restart_counts && !t->pausing;
-    if (!next || next->ending || !nm_group_find_ingress_plugin(next->tg))
-        return false;
-    for (size_t i = 0; i < NM_COUNT(port_labels); i++)
-        if (alloc_get_port_number(t->a, port_labels[i]) !=
-            alloc_get_port_number(next, port_labels[i]))
-            return false;
-    return true;
+    return next && !next->ending && nm_group_find_ingress_plugin(next->tg) &&
+           alloc_get_port_number(t->a, label) == alloc_get_port_number(next, label);
 }
 
-static void proxy_request_hold(struct taskrun *t, int64_t duration_ns, launcher_cb *cb,
-                               void *arg)
+/* Returns the position of the next port to hold, or the number of port_labels. */
+static size_t proxy_find_port_to_hold(const struct taskrun *t, size_t from)
 {
-    launcher_hold_ports(t->a->c->launcher, alloc_get_port_number(t->a, port_labels[0]),
-                        alloc_get_port_number(t->a, port_labels[1]), duration_ns, cb,
-                        arg);
+    while (from < NM_COUNT(port_labels) && !port_has_successor(t, port_labels[from]))
+        from++;
+    return from;
 }
+
+static void handover_verify_port(struct handover *h);
 
 static void handover_end(void *arg)
 {
@@ -94,6 +91,8 @@ static void handover_on_held(const struct launcher_answer *r, void *arg)
         free(h);
     } else if (r->code < 0) {
         handover_fail(h, nm_s(r->error));
+    } else if ((h->at = proxy_find_port_to_hold(t, h->at + 1)) < NM_COUNT(port_labels)) {
+        handover_verify_port(h);
     } else {
         taskrun_message(t, INGRESS_EVENT_TYPE, "New connections wait for the next proxy");
         env_timer(t->a->c->env, &h->timer, SETTLE_NS, handover_end, h);
@@ -103,38 +102,45 @@ static void handover_on_held(const struct launcher_answer *r, void *arg)
 
 static void handover_on_timeout(void *arg)
 {
-    handover_fail(arg, "the proxy does not answer at " LAUNCHER_HOLD_BYPASS
-                       ". Run it in the network of the node, at all addresses");
+    handover_fail(arg, "the proxy does not answer at a loopback address. It hangs, or "
+                       "does not listen at all addresses of the node");
 }
 
-static void handover_verify_next_port(void *arg)
+static void handover_hold_port(void *arg)
 {
     struct handover *h = arg;
-    struct marker_query q = { .id = h->t->a->id, .only_loopback = true };
+    struct allocrun *a = h->t->a;
 
     marker_watch_free(nm_take(&h->watch));
-    /* A job must not be able to hold a port at which another program listens. */
-    if (h->verified < NM_COUNT(port_labels)) {
-        q.port_label = port_labels[h->verified++];
-        h->watch = marker_watch_new(h->t, &q, handover_verify_next_port, h);
-        return;
-    }
-    env_timer_cancel(h->t->a->c->env, &h->timer);
+    env_timer_cancel(a->c->env, &h->timer);
     h->is_requesting = true;
     taskrun_request_begin(h->t);
-    proxy_request_hold(h->t, HOLD_MAX_NS, handover_on_held, h);
+    launcher_hold_port(a->c->launcher, alloc_get_port_number(a, port_labels[h->at]),
+                       HOLD_MAX_NS, handover_on_held, h);
+}
+
+/* A job must not be able to hold a port at which another program listens. */
+static void handover_verify_port(struct handover *h)
+{
+    struct marker_query q = { .id = h->t->a->id,
+                              .port_label = port_labels[h->at],
+                              .only_loopback = true };
+
+    env_timer(h->t->a->c->env, &h->timer, VERIFY_TIMEOUT_NS, handover_on_timeout, h);
+    h->watch = marker_watch_new(h->t, &q, handover_hold_port, h);
 }
 
 struct handover *handover_new(struct taskrun *t)
 {
+    size_t at = proxy_find_port_to_hold(t, 0);
     struct handover *h;
 
-    if (!proxy_has_successor(t))
+    if (at == NM_COUNT(port_labels))
         return NULL;
     h = nm_alloc(sizeof *h);
     h->t = t;
-    env_timer(t->a->c->env, &h->timer, VERIFY_TIMEOUT_NS, handover_on_timeout, h);
-    handover_verify_next_port(h);
+    h->at = at;
+    handover_verify_port(h);
     return h;
 }
 
@@ -166,6 +172,11 @@ static void handover_on_released(const struct launcher_answer *r, void *arg)
 
 void handover_release_ports(struct taskrun *t)
 {
-    taskrun_request_begin(t);
-    proxy_request_hold(t, 0, handover_on_released, t);
+    for (size_t i = 0; i < NM_COUNT(port_labels); i++) {
+        if (port_has_successor(t, port_labels[i]) && t->killing)
+            continue;
+        taskrun_request_begin(t);
+        launcher_hold_port(t->a->c->launcher, alloc_get_port_number(t->a, port_labels[i]),
+                           0, handover_on_released, t);
+    }
 }

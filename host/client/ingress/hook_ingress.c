@@ -528,6 +528,9 @@ void hook_ingress_stop(struct taskrun *t)
 {
     struct ingress *in = nm_take(&t->hook_data[HOOK_ingress]);
 
+    /* This includes a successor that has never started. */
+    if (t->task->ingress_plugin && !t->a->detached)
+        handover_release_ports(t);
     if (!in)
         return;
     mesh_call_cancel(t, &in->watch);

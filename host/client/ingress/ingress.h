@@ -73,7 +73,7 @@ void alloc_start_shutdown_delay(struct allocrun *a, int64_t extra_ns);
 struct handover *handover_new(struct taskrun *t);
 bool handover_is_running(const struct handover *h); /* false for NULL */
 void handover_free(struct handover *h);             /* ignores NULL; the hold remains */
-/* Ends the hold of the proxy's ports, if there is one. */
+/* Ends the hold of the proxy's ports, except those that it leaves to a successor. */
 void handover_release_ports(struct taskrun *t);
 
 #endif

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The operation HOLD: drops the first packet of new TCP connections to two ports of the
- * node (launcher_hold_ports in launcher.h). Each rule contains its own end, so that the
- * ports also work again if the agent does not return. */
+/* The operation HOLD: drops the first packet of new TCP connections to a port of the
+ * node (launcher_hold_port in launcher.h). Each rule contains its own end, so that the
+ * port also works again if the agent does not return. */
 #include "launcher/network/hold.h"
 
 #include <time.h>
@@ -20,30 +20,30 @@ void hold_format(const struct hold *h, bool six, bool nft, struct nm_buf *out)
     struct tm tm;
 
     if (nft) {
-        nm_buf_printf(out, "table inet nomad_hold_%d {}\n", h->ports[0]);
-        nm_buf_printf(out, "delete table inet nomad_hold_%d\n", h->ports[0]);
+        nm_buf_printf(out, "table inet nomad_hold_%d {}\n", h->port);
+        nm_buf_printf(out, "delete table inet nomad_hold_%d\n", h->port);
         if (h->seconds)
             nm_buf_printf(out,
                           "table inet nomad_hold_%d {\n"
                           "set ports { type inet_service; timeout %llds; "
-                          "elements = { %d, %d }; }\n"
+                          "elements = { %d }; }\n"
                           "chain in { type filter hook input priority 0; "
                           "ip daddr " LAUNCHER_HOLD_BYPASS " accept; "
                           "tcp flags & (syn | ack) == syn tcp dport @ports drop; }\n}\n",
-                          h->ports[0], (long long)h->seconds, h->ports[0], h->ports[1]);
+                          h->port, (long long)h->seconds, h->port);
         return;
     }
     /* The declaration creates the chain or empties it. */
-    nm_buf_printf(out, "*filter\n:NMD-HOLD-%d - [0:0]\n", h->ports[0]);
+    nm_buf_printf(out, "*filter\n:NMD-HOLD-%d - [0:0]\n", h->port);
     if (h->seconds) {
         strftime(date, sizeof date, "%Y-%m-%dT%H:%M:%S", gmtime_r(&end, &tm));
         nm_buf_printf(out,
-                      "-A NMD-HOLD-%d %s-p tcp --syn -m multiport --dports %d,%d "
+                      "-A NMD-HOLD-%d %s-p tcp --syn --dport %d "
                       "-m time --datestop %s -j DROP\n-I INPUT -j NMD-HOLD-%d\n",
-                      h->ports[0], six ? "" : "! -d " LAUNCHER_HOLD_BYPASS " ",
-                      h->ports[0], h->ports[1], date, h->ports[0]);
+                      h->port, six ? "" : "! -d " LAUNCHER_HOLD_BYPASS " ", h->port, date,
+                      h->port);
     } else {
-        nm_buf_printf(out, "-X NMD-HOLD-%d\n", h->ports[0]);
+        nm_buf_printf(out, "-X NMD-HOLD-%d\n", h->port);
     }
     nm_buf_puts(out, "COMMIT\n");
 }
@@ -54,7 +54,7 @@ static int hold_apply(const struct hold *h, bool six, bool nft, struct nm_error 
     _cleanup_(nm_buf_done) struct nm_buf unlink = { 0 }, rules = { 0 };
     bool has_existed = nft;
 
-    nm_buf_printf(&unlink, "*filter\n-D INPUT -j NMD-HOLD-%d\nCOMMIT\n", h->ports[0]);
+    nm_buf_printf(&unlink, "*filter\n-D INPUT -j NMD-HOLD-%d\nCOMMIT\n", h->port);
     while (!nft && firewall_load_rules(six, &unlink, NM_UNREAD) == 0)
         has_existed = true;
     if (!h->seconds && !has_existed)
@@ -63,30 +63,23 @@ static int hold_apply(const struct hold *h, bool six, bool nft, struct nm_error 
     return firewall_load_rules(six, &rules, e);
 }
 
-static bool port_is_valid(int64_t port)
-{
-    return port > 0 && port <= PORT_MAX;
-}
-
 int op_hold(struct launcher_state *l, const struct op_request *a, struct nm_error *e)
 {
-    struct hold h = { .ports = { (int)a->f.v[0], (int)a->f.v[1] }, .now_s = time(NULL) };
-    struct port_map ports[] = { { .port = h.ports[0] }, { .port = h.ports[1] } };
+    struct hold h = { .port = (int)a->f.v[0], .now_s = time(NULL), .seconds = a->f.v[1] };
     const char *reason = firewall_unsupported_reason();
     bool nft = nm_streq(firewall_find_tool(), "nft");
-    char *end;
+    struct port_map port = { .port = h.port };
     int code;
 
-    h.seconds = strtoll(a->v[0], &end, 10);
-    if (!port_is_valid(a->f.v[0]) || !port_is_valid(a->f.v[1]) || *end || h.seconds < 0 ||
+    if (a->f.v[0] <= 0 || a->f.v[0] > PORT_MAX || h.seconds < 0 ||
         h.seconds > SECONDS_MAX)
-        return nm_fail(e, -EINVAL, "the ports or the duration of a hold are not valid");
+        return nm_fail(e, -EINVAL, "the port or the duration of a hold is not valid");
     if (reason) /* then there is no hold to release, either */
         return h.seconds ? nm_fail(e, -ENOTSUP, "%s", reason) : 0;
-    if (l->policy && h.seconds && ports_check_unused(l, ports, NM_COUNT(ports), e) < 0)
+    if (l->policy && h.seconds && ports_check_unused(l, &port, 1, e) < 0)
         return nm_fail(e, -EACCES,
                        "the user of the proxy is not in 'users' of launcher.conf");
-    code = h.seconds ? ports_check_exclusive(ports, NM_COUNT(ports), e) : 0;
+    code = h.seconds ? port_check_exclusive(h.port, e) : 0;
     if (code == 0)
         code = hold_apply(&h, false, nft, e);
     if (code == 0 && !nft)

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Firewall rules that let new connections to two ports wait. */
+/* Firewall rules that let new connections to a port wait. */
 #ifndef NM_LAUNCHER_HOLD_H
 #define NM_LAUNCHER_HOLD_H
 
 #include "base/base.h"
 
 struct hold {
-    int ports[2];    /* the first one names the rules */
+    int port;
     int64_t now_s;   /* Unix time */
     int64_t seconds; /* duration; 0: remove the rules */
 };

@@ -84,16 +84,14 @@ static bool ports_match_listeners(const char *file, int wanted, unsigned long *u
     return true;
 }
 
-int ports_check_exclusive(const struct port_map *p, size_t n, struct nm_error *e)
+int port_check_exclusive(int port, struct nm_error *e)
 {
     unsigned long uid = ULONG_MAX;
 
-    for (size_t i = 0; i < n; i++)
-        if (!ports_match_listeners("/proc/net/tcp", p[i].port, &uid) ||
-            !ports_match_listeners("/proc/net/tcp6", p[i].port, &uid))
-            return nm_fail(e, -EADDRINUSE,
-                           "a program listens on port %d at a single address, or as "
-                           "another user",
-                           p[i].port);
-    return 0;
+    if (ports_match_listeners("/proc/net/tcp", port, &uid) &&
+        ports_match_listeners("/proc/net/tcp6", port, &uid))
+        return 0;
+    return nm_fail(e, -EADDRINUSE,
+                   "a program listens on port %d at a single address, or as another user",
+                   port);
 }

@@ -10,14 +10,13 @@
 #include <arpa/inet.h>
 #include <unistd.h>
 
-#include "launcher/network/firewall.h"
 #include "launcher/network/hold.h"
 #include "launcher/serve.h"
 
 static bool rules_contain(int64_t seconds, bool six, bool nft, const char *part)
 {
     _cleanup_(nm_buf_done) struct nm_buf out = { 0 };
-    struct hold h = { .ports = { 80, 443 }, .now_s = 86400, .seconds = seconds };
+    struct hold h = { .port = 80, .now_s = 86400, .seconds = seconds };
 
     hold_format(&h, six, nft, &out);
     return strstr(nm_buf_cstr(&out), part) != NULL;
@@ -29,7 +28,7 @@ static void rules_end_by_themselves(void **state)
     assert_true(
         rules_contain(61, false, false, "--datestop 1970-01-02T00:01:01 -j DROP"));
     assert_true(rules_contain(61, true, false, "--datestop 1970-01-02T00:01:01 -j DROP"));
-    assert_true(rules_contain(61, false, true, "timeout 61s; elements = { 80, 443 }"));
+    assert_true(rules_contain(61, false, true, "timeout 61s; elements = { 80 }"));
 }
 
 static void only_ipv4_has_the_bypass(void **state)
@@ -57,8 +56,7 @@ static int listener_check_exclusive(in_addr_t address)
     assert_int_equal(bind(fd, (struct sockaddr *)&at, size), 0);
     assert_int_equal(listen(fd, 1), 0);
     assert_int_equal(getsockname(fd, (struct sockaddr *)&at, &size), 0);
-    return ports_check_exclusive(&(struct port_map){ .port = ntohs(at.sin_port) }, 1,
-                                 NM_UNREAD);
+    return port_check_exclusive(ntohs(at.sin_port), NM_UNREAD);
 }
 
 /* Another program could listen on the same port at another address. */

@@ -34,11 +34,10 @@ void launcher_copy(struct launcher *l, const char *from, const char *to, launche
     fake_answer(l, -EPERM, cb, arg);
 }
 
-void launcher_hold_ports(struct launcher *l, int64_t port, int64_t second_port,
-                         int64_t duration_ns, launcher_cb *cb, void *arg)
+void launcher_hold_port(struct launcher *l, int64_t port, int64_t duration_ns,
+                        launcher_cb *cb, void *arg)
 {
     (void)port;
-    (void)second_port;
     fake_answer(l, duration_ns ? -EPERM : 0, cb, arg);
 }
 
