@@ -4,9 +4,10 @@
  *   bench_queue [length ...]           1000 10000 100000
  *
  * For each length, the program prints the processor time of a dispatch with an
- * idempotency token, the time for which the queue advances by one job, and the memory of
- * a waiting job. The memory is that of a server that has loaded the state from a
- * snapshot, with all indexes. The limit is one log entry that registers a namespace. */
+ * idempotency token, the time in which the queue advances by one job, and the share of a
+ * waiting job in the time of a snapshot and in the memory. The memory is that of a server
+ * that has loaded the state from a snapshot, with all indexes. The limit is one log entry
+ * that registers a namespace. */
 #include "requests.h"
 
 #define ADVANCES 200 /* jobs that leave the queue in each measurement */
@@ -48,6 +49,33 @@ static void queue_advance(struct world *w)
     world_run(w, 500 * NM_MILLISECOND);
 }
 
+static void snapshot_on_done(void *arg, const struct nm_error *e, uint64_t index)
+{
+    (void)index;
+    request_on_answer(e, NULL, arg);
+}
+
+static void snapshot_take(struct world *w)
+{
+    waiting++;
+    consensus_take_snapshot(w->s->consensus, snapshot_on_done, NULL);
+    while (waiting)
+        world_run(w, NM_SECOND);
+}
+
+/* Returns the processor time of a snapshot in microseconds. Afterwards no snapshot is in
+ * progress or due, which would otherwise count as the work of the next requests. */
+static double snapshot_measure(struct world *w)
+{
+    int64_t began_ns;
+
+    snapshot_take(w); /* this can be one that has begun during the dispatches */
+    queue_advance(w); /* a snapshot of an unchanged state would be skipped */
+    began_ns = processor_ns();
+    snapshot_take(w);
+    return (double)(processor_ns() - began_ns) / 1e3;
+}
+
 static int time_compare(const void *a, const void *b)
 {
     int64_t x = *(const int64_t *)a, y = *(const int64_t *)b;
@@ -55,8 +83,8 @@ static int time_compare(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
-/* Returns the median in microseconds, because a snapshot that the dispatches have caused
- * can be written meanwhile. */
+/* Returns the median in microseconds, because the periodic garbage collection can run
+ * meanwhile. */
 static double advance_measure(struct world *w)
 {
     int64_t times_ns[ADVANCES];
@@ -119,14 +147,15 @@ int main(int argc, char **argv)
     empty = state_measure(w->s->store);
     for (int i = 0; i < n; i++) {
         int more = NM_MAX(atoi(lengths[i]) - length, 1);
-        double dispatch = requests_measure(w, more + ADVANCES, job_dispatch);
+        double dispatch = requests_measure(w, more + ADVANCES + 1, job_dispatch);
+        double snapshot = snapshot_measure(w);
         double advance = advance_measure(w);
 
         length += more;
         printf(
-            "%8d waiting jobs: %6.1f us for a dispatch, %6.1f us to advance, %5zu bytes "
-            "for each job; limit: %5.1f us for a log entry\n",
-            length, dispatch, advance,
+            "%8d waiting jobs: %6.1f us for a dispatch, %6.1f us to advance; each job: "
+            "%4.1f us of a snapshot, %5zu bytes; limit: %5.1f us for a log entry\n",
+            length, dispatch, advance, snapshot / length,
             (state_measure(w->s->store) - empty) / (size_t)length, limit);
         fflush(stdout);
     }
