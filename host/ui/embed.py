@@ -5,8 +5,10 @@
 usage: embed.py page/ output.c
 
 index.html may name the others by @ASSETS@/name: their folder carries a digest of all of
-them, so a browser may keep what it has for ever.  The modules that app.js needs before it
-can paint anything are named to the browser at once, not one after the other."""
+them, so a browser may keep what it has for ever.
+
+A browser finds the imports of a module only after it has loaded the module.  Therefore each
+list in DOCUMENTS gets a copy of index.html that names all its modules at once."""
 import gzip
 import hashlib
 import pathlib
@@ -16,6 +18,10 @@ import sys
 
 TYPES = {'.html': 'text/html; charset=utf-8', '.css': 'text/css; charset=utf-8',
          '.js': 'text/javascript; charset=utf-8', '.svg': 'image/svg+xml'}
+
+# The module of the view for each document. NAME.html is served for /ui/NAME, and index.html for all other paths.
+DOCUMENTS = {'index.html': 'views/jobs.js', 'allocations.html': 'views/allocs.js', 'clients.html': 'views/nodes.js',
+             'topology.html': 'views/topology.js'}
 
 
 def list_modules(folder, name, seen):
@@ -27,26 +33,31 @@ def list_modules(folder, name, seen):
         list_modules(folder, posixpath.normpath(posixpath.join(posixpath.dirname(name), other)), seen)
 
 
+def make_document(folder, view, version):
+    """Returns index.html with preload links for the modules of app.js and of a view."""
+    needed = []
+    for module in 'app.js', view:
+        list_modules(folder, module, needed)
+    preload = '\n'.join(f'<link rel="modulepreload" href="@ASSETS@/{n}">' for n in needed)
+    return (folder / 'index.html').read_bytes().replace(b'@MODULES@', preload.encode()).replace(b'@ASSETS@', f'/ui/assets/{version}'.encode())
+
+
 def main(folder, out):
     folder = pathlib.Path(folder)
     paths = sorted(p for p in folder.rglob('*') if p.suffix in TYPES)
     version = hashlib.sha256(b''.join(bytes(p.relative_to(folder)) + p.read_bytes() for p in paths)).hexdigest()[:16]
-    needed = []
-    list_modules(folder, 'app.js', needed)
-    preload = '\n'.join(f'<link rel="modulepreload" href="@ASSETS@/{n}">' for n in needed)
+    files = {path.relative_to(folder).as_posix(): path.read_bytes() for path in paths}
+    files |= {name: make_document(folder, view, version) for name, view in DOCUMENTS.items()}
     text = ['/* Made by host/ui/embed.py; do not edit. */', '#include "ui/internal.h"', '',
             f'const char ui_files_version[] = "{version}";']
     rows = []
-    for i, path in enumerate(paths):
-        data = path.read_bytes()
-        if path.name == 'index.html':
-            data = data.replace(b'@MODULES@', preload.encode()).replace(b'@ASSETS@', f'/ui/assets/{version}'.encode())
+    for i, (name, data) in enumerate(files.items()):
         packed = gzip.compress(data, 9, mtime=0)
         tag = hashlib.sha256(data).hexdigest()[:16]
         text.append(f'static const unsigned char f{i}[] = {{')
         text += [','.join(map(str, packed[k:k + 24])) + ',' for k in range(0, len(packed), 24)]
         text.append('};')
-        rows.append(f'    {{ "{path.relative_to(folder)}", "{TYPES[path.suffix]}", "\\"{tag}\\"", f{i}, sizeof f{i}, {len(data)} }},')
+        rows.append(f'    {{ "{name}", "{TYPES[posixpath.splitext(name)[1]]}", "\\"{tag}\\"", f{i}, sizeof f{i}, {len(data)} }},')
     text += ['const struct ui_file ui_files[] = {', *rows, '};',
              'const size_t ui_files_n = NM_COUNT(ui_files);', '']
     pathlib.Path(out).write_text('\n'.join(text))

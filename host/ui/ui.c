@@ -10,6 +10,14 @@ const struct ui_file *ui_file(const char *name)
     return NULL;
 }
 
+const struct ui_file *ui_document(const char *path)
+{
+    _cleanup_free_ char *name = nm_asprintf("%s.html", path);
+    const struct ui_file *own = ui_file(name);
+
+    return own ? own : ui_file("index.html");
+}
+
 const char *ui_version(void)
 {
     return ui_files_version;

@@ -20,6 +20,9 @@ struct ui_file {
 
 /* NULL: there is no such file. */
 const struct ui_file *ui_file(const char *name);
+/* Returns the document for a path below /ui/, never NULL. The documents differ only in
+ * the modules that they preload. */
+const struct ui_file *ui_document(const char *path);
 /* Changes with every file; part of their addresses, so that a browser asks once. */
 const char *ui_version(void);
 

@@ -2,7 +2,7 @@
 /* Serves the web page with the settings of the configuration's block "ui".
  *
  *   /ui/assets/<version>/app.js   a file; browsers can cache it forever
- *   /ui/<anything else>           the document, which finds out itself what to show */
+ *   /ui/<anything else>           a document, which finds out itself what to show */
 #include "agent/http/route.h"
 #include "ui/ui.h"
 
@@ -71,7 +71,7 @@ static const struct ui_file *ui_find_file(const char *rest, bool *ret_lasting)
 
     *ret_lasting = false;
     if (!*rest || !nm_has_prefix(rest, "assets/"))
-        return ui_file("index.html");
+        return ui_document(rest);
     rest = strchr(rest, '/') + 1;
     n = strcspn(rest, "/");
     *ret_lasting = n == strlen(ui_version()) && !strncmp(rest, ui_version(), n);

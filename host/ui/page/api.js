@@ -141,7 +141,7 @@ export function read(path, topics = [], slot = '') {
     entries.set(path, e);
   }
   e.round = drawCount;
-  if (e.stale && !e.busy) refreshEntry(e);
+  if (e.stale && !e.busy) e.request = refreshEntry(e);
   if (e.data === undefined && !e.error && slot && slots.has(slot)) return { ...slots.get(slot), busy: true };
   return e;
 }
@@ -200,7 +200,7 @@ function scheduleRefresh(e) {
   const pause = Math.max(250, Math.min(10000, e.took * 8)) - (performance.now() - e.at);
   e.timer = setTimeout(() => {
     e.timer = 0;
-    if (e.stale && !e.busy && isShown(e) && !document.hidden) refreshEntry(e);
+    if (e.stale && !e.busy && isShown(e) && !document.hidden) e.request = refreshEntry(e);
   }, Math.max(50, pause));
 }
 
@@ -237,12 +237,33 @@ export async function readLines(path, signal, line) {
 // The topic Node needs a right of its own. A token without it subscribes to the second list.
 const TOPICS = [['Job', 'Allocation', 'Deployment', 'Evaluation', 'Service', 'Node'], ['Job', 'Allocation', 'Deployment', 'Evaluation', 'Service']];
 
-// Subscribes from the oldest index on the page, because objects can change before the stream opens.
+async function readIndex(path, options) {
+  const res = await send('GET', path, undefined, options);
+  await res.arrayBuffer();
+  return Number(res.headers.get('X-Nomad-Index')) || 0;
+}
+
+const LARGE_LIST = /^\/v1\/(allocations|nodes)\?/;
+const VERIFY_DELAY_MS = 250; // The check must not delay the first paint.
+
+// Reads an entry again that was requested before the event stream opened, because it can have changed in
+// between. A large list is read again only if a request for one of its rows returns a newer index.
+async function verifyEntry(e, signal) {
+  await e.request;
+  await sleep(VERIFY_DELAY_MS, signal);
+  if (signal.aborted || !isShown(e)) return;
+  const list = !e.error && LARGE_LIST.exec(e.path)?.[0];
+  const index = list ? await readIndex(`${list}namespace=*&per_page=1`, { signal }).catch(() => 0) : 0;
+  if (!signal.aborted && (!index || index > e.index)) scheduleRefresh(e);
+}
+
+// Subscribes to new events only. With an index from the past, the servers would first send their stored
+// events, which can be megabytes.
 async function watchEvents(signal, topics) {
-  const indexes = () => [...entries.values()].filter((e) => e.topics.length && e.index).map((e) => e.index);
-  for (let i = 0; i < 50 && !indexes().length && !signal.aborted; i++) await sleep(100, signal);
-  const from = indexes().length ? `&index=${Math.min(...indexes()) + 1}` : '';
-  await readLines(`/v1/event/stream?namespace=*&${topics.map((t) => `topic=${t}`).join('&')}${from}`, signal, (text) => {
+  let isOpen = false;
+  await readLines(`/v1/event/stream?namespace=*&${topics.map((t) => `topic=${t}`).join('&')}&index=${Number.MAX_SAFE_INTEGER}`, signal, (text) => {
+    if (!isOpen) for (const e of entries.values()) if (e.topics.length) verifyEntry(e, signal);
+    isOpen = true;
     if (text.length < 3) return; // a heartbeat
     const topic = new Set(JSON.parse(text).Events?.map((e) => e.Topic));
     topic.forEach(invalidate);
@@ -254,9 +275,7 @@ async function watchWithBlockingQuery(signal) {
   const e = [...entries.values()].find((x) => isShown(x) && x.data !== undefined && !x.error?.status && x.topics.length);
   if (!e) return sleep(1000, signal);
   const mark = e.path.includes('?') ? '&' : '?';
-  const res = await send('GET', `${e.path}${mark}index=${e.index || 1}&wait=60s`, undefined, { signal });
-  const index = Number(res.headers.get('X-Nomad-Index')) || 0;
-  await res.arrayBuffer();
+  const index = await readIndex(`${e.path}${mark}index=${e.index || 1}&wait=60s`, { signal });
   if (index <= (e.index || 1)) return sleep(1000, signal);
   e.index = index;
   invalidate('*');

@@ -1,10 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // The frame of the page: routing, menu and keys. A view is a function of its route and its state,
 // and returns { title, body }. The body is an array with a heading, or one placeholder without it.
-import { setDrawFunction, h, patch, redraw } from './view.js';
+import { drawNow, setDrawFunction, h, patch, redraw } from './view.js';
 import { finishDrawing, read, session, startWatch } from './api.js';
 import { link, showToast, toastView, errorNotice, rejectionNotice } from './components.js';
-import { jobsView } from './views/jobs.js';
 
 const lazyView = (file, name) => () => import(`./views/${file}.js`).then((m) => m[name]);
 const UUID = '([0-9a-f-]{36})';
@@ -13,10 +12,10 @@ const UUID = '([0-9a-f-]{36})';
 const ROUTES = [
   [/^jobs\/run$/, [], lazyView('run', 'runJobView'), 'jobs'],
   [/^jobs\/(.+?)(?:@([^/@]*))?(?:\/(logs|actions|versions|deployments|evaluations|definition|allocations|services|variables))?$/, ['id', 'ns', 'tab'], lazyView('job', 'jobView'), 'jobs'],
-  [/^(?:jobs)?$/, [], jobsView, 'jobs'],
-  [new RegExp(`^allocations/${UUID}(?:/(logs|fs|exec))?$`), ['id', 'tab'], lazyView('allocs', 'allocView'), 'allocations'],
+  [/^(?:jobs)?$/, [], lazyView('jobs', 'jobsView'), 'jobs'],
+  [new RegExp(`^allocations/${UUID}(?:/(logs|fs|exec))?$`), ['id', 'tab'], lazyView('alloc', 'allocView'), 'allocations'],
   [/^allocations$/, [], lazyView('allocs', 'allocsView'), 'allocations'],
-  [new RegExp(`^clients/${UUID}(?:/(drivers|attributes))?$`), ['id', 'tab'], lazyView('nodes', 'nodeView'), 'clients'],
+  [new RegExp(`^clients/${UUID}(?:/(drivers|attributes))?$`), ['id', 'tab'], lazyView('node', 'nodeView'), 'clients'],
   [/^clients$/, [], lazyView('nodes', 'nodesView'), 'clients'],
   [/^topology$/, [], lazyView('topology', 'topologyView'), 'topology'],
   [/^services\/(.+?)(?:@([^/@]*))?$/, ['name', 'ns'], lazyView('services', 'serviceView'), 'services'],
@@ -79,10 +78,10 @@ function resolveRoute() {
   if (viewStates.size > 50) viewStates.delete(viewStates.keys().next().value);
   route = { path, params, query: Object.fromEntries(new URLSearchParams(location.search)), place, state, navigate, setQuery, view: null };
   const mine = route;
+  const showView = (fn) => ((mine.view = fn), drawNow()); // The first drawing sends the requests of the view.
   if (!view) route.view = () => ({ title: 'Not found', body: [h('div', { class: 'empty' }, h('h1', {}, 'This page does not exist'), link('/ui/jobs', 'All jobs'))] });
-  else if (view === jobsView) route.view = jobsView;
-  else view().then((fn) => ((mine.view = fn), redraw()), () => location.reload()); // The import fails after an upgrade of the agent.
-  redraw();
+  else view().then(showView, () => location.reload()); // The import fails after an upgrade of the agent.
+  if (route.view || shownNodes.length) redraw(); // A frame without the first view would delay its requests.
 }
 
 function renderView() {

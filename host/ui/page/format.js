@@ -1,7 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 // Converts numbers and states of the API into text for users.
 
-export const plural = (n, one, many = one + 's') => `${n.toLocaleString('en')} ${n === 1 ? one : many}`;
+// Returns an integer as "1,234". The first call of toLocaleString() would delay the first paint.
+export const integer = (n) => String(n).replace(/\B(?=(\d{3})+$)/g, ',');
+
+export const plural = (n, one, many = one + 's') => `${integer(n)} ${n === 1 ? one : many}`;
 
 const UNITS = [[86400, 'd'], [3600, 'h'], [60, 'min'], [1, 's']];
 
@@ -33,7 +36,7 @@ export function bytes(n) {
   }
 }
 
-export const mhz = (n) => (n >= 10000 ? `${(n / 1000).toFixed(1)} GHz` : `${Math.round(n).toLocaleString('en')} MHz`);
+export const mhz = (n) => (n >= 10000 ? `${(n / 1000).toFixed(1)} GHz` : `${integer(Math.round(n))} MHz`);
 
 // Returns the output of a check as one line, without HTML tags.
 export const plainText = (text = '') => (text.trim()[0] === '<' ? text.replace(/<[^>]*>/g, ' ') : text).replace(/\s+/g, ' ').trim();
@@ -76,7 +79,7 @@ export function allocCounts(summary, group) {
 }
 
 export const describeCounts = (all) =>
-  Object.entries(all).map(([k, n]) => `${n.toLocaleString('en')} ${k}`).join(', ') || 'no allocations';
+  Object.entries(all).map(([k, n]) => `${integer(n)} ${k}`).join(', ') || 'no allocations';
 
 // These predicates are false for child jobs, which keep the blocks of their parent.
 export const isPeriodic = (job) => !job.ParentID && !!(job.Periodic === true || job.Periodic?.Enabled);
@@ -84,6 +87,9 @@ export const isParameterized = (job) => !job.ParentID && !!job.ParameterizedJob;
 export const isParentJob = (job) => isPeriodic(job) || isParameterized(job);
 
 export const isBatch = (job) => ['batch', 'sysbatch'].includes(job.Type);
+
+// Returns true if a group has checks that its node runs.
+export const hasNomadChecks = (group) => [group, ...(group?.Tasks || [])].some((p) => p?.Services?.some((service) => service.Provider === 'nomad' && service.Checks?.length));
 
 const STABLE_AFTER_MS = 60000; // A task that has run for this time after a restart no longer counts as failing.
 

@@ -110,18 +110,27 @@ export function setDrawFunction(fn) {
   drawPage = fn;
 }
 
+// Draws the page without waiting for the next frame.
+export function drawNow() {
+  redrawPending = false;
+  drawPage?.();
+  runPendingInits();
+}
+
 export function redraw() {
   if (redrawPending) return;
   redrawPending = true;
   // A hidden page gets no animation frames, but its title must stay current.
-  const go = () => {
-    if (!redrawPending) return;
-    redrawPending = false;
-    drawPage?.();
-    runPendingInits();
-  };
+  const go = () => redrawPending && drawNow();
   if (document.hidden) setTimeout(go, 100);
   else requestAnimationFrame(go);
+}
+
+// Returns true until the browser has painted the first drawing that calls this function with the state
+// of a view. That drawing can omit work that is not visible, because another one follows.
+export function isFirstPaint(state) {
+  state.paintTimer ||= setTimeout(() => ((state.isPainted = true), redraw()));
+  return !state.isPainted;
 }
 
 // Creates an element that is not part of the regular drawing, such as a dialog.

@@ -8,7 +8,7 @@ import {
   perform, placeholder, statusMark, table, tabs, time,
 } from '../components.js';
 import { actionsTab, jobActions } from './actions.js';
-import { allocTable, hasNomadChecks } from './allocs.js';
+import { allocTable } from './allocs.js';
 import { diffView } from './diff.js';
 import { findNearestNode } from './capacity.js';
 import { dependencyGraph, orderMark } from './graph.js';
@@ -125,7 +125,7 @@ const CHECKED_ALLOCS_MAX = 10; // Each allocation needs a request to its node.
 
 // Returns a notice for failing checks. Only the nodes know their results.
 function checkNotice(job, allocs) {
-  const groups = new Set((job.TaskGroups || []).filter(hasNomadChecks).map((g) => g.Name));
+  const groups = new Set((job.TaskGroups || []).filter(format.hasNomadChecks).map((g) => g.Name));
   const running = (allocs || []).filter((x) => x.ClientStatus === 'running' && x.DesiredStatus === 'run' && groups.has(x.TaskGroup)).slice(0, CHECKED_ALLOCS_MAX);
   const bad = running.flatMap((x) => Object.values(poll(`/v1/client/allocation/${x.ID}/checks`, 10000).data || {})
     .filter((c) => c.Status === 'failure').map((c) => ({ ...c, alloc: x.ID })));

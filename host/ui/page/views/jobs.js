@@ -128,7 +128,7 @@ export function jobsView(route, state) {
   const isFirstPage = !route.query.after && !route.query.page;
   const rows = [...(isFirstPage ? urgent : []), ...withStates(page.jobs).filter((job) => !urgentKeys.has(jobKey(job)))];
 
-  const countText = attention.length ? ` ${attention.length.toLocaleString('en')}${candidates.more ? '+' : ''}` : '';
+  const countText = attention.length ? ` ${format.integer(attention.length)}${candidates.more ? '+' : ''}` : '';
   const choices = [['', 'All'], ['attention', `Need attention${countText}`], ['running', 'Running'], ['ended', 'Ended']];
   const readMore = () => ((state.attentionCount += ATTENTION_STEP), redraw());
   return {

@@ -12,7 +12,7 @@ const KINDS = {
 
 const ACTIVE_FILTER = '(ClientStatus == "running" or ClientStatus == "pending" or ClientStatus == "unknown")';
 
-const NODES_PER_PAGE = 40; // Only the allocations of the shown nodes are read.
+const NODES_PER_PAGE = 30; // They fill a large screen. Only the allocations of the shown nodes are read.
 
 const readAllocs = (nodes, page) => {
   const filter = `${ACTIVE_FILTER} and NodeID matches "^(${nodes.map((n) => format.shortId(n.ID)).join('|')})"`;
