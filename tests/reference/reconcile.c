@@ -460,6 +460,7 @@ static void pass_place_new(struct pass *s)
 static void pass_place_missing(struct pass *s)
 {
     int64_t missing = s->group->count - pass_count_instances(s);
+    struct allocs lost;
 
     FOR_EACH (nm_alloc, alloc, s->failed) {
         missing--;
@@ -470,14 +471,18 @@ static void pass_place_missing(struct pass *s)
         EXERCISE(RESCHEDULE_NOW);
         pass_place(s, (struct placement){ .previous = alloc, .is_reschedule = true });
     }
-    for (int turn = 0; turn < 2; turn++) /* any of them: first those of the scheduler */
-        FOR_EACH (nm_alloc, alloc, s->lost)
-            if (missing > 0 && plan_replaces(s->c->plan, alloc) == (turn == 0)) {
-                EXERCISE(LOST);
-                pass_place(s, (struct placement){ .previous = alloc });
-                missing--;
-                s->n_missing++;
-            }
+    allocs_copy(&lost, &s->lost);
+    for (; missing > 0 && lost.n; missing--) {
+        const struct nm_alloc *next = allocs_first(&lost);
+
+        FOR_EACH (nm_alloc, alloc, lost) /* any of them: first those of the scheduler */
+            if (plan_replaces(s->c->plan, alloc))
+                next = alloc;
+        EXERCISE(LOST);
+        pass_place(s, (struct placement){ .previous = next });
+        allocs_remove(&lost, next);
+        s->n_missing++;
+    }
     for (; missing > 0; missing--) {
         s->n_missing++;
         if (APPLIES(PLACE, !s->is_halted && !s->is_canarying))
@@ -543,6 +548,54 @@ static void pass_replace_outdated(struct pass *s)
     }
 }
 
+/* ---- shared names ------------------------------------------------------------------ */
+
+/* Returns the number of instances with this index after the evaluation. */
+static int pass_count_index(const struct pass *s, int index)
+{
+    int count = 0;
+
+    FOR_EACH (nm_alloc, alloc, s->staying)
+        count += alloc_index(alloc) == index;
+    for (uint32_t i = 0; i < s->decision->n_placements; i++) {
+        const struct placement *p = &s->decision->placements[i];
+
+        if (nm_streq(p->group->name, s->group->name))
+            count += (p->index == index) -
+                     (p->is_update && alloc_index(p->previous) == index);
+    }
+    return count;
+}
+
+static void pass_rename_replacement(struct pass *s, struct placement *p)
+{
+    for (int index = 0; index < s->group->count; index++)
+        if (pass_count_index(s, index) == 0 &&
+            APPLIES(NAME_SHARED, pass_count_index(s, p->index) > 1))
+            p->index = index;
+}
+
+/* A replacement whose name another instance has gets the lowest free name. */
+static void pass_rename_replacements(struct pass *s)
+{
+    struct allocs left;
+
+    if (s->is_canarying || nm_streq(s->c->job->type, "batch"))
+        return;
+    left.n = 0;
+    FOR_EACH (nm_alloc, alloc, s->c->own)
+        if (nm_streq(alloc->task_group, s->group->name))
+            allocs_add(&left, alloc);
+    while (left.n) {
+        const struct nm_alloc *first = allocs_first(&left);
+
+        for (uint32_t i = 0; i < s->decision->n_placements; i++)
+            if (s->decision->placements[i].previous == first)
+                pass_rename_replacement(s, &s->decision->placements[i]);
+        allocs_remove(&left, first);
+    }
+}
+
 /* ---- groups and deployments -------------------------------------------------------- */
 
 static bool pass_needs_deployment(const struct pass *s)
@@ -605,6 +658,7 @@ static bool group_reconcile(const struct cluster *c, const struct nm_task_group 
         decision_stop(c, decision, alloc);
         pass_place(&s, (struct placement){ .previous = alloc });
     }
+    pass_rename_replacements(&s);
     decision->creates_deployment |= APPLIES(DEPLOYMENT_NEW, pass_needs_deployment(&s));
     return pass_is_complete(&s);
 }

@@ -68,6 +68,7 @@ RULE(NO_NODE, "placement finds no node")
 /* services and batch jobs */
 RULE(PLACE, "new allocation")
 RULE(NAME_GAP, "free index below a used one is reused")
+RULE(NAME_SHARED, "replacement gets a free name instead of a shared one")
 RULE(STOP_JOB, "job is stopped")
 RULE(STOP_GROUP, "group is removed")
 RULE(STOP_HIGHEST, "highest index is stopped")

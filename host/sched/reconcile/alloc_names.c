@@ -92,3 +92,79 @@ nomad_strings names_reserve_canaries(struct names *x, int64_t n, const struct gr
         nm_strings_push(x->a, &out, names_format(x, i));
     return out;
 }
+
+/* ---- names that several allocations have ------------------------------------------- */
+
+/* Returns the placement in v[first] to v[n - 1] that replaces the allocation, or NULL. */
+static struct placement *placements_find_replacement(struct placement *v, size_t first,
+                                                     size_t n, const struct nm_alloc *a)
+{
+    for (size_t i = first; i < n; i++)
+        if (v[i].prev == a && !v[i].adds)
+            return &v[i];
+    return NULL;
+}
+
+/* Returns how many instances of the group have each index below x->size after the plan.
+ * The caller frees the array. */
+static uint32_t *group_count_indexes(const struct group *g, const struct names *x,
+                                     size_t first_place)
+{
+    uint32_t *count = nm_alloc((size_t)x->size * sizeof *count);
+
+    for (size_t i = 0; i < g->n; i++)
+        if (g->v[i].index >= 0 && g->v[i].index < x->size)
+            count[g->v[i].index] += group_counts_alloc(g, &g->v[i]);
+    for (size_t i = first_place; i < g->r->n_place; i++) {
+        int64_t index = sched_alloc_index(g->r->place[i].name);
+
+        if (index >= 0 && index < x->size)
+            count[index]++;
+        ctx_count_work(g->r->c, WORK_VISIT);
+    }
+    return count;
+}
+
+/* Returns true if the allocation can come back. Its name then connects it with its
+ * replacement. */
+static bool alloc_is_silent(const struct group *g, const struct nm_alloc *a)
+{
+    const struct nm_node *node = store_node(g->r->c->st, a->node_id);
+
+    return nm_streq(a->client_status, "unknown") ||
+           (node && nm_streq(node->status, "disconnected"));
+}
+
+void group_rename_duplicates(struct group *g, const struct names *x, size_t first_place,
+                             size_t first_destroy)
+{
+    _cleanup_free_ uint32_t *count = NULL;
+    struct reconciler *r = g->r;
+    int64_t unused = 0;
+
+    if (r->batch || g->n < 2 || group_has_unpromoted_canaries(g))
+        return;
+    count = group_count_indexes(g, x, first_place);
+    for (size_t i = 0; i < g->n; i++) {
+        const struct nm_alloc *a = g->v[i].alloc;
+        int64_t index = g->v[i].index;
+        struct placement *p;
+
+        if (index < 0 || index >= x->size || count[index] < 2 || alloc_is_silent(g, a))
+            continue;
+        while (unused < x->count && count[unused])
+            unused++;
+        if (unused == x->count)
+            return;
+        ctx_count_work(r->c, (r->n_destroy + r->n_place) * WORK_VISIT / 16);
+        p = placements_find_replacement(r->destroy, first_destroy, r->n_destroy, a);
+        if (!p)
+            p = placements_find_replacement(r->place, first_place, r->n_place, a);
+        if (!p)
+            continue;
+        p->name = names_format(x, unused);
+        p->why = group_explain_alloc(g, p->name);
+        count[index]--;
+        count[unused]++;
+    }
+}

@@ -187,6 +187,9 @@ void group_stop_excess(struct group *g);
 /* Computes the changes of one group. Returns true if the deployment of the group is
  * complete. */
 bool group_reconcile(struct group *g); /* reconcile_group.c */
+/* Returns the description of an allocation that runs only because another region is
+ * unreachable, or NULL if it is one of the group's own. */
+const char *group_explain_alloc(const struct group *g, const char *name);
 
 extern const char WHY_NOT_NEEDED[], WHY_SCHEDULE[], WHY_LOST[], WHY_MIGRATING[],
     WHY_UPDATING[], WHY_RECONNECTED[], WHY_RESCHEDULED[], WHY_UNKNOWN[], WHY_TAINTED[],
@@ -208,5 +211,11 @@ bool names_reserve(struct names *x, int64_t i);
 /* Returns the free name with the lowest index and marks it as used. */
 const char *names_reserve_next(struct names *x);
 nomad_strings names_reserve_canaries(struct names *x, int64_t n, const struct group *g);
+/* Gives a replacement the lowest free name if another instance has the name of its
+ * predecessor, as a promoted canary does in a group that is below its count. The
+ * placements of the group begin at r->place[first_place] and r->destroy[first_destroy].
+ */
+void group_rename_duplicates(struct group *g, const struct names *x, size_t first_place,
+                             size_t first_destroy);
 
 #endif

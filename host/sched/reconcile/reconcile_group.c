@@ -154,9 +154,7 @@ static int64_t group_free_update_slots(const struct group *g)
 
 /* ---- placements -------------------------------------------------------------------- */
 
-/* Returns the description of an allocation that runs only because another region is
- * unreachable, or NULL if it is one of the group's own. */
-static const char *group_explain_alloc(const struct group *g, const char *name)
+const char *group_explain_alloc(const struct group *g, const char *name)
 {
     return g->failover && sched_alloc_index(name) >= g->own_count ? g->failover : NULL;
 }
@@ -696,7 +694,7 @@ bool group_reconcile(struct group *g)
     struct names names;
     struct placement_list places = { 0 };
     bool delayed = false, canaries, ready, quiet;
-    size_t before;
+    size_t before, destroyed_before = r->n_destroy;
     int64_t slots;
 
     assert(g->tg && !sched_job_stopped(r->job));
@@ -734,6 +732,7 @@ bool group_reconcile(struct group *g)
         g->desired->ignore += (int64_t)group_count_live(g, RA_DESTRUCTIVE);
     group_count_step(g);
     group_migrate_allocs(g);
+    group_rename_duplicates(g, &names, before, destroyed_before);
     group_add_to_deployment(g);
     return quiet && group_is_healthy(g);
 }
