@@ -45,7 +45,8 @@ struct nodeset {
     struct nodeset *next;
 };
 
-struct selector; /* see select.h */
+struct selector;      /* see select.h */
+struct preempt_nodes; /* see preempt_nodes.c */
 
 /* The result of comparing a group with its counterpart in an older version of the job. */
 struct comparison {
@@ -72,6 +73,9 @@ struct ctx {
     struct nodeset *sets;
     struct selector *selectors;
     struct job_allocs *job_allocs; /* allocations that the job already has (select.c) */
+    /* job ID -> struct victim_group (preempt.h); NULL before the first one is needed */
+    struct nm_map *victim_groups;
+    struct preempt_nodes *preempt_nodes; /* NULL before the first preemption */
     /* comparisons with older job versions that still have allocations (generic.c) */
     struct comparison *compared;
     struct quota *quota; /* NULL: no quota, or none for this region */

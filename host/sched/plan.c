@@ -3,6 +3,7 @@
  * so that the next choice of a node takes it into account. */
 #include "sched/ctx.h"
 #include "sched/node/select.h"
+#include "sched/preempt.h"
 #include "sched/reconcile/reconcile.h"
 
 nm_list *plan_node_list(const nm_dict_list *d, const char *node_id)
@@ -148,6 +149,7 @@ void plan_preempt_alloc(struct ctx *c, const struct nm_alloc *alloc, const char 
     nm_list_push(c->a, nm_dict_list_at(c->a, &c->plan->node_preemptions, alloc->node_id),
                  gone);
     view_remove_alloc(c->v, alloc->id);
+    preempt_count_victim(c, alloc);
 }
 
 void plan_annotate(struct ctx *c, const nm_dict *desired)

@@ -7,9 +7,9 @@
  * disk). A group that loses more than its migrate.max_parallel in this plan counts as
  * farther away. Afterwards the victims that turn out not to be needed are left out,
  * beginning with the nearest. */
-#include <math.h>
+#include "sched/preempt.h"
 
-#include "sched/node/select.h"
+#include <math.h>
 
 #define PRIORITY_DISTANCE 10
 #define PARALLEL_PENALTY 50.0
@@ -18,12 +18,13 @@ struct victim {
     const struct store_alloc *alloc;
     struct res res;
     int64_t priority, max_parallel;
-    int64_t already; /* allocations of its group that this plan preempts already */
+    struct victim_group *group; /* NULL if max_parallel is 0: its losses do not matter */
+    double distance; /* from the resources that are missing in the current step */
     bool chosen;
 };
 
 struct preemption {
-    struct ctx *c;
+    struct victim_search *q;
     struct victim *v;
     size_t n;
     /* free resources of the node, and the resources that are needed in total */
@@ -45,13 +46,11 @@ static double res_distance(const struct res *ask, const struct res *a)
     return sqrt(m * m + c * c + d * d);
 }
 
-static double victim_distance(const struct victim *v, const struct res *ask)
+static double victim_penalty(const struct victim *v)
 {
-    double extra = 0;
-
-    if (v->max_parallel > 0 && v->already >= v->max_parallel)
-        extra = (double)(v->already + 1 - v->max_parallel) * PARALLEL_PENALTY;
-    return res_distance(ask, &v->res) + extra;
+    if (!v->group || v->group->preempted < v->max_parallel)
+        return 0;
+    return (double)(v->group->preempted + 1 - v->max_parallel) * PARALLEL_PENALTY;
 }
 
 static bool res_covers(const struct res *have, const struct res *need)
@@ -74,60 +73,75 @@ static void res_subtract_victim(struct res *from, const struct res *r)
     from->disk -= r->disk;
 }
 
-static int64_t group_count_preempted(struct ctx *c, const struct store_alloc *a)
+struct victim_group *victim_group_get(struct ctx *c, const char *namespace,
+                                      const char *job_id, const char *name)
 {
-    const nm_dict_list *d = &c->plan->node_preemptions;
-    int64_t n = 0;
+    struct victim_group *first, *g;
 
-    for (uint32_t i = 0; i < d->n; i++) {
-        const nm_list *l = &d->v[i];
-
-        for (uint32_t j = 0; j < l->n; j++) {
-            const struct nm_alloc *p = l->v[j];
-
-            n += nm_streq(p->job_id, a->job_id) && nm_streq(p->namespace, a->namespace) &&
-                 nm_streq(p->task_group, a->task_group);
-        }
+    if (!c->victim_groups)
+        c->victim_groups = nm_map_new();
+    first = nm_map_get(c->victim_groups, job_id);
+    for (g = first; g; g = g->next) {
+        if (nm_streq(g->name, name) && nm_streq(g->namespace, namespace))
+            return g;
+        ctx_count_work(c, WORK_VISIT);
     }
-    return n;
+    g = NM_GET(c->scratch, struct victim_group);
+    g->namespace = nm_arena_str(c->scratch, namespace);
+    g->name = nm_arena_str(c->scratch, name);
+    g->next = first;
+    nm_map_put(c->victim_groups, job_id, g);
+    return g;
 }
 
-bool preempt_is_allowed(const struct nm_job *job, const struct nm_job *victim)
+static bool alloc_belongs_to_job(const struct store_alloc *a, const struct nm_job *job)
 {
-    return job->priority - victim->priority >= PRIORITY_DISTANCE &&
-           !(nm_streq(victim->id, job->id) &&
-             nm_streq(victim->namespace, job->namespace));
+    return nm_streq(a->job_id, job->id) && nm_streq(a->namespace, job->namespace);
 }
 
-static void victims_find(struct preemption *h, uint32_t slot, const struct nm_job *job)
+bool preempt_is_allowed(const struct nm_job *job, const struct store_alloc *victim)
 {
-    struct view_node *n = &h->c->v->node[slot];
+    return victim->job && !victim->has_plan_job &&
+           job->priority - victim->job->priority >= PRIORITY_DISTANCE &&
+           !alloc_belongs_to_job(victim, job);
+}
+
+bool preempt_may_find_victims(const struct view_node *n, const struct nm_job *job)
+{
+    return n->priority_floor <= job->priority - PRIORITY_DISTANCE;
+}
+
+static void victims_add(struct preemption *h, const struct store_alloc *al,
+                        const struct res *has)
+{
+    const struct nm_task_group *tg = sched_group(al->job, al->task_group);
+    struct victim *v = &h->v[h->n++];
+
+    *v = (struct victim){ .alloc = al, .res = *has, .priority = al->job->priority };
+    v->max_parallel = tg && tg->migrate ? tg->migrate->max_parallel : 0;
+    if (v->max_parallel > 0)
+        v->group = victim_group_get(h->q->c, al->namespace, al->job_id, al->task_group);
+}
+
+static void victims_find(struct preemption *h)
+{
+    const struct victim_search *q = h->q;
+    const struct view_node *n = &q->c->v->node[q->slot];
 
     assert(!h->n);
-    h->v = NM_GET_N(h->c->a, n->n + 1, struct victim);
+    h->v = NM_GET_N(q->a, n->n + 1, struct victim);
     for (uint32_t i = 0; i < n->n; i++) {
         const struct store_alloc *al = n->allocs[i];
-        const struct nm_task_group *tg = sched_group(al->job, al->task_group);
-        struct victim *v = &h->v[h->n];
         struct res has = { .cpu = al->cpu, .memory = al->memory, .disk = al->disk };
 
         /* The job's own allocations are never victims, but their resources count as free
          * here: the caller checks again whether everything fits when the victims are
          * removed. */
-        if (nm_streq(al->job_id, job->id) && nm_streq(al->namespace, job->namespace)) {
+        if (alloc_belongs_to_job(al, q->job))
             res_add_victim(&h->free, &has);
-            continue;
-        }
-        if (!al->job || al->has_plan_job || !preempt_is_allowed(job, al->job))
-            continue;
-        *v = (struct victim){ .alloc = al,
-                              .res = has,
-                              .priority = al->job->priority,
-                              .already = group_count_preempted(h->c, al) };
-        v->max_parallel = tg && tg->migrate ? tg->migrate->max_parallel : 0;
-        h->n++;
+        else if (preempt_is_allowed(q->job, al))
+            victims_add(h, al, &has);
     }
-    assert(h->n <= n->n);
 }
 
 /* Returns the next priority above `last` that has victims, or INT64_MAX. */
@@ -142,27 +156,35 @@ static int64_t victims_next_priority(const struct preemption *h, int64_t last)
     return best;
 }
 
+static bool victim_is_nearer(const struct victim *a, const struct victim *b)
+{
+    double x = a->distance + victim_penalty(a), y = b->distance + victim_penalty(b);
+
+    if (x != y)
+        return x < y;
+    /* Rounding of the sum must not change the order of victims with the same penalty. */
+    if (a->distance != b->distance)
+        return a->distance < b->distance;
+    return strcmp(a->alloc->id, b->alloc->id) < 0; /* [P1] */
+}
+
 static struct victim *victims_nearest(struct preemption *h, int64_t priority,
                                       const struct res *missing)
 {
     struct victim *best = NULL;
-    double least = INFINITY;
 
-    for (size_t i = 0; i < h->n; i++) {
-        double d;
-
-        if (h->v[i].chosen || h->v[i].priority != priority)
+    for (struct victim *v = h->v; v < h->v + h->n; v++) {
+        if (v->chosen || v->priority != priority)
             continue;
-        d = victim_distance(&h->v[i], missing);
-        if (d < least) {
-            least = d;
-            best = &h->v[i];
-        }
+        v->distance = res_distance(missing, &v->res);
+        if (!best || victim_is_nearer(v, best))
+            best = v;
     }
     return best;
 }
 
-static bool victims_choose(struct preemption *h)
+/* Returns the victim that was chosen last, or NULL if all of them do not free enough. */
+static const struct victim *victims_choose(struct preemption *h)
 {
     struct res missing = h->need, avail = h->free;
     int64_t p = INT64_MIN;
@@ -174,11 +196,38 @@ static bool victims_choose(struct preemption *h)
             v->chosen = true;
             res_add_victim(&avail, &v->res);
             if (res_covers(&avail, &h->need))
-                return true;
+                return v;
             res_subtract_victim(&missing, &v->res);
         }
     }
-    return false;
+    return NULL;
+}
+
+static bool victims_have_same_amounts(const struct victim *a, const struct victim *b)
+{
+    return res_covers(&a->res, &b->res) && res_covers(&b->res, &a->res) &&
+           a->alloc->devices == b->alloc->devices;
+}
+
+/* Lists the groups on whose losses the choice depends. All allocations below the priority
+ * of the last victim are chosen anyway. A penalty only grows, so it cannot bring an
+ * allocation into the choice, but only push a chosen one out of it. */
+static void victims_list_dependencies(struct preemption *h, const struct victim *last)
+{
+    bool same_amounts = h->q->by_amounts, same_penalty = true;
+
+    for (const struct victim *v = h->v; v < h->v + h->n; v++) {
+        if (v->priority != last->priority)
+            continue;
+        same_amounts = same_amounts && victims_have_same_amounts(v, last);
+        same_penalty = same_penalty && v->group == last->group &&
+                       v->max_parallel == last->max_parallel;
+    }
+    if (same_amounts || same_penalty)
+        return;
+    for (const struct victim *v = h->v; v < h->v + h->n; v++)
+        if (v->priority == last->priority && v->chosen && v->group)
+            nm_list_push(h->q->a, &h->q->depends_on, v->group);
 }
 
 static int victim_compare_by_distance(const void *a, const void *b, void *arg)
@@ -186,14 +235,18 @@ static int victim_compare_by_distance(const void *a, const void *b, void *arg)
     const struct victim *x = *(struct victim *const *)a, *y = *(struct victim *const *)b;
     double dx = res_distance(arg, &x->res), dy = res_distance(arg, &y->res);
 
-    return (dx < dy) - (dx > dy);
+    if (dx != dy)
+        return dx < dy ? 1 : -1;
+    if (x->priority != y->priority)
+        return x->priority > y->priority ? 1 : -1;
+    return strcmp(x->alloc->id, y->alloc->id);
 }
 
 /* Returns the victims that are really needed: they are added from the farthest to the
  * nearest until enough is free. */
 static nm_list victims_reduce(struct preemption *h)
 {
-    struct victim **best = nm_arena_get_n(h->c->a, h->n + 1, sizeof *best);
+    struct victim **best = nm_arena_get_n(h->q->a, h->n + 1, sizeof *best);
     struct res avail = h->free;
     size_t n = 0;
     nm_list out = { 0 };
@@ -204,7 +257,7 @@ static nm_list victims_reduce(struct preemption *h)
     }
     qsort_r(best, n, sizeof *best, victim_compare_by_distance, &h->need);
     for (size_t i = 0; i < n; i++) {
-        nm_list_push(h->c->a, &out, (void *)(uintptr_t)store_alloc_open(best[i]->alloc));
+        nm_list_push(h->q->a, &out, (void *)(uintptr_t)best[i]->alloc);
         res_add_victim(&avail, &best[i]->res);
         if (res_covers(&avail, &h->need))
             break;
@@ -213,19 +266,20 @@ static nm_list victims_reduce(struct preemption *h)
     return out;
 }
 
-nm_list preempt_find_victims(struct ctx *c, uint32_t slot, const struct nm_job *job,
-                             const struct res *need)
+nm_list preempt_find_victims(struct victim_search *q, const struct res *need)
 {
-    struct preemption h = { .c = c, .need = *need };
-    struct view *v = c->v;
-    nm_list none = { 0 };
+    struct preemption h = { .q = q, .need = *need };
+    const struct view *v = q->c->v;
+    const struct victim *last;
 
-    h.free = (struct res){ .cpu = v->cpu[slot] - v->used_cpu[slot],
-                           .memory = v->memory[slot] - v->used_memory[slot],
-                           .disk = v->disk[slot] - v->used_disk[slot] };
-    victims_find(&h, slot, job);
-    if (!h.n || !victims_choose(&h))
-        return none;
+    h.free = (struct res){ .cpu = v->cpu[q->slot] - v->used_cpu[q->slot],
+                           .memory = v->memory[q->slot] - v->used_memory[q->slot],
+                           .disk = v->disk[q->slot] - v->used_disk[q->slot] };
+    victims_find(&h);
+    last = victims_choose(&h);
+    if (!last)
+        return (nm_list){ 0 };
+    victims_list_dependencies(&h, last);
     return victims_reduce(&h);
 }
 
@@ -234,18 +288,9 @@ double preempt_score(const nm_list *victims)
     int64_t most = 0, sum = 0;
     double p;
 
-    /* The priorities of allocations of one job count once. */
     for (uint32_t i = 0; i < victims->n; i++) {
-        const struct nm_alloc *a = victims->v[i];
-        bool seen = false;
+        const struct store_alloc *a = victims->v[i];
 
-        for (uint32_t j = 0; j < i && !seen; j++) {
-            const struct nm_alloc *b = victims->v[j];
-
-            seen = nm_streq(a->job_id, b->job_id) && nm_streq(a->namespace, b->namespace);
-        }
-        if (seen || !a->job)
-            continue;
         most = NM_MAX(most, a->job->priority);
         sum += a->job->priority;
     }

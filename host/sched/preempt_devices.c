@@ -7,34 +7,34 @@
  * request that fails, victims are chosen in the device group where that costs least. Then
  * all requests are tried again. */
 #include "sched/node/devices.h"
-#include "sched/node/select.h"
+#include "sched/preempt.h"
 
 struct holder {
-    const struct nm_alloc *alloc;
+    const struct store_alloc *alloc;
     int64_t priority;
     uint32_t units;
 };
 
 struct device_preemption {
-    struct ctx *c;
-    const struct nm_job *job;
+    const struct victim_search *q;
     const struct view_node *n;
-    nm_list victims; /* const struct nm_alloc * */
+    nm_list victims; /* const struct store_alloc * */
 };
 
-static bool alloc_is_victim(const struct device_preemption *h, const char *id)
+static bool alloc_is_victim(const struct device_preemption *h,
+                            const struct store_alloc *a)
 {
     for (uint32_t i = 0; i < h->victims.n; i++)
-        if (nm_streq(((const struct nm_alloc *)h->victims.v[i])->id, id))
+        if (h->victims.v[i] == a)
             return true;
     return false;
 }
 
 static void node_load_used_devices(const struct device_preemption *h, struct devices *d)
 {
-    devices_init(d, h->c, h->n->node, h->c->a);
+    devices_init(d, h->q->c, h->n->node, h->q->a);
     for (uint32_t i = 0; i < h->n->n; i++)
-        if (h->n->allocs[i]->is_exclusive && !alloc_is_victim(h, h->n->allocs[i]->id))
+        if (h->n->allocs[i]->is_exclusive && !alloc_is_victim(h, h->n->allocs[i]))
             devices_add(d, store_alloc_open(h->n->allocs[i])->allocated_resources);
 }
 
@@ -86,14 +86,18 @@ static int holder_compare_by_priority(const void *a, const void *b)
 
     if (x->priority != y->priority)
         return (x->priority > y->priority) - (x->priority < y->priority);
-    return (x->units < y->units) - (x->units > y->units);
+    if (x->units != y->units)
+        return x->units < y->units ? 1 : -1;
+    return strcmp(x->alloc->id, y->alloc->id); /* [P1] */
 }
 
 static int holder_compare_by_units(const void *a, const void *b)
 {
     const struct holder *x = a, *y = b;
 
-    return (x->units < y->units) - (x->units > y->units);
+    if (x->units != y->units)
+        return x->units < y->units ? 1 : -1;
+    return holder_compare_by_priority(a, b);
 }
 
 /* Returns the allocations of lower priority that use instances of `r`, the lowest
@@ -102,17 +106,17 @@ static struct holder *holders_find(const struct device_preemption *h,
                                    const struct nm_node_device_resource *r,
                                    uint32_t *ret_n)
 {
-    struct holder *v = NM_GET_N(h->c->a, h->n->n + 1, struct holder);
+    struct holder *v = NM_GET_N(h->q->a, h->n->n + 1, struct holder);
     uint32_t n = 0;
 
     for (uint32_t i = 0; i < h->n->n; i++) {
         const struct store_alloc *al = h->n->allocs[i];
 
-        if (!al->is_exclusive || !al->job || al->has_plan_job ||
-            alloc_is_victim(h, al->id) || !preempt_is_allowed(h->job, al->job))
+        if (!al->is_exclusive || alloc_is_victim(h, al) ||
+            !preempt_is_allowed(h->q->job, al))
             continue;
-        v[n] = (struct holder){ store_alloc_open(al), al->job->priority, 0 };
-        v[n].units = alloc_count_devices(v[n].alloc, r);
+        v[n] = (struct holder){ al, al->job->priority,
+                                alloc_count_devices(store_alloc_open(al), r) };
         n += v[n].units > 0;
     }
     qsort(v, n, sizeof *v, holder_compare_by_priority);
@@ -143,17 +147,17 @@ static bool holders_choose_victims(const struct device_preemption *h,
     /* with enough free instances the request would not have failed */
     assert(taken <= n && taken > 0);
     for (uint32_t i = 0; i < taken && got < count; i++) {
-        nm_list_push(h->c->a, ret, (void *)(uintptr_t)v[i].alloc);
+        nm_list_push(h->q->a, ret, (void *)(uintptr_t)v[i].alloc);
         *ret_cost += v[i].priority;
         got += v[i].units;
     }
     return true;
 }
 
-bool preempt_find_device_victims(struct ctx *c, uint32_t slot, const struct nm_job *job,
+bool preempt_find_device_victims(const struct victim_search *q,
                                  const struct nm_task_group *tg, nm_list *ret)
 {
-    struct device_preemption h = { .c = c, .job = job, .n = &c->v->node[slot] };
+    struct device_preemption h = { .q = q, .n = &q->c->v->node[q->slot] };
     const struct nm_node_resources *res = h.n->node->node_resources;
     const struct nm_requested_device *ask;
     struct devices d;
@@ -172,7 +176,7 @@ bool preempt_find_device_victims(struct ctx *c, uint32_t slot, const struct nm_j
             nm_list some;
             int64_t its;
 
-            if (devices_match(c, ask, r) &&
+            if (devices_match(q->c, ask, r) &&
                 holders_choose_victims(&h, r, (uint64_t)ask->count,
                                        devices_count_free(&d, r), &some, &its) &&
                 its < cost) {
@@ -183,7 +187,7 @@ bool preempt_find_device_victims(struct ctx *c, uint32_t slot, const struct nm_j
         if (!least.n)
             return false;
         for (uint32_t i = 0; i < least.n; i++)
-            nm_list_push(c->a, &h.victims, least.v[i]);
+            nm_list_push(q->a, &h.victims, least.v[i]);
         assert(h.victims.n <= h.n->n); /* the loop ends: each round adds other victims */
     }
     *ret = h.victims;

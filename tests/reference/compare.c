@@ -97,6 +97,9 @@ static void search_list_users(const struct search *s, uint32_t done,
         if (!search_is_done(done, i) || !step->alloc)
             continue;
         allocs_add(ret, step->alloc);
+        for (uint32_t k = 0; k < step->alloc->preempted_allocations.n; k++)
+            allocs_remove(
+                ret, store_alloc(s->c->store, step->alloc->preempted_allocations.v[k]));
         if (step->p.is_update)
             allocs_remove(ret, step->p.previous);
     }
@@ -143,13 +146,56 @@ static const struct nm_node *placement_best_node(const struct cluster *c,
 
         if (!node_is_candidate(c, users, node, p))
             continue;
-        score = node_score(c, users, node, p) + (node == chosen ? SCORE_TOLERANCE : 0);
+        score =
+            node_score(c, users, NULL, node, p) + (node == chosen ? SCORE_TOLERANCE : 0);
         if (score > best_score) {
             best = node;
             best_score = score;
         }
     }
     return best;
+}
+
+/* Does the same for a placement that needs a preemption. */
+static const struct nm_node *placement_best_preemption(const struct cluster *c,
+                                                       const struct allocs *users,
+                                                       const struct placement *p,
+                                                       const struct nm_node *chosen)
+{
+    const struct nm_node *best = NULL;
+    double best_score = -INFINITY;
+    struct allocs victims, left;
+
+    FOR_EACH (nm_node, node, c->nodes) {
+        double score;
+
+        if ((p->node && node != p->node) || !node_is_ready(node) ||
+            !node_is_in_scope(node, p->job) ||
+            !node_find_victims(c, users, node, p, &victims, &left))
+            continue;
+        score = node_score(c, &left, &victims, node, p) +
+                (node == chosen ? SCORE_TOLERANCE : 0);
+        if (score > best_score) {
+            best = node;
+            best_score = score;
+        }
+    }
+    return best;
+}
+
+/* Returns true if the allocation names exactly these victims, and the plan evicts them.
+ */
+static bool alloc_has_victims(const struct cluster *c, const struct nm_alloc *alloc,
+                              const struct allocs *victims)
+{
+    FOR_EACH (nm_alloc, victim, *victims) {
+        const struct nm_alloc *evicted =
+            plan_find(&c->plan->node_preemptions, victim->id);
+
+        if (!evicted || !nm_streq(evicted->preempted_by_allocation, alloc->id))
+            return false;
+    }
+    return alloc->preempted_allocations.n == victims->n;
 }
 
 static double alloc_reported_score(const struct nm_alloc *alloc)
@@ -167,9 +213,13 @@ static bool step_check(const struct cluster *c, const struct allocs *users,
     const struct nm_alloc *alloc = step->alloc;
     const struct nm_node *chosen = alloc ? store_node(c->store, alloc->node_id) : NULL;
     const struct nm_node *best = placement_best_node(c, users, &step->p, chosen);
+    bool preempts = !best && c->may_preempt;
+    struct allocs victims, left;
     const char *fault;
     double score;
 
+    if (preempts)
+        best = placement_best_preemption(c, users, &step->p, chosen);
     if (best != chosen) {
         snprintf(why, size, "expected node %s, got %s", best ? best->id : "none",
                  chosen ? chosen->id : "none");
@@ -178,14 +228,20 @@ static bool step_check(const struct cluster *c, const struct allocs *users,
     if (APPLIES(NO_NODE, !alloc))
         return true;
     assert(chosen); /* the plan contains only nodes of the store */
-    fault = alloc_check_resources(alloc, users, chosen, &step->p);
+    victims.n = 0;
+    if (rule_applies(step->p.node ? RULE_SYSTEM_PREEMPT : RULE_PREEMPT, preempts) &&
+        node_find_victims(c, users, chosen, &step->p, &victims, &left))
+        users = &left;
+    fault = alloc_has_victims(c, alloc, &victims)
+                ? alloc_check_resources(alloc, users, chosen, &step->p)
+                : "the preempted allocations are wrong";
     if (fault) {
         snprintf(why, size, "%s", fault);
         return false;
     }
     if (step->p.node)
         return true;
-    score = node_score(c, users, chosen, &step->p);
+    score = node_score(c, users, &victims, chosen, &step->p);
     snprintf(why, size, "expected score %.6f on %s, got %.6f", score, chosen->id,
              alloc_reported_score(alloc));
     return fabs(score - alloc_reported_score(alloc)) < SCORE_TOLERANCE;

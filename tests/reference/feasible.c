@@ -187,8 +187,8 @@ static bool node_has_ports(const struct nm_node *node, const struct allocs *user
 
 /* ---- devices ----------------------------------------------------------------------- */
 
-static bool device_matches(const struct nm_node_device_resource *device,
-                           const struct nm_requested_device *request)
+bool device_matches(const struct nm_node_device_resource *device,
+                    const struct nm_requested_device *request)
 {
     char with_vendor[64], with_model[96];
 
@@ -215,7 +215,7 @@ static int64_t device_weight(const struct nm_node_device_resource *device,
 }
 
 /* Generated instances have IDs that are unique in the cluster. */
-static bool alloc_uses_instance(const struct nm_alloc *alloc, const char *id)
+bool alloc_uses_instance(const struct nm_alloc *alloc, const char *id)
 {
     FOR_EACH (nm_allocated_task_resources, task, alloc->allocated_resources->tasks)
         FOR_EACH (nm_allocated_device_resource, device, task->devices)
@@ -225,8 +225,7 @@ static bool alloc_uses_instance(const struct nm_alloc *alloc, const char *id)
     return false;
 }
 
-static bool instance_is_free(const struct nm_node_device *instance,
-                             const struct allocs *users)
+bool instance_is_free(const struct nm_node_device *instance, const struct allocs *users)
 {
     FOR_EACH (nm_alloc, alloc, *users)
         if (alloc_uses_instance(alloc, instance->id))

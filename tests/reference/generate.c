@@ -528,6 +528,24 @@ struct nm_job *job_generate(const char *id, const char *type, bool with_devices)
     return job;
 }
 
+void job_generate_priority(struct nm_job *job, bool with_migrate)
+{
+    static const int64_t priorities[] = { 20, 20, 20, 30, 35, 70, 70 };
+
+    job->priority = priorities[random_below(NM_COUNT(priorities))];
+    for (uint32_t i = 0; i < job->task_groups.n; i++) {
+        struct nm_task_group *group = job->task_groups.v[i];
+        struct nm_task *task = group->tasks.v[0];
+
+        if (!task->resources->devices.n) /* the nodes must become full */
+            task->resources->memory_mb *= 1 + random_below(4);
+        if (!with_migrate)
+            continue;
+        group->migrate = NM_NEW(nm_arena_of(job), nm_migrate_strategy);
+        group->migrate->max_parallel = random_chance(75) ? 1 : 2;
+    }
+}
+
 struct nm_job *job_generate_device_user(void)
 {
     struct nm_job *job = job_create("device-user", "service");
@@ -536,6 +554,7 @@ struct nm_job *job_generate_device_user(void)
     struct nm_task *task = task_create(a, "main");
 
     job->node_pool = "device-user";
+    job->priority = 100; /* no other job preempts it */
     nm_strings_push(a, &job->datacenters, "*");
     group->ephemeral_disk = NM_NEW(a, nm_ephemeral_disk);
     resources_add_device(a, task->resources, "gpu", 1);

@@ -15,6 +15,7 @@
 #define DEFAULT_CASES 5000
 #define CASES_PER_SEED 40
 #define JOBS_MAX 3
+#define JOBS_FOR_PREEMPTION 12 /* enough to fill the nodes */
 /* If a run with its random seeds has missed a rule, it continues up to this number. */
 #define CASES_FOR_ALL_RULES 100000
 
@@ -36,7 +37,7 @@ struct history {
     struct world w;
     uint64_t seed;
     int n_cases, n_nodes, n_jobs;
-    bool with_devices;
+    bool with_devices, with_priorities, with_migrate;
 };
 
 /* ---- printing a case --------------------------------------------------------------- */
@@ -102,11 +103,25 @@ static void case_print(const struct cluster *c, const struct decision *decision)
     }
     if (c->plan) {
         plan_print_allocs("scheduler stops", &c->plan->node_update);
+        plan_print_allocs("scheduler preempts", &c->plan->node_preemptions);
         plan_print_allocs("scheduler places or updates", &c->plan->node_allocation);
     }
 }
 
 /* ---- one case ---------------------------------------------------------------------- */
+
+static bool config_allows_preemption(const struct nm_scheduler_configuration *config,
+                                     const char *type)
+{
+    const struct nm_preemption_config *enabled = config->preemption_config;
+
+    if (nm_streq(type, "service"))
+        return enabled->service_scheduler_enabled;
+    if (nm_streq(type, "batch"))
+        return enabled->batch_scheduler_enabled;
+    return nm_streq(type, "system") ? enabled->system_scheduler_enabled
+                                    : enabled->sys_batch_scheduler_enabled;
+}
 
 static void cluster_read(struct cluster *c, const struct world *w,
                          const struct nm_eval *eval)
@@ -119,7 +134,8 @@ static void cluster_read(struct cluster *c, const struct world *w,
     c->job = store_job(w->st, eval->namespace, eval->job_id);
     c->eval = eval;
     c->now_ns = w->now;
-    c->spread_algorithm = w->config != NULL;
+    c->spread_algorithm = nm_streq(w->config->scheduler_algorithm, "spread");
+    c->may_preempt = config_allows_preemption(w->config, c->job->type);
     c->plan = w->out.plan;
     c->nodes.n = c->own.n = c->users.n = 0;
     while ((node = store_next(&it)) != NULL)
@@ -343,6 +359,17 @@ static void deployment_change(struct world *w, const char *job_id)
 
 /* ---- histories --------------------------------------------------------------------- */
 
+static void history_add_job(struct history *h, const char *id)
+{
+    const char *type = RANDOM_OF("service", "service", "service", "service", "batch",
+                                 "batch", "system", "sysbatch");
+    struct nm_job *job = job_generate(id, type, h->with_devices);
+
+    if (h->with_priorities)
+        job_generate_priority(job, h->with_migrate);
+    world_put_job(&h->w, job);
+}
+
 static void history_step(struct history *h, int percent_failing, int percent_changing)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *a = nm_arena_new();
@@ -351,11 +378,7 @@ static void history_step(struct history *h, int percent_failing, int percent_cha
     nomad_strings ids = job_list_allocs(&h->w, job_id, a);
 
     if (!job)
-        world_put_job(&h->w,
-                      job_generate(job_id,
-                                   RANDOM_OF("service", "service", "service", "service",
-                                             "batch", "batch", "system", "sysbatch"),
-                                   h->with_devices));
+        history_add_job(h, job_id);
     else if (job->stop || random_chance(percent_changing))
         world_put_job(&h->w, job_generate_version(job, h->with_devices));
     while (random_chance(50))
@@ -381,6 +404,27 @@ static void history_add_device_user(struct history *h)
     world_run_eval(&h->w, eval);
 }
 
+static void history_configure(struct history *h)
+{
+    struct nm_scheduler_configuration *config = NM_MAKE(nm_scheduler_configuration);
+    struct nm_preemption_config *enabled =
+        NM_NEW(nm_arena_of(config), nm_preemption_config);
+
+    h->w.config = config;
+    h->with_devices = random_chance(25);
+    h->with_priorities = random_chance(30);
+    h->with_migrate = random_chance(60);
+    config->scheduler_algorithm = random_chance(25) ? "spread" : "binpack";
+    config->preemption_config = enabled;
+    enabled->service_scheduler_enabled = random_chance(90);
+    enabled->batch_scheduler_enabled = random_chance(70);
+    /* With `migrate`, the victims depend on the order of the nodes, which is open. */
+    enabled->system_scheduler_enabled = !h->with_migrate;
+    enabled->sys_batch_scheduler_enabled = !h->with_migrate && random_chance(70);
+    if (random_chance(25)) /* this also makes small clusters use the index */
+        sched_check_choices(h->w.s);
+}
+
 static void history_run(uint64_t seed)
 {
     struct history h = { .seed = seed };
@@ -389,13 +433,13 @@ static void history_run(uint64_t seed)
     random_seed(seed);
     world_init(&h.w);
     nm_rng_seed(&h.w.rng, ~seed);
-    if (random_chance(25)) {
-        h.w.config = NM_MAKE(nm_scheduler_configuration);
-        h.w.config->scheduler_algorithm = "spread";
-    }
-    h.with_devices = random_chance(25);
+    history_configure(&h);
     h.n_nodes = 1 + (int)random_below(random_chance(93) ? 16 : NODES_MAX - 1);
     h.n_jobs = 1 + (int)random_below(JOBS_MAX);
+    if (h.with_priorities) {
+        h.n_nodes = 2 + (int)random_below(5);
+        h.n_jobs = JOBS_FOR_PREEMPTION;
+    }
     percent_failing = random_chance(30) ? 40 : 5;
     percent_changing = random_chance(50) ? 40 : 15;
     for (int i = 0; i < h.n_nodes; i++)

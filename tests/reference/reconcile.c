@@ -32,7 +32,8 @@ bool alloc_node_is_down(const struct cluster *c, const struct nm_alloc *alloc)
 
 bool alloc_was_interrupted(const struct nm_alloc *alloc)
 {
-    return nm_streq(alloc->desired_description, "alloc is lost since its node is down") ||
+    return nm_streq(alloc->desired_status, "evict") ||
+           nm_streq(alloc->desired_description, "alloc is lost since its node is down") ||
            nm_streq(alloc->desired_description, "alloc is being migrated") ||
            nm_streq(alloc->desired_description, "alloc not needed as node is tainted");
 }
@@ -561,8 +562,8 @@ static int pass_count_index(const struct pass *s, int index)
         const struct placement *p = &s->decision->placements[i];
 
         if (nm_streq(p->group->name, s->group->name))
-            count += (p->index == index) -
-                     (p->is_update && alloc_index(p->previous) == index);
+            count +=
+                (p->index == index) - (p->is_update && alloc_index(p->previous) == index);
     }
     return count;
 }

@@ -7,6 +7,7 @@
  *   reconcile.c, system.c   which allocations must stop, change and start
  *   reschedule.c            when a failed allocation is replaced
  *   constraint.c, feasible.c, score.c     which nodes can run a group, and their scores
+ *   preempt.c               which allocations make room if no node has any
  *   compare.c               compares all this with the plan of the scheduler
  *
  * The rules leave some choices open: the order of placements, the node among those with
@@ -135,6 +136,7 @@ struct cluster {
     const struct nm_eval *eval;
     int64_t now_ns;
     bool spread_algorithm;
+    bool may_preempt; /* preemption is enabled for the type of the job */
     struct {
         uint32_t n;
         const struct nm_node *v[NODES_MAX];
@@ -191,6 +193,12 @@ struct amount {
     int64_t cpu, memory, disk, devices;
 };
 
+static inline struct amount amount_subtract(struct amount a, struct amount b)
+{
+    return (struct amount){ a.cpu - b.cpu, a.memory - b.memory, a.disk - b.disk,
+                            a.devices - b.devices };
+}
+
 struct amount node_capacity(const struct nm_node *node);
 struct amount node_usage(const struct nm_node *node, const struct allocs *users);
 struct amount alloc_usage(const struct nm_alloc *alloc);
@@ -207,6 +215,10 @@ bool node_can_run(const struct cluster *c, const struct allocs *users,
  * target. If `group` is not NULL, only its allocations count. */
 int value_count_allocs(const struct cluster *c, const struct allocs *users,
                        const char *group, const char *target, const char *value);
+bool device_matches(const struct nm_node_device_resource *device,
+                    const struct nm_requested_device *request);
+bool alloc_uses_instance(const struct nm_alloc *alloc, const char *id);
+bool instance_is_free(const struct nm_node_device *instance, const struct allocs *users);
 /* Returns the highest sum of matching affinity weights among the devices of the node that
  * can serve the request, or INT64_MIN if no device can. */
 int64_t node_best_device_weight(const struct nm_node *node, const struct allocs *users,
@@ -218,8 +230,19 @@ const char *alloc_check_resources(const struct nm_alloc *alloc,
 
 /* ---- score.c ----------------------------------------------------------------------- */
 
+/* `users` does not contain the `victims`, which can be NULL. */
 double node_score(const struct cluster *c, const struct allocs *users,
-                  const struct nm_node *node, const struct placement *p);
+                  const struct allocs *victims, const struct nm_node *node,
+                  const struct placement *p);
+
+/* ---- preempt.c --------------------------------------------------------------------- */
+
+/* Returns true if the node can run the placement after a preemption. Then `ret_victims`
+ * has the allocations to preempt, and `ret_left` the other users. */
+bool node_find_victims(const struct cluster *c, const struct allocs *users,
+                       const struct nm_node *node, const struct placement *p,
+                       struct allocs *ret_victims, struct allocs *ret_left);
+double victims_score(const struct allocs *victims);
 
 /* ---- reschedule.c ------------------------------------------------------------------ */
 
@@ -232,7 +255,7 @@ int64_t alloc_reschedule_time_ns(const struct nm_alloc *failed);
 enum update { UPDATE_NONE, UPDATE_IN_PLACE, UPDATE_DESTRUCTIVE };
 
 enum update alloc_update_kind(const struct cluster *c, const struct nm_alloc *alloc);
-/* Returns true if the allocation was stopped because its node was lost or drained. */
+/* Returns true if the allocation was preempted, or its node was lost or drained. */
 bool alloc_was_interrupted(const struct nm_alloc *alloc);
 bool alloc_node_is_down(const struct cluster *c, const struct nm_alloc *alloc);
 void decision_stop(const struct cluster *c, struct decision *decision,
@@ -276,6 +299,9 @@ const char *random_text(const char *const *texts, size_t n);
 /* These functions return an object that the caller owns. */
 struct nm_node *node_generate(int number, bool with_devices);
 struct nm_job *job_generate(const char *id, const char *type, bool with_devices);
+/* Prepares a job for preemption: sets one of several priorities, enlarges its tasks, and
+ * adds `migrate` blocks if requested. */
+void job_generate_priority(struct nm_job *job, bool with_migrate);
 /* Returns a copy of the job with a random change. */
 struct nm_job *job_generate_version(const struct nm_job *old, bool with_devices);
 /* Returns a node without free resources and a job for it, which uses its device. */

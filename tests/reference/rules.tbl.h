@@ -65,6 +65,15 @@ RULE(SPREAD_MISSING, "node lacks the attribute of a spread")
 RULE(STICKY, "sticky disk keeps its node")
 RULE(NO_NODE, "placement finds no node")
 
+/* preemption */
+RULE(PREEMPT, "placement preempts allocations")
+RULE(PREEMPT_PRIORITY, "priority protects an allocation")
+RULE(PREEMPT_SEVERAL, "several victims are needed")
+RULE(PREEMPT_SPARED, "chosen victim is not needed")
+RULE(PREEMPT_PENALTY, "migrate makes a group a worse victim")
+RULE(PREEMPT_DEVICE, "victim frees a device")
+RULE(PREEMPT_IN_VAIN, "node is unusable in spite of its victims")
+
 /* services and batch jobs */
 RULE(PLACE, "new allocation")
 RULE(NAME_GAP, "free index below a used one is reused")
@@ -103,6 +112,7 @@ RULE(DEPLOYMENT_SUCCESSFUL, "deployment is successful")
 
 /* system and sysbatch jobs */
 RULE(SYSTEM_PLACE, "system: new allocation")
+RULE(SYSTEM_PREEMPT, "system: placement preempts allocations")
 RULE(SYSTEM_STOP, "system: allocation is stopped")
 RULE(SYSTEM_LOST, "system: allocation is lost")
 RULE(SYSTEM_MIGRATE, "system: node is drained")

@@ -192,12 +192,6 @@ static double devices_stranded(struct amount left, struct amount sum)
     return fmax((double)left.devices - fmin(by_cpu, by_memory), 0);
 }
 
-static struct amount amount_subtract(struct amount a, struct amount b)
-{
-    return (struct amount){ a.cpu - b.cpu, a.memory - b.memory, a.disk - b.disk,
-                            a.devices - b.devices };
-}
-
 static double stranded_score(const struct allocs *users, struct amount left,
                              struct amount need)
 {
@@ -222,14 +216,15 @@ static double stranded_score(const struct allocs *users, struct amount left,
 /* ---- the mean ---------------------------------------------------------------------- */
 
 double node_score(const struct cluster *c, const struct allocs *users,
-                  const struct nm_node *node, const struct placement *p)
+                  const struct allocs *victims, const struct nm_node *node,
+                  const struct placement *p)
 {
     struct amount capacity = node_capacity(node), used = node_usage(node, users);
     struct amount need = group_need(p->group);
     int same =
         value_count_allocs(c, users, p->group->name, "${node.unique.id}", node->id);
     double spread = spread_score(c, users, node, p);
-    double values[6], sum = 0, affinity, devices;
+    double values[7], sum = 0, affinity, devices;
     int n = 0;
 
     values[n++] = fit_score(c, capacity, used, need);
@@ -243,6 +238,8 @@ double node_score(const struct cluster *c, const struct allocs *users,
         values[n++] = affinity;
     if (spread != 0)
         values[n++] = spread;
+    if (victims && victims->n)
+        values[n++] = victims_score(victims);
     /* This value is added to the sum, and is not counted. */
     if (!c->spread_algorithm)
         sum = stranded_score(users, amount_subtract(capacity, used), need);

@@ -9,6 +9,7 @@
 struct offer_state {
     struct selector *s;
     struct nm_arena *a;
+    struct nm_rng *rng;
     const struct nm_node *node;
     struct view_node *vn;
     struct ports ports;
@@ -97,7 +98,7 @@ static const char *offer_add_group_network(struct offer_state *o)
         o, NM_AT(nm_network_resource, o->s->request.tg->networks, 0));
     if (!ask)
         return "network: invalid host network template";
-    if (ports_assign(&o->ports, ask, o->s->c->in->rng, &offer, &e) < 0)
+    if (ports_assign(&o->ports, ask, o->rng, &offer, &e) < 0)
         return nm_arena_printf(o->a, "network: %s", e.what);
     nm_list_push(o->a, &sh->networks, ports_offer_network(&o->ports, ask, &offer));
     sh->ports = offer;
@@ -113,8 +114,8 @@ static const char *offer_add_task_network(struct offer_state *o, const struct nm
     if (!t->resources || !t->resources->networks.n)
         return NULL;
     got = ports_assign_task(&o->ports,
-                            NM_AT(nm_network_resource, t->resources->networks, 0),
-                            o->s->c->in->rng, &reason);
+                            NM_AT(nm_network_resource, t->resources->networks, 0), o->rng,
+                            &reason);
     if (!got)
         return nm_arena_printf(o->a, "network: %s", reason);
     nm_list_push(o->a, &tr->networks, got);
@@ -320,38 +321,45 @@ void offer_add_device_score(struct selector *s, uint32_t slot, struct score *sco
         score_add(score, SCORE_DEVICES, o.matched / o.weights, true);
 }
 
-static const char *offer_assign(struct selector *s, uint32_t slot,
-                                struct nm_allocated_resources **ret,
-                                double *ret_dev_matched, double *ret_dev_weights)
+/* Fills o->out. The caller has set the selector, the arena and the random numbers. */
+static const char *offer_assign(struct offer_state *o, uint32_t slot)
 {
-    struct offer_state o = { .s = s, .a = s->c->a, .vn = &s->c->v->node[slot] };
-    const struct nm_task_group *tg = s->request.tg;
+    const struct nm_task_group *tg = o->s->request.tg;
     struct res need;
     const char *reason;
 
-    o.node = o.vn->node;
-    o.out = NM_NEW(o.a, nm_allocated_resources);
-    o.out->shared = NM_NEW(o.a, nm_allocated_shared_resources);
-    o.out->shared->disk_mb = group_disk(tg);
-    reason = offer_load_used(&o);
+    o->vn = &o->s->c->v->node[slot];
+    o->node = o->vn->node;
+    o->out = NM_NEW(o->a, nm_allocated_resources);
+    o->out->shared = NM_NEW(o->a, nm_allocated_shared_resources);
+    o->out->shared->disk_mb = group_disk(tg);
+    reason = offer_load_used(o);
     if (!reason)
-        reason = offer_add_group_network(&o);
+        reason = offer_add_group_network(o);
     for (uint32_t i = 0; i < tg->tasks.n && !reason; i++)
-        reason = offer_add_task(&o, NM_AT(nm_task, tg->tasks, i));
+        reason = offer_add_task(o, NM_AT(nm_task, tg->tasks, i));
     if (reason)
         return reason;
-    need = res_of_allocated(o.out);
-    reason = view_exhausted_dimension(s->c->v, slot, &need);
-    if (reason)
-        return reason;
-    *ret = o.out;
-    *ret_dev_matched = o.matched;
-    *ret_dev_weights = o.weights;
-    return NULL;
+    need = res_of_allocated(o->out);
+    return view_exhausted_dimension(o->s->c->v, slot, &need);
 }
 
-/* Returns true if the group gets the same resources on every node. */
-static bool request_is_plain(const struct group_request *k)
+static bool node_has_max_allocs(const struct view_node *vn)
+{
+    assert(vn->node); /* the node passed the filter */
+    return vn->node->node_max_allocs > 0 && (int64_t)vn->n >= vn->node->node_max_allocs;
+}
+
+bool offer_is_possible(struct selector *s, uint32_t slot, struct nm_arena *a)
+{
+    struct nm_rng rng;
+    struct offer_state o = { .s = s, .a = a, .rng = &rng };
+
+    nm_rng_seed(&rng, slot);
+    return !node_has_max_allocs(&s->c->v->node[slot]) && !offer_assign(&o, slot);
+}
+
+bool request_is_plain(const struct group_request *k)
 {
     for (uint32_t i = 0; i < k->tg->tasks.n; i++)
         if (task_has_numa(NM_AT(nm_task, k->tg->tasks, i)))
@@ -359,29 +367,41 @@ static bool request_is_plain(const struct group_request *k)
     return !request_needs_ports(k) && !k->has_devices && !k->cores;
 }
 
+/* Assigns resources that are not shared yet. */
+static const char *offer_make_new(struct selector *s, uint32_t slot,
+                                  struct nm_allocated_resources **ret,
+                                  double *ret_dev_matched, double *ret_dev_weights)
+{
+    struct offer_state o = { .s = s, .a = s->c->a, .rng = s->c->in->rng };
+    const char *reason = offer_assign(&o, slot);
+
+    if (reason)
+        return reason;
+    *ret = o.out;
+    *ret_dev_matched = o.matched;
+    *ret_dev_weights = o.weights;
+    if (request_is_plain(&s->request)) {
+        s->plain_offer = o.out;
+        s->plain_need = res_of_allocated(o.out);
+    }
+    return NULL;
+}
+
 const char *offer_make(struct selector *s, uint32_t slot,
                        struct nm_allocated_resources **ret, double *ret_dev_matched,
                        double *ret_dev_weights)
 {
-    const struct view_node *vn = &s->c->v->node[slot];
     const char *reason;
 
-    assert(vn->node); /* the node passed the filter */
-    if (vn->node->node_max_allocs > 0 && (int64_t)vn->n >= vn->node->node_max_allocs)
+    if (node_has_max_allocs(&s->c->v->node[slot]))
         return "plan exceeds max allocation";
-    if (s->plain_offer) {
-        /* Each allocation is stored with all its tasks, although they are shared. */
-        ctx_count_work(s->c, (uint64_t)s->request.tg->tasks.n * WORK_DECODE);
-        reason = view_exhausted_dimension(s->c->v, slot, &s->plain_need);
-        if (!reason)
-            *ret = s->plain_offer;
-        *ret_dev_matched = *ret_dev_weights = 0;
-        return reason;
-    }
-    reason = offer_assign(s, slot, ret, ret_dev_matched, ret_dev_weights);
-    if (!reason && request_is_plain(&s->request)) {
-        s->plain_offer = *ret;
-        s->plain_need = res_of_allocated(*ret);
-    }
+    if (!s->plain_offer)
+        return offer_make_new(s, slot, ret, ret_dev_matched, ret_dev_weights);
+    /* Each allocation is stored with all its tasks, although they are shared. */
+    ctx_count_work(s->c, (uint64_t)s->request.tg->tasks.n * WORK_DECODE);
+    reason = view_exhausted_dimension(s->c->v, slot, &s->plain_need);
+    if (!reason)
+        *ret = s->plain_offer;
+    *ret_dev_matched = *ret_dev_weights = 0;
     return reason;
 }

@@ -405,8 +405,8 @@ double rank_fit(const struct rank *r, uint32_t i, const struct res *need)
     return isnan(fit) ? 0 : fit; /* the node has no processor time or no memory at all */
 }
 
-void rank_score(struct rank *r, uint32_t slot, const struct res *need, bool penalty,
-                struct score *ret)
+void rank_score_node(const struct rank *r, uint32_t slot, const struct res *need,
+                     struct score *ret)
 {
     uint32_t collisions;
     double v;
@@ -420,14 +420,27 @@ void rank_score(struct rank *r, uint32_t slot, const struct res *need, bool pena
     collisions = tally_get(&r->collisions, slot);
     v = collisions ? -(double)(collisions + 1) / (double)r->k->tg->count : 0;
     score_add(ret, SCORE_ANTI_AFFINITY, v, collisions > 0);
-    score_add(ret, SCORE_PENALTY, penalty ? -1 : 0, penalty);
     v = r->n_affinities ? rank_affinity_score(r, slot) : 0;
     score_add(ret, SCORE_AFFINITY, v, r->n_affinities > 0);
-    if (!r->n_spreads)
+}
+
+void rank_score_placement(struct rank *r, uint32_t slot, bool penalty, struct score *to)
+{
+    double v;
+
+    if (r->system)
         return;
+    score_add(to, SCORE_PENALTY, penalty ? -1 : 0, penalty);
     v = rank_spread_score(r, slot);
     if (v != 0)
-        score_add(ret, SCORE_SPREAD, v, true);
+        score_add(to, SCORE_SPREAD, v, true);
+}
+
+void rank_score(struct rank *r, uint32_t slot, const struct res *need, bool penalty,
+                struct score *ret)
+{
+    rank_score_node(r, slot, need, ret);
+    rank_score_placement(r, slot, penalty, ret);
 }
 
 double rank_final(struct rank *r, uint32_t slot, const struct res *need, bool penalty)

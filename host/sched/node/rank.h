@@ -138,6 +138,11 @@ void rank_count_alloc(struct rank *r, uint32_t slot, int delta);
  * score_finish(). */
 void rank_score(struct rank *r, uint32_t slot, const struct res *need, bool penalty,
                 struct score *ret);
+/* The two steps of rank_score(). The scores of the first one change only with the
+ * allocations of this node. The second one adds the penalty and the spreads. */
+void rank_score_node(const struct rank *r, uint32_t slot, const struct res *need,
+                     struct score *ret);
+void rank_score_placement(struct rank *r, uint32_t slot, bool penalty, struct score *to);
 /* Returns only the final score, for the scan of all nodes. */
 double rank_final(struct rank *r, uint32_t slot, const struct res *need, bool penalty);
 double rank_fit(const struct rank *r, uint32_t slot, const struct res *need);

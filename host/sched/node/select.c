@@ -4,6 +4,8 @@
 
 #include <math.h>
 
+#include "sched/node/tournament.h"
+#include "sched/preempt.h"
 #include "sched/quota.h"
 
 /* ---- existing allocations of the job ----------------------------------------------- */
@@ -181,6 +183,7 @@ void selector_count_alloc(struct ctx *c, const struct nm_alloc *alloc, int delta
 void selector_free_all(struct ctx *c)
 {
     job_allocs_free(c);
+    preempt_done(c);
     for (struct selector *s = c->selectors; s; s = s->next) {
         rank_done(&s->rank);
         for (size_t i = 0; i < s->n_distinct; i++)
@@ -236,14 +239,8 @@ static double scores_compute_leaf(struct selector *s, uint32_t leaf, bool penalt
 
 void scores_set_leaf(struct selector *s, uint32_t leaf, double v)
 {
-    uint32_t i = s->leaves + leaf;
-
     assert(leaf < s->n);
-    for (; i && s->tree[i] != v; i /= 2) { /* an unchanged value changes no parent */
-        s->tree[i] = v;
-        if (i > 1 && s->tree[i ^ 1] > v)
-            v = s->tree[i ^ 1];
-    }
+    tournament_set(s->tree, s->leaves, leaf, v);
 }
 
 static void scores_compute_all(struct selector *s)
@@ -252,23 +249,13 @@ static void scores_compute_all(struct selector *s)
         s->tree[s->leaves + i] = i < s->n ? scores_compute_leaf(s, i, false) : -INFINITY;
         ctx_count_work(s->c, WORK_VISIT);
     }
-    for (uint32_t i = s->leaves - 1; i; i--)
-        s->tree[i] =
-            s->tree[2 * i] >= s->tree[2 * i + 1] ? s->tree[2 * i] : s->tree[2 * i + 1];
+    tournament_build(s->tree, s->leaves);
     s->dirty_seen = s->c->v->n_dirty;
 }
 
 uint32_t scores_best_leaf(const struct selector *s)
 {
-    uint32_t i = 1;
-
-    if (!s->n || isinf(s->tree[1]))
-        return s->n;
-    while (i < s->leaves)
-        i = s->tree[2 * i] >= s->tree[2 * i + 1] ? 2 * i : 2 * i + 1;
-    /* leaves without a candidate have the score -INFINITY */
-    assert(i - s->leaves < s->n);
-    return i - s->leaves;
+    return tournament_best(s->tree, s->leaves, s->n);
 }
 
 uint32_t scores_find_leaf(const struct selector *s, uint32_t slot)
@@ -363,7 +350,7 @@ static void selector_update_tree(struct selector *s)
         selector_build_tree(s);
         return;
     }
-    if (s->rank.n_spreads || s->n_distinct || s->request.distinct_job) {
+    if (s->rank.n_spreads || s->n_distinct) {
         if (s->dirty_seen != v->n_dirty)
             selector_update_all_leaves(s);
         return;
@@ -383,7 +370,7 @@ static void selector_update_tree(struct selector *s)
 
 /* ---- choosing a node --------------------------------------------------------------- */
 
-static bool node_has_penalty(const struct choice_options *o, const char *node_id)
+bool node_has_penalty(const struct choice_options *o, const char *node_id)
 {
     for (size_t i = 0; i < o->n_penalty; i++) {
         if (nm_streq(o->penalty[i], node_id))
@@ -428,11 +415,9 @@ static struct nm_resources *selector_get_shared(struct selector *s,
     return shared;
 }
 
-/* Assigns resources of the node. On success fills `ret`, except for the metric, and
- * returns NULL. */
-static const char *selector_assign_resources(struct selector *s, uint32_t slot,
-                                             const struct choice_options *o,
-                                             struct choice *ret, struct score *score)
+const char *selector_assign_resources(struct selector *s, uint32_t slot,
+                                      const struct choice_options *o, struct choice *ret,
+                                      struct score *score)
 {
     double matched = 0, weights = 0;
     const char *reason = offer_make(s, slot, &ret->resources, &matched, &weights);
@@ -550,10 +535,6 @@ static bool selector_choose_preferred(struct selector *s, const struct choice_op
     return true;
 }
 
-static bool selector_choose_with_preemption(struct selector *s,
-                                            const struct choice_options *o,
-                                            struct choice *ret);
-
 /* Returns the best leaf of all nodes, or s->n. The shortlist grows until that is certain.
  */
 static uint32_t selector_best_leaf(struct selector *s, const struct choice_options *o)
@@ -604,7 +585,7 @@ bool selector_choose(struct selector *s, const struct choice_options *o,
     scores_set_penalties(s, o, false);
     if (!ret->metric)
         shortlist_replace_by_all(s);
-    if (ret->metric || (o->preempt && selector_choose_with_preemption(s, o, ret)))
+    if (ret->metric || (o->preempt && preempt_choose_node(s, o, ret)))
         return true;
     ret->metric = NM_COPY(s->c->a, nm_alloc_metric, s->filtered);
     selector_record_failures(s, ret->metric);
@@ -612,44 +593,6 @@ bool selector_choose(struct selector *s, const struct choice_options *o,
 }
 
 /* ---- one given node ---------------------------------------------------------------- */
-
-static void view_remove_victims(struct ctx *c, nm_list *victims, const nm_list *more)
-{
-    for (uint32_t i = 0; i < more->n; i++) {
-        view_remove_alloc(c->v, ((const struct nm_alloc *)more->v[i])->id);
-        nm_list_push(c->a, victims, more->v[i]);
-    }
-}
-
-/* Tries the node with preemption. The view is restored afterwards. */
-static const char *selector_try_preemption(struct selector *s, uint32_t slot,
-                                           const struct choice_options *o,
-                                           struct choice *ret, struct score *score)
-{
-    struct ctx *c = s->c;
-    struct res need = selector_node_need(s, slot);
-    nm_list victims = { 0 }, more = { 0 };
-    const char *reason;
-
-    if (s->request.has_devices &&
-        !preempt_find_device_victims(c, slot, s->request.job, s->request.tg, &more))
-        return "preemption";
-    view_remove_victims(c, &victims, &more);
-    if (!victims.n || view_exhausted_dimension(c->v, slot, &need)) {
-        more = preempt_find_victims(c, slot, s->request.job, &need);
-        view_remove_victims(c, &victims, &more);
-    }
-    reason = victims.n ? selector_assign_resources(s, slot, o, ret, score) : "preemption";
-    for (uint32_t i = 0; i < victims.n; i++)
-        view_set_alloc(c->v, victims.v[i]);
-    if (reason)
-        return reason;
-    ret->preempted = victims;
-    score_add(score, SCORE_PREEMPTION, preempt_score(&victims), true);
-    score_finish(score);
-    ret->score = score->final;
-    return NULL;
-}
 
 static bool selector_check_node(struct selector *s, uint32_t slot,
                                 const struct choice_options *o, struct choice *ret,
@@ -675,7 +618,7 @@ static bool selector_check_node(struct selector *s, uint32_t slot,
     reason = view_exhausted_dimension(c->v, slot, &need);
     if (!reason)
         reason = selector_assign_resources(s, slot, o, ret, score);
-    if (reason && o->preempt && !selector_try_preemption(s, slot, o, ret, score))
+    if (reason && o->preempt && preempt_try_node(s, slot, o, ret, score))
         reason = NULL;
     if (reason) {
         metric_add_exhausted(c, ret->metric, node, reason);
@@ -701,39 +644,5 @@ bool selector_try_node(struct selector *s, uint32_t slot, const struct choice_op
     if (quota_blocks_group(c, s->request.job, s->request.tg, ret->metric))
         return false;
     metric_add_score(c, ret->metric, c->v->node[slot].node, &score);
-    return true;
-}
-
-/* Chooses the best node among those where preemption makes the allocation possible. */
-static bool selector_choose_with_preemption(struct selector *s,
-                                            const struct choice_options *o,
-                                            struct choice *ret)
-{
-    double best = -INFINITY;
-    struct score kept = { 0 };
-    struct choice found = { 0 };
-
-    for (uint32_t i = 0; i < s->n; i++) {
-        uint32_t slot = s->candidates[i];
-        struct choice one = { 0 };
-        struct score score;
-
-        ctx_count_work(s->c, WORK_DECODE);
-        if (distinct_explain(s, slot) || !selector_check_node(s, slot, o, &one, &score) ||
-            !one.preempted.n)
-            continue;
-        if (score.final > best) {
-            best = score.final;
-            kept = score;
-            found = one;
-        }
-    }
-    if (isinf(best))
-        return false;
-    assert(found.preempted.n); /* a node without victims would have been chosen before */
-    *ret = found;
-    ret->score = best;
-    ret->metric = NM_COPY(s->c->a, nm_alloc_metric, s->filtered);
-    metric_add_score(s->c, ret->metric, s->c->v->node[ret->slot].node, &kept);
     return true;
 }

@@ -41,7 +41,7 @@ struct selector {
     uint32_t n, leaves;   /* number of candidates, and the next power of two */
     uint32_t capacity;    /* number of candidates that the arrays have room for */
     uint32_t feasible;    /* number of all feasible nodes */
-    double *tree;         /* the scores are at leaves..2*leaves-1 */
+    double *tree;         /* the scores of the candidates (tournament.h) */
     size_t
         dirty_seen; /* length of the view's dirty log that the tree takes into account */
     struct nm_alloc_metric *filtered; /* metric of the nodes that were filtered */
@@ -103,6 +103,12 @@ bool selector_choose(struct selector *s, const struct choice_options *o,
 /* Does the same for one given node. */
 bool selector_try_node(struct selector *s, uint32_t slot, const struct choice_options *o,
                        struct choice *ret);
+/* Assigns resources of the node. On success fills `score` and `ret`, except for the
+ * metric, and returns NULL. Otherwise returns the dimension that is exhausted. */
+const char *selector_assign_resources(struct selector *s, uint32_t slot,
+                                      const struct choice_options *o, struct choice *ret,
+                                      struct score *score);
+bool node_has_penalty(const struct choice_options *o, const char *node_id);
 void selector_count_alloc(struct ctx *c, const struct nm_alloc *alloc, int delta);
 void selector_free_all(struct ctx *c);
 
@@ -159,24 +165,16 @@ bool shortlist_lacks(const struct selector *s, uint32_t slot);
 const char *offer_make(struct selector *s, uint32_t slot,
                        struct nm_allocated_resources **ret, double *ret_dev_matched,
                        double *ret_dev_weights);
+/* Returns true if offer_make() would succeed. This function allocates only from `a`, and
+ * takes no random numbers of the evaluation. */
+bool offer_is_possible(struct selector *s, uint32_t slot, struct nm_arena *a);
+/* Returns true if the group gets the same resources on every node. */
+bool request_is_plain(const struct group_request *k);
 /* Adds the score of the devices that offer_make() would assign, if the group has
  * affinities for devices. */
 void offer_add_device_score(struct selector *s, uint32_t slot, struct score *score);
 /* Returns the resources that the group needs on this node: cores count with their speed.
  */
 struct res selector_node_need(const struct selector *s, uint32_t slot);
-
-/* ---- preempt.c, preempt_devices.c -------------------------------------------------- */
-/* Returns the victims on one node that free the needed resources, or an empty list if
- * that is not possible. */
-nm_list preempt_find_victims(struct ctx *c, uint32_t slot, const struct nm_job *job,
-                             const struct res *need);
-/* Returns true if an allocation of `job` can preempt one of `victim`. */
-bool preempt_is_allowed(const struct nm_job *job, const struct nm_job *victim);
-/* Finds the victims that free the devices which a group requests; none if enough are
- * free. Returns false if that is not possible. */
-bool preempt_find_device_victims(struct ctx *c, uint32_t slot, const struct nm_job *job,
-                                 const struct nm_task_group *tg, nm_list *ret);
-double preempt_score(const nm_list *victims);
 
 #endif

@@ -98,7 +98,8 @@ static uint32_t view_get_slot(struct view *v, const char *node_id)
             view_grow(v);
         i = v->n++;
     }
-    v->node[i] = (struct view_node){ .id = nm_strdup(nm_s(node_id)) };
+    v->node[i] =
+        (struct view_node){ .id = nm_strdup(nm_s(node_id)), .priority_floor = INT64_MAX };
     nm_map_put(v->slots, nm_s(node_id), (void *)(uintptr_t)(i + 1));
     return i;
 }
@@ -354,8 +355,11 @@ static void view_journal_add(struct view *v, const char *id,
 }
 
 /* sign: 1 or -1 */
-static void view_count_devices(struct view *v, const struct store_alloc *r, int sign)
+static void view_count_resources(struct view *v, const struct store_alloc *r, int sign)
 {
+    v->used_cpu[r->seat_node] += sign * (int64_t)r->cpu;
+    v->used_memory[r->seat_node] += sign * (int64_t)r->memory;
+    v->used_disk[r->seat_node] += sign * (int64_t)r->disk;
     if (!r->devices)
         return;
     v->used_devices[r->seat_node] += sign * r->devices;
@@ -372,10 +376,7 @@ static void view_unlink_alloc(struct view *v, const struct store_alloc *r)
 
     /* the record knows its place in the list of the node */
     assert(i < v->n && at < n->n && n->allocs[at] == r);
-    v->used_cpu[i] -= r->cpu;
-    v->used_memory[i] -= r->memory;
-    v->used_disk[i] -= r->disk;
-    view_count_devices(v, r, -1);
+    view_count_resources(v, r, -1);
     if (v->counted)
         view_count_quota(v, r, -1);
     n->allocs[at] = n->allocs[--n->n];
@@ -384,6 +385,12 @@ static void view_unlink_alloc(struct view *v, const struct store_alloc *r)
     store_alloc_unref(r);
     view_mark_dirty(v, i);
     view_release_slot(v, i);
+}
+
+static void node_lower_priority_floor(struct view_node *n, const struct store_alloc *r)
+{
+    if (r->job)
+        n->priority_floor = NM_MIN(n->priority_floor, r->job->priority);
 }
 
 static void view_link_alloc(struct view *v, const struct store_alloc *r)
@@ -398,11 +405,9 @@ static void view_link_alloc(struct view *v, const struct store_alloc *r)
     store_alloc_seat(r, i, n->n);
     assert(n->id); /* a slot with allocations has an id even if its node was deleted */
     n->allocs[n->n++] = store_alloc_ref(r);
+    node_lower_priority_floor(n, r);
     ids_add(v, r);
-    v->used_cpu[i] += r->cpu;
-    v->used_memory[i] += r->memory;
-    v->used_disk[i] += r->disk;
-    view_count_devices(v, r, 1);
+    view_count_resources(v, r, 1);
     v->devices[i] += alloc_count_unlisted_devices(n->node, r);
     if (v->counted)
         view_count_quota(v, r, 1);
@@ -438,6 +443,7 @@ static void view_replace_record(struct view *v, const struct store_alloc *was,
     assert(v->node[was->seat_node].allocs[was->seat_at] == was);
     store_alloc_seat(r, was->seat_node, was->seat_at);
     v->node[r->seat_node].allocs[r->seat_at] = store_alloc_ref(r);
+    node_lower_priority_floor(&v->node[r->seat_node], r);
     t->v[ids_find_place(t, r->id, hash)] = r;
     store_alloc_unref(was);
 }
@@ -468,6 +474,32 @@ void view_set_alloc(struct view *v, const struct nm_alloc *alloc)
 
     view_set_record(v, r);
     store_alloc_unref(r);
+}
+
+void view_hide_allocs(struct view *v, uint32_t slot, const nm_list *records)
+{
+    struct view_node *n = &v->node[slot];
+
+    for (uint32_t i = 0; i < records->n; i++) {
+        const struct store_alloc *r = records->v[i];
+        uint32_t at = r->seat_at;
+
+        assert(at < n->n && n->allocs[at] == r);
+        n->allocs[at] = n->allocs[--n->n];
+        store_alloc_seat(n->allocs[at], slot, at);
+        n->allocs[n->n] = r; /* hidden records follow the list */
+        store_alloc_seat(r, slot, n->n);
+        view_count_resources(v, r, -1);
+    }
+}
+
+void view_show_allocs(struct view *v, uint32_t slot, uint32_t n)
+{
+    struct view_node *node = &v->node[slot];
+
+    assert(node->n + n <= node->cap);
+    while (n--)
+        view_count_resources(v, node->allocs[node->n++], 1);
 }
 
 void view_begin_undo(struct view *v)

@@ -41,6 +41,9 @@ struct view_node {
     char *id;
     const struct store_alloc **allocs; /* references */
     uint32_t n, cap;
+    /* No job of `allocs` has a lower priority. Preemption raises this limit when it reads
+     * the allocations. */
+    int64_t priority_floor;
     struct nm_arena *arena; /* memory of `ports` */
     struct ports ports;     /* ports that the node itself reserves */
     char *ports_error; /* error text if the reserved ports cannot be parsed, or NULL */
@@ -109,6 +112,11 @@ void view_set_record(struct view *v, const struct store_alloc *alloc);
 void view_remove_alloc(struct view *v, const char *id);
 /* Returns the live allocation, or NULL. */
 const struct store_alloc *view_find_alloc(const struct view *v, const char *id);
+/* Takes allocations of one node out of its list and its sums, to try a preemption. The
+ * journal, the dirty log and the index do not notice this, so view_show_allocs() must
+ * restore all `n` of them before the view is changed or searched. */
+void view_hide_allocs(struct view *v, uint32_t slot, const nm_list *records);
+void view_show_allocs(struct view *v, uint32_t slot, uint32_t n);
 /* view_begin_undo() starts the journal of changes. view_undo_some() undoes the last `n`
  * of them at each call, and returns true when all are undone. */
 void view_begin_undo(struct view *v);

@@ -105,6 +105,18 @@ static void job_add_spread(struct nm_job *j, nm_list *to)
     nm_list_push(a, to, s);
 }
 
+/* Makes the job a possible victim, or one that preempts. */
+static void job_set_priority(struct nm_job *j)
+{
+    struct nm_task_group *tg = job_group(j);
+
+    j->priority = 20 + 30 * (int64_t)random_below(3);
+    if (chance(30))
+        return;
+    tg->migrate = NM_NEW(nm_arena_of(j), nm_migrate_strategy);
+    tg->migrate->max_parallel = 1 + (int64_t)random_below(2);
+}
+
 static void job_put(struct world *w, const char *id)
 {
     struct nm_job *j =
@@ -118,6 +130,7 @@ static void job_put(struct world *w, const char *id)
         nm_strings_push(a, &j->datacenters, "dc2");
     job_task(j)->resources->cpu = (int64_t)random_below(20) * 100;
     job_task(j)->resources->memory_mb = (int64_t)random_below(20) * 100;
+    job_set_priority(j);
     if (chance(20))
         job_add_constraint(j, chance(50) ? &j->constraints : &tg->constraints,
                            CHOOSE("${attr.rack}", "${node.class}", "${node.unique.name}"),
@@ -203,13 +216,13 @@ static void run_seed(uint64_t seed)
     nm_rng_seed(&rng, seed);
     world_init(&w);
     sched_check_choices(w.s);
-    if (chance(30)) {
+    if (chance(60)) {
         w.config = NM_MAKE(nm_scheduler_configuration);
         w.config->scheduler_algorithm = CHOOSE("binpack", "spread");
         w.config->preemption_config = NM_NEW(nm_arena_of(w.config), nm_preemption_config);
-        w.config->preemption_config->service_scheduler_enabled = chance(50);
+        w.config->preemption_config->service_scheduler_enabled = chance(80);
     }
-    nodes = 1 + random_below(chance(50) ? 10 : 300);
+    nodes = 1 + random_below(chance(50) ? 20 : 300);
     uniform = chance(30);
     for (uint64_t i = 0; i < nodes; i++)
         node_put(&w, i, uniform);
@@ -278,12 +291,74 @@ static void spread_job_visits_few_nodes(void **state)
     world_done(&w);
 }
 
+static void job_run_sized(struct world *w, const char *id, int64_t priority,
+                          int64_t count, int64_t memory_mb)
+{
+    struct nm_job *j = job_new("service", count);
+
+    j->id = j->name = id;
+    j->priority = priority;
+    job_task(j)->resources->memory_mb = memory_mb;
+    job_group(j)->migrate = NM_NEW(nm_arena_of(j), nm_migrate_strategy);
+    job_group(j)->migrate->max_parallel = 1;
+    job_add_constraint(j, &j->constraints, "", "distinct_hosts", "true");
+    world_put_job(w, j);
+    job_evaluate(w, id);
+}
+
+static void world_init_with_preemption(struct world *w, int nodes)
+{
+    world_init(w);
+    w->config = NM_MAKE(nm_scheduler_configuration);
+    w->config->preemption_config = NM_NEW(nm_arena_of(w->config), nm_preemption_config);
+    w->config->preemption_config->service_scheduler_enabled = true;
+    world_add_nodes(w, nodes);
+}
+
+/* An evaluation examines each node with possible victims once, not for each placement. */
+static void preemption_examines_each_node_once(void **state)
+{
+    struct world w;
+    uint64_t before;
+
+    (void)state;
+    world_init_with_preemption(&w, 400);
+    job_run_sized(&w, "important", 90, 200, 8192);
+    job_run_sized(&w, "first", 20, 200, 4096);
+    job_run_sized(&w, "second", 20, 200, 4096);
+    before = w.s->stats.node_scores;
+    job_run_sized(&w, "j", 50, 50, 4096);
+    assert_int_equal(world_count_running(&w), 50);
+    assert_int_equal(w.out.plan->node_preemptions.n, 50);
+    assert_in_range(w.s->stats.node_scores - before, 200, 200 + 50);
+    world_done(&w);
+}
+
+/* After a group has lost an allocation, the other nodes choose another victim. This
+ * changes their scores, although the plan has not changed these nodes. */
+static void preemption_follows_the_losses_of_groups(void **state)
+{
+    struct world w;
+
+    (void)state;
+    world_init_with_preemption(&w, 20);
+    sched_check_choices(w.s);
+    job_run_sized(&w, "large", 20, 20, 5000);
+    job_run_sized(&w, "small", 20, 10, 3000);
+    job_run_sized(&w, "medium", 20, 10, 3100);
+    job_run_sized(&w, "j", 50, 12, 3000);
+    assert_int_equal(world_count_running(&w), 12);
+    world_done(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(index_chooses_the_same_nodes_as_a_full_visit),
         cmocka_unit_test(small_job_visits_few_nodes),
         cmocka_unit_test(spread_job_visits_few_nodes),
+        cmocka_unit_test(preemption_examines_each_node_once),
+        cmocka_unit_test(preemption_follows_the_losses_of_groups),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

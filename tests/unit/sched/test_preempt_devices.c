@@ -8,7 +8,7 @@
 #include <cmocka.h>
 
 #include "sched/node/devices.h"
-#include "sched/node/select.h"
+#include "sched/preempt.h"
 
 struct world {
     struct store *st;
@@ -84,6 +84,9 @@ static const char *find_victims(struct world *w, int64_t priority, const char *d
     struct nm_task_group *tg = j->task_groups.v[0];
     struct nm_task *t = NM_NEW(w->a, nm_task);
     struct nm_requested_device *ask = NM_NEW(w->a, nm_requested_device);
+    struct victim_search search = {
+        .c = &w->c, .a = w->a, .job = j, .slot = view_find_slot(&w->v, "n")
+    };
     struct nm_buf b = { 0 };
     const char *text;
     nm_list got = { 0 };
@@ -94,10 +97,10 @@ static const char *find_victims(struct world *w, int64_t priority, const char *d
     t->resources = NM_NEW(w->a, nm_resources);
     nm_list_push(w->a, &t->resources->devices, ask);
     nm_list_push(w->a, &tg->tasks, t);
-    if (!preempt_find_device_victims(&w->c, view_find_slot(&w->v, "n"), j, tg, &got))
+    if (!preempt_find_device_victims(&search, tg, &got))
         return "-";
     for (uint32_t i = 0; i < got.n; i++)
-        nm_buf_printf(&b, "%s ", ((struct nm_alloc *)got.v[i])->id);
+        nm_buf_printf(&b, "%s ", ((struct store_alloc *)got.v[i])->id);
     text = nm_arena_str(w->a, nm_buf_cstr(&b));
     nm_buf_done(&b);
     return text;

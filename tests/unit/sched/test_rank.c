@@ -6,7 +6,7 @@
 
 #include "sched/ctx.h"
 #include "sched/node/rank.h"
-#include "sched/node/select.h"
+#include "sched/preempt.h"
 
 /* ---- scores ------------------------------------------------------------------------ */
 
@@ -232,9 +232,9 @@ static void preempt_case_init(struct preempt_case *h, const struct row *r)
     h->a = nm_arena_new();
     h->st = store_new();
     view_init(&h->v, h->st);
-    h->c.a = h->a;
+    h->c.scratch = h->a;
+    h->c.slice = UINT64_MAX; /* no pauses */
     h->c.v = &h->v;
-    h->c.plan = NM_NEW(h->a, nm_plan);
     h->job = NM_NEW(h->a, nm_job);
     h->job->id = "new";
     h->job->namespace = "default";
@@ -300,14 +300,16 @@ static void preempt_case_add_preempted(struct preempt_case *h, const struct row 
         al->job_id = nm_arena_str(h->a, r->c[i]);
         al->namespace = "default";
         al->task_group = "g";
-        nm_list_push(h->a, nm_dict_list_at(h->a, &h->c.plan->node_preemptions, "n"), al);
+        preempt_count_victim(&h->c, al);
     }
 }
 
 static bool preempt_case_check(struct preempt_case *h, const struct row *r)
 {
-    nm_list got =
-        preempt_find_victims(&h->c, view_find_slot(&h->v, "n"), h->job, &h->need);
+    struct victim_search search = {
+        .c = &h->c, .a = h->a, .job = h->job, .slot = view_find_slot(&h->v, "n")
+    };
+    nm_list got = preempt_find_victims(&search, &h->need);
     int want = r->n == 2 && !*r->c[1] ? 0 : r->n - 1;
     bool ok = (int)got.n == want;
 
@@ -315,12 +317,13 @@ static bool preempt_case_check(struct preempt_case *h, const struct row *r)
         bool found = false;
 
         for (uint32_t j = 0; j < got.n; j++)
-            found = found || nm_streq(((struct nm_alloc *)got.v[j])->id, r->c[i]);
+            found = found || nm_streq(((struct store_alloc *)got.v[j])->id, r->c[i]);
         ok = found;
     }
     if (!ok)
         print_error("line %d: %u allocations preempted, %d expected\n", r->line, got.n,
                     want);
+    preempt_done(&h->c);
     view_done(&h->v);
     store_free(h->st);
     nm_arena_free(h->a);

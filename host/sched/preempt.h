@@ -1,0 +1,71 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Preemption stops allocations of lower priority, the victims, to make room for another
+ * allocation (docs/internals/scheduling.md, "Preemption").
+ *
+ *   preempt.c           the victims on one node for processor time, memory and disk
+ *   preempt_devices.c   the victims on one node for devices
+ *   preempt_nodes.c     the best node
+ *
+ * [P1] The victims do not depend on the order of a node's allocations in the view, which
+ *      changes with each attempt. Among equal allocations, the lowest ID is chosen. */
+#ifndef SCHED_PREEMPT_H
+#define SCHED_PREEMPT_H
+
+#include "sched/node/select.h"
+
+/* A task group of another job, with the allocations that it loses in this plan. */
+struct victim_group {
+    const char *namespace, *name;
+    int64_t preempted;
+    /* Slots of the nodes whose score can change with `preempted`. Slots can repeat. */
+    uint32_t *watchers, n_watchers, cap_watchers;
+    struct victim_group *next; /* another group with the same job ID */
+};
+
+/* The search for victims on one node. */
+struct victim_search {
+    struct ctx *c;
+    struct nm_arena *a; /* working memory, which also holds the resulting lists */
+    const struct nm_job *job;
+    uint32_t slot;
+    /* Only the amounts of the victims matter, not which ports or cores they release. */
+    bool by_amounts;
+    /* Result: the victim_group objects whose further losses can lead to victims with
+     * other amounts or, without `by_amounts`, to any other victims. */
+    nm_list depends_on;
+};
+
+/* ---- preempt.c --------------------------------------------------------------------- */
+/* Returns the victims (struct store_alloc) that free the needed resources, or an empty
+ * list if that is not possible. */
+nm_list preempt_find_victims(struct victim_search *q, const struct res *need);
+/* Returns true if an allocation of `job` can preempt this one. */
+bool preempt_is_allowed(const struct nm_job *job, const struct store_alloc *victim);
+/* Returns false if the node certainly has no victim for the job, in constant time. */
+bool preempt_may_find_victims(const struct view_node *n, const struct nm_job *job);
+double preempt_score(const nm_list *victims);
+/* Returns the group of an allocation. The first call for a group creates it. */
+struct victim_group *victim_group_get(struct ctx *c, const char *namespace,
+                                      const char *job_id, const char *name);
+
+/* ---- preempt_devices.c ------------------------------------------------------------- */
+/* Finds the victims (struct store_alloc) that free the devices which a group requests;
+ * none if enough are free. Returns false if that is not possible. */
+bool preempt_find_device_victims(const struct victim_search *q,
+                                 const struct nm_task_group *tg, nm_list *ret);
+
+/* ---- preempt_nodes.c --------------------------------------------------------------- */
+/* Tries one node with preemption. On success fills `score` and `ret`, except for the
+ * metric. Nothing is preempted yet. */
+bool preempt_try_node(struct selector *s, uint32_t slot, const struct choice_options *o,
+                      struct choice *ret, struct score *score);
+/* Chooses the best node among those where preemption makes the allocation possible. All
+ * feasible nodes must be candidates of the selector. Returns false if there is none. */
+bool preempt_choose_node(struct selector *s, const struct choice_options *o,
+                         struct choice *ret);
+/* Records that the plan preempts the allocation. */
+void preempt_count_victim(struct ctx *c, const struct nm_alloc *victim);
+/* Frees the state of preemption at the end of an evaluation. */
+void preempt_done(struct ctx *c);
+
+#endif
