@@ -205,13 +205,20 @@ static int64_t alloc_count_unlisted_devices(const struct nm_node *node,
     return n;
 }
 
-static int64_t node_count_devices(const struct view_node *n)
+static int64_t node_count_listed_devices(const struct nm_node *node)
 {
-    const struct nm_node_resources *have = n->node->node_resources;
+    const struct nm_node_resources *have = node->node_resources;
     int64_t sum = 0;
 
     for (uint32_t i = 0; have && i < have->devices.n; i++)
         sum += NM_AT(nm_node_device_resource, have->devices, i)->instances.n;
+    return sum;
+}
+
+static int64_t node_count_devices(const struct view_node *n)
+{
+    int64_t sum = node_count_listed_devices(n->node);
+
     for (uint32_t i = 0; i < n->n; i++)
         sum += alloc_count_unlisted_devices(n->node, n->allocs[i]);
     return sum;
@@ -381,6 +388,9 @@ static void view_unlink_alloc(struct view *v, const struct store_alloc *r)
         view_count_quota(v, r, -1);
     n->allocs[at] = n->allocs[--n->n];
     store_alloc_seat(n->allocs[at], i, at);
+    /* Instances that the node does not list disappear with their allocation. */
+    if (r->devices && n->node && v->devices[i] > node_count_listed_devices(n->node))
+        v->devices[i] = node_count_devices(n);
     ids_remove(v, r);
     store_alloc_unref(r);
     view_mark_dirty(v, i);
