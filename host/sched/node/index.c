@@ -6,6 +6,7 @@
 
 #include <math.h>
 
+#include "sched/node/rank.h"
 #include "sched/node/view.h"
 
 #define SHARE_BITS 20 /* precision of free resources in the first sort key */
@@ -34,14 +35,28 @@ void index_done(struct node_index *x)
     memset(x, 0, sizeof *x);
 }
 
+static void key_add_static_volumes(struct nm_buf *key, const struct nm_node *node)
+{
+    for (uint32_t i = 0; i < node->host_volumes.n; i++) {
+        const struct nm_client_host_volume_config *volume = node->host_volumes.v[i];
+        const char *name = node->host_volumes.k[i];
+
+        if (volume && nm_empty(volume->id))
+            nm_buf_printf(key, " %d %zu:%s", volume->read_only, strlen(name), name);
+    }
+}
+
 void index_set_group(struct view *v, uint32_t slot)
 {
+    const struct view_node *n = &v->node[slot];
     struct node_index *x = &v->index;
     struct nm_buf key = { 0 };
     uintptr_t found;
 
-    nm_buf_printf(&key, "%u %u %u %s", v->class_id[slot], v->dc_id[slot],
-                  v->pool_id[slot], nm_s(v->node[slot].node->node_class));
+    nm_buf_printf(&key, "%u %u %u %lld %zu:%s", v->class_id[slot], v->dc_id[slot],
+                  v->pool_id[slot], (long long)n->core_mhz,
+                  strlen(nm_s(n->node->node_class)), nm_s(n->node->node_class));
+    key_add_static_volumes(&key, n->node);
     if (!x->by_key)
         x->by_key = nm_map_new();
     found = (uintptr_t)nm_map_get(x->by_key, nm_buf_cstr(&key));
@@ -288,7 +303,7 @@ static bool search_visit(struct index_search *s, uint32_t slot)
 {
     double score;
 
-    if (!view_fits(s->v, slot, &s->need))
+    if (!view_fits(s->v, slot, &s->need) || !view_has_devices(s->v, slot, s->devices))
         return true;
     score = s->score(s->arg, slot);
     return isinf(score) || search_add(s, slot, score);
@@ -298,7 +313,21 @@ static bool range_has_room(const struct index_search *s, const struct index_memb
 {
     return m->most[INDEX_FREE_CPU] >= s->need.cpu &&
            m->most[INDEX_FREE_MEMORY] >= s->need.memory &&
-           m->most[INDEX_FREE_DISK] >= s->need.disk;
+           m->most[INDEX_FREE_DISK] >= s->need.disk &&
+           (!s->devices || m->most[INDEX_FREE_DEVICES] >= s->devices);
+}
+
+/* Returns the highest score for stranded devices in this subtree. A placement cannot free
+ * more of them than there are, and one without devices frees none. */
+static double range_stranded_limit(const struct index_search *s,
+                                   const struct index_member *m)
+{
+    if (!s->devices)
+        return 0;
+    return fmin(rank_stranded_devices(s->rank, (double)m->most[INDEX_FREE_DEVICES],
+                                      (double)m->least[INDEX_FREE_CPU],
+                                      (double)m->least[INDEX_FREE_MEMORY]),
+                1);
 }
 
 /* Returns a number that no score in this subtree exceeds (by more than ROUNDING). */
@@ -321,7 +350,7 @@ static double range_limit(const struct index_search *s, const struct index_membe
                  (double)m->most[INDEX_MEMORY];
         fit = 20 - pow(10, fmax(cpu, 0)) - pow(10, fmax(memory, 0));
     }
-    return (fmin(fit, 18) / 18 + s->extra) / s->parts;
+    return (fmin(fit, 18) / 18 + range_stranded_limit(s, m) + s->extra) / s->parts;
 }
 
 static bool search_can_skip(const struct index_search *s, double limit)

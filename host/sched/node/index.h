@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The node index: finds the nodes with the best fit without visiting all of them.
  *
- * Nodes that are alike in everything that constraints can ask for form a group. In each
- * group the ready nodes are a tree that is sorted by free resources. A member of the tree
- * knows the smallest and largest values below it. From these follows a limit for the
- * scores below it, so a search skips each part that cannot win.
+ * Nodes form a group if they are alike in everything that constraints can ask for, in the
+ * speed of their cores, and in the host volumes of their configuration. In each group the
+ * ready nodes are a tree that is sorted by free resources. A member of the tree knows the
+ * smallest and largest values below it. From these follows a limit for the scores below
+ * it, so a search skips each part that cannot win.
  *
  *  [N1] Between index_update() and the next change of the view, the trees contain exactly
  *       the nodes that are ready, with their current resources.
@@ -16,6 +17,7 @@
 #include "base/base.h"
 #include "sched/node/resources.h"
 
+struct rank;
 struct view;
 
 enum {
@@ -49,7 +51,7 @@ struct node_index {
     uint32_t *group_of;          /* by slot: number of the group, ready or not */
     struct index_group *group;
     uint32_t n_groups, cap_groups;
-    struct nm_map *by_key; /* class, datacenter, pool and node class -> number + 1 */
+    struct nm_map *by_key; /* the properties of a group as text -> number + 1 */
     /* slots whose place may be outdated */
     uint32_t *changed, n_changed, cap_changed;
     uint8_t *is_changed; /* by slot */
@@ -75,11 +77,13 @@ struct index_match {
  * the last one. */
 struct index_search {
     const struct view *v;
+    const struct rank *rank; /* determines which devices are stranded */
     struct res need;
-    bool spread; /* empty nodes have the best fit, not full ones */
+    int64_t devices; /* number of device instances that must be free */
+    bool spread;     /* empty nodes have the best fit, not full ones */
     uint32_t from;
     /* Returns the score of a node where the resources are free, or -INFINITY to leave it
-     * out. The score is at most (fit + extra) / parts; see rank_fit(). */
+     * out. The score is at most (fit + stranded devices + extra) / parts; see rank.h. */
     double (*score)(void *arg, uint32_t slot);
     void *arg;
     double extra, parts;

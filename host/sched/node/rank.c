@@ -323,8 +323,8 @@ static void rank_init_devices(struct rank *r)
         (double)(r->v->with_devices.memory + (wanted ? need->memory : 0)) / n;
 }
 
-static double rank_stranded_devices(const struct rank *r, double devices, double cpu,
-                                    double memory)
+double rank_stranded_devices(const struct rank *r, double devices, double cpu,
+                             double memory)
 {
     double useful = devices;
 

@@ -146,6 +146,10 @@ void rank_score_placement(struct rank *r, uint32_t slot, bool penalty, struct sc
 /* Returns only the final score, for the scan of all nodes. */
 double rank_final(struct rank *r, uint32_t slot, const struct res *need, bool penalty);
 double rank_fit(const struct rank *r, uint32_t slot, const struct res *need);
+/* Returns how many of the free devices of a node are stranded with these free resources.
+ */
+double rank_stranded_devices(const struct rank *r, double devices, double cpu,
+                             double memory);
 /* Returns the score of the affinities. */
 double rank_affinity_score(const struct rank *r, uint32_t slot);
 /* Returns the sum of the scores of the spreads. The mean of a node leaves out a sum of 0.

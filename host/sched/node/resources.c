@@ -97,6 +97,17 @@ int64_t res_core_mhz(const struct nm_node *node, int64_t core)
     return 0;
 }
 
+int64_t res_first_core_mhz(const struct nm_node *node)
+{
+    struct cores have;
+
+    res_node_cores(node, &have);
+    for (size_t i = 0; i < NM_COUNT(have.w); i++)
+        if (have.w[i])
+            return res_core_mhz(node, (int64_t)i * 64 + __builtin_ctzll(have.w[i]));
+    return 0;
+}
+
 bool res_alloc_cores(const struct nm_allocated_resources *r, struct cores *c)
 {
     bool ok = true;

@@ -32,6 +32,8 @@ struct res res_of_node(const struct nm_node *node);
 /* Returns the cores that tasks can reserve. */
 void res_node_cores(const struct nm_node *node, struct cores *ret);
 int64_t res_core_mhz(const struct nm_node *node, int64_t core);
+/* Returns the speed of the first core that tasks can reserve, or 0 if there is none. */
+int64_t res_first_core_mhz(const struct nm_node *node);
 
 /* Adds the cores of an allocation to `c`. Returns false if one of them was already there.
  */

@@ -198,18 +198,8 @@ void selector_free_all(struct ctx *c)
 struct res selector_node_need(const struct selector *s, uint32_t slot)
 {
     struct res need = s->request.need;
-    const struct nm_node *node = s->c->v->node[slot].node;
-    struct cores have;
 
-    if (!s->request.cores)
-        return need;
-    res_node_cores(node, &have);
-    for (int64_t i = 0; i < CORES_MAX; i++) {
-        if (cores_has(&have, i)) {
-            need.cpu += s->request.cores * res_core_mhz(node, i);
-            break;
-        }
-    }
+    need.cpu += s->request.cores * s->c->v->node[slot].core_mhz;
     return need;
 }
 

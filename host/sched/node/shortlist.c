@@ -4,6 +4,7 @@
 #include <math.h>
 
 #include "sched/node/select.h"
+#include "sched/volume/volumes.h"
 
 #define WANTED_FIRST 8u /* more than SCORE_TOP, for nodes that refuse the allocation */
 #define WANTED_GROWTH 4u
@@ -25,6 +26,35 @@ static bool group_names_attributes(const struct nm_task_group *tg)
     return false;
 }
 
+static bool target_names_instances(const char *target)
+{
+    return nm_streq(target, "${device.ids}") ||
+           nm_has_prefix(nm_s(target), "${device.attr.unique.");
+}
+
+/* Returns true if a constraint on devices can differ between the nodes of a class. */
+static bool task_names_instances(const struct nm_task *t)
+{
+    for (uint32_t i = 0; t->resources && i < t->resources->devices.n; i++) {
+        const nm_list *l =
+            &NM_AT(nm_requested_device, t->resources->devices, i)->constraints;
+
+        for (uint32_t k = 0; k < l->n; k++)
+            if (target_names_instances(NM_AT(nm_constraint, *l, k)->l_target) ||
+                target_names_instances(NM_AT(nm_constraint, *l, k)->r_target))
+                return true;
+    }
+    return false;
+}
+
+static bool devices_are_by_class(const struct selector *s)
+{
+    for (uint32_t i = 0; i < s->request.tg->tasks.n; i++)
+        if (task_names_instances(NM_AT(nm_task, s->request.tg->tasks, i)))
+            return false;
+    return !s->has_device_affinities; /* their score depends on which devices are free */
+}
+
 void shortlist_init(struct selector *s)
 {
     const struct group_request *k = &s->request;
@@ -32,8 +62,8 @@ void shortlist_init(struct selector *s)
 
     /* Otherwise single nodes differ in more than their free resources. */
     s->by_group = !s->c->system && !s->c->in->all_nodes && !k->elig->job_escaped &&
-                  k->eg && !k->eg->escaped && !k->cores && !k->has_devices &&
-                  !k->has_volumes && distinct_is_by_class(s) &&
+                  k->eg && !k->eg->escaped && k->cores >= 0 && devices_are_by_class(s) &&
+                  volumes_are_static(k) && distinct_is_by_class(s) &&
                   rank_spreads_by_class(&s->rank) && !s->rank.n_of_node &&
                   need->cpu >= 0 && need->memory >= 0 && need->disk >= 0 &&
                   !group_names_attributes(k->tg);
@@ -111,13 +141,14 @@ static void shortlist_use_all(struct selector *s)
 static double shortlist_score_node(void *arg, uint32_t slot)
 {
     struct selector *s = arg;
+    struct res need = selector_node_need(s, slot);
     double v;
 
     if (tally_has(&s->c->job_allocs->of_job, slot))
         return -INFINITY;
     s->c->scores++;
     ctx_count_work(s->c, WORK_VISIT);
-    v = rank_final(&s->rank, slot, &s->request.need, false);
+    v = rank_final(&s->rank, slot, &need, false);
     return isnan(v) ? 0 : v;
 }
 
@@ -134,6 +165,7 @@ static void shortlist_search(struct selector *s, struct index_search *search)
         ctx_count_work(c, WORK_VISIT);
         if (distinct_find_violated(s, any))
             continue;
+        search->need = selector_node_need(s, any);
         spread = rank_spread_score(&s->rank, any);
         search->extra =
             spread + (s->rank.n_affinities ? rank_affinity_score(&s->rank, any) : 0);
@@ -156,7 +188,8 @@ void shortlist_build(struct selector *s)
     const struct tally *own = &c->job_allocs->of_job;
     _cleanup_free_ struct index_match *matches = NULL;
     struct index_search search = { .v = c->v,
-                                   .need = s->request.need,
+                                   .rank = &s->rank,
+                                   .devices = s->request.devices,
                                    .spread = c->spread_algorithm,
                                    .from = s->set->from,
                                    .score = shortlist_score_node,

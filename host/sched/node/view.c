@@ -40,6 +40,7 @@ void view_init(struct view *v, const struct store *st)
     memset(v, 0, sizeof *v);
     v->st = st;
     v->slots = nm_map_new();
+    v->dynamic_volumes = nm_map_new();
 }
 
 static void grow_i64(int64_t **p, uint32_t from, uint32_t to)
@@ -145,10 +146,30 @@ bool sched_node_ready(const struct nm_node *node)
            !nm_streq(node->scheduling_eligibility, "ineligible");
 }
 
+/* sign: 1 or -1 */
+static void view_count_dynamic_volumes(struct view *v, const struct nm_node *node,
+                                       int sign)
+{
+    for (uint32_t i = 0; node && i < node->host_volumes.n; i++) {
+        const struct nm_client_host_volume_config *volume = node->host_volumes.v[i];
+        const char *name = node->host_volumes.k[i];
+        intptr_t count;
+
+        if (!volume || nm_empty(volume->id))
+            continue;
+        count = (intptr_t)nm_map_get(v->dynamic_volumes, name) + sign;
+        if (count)
+            nm_map_put(v->dynamic_volumes, name, (void *)count);
+        else
+            nm_map_del(v->dynamic_volumes, name);
+    }
+}
+
 static void view_clear_node(struct view *v, uint32_t i)
 {
     struct view_node *n = &v->node[i];
 
+    view_count_dynamic_volumes(v, n->node, -1);
     nm_unref(n->node);
     nm_arena_free(n->arena);
     free(n->ports_error);
@@ -242,6 +263,8 @@ void view_set_node(struct view *v, const struct nm_node *node)
     nm_ref(node);        /* before the old node is released: it can be the same object */
     view_clear_node(v, i);
     n->node = node;
+    n->core_mhz = res_first_core_mhz(node);
+    view_count_dynamic_volumes(v, node, 1);
     n->arena = nm_arena_new();
     if (ports_init(&n->ports, node, n->arena, &e) < 0)
         n->ports_error = nm_strdup(e.what);
@@ -594,6 +617,7 @@ void view_done(struct view *v)
     intern_done(&v->dcs);
     intern_done(&v->pools);
     nm_map_free(v->slots);
+    nm_map_free(v->dynamic_volumes);
     view_clear_quotas(v);
     memset(v, 0, sizeof *v);
 }

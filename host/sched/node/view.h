@@ -44,6 +44,7 @@ struct view_node {
     /* No job of `allocs` has a lower priority. Preemption raises this limit when it reads
      * the allocations. */
     int64_t priority_floor;
+    int64_t core_mhz;       /* speed of the first core that tasks can reserve; 0: none */
     struct nm_arena *arena; /* memory of `ports` */
     struct ports ports;     /* ports that the node itself reserves */
     char *ports_error; /* error text if the reserved ports cannot be parsed, or NULL */
@@ -78,7 +79,9 @@ struct view {
     uint32_t *class_id, *dc_id, *pool_id;
     struct view_node *node;
     struct intern classes, dcs, pools;
-    struct node_index index;       /* finds nodes by their resources */
+    struct node_index index; /* finds nodes by their resources */
+    /* name -> number of nodes that have a dynamic host volume with this name */
+    struct nm_map *dynamic_volumes;
     struct nm_map *slots;          /* node id -> slot + 1 */
     struct view_ids ids[VIEW_IDS]; /* all allocations of the view */
     size_t n_allocs;

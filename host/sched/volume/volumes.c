@@ -222,6 +222,17 @@ bool group_volumes_change(const struct nm_task_group *tg)
     return false;
 }
 
+bool volumes_are_static(const struct group_request *k)
+{
+    for (uint32_t i = 0; i < k->tg->volumes.n; i++) {
+        const struct nm_volume_request *r = k->tg->volumes.v[i];
+
+        if (nm_map_get(k->v->dynamic_volumes, nm_s(r->source)))
+            return false;
+    }
+    return !k->volumes_change;
+}
+
 /* ---- claims ------------------------------------------------------------------------ */
 
 static const struct nm_task_group_host_volume_claim *

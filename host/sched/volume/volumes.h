@@ -21,6 +21,9 @@ const struct nm_task_group *alloc_find_group(const struct group_request *k,
 /* Returns true if a placement of the group changes on which nodes the next one is
  * possible. */
 bool group_volumes_change(const struct nm_task_group *tg);
+/* Returns true if the check of a node depends only on the host volumes in its
+ * configuration. That includes groups without volumes. */
+bool volumes_are_static(const struct group_request *k);
 /* Adds the claims that bind the group to the volumes of a new allocation (sticky
  * requests) to the output. */
 void volumes_add_claims(struct ctx *c, const struct nm_alloc *a,

@@ -11,6 +11,7 @@
 #define STEPS 60
 
 static struct nm_rng rng;
+static bool with_hardware; /* the cluster has devices, cores and volumes */
 
 static uint64_t random_below(uint64_t n)
 {
@@ -31,6 +32,60 @@ static const char *random_choose(const char *const *of, size_t n)
                   NM_COUNT(((const char *const[]){ __VA_ARGS__ })))
 
 /* ---- random objects ---------------------------------------------------------------- */
+static void node_add_gpus(struct nm_node *n, const char *model, uint64_t count)
+{
+    struct nm_arena *a = nm_arena_of(n);
+    struct nm_node_device_resource *gpus = NM_NEW(a, nm_node_device_resource);
+
+    gpus->vendor = "acme";
+    gpus->type = "gpu";
+    gpus->name = model;
+    while (count--) {
+        struct nm_node_device *instance = NM_NEW(a, nm_node_device);
+
+        instance->id = nm_arena_printf(a, "%s-%s-%d", n->id, model, (int)count);
+        instance->healthy = true;
+        nm_list_push(a, &gpus->instances, instance);
+    }
+    nm_list_push(a, &n->node_resources->devices, gpus);
+}
+
+/* The speed of a core follows from the processor time of the node. */
+static void node_add_cores(struct nm_node *n, uint32_t count)
+{
+    int64_t *ids = NM_GET_N(nm_arena_of(n), count, int64_t);
+
+    for (uint32_t i = 0; i < count; i++)
+        ids[i] = i;
+    n->node_resources->cpu->total_cpu_cores = count;
+    n->node_resources->cpu->reservable_cpu_cores = (nm_ints){ count, ids };
+}
+
+static struct nm_client_host_volume_config *node_add_volume(struct nm_node *n,
+                                                            const char *name)
+{
+    struct nm_client_host_volume_config *volume =
+        NM_NEW(nm_arena_of(n), nm_client_host_volume_config);
+
+    volume->name = name;
+    nm_dict_put(nm_arena_of(n), &n->host_volumes, name, volume);
+    return volume;
+}
+
+static void node_add_hardware(struct nm_node *n)
+{
+    if (chance(50))
+        node_add_gpus(n, "small", chance(70) ? 4 : 1);
+    if (chance(10))
+        node_add_gpus(n, "large", 2);
+    if (chance(90))
+        node_add_cores(n, chance(80) ? 4 : 8);
+    if (chance(70))
+        node_add_volume(n, "data")->read_only = chance(20);
+    if (chance(20)) /* a dynamic volume that the state lacks cannot be used */
+        node_add_volume(n, "cache")->id = chance(10) ? "unknown" : "";
+}
+
 static void node_put(struct world *w, uint64_t number, bool uniform)
 {
     char id[40];
@@ -56,6 +111,8 @@ static void node_put(struct world *w, uint64_t number, bool uniform)
     nm_map_set(a, &n->attributes, "rack", CHOOSE("a", "b", "c"));
     if (chance(10))
         n->node_max_allocs = 3;
+    if (with_hardware)
+        node_add_hardware(n);
     world_put_node(w, n);
 }
 
@@ -105,6 +162,44 @@ static void job_add_spread(struct nm_job *j, nm_list *to)
     nm_list_push(a, to, s);
 }
 
+static struct nm_requested_device *job_add_gpus(struct nm_job *j, uint64_t count)
+{
+    struct nm_requested_device *gpus = NM_NEW(nm_arena_of(j), nm_requested_device);
+
+    gpus->name = "gpu";
+    gpus->count = count;
+    nm_list_push(nm_arena_of(j), &job_task(j)->resources->devices, gpus);
+    return gpus;
+}
+
+static struct nm_volume_request *job_add_volume(struct nm_job *j, const char *source)
+{
+    struct nm_volume_request *request = NM_NEW(nm_arena_of(j), nm_volume_request);
+
+    request->name = request->source = source;
+    request->type = "host";
+    nm_dict_put(nm_arena_of(j), &job_group(j)->volumes, source, request);
+    return request;
+}
+
+static void job_add_hardware(struct nm_job *j)
+{
+    if (chance(40)) {
+        struct nm_requested_device *gpus = job_add_gpus(j, 1 + random_below(2));
+
+        if (chance(20))
+            job_add_constraint(j, &gpus->constraints,
+                               CHOOSE("${device.model}", "${device.ids}"), "regexp",
+                               CHOOSE("small", "large", "1-"));
+    }
+    if (chance(25)) {
+        job_task(j)->resources->cpu = 0;
+        job_task(j)->resources->cores = 1 + (int64_t)random_below(2);
+    }
+    if (chance(25))
+        job_add_volume(j, CHOOSE("data", "data", "cache"))->read_only = chance(50);
+}
+
 /* Makes the job a possible victim, or one that preempts. */
 static void job_set_priority(struct nm_job *j)
 {
@@ -131,6 +226,8 @@ static void job_put(struct world *w, const char *id)
     job_task(j)->resources->cpu = (int64_t)random_below(20) * 100;
     job_task(j)->resources->memory_mb = (int64_t)random_below(20) * 100;
     job_set_priority(j);
+    if (with_hardware)
+        job_add_hardware(j);
     if (chance(20))
         job_add_constraint(j, chance(50) ? &j->constraints : &tg->constraints,
                            CHOOSE("${attr.rack}", "${node.class}", "${node.unique.name}"),
@@ -224,6 +321,7 @@ static void run_seed(uint64_t seed)
     }
     nodes = 1 + random_below(chance(50) ? 20 : 300);
     uniform = chance(30);
+    with_hardware = chance(50);
     for (uint64_t i = 0; i < nodes; i++)
         node_put(&w, i, uniform);
     for (int i = 0; i < STEPS; i++)
@@ -288,6 +386,44 @@ static void spread_job_visits_few_nodes(void **state)
     job_evaluate(&w, "j");
     assert_int_equal(w.s->stats.placed, 10);
     assert_in_range(w.s->stats.node_scores, 10, 10 * 60);
+    world_done(&w);
+}
+
+static void job_with_hardware_visits_few_nodes(void **state)
+{
+    struct world w;
+
+    (void)state;
+    world_init(&w);
+    for (int i = 0; i < 2000; i++) {
+        struct nm_node *n;
+        char id[8];
+
+        snprintf(id, sizeof id, "n%d", i);
+        n = node_new(id);
+        n->node_resources->memory->memory_mb = 4096 << i % 5;
+        node_add_gpus(n, "small", 2);
+        node_add_cores(n, 8);
+        node_add_volume(n, i % 2 ? "data" : "cache");
+        world_put_node(&w, n);
+    }
+    for (int i = 0; i < 30; i++) {
+        struct nm_job *j = job_new("service", 1);
+
+        j->id = j->name = nm_arena_printf(nm_arena_of(j), "j%d", i);
+        if (i % 3 == 0)
+            job_add_gpus(j, 1);
+        else if (i % 3 == 1)
+            job_task(j)->resources->cores = 1;
+        else
+            job_add_volume(j, "data");
+        nm_ref(j);
+        world_put_job(&w, j);
+        job_evaluate(&w, j->id);
+        nm_unref(j);
+    }
+    assert_int_equal(w.s->stats.placed, 30);
+    assert_in_range(w.s->stats.node_scores, 30, 30 * 100);
     world_done(&w);
 }
 
@@ -357,6 +493,7 @@ int main(void)
         cmocka_unit_test(index_chooses_the_same_nodes_as_a_full_visit),
         cmocka_unit_test(small_job_visits_few_nodes),
         cmocka_unit_test(spread_job_visits_few_nodes),
+        cmocka_unit_test(job_with_hardware_visits_few_nodes),
         cmocka_unit_test(preemption_examines_each_node_once),
         cmocka_unit_test(preemption_follows_the_losses_of_groups),
     };
