@@ -96,7 +96,7 @@ COMMAND(alloc_signal, "alloc signal", "<allocation> <task>", "Signal Specific Op
 OPTIONS(alloc_status, JSON TEMPLATE VERBOSE UI OPTION("short", CLI_FLAG, NULL, NULL, "Omit details.") OPTION("stats", CLI_FLAG, NULL, NULL, "Display detailed resource usage.") OPTION_END)
 COMMAND(alloc_status, "alloc status", "<allocation>", "Alloc Status Options", 0, 1, "This command takes one of the following argument conditions:\n * A single <allocation>\n * No arguments, with output format specified", CLI_CLIENT, 1, "Display information about an allocation and its tasks.")
 OPTIONS(alloc_stop, VERBOSE DETACH OPTION("no-shutdown-delay", CLI_FLAG, NULL, NULL, "Stop the tasks without their shutdown_delay.") OPTION_END)
-COMMAND(alloc_stop, "alloc stop", "<allocation>", "Stop Specific Options", 1, 1, "This command takes one argument: <alloc-id>", CLI_CLIENT, 1, "Stop an allocation. The scheduler creates a replacement.")
+COMMAND(alloc_stop, "alloc stop", "<allocation>", "Stop Specific Options", 1, 1, "This command takes one argument: <alloc-id>", CLI_CLIENT, 1, "Stop an allocation. The scheduler replaces it, except in system jobs.")
 
 OPTIONS(check, OPTION("min-peers", CLI_NUMBER, "0", "<n>", "Minimum number of Raft peers of a healthy server.") OPTION("min-servers", CLI_NUMBER, "1", "<n>", "Minimum number of servers that a healthy client knows.") OPTION_END)
 COMMAND(check, "check", "", "Agent Check Options", 0, 0, "This command takes no arguments", CLI_CLIENT_NO_NAMESPACE, 1, "Check the health of an agent.")
