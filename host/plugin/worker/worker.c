@@ -162,10 +162,11 @@ static int worker_become_guest(struct worker *w, const struct nomad_guest *file,
     int r;
 
     if (!w->plugin.become)
-        return nm_fail(e, -ENOEXEC,
-                       "%s cannot register another plugin "
-                       "file",
-                       w->plugin.name);
+        return nm_fail(
+            e, -ENOEXEC,
+            "the plugin %s cannot run plugins of other programs, such as those "
+            "of HashiCorp Nomad",
+            w->plugin.name);
     g.why = reason;
     g.why_n = sizeof reason;
     r = w->plugin.become(&g, &w->plugin);
