@@ -194,7 +194,8 @@ static bool cni_watch_folders(struct client *c)
          path && n < NM_COUNT(c->cni_folders); path = strtok_r(NULL, ":", &save)) {
         net_folder_watch_stop(c->cni_folders[n]);
         c->cni_folders[n] = cni_watch_path(c, path);
-        complete = complete && c->cni_folders[n++];
+        complete = complete && c->cni_folders[n];
+        n++;
     }
     return complete;
 }
