@@ -5,7 +5,7 @@
  * [A1] Rules with the same name are combined. If one of them denies, the name is denied.
  * [A2] A rule with the exact name takes precedence over rules with wildcards. Of several
  *      matching wildcard rules, the one whose wildcards match the fewest characters
- *      applies; of equal ones, the last in byte order.
+ *      applies; in a tie, the last rule in byte order applies.
  *
  * The path of a variable is looked up together with its namespace, as one string. */
 #include "acl/acl.h"
@@ -30,7 +30,8 @@ static const struct acl management = { .management = true };
 static const struct acl nothing;
 const struct acl *const acl_management = &management, *const acl_nothing = &nothing;
 
-/* Separates a namespace and a path. It occurs in neither of them. */
+/* Separates the namespace from the path in a rule's name. Neither can contain this byte.
+ */
 #define BETWEEN "\x01"
 
 /* ---- combining rules [A1] ---------------------------------------------------------- */
@@ -253,7 +254,7 @@ bool acl_allows_area(const struct acl *acl, enum acl_area area, enum acl_level l
 
     if (acl->management)
         return true;
-    if (area == ACL_PLUGIN) /* as in Nomad: write is not included */
+    if (area == ACL_PLUGIN) /* as in Nomad, plugin:write implies neither read nor list */
         return have == ACL_READ || (have == ACL_LIST && level == ACL_LIST);
     return have != ACL_DENIED && have >= level;
 }

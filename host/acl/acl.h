@@ -3,10 +3,10 @@
  * caller's policies into one set, and answers questions about the set, for example
  * whether the caller can read a variable.
  *
- * It is pure and runs on any thread. All results live in the given arena and are frozen.
- * Everything that no rule allows is denied. A deny for exactly the name takes precedence
- * over all other rules. Of the rules with wildcards only the closest match applies
- * (docs/internals/servers.md, "Rights").
+ * The module is pure and runs on any thread. All results live in the given arena and are
+ * frozen. Everything that no rule allows is denied. A deny for exactly the name takes
+ * precedence over all other rules. Of the rules with wildcards only the closest match
+ * applies (docs/internals/servers.md, "Rights").
  *
  * Callers: the servers (authorize.c, rpc_acl.c) and, for its own routes, the agent. */
 #ifndef ACL_ACL_H
@@ -62,7 +62,7 @@ struct acl_path {
 struct acl_rule {
     const char *name;   /* a namespace, pool or volume; can contain wildcards */
     const char *policy; /* the shorthand: "read", "write", ...; "": none */
-    acl_caps caps;      /* including those of the shorthand */
+    acl_caps caps;      /* includes the capabilities of the shorthand */
     bool has_variables;
     const struct acl_path *paths;
     size_t paths_n;
@@ -102,8 +102,8 @@ bool acl_allows_namespace(const struct acl *acl, const char *ns, acl_caps any);
 /* Returns true if all of the capabilities are allowed in the namespace; "*": in at least
  * one. */
 bool acl_allows_namespace_all(const struct acl *acl, const char *ns, acl_caps all);
-/* Returns true if any capability is allowed in the namespace ("*": in at least one) and
- * it is not denied. */
+/* Returns true if the namespace ("*": at least one namespace) is not denied and any
+ * capability is allowed in it. */
 bool acl_has_namespace(const struct acl *acl, const char *ns);
 bool acl_allows_variable(const struct acl *acl, const char *ns, const char *path,
                          enum acl_var cap);
@@ -134,15 +134,15 @@ struct acl_need {
     const char *name;
     enum acl_need_kind kind;
     acl_caps caps; /* in a namespace: any of them is sufficient */
-    acl_caps all;  /* or all of these together; 0: no such alternative */
+    acl_caps all;  /* alternatively, all of these together; 0: no alternative */
     enum acl_area area;
     enum acl_level level;
     enum acl_operator op;
 };
 const struct acl_need *acl_need_find(const char *name); /* NULL: unknown */
 /* Returns true if the caller has the required rights. `ns` is the namespace for
- * capabilities of namespaces. A need of kind RULE is met only with full access: the
- * method checks its own rule. */
+ * capabilities of namespaces. For a need of kind RULE, this function returns true only
+ * with full access, because the RPC method does its own check. */
 bool acl_meets_need(const struct acl *acl, const struct acl_need *need, const char *ns);
 
 /* The other public headers of the module. */

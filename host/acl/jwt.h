@@ -17,8 +17,8 @@ struct jwt {
  * *e. */
 int jwt_parse(const char *text, struct nm_arena *a, struct jwt *ret, struct nm_error *e);
 
-/* Returns true for the supported algorithms of RFC 7518: all with public keys, none with
- * a shared secret. */
+/* Returns true if `alg` is a supported algorithm of RFC 7518. Only algorithms with public
+ * keys are supported, none with a shared secret. */
 bool jwt_alg_is_supported(const char *alg);
 
 /* Returns true if the token is signed with one of these PEM keys or certificates. */

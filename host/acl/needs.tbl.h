@@ -58,8 +58,8 @@ S(UNBLOCK_DEPLOYMENT, B(SUBMIT_JOB) | B(UNBLOCK_DEPLOYMENT))
 S(SET_ALLOC_HEALTH, B(SUBMIT_JOB) | B(SET_ALLOC_HEALTH))
 S(ALLOC_LIFECYCLE, B(ALLOC_LIFECYCLE))
 S(ALLOC_EXEC, B(ALLOC_EXEC))
-/* A command in a task that sees the files of the node: a user who runs it as root
- * controls the node. */
+/* The right to run a command in a task that can access the node's files. A user who runs
+ * such a command as root controls the node. */
 A(ALLOC_NODE_EXEC, 0, B(ALLOC_EXEC) | B(ALLOC_NODE_EXEC))
 S(GC_ALLOCATION, B(SUBMIT_JOB) | B(GC_ALLOCATION))
 S(PAUSE_ALLOCATION, B(SUBMIT_JOB) | B(PAUSE_ALLOCATION))
@@ -97,7 +97,7 @@ C(SNAPSHOT_SAVE, SNAPSHOT_SAVE)
 C(KEYRING_READ, KEYRING_READ)
 C(KEYRING_ROTATE, KEYRING_ROTATE)
 C(KEYRING_DELETE, KEYRING_DELETE)
-/* A new machine gets a certificate of this role with a join secret
+/* The rights of a join secret: a new machine can obtain a client or a server certificate
  * (agent/cluster/admit_machine.c). */
 C(JOIN_CLIENT, JOIN_CLIENT)
 C(JOIN_SERVER, JOIN_SERVER)

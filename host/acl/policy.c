@@ -102,7 +102,7 @@ static const char *strings_join(struct nm_arena *a, const nomad_strings *l)
     return s;
 }
 
-/* A number is converted to its text. */
+/* Returns the value as text. An integer is converted to its digits. */
 static const char *value_to_text(struct nm_arena *a, const struct nm_value *v)
 {
     if (v && v->type == NM_INT)
@@ -154,7 +154,8 @@ static int capabilities_check_list(struct policy_parser *r, const struct nm_valu
                    what);
 }
 
-/* Returns the number of the shorthand, or -1 if this kind of rule does not have it. */
+/* Returns the index of the shorthand (0: read, 1: write, 2: scale), or -1 if this kind of
+ * rule does not support it. */
 static int shorthand_find(const struct kind *k, const char *policy)
 {
     static const char *const names[] = { "read", "write", "scale" };
@@ -460,8 +461,8 @@ int acl_policy_parse(const char *text, bool strict, struct nm_arena *a,
 
 /* ---- conversion to JSON ------------------------------------------------------------ */
 
-/* The explicit capabilities come first, then those of the shorthand in the order of its
- * list. */
+/* Returns the capabilities as a list: first the explicit ones, then the capabilities of
+ * the shorthand in the order of its list. */
 static struct nm_value *capabilities_to_value(struct nm_arena *a,
                                               const struct cap_row *rows, size_t n,
                                               acl_caps caps, int which)
@@ -480,7 +481,8 @@ static struct nm_value *capabilities_to_value(struct nm_arena *a,
     return l;
 }
 
-/* The capabilities are in the order of the policy, followed by those that they imply. */
+/* Returns the capabilities of a path as a list: first as written in the policy, then the
+ * capabilities that these imply. */
 static struct nm_value *path_capabilities_to_value(struct nm_arena *a,
                                                    const struct acl_path *p)
 {

@@ -21,8 +21,8 @@ static struct nm_workload_identity *identity_new(const struct nm_agent_identity 
     return w;
 }
 
-/* Adds the identity of a cluster to `to`. Its extra claims apply to identities that are
- * named after `prefix` and the cluster. */
+/* Adds the identity of a cluster to `to`. The identity's extra claims apply to all
+ * identities named "<prefix>_<cluster>". */
 static void admission_add_cluster(nm_dict *to, struct nm_admission *admission,
                                   const char *prefix, const char *cluster,
                                   const struct nm_agent_identity *from,
@@ -38,9 +38,9 @@ static void admission_add_cluster(nm_dict *to, struct nm_admission *admission,
                     (void *)(uintptr_t)&from->extra_claims);
 }
 
-/* Returns the identity for a cluster of Vault. If the configuration names none or no
- * audience, this is the one that `nomad setup vault` prepares, because a task cannot log
- * in to Vault without an identity. */
+/* Returns the workload identity for a Vault cluster. If the configuration sets no
+ * identity or no audience, returns the identity that `nomad setup vault` prepares,
+ * because a task cannot log in to Vault without one. */
 static const struct nm_agent_identity *vault_get_identity(const struct nm_agent_vault *v,
                                                           struct nm_arena *a)
 {

@@ -5,12 +5,12 @@
  *         -> launcher (before any thread) -> loop -> rpc -> server -> http -> client
  *         -> READY ... a signal -> client -> server -> http -> loop ends
  *
- *   [I1] Modules stop in the reverse order of their dependencies: first the client,
- *        which calls the server, then the server, then HTTP, whose pending requests both
- *        fail.
+ *   [I1] Modules stop in the reverse order of their dependencies: first the client, which
+ *        calls the server, then the server, then HTTP, because client and server both
+ *        fail pending HTTP requests when they stop.
  *   [I2] A second signal ends the process immediately; tasks do not depend on it.
- *        timeout(1) sends each signal twice, to the process and to its group, which
- *        counts as one.
+ *        timeout(1) sends each signal twice, to the process and to its group, and this
+ *        pair counts as one signal.
  *   [I3] The data folder of a -dev agent is deleted however the agent ends, except after
  *        SIGKILL. */
 #include "agent/audit/audit.h"
@@ -281,7 +281,7 @@ static void agent_on_client_stopped(void *arg)
 
     ag->client = NULL;
     if (ag->server &&
-        ag->leave) { /* the other servers remove this one, so one of them must lead */
+        ag->leave) { /* another server must lead to remove this server */
         server_hand_over_leadership(ag->server);
         gossip_leave(ag->gossip, agent_on_gossip_left, ag);
     } else if (ag->server)
@@ -333,7 +333,8 @@ static void agent_on_deregistered(void *arg)
         agent_on_client_stopped(ag);
 }
 
-/* Deregisters the agent, which needs a plugin, before the client stops the plugins. */
+/* Deregisters the agent from Consul. That needs a plugin, so it must happen before the
+ * client stops the plugins. */
 static void agent_on_drained(void *arg)
 {
     struct agent *ag = arg;
@@ -535,7 +536,7 @@ int agent_main(int argc, char **argv)
     struct nm_error e = { 0 };
     int r;
 
-    /* before the configuration is read, because it contains secrets */
+    /* protect the process before reading the configuration, which contains secrets */
     nm_guard_process();
     r = flags_parse(argc, argv, a, &ag.flags);
     if (r != 0) {

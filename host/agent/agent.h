@@ -8,7 +8,7 @@
 
 #include "cli/cli.h"
 
-/* File access and random numbers for the parsers, without working directory and home. */
+/* Gives the parsers file access and random numbers, but no working or home directory. */
 extern const struct hcl_io agent_io;
 /* Runs `nomad agent`. argv[0] is the first argument after "agent". Returns the exit code.
  */

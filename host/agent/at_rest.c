@@ -21,8 +21,8 @@ static bool data_dir_is_locked(const char *data_dir)
     return fd >= 0 && flock(fd, LOCK_SH | LOCK_NB) < 0 && errno == EWOULDBLOCK;
 }
 
-/* Returns the first of the `places` below the path that contains the file `sign`,
- * allocated on the heap, or NULL. */
+/* Returns the first subfolder of `path` listed in `places` that contains the file `sign`,
+ * or NULL. The caller frees the result. */
 static char *state_dir_find(const char *path, const char *const *places, size_t n,
                             const char *sign)
 {

@@ -6,8 +6,8 @@
  *   list the stored snapshots -> the next one is not due: wait
  *                             -> snapshot -> file -> storage -> delete old snapshots
  *
- *   [B1] Nothing is remembered except what the storage contains: the names of snapshots
- *        have their time, so that a new leader continues the schedule.
+ *   [B1] The only state is the content of the storage: each snapshot's name contains its
+ *        time, so that a new leader continues the schedule.
  *   [B2] Old snapshots are deleted only after a new one is stored. */
 #include <fcntl.h>
 #include <sys/stat.h>

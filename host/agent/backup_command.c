@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Accesses the storage for `nomad operator snapshot agent`. Names, plugins and the rules
- * [B1] and [B2] are those of the servers' own snapshots (backup.c), so either can
- * continue the work of the other. */
+/* Accesses the storage for `nomad operator snapshot agent`. The command uses the same
+ * names, plugins and rules ([B1], [B2]) as the servers' periodic snapshots (backup.c), so
+ * either can continue the work of the other. */
 #include "agent/modules.h"
 #include "agent/plugin_session.h"
 #include "base/clock.h"
@@ -53,7 +53,8 @@ static int storage_add(struct storage_access *s, struct cli_snapshot_access *rq)
     if (storage_wait(s) < 0)
         return s->e.code;
     rq->newest_ns = backup_name_get_time(rq->name);
-    /* The same state in the same second has replaced its older copy. */
+    /* A snapshot of the same state in the same second has the same name. It has
+     * overwritten the older one, so one less must be deleted. */
     for (uint32_t i = 0; i < s->names.n; i++)
         surplus -= nm_streq(s->names.v[i], rq->name);
     for (uint32_t i = 0; i < s->names.n && surplus > 0; i++) {
@@ -92,7 +93,7 @@ int agent_access_snapshots(struct cli_snapshot_access *rq, struct nm_error *rete
     int r;
 
     static_assert(sizeof rq->name == BACKUP_NAME_SIZE, "names have one size");
-    nm_log_set_level(NM_LOG_WARN); /* the start of the plugin is no event for the user */
+    nm_log_set_level(NM_LOG_WARN); /* do not show the user that the plugin starts */
     r = plugin_session_init(&s.session, NOMAD_BLOB, &settings, 1, &s.e);
     if (r == 0)
         r = storage_run(&s, rq);

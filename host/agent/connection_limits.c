@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The number of HTTP connections of the agent, which follows from its limit of open
- * files.
+/* Derives the maximum number of HTTP connections from the agent's limit of open files.
  *
- * The other files are for the log, connections to nodes and servers, plugins and tasks.
- */
+ * The remaining file descriptors are for the log, connections to nodes and servers,
+ * plugins and tasks. */
 #include "agent/internal.h"
 #include "agent/modules.h"
 #include "agent/http/route.h"

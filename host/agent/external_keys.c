@@ -7,14 +7,15 @@
  *   awskms ........... aws_kms         encrypt, decrypt
  *   gcpckms .......... gcp_kms         encrypt, decrypt
  *
- * What a service returns is stored as it is, together with the name of the block that it
- * came from. */
+ * The ciphertext that a service returns is stored unchanged, together with the name of
+ * its `keyring` block. */
 #include "agent/external_keys.h"
 
 #define RENEW_MIN_NS NM_MINUTE
 #define RENEW_MAX_NS NM_HOUR
 
-/* Returns a setting of a block, else that of the environment (NULL: it has none). */
+/* Returns the setting `key` of the block. If that is empty, returns the environment
+ * variable `variable` (NULL: there is none), and else `otherwise`. */
 static const char *block_get(const struct nm_agent_keyring *b, const char *key,
                              const char *variable, const char *otherwise)
 {
@@ -153,7 +154,7 @@ struct kms_request {
     server_kms_done *done;
     void *arg;
     struct nm_error e;
-    /* the question for the plugin */
+    /* the request to the plugin */
     const char *plugin, *credential, *cluster, *path;
     char *plain; /* the key in the parameters, or NULL */
     nomad_map parameters;

@@ -15,8 +15,9 @@ void external_keys_stop(struct agent *ag);
 /* Sets the server's options. */
 void external_keys_options(struct agent *ag, struct server_kms *ret);
 
-/* Add what the plugins need: the Vaults of `transit` blocks, and the credentials of the
- * first block of another provider (NULL: there is none). */
+/* These two functions supply the plugins' settings. The first adds the Vault clusters of
+ * `transit` blocks. The second returns the credentials of the first block of `provider`,
+ * or NULL if there is no such block. */
 void external_keys_add_vaults(const struct nm_agent_config *cfg,
                               struct nm_value *clusters, struct nm_arena *a);
 struct nm_value *external_keys_make_settings(const struct nm_agent_config *cfg,

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Functions of the host: files for the parsers, notifications to systemd, and the lock of
- * the data folder. */
+/* Access to the operating system: files for the parsers, notifications to systemd, and
+ * the lock of the data folder. */
 #include "agent/internal.h"
 #include "base/crypto/entropy.h"
 

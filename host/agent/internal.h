@@ -54,23 +54,25 @@ struct agent_settings {
     const char *libexec; /* folder of helper programs */
     const char *plugins; /* folder of the plugins of this installation */
 };
-/* Checks the configuration and derives the settings. Prints warnings. Errors have Nomad's
- * texts where it has one. */
+/* Checks the configuration and derives the settings. Prints warnings. Errors use Nomad's
+ * message if Nomad has one. */
 int settings_make(struct nm_agent_config *cfg, const struct agent_flags *f,
                   struct nm_arena *a, struct agent_settings *ret,
                   struct nm_error *reterr);
 /* Reads the configuration from files and flags, without derived values (agent.c). */
 int config_load(struct agent_flags *f, struct nm_arena *a, struct nm_agent_config **ret,
                 struct nm_error *e);
-/* Adds the changed keys that take effect only after a restart (reload.c). */
+/* Adds to *ret the keys that differ between `was` and `is` and take effect only after a
+ * restart (reload.c). */
 void config_list_restart_keys(const struct nm_agent_config *was,
                               const struct nm_agent_config *is, struct nm_arena *a,
                               nomad_strings *ret);
 /* Checks the values of a configuration and prints warnings (check.c). */
 int config_check(const struct nm_agent_config *cfg, const struct agent_flags *f,
                  struct nm_error *reterr);
-/* Checks that the configuration has what every agent needs. A single file can lack it, so
- * with f->validating, config_check() leaves this check to its caller. */
+/* Checks that the configuration has the settings that every agent needs. A single file
+ * can lack them, so with f->validating, config_check() leaves this check to its caller.
+ */
 int config_check_required(const struct nm_agent_config *cfg, const struct agent_flags *f,
                           struct nm_error *reterr);
 /* Sets only the folders of helper programs and plugins. */
@@ -90,7 +92,7 @@ int settings_check_portable(struct nm_agent_config *cfg, const struct agent_flag
                             struct nm_error *reterr);
 int settings_resolve_local(struct nm_agent_config *cfg, bool dev, struct nm_arena *a,
                            struct agent_settings *ret, struct nm_error *reterr);
-/* returns the facility's number */
+/* Returns the number of the syslog facility `name`. */
 int syslog_facility(const char *name, struct nm_error *reterr);
 /* Returns the reason why a configuration could not be read, with the name of the file. */
 const char *config_format_error(const struct hcl_diag *d, struct nm_arena *a);
@@ -133,12 +135,12 @@ struct client_metrics_wish metrics_get_client_options(const struct nm_agent_tele
 struct agent;
 void collect_start(struct agent *ag);
 void collect_stop(struct agent *ag);
-/* Task groups whose numbers are reported: seven entries each, of the 20000 that metrics.c
- * stores. */
+/* Maximum number of task groups whose allocation counts are reported. Each takes seven of
+ * the 20000 entries that metrics.c stores. */
 #define SUMMARY_GROUPS_MAX 2000
 /* Reports the allocation counts of task groups whose summary has at least the modify
- * index `min_index`. Returns false if it has stopped at SUMMARY_GROUPS_MAX: it runs on
- * the event loop in each collection interval. */
+ * index `min_index`. Returns false if it has stopped at SUMMARY_GROUPS_MAX. The work is
+ * limited because it runs on the event loop in each collection interval. */
 bool summaries_measure(struct nm_env *env, struct store_iter it, bool without_dispatched,
                        uint64_t min_index);
 
@@ -173,7 +175,7 @@ struct agent {
     struct server *server;
     struct gossip *gossip; /* set for servers */
     struct client *client;
-    struct plugins *plugins; /* set if there is no client, which has its own */
+    struct plugins *plugins; /* only without a client, which has its own plugins */
     struct http_server *http;
     struct token_renewal *renewals; /* of tokens for keyring blocks (external_keys.c) */
     struct audit *audit;            /* log of all requests, or NULL (audit/audit.h) */
@@ -214,10 +216,13 @@ struct plugins *agent_plugins(const struct agent *ag);
 /* Does the same as flags_given() for a running agent. */
 bool agent_is_given(const struct agent *ag, const char *key);
 
-/* Registers handlers that forward methods of nodes to the right node (node_lookup.c). */
+/* Registers the handlers that forward a node's RPC methods to the right node
+ * (node_lookup.c). */
 void place_register(struct agent *ag);
-/* Returns the caller for a method about this allocation or, if that is NULL, this node
- * ("": the agent's own): this process, or the servers, which forward the call. */
+/* place_check_alloc() fails if the allocation is unknown. place_caller() returns the
+ * rpc_caller for a method about `alloc_id` or, if that is NULL, about `node_id` ("": the
+ * agent's own node). It calls either this process, or the servers, which forward the
+ * call. */
 int place_check_alloc(struct agent *ag, const char *alloc_id, struct nm_error *e);
 struct rpc_caller *place_caller(struct agent *ag, const char *alloc_id,
                                 const char *node_id);
@@ -237,18 +242,18 @@ int syslog_start(struct agent *ag, struct nm_error *e);
 void monitor_register(struct agent *ag);
 void about_register(struct agent *ag);
 void export_register(struct agent *ag);
-/* Handles a stream that is for another agent: forwards it, or ends it with an error.
+/* Handles a stream whose target is another agent: forwards it, or ends it with an error.
  * Returns false if it is for this agent. */
 bool about_stream(struct agent *ag, struct rpc_stream *st, const char *node,
                   const char *server);
 /* Returns the machine's data for Agent.Host, in `a`. */
 struct nm_host_data *about_host(struct nm_arena *a);
 
-/* For servers: the gossip keys, configured or stored. */
+/* Loads a server's gossip keys, from the configuration or from its folder. */
 int gossip_keys_load(struct agent *ag, struct nm_error *e);
 void gossip_keys_register(struct agent *ag);
-/* Replace a list of texts that changes at run time, and find a text in a list (l->n:
- * missing). */
+/* kept_set() replaces a list of texts that changes at run time. text_at() returns the
+ * index of a text in a list, or l->n if the text is missing. */
 void kept_set(struct kept *k, const nomad_strings *l);
 uint32_t text_at(const nomad_strings *l, const char *text);
 void schedulers_init(struct agent *ag);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Freed memory stays with the process, because to return it takes milliseconds, and as
- * many again when the process needs the memory later (base/env.c).  So it is returned
- * only when much was freed, and the process has been almost idle for some seconds. */
+/* Decides when freed memory is returned to the system. Returning it takes milliseconds,
+ * and getting it back later takes as long again (base/env.c). So memory is returned only
+ * when much was freed, and the process has been almost idle for some seconds. */
 #include "agent/memory_trim.h"
 
 #define RELEASE_MIN (16u << 20) /* bytes freed since the last trim */
@@ -9,7 +9,7 @@
     (512u << 20)        /* bytes: more would stop the loop for too long, about           \
                          * 0.4 ms for each MiB; the process reuses them */
 #define QUIET_SHARE 20  /* almost idle: less than 1/20 of one processor           */
-#define QUIET_SAMPLES 5 /* in a row                                               */
+#define QUIET_SAMPLES 5 /* consecutive idle samples before a trim */
 
 bool trim_is_due(struct trim *t, size_t free_bytes, int64_t cpu_ns, int64_t now_ns)
 {

@@ -6,10 +6,10 @@
 #include "base/base.h"
 
 struct trim {
-    size_t free_least; /* free bytes of the heap, the least since the last trim        */
+    size_t free_least; /* minimum of the heap's free bytes since the last trim */
     int64_t cpu_ns;    /* processor time of the process at the last sample             */
-    int64_t at_ns;     /* time of the last sample, mono; 0: none                       */
-    int quiet;         /* samples in a row without much work                           */
+    int64_t at_ns;     /* monotonic time of the last sample; 0: none */
+    int quiet;         /* consecutive samples in which the process was almost idle */
 };
 
 /* Takes a sample: the free bytes of the heap, and the processor time of this process.

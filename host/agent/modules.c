@@ -154,8 +154,8 @@ scheduler_make_default(const struct nm_agent_server *s, struct nm_arena *a)
     return to;
 }
 
-/* Returns the number of servers to wait for. A server that names others to join, but no
- * number, never creates a cluster of its own. */
+/* Returns the number of servers to wait for. A server with addresses to join but without
+ * bootstrap_expect never creates a cluster of its own. */
 static int server_get_bootstrap_expect(struct agent *ag)
 {
     const struct nm_agent_server *s = ag->cfg->server;
@@ -450,8 +450,8 @@ static const struct client_consul *client_get_consuls(const nm_list *l,
     return all;
 }
 
-/* Returns the servers of the client: addresses, or with `found` the entries for plugins
- * that find servers. */
+/* Returns the configured servers of the client: the plain addresses or, if `found` is
+ * set, the discovery entries for plugins. */
 static nomad_strings client_select_servers(const struct nm_agent_client *c, bool found,
                                            struct nm_arena *a)
 {
@@ -511,7 +511,8 @@ static void task_api_close(void *door, void *arg)
     http_unlisten(ag->http, door);
 }
 
-/* Returns the functions that templates cannot use. The list has two names in Nomad. */
+/* Returns the functions that templates cannot use. Nomad accepts the list as
+ * function_denylist and as function_blacklist. */
 static const nomad_strings *
 template_get_denied_functions(const struct nm_agent_template *t, struct nm_arena *a)
 {
@@ -591,7 +592,7 @@ int agent_start_client(struct agent *ag, struct nm_error *e)
     client_set_sizes(ag, &o);
     agent_plugin_options(ag, &o.plugins);
     /* The client uses the network to reach the server in this process, too, so that there
-     * is only one way. */
+     * is only one code path. */
     if (ag->server)
         servers = server_get_local_address(ag);
     ag->client_caller = rpc_caller_dial(ag->loop, &servers, ag->rpc);

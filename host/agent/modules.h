@@ -19,7 +19,7 @@ const struct nm_admission *agent_admission(const struct nm_agent_config *cfg,
 /* Returns the path of a helper program of this installation. */
 const char *agent_program_path(struct agent *ag, const char *name);
 void agent_plugin_options(struct agent *ag, struct plugins_options *o);
-/* only for servers without a client */
+/* Starts the plugins. Only for servers without a client. */
 int agent_start_plugins(struct agent *ag, struct nm_error *e);
 int agent_start_launcher(struct agent *ag, struct nm_error *e);
 void agent_watch_launcher(struct agent *ag); /* requires the loop */
@@ -36,18 +36,20 @@ int agent_start_client(struct agent *ag, struct nm_error *e);
  * servers. Returns an error if there are none. */
 int agent_get_client_servers(struct agent *ag, nomad_strings *servers,
                              nomad_strings *found, bool *seeks, struct nm_error *e);
-/* Read the files of the tls block. If one is invalid, nothing changes. */
+/* secure_read() and secure_load() read the files of the tls block. If a file is invalid,
+ * nothing changes. */
 /* Reads the files; *ret is NULL if TLS is disabled. */
 int secure_read(const struct nm_agent_tls *t, struct net_tls **ret, struct nm_error *e);
 int secure_load(struct agent *ag, const struct nm_agent_tls *t, struct nm_error *e);
 void secure_rpc(struct agent *ag); /* requires the client's caller */
 /* Renewal of certificates by the cluster (cert_renew.c). */
-void renew_register(struct agent *ag); /* for servers, which sign */
+void renew_register(struct agent *ag); /* for servers, which sign the certificates */
 void renew_start(struct agent *ag);
 void renew_stop(struct agent *ag);
 /* The certificate from a store of secrets (tls.cert_from), and warnings before any
  * certificate of this agent expires (cert_store.c). cert_store_settle() sets cert_file
- * and key_file to the file in which cert_store_load() stores what it has read. */
+ * and key_file to the file in which cert_store_load() stores the certificate and its key.
+ */
 void cert_store_settle(struct nm_agent_config *cfg, const char *data_dir,
                        struct nm_arena *a);
 int cert_store_load(struct agent *ag, struct nm_error *e);
@@ -58,8 +60,8 @@ void cert_watch_check(struct agent *ag);
 /* Joins a cluster if the environment names a join secret and this machine has no cluster
  * yet (first_join.c). Returns 0, or an exit code after printing the reason. */
 int first_join(const struct agent_flags *f);
-/* Reads one secret with a plugin that runs only for this (secret_source.c). Call this
- * only while the agent has no event loop. */
+/* Reads one secret with a plugin that is started only for this call (secret_source.c).
+ * Call this only while the agent has no event loop. */
 int secret_read_once(const struct plugin_settings *settings, size_t settings_n,
                      const char *plugin, const char *path, struct nm_buf *out,
                      struct nm_error *reterr);

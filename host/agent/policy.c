@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Connects plugins of kind policy with the admission of requests
- * (endpoints/access/policy.c). Configured plugins decide by their own rules, and the
- * plugin of a language evaluates the policies of the cluster.
+ * (endpoints/access/policy.c). Configured plugins decide by their own rules, and each
+ * policy stored in the cluster is evaluated by the plugin for its language.
  *
  * All configured plugins are asked in parallel. One refusal is enough to refuse the
- * request; their changes are applied in the order of the plugins' names. If a plugin does
- * not answer, the request is refused, unless its setting default_action is "allow". */
+ * request; the plugins' changes to the request are applied in the order of the plugins'
+ * names. If a plugin does not answer, the request is refused, unless its setting
+ * default_action is "allow". */
 #include <ctype.h>
 
 #include "agent/modules.h"
@@ -78,8 +79,8 @@ static void policy_on_answer(const struct nm_error *e, const struct policy_answe
 }
 
 /* ---- policies of the cluster ------------------------------------------------------- */
-/* Returns true if the first statement is "package NAME", as in every text in Rego. This
- * is a syntax error in the Sentinel language. */
+/* Returns true if the first statement is "package NAME", as in every Rego policy. This
+ * statement is a syntax error in the Sentinel language. */
 static bool policy_is_rego(const char *text)
 {
     text += strspn(text, " \t\r\n");
@@ -157,7 +158,8 @@ static void stored_ask_next(struct asked *w)
     plugin_policy_ask(plugin, &w->rq, stored_on_answer, w);
 }
 
-/* Copies what the question contains only until policy_ask_plugins() returns. */
+/* Copies the data of `q`, which is valid only until policy_ask_plugins() returns, and
+ * starts to evaluate the stored policies. */
 static void stored_ask_first(struct asked *w, const struct policy_question *q)
 {
     for (uint32_t i = 0; i < q->stored.n; i++)

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reads one secret with a plugin while no agent runs: starts the launcher and the plugin,
- * asks once, and ends both. A new machine reads its join secret in this way, with the
- * identity that its cloud gives it, and an agent its certificate when it starts. */
+ * makes one call, and stops both. A new machine reads its join secret in this way, with
+ * the identity that its cloud gives it, and an agent reads its certificate in this way
+ * when it starts. */
 #include "agent/agent.h"
 #include "agent/internal.h"
 #include "agent/modules.h"

@@ -55,8 +55,9 @@ int secure_load(struct agent *ag, const struct nm_agent_tls *t, struct nm_error 
     if (r < 0 || !tls)
         return r;
     if (t->rpc && cert_is_trusted(use.cert_file, use.ca_file, &err) < 0) {
-        /* At the start there is no other certificate, and other agents can trust more
-         * authorities. */
+        /* The certificate is not trusted by our own CA file. A reload rejects it. At
+         * startup this is only a warning: there is no other certificate, and other agents
+         * may trust more authorities. */
         if (ag->tls) {
             net_tls_free(tls);
             *e = err;

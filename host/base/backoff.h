@@ -6,8 +6,8 @@
 
 #include "base/base.h"
 
-/* Returns the pause after an attempt that failed. failures: number of failures before
- * it. */
+/* Returns the pause after a failed attempt. `failures` is the number of failures before
+ * that attempt. */
 static inline int64_t nm_backoff_pause(unsigned failures, int64_t min_ns, int64_t max_ns)
 {
     return NM_MIN(min_ns << NM_MIN(failures, 16u), max_ns);
@@ -23,8 +23,8 @@ static inline int64_t nm_backoff_double(int64_t pause_ns, int64_t min_ns, int64_
  * the next pause is the shortest again. */
 struct nm_backoff {
     int64_t min_ns, max_ns;
-    int64_t pause_ns; /* the last one; 0: none yet */
-    int64_t up_ns;    /* monotonic, when it came up; 0: it did not */
+    int64_t pause_ns; /* the last pause; 0: none yet */
+    int64_t up_ns;    /* monotonic time when the process came up; 0: it did not */
 };
 
 static inline void nm_backoff_set_up(struct nm_backoff *a, int64_t now_ns)

@@ -49,7 +49,7 @@ enum nm_code {
 #undef E
 };
 
-/* Describes a failure to a person. Initialize it with zeros; it owns no memory. */
+/* An error with a human-readable message. Initialize it with zeros; it owns no memory. */
 struct nm_error {
     int code;      /* negative; 0: no error */
     int line, col; /* position in `file`, from 1; 0: unknown */
@@ -101,7 +101,7 @@ void nm_fclosep(FILE **f);
 /* ---- heap ----------------------------------------------------------------------------
  * These functions never return NULL. */
 void *nm_alloc(size_t size); /* zeroed */
-/* n elements; new memory is not zeroed */
+/* Resizes to n elements of `size` bytes. New memory is not zeroed. */
 void *nm_realloc(void *p, size_t n, size_t size);
 char *nm_strdup(const char *s);
 char *nm_asprintf(const char *fmt, ...) NM_PRINTF(1, 2);
@@ -176,7 +176,7 @@ static inline bool nm_list_empty(const struct nm_list *l)
     return l->next == l;
 }
 static inline void nm_list_add(struct nm_list *head,
-                               struct nm_list *item) /* at the end */
+                               struct nm_list *item) /* appends at the end */
 {
     item->prev = head->prev;
     item->next = head;
@@ -302,12 +302,12 @@ void nm_rng_uuid(struct nm_rng *r, char out[NM_UUID_LEN + 1]); /* version 4 */
 
 /* ---- digests and encodings (over OpenSSL, as plain functions) ---------------------- */
 enum nm_digest { NM_MD5, NM_SHA1, NM_SHA256, NM_SHA512, NM_BLAKE2B_256 };
-/* returns the length */
+/* Writes the digest to `out` and returns its length. */
 size_t nm_digest(enum nm_digest d, const void *p, size_t n, uint8_t out[64]);
 struct nm_digest_ctx;
 struct nm_digest_ctx *nm_digest_new(enum nm_digest d);
 void nm_digest_add(struct nm_digest_ctx *c, const void *p, size_t n);
-/* frees c, returns the length */
+/* Writes the digest to `out`, frees c, and returns the digest's length. */
 size_t nm_digest_end(struct nm_digest_ctx *c, uint8_t out[64]);
 void nm_hex(const void *p, size_t n, char *out); /* writes 2n + 1 bytes, lower case */
 int nm_hex_digit_value(char c); /* returns 0 to 15, or -1 for another character */
@@ -316,8 +316,8 @@ void nm_base64(struct nm_buf *out, const void *p, size_t n,
                bool url); /* url: the URL-safe alphabet without padding */
 int nm_unbase64(struct nm_buf *out, const char *s, size_t n, bool url);
 /* Decodes as strictly as Go's encoding/base64, which expects padding also with `url`.
- * Returns SIZE_MAX on success, else the offset that Go names in its message "illegal
- * base64 data at input byte n". */
+ * Returns SIZE_MAX on success, else the offset of the invalid byte, as in Go's message
+ * "illegal base64 data at input byte n". */
 size_t nm_unbase64_at(struct nm_buf *out, const char *s, size_t n, bool url);
 /* Snappy's block format, used for payloads of dispatched jobs. The decoder returns
  * -EINVAL for invalid data and -E2BIG if the result would exceed `max` bytes. It appends
@@ -359,7 +359,7 @@ const char *nm_regex_group_name(const struct nm_regex *r, size_t i);
 /* ---- version strings (hashicorp/go-version and semver rules) ----------------------- */
 struct nm_version {
     int64_t seg[8];
-    size_t n; /* number of segments in the text; at least 3 are valid in seg */
+    size_t n; /* number of segments in the text; seg has at least 3 valid entries */
     char pre[128], meta[128];
 };
 int nm_version_parse(const char *s, struct nm_version *ret); /* lenient: "1.2beta" */

@@ -23,10 +23,11 @@ void nm_loop_claim(void)
 {
     loop_thread = pthread_self();
     loop_claimed = true;
-    /* Tune malloc for a loop that must not pause: with the defaults, a large allocation
-     * first joins all small free pieces, and the end of the heap returns to the system as
-     * soon as it is free. In a large state each of these takes ten milliseconds. Large
-     * pieces have pages of their own, which return to the system at once. */
+    /* Tune malloc for a loop that must not pause: by default, a large allocation first
+     * coalesces all small free chunks, and the top of the heap is trimmed as soon as it
+     * is free. With a large cluster state, each of these steps takes ten milliseconds.
+     * Large allocations are mapped separately, and return to the system when they are
+     * freed. */
     mallopt(M_MXFAST, 0);
     mallopt(M_TRIM_THRESHOLD, INT_MAX);
 }

@@ -18,13 +18,13 @@
 struct nm_env;
 
 /* A timer, embedded in the struct of its owner. Initialize it with zeros. Setting an
- * armed timer moves it. It may be freed when it has fired or was canceled. */
+ * armed timer reschedules it. It may be freed when it has fired or was canceled. */
 struct nm_timer {
     void (*fn)(void *arg);
     void *arg;
     int64_t at_ns; /* monotonic time */
     bool armed;
-    void *impl[8]; /* state of the environment */
+    void *impl[8]; /* private to the environment's implementation */
 };
 
 /* Work that blocks, for example fsync or signing: run(arg) runs on a worker thread, then
@@ -38,8 +38,7 @@ struct nm_work {
 };
 
 /* Synchronous file operations, called from nm_work.run or while the program starts. They
- * return -errno on failure. Paths are relative to a root folder that the environment
- * knows. */
+ * return -errno on failure. Paths are relative to the root folder of the environment. */
 struct nm_fs {
     /* returns a descriptor */
     int (*open)(struct nm_env *e, const char *path, int flags, int mode);
@@ -52,7 +51,7 @@ struct nm_fs {
     int64_t (*size)(struct nm_env *e, int fd);
     int (*rename)(struct nm_env *e, const char *from, const char *to);
     int (*unlink)(struct nm_env *e, const char *path);
-    /* returns 0 if it exists */
+    /* also returns 0 if the folder already exists */
     int (*mkdir)(struct nm_env *e, const char *path, int mode);
     /* Calls fn(name, arg) for each entry, sorted by name, without "." and "..". */
     int (*list)(struct nm_env *e, const char *path,

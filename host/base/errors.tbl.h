@@ -2,9 +2,9 @@
 /* All error codes that are not errno values: E(name, code, http status, text).
  *
  * Functions return 0 or a negative code: a negated errno value, or one of these, which
- * start at 4096, above every errno. The HTTP status applies when the failing function
- * chose none, the text when it gave no reason. Texts are those of Nomad where it has one
- * (measured on 2.0.5). */
+ * start at 4096, above every errno. The row's HTTP status is used if the failing function
+ * set no status, and the row's text if it gave no message. The texts are Nomad's where
+ * Nomad has one (measured on 2.0.5). */
 E(NM_ENOLEADER,   4096, 500, "No cluster leader")
 E(NM_EDENIED,     4097, 403, "Permission denied")
 E(NM_ENOTFOUND,   4098, 404, "not found")

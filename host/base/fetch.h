@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Interface for outgoing HTTP and gRPC requests of modules that must not use sockets. The
- * caller passes a struct nm_fetcher: the agent one that uses the network (net/net.h), the
- * simulator a fake. */
+ * caller passes a struct nm_fetcher. The agent's fetcher uses the network (net/net.h);
+ * the simulator's is a fake. */
 #ifndef NM_FETCH_H
 #define NM_FETCH_H
 

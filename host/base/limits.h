@@ -21,7 +21,7 @@
 #define NM_HTTP_URL_MAX (32u << 10)
 #define NM_REGEX_PATTERN_MAX 4096 /* bytes of one regular expression */
 #define NM_REGEX_MATCH_MAX 50000  /* PCRE2's match limit */
-/* constraints, affinities, spread targets, devices of a group */
+/* Limit for the constraints, affinities, spread targets and devices of a task group. */
 #define NM_GROUP_RULES_MAX 4096
 #define NM_ARENA_STRING_MAX (256u << 20)
 #define NM_UUID_LEN 36 /* characters, without the terminator */

@@ -16,7 +16,7 @@ void nm_tar_add(struct nm_buf *tar, const char *name, int64_t time_ns, const voi
  * nm_tar_pad(). */
 void nm_tar_put_header(struct nm_buf *tar, const char *name, const char *link, char type,
                        int64_t size, const struct stat *st);
-/* Fills the last block. `tar` must begin at a block. */
+/* Pads the last block. `tar` must begin at a block boundary. */
 void nm_tar_pad(struct nm_buf *tar);
 /* Appends the end marker of the archive. */
 void nm_tar_end(struct nm_buf *tar);

@@ -2,7 +2,8 @@
 /* Finds the command in argv and runs it.
  *
  * The longest matching row of commands.tbl.h is used ("job run" before "job"). A word
- * that is only the prefix of rows is a group, which prints the list of its commands. */
+ * that is not a command but begins commands ("job") is a group; running it lists these
+ * commands. */
 #include "cli/cli_internal.h"
 
 #include <curl/curl.h>
@@ -194,7 +195,7 @@ static void hint_unknown_command(int argc, char **argv)
         fputs(".\n", stderr);
 }
 
-/* Prints one sentence with line breaks at 78 columns, as Nomad does. */
+/* Prints the warning about a deprecated alias, wrapped at 78 columns as in Nomad. */
 static void alias_warn_deprecated(const struct cli_alias *a)
 {
     char text[320];

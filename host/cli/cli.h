@@ -17,7 +17,7 @@ struct nm_agent_snapshot_storage;
 struct nm_buf;
 struct nm_error;
 
-/* What to read from the files of stopped agents, and from archives of a state. */
+/* Selects what to read from the files of a stopped agent, or from a snapshot archive. */
 enum cli_at_rest {
     CLI_RAFT_INFO,
     CLI_RAFT_LOGS,
@@ -60,19 +60,19 @@ struct cli_hooks {
     /* runs `nomad agent`; argv[0] is the first argument after "agent" */
     int (*agent)(int argc, char **argv);
     int (*plugin)(int argc, char **argv); /* argv[0] is "list", "inspect" or "check" */
-    /* Checks configurations of agents. strict: also fails if an agent could not start
-     * with it here. */
+    /* Checks configurations of agents. With `strict`, also fails if an agent could not
+     * start with them on this machine. */
     int (*validate)(int n, char **paths, bool strict);
     /* Checks the syntax of a task's template. Returns 0, or a negative code with the line
      * and the reason. name is used in the error; left and right are the delimiters, ""
-     * for those of Go. */
+     * for Go's defaults. */
     int (*check_template)(const char *name, const char *text, const char *left,
                           const char *right, struct nm_error *reterr);
     /* Checks a task's configuration, which is JSON, with its driver. Returns 0 also if
      * the driver is not available here; otherwise reterr lists all errors. */
     int (*check_task)(const char *driver, const char *config, struct nm_error *reterr);
-    /* Appends the content of the files as JSON to out; for CLI_SNAPSHOT_REDACT it is the
-     * new archive. */
+    /* Appends the content of the files as JSON to out; for CLI_SNAPSHOT_REDACT, appends
+     * the new archive instead. */
     int (*at_rest)(enum cli_at_rest what, const struct cli_at_rest_options *o,
                    struct nm_buf *out, struct nm_error *reterr);
     /* Runs the scheduler on a snapshot, and appends the result as JSON to out. */

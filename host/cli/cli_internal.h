@@ -40,7 +40,7 @@ struct cli_command {
 /* An alternative name of a command. */
 struct cli_alias {
     const char *path, *target;
-    bool listed, deprecated; /* shown: listed in the help; deprecated: prints a warning */
+    bool listed, deprecated; /* listed: shown in the help; deprecated: prints a warning */
 };
 
 /* A prefix of several commands, such as "job". */
@@ -116,11 +116,13 @@ int cli_open_url(const char *url);
 void cli_check_rules(struct cli *c, const char *text);
 /* Logs in at the page of an OIDC provider. *ret is the token. */
 int cli_login_oidc(struct cli *c, const char *method, json_t **ret);
-/* Starts the filter of stdout and stderr: control characters appear as \x1b, except in
- * sequences that follow the byte CLI_OWN: "%c\033[1m", CLI_OWN. */
+/* Starts to filter stdout and stderr, so that control characters are printed escaped, as
+ * \x1b. Escape sequences that follow the byte CLI_OWN pass unchanged: "%c\033[1m",
+ * CLI_OWN. */
 #define CLI_OWN '\0'
 void cli_screen_open(void);
-/* Returns a filter for another stream, which is closed with the filter. */
+/* Returns a stream that applies the same filter and writes to `to`. Closing it also
+ * closes `to`. */
 FILE *cli_screen(FILE *to);
 /* Returns the stream behind a filter, for content that must not change: logs, files,
  * JSON. */
@@ -153,7 +155,7 @@ void cli_table_print(struct cli_table *t, const char *indent);
 void cli_kv_print(struct cli_table *t);
 /* Prints columns in which empty cells stay empty. */
 void cli_table_print_raw(struct cli_table *t);
-/* short or full ID, which depends on -verbose */
+/* Returns the short ID, or with -verbose the full ID. */
 const char *cli_id(const struct cli *c, const char *uuid);
 const char *cli_time(const struct cli *c,
                      int64_t unix_ns); /* RFC 3339 with -verbose, else "3m ago" */
@@ -187,8 +189,8 @@ json_t *cli_json_order_members(const json_t *o, const char *const *keys, size_t 
 const char *cli_join(struct cli *c, const json_t *list, const char *glue);
 /* Prints a map of strings as sorted lines "k = v", or an empty line if it is empty. */
 void cli_print_map(struct cli *c, const json_t *map);
-/* devices.c. stats has the form of DeviceStats of a node or task. These functions print
- * the devices of a node or task, with the main statistic of each: */
+/* These functions are in devices.c. `stats` is the DeviceStats member of a node or task.
+ * The first two print the devices of a node or task, with the main statistic of each. */
 void cli_print_node_devices(struct cli *c, const json_t *node, const json_t *stats);
 void cli_print_task_devices(struct cli *c, const json_t *stats);
 void cli_print_device_stats(struct cli *c,
@@ -198,21 +200,22 @@ void cli_print_device_groups(struct cli *c,
 /* Writes a file atomically: it contains either the old or the new content. Returns an
  * exit code. */
 int cli_replace_file(const char *path, const struct nm_buf *text, int mode);
-/* Writes a new file with an example, but never overwrites one. what: "node pool
- * specification". */
+/* cli_write_example(), declared below, writes a new file with an example, but never
+ * overwrites a file. `what` describes the file: "node pool specification". */
 /* volume.c, volume_csi.c, volume_create.c */
 void cli_print_capabilities(const json_t *list);
 void cli_print_csi_volume(struct cli *c, const json_t *v);
 int cli_print_external_volumes(struct cli *c); /* returns an exit code */
 int cli_print_csi_plugin(struct cli *c, const char *id);
-/* deletes with the secrets of -secret */
+/* Sends a DELETE request with the secrets of the option -secret. */
 int cli_delete_with_secrets(struct cli *c, const char *path);
 int cli_write_example(const char *path, const char *text, const char *what);
 
 /* ---- agent ------------------------------------------------------------------------- */
-/* Sends a request. The path is escaped, such as "/v1/jobs?prefix=x"; region, namespace
- * and token are added. Returns 0 and a new reference in *ret (NULL if the response is
- * empty), or a negative code with the message of Nomad's client in c->err.what. */
+/* Sends a request. The path must already be escaped, such as "/v1/jobs?prefix=x"; region,
+ * namespace and token are added. Returns 0 and a new reference in *ret (NULL if the
+ * response is empty), or a negative code with the message of Nomad's client in
+ * c->err.what. */
 int cli_get(struct cli *c, json_t **ret, const char *fmt, ...) NM_PRINTF(3, 4);
 /* Requests a list and sorts it, the newest objects first. */
 int cli_get_newest(struct cli *c, json_t **ret, const char *fmt, ...) NM_PRINTF(3, 4);
@@ -223,8 +226,8 @@ int cli_delete(struct cli *c, json_t **ret, const char *fmt, ...) NM_PRINTF(3, 4
 int cli_stream(struct cli *c, bool (*data)(const char *p, size_t n, void *arg), void *arg,
                const char *fmt, ...) NM_PRINTF(4, 5);
 /* Reads several streams at once, each with its own `data`. Returns 0 if all have ended
- * without an error. more, which can be NULL, is called after each second without data,
- * and returns false to end the streams. */
+ * without an error. The callback `more`, which can be NULL, is called after each second
+ * without data, and returns false to end the streams. */
 #define CLI_SOURCES_MAX 4
 struct cli_source {
     const char *path;
@@ -233,28 +236,29 @@ struct cli_source {
 };
 int cli_streams(struct cli *c, const struct cli_source *src, size_t n,
                 bool (*more)(void *arg), void *arg);
-/* Concurrent requests in the background. Each has its own copy of the caller's struct cli
- * with its own arena, which contains errors, index and next token. Both are freed after
- * `done` returns. */
+/* A pool of concurrent background requests. Each request has its own copy of the caller's
+ * struct cli, which holds its error, index and next token, and its own arena. The copy
+ * and the arena are freed after `done` returns. */
 struct cli_pool;
 struct cli_pool *cli_pool_new(struct cli *c);
 /* cancels running requests, which end with -ECANCELED */
 void cli_pool_free(struct cli_pool *p);
-/* Starts a request. done receives r < 0 with c->err, or the response, which is freed
- * afterwards (NULL for a stream). data: reads a stream as in cli_stream(); NULL: the
- * response is JSON. Returns an ID for cli_pool_cancel(). */
+/* Starts a request. `done` receives either r < 0 and c->err, or the response (NULL for a
+ * stream), which is freed afterwards. If `data` is set, it receives a stream as in
+ * cli_stream(); if it is NULL, the response is parsed as JSON. Returns an ID for
+ * cli_pool_cancel(). */
 uint64_t cli_pool_get(struct cli_pool *p, const char *path,
                       bool (*data)(const char *p, size_t n, void *arg),
                       void (*done)(struct cli *c, int r, const json_t *answer, void *arg),
                       void *arg);
 /* cancels a request; ID 0 is ignored */
 void cli_pool_cancel(struct cli_pool *p, uint64_t id);
-/* returns the number of running requests without streams */
+/* Returns the number of running requests, not counting streams. */
 size_t cli_pool_count_pending(const struct cli_pool *p);
 /* Waits for data from the agent or from one of the n fds, or until the time is over. */
 void cli_pool_wait(struct cli_pool *p, const int *fds, unsigned n, int ms);
 /* Decodes a sequence of JSON objects and writes their member Data, which is base64, to
- * `out`. Members except out are zero at the start. The caller frees text with
+ * `out`. Initialize all members except `out` with zero. The caller frees `text` with
  * nm_buf_done(). */
 struct cli_frames {
     struct nm_buf text; /* the incomplete current object */
@@ -294,7 +298,8 @@ void cli_print_next_page(struct cli *c);
 /* Like cli_put(), with another method. */
 int cli_request(struct cli *c, const char *method, json_t *body, json_t **ret,
                 const char *fmt, ...) NM_PRINTF(5, 6);
-/* Formats the given options as "?a=b&c=d". names are pairs of option and parameter. */
+/* Formats the given options as "?a=b&c=d". `names` maps each option to its query
+ * parameter. */
 const char *cli_query(struct cli *c, const char *const (*names)[2], size_t n);
 
 /* ---- JSON shortcuts ---------------------------------------------------------------- */
@@ -307,7 +312,8 @@ bool json_bool(const json_t *o, const char *key);
 json_t *json_member(const json_t *o, const char *key);
 
 /* ---- shared functions -------------------------------------------------------------- */
-/* Finds the only job with a prefix. Returns 0 with *ret_ns and *ret_id in the arena. */
+/* Finds the only job whose ID begins with `prefix`. Returns 0 with *ret_ns and *ret_id in
+ * the arena. */
 int cli_find_kind_of_job(struct cli *c, const char *kind, const char *prefix,
                          const char **ret_id, const char **ret_ns);
 int cli_find_job(struct cli *c, const char *prefix, const char **ret_id,
@@ -315,9 +321,9 @@ int cli_find_job(struct cli *c, const char *prefix, const char **ret_id,
 /* Finds the job of the first argument. Returns 0 with *ret_id and the namespace set, or
  * an exit code. */
 int cli_find_job_argument(struct cli *c, const char **ret_id);
-/* Finds the job of the first argument, for a command that changes it. Prints its name if
- * the argument was only a prefix. Returns 0 with *ret_id and the namespace set, or an
- * exit code. */
+/* Finds the job of the first argument, for a command that changes it. Prints the job's
+ * name if the argument was only a prefix. Returns 0 with *ret_id and the namespace set,
+ * or an exit code. */
 int cli_find_job_to_change(struct cli *c, const char *kind, const char **ret_id);
 /* Returns the part of an ID that can be searched for: the API needs an even number of
  * hexadecimal digits. */
@@ -327,18 +333,18 @@ const char *cli_id_prefix(struct nm_arena *a, const char *id);
  * "allocation"; many: prints the table of several matches. */
 int cli_find_id(struct cli *c, const char *doing, const char *what, const char *route,
                 const char *id, void (*many)(struct cli *c, json_t *list), json_t **ret);
-/* Finds the only allocation with a prefix and requests all of its data. Returns 0 or an
- * exit code. */
+/* Finds the only allocation whose ID begins with `id`, and fetches the full allocation.
+ * Returns 0 or an exit code. */
 int cli_find_alloc(struct cli *c, const char *id, json_t **ret);
-/* Finds an allocation of a job, and of this group unless it is NULL: the newest running
- * one, if there is any. The result is in the arena. */
+/* Finds an allocation of a job, limited to the task group `group` unless that is NULL.
+ * Prefers the newest running allocation. The result is in the arena. */
 int cli_find_alloc_of_job(struct cli *c, const char *job, const char *group,
                           const char **ret);
-/* Finds the allocation of the first argument, or with -job one of the job's. Returns 0 or
- * an exit code. */
+/* Finds the allocation that the first argument names. With -job, the argument names a
+ * job, and one of its allocations is selected. Returns 0 or an exit code. */
 int cli_select_alloc(struct cli *c, json_t **ret);
-/* Selects the task of -task or arg, or the only one. Returns NULL after an error message.
- */
+/* Selects the task that -task or `arg` names, or else the only task. Returns NULL after
+ * printing an error. */
 const char *cli_select_task(struct cli *c, const json_t *alloc, const char *arg);
 /* Checks that the allocation has this task; NULL: any. Returns 0 or an exit code. doing
  * is the start of the error message. */
@@ -358,7 +364,7 @@ int cli_print_nodes(struct cli *c);
 /* Finds the node of the first argument or -self and requests all of its data. Returns 0
  * or an exit code. doing: as in cli_find_id(). */
 int cli_find_node(struct cli *c, const char *doing, json_t **ret);
-/* Returns the file access of the hooks, with this process's folders. */
+/* Returns a copy of cli_hooks.io with the working and home directory of this process. */
 struct hcl_io cli_io(struct cli *c);
 /* Downloads a URL of any server, without sending a Nomad token. Returns 0, or a code with
  * c->err. */
@@ -383,8 +389,8 @@ const char *cli_find_failing_check(struct cli *c, const json_t *alloc,
                                    const json_t *event);
 /* Returns the newest event that explains a task's failure, or NULL. */
 const json_t *cli_find_reason(const json_t *events);
-/* Returns the same for a task, but NULL if it only waits for another task that has
- * failed. */
+/* Like cli_find_reason(), for one task of an allocation. Returns NULL if the task only
+ * waits for another task that has failed. */
 const json_t *cli_find_task_reason(const json_t *alloc, const char *task);
 /* Returns advice for a task that ended with this event, or NULL. */
 const char *cli_exit_advice(const json_t *event);
@@ -392,8 +398,8 @@ const char *cli_exit_advice(const json_t *event);
 void cli_hint_ports(struct cli *c, const json_t *metric, const json_t *allocs);
 /* Prints the addresses of a job that was just deployed. */
 void cli_print_addresses(struct cli *c, const char *job);
-/* Returns a message about another allocation with the same port at another address, which
- * can be why the task ended; or NULL. */
+/* Returns a message about another allocation that uses the same port on another address,
+ * or NULL. This conflict can be the reason why the task exited. */
 const char *cli_find_port_conflict(struct cli *c, const json_t *alloc,
                                    const json_t *event);
 /* Returns commands for the variables that a template waits for, according to its event
@@ -410,38 +416,38 @@ void cli_check_drivers(struct cli *c, const json_t *job);
 /* Returns the sizes of a task's two logs, or false if they are unknown. */
 bool cli_get_log_sizes(struct cli *c, const char *alloc, const char *task,
                        int64_t *ret_out, int64_t *ret_err);
-/* Returns the command that shows the task's output, for the stream that has any, with its
- * last lines. */
+/* Returns a hint with the command that shows the task's output (stderr, unless that is
+ * empty), followed by the last lines of that output. */
 const char *cli_find_task_output(struct cli *c, const json_t *alloc, const char *task);
 /* Prints the allowed value that is most similar to an invalid one. words: allowed values,
  * separated by spaces. */
 void cli_hint_value(struct cli *c, const char *written, const char *value,
                     const char *words);
-/* Does the same for all values of an API object. in: the member that contains it, or "".
- */
+/* Calls cli_hint_value() for the values of an API object, at any depth. `in` is the name
+ * of the member that contains the object, or "". */
 void cli_hint_values(struct cli *c, const json_t *o, const char *in);
 /* Returns where a job file accepts this block or argument, "the job or a group", or NULL.
  */
 const char *cli_find_place(struct cli *c, const char *name);
 /* Warns about references to ports that the group does not have. */
 void cli_check_references(struct cli *c, const json_t *group, const json_t *task);
-/* Prints hints, unless they are disabled: the problems of a job's tasks, and the node
- * with the least missing capacity for an evaluation that could not place everything
- * (NULL: none). */
+/* Prints hints, unless they are disabled: the problems of the job's tasks and, for the
+ * evaluation `failing` that could not place all allocations, the node that lacks the
+ * least capacity. `failing` can be NULL. */
 void cli_hint_job(struct cli *c, const json_t *job, const json_t *allocs,
                   const json_t *failing);
-/* Returns true if the job's datacenters and node pool include this node, which has the
- * form of a list entry. */
+/* Returns true if the job's datacenters and node pool include the node. `node` is an
+ * entry of the node list. */
 bool cli_job_allows_node(const json_t *job, const json_t *node);
 /* Prints which requirements of a group no node meets, and the values that nodes have.
- * metric belongs to the failed placement. */
+ * `metric` is the allocation metric of the failed placement. */
 void cli_hint_filtered(struct cli *c, const json_t *job, const json_t *group,
                        const json_t *metric, const json_t *nodes);
 /* Prints a hint if the group needs a proxy of Consul's service mesh, which no node has.
  * Returns true if it did. */
 bool cli_hint_mesh(struct cli *c, const json_t *job, const json_t *group);
-/* Prints the commands that promote or fail a deployment which waits for that. Returns
- * true if it did. */
+/* If the deployment waits for promotion, prints the commands that promote or fail it.
+ * Returns true if it has printed them. */
 bool cli_hint_promotion(struct cli *c, const json_t *deployment, bool only_when_healthy);
 /* Print hints after a failed command, whose error is in c->err: about the promotion of a
  * deployment, an allocation ID, a dispatch of a job, a new host volume. */
@@ -456,9 +462,9 @@ int cli_fail_no_job(struct cli *c, const char *kind, const char *given);
 void cli_hint_no_group(struct cli *c, const json_t *job);
 int cli_fail_no_version(struct cli *c, const char *job); /* returns the exit code */
 void cli_hint_not_taken(struct cli *c, const json_t *job);
-/* Warns that a write had no response and may have been applied, and prints the command
- * that shows it. look: the command without "nomad"; "": derived from the running command.
- */
+/* Warns that a write had no response and may have been applied, and prints a command with
+ * which the user can check that. `look` is this command without "nomad"; if it is "", it
+ * is derived from the running command. */
 void cli_hint_unsure(struct cli *c, const char *look);
 /* Print how to restart a job that is dead because its deployment failed. The second
  * function requests job and deployment itself. */
@@ -467,7 +473,8 @@ void cli_hint_still_dead(struct cli *c, const char *id);
 void cli_hint_not_scaled(struct cli *c, const char *job);
 /* Prints a hint if the agent was not reachable or has rejected the token. */
 void cli_hint_refused(struct cli *c);
-/* Print why a storage plugin is unhealthy, or those of a failed placement. */
+/* cli_hint_storage() prints why a storage plugin is unhealthy.
+ * cli_hint_storage_filtered() does so for the plugins that a failed placement names. */
 void cli_hint_storage(struct cli *c, const char *plugin);
 void cli_hint_storage_filtered(struct cli *c, const json_t *metric);
 /* Placeholder for the names of groups in the text written to cli_hint_stream(), while the
@@ -477,7 +484,8 @@ void cli_hint_storage_filtered(struct cli *c, const json_t *metric);
  * a later one, or NULL. */
 const json_t *cli_find_failing_eval(const json_t *evals);
 void cli_hint_unplaced(struct cli *c, const json_t *job, const json_t *eval);
-/* Print the same for one allocation, or for an evaluation whose job is not known yet. */
+/* cli_hint_alloc() prints the problems of one allocation's tasks. cli_hint_eval() fetches
+ * the job of an evaluation, and explains its failed placements. */
 void cli_hint_alloc(struct cli *c, const json_t *alloc);
 void cli_hint_eval(struct cli *c, const json_t *eval);
 void cli_print_deployment(struct cli *c, const json_t *d, bool with_job);
@@ -485,11 +493,11 @@ void cli_print_deployment(struct cli *c, const json_t *d, bool with_job);
 void cli_print_allocs(struct cli *c, const json_t *allocs, bool verbose);
 void cli_print_jobs(struct cli *c, json_t *jobs);
 void cli_print_evals(struct cli *c, const json_t *evals);
-/* job_order.c: prints what the groups of a job wait for, its queue, and its next moves.
- * `order` is a JobOrder, or NULL. */
+/* job_order.c: prints what the groups of a job wait for, the job's queue, and the next
+ * moves of its rebalancing. `order` is a JobOrder, or NULL. */
 void cli_print_order(struct cli *c, const json_t *order);
-/* Requests and prints the order of a stored job, if the job has settings for one.
- * Returns true if it has printed something. */
+/* Fetches and prints the JobOrder of a registered job, if the job has settings that a
+ * JobOrder explains. Returns true if it has printed something. */
 bool cli_print_job_order(struct cli *c, const json_t *job);
 /* ingress.c: prints the public addresses of a job, if it has ingress blocks. */
 void cli_print_job_ingress(struct cli *c, const json_t *job);
@@ -517,14 +525,14 @@ int cli_monitor_answer(struct cli *c, json_t *answer, const char *said);
  * NULL with the reason in c->err.what, and a code such as -ENOENT if it cannot be read.
  */
 json_t *cli_read_spec_file(struct cli *c, const char *path, bool json);
-/* Returns the members of spec with the names of the API. Members without a pair are
- * dropped. */
+/* Returns the members of `spec`, renamed to their API names by the pairs in `names`.
+ * Members that are not in `names` are dropped. */
 json_t *cli_json_rename_members(const json_t *spec, const char *const (*names)[2],
                                 size_t n);
-/* Checks the keys of a block, or of each block in a list. Keys that are neither in names
- * nor in the words of also are wrong. CLI_REFUSE and CLI_UNEXPECTED return -EINVAL with
- * the message of Nomad's older or newer parser. CLI_TELL prints a hint where Nomad
- * ignores the key. where: "the volume". */
+/* Checks the keys of a block, or of each block in a list. A key is invalid if it is
+ * neither in `names` nor one of the words in `also`. CLI_REFUSE and CLI_UNEXPECTED return
+ * -EINVAL with the message of Nomad's older or newer parser. CLI_TELL prints a hint where
+ * Nomad ignores the key. where: "the volume". */
 enum cli_wrong_key { CLI_REFUSE, CLI_UNEXPECTED, CLI_TELL };
 int cli_check_keys(struct cli *c, const json_t *spec, const char *const (*names)[2],
                    size_t n, const char *also, enum cli_wrong_key how, const char *where);
@@ -533,8 +541,9 @@ void cli_print_version(void);
 void cli_print_node_names(struct cli *c, json_t *list);
 /* Prints the names of several matches of a prefix. Returns 1. */
 int cli_print_ambiguous(struct cli *c, const json_t *matches);
-/* Registers the web page with the same content: -ui opens it, and otherwise the command
- * ends with a hint. what: "View job details". */
+/* Registers the page of the web UI that shows the same content as this command. With -ui
+ * the page is opened; otherwise the command prints a hint at its end. `what` is the text
+ * of the hint: "View job details". */
 void cli_web_set_link(struct cli *c, const char *what, const char *path);
 const char *cli_web_job_path(struct cli *c, const char *id, const char *ns);
 void cli_web_print_hint(struct cli *c); /* prints the hint now instead of at the end */
@@ -542,8 +551,8 @@ bool cli_hints_enabled(struct cli *c);  /* returns true if hints are enabled */
 FILE *cli_hint_stream(const struct cli *c); /* returns the stream for hints */
 /* Prints an ACL token with one member in each line. */
 void cli_print_token(struct cli *c, const json_t *t);
-/* Return a variable's path without redundant slashes, and the same escaped for a URL, in
- * which slashes stay. */
+/* cli_var_name() returns a variable's path without redundant slashes. cli_var_path() also
+ * escapes it for a URL, except for the slashes. */
 const char *cli_var_name(struct cli *c, const char *path);
 const char *cli_var_path(struct cli *c, const char *path);
 /* Reads the specification of a variable ("@file", "-") and converts it to the names of
@@ -565,7 +574,7 @@ void cli_hint_empty(struct cli *c);
 /* Prints a hint if a deleted object did not exist, which Nomad reports as success. list:
  * the command that lists the objects. */
 void cli_hint_nothing(struct cli *c, const char *what, const char *list);
-/* Makes an interrupt end this command with exit code 0, because it only watches. */
+/* Makes SIGINT and SIGTERM exit with code 0, for commands that only watch. */
 void cli_exit_on_interrupt(void);
 /* Promotes the canaries of a deployment, according to the option -group. */
 int cli_promote_deployment(struct cli *c, const char *id);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Shell completion. The shell runs this program with the line in COMP_LINE and reads the
- * printed words (bash: "complete -C"; zsh: bashcompinit; fish: a function). So no scripts
- * must be updated when commands change. */
+ * printed words (bash: "complete -C"; zsh: bashcompinit; fish: a function). So no script
+ * needs an update when commands change. */
 #include "cli/cli_internal.h"
 
 #include <curl/curl.h>
@@ -70,7 +70,8 @@ static const struct cli_command *completion_command(int argc, char **argv, int *
 
 /* ---- names and IDs of objects ------------------------------------------------------ */
 
-/* Returns what to search for a command's first argument, or NULL. */
+/* Returns the search context (the kind of object) for completing a command's first
+ * argument, or NULL. */
 static const char *argument_search_context(const struct cli_command *cmd)
 {
     static const struct {
@@ -102,8 +103,8 @@ static const char *line_get_option(char **argv, int n, const char *option,
     return nm_s(getenv(variable));
 }
 
-/* Prints the objects whose ID begins with the typed text. The shell waits for them, so
- * the process ends after a second without an answer. */
+/* Prints the objects whose ID begins with the typed text. The shell blocks meanwhile, so
+ * the process exits if the agent does not answer within a second. */
 static void offer_objects(const struct cli_command *cmd, char **argv, int n,
                           const char *typed)
 {

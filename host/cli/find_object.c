@@ -31,8 +31,8 @@ int cli_find_kind_of_job(struct cli *c, const char *kind, const char *prefix,
                 cli_esc(c, prefix)) < 0) {
         if (c->status != 403)
             return cli_fail("Error querying job prefix \"%s\": %s", prefix, c->err.what);
-        /* A token without the right to list jobs can still have rights on this one, if
-         * the name is complete. */
+        /* A token that cannot list jobs can still have rights on this job, so treat the
+         * prefix as the complete job ID. */
         *ret_id = prefix;
         *ret_ns = c->ns = c->ns && *c->ns && strcmp(c->ns, "*") ? c->ns : "default";
         return 0;

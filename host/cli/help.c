@@ -72,8 +72,8 @@ static const struct cli_group *group_at(const char *path, size_t len)
     return NULL;
 }
 
-/* Returns the length of the word of row i after the prefix, or 0 if an earlier row has
- * the same word. */
+/* Returns the length of the word that follows argv[0..words) in the path of command i.
+ * Returns 0 if there is none, or if the previous row has the same word. */
 static size_t command_get_new_word(const struct cli_command *cmds, size_t i, char **argv,
                                    int words, const char **ret)
 {

@@ -54,7 +54,7 @@ struct cli cli_service_open(struct cli *c, const char *service, const char *addr
 {
     struct cli other;
 
-    if (!c->curl) /* shared by both callers */
+    if (!c->curl) /* create it now, so that both structs share the handle */
         c->curl = curl_easy_init();
     other = *c;
     for (size_t i = 0; i < NM_COUNT(services); i++)
@@ -147,8 +147,8 @@ static size_t on_header(char *p, size_t size, size_t n, void *arg)
     return n;
 }
 
-/* Returns "http://host:port" and the path, for messages and for the connection, except
- * with unix sockets. */
+/* Returns "http://host:port" followed by the path. The URL is used in messages, and also
+ * for connecting unless the address is a unix socket. */
 static const char *full_url(struct cli *c, const char *path)
 {
     const char *base =
@@ -227,9 +227,9 @@ static void set_tls(struct cli *c, CURL *h)
     }
 }
 
-/* Returns the URL for curl, which sends and verifies its host name. With -tls-server-name
- * the URL has that name, and *ret redirects the connection to the real host. The caller
- * frees *ret after the request. */
+/* Returns the URL for curl, which uses the URL's host name for SNI and to verify the
+ * certificate. With -tls-server-name the URL has that name, and *ret redirects the
+ * connection to the real host. The caller frees *ret after the request. */
 static const char *url_for_server_name(struct cli *c, CURL *h, const char *url,
                                        struct curl_slist **ret)
 {
@@ -467,7 +467,7 @@ const char *request_prepare(struct cli *c, const char *method, const char *path,
     c->next_token = "";
     c->status = 0;
     c->writes = !c->service && request_is_write(method, path);
-    /* the result of an earlier write is known by now */
+    /* a new write resets the uncertainty about the previous write */
     c->unsure = c->unsure && !c->writes;
     *ret_headers = headers;
     return url;

@@ -4,7 +4,8 @@
 #include "cli/http_request.h"
 
 /* ---- several streams at once ------------------------------------------------------- */
-/* Runs the requests in m until all have ended. Returns false if `more` has ended them. */
+/* Runs the requests in m until all have ended. Returns false if the callback `more` has
+ * stopped them. */
 static bool run_all(CURLM *m, CURLcode *code, struct request *a, size_t n,
                     bool (*more)(void *arg), void *arg)
 {
@@ -18,7 +19,7 @@ static bool run_all(CURLM *m, CURLcode *code, struct request *a, size_t n,
             for (size_t i = 0; i < n; i++)
                 if (msg->msg == CURLMSG_DONE && a[i].h == msg->easy_handle)
                     code[i] = msg->data.result;
-        if (running) /* returns when the first byte arrives */
+        if (running) /* the poll returns as soon as data arrives */
             curl_multi_poll(m, NULL, 0, more ? 1000 : 60000, &ready);
         if (running && more && !ready && !more(arg))
             return false;

@@ -174,7 +174,8 @@ static int parse_one(struct cli *c, int argc, char **argv, int *at)
     const char *reason = bad_value(c, o, v);
     if (reason) {
         cli_fail("invalid value \"%s\" for flag -%s: %s", v, o->name, reason);
-        /* printed twice, as Nomad does for its own types of values */
+        /* Nomad prints this error twice for its custom option types, such as durations.
+         */
         if (o->kind == CLI_DURATION)
             cli_fail("Failed to parse args: invalid value \"%s\" for flag -%s: %s", v,
                      o->name, reason);

@@ -3,7 +3,8 @@
  * task has returned a device. A condition is checked again after each change that
  * client_note_change() reports, not at intervals.
  *
- * [CH1] A check that waits again is not called a second time for the same change. */
+ * [CH1] If a check function registers its wait again, it is not called a second time for
+ * the same change. */
 #include "client/client_internal.h"
 
 static void changes_check_waits(void *arg)

@@ -7,7 +7,7 @@
  *
  * Stop: If the client leaves the cluster, or is a development agent, it first stops all
  * tasks and reports them. Otherwise tasks continue to run: their state is on disk, and
- * supervisors keep them.
+ * their supervisors outlive the agent.
  *
  * [I1] refs counts operations that must end before the memory is freed: reports,
  * allocations, writes of the state, plugins. */
@@ -383,8 +383,8 @@ int client_new(const struct client_options *o, struct client **ret,
     return 0;
 }
 
-/* Must not be called before the drivers are running. Otherwise a task without its driver
- * would count as lost, and would be started a second time. */
+/* Must not be called before the drivers are running. Otherwise a task whose driver is not
+ * running yet would count as lost, and would be started a second time. */
 void client_restore_once(struct client *c)
 {
     client_restore(c);
@@ -453,7 +453,7 @@ static void client_on_leave_timeout(void *arg)
     client_release_all(c);
 }
 
-/* Continues to leave after all allocations have ended and were reported. */
+/* Continues leaving the cluster once all allocations have ended and were reported. */
 void client_leave_continue(struct client *c)
 {
     if (!c->leaving || !c->leave_timer.armed || c->report.call)

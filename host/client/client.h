@@ -34,7 +34,7 @@ struct client_consul {
     bool tls, any_certificate;
 };
 
-/* Which metrics the client measures, and which metadata of jobs becomes labels. */
+/* Selects which metrics the client measures, and which job metadata becomes labels. */
 struct client_metrics_wish {
     bool tasks, machine, metadata;
     const nomad_strings *metadata_keys; /* borrowed; NULL: all keys */
@@ -86,8 +86,8 @@ struct client_options {
     struct client_artifact_limits artifact;
     int64_t node_max_allocs; /* [0: no limit] */
     const char *reservable_cores,
-        /* "0-3,7". reserved_cores are for the host; they count if reservable_cores is ""
-         * [all, none]. */
+        /* Lists such as "0-3,7". reserved_cores are kept for the host, and apply only if
+         * reservable_cores is "" [all, none]. */
         *reserved_cores;
     /* family of the node's first address: "ipv4", "ipv6" [any] */
     const char *address_family;
@@ -98,9 +98,9 @@ struct client_options {
     const char
         /* its folder secrets/ has programs that fetch secrets [none] */
         *common_plugin_dir;
-    /* Serves the agent's HTTP API on a listening socket of a task. api_open takes the
-     * descriptor; its result is passed to api_close when the task has ended. NULL: tasks
-     * have no such socket. */
+    /* Serves the agent's HTTP API on a listening socket of a task. api_open takes
+     * ownership of the descriptor; its result is passed to api_close when the task has
+     * ended. NULL: tasks have no such socket. */
     void *(*api_open)(int fd, void *arg);
     void (*api_close)(void *door, void *arg);
     void *api_arg;
@@ -109,7 +109,7 @@ struct client_options {
      * [0]. */
     const nomad_strings *template_deny;
     bool template_any_file;
-    /* templates without a token of their task use the agent's Consul token */
+    /* if a task has no Consul token, its templates use the agent's token */
     bool template_as_agent;
     int64_t template_wait_min_ns, template_wait_max_ns;
     int64_t
@@ -126,8 +126,8 @@ int client_new(const struct client_options *o, struct client **ret,
 /* Restores the allocations of the last run, registers the node, and starts to fetch
  * allocations. */
 int client_start(struct client *c, struct nm_error *reterr);
-/* Lets the client drain the node when its cloud announces that it removes the machine.
- * Call it before client_start(). */
+/* Makes the client drain the node when the cloud provider announces the removal of the
+ * machine. Call this function before client_start(). */
 void client_enable_removal_notices(struct client *c);
 /* Stops the client. Tasks continue to run unless `leave` (or dev) is true. Calls fn(arg)
  * when everything has ended; then the client is freed. */
@@ -151,28 +151,29 @@ void client_contact(const struct client *c, int64_t *ret_ttl_ns, int64_t *ret_si
                     size_t *ret_allocs);
 struct plugins *client_plugins(struct client *c);
 bool client_has_alloc(const struct client *c, const char *alloc_id);
-/* Returns true if an earlier run left this allocation here and it has not been restored
- * yet: drivers are still starting.  The caller waits with client_await. */
+/* Returns true if an earlier run of the agent saved this allocation and it has not been
+ * restored yet, because the drivers are still starting. The caller waits with
+ * client_await. */
 bool client_awaits_alloc(const struct client *c, const char *alloc_id);
 /* Calls fn(arg) once, later: when the allocations of the earlier run are restored, or the
  * client stops. */
 void client_await(struct client *c, void (*fn)(void *arg), void *arg);
-/* Returns NULL if the allocation is not here. The string lives as long as the allocation.
- */
+/* Returns the namespace of an allocation, or NULL if it is not on this node. The string
+ * lives as long as the allocation. */
 const char *client_alloc_namespace(const struct client *c, const char *alloc_id);
 /* Returns true if the task's driver does not isolate files, so that a command in the task
- * sees those of the node. Returns false for a task that is not here. */
+ * sees the files of the node. Returns false for a task that is not on this node. */
 bool client_task_sees_node(const struct client *c, const char *alloc_id,
                            const char *task);
-/* Measures the machine and its tasks, and sets the metrics of the environment. `w`
- * applies until the next call. */
+/* Measures the machine and its tasks, and sets the metrics through the client's struct
+ * nm_env. `w` applies until the next call. */
 void client_metrics(struct client *c, const struct client_metrics_wish *w);
 
 /* Reads the data of an allocation (alloc/data and the local folder of each task) as a
  * tar, in pieces of at most a few 100 KiB. A piece is valid until the next call; a piece
- * of 0 bytes is the end. client_snapshot_new returns NULL if the allocation is not here.
- * client_snapshot_allowed returns true if the token permits to read it; callers check
- * this when access control is on. */
+ * of 0 bytes is the end. client_snapshot_new returns NULL if the allocation is not on
+ * this node. client_snapshot_allowed returns true if the token permits reading the data;
+ * callers check this when access control is on. */
 struct client_snapshot;
 bool client_snapshot_allowed(const struct client *c, const char *alloc_id,
                              const char *token);
@@ -180,8 +181,8 @@ struct client_snapshot *client_snapshot_new(struct client *c, const char *alloc_
 const void *client_snapshot_next(struct client_snapshot *s, size_t *ret_n);
 void client_snapshot_free(struct client_snapshot *s);
 
-/* Adds the saved state of a client that does not run to `out`, as JSON. `env` is the
- * state folder, opened with net_env_read_only. */
+/* Adds the saved state of a stopped client to `out`, as JSON. `env` is the state folder,
+ * opened with net_env_read_only. */
 int client_at_rest(struct nm_env *env, struct nm_buf *out, struct nm_error *reterr);
 
 /* The other public headers of the module. */

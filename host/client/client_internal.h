@@ -18,8 +18,8 @@
  *
  * All functions run on the loop.
  * [I1] An allocrun is in client->allocs until its folder has been removed.
- * [I2] A callback of the launcher, a plugin or an RPC holds a reference (allocrun_ref)
- * to the allocation that it is about. */
+ * [I2] A callback of the launcher, a plugin or an RPC holds a reference (allocrun_ref) to
+ * the allocation that it concerns. */
 #ifndef NM_CLIENT_INTERNAL_H
 #define NM_CLIENT_INTERNAL_H
 
@@ -65,7 +65,7 @@ struct change_wait {
  * condition does not hold yet, check() waits again. */
 void change_wait(struct client *c, struct change_wait *w, void (*check)(void *arg),
                  void *arg);
-void change_wait_cancel(struct change_wait *w); /* does nothing without a wait */
+void change_wait_cancel(struct change_wait *w); /* does nothing if w is not waiting */
 /* Reports that an allocation, a task, a volume, a device or a plugin has changed. */
 void client_note_change(struct client *c);
 
@@ -73,8 +73,8 @@ struct node {
     struct nm_node *desc; /* the last registered description; frozen */
     char id[NM_UUID_LEN + 1], secret[NM_UUID_LEN + 1];
     char *identity; /* JWT of the node; NULL before the first registration */
-    /* known: an earlier run of the agent registered the node */
-    unsigned early_heartbeats; /* how many do not wait for the end of the TTL */
+    /* `known` (below): an earlier run of the agent registered the node */
+    unsigned early_heartbeats; /* heartbeats still to send at EARLY_INTERVAL */
     bool registered, dirty, ready, known;
     bool started, stopped, renew;
     bool ineligible; /* as in the last answer of the servers */
@@ -174,13 +174,13 @@ struct client {
     /* positions of the last run, while its tasks are restored */
     struct nm_map *log_places;
     struct nm_arena *log_places_arena;
-    nomad_strings unclaimed;      /* supervisors without a task that were found once */
+    nomad_strings unclaimed;      /* supervisors without a task in the last sweep */
     struct nm_arena *sweep_arena; /* owns unclaimed */
     struct nm_rng rng;
     bool started, stopping, leaving;
     bool restored;            /* the allocations of the last run are in allocs */
     struct nm_list waiters;   /* struct client_waiter: callers that wait for restored */
-    bool bridge_error_logged; /* the log says why groups have no networks */
+    bool bridge_error_logged; /* the failure of the bridge was already logged */
     size_t refs; /* operations that must end before the client can be freed */
     void (*stopped)(void *arg);
     void *stopped_arg;
@@ -190,7 +190,7 @@ struct client {
 };
 void client_ref(struct client *c);
 void client_unref(struct client *c); /* The last call completes client_stop. */
-/* Returns NULL if it is not here. */
+/* Returns the allocation with this ID, or NULL if it is not on this node. */
 struct allocrun *client_alloc(struct client *c, const char *id);
 
 /* Returns the value of an option in the agent's configuration, by its name or its older
@@ -222,7 +222,7 @@ void fp_attrf(struct nm_node *n, const char *key, const char *fmt, ...) NM_PRINT
 #define P(name, fn, what) void fn(struct client *c, struct nm_node *n);
 #include "client/node/fingerprint/fingerprint.tbl.h"
 #undef P
-/* Adds the configured metadata, and what every node has, to a map of arena `a`. */
+/* Adds the configured and the default metadata to a map in arena `a`. */
 void fp_static_meta(const struct client *c, struct nm_arena *a, nomad_map *to);
 void fp_drop_meta(nomad_map *m, const char *key);
 /* Parses "1,3-5" into a list of at most 4096 IDs. */
@@ -236,14 +236,14 @@ void cores_send_unreserved(struct client *c, const struct driver_seen *d);
 
 /* Runs each program of the plugin folder to get its version. (hook_secrets.c) */
 void secret_providers_probe(struct client *c);
-/* Updates the attributes and the health of a secrets plugin. Its attributes stay on the
- * node while it does not answer, because jobs that need it can wait on this node as well
- * as on any other. */
+/* Updates the attributes and the health of a secrets plugin. The node keeps the
+ * attributes while the plugin does not answer, because a job that needs the plugin can
+ * wait on this node as well as on any other. */
 void secret_store_update(struct client *c, struct plugin *p, const nomad_map *attrs,
                          int health, const char *description);
-/* Updates the attributes and the health of a discovery plugin. The node has its
- * attributes only while it is healthy, so that jobs which need it are placed elsewhere.
- * (catalogue.c) */
+/* Updates the attributes and the health of a discovery plugin. The attributes are
+ * replaced only if the plugin is healthy; otherwise the last known ones are kept.
+ * (catalogue_node.c) */
 void catalogue_update(struct client *c, struct plugin *p, const nomad_map *attrs,
                       int health, const char *description);
 /* Starts to compare the catalogues with the services of this node, once plugins are up.
@@ -305,8 +305,8 @@ void node_start(struct client *c);
 void node_stop(struct client *c);
 void node_done(struct client *c);
 void node_renew_identity(struct client *c);
-/* The servers do not know this node any more. It registers again and reports "ready" at
- * once. */
+/* Call when the servers no longer know this node: it registers again and reports "ready"
+ * at once. */
 void node_forget_registration(struct client *c);
 void node_save(struct client *c); /* Saves identity and dynamic metadata. */
 /* Registers the node again soon, because the machine or a driver has changed. */
@@ -317,7 +317,7 @@ void node_update_driver(struct client *c, struct plugin *p, const nomad_map *att
  * with this driver. */
 bool node_allows_driver(const struct client *c, const char *name);
 const char *node_token(const struct client *c); /* the AuthToken of the node's calls */
-/* Sets region and token. */
+/* Set the region and the node's token in the options of an RPC. */
 void node_query(const struct client *c, struct nm_query_options *q);
 void node_write(const struct client *c, struct nm_write_options *w);
 
@@ -341,8 +341,8 @@ void watch_restart(struct client *c); /* Requests the complete list now. */
 void client_contacted(struct client *c);
 /* Restores the allocations that the last run saved. (alloc.c) */
 void client_restore(struct client *c);
-/* Restores allocations and removes what belongs to none of them. Called when the plugins
- * are up; later calls have no effect. */
+/* Restores allocations, and removes leftovers that belong to no allocation. Called
+ * exactly once, when the plugins are up. */
 void client_restore_once(struct client *c);
 /* Continues to leave the cluster, after an allocation has ended or was reported. */
 void client_leave_continue(struct client *c);
@@ -355,7 +355,7 @@ void heartstop_stop(struct client *c);
 
 void gc_start(struct client *c);
 void gc_stop(struct client *c);
-/* Runs the collection soon: an allocation has ended. */
+/* Schedules the garbage collection of allocations, because one has ended. */
 void gc_schedule(struct client *c);
 
 void report_schedule_alloc(struct allocrun *a);
@@ -365,8 +365,8 @@ void report_repeat_all(struct client *c);
 void report_stop(struct client *c);
 
 /* ---- saved state (statedb.c) ------------------------------------------------------- */
-/* Values with names, in one file of state_dir. A worker thread writes them in batches;
- * only the newest value of a name is written. */
+/* Creates a key-value store in one file of state_dir. A worker thread writes the values
+ * in batches; only the newest value of a name is written. */
 struct statedb *statedb_new(struct nm_env *env);
 /* Saves a copy of n bytes; n = 0 deletes the name. Names are "node", "<alloc>.alloc" and
  * "<alloc>.<n>.task", for example. A crash of the agent loses only values of the last
@@ -375,7 +375,7 @@ void statedb_put(struct statedb *db, const char *name, const void *p, size_t n);
 /* Returns 0 and the bytes, -ENOENT, or -NM_ECORRUPT. Damage is logged. */
 int statedb_get(struct statedb *db, const char *name, struct nm_buf *ret);
 bool statedb_has(const struct statedb *db, const char *name);
-/* Calls fn for each name with this end, in their order. fn may change the state. */
+/* Calls fn for each name that ends with `suffix`, in order. fn may change the store. */
 void statedb_list(struct statedb *db, const char *suffix,
                   void (*fn)(const char *name, void *arg), void *arg);
 /* Calls fn when everything that was saved before is durable. `code` is 0, or the error of
@@ -440,7 +440,7 @@ struct allocrun {
     struct prefetch *prefetch;     /* downloads in progress (alloc_prefetch.c), or NULL */
     struct ingress_drain *drain;   /* waits for proxies (ingress/drain.c), or NULL */
     bool has_own_disk;             /* its folder is a file system of the requested size */
-    bool is_mounting;              /* that file system is being mounted again */
+    bool is_mounting;              /* its own file system is being mounted again */
     bool data_moved;               /* a successor has taken the data of its disk */
     struct nm_timer delay;         /* shutdown_delay of the group */
     struct change_wait users_wait; /* a storage plugin waits for its users */
@@ -450,7 +450,7 @@ struct allocrun {
     /* monotonic; until then a storage plugin waits for its users */
     int64_t hold_until_ns;
     char *prev_id;    /* the predecessor on this node that it waits for, or NULL */
-    bool is_awaited;  /* prev_id of another allocation has named this one */
+    bool is_awaited;  /* another allocation has named it in prev_id */
     int64_t dead_ns;  /* wall clock; 0 while alive */
     unsigned pending; /* number of unanswered requests to the launcher */
     void (*pending_done)(struct allocrun *a);
@@ -480,7 +480,7 @@ void allocrun_update(struct allocrun *a, const struct nm_alloc *alloc);
 void allocrun_stop(struct allocrun *a);
 /* Stops the allocation because the servers are unreachable. It is reported as lost. */
 void allocrun_give_up(struct allocrun *a);
-/* Cancels all work for the allocation without stopping its tasks: the agent stops. */
+/* Cancels all work for the allocation when the agent stops. Its tasks keep running. */
 void allocrun_detach(struct allocrun *a);
 /* Stops the allocation, then removes its folder and saved state. */
 void allocrun_destroy(struct allocrun *a);
@@ -507,16 +507,16 @@ const char *alloc_status_of(const struct task_summary *t, size_t n,
 
 /* Starts the tasks that may run now, and kills those that must end. (alloc_order.c) */
 void alloc_order_apply(struct allocrun *a);
-/* Returns true while the end of one task ends the others, and some of them still run. */
+/* Returns true while tasks are still being stopped because another task has ended. */
 bool alloc_is_ending_siblings(const struct allocrun *a);
 /* Frees the allocation regardless of references, because the client ends. */
 void allocrun_free(struct allocrun *a);
 
 void alloc_dir_create(struct allocrun *a, void (*done)(struct allocrun *a));
 void alloc_dir_remove(struct allocrun *a, void (*done)(struct allocrun *a));
-/* relative to alloc_dir; caller frees */
+/* Returns a path in the allocation's folder, relative to alloc_dir. Caller frees. */
 char *alloc_rel(const struct allocrun *a, const char *below);
-/* absolute; caller frees */
+/* Like alloc_rel(), but returns an absolute path. The caller frees it. */
 char *alloc_path(const struct allocrun *a, const char *below);
 /* Counts a request to the launcher. alloc_request_end() calls pending_done when all
  * requests have been answered; `failure` is the first error. */
@@ -543,7 +543,7 @@ void alloc_volumes_cancel(struct allocrun *a);
 /* Unmounts the volumes and releases their claims after the tasks have ended. Retries
  * until this succeeds. */
 void alloc_volumes_release(struct allocrun *a);
-/* a volume is still mounted or claimed */
+/* Returns true if a volume is still mounted or claimed. */
 bool alloc_has_volumes(const struct allocrun *a);
 /* Retries volumes that wait for a storage plugin, after one has become healthy. */
 void client_volumes_retry(struct client *c);
@@ -566,8 +566,8 @@ void alloc_migrate(struct allocrun *a, void (*done)(struct allocrun *a));
 /* Returns true while the folder of a dead allocation is kept for a successor
  * (ephemeral_disk.retain). */
 bool alloc_retains_disk(const struct allocrun *a);
-/* Appended to the ID of an allocation with a file system of its own: the folder beside it
- * into which the data of the predecessor is downloaded. */
+/* Suffix of the folder <allocation ID>.download. If the allocation has its own file
+ * system, the predecessor's data is downloaded into this folder. */
 #define ALLOC_DOWNLOAD_SUFFIX ".download"
 /* Fetches the data of the predecessor on another node. `done` is called once, at the
  * latest by alloc_disk_cancel(). (alloc_disk.c) */
@@ -669,7 +669,7 @@ struct taskrun {
     struct nm_buf driver_state; /* what the driver needs to recover the task */
     /* saved secrets of its templates (secret_store_saved.c) */
     struct store_memory *store_memory;
-    char *templates_known; /* the versions that the task knows (template_versions.c) */
+    char *templates_known; /* template versions last applied (template_versions.c) */
     struct task_changes changes;
     /* identity -> root and time of renewal (hook_certificates.c); can be NULL */
     struct nm_value *certificates;
@@ -686,7 +686,7 @@ struct taskrun {
     bool start_failed, start_retry;
     bool failure_reported; /* the reason of this failure is already among its events */
     bool early_exit;       /* it ended before the driver answered the start request */
-    bool lost;             /* not recovered: the driver ends what remains of it */
+    bool lost;             /* not recovered: the driver must clean it up */
     int64_t seek_since_ns; /* monotonic, when the wait for its driver began */
     bool seek_reported;    /* an event reports that the driver is still awaited */
     unsigned stop_tries;
@@ -757,8 +757,7 @@ bool taskrun_is_dead(const struct taskrun *t);
 /* Returns true while the other tasks of the group must wait, because this one is a proxy
  * of the service mesh that does not accept connections yet. (hook_mesh.c) */
 bool task_proxy_is_starting(const struct taskrun *t);
-/* Returns true from the start of the program to its end, also while it is being stopped.
- */
+/* Returns true from the start of the program until it exits, even during a stop. */
 bool taskrun_has_program(const struct taskrun *t);
 struct nm_task_state *taskrun_view(const struct taskrun *t, struct nm_arena *a);
 const char *taskrun_dir(const struct taskrun *t, struct nm_arena *a, const char *below);

@@ -16,11 +16,11 @@
  * bits are dropped. <files> and <bytes> are limits; a negative number means no limit. On
  * failure, the program prints the reason as one sentence, and its exit code is 1.
  *
- * [U1] No link leads out of the current folder, whatever links are combined, also with
- * those of other archives. The target of each link begins with "../" at most as often as
- * the link has parent folders, and has no ".." after that. So each step from a folder
- * inside ends inside, because another link on the way obeys the same rule. A hard link to
- * a link would have other parents; it is not created. */
+ * [U1] No chain of links leads out of the current folder, even if it includes links from
+ * other archives. The target of each link begins with "../" at most as often as the link
+ * has parent folders, and has no ".." after that. So following a link stays inside the
+ * folder, because every further link on the way obeys the same rule. A hard link to a
+ * symbolic link is not created, because it would have other parent folders. */
 #include <errno.h>
 #include <stdbool.h>
 #include <stdint.h>
@@ -56,7 +56,7 @@ static bool path_part_is_parent(const char *part, size_t n)
 }
 
 /* Returns path without empty parts, "." and "name/..", so that ".." occurs only at its
- * beginning; *ret_ups is how often. The caller frees the result. */
+ * beginning; *ret_ups is the number of these ".." parts. The caller frees the result. */
 static char *path_clean(const char *path, size_t *ret_ups)
 {
     char *out = malloc(strlen(path) + 2);
@@ -109,7 +109,8 @@ static const char *path_strip_folder(const char *path, const char *sub)
 
 /* ---- links ------------------------------------------------------------------------- */
 
-/* Sets a target that obeys [U1]. Returns false if there is none. */
+/* Sets the normalized target of a symbolic link. Returns false if the target is empty or
+ * violates [U1]. */
 static bool entry_set_symlink(struct archive_entry *e, const char *name, const char *link)
 {
     size_t ups;
@@ -175,7 +176,8 @@ static int entry_copy_data(struct archive *in, struct archive *out, int64_t *lef
 }
 
 /* Sets the new name of an entry. Returns false if the entry must be skipped. A name that
- * leads out of the folder is kept, so that libarchive rejects it and the archive. */
+ * leads out of the folder is kept, so that libarchive rejects the entry and the
+ * extraction fails. */
 static bool entry_rename(struct archive_entry *e, const char *sub, const char *one)
 {
     const char *given = archive_entry_pathname(e);
@@ -190,7 +192,8 @@ static bool entry_rename(struct archive_entry *e, const char *sub, const char *o
     return ok;
 }
 
-/* one: the new name of the only file, or NULL. */
+/* Extracts the entries of an archive. If `one` is not NULL, the archive must contain a
+ * single file, which gets this name. */
 static int archive_extract(struct archive *in, struct archive *out, const char *sub,
                            const struct limits *max, const char *one)
 {
@@ -222,7 +225,8 @@ static int archive_extract(struct archive *in, struct archive *out, const char *
     return one && !files ? unpack_print_error("the archive contains no file", NULL) : 0;
 }
 
-/* kind: the suffix that is removed from the name; "": none. */
+/* Decompresses a single file. `kind` is the suffix to remove from `name`, or "" for none.
+ */
 static int archive_decompress_file(struct archive *in, const char *name, const char *kind,
                                    const struct limits *max)
 {
@@ -289,7 +293,8 @@ static int archive_unpack(struct archive *in, struct archive *out, char **argv, 
 
     if (archive_read_open_filename(in, argv[1], 65536) != ARCHIVE_OK)
         return unpack_print_error("cannot open the archive", archive_error_string(in));
-    if (archive_filter_count(in) > 2) /* the compression, and the file itself */
+    /* two filters are normal: the compression and the file itself */
+    if (archive_filter_count(in) > 2)
         return unpack_print_error("the archive is compressed more than once", NULL);
     if (kind_is_single_file(kind))
         return archive_decompress_file(in, name, one || kind_is_plain(kind) ? "" : kind,

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Writes answers. The names of records are compressed: they point to the question, which
- * the message repeats. Its name starts at byte 12 and ends with the domain. */
+ * the message repeats. The name in the question starts at byte 12 and ends with the
+ * domain. */
 #include "dns/dns.h"
 
 #define HEADER 12
@@ -107,7 +108,8 @@ static void address_to_label(const struct nm_addr *a, char out[2 * 16 + 6])
     strcat(out, ".addr");
 }
 
-/* Writes the name of the instance's address: below our domain, or its own host name. */
+/* Writes the name that resolves to the instance's address: a name below our domain, or
+ * the instance's own host name. */
 static bool record_write_target(struct answer *w, const struct dns_instance *s)
 {
     char label[2 * 16 + 6];
@@ -118,7 +120,7 @@ static bool record_write_target(struct answer *w, const struct dns_instance *s)
     return name_write_labels(w->out, label) && name_write_labels(w->out, w->z->domain);
 }
 
-/* The target is not compressed (RFC 2782). */
+/* Writes an SRV record. Its target is not compressed (RFC 2782). */
 static bool record_write_srv(struct answer *w, const struct dns_instance *s)
 {
     size_t start = answer_length(w), data;
@@ -211,8 +213,8 @@ static void answer_add_services(struct answer *w, const struct dns_instance *v, 
         if (!instance_is_duplicate(v, i, true))
             w->cut = !record_write_srv(w, &v[i]);
     shown = w->cut ? 0 : i;
-    /* Add the addresses of the targets while there is space. Clients ask for those that
-     * are missing. */
+    /* Add the addresses of the targets while there is space. Clients query missing
+     * addresses separately. */
     for (i = 0; i < shown; i++) {
         char label[2 * 16 + 6];
         size_t start = answer_length(w);

@@ -21,7 +21,7 @@
 enum dns_code {
     DNS_OK = 0,
     DNS_MALFORMED = 1,
-    DNS_FAILED = 2, /* the server cannot find out */
+    DNS_FAILED = 2, /* the server cannot determine the answer */
     DNS_NO_NAME = 3,
     DNS_UNSUPPORTED = 4,
     DNS_REFUSED = 5,
@@ -45,8 +45,8 @@ enum dns_type {
 #define DNS_UDP_MIN 512   /* bytes of a UDP answer that every client accepts */
 #define DNS_UDP_MAX 1232  /* longest UDP answer: networks do not fragment it */
 #define DNS_MESSAGE_MAX 65535
-/* Most records of one answer. The limit for UDP is low, because the sender's address can
- * be forged and the answer used for an attack (amplification). */
+/* Maximum number of records in one answer. The limit for UDP is low, because the sender's
+ * address can be forged and the answer used for an attack (amplification). */
 #define DNS_UDP_RECORDS 8
 #define DNS_TCP_RECORDS 256
 
@@ -68,7 +68,7 @@ int dns_question_parse(const void *p, size_t n, struct dns_question *ret);
 enum dns_what {
     DNS_ELSEWHERE, /* belongs to another domain */
     DNS_NOWHERE,   /* does not exist */
-    /* has names below it, but no records, except those of the domain itself */
+    /* has names below it, but no records unless it is the domain itself */
     DNS_BRANCH,
     DNS_ADDRESS,
     DNS_SERVICE /* exists if it has instances */
@@ -85,7 +85,8 @@ void dns_name_parse(const char *name, const char *domain, struct dns_place *ret)
 bool dns_is_name(const char *text);
 
 struct dns_instance {
-    struct nm_addr addr; /* addr.n 0: `host` is the address; the port is always valid */
+    /* if addr.n is 0, `host` is the address; the port is always valid */
+    struct nm_addr addr;
     const char *host;
     const nomad_strings *tags; /* NULL: none */
 };

@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses questions, finds out what their names mean, and selects instances of a service.
- */
+/* Parses questions, classifies their names, and selects instances of a service. */
 #include "dns/dns.h"
 
 #define HEADER 12
@@ -89,7 +88,7 @@ int dns_question_parse(const void *bytes, size_t n, struct dns_question *ret)
     struct dns_question *q = ret;
     size_t name;
 
-    /* Answering an answer could start an endless exchange. */
+    /* Ignore responses: answering one could start an endless exchange. */
     if (n < HEADER || p[2] & 0x80)
         return -EINVAL;
     memset(q, 0, offsetof(struct dns_question, wire));

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds out which calls must run one after another, and for which object
+/* Determines which calls must run one after another, and which object they lock
  * (call_locks.tbl.h). server/object_lock.h explains why. */
 #include "endpoints/internal.h"
 
@@ -30,8 +30,8 @@ static const char *request_get_text(const struct srv_call *c, const char *name)
     return NULL;
 }
 
-/* Returns the key of the deployment's job, because a failed deployment can revert its
- * job. */
+/* Returns the lock key of the deployment's job, because a failed deployment can revert
+ * its job. */
 static char *turn_key_of_deployment(const struct srv_call *c, const char *id)
 {
     const struct nm_deployment *d = id ? store_deployment(srv_store(c), id) : NULL;
@@ -39,8 +39,8 @@ static char *turn_key_of_deployment(const struct srv_call *c, const char *id)
     return d ? object_lock_key_of_job(d->namespace, d->job_id) : NULL;
 }
 
-/* Returns a key only for requests with an idempotency token: two dispatches of one job
- * are independent, but repetitions of one dispatch are not. */
+/* Returns a lock key only for requests with an idempotency token: two dispatches of one
+ * job are independent, but repetitions of one dispatch are not. */
 static char *turn_key_of_dispatch(const struct srv_call *c, const char *id)
 {
     const char *token = c->w->idempotency_token;
@@ -50,7 +50,8 @@ static char *turn_key_of_dispatch(const struct srv_call *c, const char *id)
                : nm_asprintf("%d\n%s\n%s\n%s", DISPATCH, srv_ns(c), id, token);
 }
 
-/* Returns NULL if the call does not have to wait for others. */
+/* Returns the key of the object that the call must lock, or NULL if the call needs no
+ * lock. */
 static char *turn_key_of_call(const struct srv_call *c)
 {
     const struct row *r = &rows[c->rpc->method->id];

@@ -17,8 +17,8 @@ struct nm_quota_usage *server_quota_usage(const struct server *s,
                                           struct nm_arena *a);
 
 /* Creates an archive of the whole state, like Operator.SnapshotSave, for use in this
- * process. On failure `archive` is NULL. Both arguments are valid only in the callback,
- * which can take the bytes of the archive. The callback is not called after
+ * process. On failure `archive` is NULL. `e` and `archive` are valid only in the
+ * callback, which can take the bytes of the archive. The callback is not called after
  * server_snapshot_cancel() or when the server stops. */
 struct server_snapshot;
 typedef void server_snapshot_cb(const struct nm_error *e, struct nm_buf *archive,
@@ -50,8 +50,8 @@ struct policy_verdict { /* valid only in the callback */
 typedef void policy_verdict_cb(const struct policy_verdict *v, void *arg);
 struct server_policy {
     bool (*applies)(const char *operation, void *arg);
-    /* Calls `cb` exactly once, before it returns or later. `q` is valid until it returns.
-     */
+    /* Calls `cb` exactly once, either synchronously or later. `q` is valid only until
+     * decide() returns. */
     void (*decide)(const struct policy_question *q, policy_verdict_cb *cb, void *cb_arg,
                    void *arg);
     void *arg;
@@ -62,7 +62,7 @@ void server_set_policy(struct server *s, const struct server_policy *p);
 typedef void gateways_written_cb(const struct nm_error *e, void *arg);
 struct server_gateways {
     /* Writes the configuration that all instances of a gateway share, for each gateway of
-     * the job. Calls `cb` exactly once, before it returns or later. */
+     * the job. Calls `cb` exactly once, either synchronously or later. */
     void (*write)(const struct nm_job *j, gateways_written_cb *cb, void *cb_arg,
                   void *arg);
     void *arg;

@@ -11,8 +11,8 @@
  *
  *   [V1] The ring has references to objects. The text of an event is encoded when the
  *        first subscriber needs it, and then cached.
- *   [V2] A subscriber that is slower than the ring is disconnected, so that it knows that
- *        it missed events.
+ *   [V2] A subscriber whose next batch was already dropped from the ring is disconnected,
+ *        so that it knows that it missed events.
  *   [V3] The subscriber's rights are checked before each transmission: a stream ends when
  *        its token expires. */
 #include "acl/acl.h"
@@ -41,7 +41,8 @@ struct events {
     struct server *s;
     struct batch *ring;
     size_t size;         /* capacity of the ring */
-    uint64_t first, end; /* sequence numbers of the first batch and after the last one */
+    /* sequence number of the first batch, and one past the last batch */
+    uint64_t first, end;
     struct nm_list subs;
     struct nm_timer flush;
 };
@@ -421,8 +422,9 @@ static void events_add(struct events *ev, uint64_t index, const struct event *v)
     b->v[b->n++] = *v;
 }
 
-/* Adds the node of a reported allocation, because the report changes an index of it. The
- * node is added once for each log entry. */
+/* Adds an event for the node of an allocation that a client has reported, because the
+ * report changes an index in the node object. The node is added once for each log entry.
+ */
 static void events_add_node_of_alloc(struct events *ev, uint64_t index,
                                      const struct nm_alloc *a)
 {
@@ -547,7 +549,8 @@ static void subscriber_end(struct sub *sub, const struct nm_error *e)
     rpc_stream_end(st, e);
 }
 
-/* Returns false after ending the stream and freeing `sub`. */
+/* Checks the subscriber's rights. If the check fails, closes the stream, frees `sub`, and
+ * returns false. */
 static bool subscriber_check_rights(struct sub *sub)
 {
     struct nm_error e = { 0 };
@@ -638,8 +641,8 @@ static void subscriber_on_close(struct rpc_stream *st, void *arg)
     subscriber_free(arg);
 }
 
-/* Returns the sequence number of the first batch with at least this index. 0: the oldest
- * one. */
+/* Returns the sequence number of the first batch with at least this index. Index 0
+ * selects the oldest batch. */
 static uint64_t events_find_start(const struct events *ev, int64_t index)
 {
     uint64_t seq = ev->first;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Forwards calls that need the leader to it, and returns its answer to the caller.
+/* Forwards calls to the leader if they need it, and returns the leader's answer to the
+ * caller.
  *
  *   no leader: wait (5 s: "No cluster leader")
  *   a leader:  the same request, marked as forwarded, over the connection to it
@@ -14,12 +15,13 @@
 #include "endpoints/internal.h"
 #include "rpc/rpc.h"
 
-/* Interval for checking whether the leader that got a call was replaced. A leader that
- * is unreachable does not report it. */
+/* Interval for checking whether the leader that got a call was replaced. An unreachable
+ * leader cannot report that it was replaced. */
 #define LEADER_CHECK_INTERVAL (200 * NM_MILLISECOND)
 #define DEPOSED_CHECKS_MAX                                                               \
     5 /* number of checks after which a deposed leader is given up */
-/* Time after which the same leader is called again, if no other is known meanwhile. */
+/* Delay before a call is sent to the same leader again, if no new leader is known by
+ * then. */
 #define RETRY_DELAY (50 * NM_MILLISECOND)
 /* how long a read waits for a new leader after the old one was lost */
 #define NEW_LEADER_WAIT (5 * NM_SECOND)
@@ -80,7 +82,8 @@ static void forward_on_response(const struct nm_error *e, void *resp, void *arg)
 
     forward_end(f);
     if (e && forward_may_repeat(c, e)) {
-        /* A read that blocked for long still gets time to wait for a new leader. */
+        /* A read that has blocked past its deadline still gets time to wait for a new
+         * leader. */
         if (c->deadline < now && e->code == -NM_EREMOTE)
             c->deadline = now + NEW_LEADER_WAIT;
         srv_wait_until_ready(
@@ -98,8 +101,8 @@ static void forward_on_response(const struct nm_error *e, void *resp, void *arg)
     srv_reply(c);
 }
 
-/* Checks whether the leader that got the call was replaced. The old one can still answer,
- * or be unreachable. */
+/* Checks whether the leader that got the call was replaced. The old leader may still
+ * answer, or may be unreachable. */
 static void forward_check_leader(void *arg)
 {
     struct forward *f = arg;

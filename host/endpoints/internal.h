@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Internal header of the module: the call, and the functions that all RPC methods share.
+/* Internal header of the module: struct srv_call, and the functions that all RPC methods
+ * share.
  *
  * A method is a function `void m(struct srv_call *c)` in the table of its file. It
  * answers exactly once, now or later, with srv_reply() or srv_fail(). Before a method
- * runs, its caller is authorized. Unless the caller accepts stale data, this server also
- * leads and is ready; a call waits up to 5 s for that and then fails with "No cluster
- * leader". */
+ * runs, its caller is authorized. Unless the caller accepts stale data, the method runs
+ * only when this server is the leader and is ready; a call waits up to 5 s for that and
+ * otherwise fails with "No cluster leader". */
 #ifndef API_INTERNAL_H
 #define API_INTERNAL_H
 
@@ -36,7 +37,7 @@ struct methods {
     struct ingress_views *ingress_views;   /* owned by rpc_ingress.c */
     struct ingress_drains *ingress_drains; /* owned by rpc_ingress_drain.c */
     uint64_t restored; /* index of the last restored snapshot; 0: none */
-    /* admission policy (policy.c); its `ask` is NULL if there is none */
+    /* admission policy (policy.c); its `decide` is NULL if there is none */
     struct server_policy policy;
     /* configuration of gateways (job_gateways.c); its `write` is NULL if there is none */
     struct server_gateways gateways;
@@ -135,8 +136,8 @@ struct srv_call {
     void *state;
 };
 
-/* Returns whether the read must wait: this server leads, but has not confirmed since the
- * call arrived that no other server was elected. */
+/* Returns whether the read must wait: this server is the leader, but has not confirmed
+ * its leadership since the call arrived. */
 bool srv_leadership_is_unconfirmed(const struct srv_call *c);
 
 /* Calls retry(c) when the leader, the state or the keys of this server have changed
@@ -144,8 +145,9 @@ bool srv_leadership_is_unconfirmed(const struct srv_call *c);
  * again whether the call can continue. */
 void srv_wait_until_ready(struct srv_call *c, int64_t until, void (*retry)(void *arg));
 
-/* Asks the admission policy about the call. Returns false if none has to be asked.
- * Returns true if one decides: go_on(c) then runs if it accepts, else the call fails. */
+/* Asks the admission policy about the call. Returns false if no policy applies. Otherwise
+ * returns true; go_on(c) then runs if the policy accepts the call, and the call fails if
+ * not. */
 bool policy_request_verdict(struct srv_call *c, void (*go_on)(void *arg));
 void policy_cancel(struct srv_call *c);
 void gateways_cancel(struct srv_call *c);
@@ -190,8 +192,8 @@ void srv_read(struct srv_call *c, struct nm_query_meta *meta,
 /* Raises the index of the answer; a lower value has no effect. */
 void srv_set_index(struct srv_call *c, uint64_t index);
 void srv_set_index_of_table(struct srv_call *c, enum store_table t);
-/* Does the same, but uses 1 for a table that was never written, as some of Nomad's
- * answers do. */
+/* Like srv_set_index_of_table(), but uses 1 for a table that was never written, as some
+ * of Nomad's answers do. */
 void srv_set_index_from_one(struct srv_call *c, enum store_table t);
 
 void query_init(struct server *s);
@@ -236,7 +238,8 @@ size_t srv_count_locks(const struct server *s);
 void srv_propose(struct srv_call *c, enum fsm_command cmd, const void *obj,
                  void (*next)(struct srv_call *c, uint64_t index,
                               const struct fsm_result *res));
-/* Does the same for a large object. The object must not change until `next` is called. */
+/* Like srv_propose(), for a large object. The object must not change until `next` is
+ * called. */
 void srv_propose_large(struct srv_call *c, enum fsm_command cmd, const void *obj,
                        void (*next)(struct srv_call *c, uint64_t index,
                                     const struct fsm_result *res));
@@ -251,13 +254,14 @@ struct nm_eval *srv_new_eval(struct srv_call *c, const char *ns, const char *typ
 /* Checks that the caller may use the method. Methods for nodes require the identity of a
  * node. */
 int srv_authorize(struct srv_call *c, struct nm_error *e);
-/* Finds the identity behind a token; "" is the anonymous one. *ret is valid as long as
+/* Finds the identity behind a token; "" is the anonymous token. *ret is valid as long as
  * `a`. Returns -NM_EDENIED if the token is unknown, -ESTALE if its workload has
  * terminated, and other errors if it has expired or is malformed. */
 int srv_resolve_token(struct server *s, const char *token, struct nm_arena *a,
                       struct srv_who *ret, struct nm_error *e);
 /* Returns false if the token has expired, its workload has terminated, or any policy,
- * role or token has changed since. The caller then resolves the token again. */
+ * role or token has changed since `caller` was resolved. The caller then resolves the
+ * token again. */
 bool srv_who_is_current(struct server *s, const struct srv_who *caller);
 /* Adds the policies of the caller to *ret, ordered by name. A management token has all
  * policies. */
@@ -266,8 +270,8 @@ void srv_get_policies(struct server *s, const struct srv_who *caller, struct nm_
 void access_init(struct server *s);
 void admission_init(struct server *s);
 void access_free(struct server *s);
-/* Return whether the caller has a capability in a namespace: the one that the method
- * requires (srv_may_see), or any of the given ones (srv_may). */
+/* Return whether the caller has a capability in a namespace: the capability that the
+ * method requires (srv_may_see), or any capability in `any` (srv_may). */
 bool srv_may_see(const struct srv_call *c, const char *ns);
 bool srv_may(const struct srv_call *c, const char *ns, uint64_t any);
 bool srv_may_var(const struct srv_call *c, const char *ns, const char *path, int cap);
@@ -277,10 +281,11 @@ bool srv_may_see_row(const struct srv_call *c, const struct nomad_schema *s,
                      const void *row);
 /* Returns whether the caller can read this quota. */
 bool srv_may_quota(const struct srv_call *c, const char *name);
-/* returns true if there is no quota, too */
+/* Returns whether the caller can read at least one quota. With the right to read quotas,
+ * returns true even if no quota exists. */
 bool srv_may_quotas(const struct srv_call *c);
-/* Returns whether the caller can read events of a topic in a namespace; "*": of all
- * topics. */
+/* Returns whether the caller can read events of a topic in a namespace; the topic "*"
+ * means all topics. */
 bool srv_may_see_topic(const struct srv_who *caller, const char *topic, const char *ns);
 /* Replaces the secrets of an authentication method before it is shown. */
 struct nm_acl_auth_method_config;
@@ -304,13 +309,13 @@ struct srv_who srv_resolve_node(struct server *s, const char *token, struct nm_a
 const struct nm_alloc *srv_alloc_by_token(struct server *s, const char *token,
                                           struct nm_arena *a);
 
-/* Returns true if all servers know the log entries of the authority and of intentions.
- * Otherwise fails the call. (rpc_authority.c) */
+/* Returns true if all servers support the log entries for the certificate authority and
+ * for intentions. Otherwise fails the call. (rpc_authority.c) */
 bool srv_check_mesh_support(struct srv_call *c);
 
 /* ---- quotas (rpc_quota.c) ---------------------------------------------------------- */
-/* Returns how many bytes of variables the namespaces that share this one's quota can
- * store. 0: no limit; negative: none. */
+/* Returns the limit, in bytes, for the variables of all namespaces that share the quota
+ * of `ns`. 0: no limit; negative: no variables are allowed. */
 int64_t srv_get_variables_limit(const struct srv_call *c, const char *ns);
 /* Returns the node pool of the node on which the volume is. */
 const char *srv_volume_pool(const struct server *s, const struct nm_host_volume *v);
@@ -329,8 +334,8 @@ struct nm_job_list_stub *srv_job_stub(struct srv_call *c, const struct nm_job *j
                                       bool with_meta);
 struct nm_alloc_list_stub *srv_alloc_stub(struct srv_call *c, const struct nm_alloc *a,
                                           bool resources, bool task_states);
-/* Adds the stubs of the allocations in `regions` to *ret. Returns an error if `id`, the
- * object to which they belong, is malformed. */
+/* Sets *ret to the stubs of the allocations that the iterator `of` returns. Returns an
+ * error if `id`, the ID of the object to which they belong, is malformed. */
 int srv_alloc_stubs(struct srv_call *c, const char *id, struct store_iter of,
                     nm_list *ret, struct nm_error *e);
 /* Returns the whole allocation as the API shows it, in `a`. It shares memory with the
@@ -341,13 +346,13 @@ struct nm_node_list_stub *srv_node_stub(struct srv_call *c, const struct nm_node
                                         bool resources, bool os);
 
 /* ---- call_locks.c ------------------------------------------------------------------ */
-/* Returns true if the call can run now. Returns false if another call decides on the same
- * object; `again` runs when it is this call's turn. */
+/* Returns true if the call can run now. Returns false if another call holds the lock of
+ * the same object; `again` runs when it is this call's turn. */
 bool turn_acquire_for_call(struct srv_call *c, void (*again)(void *arg));
 
 /* ---- forward.c --------------------------------------------------------------------- */
-/* Returns true if another server leads and gets the call. `again` runs if the call has to
- * start again, for example because the leader was lost. */
+/* Forwards the call and returns true if another server is the leader. `again` runs if the
+ * call has to start again, for example because the leader was lost. */
 bool forward_to_leader(struct srv_call *c, void (*again)(void *arg));
 void forward_cancel(struct srv_call *c);
 bool forward_is_marked(const struct srv_call *c);
@@ -370,8 +375,8 @@ void claims_warn(struct srv_call *c, const struct nm_job *j, nomad_strings *warn
 /* Forwards the call to another region and frees it. The caller gets that region's answer.
  */
 void srv_forward_to_region(struct srv_call *c, const char *region);
-/* Returns true if the method belongs to the authoritative region, and forwards the call
- * there (replicate.c). */
+/* If the authoritative region must answer the method, forwards the call there and returns
+ * true (replicate.c). */
 bool replicate_forward_call(struct srv_call *c);
 
 /* Sends the request to one server of each region in parallel, and calls `done` when all

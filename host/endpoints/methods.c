@@ -14,10 +14,11 @@
 #include "endpoints/job/rollout.h"
 
 #define LEADER_WAIT (5 * NM_SECOND)
-/* creating the first key takes long on a busy machine */
+/* how long calls wait for the cluster's first key, which takes long to create on a busy
+ * machine */
 #define KEY_WAIT (30 * NM_SECOND)
-/* Interval at which a waiting call checks again without an event. Few reasons for waiting
- * have none, such as a connection to the leader that does not exist yet. */
+/* Interval at which a waiting call checks again even without an event. A few conditions
+ * have no event, such as a connection to the leader that does not exist yet. */
 #define RECHECK_INTERVAL (1 * NM_SECOND)
 
 struct binding {
@@ -76,7 +77,7 @@ static void error_set_no_leader(const struct srv_call *c, struct nm_error *e)
                 nm_code_text(NM_ENOLEADER), percent);
 }
 
-/* Returns true if the call was denied only because this server can lack the newest
+/* Returns true if the call was denied only because this server may lack the newest
  * tokens: it has no contact with a leader, or has just started. */
 static bool call_token_is_unverifiable(const struct srv_call *c, const struct nm_error *e)
 {
@@ -147,8 +148,8 @@ void srv_wait_until_ready(struct srv_call *c, int64_t until, void (*retry)(void 
               call_end_wait, c);
 }
 
-/* Lets all waiting calls check again, each with its own timer: the loop runs many of them
- * in several iterations. */
+/* Wakes all waiting calls. Each call gets its own timer, so that the loop can spread many
+ * calls over several iterations. */
 static void calls_on_readiness(struct server *s)
 {
     struct methods *m = srv_methods(s);
@@ -185,8 +186,8 @@ bool srv_leadership_is_unconfirmed(const struct srv_call *c)
            !server_may_read(c->s, c->arrived_ns);
 }
 
-/* Returns true if the call has to wait for a state that is being restored. Before the
- * first state exists, all calls about the cluster wait. While a snapshot replaces a
+/* Returns true if the call has to wait for a state that is being restored. Until this
+ * server has any state, all calls about the cluster wait. While a snapshot replaces a
  * state, only writes wait: reads and the heartbeats of nodes use the old state. */
 static bool call_waits_for_state(const struct srv_call *c)
 {
@@ -202,9 +203,9 @@ static bool call_waits_for_state(const struct srv_call *c)
            c->rpc->method->id != RPC_node_update_status;
 }
 
-/* Authorizes a stale read at the leader, if there is one, after this server has denied
- * it: this server can lack the newest tokens and policies. Returns false if the denial is
- * final. */
+/* If this server has denied a stale read, lets the leader (if there is one) authorize the
+ * read, because this server may lack the newest tokens and policies. Returns false if the
+ * denial is final. */
 static bool call_retry_at_leader(struct srv_call *c)
 {
     enum rpc_mode mode = c->rpc->method->mode;
@@ -328,8 +329,8 @@ static void call_on_cancel(void *arg)
     struct srv_call *c = arg;
     struct nm_error e = { 0 };
 
-    /* A method that waits for nothing but a change or the leader ends now. Others keep
-     * the call until they answer it. */
+    /* Cancel the call now if it only waits for a change or for the leader. In all other
+     * cases the method still uses the call until it answers. */
     if (!c->waiting && !(c->forward && c->q))
         return;
     nm_fail(&e, -ECANCELED, "the caller closed the connection");

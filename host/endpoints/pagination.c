@@ -38,8 +38,8 @@ static int page_match_row(struct srv_page *p, const struct nm_filter *f, const v
     return 0;
 }
 
-/* Adds rows until the page is full or there are no more. Sets p->off if the time of this
- * loop iteration is up before. */
+/* Adds rows until the page is full or there are no more. Sets p->off if the time for this
+ * loop iteration runs out first. */
 static int page_add_rows(struct srv_page *p, struct nm_error *e)
 {
     const struct nm_query_options *q = p->c->q;

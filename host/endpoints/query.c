@@ -10,7 +10,7 @@
  *        if its answer is not sent.
  *   [Q5] Equal list requests with the same token share one answer for each state index.
  *   [Q6] A long list is created in several loop iterations. It can contain later writes;
- *        its index is that of its beginning.
+ *        its index is the state index at which the listing began.
  *   [Q7] When a snapshot is restored, all blocked reads are answered immediately: the new
  *        index can be lower than the known one, which shows the client that the state was
  *        replaced.

@@ -84,7 +84,7 @@ static void child_set_stdio(const struct child *c)
     int fds[3];
 
     setsid();
-    /* Copy all of them first, so that none is overwritten. */
+    /* Duplicate all three descriptors first, so that none is overwritten. */
     for (int i = 0; i < 3; i++)
         if ((fds[i] = fcntl(c->stdio[i], F_DUPFD_CLOEXEC, 3)) < 0)
             child_fail(c, errno, "cannot keep descriptor %d: %s", i, strerror(errno));
@@ -95,9 +95,9 @@ static void child_set_stdio(const struct child *c)
         return;
     if (ioctl(0, TIOCSCTTY, 0) < 0)
         child_fail(c, errno, "cannot take the terminal: %s", strerror(errno));
-    /* The program must be able to open /dev/tty and change its modes. Only for a slave
-     * that the agent has created: the agent has passed the descriptor, and /dev/ptmx is a
-     * terminal too. */
+    /* Make the task's user the owner of the terminal, so that the program can open
+     * /dev/tty and change its modes. Do this only for a pty slave that the agent has
+     * created: the agent could pass any descriptor, and /dev/ptmx is a terminal too. */
     if (c->spec->ids_set && fstat(0, &st) == 0 && S_ISCHR(st.st_mode) &&
         major(st.st_rdev) >= PTY_FIRST && major(st.st_rdev) <= PTY_LAST &&
         (!c->spec->no_links || st.st_uid == (uid_t)c->spec->owner))
@@ -297,27 +297,29 @@ static void child_enter_cwd(const struct child *c)
                    strerror(-code));
 }
 
-/* The last steps, for a task and for a command inside it. */
+/* Runs the last steps and executes the program, for a task or for a command inside a
+ * task. */
 static _Noreturn void child_prepare_and_execute(const struct child *c)
 {
     struct program p = { .c = c };
 
-    /* No core dump before the program starts: the process still has root privileges, and
-     * the file would be written to an arbitrary folder. */
+    /* Disable core dumps until the program starts: the process still has root privileges,
+     * and the file would be written to an arbitrary folder. */
     prctl(PR_SET_DUMPABLE, 0);
     nm_guard_set_core_limit(false);
     child_set_rlimits(c);
     program_find(&p);
     program_make_executable(&p);
-    /* If the agent is not root, enter the folder only as the task's user: a folder inside
-     * a protected one would give access to everything in it. */
+    /* If the agent is not root, enter the working directory only after switching to the
+     * task's user. Otherwise the task could access a folder whose parent is closed to
+     * that user. */
     if (!c->spec->no_links)
         child_enter_cwd(c);
     child_become_user(c);
     if (c->spec->no_links)
         child_enter_cwd(c);
-    /* Die with the supervisor: without it the task could neither be stopped nor its end
-     * be reported. */
+    /* Die with the supervisor: without a supervisor, nothing could stop the task or
+     * report its exit. */
     prctl(PR_SET_PDEATHSIG, SIGKILL);
     if (!(c->spec->flags & NOMAD_NS_PID) && getppid() != c->parent)
         _exit(127);
@@ -344,8 +346,9 @@ void child_run(const struct child *c)
     if (!nm_empty(c->spec->hostname) &&
         sethostname(c->spec->hostname, strlen(c->spec->hostname)) < 0)
         child_fail(c, errno, "cannot set the hostname: %s", strerror(errno));
-    /* Not a flag of clone: the namespace starts at the current group of the process,
-     * which it may have entered only now. */
+    /* Use unshare() instead of a clone flag: the root of the namespace is the current
+     * control group of the process, which may have entered its group only after the
+     * clone. */
     if (spec_has_own_cgroup_view(c->spec) && unshare(CLONE_NEWCGROUP) < 0)
         child_fail(c, errno, "cannot create a cgroup namespace: %s", strerror(errno));
     if (child_clone_flags(c->spec) & CLONE_NEWNS)
@@ -364,7 +367,8 @@ void child_run_in_task(const struct child *c, int task_pidfd, int pid_pipe)
     child_set_oom_score(c);
     if (flags && setns(task_pidfd, flags) < 0)
         child_fail(c, errno, "cannot enter the task's namespaces: %s", strerror(errno));
-    /* A child of the supervisor, which waits for it; this process exits. */
+    /* CLONE_PARENT makes the command a child of the supervisor, which waits for it. This
+     * process then exits. */
     pid = syscall(SYS_clone, CLONE_PARENT | SIGCHLD, NULL, NULL, NULL, NULL);
     if (pid < 0)
         child_fail(c, errno, "cannot create a process: %s", strerror(errno));

@@ -18,7 +18,8 @@ struct child {
     const char *cwd;
     int stdio[3];
     bool tty;       /* stdio becomes the controlling terminal */
-    int go, why;    /* pipes: go: a byte starts the process; why: errors */
+    /* pipes: a byte on `go` lets the process continue; errors are written to `why` */
+    int go, why;
     int netns;      /* network namespace to join, or -1 */
     int64_t parent; /* pid of the supervisor */
 };

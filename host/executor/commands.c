@@ -67,7 +67,8 @@ void peers_send(struct super *s, int fd, struct wire_answer *a, const void *rest
 
     (void)s;
     a->size = sizeof *a;
-    /* Do not wait for a client that does not read. It finds the result on disk. */
+    /* Do not wait for a client that does not read. The client can read the result from
+     * disk. */
     if (fd >= 0)
         (void)sendmsg(fd, &m, MSG_NOSIGNAL | MSG_DONTWAIT);
 }
@@ -139,9 +140,10 @@ static void peer_remove(struct super *s, size_t i)
 }
 
 /* ---- commands ---------------------------------------------------------------------- */
-/* Reads the resource usage. For a task with limits it is that of its control group.
- * Otherwise it is the sum of its processes, as in Nomad (raw_exec); the group, if there
- * is one, also knows the CPU time of processes that have exited. */
+/* Reads the resource usage. For a task with limits, this is the usage of its control
+ * group. Otherwise it is the sum over the task's processes, as in Nomad (raw_exec). CPU
+ * time still comes from the group, if there is one, because the group includes processes
+ * that have exited. */
 static void task_read_stats(const struct super *s, struct nomad_stats *st)
 {
     struct nomad_stats group = *st;
@@ -240,7 +242,8 @@ static void command_dispatch(struct super *s, int fd, const struct wire_command 
     }
 }
 
-/* Reads the descriptors of a message, in order. Closes all beyond the third. */
+/* Reads the descriptors of a message, in order. Keeps the first three and closes the
+ * others. */
 static size_t peer_take_descriptors(struct msghdr *m, int fds[3])
 {
     size_t n = 0;

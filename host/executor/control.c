@@ -23,8 +23,8 @@ struct control {
 };
 
 /* ---- connecting -------------------------------------------------------------------- */
-/* Connects through the descriptor of the folder, because its path can be longer than a
- * socket address. */
+/* Connects through the descriptor of the folder, because the folder's path can be too
+ * long for a socket address. */
 static int control_connect(int dir)
 {
     struct sockaddr_un sa = { .sun_family = AF_UNIX };
@@ -58,8 +58,8 @@ int control_open(const char *dir, int64_t pid, int64_t started, struct control *
     c->dir = fd;
     c->fd = -1;
     code = state_read(fd, &c->state);
-    /* An incomplete file is possible after a crash of the machine. Then there is no
-     * supervisor either. */
+    /* An incomplete file is possible after a crash of the machine. In that case no
+     * supervisor is running. */
     if (code < 0 && code != -ENOENT && code != -EINVAL) {
         control_close(c);
         return nm_fail(reterr, code, "the supervisor's state at '%s' cannot be read: %s",
@@ -107,8 +107,8 @@ int64_t control_started(const struct control *c)
 }
 
 /* ---- events ------------------------------------------------------------------------ */
-/* Returns the exit when the supervisor is gone. The exit file has the result of the
- * program. Without it the program was interrupted: a task does not outlive its
+/* Creates the exit event after the supervisor is gone, from the result in the exit file.
+ * If this file is missing, the program was interrupted: a task does not outlive its
  * supervisor. */
 static int control_read_final_exit(struct control *c, struct control_event *ret)
 {

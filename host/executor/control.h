@@ -18,7 +18,7 @@
  * exits at once; the file `exit` remains.
  *
  * A connection is a single non-blocking descriptor, and no function here blocks. If the
- * socket's buffer is full, they return -EAGAIN. Each command is answered by one
+ * socket's buffer is full, the functions return -EAGAIN. Each command is answered by one
  * CONTROL_DONE (or CONTROL_STATS, CONTROL_EXEC_STARTED) with its number, in any order.
  * Supervisors outlive agents and can be of an older version: messages begin with their
  * size, and new members are added only at their end. */
@@ -31,20 +31,20 @@
 struct control;
 
 struct control_exit {
-    int64_t code;     /* exit code; 128 + signal if a signal ended it */
+    int64_t code;     /* exit code; 128 + signal if a signal killed the program */
     int64_t signal;   /* 0: it has exited by itself */
     bool oom;         /* the kernel has killed a process because of the memory limit */
-    bool interrupted; /* the program was ended from outside and has no result */
-    int64_t at_ns;    /* Unix time of the end in nanoseconds; 0: unknown */
-    char error[256];  /* reason why the end is unknown, or "" */
+    bool interrupted; /* the program was terminated from outside and has no result */
+    int64_t at_ns;    /* Unix time of the exit in nanoseconds; 0: unknown */
+    char error[256];  /* reason why the result is unknown, or "" */
 };
 
 enum control_kind {
     CONTROL_DONE = 1,     /* answer to signal, stop, exec_kill: code, error */
-    CONTROL_EXIT,         /* the program has ended: exit. Sent once */
+    CONTROL_EXIT,         /* the program has exited; sets `exit`; sent once */
     CONTROL_STATS,        /* answer to stats: code, stats */
     CONTROL_EXEC_STARTED, /* answer to exec: code, pid */
-    CONTROL_EXEC_EXIT     /* the command of exec number seq has ended: exit */
+    CONTROL_EXEC_EXIT     /* the command of exec number `seq` has exited; sets `exit` */
 };
 struct control_event {
     enum control_kind kind;
@@ -57,7 +57,7 @@ struct control_event {
 };
 
 /* Connects to the supervisor of a folder (absolute path). pid and started, if not 0, must
- * match its task (struct nomad_exec). If the supervisor has ended, the call succeeds
+ * match its task (struct nomad_exec). If the supervisor has exited, the call succeeds
  * without a descriptor, and the first event is CONTROL_EXIT with the contents of the exit
  * file. If there is neither a supervisor nor this file (it was killed, or the machine
  * restarted), exit.error is set. Returns -ENOENT if the folder does not exist, -ESTALE if
@@ -76,15 +76,15 @@ int control_next_event(struct control *c, struct control_event *ret);
 
 /* Commands. They return the number of the command (> 0), or -EPIPE, -EAGAIN, -E2BIG. */
 int64_t control_signal(struct control *c, int signum);
-/* Sends signum (0: that of the specification), waits for the timeout, then kills all
- * remaining processes. The answer arrives when all have ended, in addition to
- * CONTROL_EXIT. timeout_ns 0: kills at once. */
+/* Sends signum (0: the stop signal of the specification), waits for the timeout, then
+ * kills all remaining processes. The answer arrives when all processes have exited, in
+ * addition to CONTROL_EXIT. timeout_ns 0: kills at once. */
 int64_t control_stop(struct control *c, int signum, int64_t timeout_ns);
 int64_t control_stats(struct control *c);
 /* Runs a command inside the task, with its namespaces, root, user, limits and control
- * group. `env` is added to that of the task; it may be NULL. `fds` are stdin, stdout and
- * stderr, or -1 for /dev/null; they are duplicated. tty: fds are the terminal of
- * control_open_pty(), which becomes the controlling terminal. */
+ * group. `env` is added to the task's environment; it may be NULL. `fds` are stdin,
+ * stdout and stderr, or -1 for /dev/null; they are duplicated. tty: fds are the terminal
+ * of control_open_pty(), which becomes the controlling terminal. */
 int64_t control_exec(struct control *c, const nomad_strings *argv,
                      const nomad_strings *env, const char *cwd, const int fds[3],
                      bool tty);
@@ -95,9 +95,9 @@ int64_t control_exec_kill(struct control *c, int64_t exec_seq, int signum);
 int control_open_pty(uint16_t rows, uint16_t cols, int *ret_master, int *ret_slave);
 int control_resize(int master, uint16_t rows, uint16_t cols);
 
-/* Deletes the folder of a supervisor after its exit was processed, and ends the
- * supervisor if it still waits. Returns -EBUSY if the task still runs. Succeeds if the
- * folder does not exist. Closes c, which may be NULL. */
+/* Deletes the folder of a supervisor after its exit was processed, and makes the
+ * supervisor exit if it still waits. Returns -EBUSY if the task still runs. Succeeds if
+ * the folder does not exist. Closes c, which may be NULL. */
 int control_forget(const char *dir, struct control *c);
 
 /* Parses the name or number of a signal: "SIGTERM", "term" or "15". Returns -EINVAL for

@@ -13,11 +13,13 @@
 #define KILL_AGAIN_NS (20 * NM_MILLISECOND)
 #define REMOVE_AGAIN_NS (100 * NM_MILLISECOND)
 #define SYNC_DELAY_NS (500 * NM_MILLISECOND)
-#define GIVE_UP_NS (2 * NM_SECOND) /* for output that another process holds open */
+/* wait for output pipes that another process holds open */
+#define GIVE_UP_NS (2 * NM_SECOND)
 #define STUCK_NS (10 * NM_SECOND)  /* limit for processes that do not exit */
 /* stop timeout when the supervisor gets SIGTERM */
 #define TERM_TIMEOUT_NS (5 * NM_SECOND)
-/* A machine that shuts down sends SIGTERM to its processes one after another. */
+/* A machine that shuts down sends SIGTERM to its processes one after another. This is the
+ * longest expected delay between the program's signal and the supervisor's. */
 #define SHUTDOWN_SPREAD_NS (500 * NM_MILLISECOND)
 
 /* ---- end of the task --------------------------------------------------------------- */
@@ -78,8 +80,8 @@ static bool super_check_end(struct super *s)
 
     super_reap(s);
     remaining = cgroup_kill(&s->group);
-    /* Reads the process tree only when the group is empty: some processes may be in no
-     * group. */
+    /* Some processes may be outside the group, so also kill the process tree. Read the
+     * tree only when the group is empty. */
     if (remaining == 0)
         remaining = tree_kill();
     for (int i = 0; i < 2; i++)
@@ -106,7 +108,8 @@ static void super_finish(struct super *s)
         s->out[i].files = NULL;
     }
     s->phase = OVER;
-    /* of all processes, even if the main process has handled it */
+    /* Count OOM kills of any process in the group, even if the main process has handled
+     * them. */
     s->exit.oom = cgroup_count_ooms(&s->group) > s->ooms_before;
     (void)exit_write(s->dir, &s->exit);
     s->group_remains = cgroup_remove(&s->group) > 0;
@@ -145,8 +148,8 @@ static int super_open_signals(void)
 }
 
 /* Handles SIGTERM. The agent stops tasks through the socket, so this signal means that
- * the machine shuts down. The end of the program is then no result, even if the program
- * has received its signal first. */
+ * the machine shuts down. The program then counts as interrupted, even if it received its
+ * own signal and exited first. */
 static void super_on_shutdown(struct super *s)
 {
     if (!s->reaped || nm_mono_ns() - s->reaped_at_ns < SHUTDOWN_SPREAD_NS)
@@ -154,8 +157,9 @@ static void super_on_shutdown(struct super *s)
     super_stop(s, SIGTERM, TERM_TIMEOUT_NS);
 }
 
-/* Returns true if the program may have ended because the machine shuts down. Without a
- * connected agent, the supervisor waits for its own SIGTERM before it reports the end. */
+/* Returns true if the program may have exited because the machine shuts down. Without a
+ * connected agent, the supervisor waits for its own SIGTERM before it reports the exit.
+ */
 static bool super_may_get_shutdown(const struct super *s)
 {
     return s->reaped && !s->peers_n && !s->exit.interrupted &&

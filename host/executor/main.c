@@ -5,9 +5,9 @@
  *
  *   3  a pipe for the result: "0 <task pid> <start>" when the task runs, or
  *      "<errno> <message>" if it could not be started
- *   4  the launcher's lock, held until then (launcher/main.c, [I1])
- *   5  the folder, which belongs to the agent's user only after this program has started
- *   6  the specification: the file in the folder could have been replaced
+ *   4 the launcher's lock, held until the result is written (launcher/main.c, [I1]) 5 the
+ *   folder, which belongs to the agent's user only after this program has started 6 the
+ *   specification: the file in the folder could have been replaced
  *
  * It has a session of its own and keeps nothing from the process that has started it, so
  * that it outlives both launcher and agent. */
@@ -115,8 +115,8 @@ static void super_answer_launcher(struct super *s, const char *folder, int code,
                  (long long)s->state.task_started);
     w = write(ANSWER_FD, text, strlen(text));
     close(ANSWER_FD);
-    /* The launcher is gone and cannot delete the folder: a folder means that a task has
-     * run. */
+    /* The start has failed, and the launcher is gone and cannot delete the folder. Delete
+     * it here, because an existing folder means that a task has run. */
     if (code < 0 && w < 0 && !s->spec.no_links) {
         nm_closep(&s->listener);
         (void)control_forget(folder, NULL);

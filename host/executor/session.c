@@ -37,7 +37,8 @@ static const char **session_read_strings(const char **p, const char *end, size_t
     return v;
 }
 
-/* Adds the task's environment to that of the command, which has precedence. */
+/* Adds the task's environment to the command's. The command's variables have precedence.
+ */
 static const char **session_merge_env(const struct super *s, const char **extra, size_t n)
 {
     const nomad_strings *own = &s->spec.env;
@@ -77,7 +78,8 @@ static int64_t session_spawn(struct super *s, struct child *c, struct nm_error *
     nm_closep(&why[1]);
     nm_closep(&back[1]);
     if (helper > 0) {
-        /* Before it starts the command, which is then in the group from the beginning. */
+        /* Add the helper to the group before it starts the command, so that the command
+         * is in the group from the beginning. */
         if (!grouped)
             (void)cgroup_add_process(&s->group, helper, NM_UNREAD);
         if (write(go[1], "g", 1) != 1 || read(back[0], &pid, sizeof pid) != sizeof pid)

@@ -36,7 +36,8 @@ struct exec_spec {
     /* ---- file systems and namespaces ---- */
     int64_t flags;        /* enum nomad_exec_flags */
     const char *root;     /* absolute host path that becomes "/"; "": the host's root */
-    nomad_map chroot;     /* host path -> path below root; shown read-only */
+    /* host path -> path below root; shown with an overlay, or read-only (root.c) */
+    nomad_map chroot;
     nomad_blocks mounts;  /* struct nomad_mount */
     nomad_blocks devices; /* struct nomad_device_file */
     const char *netns;    /* path of a network namespace to join, or "" */
@@ -77,7 +78,8 @@ struct exec_spec {
     const char *alloc_dir; /* absolute path */
     /* The agent is not root: do not follow symbolic links in paths of mounts. */
     bool no_links;
-    /* owner of the supervisor's folder after it has read this */
+    /* user and group that own the supervisor's folder after the supervisor has read this
+     * specification */
     int64_t owner, owner_group;
     bool ids_set; /* uid, gid and groups are valid */
     int64_t uid, gid;

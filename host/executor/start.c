@@ -9,7 +9,8 @@
 
 #include "executor/supervisor.h"
 
-/* The kernel's struct clone_args. Its header conflicts with the one of the C library. */
+/* The kernel's struct clone_args. It is repeated here because the kernel's header
+ * conflicts with the C library's. */
 struct clone_request {
     uint64_t flags, pidfd, child_tid, parent_tid, exit_signal;
     uint64_t stack, stack_size, tls, set_tid, set_tid_size, cgroup;
@@ -95,8 +96,8 @@ static int super_open_netns(const struct exec_spec *s, struct nm_error *reterr)
     return fd;
 }
 
-/* Builds the environment. In a root file system of its own, HOME, LOGNAME and USER are
- * always those of the task's user: the inherited values are those of the agent's user,
+/* Builds the environment. If the task has its own root file system, HOME, LOGNAME and
+ * USER always describe the task's user. The inherited values describe the agent's user,
  * whose home the task does not see. */
 static const char *const *super_build_env(struct super *s)
 {

@@ -182,7 +182,8 @@ void proc_kill(int64_t pid, int64_t started, int signum)
 {
     _cleanup_close_ int fd = (int)syscall(SYS_pidfd_open, (pid_t)pid, 0);
 
-    /* If the process exists now, the descriptor refers to it. */
+    /* Check after opening the pidfd: if the process is still alive now, the pidfd refers
+     * to it and not to a process that reused the pid. */
     if (fd >= 0 && proc_is_alive(pid, started))
         (void)syscall(SYS_pidfd_send_signal, fd, signum, NULL, 0);
 }

@@ -39,8 +39,8 @@ bool proc_is_alive(int64_t pid, int64_t started);
 /* Sends a signal to this process only, even if its pid is reused meanwhile. */
 void proc_kill(int64_t pid, int64_t started, int signum);
 
-/* Reads a whole file into buf and terminates it. Returns its length, -errno, or -E2BIG.
- */
+/* Reads a whole file into buf and appends a NUL byte. Returns its length, -errno, or
+ * -E2BIG. */
 ssize_t file_read(int dir, const char *name, char *buf, size_t size);
 int file_write(int dir, const char *name, const char *text);
 

@@ -9,8 +9,8 @@
  *
  * [I1] `state` is written before the task runs, `exit` before it is reported. `exit` is
  *      synced before the supervisor exits.
- * [I2] Until the state OVER the supervisor has not reaped the task, so its pid cannot be
- *      reused.
+ * [I2] The task's pid cannot be reused until the supervisor has reaped the task
+ *      (`reaped`), which can happen before the state OVER.
  * [I3] The supervisor exits after its control group was removed, because no other process
  *      would remove it. */
 #ifndef NM_EXECUTOR_SUPERVISOR_H
@@ -40,7 +40,7 @@ struct output {
 
 struct peer {
     int fd;
-    bool greeted; /* was notified of the exit */
+    bool greeted; /* the client was notified of the exit */
 };
 
 /* A command that runs inside the task. */
@@ -79,15 +79,16 @@ struct super {
     int64_t end_deadline_ns; /* ENDING: monotonic time */
     int64_t ooms_before;
     struct control_exit exit;
-    int64_t sync_at_ns; /* OVER: when the exit is written to disk; 0: it was */
+    int64_t sync_at_ns; /* OVER: when the exit file is synced; 0: already synced */
     char *buf; /* WIRE_BYTES_MAX bytes */
 };
 
-/* start.c: starts the task. Returns when the program runs; the user sees the error. */
+/* start.c: starts the task. Returns when the program runs, or with an error that is shown
+ * to the user. */
 int super_start(struct super *s, struct nm_error *reterr);
 /* Like fork(), with flags of clone(2). ret_pidfd may be NULL. *ret_grouped is false if
- * the caller must add the process to the group `g`; otherwise the kernel creates it
- * there, or child.c enters the group first. */
+ * the caller must add the process to the group `g`; otherwise the kernel creates the
+ * process in the group, or child.c enters the group first. */
 int64_t super_clone(int flags, const struct cgroup *g, bool *ret_grouped, int *ret_pidfd);
 /* Reads the error of a child process. Returns 0 if the pipe closes without one: the
  * program runs. */

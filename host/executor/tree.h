@@ -8,7 +8,8 @@
 
 /* Kills all living descendants. Returns their number. */
 int tree_kill(void);
-/* Adds up their CPU time and memory, for tasks whose control group has no limits. */
+/* Adds up the CPU time and memory of all descendants, for tasks whose control group has
+ * no limits. */
 void tree_read_stats(struct nomad_stats *st);
 
 #endif

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Messages on a supervisor's socket: a struct, then its strings with their terminators.
- * Both sides can be of different versions. Therefore each struct begins with its size,
- * grows only at its end, and is read up to the smaller size. */
+ * The agent and the executor can have different versions. Therefore each struct begins
+ * with its size, grows only at its end, and is read up to the sender's or the reader's
+ * size, whichever is smaller. */
 #ifndef NM_EXECUTOR_WIRE_H
 #define NM_EXECUTOR_WIRE_H
 
@@ -46,8 +47,9 @@ struct wire_answer {
     uint32_t oom, interrupted;
 };
 
-/* Copies the struct at p to *to, which must be zeroed, up to the smaller size. Returns
- * the start of its strings, or NULL if the message is malformed. */
+/* Copies the struct at p to *to, which must be zeroed. Copies to_size bytes or the size
+ * that the struct declares, whichever is smaller. Returns the start of the strings after
+ * the struct, or NULL if the message is malformed. */
 static inline const char *wire_decode(const void *p, size_t n, void *to, size_t to_size)
 {
     uint32_t size;

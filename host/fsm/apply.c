@@ -76,10 +76,10 @@ void fsm_facts_done(struct fsm_facts *f)
 void tx_put(struct fsm_tx *tx, enum store_table t, const void *obj,
             enum fsm_fact_kind kind, const void *old)
 {
-    /* Changes are allowed only within their entry. */
+    /* The store can be changed only while this log entry is being applied. */
     assert(store_entry_index(tx->s) == tx->index);
     store_put(tx->s, t, obj);
-    if (t == STORE_NODES) /* The store can keep a copy instead. */
+    if (t == STORE_NODES) /* The store may keep a copy of the node instead of obj. */
         obj = store_node(tx->s, ((const struct nm_node *)obj)->id);
     fsm_facts_add(tx->facts, kind, obj, old);
 }
@@ -129,8 +129,9 @@ static void restore_pieces_delete(struct fsm_tx *tx)
         store_delete(tx->s, STORE_RESTORE_PIECES, row);
 }
 
-/* The pieces are rows until the last one has arrived. So they are part of snapshots and
- * exist on every server, like all other data. */
+/* Stores one piece of a saved state that is being restored. The pieces stay in a table
+ * until the last piece has arrived. So they are part of snapshots and exist on every
+ * server, like all other data. */
 int apply_state_restore(struct fsm_tx *tx, struct nm_state_restore *req)
 {
     if (req->pad)

@@ -12,8 +12,8 @@ static bool hash_is_equal(const nm_bytes *a, const nm_bytes *b)
     return a->n == b->n && a->n > 0 && !memcmp(a->p, b->p, a->n);
 }
 
-/* Stores every object of a list. O: type of the object, OLD: expression for the stored
- * one. */
+/* Stores every object of a list. O: type of the object, OLD: expression that returns the
+ * currently stored version of the object. */
 #define PUT_ALL(O, list, TABLE, FACT, OLD)                                               \
     for (uint32_t i = 0; i < (list).n; i++) {                                            \
         struct O *n = NM_COPY(NULL, O, (list).v[i]);                                     \
@@ -28,8 +28,8 @@ static bool hash_is_equal(const nm_bytes *a, const nm_bytes *b)
         tx_put_owned(tx, TABLE, n, FACT, old);                                           \
     }
 
-/* Deletes every named object. If `missing` is set, an unknown name rejects the command
- * with it. */
+/* Deletes every named object. If `missing` is not NULL, an unknown name rejects the
+ * command with `missing` as the error message. */
 #define DELETE_ALL(names, TABLE, FACT, GET, missing)                                     \
     for (uint32_t i = 0; (missing) && i < (names).n; i++)                                \
         if (!GET(tx->s, (names).v[i]))                                                   \
@@ -90,8 +90,8 @@ int apply_acl_tokens_delete(struct fsm_tx *tx, struct nm_acl_token_delete_reques
     return 0;
 }
 
-/* Works only once. It can be repeated with the index of the last bootstrap, which the
- * operator writes to the reset file. */
+/* Stores the bootstrap token. A second bootstrap is rejected unless the request contains
+ * the index of the last bootstrap, which the operator writes to the reset file. */
 int apply_acl_bootstrap(struct fsm_tx *tx, struct nm_acl_token_bootstrap_request *req)
 {
     uint64_t done = store_index(tx->s, STORE_ACL_BOOTSTRAP);

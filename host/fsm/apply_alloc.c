@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Allocations: changes by plans, updates of clients, and transitions that servers
- * request. The servers own the desired state, the client the client state; a write of one
- * side keeps the fields of the other (docs/internals/servers.md, "Ownership of fields").
- */
+/* Allocations: changes by plans, updates from clients, and transitions that servers
+ * request. The servers own the desired state, and the client owns the client state; a
+ * write by one side keeps the fields of the other side (docs/internals/servers.md,
+ * "Ownership of fields"). */
 #include "fsm/internal.h"
 
 /* Sets next_allocation of the allocation that this one replaces. */
@@ -37,8 +37,8 @@ static void alloc_copy_client_fields(struct nm_alloc *a, const struct nm_alloc *
     assert(a->task_states.n == old->task_states.n);
     if (old->network_status && !a->network_status)
         a->network_status = NM_COPY(m, nm_alloc_network_status, old->network_status);
-    /* If a plan marks the allocation lost or unknown, it does so because the client is
-     * gone. */
+    /* Keep the status that the client reported, unless a plan marks the allocation lost
+     * or unknown: in that case the client is gone. */
     if (!nm_streq(a->client_status, "lost") && !nm_streq(a->client_status, "unknown")) {
         a->client_status = nm_arena_str(m, old->client_status);
         a->client_description = nm_arena_str(m, old->client_description);
@@ -61,8 +61,8 @@ static void alloc_set_job(struct nm_alloc *a, const struct nm_job *j)
     a->job = (struct nm_job *)(uintptr_t)j;
 }
 
-/* Returns true if the allocation keeps its job object, which shows the job at the time of
- * placement. Stopping the job does not change it. */
+/* Returns true if the updated allocation keeps the job object of `old`. This object shows
+ * the job at the time of placement, so stopping the job does not change it. */
 static bool alloc_keeps_job(const struct nm_alloc *a, const struct nm_alloc *old)
 {
     if (!old || !old->job)
@@ -124,8 +124,7 @@ static void alloc_merge_health(struct fsm_tx *tx, struct nm_alloc *a,
 }
 
 /* Returns true if the report is older than the stored status. After a lost connection, a
- * report can arrive later than the next ones. An allocation that has ended never runs
- * again. */
+ * report can arrive after newer reports. A terminated allocation never runs again. */
 static bool report_is_outdated(const struct nm_alloc *old, const struct nm_alloc *rep)
 {
     return (nm_streq(old->client_status, "complete") ||
@@ -133,8 +132,8 @@ static bool report_is_outdated(const struct nm_alloc *old, const struct nm_alloc
            !client_status_is_terminal(rep->client_status);
 }
 
-/* Deletes the registrations that the client could not remove, for example because its
- * agent was killed. */
+/* Deletes the allocation's service registrations that the client could not remove, for
+ * example because its agent was killed. */
 static void alloc_delete_services(struct fsm_tx *tx, const struct nm_alloc *a)
 {
     struct store_iter it = store_services_by_alloc(tx->s, a->id);

@@ -11,7 +11,7 @@ int apply_scheduler_config(struct fsm_tx *tx, struct nm_scheduler_set_config_req
     if (!c)
         return tx_fail(tx, 0, "missing scheduler configuration");
     if (req->cas && c->modify_index != old->modify_index)
-        return 0; /* flag stays false */
+        return 0; /* the result's flag stays false */
     n = NM_COPY(NULL, nm_scheduler_configuration, c);
     n->create_index = old->create_index ? old->create_index : tx->index;
     n->modify_index = tx->index;

@@ -29,8 +29,8 @@ static void dict_share(struct nm_arena *a, nm_dict *to, const nm_dict *from)
     }
 }
 
-/* Returns a version of the plugin that can be changed, or a new plugin with `now` as its
- * creation time. */
+/* Returns a writable version of the plugin. If the plugin does not exist, returns a new
+ * plugin with `now` as its creation time. */
 static struct nm_csi_plugin *csi_plugin_open(struct fsm_tx *tx, const char *id,
                                              int64_t now)
 {
@@ -96,8 +96,8 @@ static bool csi_node_is_healthy(const nm_dict *d, const char *node)
     return i && i->healthy;
 }
 
-/* Updates the data of a node. `info` is NULL if the node no longer runs the plugin. A
- * node is added only once its plugin is healthy. */
+/* Updates the entry of a node in `d`, and the count *healthy. `info` is NULL if the node
+ * no longer runs the plugin. A node is added only once its plugin is healthy. */
 static void csi_plugin_set_node(nm_dict *d, int64_t *healthy, struct nm_arena *a,
                                 const char *node, const struct nm_csi_info *info)
 {
@@ -198,9 +198,9 @@ void csi_plugin_update_for_node(struct fsm_tx *tx, const struct nm_node *old,
 
 /* ---- jobs -------------------------------------------------------------------------- */
 
-/* Sets the expected number of a job and returns the new map, and its sum in *total.
- * Format of `jobs`: {namespace: {id: {Namespace, ID, Expected}}}. If expected is
- * negative, the job is removed. */
+/* Sets the number of plugin instances that job `j` is expected to run. Returns the new
+ * map, and stores the sum over all jobs in *total. Format of `jobs`: {namespace: {id:
+ * {Namespace, ID, Expected}}}. If expected is negative, the job is removed. */
 static struct nm_value *csi_jobs_set_expected(struct nm_arena *a,
                                               const struct nm_value *jobs,
                                               const struct nm_job *j, int64_t expected,

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* CSI volumes and the claims on them. rules/csi.h defines which claims and changes are
- * allowed. The health of the plugin is added when a volume is read; here it is used only
- * where it decides about a claim. */
+ * allowed. The health of the plugin is added when a volume is read; this file uses the
+ * health only to accept or reject a claim. */
 #include "fsm/internal.h"
 #include "rules/rules.h"
 
@@ -41,8 +41,8 @@ static int csi_volume_check_register(struct fsm_tx *tx, const struct nm_csi_volu
     return 0;
 }
 
-/* Keeps the stored claims: the proposer did not see those that arrived in the
- * meantime. */
+/* Copies the stored claims from `old` to `v`, because the proposer did not see claims
+ * that were added after its proposal. */
 static void csi_volume_copy_claims(struct nm_csi_volume *v,
                                    const struct nm_csi_volume *old)
 {

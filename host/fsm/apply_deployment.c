@@ -101,7 +101,8 @@ static void group_extend_deadline(struct nm_deployment_state *g, const struct nm
     if (pd == 0)
         return;
     if (c->placed && nm_time_is_zero(g->require_progress_by)) {
-        /* Use the modify time: an old allocation can join the deployment. */
+        /* Use the modify time, not the create time: an existing allocation can join the
+         * deployment. */
         g->require_progress_by = nm_time_from_ns(a->modify_time + pd);
     } else if (c->healthy && a->deployment_status) {
         struct nm_time t =
@@ -135,7 +136,8 @@ void deployment_count_alloc(struct fsm_tx *tx, const struct nm_alloc *a,
     was = store_deployment(tx->s, a->deployment_id);
     if (!was || !nm_dict_get(&was->task_groups, a->task_group))
         return;
-    /* Stored by this entry: its fact exists already. */
+    /* If this log entry has already stored the deployment, change it in place: its fact
+     * was already added. */
     own = was->modify_index == tx->index;
     d = own ? (struct nm_deployment *)(uintptr_t)was
             : SHARED_COPY(tx, nm_deployment, task_groups, was);
@@ -211,7 +213,8 @@ deployment_check_canaries(struct fsm_tx *tx, const struct nm_deployment *d,
         uint32_t group = shared_group_position(&d->task_groups, a->task_group);
 
         assert(nm_streq(a->deployment_id, d->id) && group <= d->task_groups.n);
-        if (alloc_is_promotable(req, d, a)) /* then its group exists */
+        /* the group of a promotable allocation exists */
+        if (alloc_is_promotable(req, d, a))
             healthy[group]++;
     }
     for (uint32_t i = 0; i < d->task_groups.n; i++) {

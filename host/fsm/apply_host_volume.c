@@ -36,8 +36,8 @@ int apply_host_volume_put(struct fsm_tx *tx, struct nm_host_volume_create_reques
     return 0;
 }
 
-/* Removes a deleted volume from its node. The node reports this itself, but later. Until
- * then neither jobs nor a new volume with the same name may see the deleted one. */
+/* Removes a deleted volume from its node. The node also reports the removal, but later.
+ * Until then neither jobs nor a new volume with the same name may see the deleted one. */
 static void node_remove_host_volume(struct fsm_tx *tx, const struct nm_host_volume *v)
 {
     const struct nm_node *old = store_node(tx->s, v->node_id);
@@ -72,7 +72,7 @@ int apply_host_volume_delete(struct fsm_tx *tx, struct nm_host_volume_delete_req
         if (nm_streq(c->volume_id, v->id))
             store_delete(tx->s, STORE_VOLUME_CLAIMS, c);
     }
-    if (!req->force) /* forced: the node may keep the volume forever */
+    if (!req->force) /* after a forced deletion, the node may keep the volume forever */
         node_remove_host_volume(tx, v);
     tx_delete(tx, STORE_HOST_VOLUMES, v, FACT_HOST_VOLUME_DELETED);
     return 0;

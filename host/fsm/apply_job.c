@@ -25,9 +25,9 @@ static void job_delete_rollout(struct fsm_tx *tx, const struct nm_job *version)
         store_delete(tx->s, STORE_ROLLOUTS, r);
 }
 
-/* Returns the untagged version to delete, or NULL if the limit is not exceeded. If that
- * would be the newest stable version that was not stopped, the next newer one is deleted
- * instead, so that the job can still be reverted. */
+/* Returns the untagged version to delete, or NULL if the limit is not exceeded. If the
+ * excess version is the newest version that is stable and not stopped, returns the next
+ * newer version instead, so that the job can still be reverted. */
 static const struct nm_job *job_find_excess_version(struct fsm_tx *tx,
                                                     const struct nm_job *j)
 {
@@ -101,7 +101,8 @@ static void scaling_policy_put(void *arg, struct nm_scaling_policy *p)
     tx_put_silent(tx, STORE_SCALING_POLICIES, n);
 }
 
-/* Calls `fn` for each policy of a group and of its tasks that is an object of its own. */
+/* Calls `fn` for each scaling policy of a group and of its tasks that has an ID, and so
+ * is stored as a separate object. */
 static void group_for_each_policy(const struct nm_task_group *g,
                                   void (*fn)(void *arg, struct nm_scaling_policy *p),
                                   void *arg)
@@ -162,7 +163,8 @@ static bool recommendation_fits(const struct nm_recommendation *r,
     return false;
 }
 
-/* `now` is NULL if the job is purged. */
+/* Deletes the recommendations that do not fit `now`, the new version of the job. `now` is
+ * NULL if the job is purged. */
 static void job_delete_recommendations(struct fsm_tx *tx, const struct nm_job *old,
                                        const struct nm_job *now)
 {
@@ -384,9 +386,10 @@ static int job_check_index(struct fsm_tx *tx, const struct nm_job_register_reque
     return 0;
 }
 
-/* Jobs with more groups are not copied. A copy has an arena that contains nothing else,
- * so the state uses no more memory than it needs. But copying thousands of groups would
- * block the loop for too long, so large jobs stay in the arena of their request. */
+/* Jobs with more than LARGE groups are not copied. A copy has an arena that contains
+ * nothing else, so the state uses no more memory than it needs. But copying thousands of
+ * groups would block the loop for too long, so large jobs stay in the arena of their
+ * request. */
 #define LARGE 200
 
 static struct nm_job *job_copy_small(struct fsm_tx *tx, struct nm_job *j)
@@ -523,7 +526,7 @@ static void job_complete_evals(struct fsm_tx *tx, const struct nm_job *j, int64_
     }
 }
 
-/* Deletes a job with everything except its evaluations, which are garbage collected
+/* Deletes a job and all its data except its evaluations, which are garbage collected
  * later. Clients destroy allocations that the servers no longer have. */
 static void job_purge(struct fsm_tx *tx, const struct nm_job *j, int64_t now_ns)
 {
@@ -651,8 +654,8 @@ int apply_job_stability(struct fsm_tx *tx, struct nm_job_stability_request *req)
     return 0;
 }
 
-/* Sets or, if there is none in the request, removes the tag of one version. The proposer
- * has chosen the version. */
+/* Sets the tag of one job version, or removes the tag if the request contains none. The
+ * proposer has chosen the version. */
 int apply_job_tag_version(struct fsm_tx *tx, struct nm_job *req)
 {
     const struct nm_job *old =

@@ -3,8 +3,8 @@
  * scheduler.
  *
  * A quota that a namespace refers to always exists: a namespace cannot refer to an
- * unknown quota, and a quota in use cannot be deleted. Both are checked here, so that
- * they hold whatever was written since the proposal. */
+ * unknown quota, and a quota in use cannot be deleted. Both rules are checked here, so
+ * that they hold regardless of entries that were applied since the proposal. */
 #include "fsm/internal.h"
 #include "store/store.h"
 

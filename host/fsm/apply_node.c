@@ -233,7 +233,7 @@ static struct nm_time time_from_seconds(int64_t unix_sec)
 struct drain_change {
     const struct nm_drain_strategy *strategy;
     bool mark_eligible;
-    bool completed; /* the drainer has ended the drain, not a user */
+    bool completed; /* true if the drainer, not a user, has ended the drain */
     int64_t updated_at;
     const struct nm_node_event *event;
     const nomad_map *meta;   /* may be NULL */

@@ -154,7 +154,7 @@ int apply_apply_plan_results(struct fsm_tx *tx, struct nm_apply_plan_results_req
     }
     plan_put_deployment(tx, req);
     if (!req->evals.n || !nm_streq(NM_AT(nm_eval, req->evals, 0)->id, req->eval_id))
-        plan_touch_eval(tx, req->eval_id); /* otherwise it is replaced below */
+        plan_touch_eval(tx, req->eval_id); /* else the evaluation is replaced below */
     plan_put_diffs(tx, &req->allocs_stopped, &jobs);
     plan_put_allocs(tx, &req->allocs_updated, job, &jobs);
     plan_put_diffs(tx, &req->allocs_preempted, &jobs);

@@ -69,7 +69,8 @@ C(volume_claim_delete, 132, nm_volume_claim_delete_request)
 C(job_rollout, 133, nm_rollout_register_request)
 C(quotas_upsert, 134, nm_quota_upsert_request)
 C(quotas_delete, 135, nm_quota_delete_request)
-/* The leader proposes it only if all servers of the region know it (server_all_speak). */
+/* The leader proposes the next command only if all servers of the region support it
+ * (server_all_speak). */
 C(region_failover, 136, nm_region_failover_request)
 C(sentinel_upsert, 137, nm_sentinel_policy_upsert_request)
 C(sentinel_delete, 138, nm_sentinel_policy_delete_request)
@@ -78,5 +79,6 @@ C(recommendations_delete, 140, nm_recommendation_delete_request)
 C(authority_set, 150, nm_authority)
 C(intention_upsert, 151, nm_intention_request)
 C(intention_delete, 152, nm_intention_request)
-/* Jobs that need it are accepted only if all servers know it (server_all_speak). */
+/* Jobs that need the next command are accepted only if all servers support the command
+ * (server_all_speak). */
 C(job_order, 141, nm_job_order_update_request)

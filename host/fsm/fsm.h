@@ -95,8 +95,8 @@ struct fsm_result {
     struct nm_error error;
     bool flag;      /* compare-and-set commands: true if the change was made */
     uint64_t value; /* job_register: the job's ModifyIndex; else 0 */
-    /* A saved state is complete and must replace the current one before the next entry is
-     * applied (fsm_saved_new). */
+    /* True if the last piece of a saved state has arrived. The saved state must replace
+     * the current state before the next entry is applied (fsm_saved_new). */
     bool replaces;
     /* The stored object, if there is a single one; valid in the callback. */
     const void *obj;
@@ -108,8 +108,9 @@ struct fsm_result {
 int fsm_apply(struct store *s, uint64_t index, uint8_t cmd, const void *bytes, size_t n,
               struct fsm_facts *out, struct fsm_result *res);
 
-/* The same in two steps, for large entries. fsm_entry_decode needs no state, so any
- * thread can call it. fsm_entry_apply frees the decoded entry. */
+/* fsm_entry_decode and fsm_entry_apply do the work of fsm_apply in two steps, for large
+ * entries. fsm_entry_decode needs no state, so any thread can call it. fsm_entry_apply
+ * frees the decoded entry. */
 struct fsm_entry {
     uint64_t index;
     uint8_t cmd;
@@ -123,8 +124,8 @@ int fsm_entry_apply(struct store *s, struct fsm_entry *e, struct fsm_facts *out,
                     struct fsm_result *res);
 void fsm_entry_done(struct fsm_entry *e); /* frees an entry that is not applied */
 
-/* Creates the initial state: the namespace default and the node pools all and default.
- * Every server does this before the first entry. */
+/* Creates the initial state: the namespace "default" and the node pools "all" and
+ * "default". Every server does this before the first entry. */
 void fsm_init(struct store *s);
 
 /* Returns a hash of the whole state. Equal states have equal hashes; the simulator
@@ -172,12 +173,12 @@ size_t fsm_saved_read(struct fsm_saved *v, const void **ret_p, size_t max);
  * fsm_restore_end. */
 void fsm_saved_keep_keys(const struct fsm_saved *v, struct store *to);
 void fsm_saved_free(struct fsm_saved *v); /* on the loop thread; NULL is allowed */
-/* Runs all of these steps at once, for callers that can block. */
+/* Runs all steps of restoring a saved state at once, for callers that can block. */
 int fsm_saved_restore(struct store *s, struct nm_error *reterr);
 
 /* ---- rules shared with the server (pure functions) --------------------------------- */
 /* Return true if an allocation has terminated on its client, if the servers want it to
- * stop, or (fsm_alloc_is_terminal) in both cases. See docs/internals/client.md. */
+ * stop, or (fsm_alloc_is_terminal) if either is true. See docs/internals/client.md. */
 bool fsm_alloc_is_terminal(const struct nm_alloc *a);
 bool fsm_alloc_is_client_terminal(const struct nm_alloc *a);
 bool fsm_alloc_is_server_terminal(const struct nm_alloc *a);

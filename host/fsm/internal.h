@@ -49,10 +49,10 @@ void job_upsert(struct fsm_tx *tx, const struct nm_job *j,
 void job_set_stability(struct fsm_tx *tx, const char *ns, const char *id,
                        uint64_t version, bool stable);
 
-/* job_compute_status.c */
+/* job_status.c */
 const char *job_compute_status(struct store *s, const struct nm_job *j, bool eval_delete);
-/* Returns a new job whose status and numbers can be changed. It shares everything else
- * with the old one. Drop it with nm_unref. */
+/* Returns a copy of the job in which the caller can change the status and the numeric
+ * fields. The copy shares everything else with `old`. Release it with nm_unref. */
 struct nm_job *job_copy_shared(const struct nm_job *old);
 /* Computes the status of the job again, or sets it to `force` if that is not NULL. */
 void job_update_status(struct fsm_tx *tx, const char *ns, const char *id,
@@ -81,7 +81,8 @@ void summary_update_for_eval(struct fsm_tx *tx, const struct nm_eval *e);
 /* Returns a copy of a child job that shares the groups of `other`, or NULL if their
  * groups differ. `other` can be NULL. (shared_groups.c) */
 struct nm_job *job_copy_sharing(const struct nm_job *j, const struct nm_job *other);
-/* Returns a copy of a job with these groups, which it shares. The list is not empty. */
+/* Returns a copy of a job that shares `groups` as its task groups. The list must not be
+ * empty. */
 struct nm_job *job_copy_with_groups(const struct nm_job *j, const nm_list *groups);
 /* Replaces an object by a copy whose arena has no unused space. */
 void *row_take_compact(const struct nomad_schema *s, void *row);
@@ -126,8 +127,8 @@ int namespace_check_quotas(struct fsm_tx *tx, const nm_list *namespaces);
 int variable_check_quota(struct fsm_tx *tx, const struct nm_var_apply_state_request *req,
                          const struct nm_variable_encrypted *old);
 
-/* apply_service.c: deletes the intentions that name a namespace, so that a later one
- * of the same name inherits no access. */
+/* apply_service.c: deletes the intentions that name a namespace, so that a later
+ * namespace of the same name inherits no access. */
 void tx_delete_intentions(struct fsm_tx *tx, const char *ns);
 
 /* init.c: encodes a row; an allocation without its job */

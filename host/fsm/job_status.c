@@ -2,7 +2,8 @@
 /* Job status: pending, running or dead. It is computed from the allocations and
  * evaluations of the job after each entry that changed one of them
  * (docs/internals/servers.md, "Ownership of fields", "Evaluations"). A job also stays
- * pending while it waits in a queue or for its start order, which this file stores. */
+ * pending while it waits in a queue or for its start order, and this file stores both the
+ * queues and the start orders. */
 #include "fsm/internal.h"
 #include "rules/rules.h"
 
@@ -95,8 +96,8 @@ void summary_count_child(struct fsm_tx *tx, const struct nm_job *child, const ch
 
 /* The copy shares its groups, which can be thousands, with the original job and keeps the
  * arena of that job alive. It does not keep the arena of the previous copy, because
- * otherwise each change would add another one. Therefore the status is the only string
- * that a copy has of its own. */
+ * otherwise each change would keep one more arena alive. Therefore the status is the only
+ * string that a copy does not share. */
 struct nm_job *job_copy_shared(const struct nm_job *old)
 {
     struct nm_arena *a;
@@ -133,7 +134,7 @@ void job_update_status(struct fsm_tx *tx, const char *ns, const char *id,
     j->status = nm_arena_str(nm_arena_of(j), now);
     j->modify_index = tx->index;
     assert(j->version == old->version && j->create_index == old->create_index);
-    /* The current job is also this version. */
+    /* The table of versions contains the current job too, so update that row as well. */
     if (store_job_version(tx->s, ns, id, j->version))
         store_put(tx->s, STORE_JOB_VERSIONS, j);
     tx_put_owned(tx, STORE_JOBS, j, FACT_JOB, old);
@@ -141,7 +142,7 @@ void job_update_status(struct fsm_tx *tx, const char *ns, const char *id,
 
 /* ---- jobs of one entry ------------------------------------------------------------- */
 
-/* A key is the namespace, a line end, and the ID. */
+/* Returns a new key: the namespace, a newline, and the job ID. */
 static char *job_key_new(const char *ns, const char *id)
 {
     char *key = nm_alloc(strlen(ns) + strlen(id) + 2);
@@ -160,7 +161,7 @@ static bool job_key_matches(const char *key, const char *ns, const char *id)
 void touched_jobs_add(struct touched_jobs *t, const char *ns, const char *id,
                       const char *force)
 {
-    /* Any other status is computed. */
+    /* Only "running" can be forced; any other status is computed. */
     assert(nm_empty(force) || nm_streq(force, "running"));
     if (nm_empty(id))
         return;
@@ -245,7 +246,8 @@ void job_order_update_for_job(struct fsm_tx *tx, const struct nm_job *j,
             store_delete(tx->s, STORE_JOB_ORDERS, stored);
         return;
     }
-    /* The job is not dead before the leader has decided about this version. */
+    /* Mark the start order as pending, so that the job does not count as dead before the
+     * leader has decided about this version. */
     o = stored ? NM_COPY(NULL, nm_job_order, stored) : NM_MAKE(nm_job_order);
     o->namespace = nm_arena_str(nm_arena_of(o), j->namespace);
     o->job_id = nm_arena_str(nm_arena_of(o), j->id);

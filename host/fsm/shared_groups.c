@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Job summaries and deployments have a member for each group of their job. Of thousands
- * of groups, an entry changes a few dozen. The next version of the object therefore
- * shares the other groups with the previous one.
+/* Job summaries and deployments have a member for each group of their job. A job can have
+ * thousands of groups, but a log entry changes only a few dozen. The next version of the
+ * object therefore shares the other groups with the previous one.
  *
  * [S1] Groups are stored in parts, each with an arena that keeps no other arena alive. So
  *      no version keeps the previous one alive.
  * [S2] To change a group, get it with shared_group_. The first call in an entry copies
- *      the part of the group.
+ *      the part that contains the group.
  * [S3] Code that adds groups copies all of them; then each group is a part of its own.
  *
  * Child jobs share groups, too: a queue can hold a million children of one parent. */
@@ -119,7 +119,8 @@ void *row_take_compact(const struct nomad_schema *s, void *row)
     return copy;
 }
 
-/* Returns true if the group has a scaling policy. A registration writes to those. */
+/* Returns true if the group or one of its tasks has a scaling policy. Registering a job
+ * modifies its policies, so jobs cannot share these groups. */
 static bool group_has_policies(const struct nm_task_group *g)
 {
     for (uint32_t i = 0; i < g->tasks.n; i++)

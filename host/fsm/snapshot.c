@@ -24,7 +24,8 @@
 
 #define MAGIC "NMSNAP1\n"
 #define MAGIC_LEN 8
-/* With more groups, the unused space of an arena does not matter. */
+/* For a job summary with more groups than this, the unused space of its arena does not
+ * matter. */
 #define SMALL_GROUPS_MAX 16u
 #define RECORD_MAX (1u << 30)
 
@@ -80,7 +81,8 @@ struct fsm_snapshot {
     int table; /* -1: the header is next */
     bool in_table;
     struct store_iter it;
-    /* Several hash tables, because a small one grows quickly. */
+    /* The jobs are spread over several hash tables, because resizing a small table takes
+     * little time. */
     struct job_number *jobs[JOB_PARTS];
     uint32_t jobs_n;
     uint32_t crc;
@@ -364,8 +366,9 @@ static void *object_decode(const struct nomad_schema *schema, const uint8_t *p, 
     return o;
 }
 
-/* Returns the row of the table of jobs that is equal to a version, or NULL. Both tables
- * have the same order, so that the search continues where the last one has ended. */
+/* Returns the row of the jobs table that is equal to job version `v`, or NULL. The jobs
+ * table and the versions table have the same order, so each search continues where the
+ * previous search stopped. */
 static const struct nm_job *restore_find_job(struct fsm_restore *r,
                                              const struct nm_job *v)
 {
@@ -386,8 +389,9 @@ static const struct nm_job *restore_find_job(struct fsm_restore *r,
     return NULL;
 }
 
-/* Makes a child job as small as it was before the snapshot: it shares its groups with its
- * parent or a sibling, which precede it, and it is its own current version. Takes `j`. */
+/* Makes a child job use as little memory as before the snapshot. The child shares its
+ * groups with its parent or a sibling, which precede it. The job and its current version
+ * are one object. Takes ownership of `j`. */
 static void *restore_share_job(struct fsm_restore *r, struct nm_job *j)
 {
     const struct nm_job *last = r->last_job, *shared = NULL;
@@ -405,7 +409,8 @@ static void *restore_share_job(struct fsm_restore *r, struct nm_job *j)
     return (void *)(uintptr_t)r->last_job;
 }
 
-/* Returns true for the small rows of which each child in a queue has one. */
+/* Returns true for the small rows that exist once for each queued child job: its queue
+ * row and its summary. */
 static bool row_is_of_child(int table, const void *row)
 {
     const struct nm_job_summary *summary = row;

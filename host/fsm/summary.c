@@ -5,8 +5,8 @@
  * (docs/internals/servers.md, "Ownership of fields"). */
 #include "fsm/shared_groups.h"
 
-/* Returns a summary whose numbers can be changed. If this entry has already stored it,
- * that is the stored object. */
+/* Returns a summary whose counters can be changed. If this log entry has already stored
+ * the summary, returns the stored object instead of a copy. */
 static struct nm_job_summary *summary_open(struct fsm_tx *tx, const char *ns,
                                            const char *job)
 {
@@ -43,8 +43,8 @@ static uint32_t summary_count_missing(const struct nm_job_summary *s,
     return n;
 }
 
-/* Adds all missing groups at once: there can be thousands, and the others are moved only
- * once. */
+/* Adds all missing groups at once: there can be thousands, and this way the existing
+ * groups are moved only once. */
 static void summary_add_groups(struct nm_job_summary *s, const struct nm_job *j,
                                uint32_t more)
 {
@@ -203,8 +203,8 @@ static void summary_add_alloc(struct nm_job_summary *s, const struct nm_alloc *a
         ++*n;
 }
 
-/* Keeps the counts of queued allocations, which come from the latest evaluation, and the
- * children. */
+/* Recomputes the summary from the allocations of the job. Keeps the counts of queued
+ * allocations, which come from the latest evaluation, and the counts of child jobs. */
 static void summary_rebuild(struct fsm_tx *tx, const struct nm_job *j)
 {
     const struct nm_job_summary *old = store_summary(tx->s, j->namespace, j->id);

@@ -443,7 +443,7 @@ int hcl_read_map(struct hcl_decoder *d, const struct hcl_body *b,
         struct hcl_expr *e = c.attrs[i]->expr;
         struct hcl_val *v;
 
-        /* Nomad reads this as a block: a list of one map */
+        /* Nomad reads an object here as a block, which is a list of one map. */
         if (e && e->kind == HCL_E_OBJECT) {
             hcl_eval(d->r, e, s);
             hcl_report_unsuitable(d->r, hcl_start_range(e),
@@ -606,8 +606,9 @@ static struct ends *block_ends_find(const struct hcl_decoder *d,
     return e;
 }
 
-/* Decodes block number `at` of the content. Duplicates of a block that can occur only
- * once are reported and not decoded, and neither is the first one. */
+/* Decodes block number `at` of the content. If a block that can occur only once is
+ * repeated, reports the duplicates and decodes none of these blocks, not even the first.
+ */
 static void decode_block(struct hcl_decoder *d, const struct nomad_schema *s, void *obj,
                          const struct hcl_content *c, size_t at, const struct ends *ends)
 {

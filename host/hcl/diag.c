@@ -179,8 +179,8 @@ static bool run_report_limit(struct hcl_run *r, struct hcl_range range, const ch
     return false;
 }
 
-/* Returns the limit for this evaluation. Servers evaluate files of any client, so their
- * limit is a quarter of the command line's. */
+/* Returns the limit for this evaluation: `max` on the command line, and a quarter of
+ * `max` on servers, because they evaluate files from any client. */
 static size_t run_limit(const struct hcl_run *r, size_t max)
 {
     return r->in && !r->in->allow_fs ? max / 4 : max;

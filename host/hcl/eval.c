@@ -253,7 +253,8 @@ static struct hcl_val *eval_splat(struct hcl_run *r, const struct hcl_expr *e,
         out[i] = eval_expression(r, e->b, &inner);
         one_type = one_type && hcl_type_equal(out[0]->type, out[i]->type);
     }
-    if (many && !n && k != HCL_TUPLE) { /* check the types for an unknown element */
+    /* empty collection: find the result type with an unknown element */
+    if (many && !n && k != HCL_TUPLE) {
         inner.item = hcl_unknown(r->a, v->type->elem);
         out[0] = eval_expression(r, e->b, &inner);
     }
@@ -367,7 +368,8 @@ static void template_append(struct hcl_run *r, const struct hcl_expr *e,
         nm_buf_put(out, text->s, text->len);
 }
 
-/* After an error in a part, the result is the text before that part. */
+/* Evaluates a template. If a part has an error, the result is the text before that part.
+ */
 static struct hcl_val *eval_template(struct hcl_run *r, const struct hcl_expr *e,
                                      const struct hcl_scope *s)
 {

@@ -74,7 +74,7 @@ struct hcl_io {
      * negative errno. */
     int (*list_dir)(void *arg, const char *path, struct nm_arena *a, nomad_strings *ret);
     void (*random)(void *arg, void *p, size_t n);
-    const char *cwd;  /* base of relative names, for abspath(); NULL: "" */
+    const char *cwd;  /* base folder of relative paths, for abspath(); NULL: "" */
     const char *home; /* home folder, for pathexpand(); NULL: unknown */
     void *arg;
 };
@@ -100,9 +100,9 @@ struct hcl_job_input {
 };
 /* Parses a job file in native or JSON syntax, of at most NM_HCL_FILE_MAX bytes. The job
  * has only the members that the file sets and the defaults that Nomad's parser adds. The
- * job and all diagnostics are allocated in `a`. Forms that only our users' documents have
- * (docs/JOB.md) give a warning. Reference: docs/JOB.md; test cases:
- * tests/unit/hcl/job_*.jsonl. */
+ * job and all diagnostics are allocated in `a`. Syntax forms that Nomad does not have,
+ * but that our users' documents contain (docs/JOB.md), are accepted with a warning.
+ * Reference: docs/JOB.md; test cases: tests/unit/hcl/job_*.jsonl. */
 int hcl_job_parse(const char *text, size_t n, const struct hcl_job_input *in,
                   struct nm_arena *a, struct nm_job **ret, struct hcl_diags *diags);
 
@@ -110,7 +110,7 @@ int hcl_job_parse(const char *text, size_t n, const struct hcl_job_input *in,
 /* Evaluates one expression with the functions and variables of job files. A number
  * becomes NM_INT if it is whole and fits, else NM_FLOAT (infinity too); sets are returned
  * sorted. *ret_text (ret_text can be NULL) is the value as text in a template, or NULL if
- * it has none. */
+ * the value cannot be converted to text. */
 int hcl_eval_text(const char *text, size_t n, const struct hcl_job_input *in,
                   struct nm_arena *a, struct nm_value **ret, const char **ret_text,
                   struct hcl_diags *diags);
@@ -140,7 +140,7 @@ int hcl_agent_config_load(const nomad_strings *paths, bool dev,
                           struct nm_agent_config **ret, struct hcl_diags *diags);
 /* Fills file, line and col of an error about the agent's configuration. The path of the
  * key ("client.meta") is e->where, or else the first word of the message. If the message
- * has a key in quotes, its position below that path is used first. */
+ * contains a key in quotes, the position of that key below the path is preferred. */
 void hcl_error_locate(const nomad_map *places, struct nm_error *e);
 /* Creates a configuration with the default values; dev: with those of the option -dev. */
 struct nm_agent_config *hcl_agent_config_default(bool dev, struct nm_arena *a);

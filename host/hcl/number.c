@@ -142,8 +142,9 @@ static const char *number_format_digits(struct nm_arena *a, const char *digits, 
     return text;
 }
 
-/* Returns the fewest digits that read back as v, without trailing zeros; v is 0.<digits>
- * * 10^exp. v must be finite and not zero. */
+/* Returns the shortest digit string that parses back to v, without trailing zeros. The
+ * value of v is 0.<digits> times 10 to the power of *ret_exp. v must be finite and not
+ * zero. */
 const char *hcl_num_digits(struct nm_arena *a, const struct hcl_val *v, long *ret_exp)
 {
     size_t lo = 1, hi = (size_t)mpfr_get_str_ndigits(10, mpfr_get_prec(v->num)), n;

@@ -50,7 +50,7 @@ static struct hcl_val *operator_eval_comparison(struct hcl_run *r,
 /* The remainder has the sign of a: a - trunc(a / b) * b. */
 static bool operator_eval_modulo(mpfr_ptr out, mpfr_srcptr a, mpfr_srcptr b)
 {
-    if (mpfr_zero_p(b)) { /* as in go-cty */
+    if (mpfr_zero_p(b)) { /* a % 0 is a, as in go-cty */
         mpfr_set(out, a, MPFR_RNDN);
         return true;
     }

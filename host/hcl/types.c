@@ -2,11 +2,11 @@
 /* Types: their names, and which type can be converted to which. The rules are those of
  * HashiCorp's cty library.
  *
- * Convertible types: bool and number to string; lists to sets and back. Tuples convert
- * to lists and sets, and objects to maps, if all their members do; structures convert
- * member by member. For string to bool or number, and for map to object, the value
- * decides. "any" is a type that is not known yet. null without a type has the type "any".
- */
+ * Convertible types: bool and number to string; lists to sets and back. Tuples convert to
+ * lists and sets, and objects to maps, if all their members do; structures convert member
+ * by member. For string to bool or number, and for map to object, it depends on the value
+ * whether the conversion succeeds. "any" is a type that is not known yet. null without a
+ * type has the type "any". */
 #include "hcl/value.h"
 
 const struct hcl_type hcl_any = { .kind = HCL_ANY }, hcl_bool = { .kind = HCL_BOOL },

@@ -2,12 +2,12 @@
 /* Finds one type to which several types can be converted.
  *
  * Types of the same kind are unified by member: lists, sets and maps by their elements.
- * Objects with equal names and tuples of equal length keep their kind; others become maps
- * and lists. For types of different kinds, the result is the most general of the given
- * types to which all others can be converted. */
+ * Objects with equal names and tuples of equal length keep their kind; other objects
+ * become maps, and other tuples become lists. For types of different kinds, the result is
+ * the most general of the given types to which all others can be converted. */
 #include "hcl/value.h"
 
-#define KINDS_MAX 64 /* most distinct types that are compared with each other */
+#define KINDS_MAX 64 /* maximum number of distinct types that are compared */
 
 struct type_set {
     struct nm_arena *a;
@@ -170,8 +170,8 @@ static size_t types_deduplicate(const struct type_set *m, const struct hcl_type 
     return n;
 }
 
-/* Tries the distinct types, the most general first, else in the given order. Returns the
- * first to which all types can be converted, or NULL. */
+/* Tries the distinct types, the most general first, and equally general types in the
+ * given order. Returns the first to which all types can be converted, or NULL. */
 static const struct hcl_type *types_most_general(const struct type_set *m)
 {
     const struct hcl_type *t[KINDS_MAX];

@@ -101,11 +101,11 @@ struct hcl_val *hcl_set(struct nm_arena *a, const struct hcl_type *elem,
                         struct hcl_val **v, size_t n);
 struct hcl_val *hcl_map(struct nm_arena *a, const struct hcl_type *elem, const char **k,
                         struct hcl_val **v, size_t n);
-/* NULL: no such key */
+/* Returns the member with this key, or NULL. */
 struct hcl_val *hcl_val_member(const struct hcl_val *v, const char *key);
-/* sort order of sets */
+/* Compares two values in the sort order of sets. */
 int hcl_val_cmp(const struct hcl_val *a, const struct hcl_val *b);
-/* equal type and value */
+/* Returns true if a and b have the same type and value. */
 bool hcl_val_same(const struct hcl_val *a, const struct hcl_val *b);
 bool hcl_is_known(const struct hcl_val *v);  /* no part is unknown */
 bool hcl_is_string(const struct hcl_val *v); /* a string, neither null nor unknown */

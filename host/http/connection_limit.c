@@ -8,11 +8,11 @@
  * Therefore the last connections are reserved: each serves one request that is answered
  * immediately, and is closed after the response.
  *
- * Rejections are explained at a limited rate. Above that rate, connections are closed
- * without a response, so that a flood costs no memory. */
+ * Rejected clients receive an explanatory response at a limited rate. Above that rate,
+ * connections are closed without a response, so that a flood costs no memory. */
 #include "http/internal.h"
 
-#define REFUSALS_BURST 100     /* rejections that are explained in a burst ... */
+#define REFUSALS_BURST 100     /* rejections that get a response in a burst ... */
 #define REFUSALS_PER_SECOND 10 /* ... and per second after it */
 /* time to wait for the request of a TLS client */
 #define REFUSAL_TLS_WAIT_NS (5 * NM_SECOND)
@@ -39,7 +39,7 @@ bool refusal_is_crowded(const struct http_server *s)
     return s->connections >= s->o.connections_max - s->o.reserved;
 }
 
-/* Reports a full server to its owner, at most once a minute. */
+/* Calls options.full to report that all connections are in use, at most once a minute. */
 static void server_report_full(struct http_server *s)
 {
     int64_t now = env_mono(s->env);

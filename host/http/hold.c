@@ -5,9 +5,9 @@
  *   complete request -> received() -> handler -> answered() -> response is sent
  *                           \ http_continue() /      \ http_continue() /
  *
- * [H1] While a request is held, no handler knows it: it has not started, or it has
- *      completed its response. Only a streamed response continues meanwhile, and its
- *      bytes are kept.
+ * [H1] While a request is held, no handler uses it: the handler has not started, or has
+ *      already completed the response. Only a streamed response continues meanwhile, and
+ *      its bytes are buffered.
  * [H2] The server exists until every held request has continued. */
 #include "http/internal.h"
 
@@ -33,7 +33,7 @@ void request_start(struct http_request *r)
 {
     const struct http_options *o = &r->server->o;
 
-    /* A request whose body was admitted was reported before. */
+    /* If options.admit has accepted the body, received() was already called. */
     if (!r->admitted && o->received) {
         r->held = HELD_REQUEST;
         r->server->held++;
@@ -77,8 +77,8 @@ void response_end(struct http_request *r)
         conn_finish_request(r);
 }
 
-/* Replaces the held response with an error. If the handler is still writing, it learns
- * from on_close that the connection has ended. */
+/* Replaces the held response with an error. If the handler is still writing, its on_close
+ * callback reports that the connection is closed. */
 static void response_refuse(struct http_request *r, const char *refusal)
 {
     struct nm_buf out = { 0 };

@@ -28,7 +28,7 @@ struct http_options {
     int64_t head_ns;
     /* connections per server; 0: 10,000. Further clients get status 429. */
     size_t connections_max;
-    /* number of these connections that only requests with an immediate response can use
+    /* how many of connections_max are reserved for requests that are answered immediately
      */
     size_t reserved;
     /* connections per client address; further ones get status 429; 0: no limit */
@@ -65,7 +65,8 @@ void http_read_body(struct http_request *r);
 /* Continues a request for which `received` or `answered` returned true. If `refusal` is
  * not NULL, the client gets status 500 with this text instead. */
 void http_continue(struct http_request *r, const char *refusal);
-/* A pointer that belongs to the options' callbacks; NULL at first. */
+/* Set and return a pointer that the callbacks in http_options can attach to a request. It
+ * is NULL at first. */
 void http_set_note(struct http_request *r, void *note);
 void *http_note(const struct http_request *r);
 
@@ -96,9 +97,9 @@ void http_server_close(struct http_server *s, void (*fn)(void *arg), void *arg);
 /* A pattern looks like "/v1/job/:id/allocations". ":name" matches one or more characters,
  * including slashes, because job IDs can contain them ("a/b" and "a%2Fb" are equal); at
  * the end of a pattern it also matches an empty text. The longest matching pattern is
- * used, whatever its methods. Method NULL means any method. If the pattern has no route
- * for the method, the response is 405. A path that lacks only the slash before the last
- * parameter is redirected. */
+ * used, regardless of the methods that it has routes for. Method NULL means any method.
+ * If the pattern has no route for the method, the response is 405. A path that lacks only
+ * the slash before the last parameter is redirected. */
 typedef void http_handler(struct http_request *r, void *arg);
 void http_route(struct http_server *s, const char *method, const char *pattern,
                 http_handler *fn, void *arg);
@@ -112,7 +113,8 @@ const char *http_method(const struct http_request *r);
 const char *http_path(const struct http_request *r); /* path without the query, decoded */
 const char *http_param(const struct http_request *r,
                        const char *name);                  /* parameter of the pattern */
-const char *http_query_text(const struct http_request *r); /* all of it, not decoded */
+/* the whole query, not decoded */
+const char *http_query_text(const struct http_request *r);
 const char *http_query(const struct http_request *r,
                        const char *name); /* query parameter, decoded; NULL: absent */
 const char *http_query_at(const struct http_request *r, const char *name,
@@ -132,15 +134,15 @@ void http_omit_headers(struct http_request *r);
  * ?pretty. */
 void http_reply(struct http_request *r, int status, const char *type, const void *p,
                 size_t n);
-/* Sends a JSON response with status 200 that takes long to write. put(out, arg) writes it
- * on a worker thread, from data that no thread changes. over(arg) is called once, on the
- * event loop, when the data is no longer read. */
+/* Sends a JSON response with status 200 whose body takes long to generate. put(out, arg)
+ * generates the body on a worker thread, from data that no thread changes. over(arg) is
+ * called once, on the event loop, when the data is no longer read. */
 void http_reply_async(struct http_request *r, void (*put)(struct nm_buf *out, void *arg),
                       void (*over)(void *arg), void *arg);
 /* Like http_reply_async(), for a response that several requests can get at about the same
- * time. The text is written once for each key; the key must name everything on which the
- * text depends. `arg` keeps the data alive until over(arg). brief: the text is short and
- * is written immediately, on the event loop. */
+ * time. The body is generated once for each key; the key must identify everything on
+ * which the body depends. `arg` keeps the data alive until over(arg). brief: the body is
+ * short and is generated immediately, on the event loop. */
 void http_reply_shared(struct http_request *r, const char *key, bool brief,
                        void (*put)(struct nm_buf *out, void *arg),
                        void (*over)(void *arg), void *arg);
@@ -154,9 +156,11 @@ void http_reply_error(struct http_request *r, const struct nm_error *e);
 /* Redirects to a path with status 307. The query is kept. */
 void http_redirect(struct http_request *r, const char *to);
 /* Starts a streamed response (chunked). http_write() returns the number of bytes that are
- * not sent yet; pause above NET_HIGH until the drain callback is called. */
+ * not sent yet; if this number exceeds NET_HIGH, stop writing until the drain callback is
+ * called. */
 void http_begin(struct http_request *r, int status, const char *type);
-/* Like http_begin(), but without chunks: the response ends with the connection. */
+/* Like http_begin(), but without chunks: closing the connection marks the end of the
+ * response. */
 void http_begin_close(struct http_request *r, int status, const char *type);
 size_t http_write(struct http_request *r, const void *p, size_t n);
 void http_end(struct http_request *r);
@@ -174,7 +178,7 @@ void http_on_close(struct http_request *r, void (*fn)(void *arg), void *arg);
 struct http_socket;
 struct http_socket_ops {
     void (*message)(struct http_socket *s, const void *p, size_t n, void *arg);
-    /* the backlog has fallen; can be NULL */
+    /* called when the backlog of unsent bytes has shrunk; can be NULL */
     void (*drain)(struct http_socket *s, void *arg);
     void (*closed)(int code, void *arg);
 };

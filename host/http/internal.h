@@ -16,8 +16,8 @@ typedef http_parser parser_t;
 
 struct route {
     struct route *next;
-    /* The first 8 bytes of the pattern, and the bits of those that precede its first
-     * parameter. One comparison rules out most routes. */
+    /* The first 8 bytes of the pattern, and a mask that selects the bytes before the
+     * first parameter. One comparison rules out most routes. */
     uint64_t head, head_mask;
     const char *method;
     char *pattern;
@@ -79,7 +79,7 @@ struct http_request {
     void *note; /* http_set_note() */
     /* what waits for http_continue() (hold.c) */
     enum { HELD_NOTHING, HELD_REQUEST, HELD_RESPONSE } held;
-    struct nm_buf kept; /* bytes of a response that waits */
+    struct nm_buf kept; /* buffered bytes of a held response */
     bool discards;      /* the rest of a streamed response is not sent */
     void (*on_drain)(void *arg);
     void *drain_arg;
@@ -162,13 +162,16 @@ void refusal_send(struct http_server *s, struct net_conn *net, enum refusal why)
  * connection for long, and returns true. Returns false if the request can be handled. */
 bool refusal_answer(struct conn *c);
 /* ---- hold.c ------------------------------------------------------------------------ */
-void request_start(struct http_request *r); /* reports the request, then handles it */
-/* Reports a response that is about to be sent. p: text of an error, of n bytes. */
+/* calls options.received, then handles the request */
+void request_start(struct http_request *r);
+/* Calls options.answered for a response that is about to be sent. p: text of an error, of
+ * n bytes. */
 void response_report(struct http_request *r, int status, const void *p, size_t n);
-/* Sends bytes of the response, or keeps them while the response is held. Returns the
+/* Sends bytes of the response, or buffers them while the response is held. Returns the
  * backlog in bytes. */
 size_t response_write(struct http_request *r, const void *p, size_t n);
-/* Ends the request, after http_continue() if the response is held. */
+/* Completes the request. If the response is held, http_continue() completes the request
+ * later. */
 void response_end(struct http_request *r);
 /* ---- response.c -------------------------------------------------------------------- */
 void request_free(struct http_request *r);

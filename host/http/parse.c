@@ -78,7 +78,8 @@ static void headers_add(struct conn *c)
 
     if (!c->field.n)
         return;
-    if (r->headers_n % 8 == 0 && (r->headers_n & (r->headers_n - 1)) == 0) { /* full */
+    /* array full */
+    if (r->headers_n % 8 == 0 && (r->headers_n & (r->headers_n - 1)) == 0) {
         bigger = NM_GET_N(r->arena, r->headers_n ? r->headers_n * 2 : 8, struct header);
         if (r->headers_n)
             memcpy(bigger, r->headers, r->headers_n * sizeof *bigger);
@@ -170,7 +171,7 @@ static void request_set_url(struct conn *c)
     r->query = mark ? mark + 1 : "";
 }
 
-/* [P5] Called when a body of n bytes is expected. */
+/* [P5] Sets c->asking if a body of n bytes must first be accepted by options.admit. */
 static void body_check_admission(struct conn *c, size_t n)
 {
     c->asking = c->asking ||
@@ -269,7 +270,7 @@ static size_t parse_content(struct conn *c, const char *p, size_t n)
     return n;
 }
 
-/* Reads the size of a chunk ("1a;name=value") into c->left. [P3] [P4] */
+/* Reads the size of a chunk ("1a;name=value") into c->body_remaining. [P3] [P4] */
 static int parse_chunk_size(struct conn *c, const char *p, size_t n)
 {
     size_t i = 0;

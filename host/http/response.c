@@ -201,7 +201,7 @@ static void response_write_headers(struct http_request *r, struct nm_buf *out, i
         header_write(out, "Content-Type", type);
     for (size_t i = 0; i < r->answer_n; i++)
         header_write(out, r->answer[i].name, r->answer[i].value);
-    if (stays == r->is_http10) /* the default of the version is different */
+    if (stays == r->is_http10) /* differs from the default of the HTTP version */
         header_write(out, "Connection", r->is_http10 ? "keep-alive" : "close");
     header_write(out, "Date", date_header());
 }
@@ -265,7 +265,7 @@ void answer_pretty(const void *p, size_t n, struct nm_buf *out)
         nm_buf_putc(out, '\n');
 }
 
-/* how: encoding that was applied to the body, or NULL. */
+/* Sends the whole response. how: encoding that was applied to the body, or NULL. */
 void answer_send(struct http_request *r, int status, const char *type, const void *p,
                  size_t n, const char *how)
 {

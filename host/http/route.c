@@ -194,7 +194,7 @@ bool http_dispatch(struct http_request *r)
     char *clean;
 
     if (!strcmp(r->path, "*") && !strcmp(r->method, "OPTIONS")) {
-        http_reply(r, 200, NULL, NULL, 0); /* a question about the server as a whole */
+        http_reply(r, 200, NULL, NULL, 0); /* "OPTIONS *" refers to the whole server */
         return false;
     }
     if (*r->path != '/' || !http_escapes_ok(r->path, strlen(r->path))) {

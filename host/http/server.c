@@ -86,7 +86,7 @@ void http_read_body(struct http_request *r)
 static void conn_parse_next(struct conn *c, struct nm_buf *in)
 {
     if (net_backlog(c->net) >= NET_HIGH)
-        return; /* conn_on_drain() continues */
+        return; /* conn_on_drain() resumes parsing */
     while (!c->current && in->n && !c->socket && !c->ending) {
         bool began = c->reading != NULL;
         ssize_t n = request_parse(c, in->p, in->n);
@@ -186,7 +186,7 @@ static void conn_on_closed(struct net_conn *net, int err, void *arg)
         socket_gone(c->socket);
     if (r) {
         r->conn = NULL;
-        s->held++; /* the server is used below */
+        s->held++; /* keep on_close from freeing the server, which is used below */
         if (r->on_close)
             r->on_close(r->close_arg);
         s->held--;
@@ -218,7 +218,8 @@ static void conn_restart_timer(struct conn *c)
 }
 
 /* [I1] Called when the idle timer expires. A connection that waits for a response or
- * reads a stream stays open; one that sends or receives must make progress. */
+ * reads a stream stays open; a connection that sends or receives data must make progress.
+ */
 static void conn_on_idle(void *arg)
 {
     struct conn *c = arg;

@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Gives an allocation a file system of its own, so that its size is a limit. Also copies
- * and measures the data of allocations. All operations run in a child process.
+/* Gives an allocation a file system of its own, whose size limits the disk usage of the
+ * allocation. Also copies and measures the data of allocations. All operations run in a
+ * child process.
  *
  * The file system is ext4 in a sparse image, attached to a loop device. The image lies in
  * the folder at which it is mounted: tasks cannot see it, and it is deleted with the
  * folder. The loop device is released with the last mount.
  *
- * With a policy, nothing is mounted or copied: the agent could write the image, and the
- * kernel trusts the contents of a file system. */
+ * If a policy restricts the agent, nothing is mounted or copied: the agent could write
+ * the image, and the kernel trusts the contents of a file system. */
 #include <fcntl.h>
 #include <linux/loop.h>
 #include <sys/file.h>
@@ -130,7 +131,8 @@ static int disk_mount_image(int dir, struct nm_error *e)
     char device[32] = "";
     int code;
 
-    /* The loop device keeps the lock. A second device would destroy the file system. */
+    /* Lock the image. The lock is held as long as the loop device exists. A second loop
+     * device on the same image would corrupt the file system. */
     if (image < 0 || flock(image, LOCK_EX | LOCK_NB) < 0)
         return nm_fail(e, -errno, "cannot lock the image: %s", nm_code_text(-errno));
     loop = disk_attach_loop(image, device, sizeof device);

@@ -20,8 +20,8 @@ static int files_set_owner_id(int fd, uid_t uid, gid_t gid)
     return fchownat(fd, "", uid, gid, AT_EMPTY_PATH) < 0 ? -errno : 0;
 }
 
-/* Checks who may become the owner of a file. With a policy: the agent's user and users of
- * tasks, never root. */
+/* Checks that user `u` may become the owner of a file. A policy allows only the agent's
+ * user and the users of tasks, never root. */
 static int files_check_new_owner(const struct launcher_state *l, const struct user *u,
                                  const char *name, struct nm_error *e)
 {
@@ -63,8 +63,9 @@ static int files_set_owner(const struct launcher_state *l, int fd, const char *u
     return code < 0 ? code : file_set_owner(fd, &u, e);
 }
 
-/* Returns the requested mode. With a policy it has no set-user-ID bit: a program that the
- * agent wrote and root owns would give the agent root privileges. */
+/* Returns the requested mode. With a policy, the set-user-ID and set-group-ID bits are
+ * removed: a program that the agent wrote and root owns would give the agent root
+ * privileges. */
 static mode_t files_get_mode(const struct launcher_state *l, const struct op_request *a)
 {
     return (mode_t)(a->f.v[0] & (l->policy ? 01777 : 07777));
@@ -117,7 +118,8 @@ int op_write(struct launcher_state *l, const struct op_request *a, struct nm_err
         files_fail(e, code, "write", a->v[0]);
     else
         code = files_set_owner(l, fd, a->v[1], e);
-    /* After changing the owner, which clears set-user-ID bits. */
+    /* Set the mode after changing the owner, because a change of the owner clears
+     * set-user-ID bits. */
     if (code == 0 &&
         (fchmod(fd, files_get_mode(l, a)) < 0 || renameat(dir, tmp, dir, name) < 0))
         code = files_fail(e, -errno, "write", a->v[0]);
@@ -174,12 +176,12 @@ int op_rename(struct launcher_state *l, const struct op_request *a, struct nm_er
         return 0;
     if (a->f.repeated && errno == ENOENT &&
         faccessat(to, to_name, F_OK, AT_SYMLINK_NOFOLLOW) == 0)
-        return 0; /* an earlier launcher has done it */
+        return 0; /* an earlier launcher has already moved it */
     return files_fail(e, -errno, "move", a->v[0]);
 }
 
-/* Binds through the descriptor of the folder: the path fits into the address, and no link
- * is followed. */
+/* Creates a listening unix socket. Binds through the descriptor of the folder, so that
+ * the path fits into sockaddr_un and no symbolic link is followed. */
 int op_listen(struct launcher_state *l, const struct op_request *a, struct nm_error *e)
 {
     struct sockaddr_un sa = { .sun_family = AF_UNIX };
@@ -199,8 +201,8 @@ int op_listen(struct launcher_state *l, const struct op_request *a, struct nm_er
     if (unlinkat(dir, name, 0) < 0 && errno != ENOENT)
         return files_fail(e, -errno, "listen at", a->v[0]);
     mask = umask((mode_t)(~a->f.v[0] &
-                          /* not with chmod() afterwards: the name could refer to another
-                           * file by then */
+                          /* use the umask, not a later chmod(): by then the name could
+                           * refer to another file */
                           0777));
     r = bind(fd, (struct sockaddr *)&sa, sizeof sa);
     (void)umask(mask);

@@ -16,7 +16,8 @@
 
 #include "launcher/serve.h"
 
-/* the same on all architectures; some versions of libseccomp lack it */
+/* This system call number is the same on all architectures. Some versions of libseccomp
+ * lack it. */
 #define FCHMODAT2 452
 #define NAMESPACES                                                                       \
     (CLONE_NEWNS | CLONE_NEWUTS | CLONE_NEWIPC | CLONE_NEWUSER | CLONE_NEWPID |          \
@@ -57,8 +58,9 @@ static int filter_add_rules(scmp_filter_ctx f)
 }
 
 /* Prevents tasks from creating set-user-ID and set-group-ID files. The agent can reach
- * them in the task's folder and would run them outside the container as the task's user.
- * Calls whose mode a filter cannot see report ENOSYS. */
+ * them in the task's folder and could use them to run code outside the container as the
+ * task's user. System calls whose mode argument a filter cannot inspect fail with ENOSYS.
+ */
 static int filter_forbid_set_id(scmp_filter_ctx f)
 {
     static const unsigned bits[] = { S_ISUID, S_ISGID },

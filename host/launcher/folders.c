@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Creates the folders of an allocation. One request has all of them, so that each parent
- * is resolved once and each user is looked up once. */
+/* Creates the folders of an allocation. One request lists all folders, so that each
+ * parent is resolved once and each user is looked up once. */
 #include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -16,13 +16,14 @@ struct folder {
     int64_t memory_bytes;
 };
 
-/* The folders of a request that were created last, as parents of the next ones. */
+/* A cache of the folders that this request created most recently. They are likely to be
+ * the parents of the next folders. */
 struct parents {
     struct {
         const char *path;
         int fd; /* O_PATH */
     } v[PARENTS_MAX];
-    size_t n; /* number of all folders that were added */
+    size_t n; /* total number of folders added; v is a ring buffer */
 };
 
 static void parents_add(struct parents *p, const char *path, int fd)
@@ -129,7 +130,7 @@ int op_folders(struct launcher_state *l, const struct op_request *a, struct nm_e
                                     nm_code_text(parent))
                           : folder_make(parent, name, &f, &u, &on_disk, e);
         if (code >= 0 && f.memory_bytes)
-            close(code); /* the folder below the mount, which nothing may use */
+            close(code); /* the mount hides this folder; do not cache it */
         else if (code >= 0)
             parents_add(&parents, f.path, code);
     }

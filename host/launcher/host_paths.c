@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Checks which host paths a task may see if a policy restricts the agent. Paths are
- * normalized first, so that each names one place only. A task sees no more of a protected
+ * normalized first, so that each path is unambiguous. A task sees no more of a protected
  * folder than the agent's own user can access. */
 #include <fcntl.h>
 #include <linux/openat2.h>
@@ -31,10 +31,10 @@ static const char *shown_clean_path(struct nm_arena *a, const char *path)
     return *out || *path != '/' ? out : "/";
 }
 
-/* Resolves symbolic links of the system itself, like /bin, once and in advance: anyone
- * who can write in a visible folder could have created others. Only paths that are
- * allowed themselves are resolved. A missing path stays as it is; the executor follows no
- * links. */
+/* Resolves the system's own symbolic links, like /bin, once and in advance. Other links
+ * are not trusted: anyone who can write in a visible folder could have created them. Only
+ * paths that the policy allows are resolved. A missing path stays as it is; the executor
+ * follows no links. */
 static const char *shown_resolve_path(const struct policy *p, struct nm_arena *a,
                                       const char *path)
 {

@@ -75,7 +75,8 @@ static int launcher_spawn(struct launcher *l, int end, struct nm_error *reterr)
     sigfillset(&all);
     posix_spawnattr_setsigmask(&attr, &none);
     posix_spawnattr_setsigdefault(&attr, &all);
-    /* Its own process group: Ctrl-C in a terminal is only for the agent. */
+    /* Give the launcher its own process group, so that Ctrl-C in a terminal reaches only
+     * the agent. */
     posix_spawnattr_setpgroup(&attr, 0);
     posix_spawnattr_setflags(&attr, POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF |
                                         POSIX_SPAWN_SETPGROUP);
@@ -154,8 +155,8 @@ static int launcher_start(struct launcher *l, struct nm_error *reterr)
     return 0;
 }
 
-/* Closes the connection. The launcher then exits; `kill_it`: kill one that does not
- * respond. */
+/* Closes the connection, which makes the launcher exit. `kill_it`: also kills the
+ * launcher, in case it does not respond. */
 static void launcher_disconnect(struct launcher *l, bool kill_it)
 {
     nm_closep(&l->fd); /* this also removes it from the epoll */
@@ -362,7 +363,7 @@ void launcher_free(struct launcher *l)
 
 /* ---- sending ----------------------------------------------------------------------- */
 /* Sends waiting requests until the socket is full. If the launcher is gone, the next read
- * shows it. */
+ * detects that. */
 static void launcher_flush(struct launcher *l)
 {
     while (l->life == LAUNCHER_READY && !nm_list_empty(&l->waiting)) {
@@ -385,8 +386,9 @@ static void launcher_flush(struct launcher *l)
         launcher_watch_socket(l, EPOLL_CTL_MOD);
 }
 
-/* Queues a request. Requests that can fail at once are sent by launcher_pump(), because
- * callbacks must not run inside the caller's function. */
+/* Queues a request, and sends it at once if possible. Sending a request with descriptors
+ * can fail immediately, so launcher_pump() sends such requests: their callbacks must not
+ * run inside the caller's function. */
 void launcher_send(struct launcher *l, struct request *r)
 {
     bool alone = nm_list_empty(&l->waiting) && !r->frame->fds_n;
@@ -491,7 +493,8 @@ static void launcher_process_frames(struct launcher *l)
                f.size == sizeof f + f.error_n + f.bytes_n);
         if (l->in.n < f.size)
             return;
-        /* A callback may use this launcher again: do not pass it the buffer. */
+        /* Copy the payload: a callback may use this launcher again, so it must not get a
+         * pointer into the input buffer. */
         rest = nm_alloc(f.size - sizeof f + 1);
         memcpy(rest, l->in.p + sizeof f, f.size - sizeof f);
         nm_buf_drop(&l->in, f.size);

@@ -15,7 +15,8 @@
  * blocks. Strings are used during the call only.
  *
  * If the launcher terminates, it is restarted, with increasing pauses. Requests wait for
- * the next one. Tasks continue meanwhile; plugin workers terminate with the launcher. */
+ * the next launcher. Tasks continue meanwhile; plugin workers terminate with the
+ * launcher. */
 #ifndef NM_LAUNCHER_H
 #define NM_LAUNCHER_H
 
@@ -40,7 +41,7 @@ struct launcher_options {
     const char *data_dir;  /* absolute path; contains the state of supervisors */
     const char *alloc_dir; /* absolute path of the allocations */
     /* Called when the launcher is unavailable (ok false, `what` is the reason) and when a
-     * new one works in its place (ok true). May be NULL. */
+     * new launcher has replaced it (ok true). May be NULL. */
     void (*news)(bool ok, const char *what, void *arg);
     void *arg;
 };
@@ -53,8 +54,8 @@ int launcher_new(const struct launcher_options *o, struct launcher **ret,
  * launcher. */
 int launcher_fd(const struct launcher *l);
 void launcher_pump(struct launcher *l);
-/* Returns true if the launcher works and no executor start of an earlier launcher is
- * pending. The folder of supervisors then shows every existing task. */
+/* Returns true if the launcher accepts requests and no executor that an earlier launcher
+ * started is still starting. The folder of supervisors then lists every existing task. */
 bool launcher_is_ready(const struct launcher *l);
 /* Stops the launcher and waits for it; call it when the loop has ended. Pending requests
  * fail with -ECANCELED. */
@@ -80,7 +81,7 @@ void launcher_clean(struct launcher *l, const char *id, launcher_cb *cb, void *a
 void launcher_start_worker(struct launcher *l, const char *const *argv,
                            const char *const *env, const int *fds, size_t fds_n,
                            launcher_cb *cb, void *arg);
-/* A program that runs to its end and whose output is collected (at most 1 MiB). It is
+/* A program that runs to completion and whose output is collected (at most 1 MiB). It is
  * confined: its own mount namespace, its own network namespace unless `network` is set,
  * no new privileges, limited address space and time. */
 struct launcher_run {
@@ -117,10 +118,10 @@ void launcher_write(struct launcher *l, const char *path, const void *p, size_t 
 /* Changes the owner of a file, or of a folder with everything in it. */
 void launcher_chown(struct launcher *l, const char *path, const char *user,
                     launcher_cb *cb, void *arg);
-/* Creates folders as launcher_mkdir() does, in this order, with one request. An error
- * ends the request; its first folders then exist. If a folder should be in memory, but
- * the launcher may not mount, the folder is on disk. The answer's data is then a text
- * with the reason, without a terminator. */
+/* Creates folders as launcher_mkdir() does, in this order, with one request. The request
+ * stops at the first error; the folders that were created before it remain. If a folder
+ * should be in memory, but the launcher may not mount, the folder is on disk. The
+ * answer's data is then a text with the reason, without a terminator. */
 struct launcher_folder {
     const char *path;
     unsigned mode;
@@ -155,16 +156,18 @@ void launcher_measure(struct launcher *l, const char *path, launcher_cb *cb, voi
 void launcher_listen(struct launcher *l, const char *path, unsigned mode, launcher_cb *cb,
                      void *arg);
 
-/* Reserves processors ("0,2-3", "" for none) for containers: tasks under supervisors that
- * share processors do not use them. Valid as long as this launcher runs. */
+/* Reserves processors ("0,2-3", "" for none) for containers: supervised tasks that run on
+ * shared processors do not use the reserved processors. Valid as long as this launcher
+ * runs. */
 void launcher_reserve_cores(struct launcher *l, const char *cpus, launcher_cb *cb,
                             void *arg);
 
 /* ---- networks of task groups ----------------------------------------------------------
  * Creates a network namespace at /var/run/netns/<name> with the interface lo. With a
  * bridge it also has an eth0, through which tasks reach the node and other networks, and
- * ports of the node lead into it. Succeeds if it exists already. The answer's data is
- * "<IPv4 address> <IPv6 address> <made or stood>", with "-" for a missing address. */
+ * ports of the node are forwarded into the namespace. Succeeds if it exists already. The
+ * answer's data is "<IPv4 address> <IPv6 address> <made or stood>", with "-" for a
+ * missing address. "stood" means that the network existed already. */
 struct launcher_network {
     const char *name;   /* without "/" */
     const char *from;   /* path of an existing namespace to use; NULL: create one */
@@ -183,14 +186,14 @@ struct launcher_network {
 void launcher_create_netns(struct launcher *l, const struct launcher_network *n,
                            launcher_cb *cb, void *arg);
 /* Removes a namespace with its interface, addresses and ports. The bridge is removed with
- * the last one. */
+ * its last namespace. */
 void launcher_remove_netns(struct launcher *l, const char *name, launcher_cb *cb,
                            void *arg);
 /* Drops the first packet of new TCP connections to a port of the node, so that clients
- * repeat it, instead of being refused. Open connections, and connections to the address
- * LAUNCHER_HOLD_BYPASS, are not affected. The hold ends after `duration_ns`, at most five
- * minutes, or with the next request for the port. A duration of 0 only ends it, and
- * succeeds if there is none. */
+ * retransmit the packet instead of being refused. Open connections, and connections to
+ * the address LAUNCHER_HOLD_BYPASS, are not affected. The hold ends after `duration_ns`,
+ * at most five minutes, or with the next request for the port. A duration of 0 only ends
+ * the hold, and also succeeds if there is no hold. */
 #define LAUNCHER_HOLD_BYPASS "127.0.0.77"
 void launcher_hold_port(struct launcher *l, int64_t port, int64_t duration_ns,
                         launcher_cb *cb, void *arg);

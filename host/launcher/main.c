@@ -3,7 +3,8 @@
  *
  * The agent starts it with a stream socket as descriptor 3. It performs the operations of
  * ops.tbl.h and nothing else. It exits when the socket closes and then kills workers,
- * runs and jobs; supervisors continue.
+ * runs (programs of launcher_run) and jobs (operations in a child process); supervisors
+ * continue.
  *
  * [I1] Only one launcher works in a data directory at a time. It holds a lock, and so
  * does every supervisor until its task runs; the next launcher waits for the lock.
@@ -104,7 +105,8 @@ static void child_free(struct child_process *c)
     free(c);
 }
 
-/* Sends the answer of a job, whose output is "<errno> <message>" or "0 <data>". */
+/* Sends the answer of a job (an operation in a child process), whose output is "<errno>
+ * <message>" or "0 <data>". */
 static void job_on_answer(struct launcher_state *l, struct child_process *c)
 {
     const char *text = nm_buf_cstr(&c->output);
@@ -158,9 +160,9 @@ static void child_read_pipe(struct launcher_state *l, struct child_process *c)
     child_on_change(l, c);
 }
 
-/* Kills the processes that a run or a plugin worker has started. Otherwise the children
- * of a run could keep its output open, and those of a worker that was killed because it
- * did not answer would run beside those of the next one. */
+/* Kills the processes that a run (launcher_run) or a plugin worker has started. Otherwise
+ * the children of a run could keep its output open. And if an unresponsive worker was
+ * killed, its children would run beside the children of the next worker. */
 static void child_kill_group(const struct launcher_state *l, pid_t pid)
 {
     NM_LIST_EACH(it, &l->children)
@@ -294,8 +296,8 @@ static int op_run_in_child(struct launcher_state *l, const struct op_request *a,
     return 0;
 }
 
-/* Reads the policy again if its file has changed, and checks the folders of this
- * launcher: it may run for a long time. */
+/* Reads the policy again if its file has changed, and checks that the policy still allows
+ * the folders of this launcher, which may run for a long time. */
 static int policy_still_allows_folders(struct launcher_state *l, struct nm_error *e)
 {
     int code = l->file ? policy_reload(POLICY_PATH, l->file, e) : 0;
@@ -312,7 +314,7 @@ static void op_dispatch(struct launcher_state *l, const struct op_request *a)
                       struct nm_error *e);
     static const struct {
         op_fn *fn;
-        uint32_t strings; /* minimum number */
+        uint32_t strings; /* minimum number of strings */
         enum { NOW, CHILD, LATER } how;
     } ops[OPS] = {
         [OP_EXEC] = { op_exec, 1, LATER },
@@ -406,7 +408,8 @@ static int serve_process_requests(struct launcher_state *l)
             close(a.fds[i]);
         at += a.f.size;
     }
-    /* Only once: after a fork, the kernel copies each page that is written. */
+    /* Drop the processed frames only once, after the loop: after a fork, the kernel
+     * copies each page that is written. */
     nm_buf_drop(&l->in, at);
     return 0;
 }
@@ -447,7 +450,7 @@ static int serve_receive(struct launcher_state *l)
             if (l->fds_n < LAUNCHER_FDS_MAX)
                 l->fds[l->fds_n++] = fd;
             else
-                close(fd); /* no request uses so many */
+                close(fd); /* no request has this many descriptors */
         }
     }
     had = l->in.n;
@@ -488,7 +491,7 @@ static int serve_run_once(struct launcher_state *l)
     }
     if (poll(p, n, child_check_deadlines(l)) < 0)
         return errno == EINTR ? 0 : -errno;
-    /* Pipes before signals: reaping can free a child process. */
+    /* Handle pipes before signals, because reaping can free a struct child_process. */
     for (nfds_t i = 2; i < n; i++)
         if (p[i].revents)
             child_read_pipe(l, who[i - 2]);
@@ -545,7 +548,8 @@ static int serve_open_folders(struct launcher_state *l, struct nm_error *e)
     return 0;
 }
 
-/* Reports the state to the agent. status 1: it works; 0: it waits for the lock. */
+/* Reports the state to the agent. status 1: the launcher is ready; 0: the launcher waits
+ * for the lock. */
 static void serve_send_hello(struct launcher_state *l, int code, int status,
                              const char *error)
 {
@@ -579,7 +583,8 @@ static int serve_raise_file_limit(struct launcher_state *l, struct nm_error *e)
 
     if (getrlimit(RLIMIT_NOFILE, &l->file_limit) < 0)
         return 0;
-    /* A descriptor that cannot be opened could be one that confines a task. */
+    /* Require enough descriptors: otherwise the launcher could fail to open a descriptor
+     * that is needed to confine a task. */
     if (l->policy && l->file_limit.rlim_max < FILES_MIN)
         return nm_fail(e, -EMFILE,
                        "an agent without root privileges needs %d open files: set "
@@ -593,8 +598,9 @@ static int serve_raise_file_limit(struct launcher_state *l, struct nm_error *e)
     return 0;
 }
 
-/* Resets limits of the agent, so that they cannot interrupt an operation of root or place
- * a core dump in a folder that the agent has chosen. */
+/* Resets the resource limits that were inherited from the agent. Otherwise they could
+ * interrupt a privileged operation, or allow a core dump in a folder that the agent has
+ * chosen. */
 static void serve_reset_limits(void)
 {
     const struct rlimit none = { RLIM_INFINITY, RLIM_INFINITY },
@@ -616,7 +622,8 @@ static int serve_open_signals(void)
     return signalfd(-1, &all, SFD_CLOEXEC | SFD_NONBLOCK);
 }
 
-/* Operations of root rely on these records: the agent must not be able to write them. */
+/* Privileged operations rely on these records, so the agent must not be able to write
+ * them. */
 #define NETWORK_RECORDS "/run/nomad/records"
 static int serve_open_network_records(int *ret)
 {
@@ -671,7 +678,7 @@ static int serve_apply_policy(struct launcher_state *l, struct nm_arena *a,
     while (fd >= 0 && fd < LAUNCHER_FD);
     if (fd >= 0)
         close(fd);
-    /* if it were ignored, the end of a child process would not be reported */
+    /* If SIGCHLD were ignored, the exit of a child process would not be reported. */
     signal(SIGCHLD, SIG_DFL);
     /* no core dump of root in a folder that the agent has chosen */
     prctl(PR_SET_DUMPABLE, 0);

@@ -19,7 +19,7 @@ static int mount_attach(int tree, int target)
                : 0;
 }
 
-/* Creates a file by which Nomad's cleanup tools recognize such a mount. */
+/* Creates a file by which Nomad's cleanup tools recognize the mount. */
 static void mount_create_marker(int tree)
 {
     int fd =
@@ -80,8 +80,8 @@ int tmpfs_mount(int parent, int dir, int64_t bytes, unsigned mode, const struct 
 /* ---- deleting ---------------------------------------------------------------------- */
 int mount_detach(int dir, const char *name)
 {
-    /* By descriptor: a parent folder could be replaced with a symbolic link to a mount of
-     * others. */
+    /* Unmount by descriptor, not by path: a parent folder could be replaced with a
+     * symbolic link to a mount that is not ours. */
     _cleanup_close_ int fd = openat(dir, name, O_PATH | O_NOFOLLOW | O_CLOEXEC);
     char link[40];
 

@@ -136,7 +136,7 @@ static bool word_equals_item(const char *item, const char *word)
 }
 
 /* Returns true if the list allows an item. `other` is a second name of the item, or NULL.
- * The last matching word decides. */
+ * The last matching word of the list decides. */
 static bool policy_list_allows(const char *list, const char *item, const char *other,
                                bool (*match)(const char *item, const char *word))
 {
@@ -175,8 +175,8 @@ int policy_check_user(const struct policy *p, const char *name, int64_t uid,
     return policy_refuse(reterr, "the user", *name ? name : number, "users");
 }
 
-/* Returns true if the list excludes something below a path: showing the folder would show
- * that too. */
+/* Returns true if the list excludes a path below `path`. Exposing the folder to a task
+ * would expose the excluded path too. */
 static bool policy_list_excludes_below(const char *list, const char *path)
 {
     char word[PATH_MAX];
@@ -311,8 +311,8 @@ void policy_restrict_task(const struct policy *p, struct exec_spec *s)
     s->keep_capabilities = false;
     if (nm_empty(s->root)) {
         s->capabilities.n = 0;
-        /* No mount namespace: such a task sees the whole machine and could change what
-         * root finds in that namespace. */
+        /* Deny a mount namespace: a task without its own root file system sees the whole
+         * machine, and could change the files that root finds in that namespace. */
         s->flags &= ~(uint32_t)NOMAD_NS_MOUNT;
         return;
     }
@@ -325,7 +325,8 @@ void policy_restrict_task(const struct policy *p, struct exec_spec *s)
 }
 
 /* Returns true for control groups of this project. When a task is killed, everything in
- * its group is killed; therefore it must not use groups of others. */
+ * its group is killed; therefore a task must not use the control groups of other
+ * programs. */
 static bool cgroup_is_own(const char *path)
 {
     return !strstr(path, "..") &&

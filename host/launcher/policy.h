@@ -38,8 +38,8 @@ struct policy_file {
 };
 int policy_reload(const char *path, struct policy_file *f, struct nm_error *reterr);
 
-/* Check a single permission. They return 0 if p is NULL, or -EACCES with the key in
- * *reterr that would allow the request. */
+/* Check a single permission. They return 0 if p is NULL or allows the request. Otherwise
+ * they return -EACCES, and *reterr names the policy key that would allow the request. */
 int policy_check_user(const struct policy *p, const char *name, int64_t uid,
                       struct nm_error *reterr);
 /* `path` is absolute, without symbolic links and dots. */
@@ -49,7 +49,7 @@ int policy_check_data_dir(const struct policy *p, const char *path,
                           struct nm_error *reterr);
 int policy_check_bridge(const struct policy *p, const char *bridge,
                         struct nm_error *reterr);
-/* "172.26.64.0/20"; "": none */
+/* `net` is a subnet such as "172.26.64.0/20", or "" for none. */
 int policy_check_subnet(const struct policy *p, const char *net, struct nm_error *reterr);
 /* Reduces the privileges of a task before it is checked: removes capabilities that the
  * policy does not allow, disables set-user-ID programs, and adds the system call filter.
@@ -60,7 +60,7 @@ void policy_restrict_task(const struct policy *p, struct exec_spec *s);
  * could do that without the launcher. */
 int policy_check_task(const struct policy *p, const struct exec_spec *s,
                       const char *alloc_dir, int64_t agent, struct nm_error *reterr);
-/* Checks only its control group. */
+/* Checks only the control group of a task. */
 int policy_check_cgroup(const struct policy *p, const struct exec_spec *s,
                         struct nm_error *reterr);
 bool path_is_below(const char *path, const char *folder);

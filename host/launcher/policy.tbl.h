@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Keys of /etc/nomad/launcher.conf: P(key, default, description). A value is a list of
  * words: "any", "none", names or paths. A path includes everything below it. "!" before a
- * word excludes it again. */
+ * word excludes that name or path. */
 P(data_dirs, "/var/lib/nomad", "Folders of the data of agents. The launcher writes, changes and removes files only below them.")
 P(users, "nobody", "Users that tasks can run as, besides the agent's own user. The agent has full control over these users.")
 P(programs, "none", "Programs that tasks without a root of their own (raw_exec) can run as another user than the agent's. This prevents mistakes, not attacks: a program can start others.")

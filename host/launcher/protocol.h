@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The protocol between the agent and its launcher: frames over a stream socket. Both come
- * from the same build, so the structs are sent as they are. A frame is a struct, then
- * strings with their terminators, then bytes. Descriptors are sent with the first byte.
- */
+/* The protocol between the agent and its launcher: frames over a stream socket. Both
+ * programs come from the same build, so the structs are sent as they are. A frame is a
+ * struct, then strings with their terminators, then bytes. Descriptors are sent with the
+ * first byte. */
 #ifndef NM_LAUNCHER_PROTOCOL_H
 #define NM_LAUNCHER_PROTOCOL_H
 
@@ -12,7 +12,7 @@
 #define LAUNCHER_FRAME_MAX (72u << 20)
 #define LAUNCHER_STRINGS_MAX 16384
 #define LAUNCHER_FDS_MAX 16
-#define LAUNCHER_OUTPUT_MAX (1u << 20) /* bytes of output of a run */
+#define LAUNCHER_OUTPUT_MAX (1u << 20) /* output limit of launcher_run(), in bytes */
 
 enum launcher_op {
 #define O(op, again) OP_##op,
@@ -27,7 +27,7 @@ enum { RUN_NETWORK = 1, RUN_OPEN = 2 };
 struct frame_request {
     uint32_t size; /* size of the whole frame, bytes */
     uint16_t op;
-    uint16_t repeated; /* an earlier launcher may have carried it out */
+    uint16_t repeated; /* an earlier launcher may have executed this request */
     uint64_t seq;
     int64_t v[2];       /* mode, size, flags, timeout or pid, depending on op */
     uint32_t strings_n; /* number of strings */
@@ -38,7 +38,7 @@ struct frame_request {
 
 /* An answer. The launcher also sends frames with seq 0 by itself: the first when it has
  * opened its folders (status 0: it waits for tasks that an earlier launcher is starting),
- * and one when it starts to work (status 1). */
+ * and another when it is ready for requests (status 1). */
 struct frame_reply {
     uint32_t size, fds_n;
     uint64_t seq;
@@ -53,7 +53,7 @@ struct frame_reply {
 struct outframe {
     struct nm_list link;
     uint8_t *p;
-    size_t n, sent;            /* at: bytes sent */
+    size_t n, sent;            /* n: size in bytes; sent: bytes sent so far */
     int fds[LAUNCHER_FDS_MAX]; /* duplicates, closed after sending */
     size_t fds_n;
 };

@@ -22,7 +22,7 @@ struct launcher {
     pid_t pid, dead[16];
     size_t dead_n;
     struct nm_backoff backoff;
-    unsigned ready_count; /* number of earlier launchers that were ready */
+    unsigned ready_count; /* number of times that a launcher has become ready */
     uint64_t seq;
     struct nm_list waiting, sent;
     struct nm_buf in;
@@ -35,7 +35,7 @@ struct request {
     struct nm_list link;
     uint64_t seq; /* 0: no answer is expected */
     struct outframe *frame;
-    unsigned tries; /* launchers that terminated while they handled it */
+    unsigned tries; /* number of launchers that terminated while handling this request */
     launcher_cb *cb;
     void *arg;
 };

@@ -220,7 +220,8 @@ void launcher_create_netns(struct launcher *l, const struct launcher_network *n,
         request_add_list(&w, n->ports);
         request_add_list(&w, n->redirects);
     }
-    /* Not one of the strings: those are stored in a record, which later versions read. */
+    /* Send `from` as the bytes of the frame, not as another string: the launcher stores
+     * the strings in a record, which later versions read. */
     request_send(l, &w, nm_s(n->from), strlen(nm_s(n->from)), NULL, 0, cb, arg);
 }
 

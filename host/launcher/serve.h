@@ -44,7 +44,7 @@ struct launcher_state {
     struct nm_buf in;
     struct nm_list out;       /* list of struct outframe */
     struct rlimit file_limit; /* the agent's limit of open files, for child processes */
-    int answer; /* in the child process of a job: where to write its answer */
+    int answer; /* in a CHILD_JOB process: descriptor for its answer */
     int fds[LAUNCHER_FDS_MAX];
     size_t fds_n;
     struct cgroup reserved_cores; /* processors that are reserved for containers */
@@ -67,8 +67,8 @@ void serve_reply_full(struct launcher_state *l, struct frame_reply *f, const cha
                       const void *bytes, size_t n, int fd);
 struct child_process *child_add(struct launcher_state *l, enum child_kind kind,
                                 int64_t pid, uint64_t seq, int pipe);
-/* Sends the answer of a job from its child process, which may continue to run. Later
- * calls are ignored. */
+/* Sends the answer of a job (an operation that runs in a child process). Call it in the
+ * child process, which may continue to run. Later calls are ignored. */
 void job_send_answer(struct launcher_state *l, int code, const char *text);
 /* Call it in a forked child process: resets signals and restores the agent's limits. */
 void child_reset_process(const struct launcher_state *l);
@@ -97,16 +97,17 @@ struct user {
 /* Finds a user by name or uid, with an optional ":gid". "" is root. Returns -ENOENT if
  * the user is unknown. */
 int user_find(const char *text, struct user *ret, struct nm_error *reterr);
-/* Sets uid and gid only, which for "uid:gid" needs no user database. */
+/* Like user_find(), but sets only uid and gid. For "uid:gid" this needs no user database.
+ */
 int user_find_ids(const char *text, struct user *ret, struct nm_error *reterr);
 /* Returns true if the user is a member of the group u->gid according to the system's
  * files. The agent's user also has the group with which the agent was started. */
 bool user_has_group(const struct launcher_state *l, const struct user *u);
 
-/* files.c: finds the user who becomes the owner of files, and checks the policy. "":
- * root, or nobody else if the launcher is not root. file_set_owner() changes a file that
- * is open with O_PATH. Without root privileges everything stays with the agent's user,
- * which is no error. */
+/* files.c: owner_find() finds the user who becomes the owner of files, and checks the
+ * policy. "" means the launcher's effective user, normally root. file_set_owner() changes
+ * the owner of a file that is open with O_PATH. Without root privileges the agent's user
+ * remains the owner, which is not an error. */
 int owner_find(const struct launcher_state *l, const char *user, struct user *ret,
                struct nm_error *e);
 int file_set_owner(int fd, const struct user *u, struct nm_error *e);
@@ -117,11 +118,11 @@ int tmpfs_mount(int parent, int dir, int64_t bytes, unsigned mode, const struct 
                 struct nm_error *e);
 
 /* host_paths.c, used with a policy. Replaces the host paths that a task wants to see by
- * their normalized forms, so that each names one place only. */
+ * their normalized forms, so that each path is unambiguous. */
 void shown_normalize_paths(const struct policy *p, struct exec_spec *s,
                            struct nm_arena *a);
-/* Returns -EACCES if one of these paths is in a folder that the agent's user cannot
- * access. */
+/* Returns -EACCES if one of the task's host paths is in a folder that the agent's user
+ * cannot access. */
 int shown_check_access(const struct launcher_state *l, const struct exec_spec *s,
                        struct nm_error *e);
 
@@ -131,7 +132,7 @@ struct port_map;
 int ports_check_unused(const struct launcher_state *l, const struct port_map *p, size_t n,
                        struct nm_error *e);
 /* Returns -EADDRINUSE unless all sockets that listen on this TCP port belong to one user
- * and accept all addresses. Then no other program can have the port. */
+ * and accept all addresses. In that case no other program can be using the port. */
 int port_check_exclusive(int port, struct nm_error *e);
 
 /* Operations. They return 0 or an error in *e; the caller sends the answer. */
@@ -166,7 +167,8 @@ void worker_on_exit(struct launcher_state *l, struct child_process *c);
 int mount_detach(int dir, const char *name);
 
 /* tree.c: deletes dir/name with everything below it, and nothing else. File systems that
- * are mounted there keep their files: they are unmounted first, or are an error. */
+ * are mounted there keep their files: if `unmount` is true, they are unmounted first;
+ * otherwise they cause an error. */
 int tree_remove(int dir, const char *name, bool unmount);
 int tree_chown(int dir, uid_t uid, gid_t gid);
 /* Returns the bytes that a folder and its contents occupy on the folder's file system, or

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Starts supervisors, plugin workers, and programs that run to their end. */
+/* Starts supervisors, plugin workers, and programs that run to completion. */
 #include <fcntl.h>
 #include <poll.h>
 #include <sched.h>
@@ -60,7 +60,7 @@ static int spec_complete(struct launcher_state *l, struct exec_spec *s,
     s->no_links = l->policy != NULL;
     s->owner = l->owner;
     s->owner_group = l->owner_group;
-    if (l->policy && nm_empty(s->user)) /* not the launcher's user */
+    if (l->policy && nm_empty(s->user)) /* default to the agent's user, not root */
         s->user = nm_arena_printf(a, "%u:%u", l->owner, l->owner_group);
     if (!nm_empty(s->user)) {
         code = user_find(s->user, &u, e);
@@ -79,15 +79,16 @@ static int spec_complete(struct launcher_state *l, struct exec_spec *s,
         s->gid = u.gid;
         s->home = nm_arena_str(a, u.home);
         s->login = nm_arena_str(a, u.name);
-        /* In a root file system of its own, a task has the group root in Nomad. Do the
-         * same where it gives no access to files that the task could not open otherwise.
-         */
+        /* In Nomad, a task with its own root file system runs with the group root. Do the
+         * same only if this group gives no access to files that the task could not open
+         * otherwise. */
         if (!nm_empty(s->root) && !l->policy && !strchr(s->user, ':') &&
             spec_can_set_groups(s))
             s->gid = 0;
         s->groups.v = NM_GET_N(a, (size_t)u.groups_n + 2, const char *);
-        /* As in Nomad: additionally the group root in the host's root file system, and no
-         * supplementary groups in a root file system of its own. */
+        /* As in Nomad: a task in the host's root file system also gets the supplementary
+         * group root. A task with its own root file system gets no supplementary groups.
+         */
         if (nm_empty(s->root) && !l->policy)
             s->groups.v[s->groups.n++] = "0";
         for (int i = 0; nm_empty(s->root) && i < u.groups_n; i++)
@@ -121,7 +122,7 @@ static int executor_write_file(int dir, const char *name, const void *p, size_t 
 
     if (fd < 0)
         return -errno;
-    /* Not synced: after a crash of the machine the task is gone as well. */
+    /* No fsync is needed: after a crash of the machine the task is gone as well. */
     if (write(fd, p, n) != (ssize_t)n)
         code = errno ? -errno : -EIO;
     close(fd);
@@ -210,8 +211,9 @@ static int executor_start(struct launcher_state *l, const char *id, const int ow
     return 0;
 }
 
-/* Handles a repeated request: an earlier launcher may have started the supervisor. That
- * start has ended ([I1] of main.c), so a supervisor without a state never had a task. */
+/* Handles a repeated request: returns true, and sends the answer, if an earlier launcher
+ * has already started the supervisor. The earlier start has finished ([I1] of main.c), so
+ * a supervisor without a state file never had a task. */
 static bool executor_was_started(struct launcher_state *l, const struct op_request *a)
 {
     _cleanup_free_ char *folder = nm_asprintf("executor/%s", a->v[0]);
@@ -295,7 +297,7 @@ static bool process_is_executor(const struct launcher_state *l, int64_t pid)
     return nm_streq(exe, l->executor);
 }
 
-/* Kills a supervisor by descriptor: its pid may be reused at any time. */
+/* Kills a supervisor through a pidfd, because its pid may be reused at any time. */
 static void executor_kill(const struct launcher_state *l, const struct exec_state *st)
 {
     _cleanup_close_ int fd = (int)syscall(SYS_pidfd_open, (pid_t)st->pid, 0);
@@ -306,8 +308,9 @@ static void executor_kill(const struct launcher_state *l, const struct exec_stat
 }
 
 /* Kills what a dead supervisor has left. Its task has died with it, but processes that
- * the task had started may still run: they are in its control group. A supervisor without
- * a state had no task, and the next attempt may already use the same group. */
+ * the task had started may still run: they are in its control group. If the supervisor
+ * has no state file, nothing is killed: it had no task, and the next start attempt may
+ * already use the same control group. */
 int op_clean(struct launcher_state *l, const struct op_request *a, struct nm_error *e)
 {
     _cleanup_free_ char *folder =
@@ -329,8 +332,8 @@ int op_clean(struct launcher_state *l, const struct op_request *a, struct nm_err
         executor_remove_dir(l, a->v[0]);
         return 0;
     }
-    /* The folder belongs to the agent's user: with a policy its contents do not suffice
-     * to kill a process. */
+    /* The agent's user can write this folder. So with a policy, the launcher does not
+     * kill a process only because the state file names it. */
     executor_kill(l, &st);
     if (!l->policy)
         proc_kill(st.task_pid, st.task_started, SIGKILL);
@@ -370,7 +373,8 @@ static void child_switch_to_agent_user(const struct launcher_state *l)
 
     if (geteuid() != 0 || l->owner == 0)
         return;
-    /* With its groups, for example to access the socket of the Docker Engine. */
+    /* Also set the user's supplementary groups, for example for access to the socket of
+     * the Docker Engine. */
     if (user_find(nm_asprintf("%u:%u", l->owner, l->owner_group), &u, NM_UNREAD) < 0 ||
         setgroups((size_t)u.groups_n, u.groups) < 0 ||
         setresgid(l->owner_group, l->owner_group, l->owner_group) < 0 ||

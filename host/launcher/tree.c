@@ -34,7 +34,7 @@ static bool name_is_dots(const char *name)
 /* ---- deleting ---------------------------------------------------------------------- */
 struct sweep {
     bool unmount; /* mounted file systems are unmounted; otherwise they are an error */
-    int top;      /* folders that are too deep are moved up to this one */
+    int top;      /* folder into which too deeply nested folders are moved */
     dev_t dev;
     unsigned moved; /* number of moved folders, for their names */
     bool repeat;    /* a folder was moved: another round is needed */
@@ -73,7 +73,7 @@ static int tree_remove_entry(struct sweep *s, int dir, const char *name, int dep
     if (!S_ISDIR(st.st_mode))
         return -EPERM;
     if (st.st_dev != s->dev)
-        return -EBUSY; /* mounted since */
+        return -EBUSY; /* a file system was mounted meanwhile */
     if (depth >= OPEN_DEPTH_MAX) {
         snprintf(up, sizeof up, ".nomad-deep-%u", s->moved++);
         s->repeat = true;
@@ -199,7 +199,8 @@ int tree_chown(int dir, uid_t uid, gid_t gid)
 }
 
 /* ---- measuring --------------------------------------------------------------------- */
-/* Files that disappear meanwhile, and folders below CHOWN_DEPTH_MAX, are not counted. */
+/* Returns the bytes that the contents of a folder occupy. Files that disappear meanwhile,
+ * and folders deeper than CHOWN_DEPTH_MAX, are not counted. */
 static int64_t tree_measure_dir(DIR *d, dev_t dev, int depth)
 {
     int64_t bytes = 0;
@@ -212,7 +213,7 @@ static int64_t tree_measure_dir(DIR *d, dev_t dev, int depth)
             fstatat(dirfd(d), e->d_name, &st, AT_SYMLINK_NOFOLLOW) < 0 ||
             st.st_dev != dev)
             continue;
-        if (!S_ISDIR(st.st_mode)) { /* each name of a file counts for its share */
+        if (!S_ISDIR(st.st_mode)) { /* divide the size among the hard links */
             bytes += (int64_t)st.st_blocks * S_BLKSIZE / NM_MAX((int64_t)st.st_nlink, 1);
             continue;
         }

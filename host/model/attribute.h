@@ -31,7 +31,8 @@ struct nm_attr {
 /* Parses a text as Nomad does. The result borrows the text. */
 struct nm_attr nm_attr_parse(const char *text);
 struct nm_attr nm_attr_from(const struct nm_attribute *a);
-/* Returns the attribute as the description of a node contains it, in arena a. */
+/* Converts the attribute to the object that the description of a node contains, allocated
+ * in arena a. */
 struct nm_attribute *nm_attr_new(struct nm_arena *a, struct nm_attr v);
 /* Compares two attributes. Returns false if they cannot be compared. *ret_order is
  * negative, 0 or positive. */

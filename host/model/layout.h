@@ -12,7 +12,8 @@
 /* A set of rows, in the form of the presence bits of an object. */
 typedef uint64_t nm_row_set[NM_ROWS_MAX / 64];
 
-/* The parts of a row that loops over all members read, close together in memory. */
+/* A compact copy of the parts of a row that are read by loops over all members, so that
+ * these parts are close together in memory. */
 struct nm_member {
     uint32_t flags;  /* enum nm_column_flags */
     uint16_t offset; /* of the member in the struct, in bytes */
@@ -27,7 +28,8 @@ struct nm_layout {
     struct nm_member *members; /* one for each row */
     nm_row_set nested;         /* embedded objects, and objects with the flag VALUE */
     nm_row_set indirect;       /* rows that are or contain pointers */
-    /* Rows that msgpack contains with a value other than nil even if they are zero. */
+    /* Rows that msgpack encodes with a value other than nil, even if the member is zero.
+     */
     nm_row_set always_present;
     bool has_embedded;
 };

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Lists and maps in an arena.
  *
- * [I1] The capacity of an array is not stored: it is the next power of two of its length.
- *      Every array that can grow later must therefore be allocated with
+ * [I1] The capacity of an array is not stored: it is the length, rounded up to a power of
+ *      two. Every array that can grow later must therefore be allocated with
  *      nm_array_capacity(n) elements, also by copies and decoders.
  * [I2] Maps of objects and of lists of objects are sorted by key and use binary search.
  *      Other maps keep the order of insertion. To add many members, append them without

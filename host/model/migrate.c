@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Token with which the next node of an allocation reads its disk from the previous node:
- * a digest of the allocation ID, keyed with the secret of the previous node. Only the
- * servers and that node know the secret. */
+/* The migration token lets the next node of an allocation read the allocation's disk from
+ * the previous node. It is a digest of the allocation ID, keyed with the secret of the
+ * previous node. Only the servers and that node know the secret. */
 #include "base/crypto/blake2b.h"
 #include "model/model.h"
 

@@ -421,7 +421,7 @@ bool nm_field_equal(const struct nomad_field *f, const void *a, const void *b)
         bool no_x = !x || x->type == NM_NULL, no_y = !y || y->type == NM_NULL;
 
         return no_x || no_y ? no_x == no_y
-                            : nm_value_equal(x, y); /* nil in msgpack stands for both */
+                            : nm_value_equal(x, y); /* nil encodes NULL and NM_NULL */
     }
     case NOMAD_BLOCK:
         return equal_objects(f->sub, *(void *const *)a, *(void *const *)b);

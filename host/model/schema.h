@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Functions for any object with a schema: create, copy, compare, encode, decode, filter.
  *
- * The public part of a row is struct nomad_field (nomad/schema.h). Data that only the
- * host needs is in struct nm_column, in the same order. */
+ * The public part of a schema row is struct nomad_field (nomad/schema.h). Data that only
+ * the host needs is in struct nm_column, in the same order. */
 #ifndef NM_SCHEMA_H
 #define NM_SCHEMA_H
 
@@ -64,10 +64,11 @@ uint32_t nm_array_capacity(uint32_t n);
 void nm_map_set(struct nm_arena *a, nomad_map *m, const char *key, const char *val);
 const char *nm_map_value(const nomad_map *m, const char *key); /* NULL: no such key */
 /* For adding many members at once: nm_map_add appends without searching for the key. Call
- * nm_map_normalize after the last one; of equal keys, the last value remains. */
+ * nm_map_normalize after the last member. If a key was added more than once, its last
+ * value is kept. */
 void nm_map_add(struct nm_arena *a, nomad_map *m, const char *key, const char *val);
 void nm_map_normalize(void *map,
-                      uint16_t kind); /* kind: of the map; maps of objects are sorted */
+                      uint16_t kind); /* the map's kind; maps of objects are sorted */
 void nm_int_map_put(struct nm_arena *a, nm_int_map *m, const char *key, int64_t v);
 /* 0 if there is no such key. */
 int64_t nm_int_map_get(const nm_int_map *m, const char *key);
@@ -97,8 +98,8 @@ void nm_unrefp(void *pp);
  * arena: release it with nm_unref. REF members are shared, not copied. */
 void *nm_copy_(const struct nomad_schema *s, const void *obj, struct nm_arena *a);
 #define NM_COPY(a, T, obj) ((struct T *)nm_copy_(&T##_schema, (obj), (a)))
-/* Returns a copy that shares everything its members point to. Its arena keeps that of the
- * source alive. */
+/* Returns a shallow copy, which shares everything that its members point to. The copy's
+ * arena keeps the arena of `obj` alive. */
 void *nm_shallow_(const struct nomad_schema *s, const void *obj, struct nm_arena *a);
 #define NM_SHALLOW(a, T, obj) ((struct T *)nm_shallow_(&T##_schema, (obj), (a)))
 /* Copies the members of `from` to the memory `to`, which lies in arena `a`. Never copy an
@@ -139,7 +140,8 @@ static inline int64_t nm_duration_text_ns(const char *text)
  * The JSON format determines names and order of the members, which members are included,
  * and which values a decoder converts. */
 enum nm_json_format {
-    NM_JSON_HTTP, /* Nomad's server: declared order, values, SECRET members empty */
+    /* as Nomad's server writes it: declared order, values, SECRET members empty */
+    NM_JSON_HTTP,
     /* Nomad's client library (/v1/jobs/parse, job files): sorted members, absent ones are
      * null. */
     NM_JSON_CLIENT,
@@ -147,8 +149,8 @@ enum nm_json_format {
     NM_JSON_FULL   /* all members, for our own files and tests */
 };
 /* Decodes JSON text of n bytes into obj, which nm_new has created in arena a. Keys match
- * without regard to case. Unknown keys are ignored; for NM_JSON_CLIENT also the members
- * that the server sets. Errors have Go's wording and the path of the field. */
+ * without regard to case. Unknown keys are ignored; NM_JSON_CLIENT also ignores the
+ * members that the server sets. Errors have Go's wording and the path of the field. */
 int nm_json_decode(const struct nomad_schema *s, void *obj, const char *text, size_t n,
                    enum nm_json_format format, struct nm_arena *a,
                    struct nm_error *reterr);
@@ -188,9 +190,9 @@ void nm_msgpack_put_bool(struct nm_buf *out, bool v);
 void nm_msgpack_put_nil(struct nm_buf *out);
 void nm_msgpack_put_float(struct nm_buf *out, double v);
 
-/* Decodes an object from a tree of values, by API or HCL names, with HCL's type
- * conversions and "did you mean" in errors, and encodes it back. For HCL, plugin settings
- * and the agent configuration. */
+/* nm_value_decode() decodes an object from a tree of values, by API or HCL names, with
+ * HCL's type conversions and "did you mean" in errors. nm_value_encode() does the
+ * reverse. For HCL, plugin settings and the agent configuration. */
 enum nm_names { NM_NAMES_HCL, NM_NAMES_API };
 int nm_value_decode(const struct nomad_schema *s, void *obj, const struct nm_value *v,
                     enum nm_names names, struct nm_arena *a, struct nm_error *reterr);
@@ -198,14 +200,14 @@ struct nm_value *nm_value_encode(const struct nomad_schema *s, const void *obj,
                                  enum nm_names names, struct nm_arena *a);
 
 /* ---- texts ------------------------------------------------------------------------- */
-/* Returns the text of go-multierror: "N errors occurred:", one line "\t* item" each, an
- * empty line. */
+/* Formats the items as go-multierror does: "N errors occurred:", a line "\t* item" for
+ * each item, and an empty line. */
 char *nm_multierror(struct nm_arena *a, const nomad_strings *items);
-/* Returns the text of warnings: "N warnings:", an empty line, "* item" each; "" if there
- * are none. */
+/* Formats the items as warnings: "N warnings:", an empty line, and "* item" for each
+ * item. Returns "" if there are no items. */
 char *nm_warnings_text(struct nm_arena *a, const nomad_strings *items);
-/* Returns the token with which the next node reads the disk of an allocation from its
- * previous node (migrate.c). */
+/* Returns the token that authorizes an allocation's new node to read the allocation's
+ * disk from the previous node (migrate.c). */
 char *nm_migrate_token(struct nm_arena *a, const char *alloc_id, const char *node_secret);
 
 /* ---- filter expressions (go-bexpr) ------------------------------------------------- */

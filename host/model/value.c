@@ -67,9 +67,10 @@ struct nm_value *nm_value_map(struct nm_arena *a)
     return value_new(a, NM_MAP);
 }
 
-/* From this size on, a map has a hash index: an array behind its keys with twice as many
- * slots. A slot contains the number of a member, counted from 1, or 0. A map whose arrays
- * were allocated elsewhere has no index. */
+/* A map with at least this capacity has a hash index: an array that follows its keys in
+ * memory and has twice as many slots. A slot contains the number of a member, counted
+ * from 1, or 0 if it is free. A map whose arrays were allocated elsewhere has no index.
+ */
 #define INDEXED 32u
 
 static uint32_t *map_slots(const struct nm_value *map)

@@ -165,8 +165,8 @@ static int value_decode_block(struct value_decoder *d, const struct nomad_field 
     return value_decode_object(d, f->sub, *p, v);
 }
 
-/* Returns the label of a block, or NULL. Blocks with a label arrive as a map of labels to
- * bodies. */
+/* Returns the field that stores a block's label, or NULL. Blocks with a label arrive as a
+ * map of labels to bodies. */
 static const struct nomad_field *schema_find_label(const struct nomad_schema *s)
 {
     for (uint32_t i = 0; i < s->n; i++)
@@ -263,7 +263,7 @@ static int value_decode_field(struct value_decoder *d, const struct nomad_field 
 struct mistakes {
     uint32_t n;
     struct nm_error *first;
-    const char *text;          /* all of them, numbered */
+    const char *text;          /* all errors, numbered */
     nomad_strings suggestions; /* suggested names for unknown keys */
 };
 

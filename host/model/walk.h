@@ -11,7 +11,8 @@
 #define NM_AT_OFFSET(obj, f) ((void *)((char *)(obj) + (f)->offset))
 #define NM_CAT_OFFSET(obj, f) ((const void *)((const char *)(obj) + (f)->offset))
 
-/* Returns row i. Rows of a plugin's schema can be longer than struct nomad_field here. */
+/* Returns row i. A row of a plugin's schema can be larger than the host's struct
+ * nomad_field, so the array cannot be indexed directly. */
 static inline const struct nomad_field *nm_row(const struct nomad_schema *s, uint32_t i)
 {
     return (const struct nomad_field *)((const char *)s->fields +
@@ -23,8 +24,8 @@ static inline uint32_t nm_row_flags(const struct nomad_schema *s, uint32_t i)
 
     return c ? c[i].flags : 0;
 }
-/* Returns true if the outer object hides row i of the embedded object. outer NULL: it
- * hides none. */
+/* Returns true if row i of the embedded schema `s` is hidden by a row of `outer` with the
+ * same API name. Returns false if `outer` is NULL. */
 static inline bool nm_row_is_shadowed(const struct nomad_schema *outer,
                                       const struct nomad_schema *s, uint32_t i)
 {
@@ -47,14 +48,15 @@ bool nm_is_zero(const struct nomad_field *f, const void *p);
 bool nm_field_equal(const struct nomad_field *f, const void *a, const void *b);
 /* Sets the members of zeroed memory to the values that nm_new guarantees. */
 void nm_object_init(const struct nomad_schema *s, void *obj, struct nm_arena *a);
-/* Finds the row with this key, also in embedded objects. *s and *obj become the object
- * that contains it. */
+/* Finds the row with this key, also in embedded objects. Sets *s and *obj to the schema
+ * and the object that contain the row. */
 const struct nomad_field *nm_find_row(const struct nomad_schema **s, void **obj,
                                       const char *key, size_t n, uint32_t *ret_i);
 void nm_json_float(struct nm_buf *out, double v);
 
 /* ---- adding many members at once (maps.c) ------------------------------------------ */
-size_t nm_map_value_size(uint16_t kind); /* size of a value in such a map, in bytes */
+/* size in bytes of a value in a map of this kind */
+size_t nm_map_value_size(uint16_t kind);
 /* Appends a member to a map of any kind and returns its zeroed value. The key is neither
  * copied nor searched. Call nm_map_normalize after the last one. */
 void *nm_map_append(struct nm_arena *a, void *map, uint16_t kind, const char *key);
@@ -64,11 +66,11 @@ uint32_t *nm_list_match(const struct nomad_schema *s, const nm_list *l,
 bool nm_maps_equal(const nomad_map *a, const nomad_map *b);
 
 /* ---- names of Go types, for error messages (json_types.c) -------------------------- */
-/* Return the Go type of a member (of a list: of its items), and of a whole list or map of
- * objects. */
+/* nm_go_type_name() returns the Go type of a member (for a list, the type of its items).
+ * nm_go_list_name() returns the Go type of a whole list or map of objects. */
 const char *nm_go_type_name(const struct nomad_schema *s, const struct nomad_field *f);
 const char *nm_go_list_name(struct nm_arena *a, const struct nomad_field *f);
-/* true: the value must be an object (KEYS). */
+/* Returns true if the member's value must be an object (flag KEYS). */
 bool nm_go_needs_object(const struct nomad_schema *s, const struct nomad_field *f);
 void nm_error_add_path(struct nm_error *e);
 

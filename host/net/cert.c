@@ -74,7 +74,7 @@ static EVP_PKEY *cert_read_private_key(const struct nm_buf *pem, struct nm_error
     return k;
 }
 
-/* Reads a key of an elliptic curve, which is what cert_make_key() creates. */
+/* Reads an elliptic-curve public key, the type that cert_make_key() creates. */
 static EVP_PKEY *cert_read_public_key(const struct nm_buf *pem, struct nm_error *e)
 {
     _cleanup_(bio_freep) BIO *b =
@@ -510,7 +510,7 @@ static void cert_put_ip(struct nm_buf *b, const ASN1_OCTET_STRING *ip)
     nm_buf_puts(b, text);
 }
 
-/* Appends a name if it has this type. Spaces separate names. */
+/* Appends the alternative name `g` to `b` if it has this type. Spaces separate names. */
 static void cert_put_alt_name(struct nm_buf *b, const GENERAL_NAME *g, int type)
 {
     if (g->type != type)

@@ -24,9 +24,9 @@ struct cert_leaf {
     const char *common_name;
     const char *const *dns, *const *ips;
     size_t dns_n, ips_n;
-    /* The SPIFFE ID of a task, or NULL. With one, common_name is no host name. */
+    /* The SPIFFE ID of a task, or NULL. If it is set, common_name is not a host name. */
     const char *uri;
-    /* order of the two extended key usages, TLS server and TLS client */
+    /* true: the extended key usage TLS client is listed before TLS server */
     bool client_first;
     /* Public key (PEM) of the certificate's owner, which keeps the private half. NULL:
      * cert_make() creates the key. */
@@ -34,20 +34,21 @@ struct cert_leaf {
 };
 
 /* Creates a certificate authority, valid from `now` (Unix time) for a number of seconds.
- * `permitted`: domains for which it may sign, none: all. Appends to *cert and *key.
- * Returns 0 or a negative code. */
+ * `permitted` lists the domains for which it may sign; an empty list permits all domains.
+ * Appends to *cert and *key. Returns 0 or a negative code. */
 int cert_make_ca(const struct cert_subject *subject, const char *const *permitted,
                  size_t permitted_n, int64_t seconds, int64_t now, struct nm_buf *cert,
                  struct nm_buf *key, struct nm_error *reterr);
 
-/* Creates an authority below `ca` that may sign certificates of agents but no further
- * authorities. */
+/* Creates an intermediate authority, signed by `ca`, that may sign certificates of agents
+ * but no further authorities. */
 int cert_make_issuer(const struct cert_subject *subject, const struct nm_buf *ca,
                      const struct nm_buf *ca_key, int64_t seconds, int64_t now,
                      struct nm_buf *cert, struct nm_buf *key, struct nm_error *reterr);
 
-/* Appends a copy of the authority `root` that `ca` has signed. With this copy, a peer
- * that trusts only `ca` accepts the certificates of `root`. */
+/* Signs a copy of the authority certificate `root` with `ca`, and appends the copy to
+ * *cert. With this copy, a peer that trusts only `ca` accepts the certificates of `root`.
+ */
 int cert_cross_sign(const struct nm_buf *root, const struct nm_buf *ca,
                     const struct nm_buf *ca_key, struct nm_buf *cert,
                     struct nm_error *reterr);
@@ -57,7 +58,7 @@ int cert_make_key(struct nm_buf *public_key, struct nm_buf *private_key,
                   struct nm_error *reterr);
 
 /* Creates a certificate of an agent, signed by `ca`, and checks it before it returns.
- * Appends nothing to *key if the owner has sent the public half. */
+ * Appends nothing to *key if what->public_key is set. */
 int cert_make(const struct cert_leaf *what, const struct nm_buf *ca,
               const struct nm_buf *ca_key, int64_t seconds, int64_t now,
               struct nm_buf *cert, struct nm_buf *key, struct nm_error *reterr);
@@ -84,12 +85,12 @@ int cert_request_new(const struct nm_buf *old, const struct nm_buf *old_key,
 int cert_renew(const struct cert_request *ask, const struct nm_buf *ca,
                const struct nm_buf *issuer, const struct nm_buf *issuer_key, int64_t now,
                struct nm_buf *cert, struct nm_error *reterr);
-/* Returns 0 if a certificate comes from `ca` and is valid now, else -EACCES. */
+/* Returns 0 if the certificate was issued by `ca` and is valid at `now`, else -EACCES. */
 int cert_check(const struct nm_buf *pem, const struct nm_buf *ca, int64_t now,
                struct nm_error *reterr);
 
-/* Returns 0 if the certificate in cert_file comes from an authority in ca_file, else
- * -EACCES. Ignores its dates. */
+/* Returns 0 if the certificate in cert_file was issued by an authority in ca_file, else
+ * -EACCES. Ignores the certificate's validity period. */
 int cert_is_trusted(const char *cert_file, const char *ca_file, struct nm_error *reterr);
 
 /* Computes SHA-256 of a certificate's public key, which HTTP clients use for pinning (RFC
@@ -100,8 +101,8 @@ int cert_get_pin(const struct nm_buf *pem, uint8_t ret[32], struct nm_error *ret
 struct cert_info {
     const char *serial; /* decimal */
     const char *issuer,
-        /* common name of the issuer; full name of the subject, most specific part first
-         */
+        /* issuer: common name of the issuer. subject: full name of the subject, most
+         * specific part first. */
         *subject;
     const char *dns, *ips, *permitted; /* separated by spaces */
     int64_t not_before, not_after;     /* Unix time in seconds */

@@ -97,7 +97,7 @@ static void conn_return_buffer(struct net_conn *c)
     struct nm_buf rest = { 0 };
 
     if (c->in.n > c->in.cap / 4)
-        return; /* Copying the rest would cost more than the unused space. */
+        return; /* Copying the unprocessed input would cost more than the unused space. */
     nm_buf_put(&rest, c->in.p, c->in.n);
     nm_buf_clear(&c->in);
     if (!l->spare.p && c->in.cap <= READ_CHUNK + 1)
@@ -468,8 +468,9 @@ static int listener_bind_tcp(struct net_loop *l, struct net_listener *li,
     return r;
 }
 
-/* Deletes a socket that a terminated process has left behind: connections to it are
- * refused. Fails if another process listens on it, or if the path is not a socket. */
+/* Deletes a socket that a terminated process has left behind. Such a socket is recognized
+ * because it refuses connections. Fails if another process listens on it, or if the path
+ * is not a socket. */
 static int listener_remove_stale_socket(const struct sockaddr_un *a)
 {
     struct stat st;

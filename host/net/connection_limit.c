@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Limits the connections from one address, so that one client cannot use all of them.
- * Unix sockets have no address and no limit. */
+/* Limits the connections from one address, so that one client cannot use all available
+ * connections. Unix sockets have no address and no limit. */
 #include "net/internal.h"
 
 struct net_limit {

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reports when a descriptor is readable that another part of the program owns. */
+/* Reports when a descriptor becomes readable. Another part of the program owns the
+ * descriptor. */
 #include "net/internal.h"
 
 struct net_watch {

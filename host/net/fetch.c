@@ -3,7 +3,8 @@
  * the loop nor the worker threads, which write the Raft log, may wait for a remote
  * server.
  *
- * The thread and the loop share a job. The one that finishes last frees it.
+ * The thread and the loop share the request's struct job. Whichever of the two finishes
+ * last frees it.
  *
  * [F1] The thread uses the handle that wakes the loop only with the lock held, and only
  * while the loop has not given up the job. */
@@ -26,7 +27,7 @@ static size_t under_way;
 
 struct job {
     pthread_mutex_t lock;
-    bool other_done;    /* one of the two has finished with the job */
+    bool other_done;    /* the thread or the loop has finished with the job */
     uv_async_t *wakeup; /* wakes the loop: [F1] */
     char *url, *form, *authorization, *ca_pem, *connect_to, *method, *header;
     struct nm_buf grpc; /* the message, after its prefix of 5 bytes */
@@ -55,8 +56,8 @@ static void fetch_job_free(struct job *j)
     free(j);
 }
 
-/* Marks the caller as finished with the job. Returns true if the other side had finished
- * before: the caller must then free the job. */
+/* Records that the calling side (thread or loop) has finished with the job. Returns true
+ * if the other side had already finished: the caller must then free the job. */
 static bool fetch_job_leave(struct job *j, bool wake)
 {
     bool last;

@@ -85,7 +85,7 @@ static int fs_allocate(struct nm_env *e, int fd, uint64_t size)
         return 0;
     if (errno != EOPNOTSUPP)
         return -errno;
-    /* this file system supports only sparse files */
+    /* Without fallocate(), only a sparse file can be created. */
     return ftruncate(fd, (off_t)size) < 0 ? -errno : 0;
 }
 

@@ -17,7 +17,7 @@ struct deferred {
     void *arg;
 };
 
-/* An environment with files: that of the loop, and a root folder. */
+/* An environment with files: a copy of the loop's environment, and a root folder. */
 struct net_files {
     struct nm_env env;
     char *root;

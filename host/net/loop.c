@@ -2,12 +2,12 @@
 /* The event loop: timers, deferred calls, worker threads and signals, based on libuv.
  *
  * Timers are embedded in the structs of their owners, which may free them as soon as they
- * are canceled. libuv closes its handles later. Therefore a single uv_timer drives a heap
- * of these timers.
+ * are canceled. A libuv handle cannot be freed at once, because libuv closes it
+ * asynchronously. Therefore a single uv_timer drives a heap of these timers.
  *
  * [I1] heap[i]->impl[0] is i for every armed timer.
  * [I2] A deferred call runs in a later iteration, in the order of the queue. An iteration
- *      runs the calls that were queued when it began; if they are many, only the first.
+ *      runs the calls that were queued when it began; if they are many, only the oldest.
  * [I3] Unlike in libuv, input is processed before timers. If an iteration is late, a
  *      message that arrived in time is therefore processed before a timeout declares its
  *      sender dead. If many timers are due at once, they take several iterations, with
@@ -18,13 +18,13 @@
 #include "base/crypto/entropy.h"
 #include "base/memory/heap.h"
 
-/* time for timers in one iteration; the last one may exceed it */
+/* time budget for timers in one iteration; the last timer may exceed it */
 #define TIMERS_NS NM_MILLISECOND
 /* An iteration runs DEFERRED_MIN deferred calls, and more until DEFERRED_NS are over. */
 #define DEFERRED_MIN 16
 #define DEFERRED_NS (NM_MILLISECOND / 2)
-/* No more calls are left for later, so that a flood of requests cannot fill the memory.
- */
+/* At most this many deferred calls are postponed to a later iteration, so that a flood of
+ * requests cannot fill the memory. */
 #define DEFERRED_LEFT_MAX 16384
 
 static struct net_loop *env_get_loop(struct nm_env *e)
@@ -176,7 +176,8 @@ static void loop_run_deferred(uv_idle_t *h)
 
         call.fn(call.arg);
     }
-    /* Move at most as many calls as have run: linear time for any length. */
+    /* Compact the queue only if at least as many calls have run as remain. This keeps the
+     * total time linear. */
     if (l->defer_first >= l->defer_n - l->defer_first) {
         l->defer_n -= l->defer_first;
         memmove(l->defer, l->defer + l->defer_first, l->defer_n * sizeof *l->defer);
@@ -211,7 +212,7 @@ static void loop_work_done(uv_work_t *w, int status)
 {
     struct nm_work *work = w->data;
 
-    (void)status; /* it is never canceled */
+    (void)status; /* the work is never canceled */
     work->done(work->arg);
 }
 

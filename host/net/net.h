@@ -71,8 +71,9 @@ void net_folder_watch_stop(struct net_folder *w); /* ignores NULL */
 /* ---- connections ------------------------------------------------------------------- */
 struct net_conn;
 struct net_conn_ops {
-    /* Receives input. Removes what it has processed from the front with nm_buf_drop();
-     * the rest is delivered again together with the next input. */
+    /* Receives input. The callback removes the bytes that it has processed from the front
+     * of `in` with nm_buf_drop(); the rest is delivered again together with the next
+     * input. */
     void (*data)(struct net_conn *c, struct nm_buf *in, void *arg);
     void (*drain)(struct net_conn *c,
                   void *arg); /* The backlog fell below NET_LOW. May be NULL. */

@@ -7,7 +7,7 @@
 #include <openssl/x509v3.h>
 
 #define KEY_MAX 4096u
-/* A new certificate is valid from 1/20 of its lifetime ago, because clocks differ. */
+/* A new certificate is backdated by 1/20 of its lifetime, because clocks differ. */
 #define SLACK_SHARE 20
 
 static int renew_fail(struct nm_error *e, int code, const char *what)

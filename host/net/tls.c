@@ -32,7 +32,7 @@ struct conn_tls {
     BIO *from, *to;
     struct nm_buf early;
     struct net_tls *settings;
-    char fault[200]; /* reason of a failure, for people */
+    char fault[200]; /* human-readable reason of a failure */
 };
 
 /* ---- settings ---------------------------------------------------------------------- */
@@ -41,7 +41,8 @@ static int tls_fail(struct nm_error *e, const char *what, const char *name)
     unsigned long code = ERR_peek_last_error(), first = ERR_peek_error();
     char reason[256] = "unknown reason";
 
-    /* The first error has the reason of the system; the last one only refers to it. */
+    /* The first error in OpenSSL's queue has the system's error code; the last error only
+     * refers to the first. */
     if (ERR_SYSTEM_ERROR(first))
         snprintf(reason, sizeof reason, "%s", strerror(ERR_GET_REASON(first)));
     else if (code)
@@ -149,8 +150,8 @@ int net_tls_new(const struct net_tls_options *o, struct net_tls **ret,
     SSL_CTX_set_mode(ctx, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
     SSL_CTX_set_options(ctx, SSL_OP_NO_RENEGOTIATION | SSL_OP_CIPHER_SERVER_PREFERENCE |
                                  SSL_OP_IGNORE_UNEXPECTED_EOF);
-    /* Without a context OpenSSL rejects clients with a certificate that resume a session.
-     */
+    /* Without a session ID context, OpenSSL rejects clients that have a certificate and
+     * resume a session. */
     SSL_CTX_set_session_id_context(ctx, (const unsigned char *)"nomad", 5);
     *ret = nm_alloc(sizeof **ret);
     **ret = (struct net_tls){ ctx, 1 };

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The worker threads of net/lane.h. They start with the first work of their lane.
+/* The worker threads of net/lane.h. The threads of a lane start when the lane receives
+ * its first work item.
  *
  * [W1] While work of other tenants waits, a tenant has at most one thread of a lane.
  * [W2] The lock protects struct net_workers, except `pending`, which only the loop uses.
@@ -33,7 +34,7 @@ struct net_workers {
     uv_async_t finished;
     struct lane lanes[NET_LANES];
     struct nm_list done;
-    size_t pending; /* works whose done() has not been called */
+    size_t pending; /* work items whose done() has not been called */
     bool stop;
 };
 
@@ -46,8 +47,8 @@ static bool lane_runs_tenant(const struct lane *lane, uint64_t tenant)
     return false;
 }
 
-/* Removes and returns the next work to run: the first one of a tenant that has no thread,
- * else the first one. */
+/* Removes and returns the next work item to run: the first item whose tenant has no
+ * thread or, if there is no such item, the first item of the queue. */
 static struct item *lane_take(struct lane *lane)
 {
     struct item *first = NM_CONTAINER(lane->waiting.next, struct item, node);
@@ -95,7 +96,7 @@ static void worker_run(void *arg)
     uv_mutex_unlock(&w->lock);
 }
 
-/* Calls done() for finished works ([W3]). */
+/* Calls done() for finished work items ([W3]). */
 static void workers_on_finished(uv_async_t *h)
 {
     struct net_workers *w = h->data;

@@ -13,7 +13,7 @@ static void call_finish(struct pcall *c, const struct nm_error *e, const uint8_t
     nm_list_del(&c->item);
     if (!c->canceled)
         c->done(e, p, n, c->arg);
-    nm_wipe(c->frame.p, c->frame.n); /* it may contain a secret */
+    nm_wipe(c->frame.p, c->frame.n); /* the frame may contain a secret */
     nm_buf_done(&c->frame);
     free(c);
 }
@@ -33,8 +33,8 @@ static const bool may_repeat[] = {
 };
 
 /* A command inside a task has its own thread in the worker, and may wait for a program
- * that never ends. If it is late, only this call fails: all other tasks of the driver
- * continue. The worker is told to cancel the command. */
+ * that never ends. If the command misses its deadline, only this call fails: all other
+ * tasks of the driver continue. The worker is told to cancel the command. */
 static bool call_fail_late_exec(struct pcall *c)
 {
     char reason[512], took[40];
@@ -49,8 +49,9 @@ static bool call_fail_late_exec(struct pcall *c)
     return true;
 }
 
-/* The worker did not answer in time, so it hangs. A call that was never sent only fails.
- */
+/* Handles a missed deadline. If the call was sent, the worker is assumed to hang and is
+ * restarted (but see call_fail_late_exec). If the call was never sent, only the call
+ * fails. */
 static void call_on_deadline(void *arg)
 {
     struct pcall *c = arg;
@@ -87,8 +88,8 @@ void call_send(struct pcall *c)
         nm_buf_done(&c->frame);
 }
 
-/* Returns how long a call waits for a worker. Its own deadline is for the plugin's work.
- */
+/* Returns how long a call may wait for a worker to become ready. This wait does not count
+ * against the call's own deadline, which limits the plugin's work. */
 static int64_t call_get_worker_wait(const struct pcall *c)
 {
     int64_t most = 4 * c->p->all->call_ns;

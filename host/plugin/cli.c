@@ -108,7 +108,8 @@ static void cli_print_fields(const struct pw_schema *s, int depth)
 
 static void cli_print_plugin(const struct plugin_image *im, const struct pw_plugin *d)
 {
-    bool others = d->for_programs && !im->foreign; /* the bridge itself is never named */
+    /* a bridge is never configured by its own name */
+    bool others = d->for_programs && !im->foreign;
 
     printf("Name     = %s\nKind     = %s\nVersion  = %s\n", d->name,
            plugin_kind_text((int)d->kind), d->version);
@@ -148,8 +149,8 @@ static void cli_print_plugin(const struct plugin_image *im, const struct pw_plug
         cli_print_fields(d->task_config, 0);
 }
 
-/* Finds a plugin by its name, or by that of its file, in the directory of this
- * installation. The caller frees *ret. Returns false for a path. */
+/* Finds a plugin by its name or its file name in the plugin directory of this
+ * installation. The caller frees *ret. Returns false if `name` is a path. */
 static bool plugin_find_by_name(const char *name, char **ret)
 {
     _cleanup_free_ char *folder =
@@ -236,7 +237,7 @@ static bool is_help_option(const char *arg)
 int plugin_cli(int argc, char **argv)
 {
     if (argc >= 2 && !strcmp(argv[0], "check"))
-        return cli_check(argc, argv); /* it has its own help */
+        return cli_check(argc, argv); /* `check` prints its own help */
     if (argc >= 2 && is_help_option(argv[1]))
         return print_usage(stdout);
     if (argc >= 1 && !strcmp(argv[0], "list"))

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Keys that people write into the config block of a task although no driver has them, and
- * what replaces them. Most of them come from tools that configure containers in one
- * place. A(advice, keys...) */
+/* Keys that users write into the config block of a task although no driver supports them,
+ * and advice on what to use instead. Most of these keys come from tools that configure
+ * containers in one place. A(advice, keys...) */
 A("write the file with a template block, or mount a volume, and pass its path to the "
   "program in args or env",
   "tls_cert_file", "tls_key_file", "tls_ca_file", "cert_file", "key_file", "ca_file")

@@ -4,9 +4,10 @@
  * begin with it.  Variables of the dynamic loader are never inherited.
  *
  * Fetchers get credentials only if client.artifact.set_environment_variables names them:
- * every author of a job can use them.
+ * every author of a job can use a fetcher's credentials.
  *
- * tests/modules/environment.py compares this table with the variables that plugins read. */
+ * tests/modules/environment.py compares this table with the variables that plugins read.
+ */
 E(NOMAD_KINDS, "PATH")
 E(NOMAD_KINDS, "HOME")
 E(NOMAD_KINDS, "TMPDIR")

@@ -56,8 +56,8 @@ struct driver_exec *driver_task_exec(struct driver_task *t, const nomad_strings 
     return x;
 }
 
-/* Returns false if the call still waits for a worker. Then its frame also collects the
- * input. */
+/* Returns false if the call still waits for a worker. Until then, input for the command
+ * is appended to the call's frame. */
 static bool exec_is_sent(struct driver_exec *x)
 {
     return x->t && x->call->sent;
@@ -65,7 +65,7 @@ static bool exec_is_sent(struct driver_exec *x)
 
 void driver_exec_input(struct driver_exec *x, const void *p, size_t n)
 {
-    const char *from = n ? p : ""; /* the end of the input */
+    const char *from = n ? p : ""; /* n == 0 marks the end of the input */
     size_t done = 0;
 
     if (exec_is_sent(x)) {

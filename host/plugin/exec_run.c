@@ -12,7 +12,9 @@
 #include "plugin/supervise.h"
 
 #define LINGER_NS (2 * NM_SECOND)
-#define REST_MAX 1000 /* reads; a background process may write without end */
+/* limit of reads in run_read_terminal_rest(): a background process may never stop writing
+ */
+#define REST_MAX 1000
 
 struct run {
     struct nm_list item; /* member of p->runs */
@@ -22,7 +24,7 @@ struct run {
     struct plugins *all;
     int64_t seq;                  /* number of the command at the supervisor */
     struct net_conn *in, *out[2]; /* a terminal is both `in` and out[0] */
-    int master;                   /* descriptor of a terminal, for its size; else -1 */
+    int master; /* descriptor of the terminal, used to resize it; -1: no terminal */
     bool started, ended, answered, timed_out, unwanted;
     int64_t timeout_ns;
     struct nomad_exit exit;

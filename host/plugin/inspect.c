@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reads the description of a plugin without an agent: starts a worker for the file, reads
- * its first message, and ends it. No code of the plugin runs in this process.
+ * its first message, and terminates the worker. No code of the plugin runs in this
+ * process.
  *
  * Used by the command line (plugin list, inspect) and by config validate. */
 #include <dirent.h>
@@ -142,8 +143,8 @@ static int worker_receive_description(int fd, struct nm_arena *a, struct pw_plug
     return r;
 }
 
-/* Sends the settings as an agent does. Only a permanent rejection is an error, because
- * the service that the plugin needs may run elsewhere. */
+/* Sends the settings to the worker, as an agent does. Only a permanent rejection is an
+ * error, because a service that the plugin needs may run on another machine. */
 static int worker_check_settings(int fd, struct nm_arena *a,
                                  const struct nm_value *settings, struct nm_error *e)
 {
@@ -204,7 +205,8 @@ int plugin_read_description(const char *path, struct plugin_image *im, struct nm
 }
 
 /* ---- settings without an agent ----------------------------------------------------- */
-/* Checks the first file with this name, as an agent does. */
+/* Checks the settings `s` with the first plugin in `dir` that they apply to, as an agent
+ * does. */
 static int plugin_check_settings_in_dir(const char *dir, const struct plugin_settings *s,
                                         struct nm_arena *keep, nomad_strings *names,
                                         struct nm_error *e)
@@ -251,7 +253,7 @@ int plugin_settings_check(const char *const *dirs, const struct plugin_settings 
         r = plugin_check_settings_in_dir(*dirs, s, a, names, reterr);
     if (r < 0) {
         if (!nm_has_prefix(reterr->where, "config"))
-            /* the worker adds the prefix for settings */
+            /* add the prefix "config" unless the worker has already added it */
             nm_error_prepend(reterr, "config");
         nm_error_prepend(reterr, s->name);
     }

@@ -10,9 +10,9 @@
  * [P1] A call is in p->calls until its `done` was called. `done` is called once, from the
  * loop.
  *
- * [P2] The worker knows only calls with `sent`. When it ends, they fail, or are sent to
- * the next worker if their message can be repeated (messages.tbl.h). The other calls wait
- * for the next worker, or for their deadline.
+ * [P2] The worker has received only the calls that have `sent` set. When it exits, these
+ * calls fail, or are sent to the next worker if their message can be repeated
+ * (messages.tbl.h). The other calls wait for the next worker, or for their deadline.
  *
  * [P3] Running tasks are recovered before any waiting call is sent. */
 #ifndef PLUGIN_INTERNAL_H
@@ -30,7 +30,7 @@
 #define CALL_NS (30 * NM_SECOND) /* default of plugins_options.call_ns */
 #define FINGERPRINT_NS (30 * NM_SECOND)
 #define COLLECT_NS (5 * NM_MINUTE)
-#define CALL_TRIES 5                        /* workers that may end with the same call */
+#define CALL_TRIES 5 /* a call fails after this many workers have exited during it */
 #define PAUSE_MIN_NS (100 * NM_MILLISECOND) /* before a worker is restarted */
 #define PAUSE_MAX_NS (60 * NM_SECOND)
 
@@ -86,22 +86,23 @@ struct pcall {
     void *arg;
 };
 
-/* One worker. Outlives p->link until its socket and its process have ended. */
+/* The connection to one worker. This struct can outlive p->link: it exists until the
+ * socket is closed and the process has exited. */
 struct link {
     struct nm_list item;
     struct plugin *p; /* NULL: released by the plugin */
     struct plugins *all;
     struct net_conn *conn;
     struct net_watch *ended;
-    int ended_fd;  /* pidfd, or the end of a pipe if inline */
-    int worker_fd; /* the worker's socket, until the launcher has it */
-    int words_fd;  /* the worker's stderr, until the launcher has it */
+    int ended_fd;  /* pidfd; for an inline worker, one end of a pipe */
+    int worker_fd; /* the worker's socket, until it is passed to the launcher */
+    int words_fd;  /* the worker's stderr, until it is passed to the launcher */
     struct stderr_reader *stderr_reader;
     int64_t pid;
     bool waiting;      /* the launcher will report the exit status */
     char *exit_status; /* exit status as text, or NULL */
     bool asking;       /* the launcher has not answered yet */
-    pthread_t thread;  /* only inline */
+    pthread_t thread;  /* used only for an inline worker */
     bool joinable;
 };
 
@@ -114,16 +115,17 @@ struct plugin {
     int kind;
     bool inline_;
     nm_bytes config;    /* MessagePack */
-    nomad_strings args; /* arguments of a guest program */
+    /* arguments of a guest program, which uses Nomad's plugin protocol */
+    nomad_strings args;
     enum plugin_state state;
     char *error;
     uint64_t restarts;
     uint64_t memory_told; /* resident bytes of the worker at the last warning */
     struct nm_backoff backoff;
-    bool resting; /* the first call starts the worker */
-    bool settled; /* the first fingerprint has arrived, or will not */
+    bool resting; /* no worker runs until the first call */
+    bool settled; /* the first fingerprint has arrived, or none is expected */
     struct link *link;
-    struct nm_timer timer; /* end of the pause, or deadline of HELLO */
+    struct nm_timer timer; /* end of the pause before a restart, or deadline of HELLO */
     struct nm_timer fingerprint_timer, collect_timer;
     bool fingerprinting, fingerprint_again, pushing;
     struct nm_arena *desc_arena;
@@ -137,7 +139,8 @@ struct plugin {
 
 /* Returns the plugin's own directory. The caller frees it. */
 char *plugin_data_dir(const struct plugin *p);
-/* Reports that `first`, of the same kind and name, is used instead. */
+/* Sets an error which says that the plugin `first`, of the same kind and name, is used
+ * instead of this one. */
 int plugin_fail_as_duplicate(const char *name, const struct plugin *first,
                              struct nm_error *reterr);
 /* Returns true if the plugin exports this function. */
@@ -147,7 +150,8 @@ bool plugin_has(const struct plugin *p, const char *op);
 void plugin_start(struct plugin *p);
 void plugin_stop_and_retry(struct plugin *p, const char *reason);
 void plugin_disable(struct plugin *p, const char *reason);
-/* Replace the worker at once, or end it until the next call. */
+/* plugin_restart() replaces the worker at once. plugin_stop_until_called() stops the
+ * worker until the next call. */
 void plugin_restart(struct plugin *p, const char *reason);
 void plugin_stop_until_called(struct plugin *p, const char *reason);
 void plugin_set_settled(struct plugin *p);
@@ -209,9 +213,10 @@ struct proc {
     bool never_ran;          /* only its directory exists */
     bool exited;
     bool lost;              /* its supervisor died: the launcher cleans up */
-    struct proc **cleaning; /* reference for the launcher's answer, or NULL */
+    /* pointer to this struct that a pending launcher_clean() holds, or NULL */
+    struct proc **cleaning;
     bool cleaned;
-    unsigned checks; /* number of checks since it was told to stop */
+    unsigned checks; /* number of checks for its exit since the stop request */
 };
 /* Queries the supervisor of a task's process directly, for statistics (`signum` 0) or to
  * send a signal. Returns NULL if no process runs under a supervisor. Otherwise `done` is
@@ -235,7 +240,7 @@ struct driver_task {
     bool unwanted;     /* a stop or destroy was requested */
     bool starting;     /* a start or recover is pending */
     bool exited;       /* the exit was reported to the client */
-    bool exit_delayed; /* the exit waits until the start is answered */
+    bool exit_delayed; /* the exit is reported only after the start was answered */
     struct nomad_exit exit;
     char exit_error[256];
     struct nm_list procs;
@@ -255,8 +260,8 @@ void proc_free(struct proc *pr); /* frees the handle only */
 /* Kills running processes and removes their directories, then calls fn(t->destroying) in
  * a later loop iteration. */
 void procs_destroy(struct driver_task *t, void (*fn)(void *arg));
-/* Adds processes that an earlier agent started, or was about to start, without storing
- * that. */
+/* Adds the processes that an earlier agent started, or was about to start, but did not
+ * record in the task's state. */
 void procs_find_unrecorded(struct driver_task *t);
 struct proc *proc_new(struct driver_task *t, const char *id, int64_t pid,
                       int64_t started);
@@ -264,8 +269,8 @@ void task_set_exit(struct driver_task *t, const struct nomad_exit *e);
 void task_save_state(struct driver_task *t);
 
 /* config.c */
-/* Finds the settings of a plugin: the given ones, or else the file <name>.cfg in its
- * directory. The result is MessagePack in the arena. */
+/* Finds the settings of a plugin: the matching entry of `given`, or else the file
+ * <name>.cfg in its directory. The result is MessagePack in the arena. */
 int plugin_settings_find(struct plugins *all, int dir, int kind, const char *name,
                          const struct plugin_settings *given, size_t n,
                          struct nm_arena *a, nm_bytes *ret, bool *ret_inline,

@@ -26,14 +26,14 @@ static void link_free_if_idle(struct link *l)
     stderr_reader_free(l->stderr_reader);
     free(l->exit_status);
     if (l->joinable)
-        pthread_join(l->thread, NULL); /* the thread has reported its end */
+        pthread_join(l->thread, NULL); /* the thread has reported that it is exiting */
     nm_list_del(&l->item);
     free(l);
     plugins_on_link_freed(all);
 }
 
-/* Kills a worker that does not end by itself. A thread cannot be killed and is detached.
- */
+/* Kills a worker that does not exit by itself. An inline worker is a thread, which cannot
+ * be killed and is detached instead. */
 void link_kill(struct link *l)
 {
     if (l->pid > 0)
@@ -48,7 +48,7 @@ void link_kill(struct link *l)
     }
 }
 
-/* Releases the worker of a plugin. With `kill` it is ended at once. */
+/* Releases the worker of a plugin. If `kill` is set, the worker is killed at once. */
 void link_release(struct plugin *p, bool kill)
 {
     struct link *l = p->link;
@@ -69,8 +69,8 @@ void link_release(struct plugin *p, bool kill)
 /* longest wait for the exit status after the socket has closed */
 #define ENDING_NS NM_SECOND
 
-/* Reports the end of a worker with its signal or exit code, and its last line of stderr.
- */
+/* Reports that a worker has exited, with its signal or exit code and its last line of
+ * stderr. */
 static void link_report_end(struct plugin *p)
 {
     const char *last = stderr_reader_last_line(p->link->stderr_reader),
@@ -128,7 +128,7 @@ static void link_on_process_end(void *arg)
     net_watch_stop(l->ended);
     l->ended = NULL;
     l->pid = 0;
-    /* The socket can still have data that the process wrote before its end. */
+    /* The socket can still contain data that the process wrote before it exited. */
     link_free_if_idle(l);
 }
 
@@ -213,7 +213,7 @@ void plugin_send_bytes(struct plugin *p, enum pw_type type, uint64_t id, int fir
                        const void *bytes, size_t n)
 {
     struct nm_buf b = { 0 };
-    const char *from = n ? bytes : ""; /* the end of an input */
+    const char *from = n ? bytes : ""; /* n == 0 marks the end of the input */
     size_t done = 0;
 
     if (!p->link || !p->link->conn)
@@ -296,7 +296,7 @@ static bool plugin_inherits(const struct plugin *p, const char *var)
     if (nm_has_prefix(var, "LD_"))
         return false;
     if (p->image.foreign)
-        return true; /* as with Nomad */
+        return true; /* as in Nomad, an external program inherits all other variables */
     for (size_t i = 0; i < NM_COUNT(inherited); i++) {
         const char *name = inherited[i].name;
         size_t len = strlen(name);
@@ -486,7 +486,7 @@ static void plugin_on_init(const struct nm_error *e, const uint8_t *body, size_t
     (void)body;
     (void)n;
     if (p->state != PLUGIN_INIT)
-        return; /* plugin_stop_and_retry() has reported the end */
+        return; /* plugin_stop_and_retry() has already reported the worker's exit */
     if (e) {
         nm_error_text(e, reason, sizeof reason);
         if (e->code == -EINVAL)
@@ -508,11 +508,12 @@ static void plugin_on_init(const struct nm_error *e, const uint8_t *body, size_t
         plugin_fingerprint_soon(p);
     else if ((p->kind == NOMAD_SECRETS || p->kind == NOMAD_LOGS) &&
              p->all->ev.fingerprint)
-        /* it may have been unhealthy before */
+        /* the plugin may have been reported as unhealthy before */
         p->all->ev.fingerprint(p, &(nomad_map){ 0 }, NOMAD_HEALTHY, "Healthy",
                                p->all->ev.arg);
     if (p->kind != NOMAD_DRIVER && p->kind != NOMAD_DEVICE)
-        /* their fingerprint can be slow, and tasks wait for their recovery */
+        /* Do not wait for the fingerprints of other kinds: they can be slow, and would
+         * delay the recovery of tasks. */
         plugin_set_settled(p);
 }
 

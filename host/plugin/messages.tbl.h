@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* All messages between the agent and a plugin's worker: M(name, number, repeat). The
- * comment says what the message contains -> what the response contains. With `repeat`,
- * the call is sent to the next worker if the worker ends before it answers.
+ * comment of each row has the form: content of the message -> content of the response.
+ * With `repeat`, the call is sent to the next worker if the worker ends before it
+ * answers.
  *
  * A request has an ID that its sender chooses. It is answered exactly once, by REPLY or
  * FAILED with the same ID. INPUT, RESIZE and CANCEL go from the caller to the callee, and
@@ -10,7 +11,7 @@
 /* responses and streams */
 M(REPLY,       1, 0)  /* the result of the request, as its row says                     */
 M(FAILED,      2, 0)  /* pw_error                                                       */
-M(INPUT,       3, 0)  /* bytes; none: the end                                           */
+M(INPUT,       3, 0)  /* bytes; an empty message marks the end */
 M(OUTPUT,      4, 0)  /* a byte (enum nomad_stream), then bytes                         */
 M(RESIZE,      5, 0)  /* pw_size                                                        */
 M(CANCEL,      6, 0)  /* nothing                                                        */
@@ -58,7 +59,7 @@ M(PREFETCH,   55, 0)  /* pw_task -> nothing                                     
 
 /* notifications of the worker */
 M(HELLO,      40, 0)  /* pw_plugin: what was loaded                                     */
-M(REFUSED,    41, 0)  /* pw_error: why it was not                                       */
+M(REFUSED,    41, 0)  /* pw_error: why the plugin was not loaded */
 M(LOG,        42, 0)  /* pw_line                                                        */
 M(EVENT,      43, 0)  /* pw_line, of a task                                             */
 M(EXITED,     44, 0)  /* pw_exited                                                      */

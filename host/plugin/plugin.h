@@ -42,9 +42,9 @@ struct plugin_settings {
     bool by_name; /* the configuration names the plugin: a missing one is reported */
 };
 
-/* Returns true if a block with the name `given` configures the plugin. It can have the
- * plugin's name, that of its file, or that of its program with Nomad: "nvidia",
- * "device-nvidia", "nomad-device-nvidia". */
+/* Returns true if a block with the name `given` configures the plugin. The block can use
+ * the plugin's name, its file name, or the name of the corresponding program for Nomad:
+ * "nvidia", "device-nvidia", "nomad-device-nvidia". */
 bool plugin_settings_are_for(const char *given, int kind, const char *name);
 
 struct plugins_options {
@@ -58,17 +58,18 @@ struct plugins_options {
     const char *data_dir;  /* absolute; each plugin has a directory below plugins/ */
     const char *alloc_dir; /* absolute */
     const char *node_id;
-    /* files in the root directory of tasks, if the driver does not choose them [the usual
-     * ones] */
+    /* files in the root directory of tasks, if the driver does not choose them; default:
+     * the usual system directories */
     nomad_map chroot_env;
     /* comma-separated names of environment variables that artifact fetchers get, or NULL
      */
     const char *fetch_env;
     bool dev; /* -dev: enables drivers that are disabled by default */
-    /* bits 1 << NOMAD_METRICS ...: other kinds start with their first call; 0: all start
-     */
+    /* Kinds that start with the agent, as bits (1 << NOMAD_METRICS ...). Plugins of other
+     * kinds start with their first call. 0: all kinds. */
     uint32_t kinds;
-    int64_t call_ns; /* deadline of calls without their own one [30 s] */
+    /* deadline of calls that have no deadline of their own; default: 30 s */
+    int64_t call_ns;
 };
 
 struct plugins_events {
@@ -86,16 +87,16 @@ struct plugins_events {
 };
 
 /* Reads the directories and starts every configured plugin. A plugin that cannot be used
- * is logged and listed with the reason, and is never an error here. */
+ * is logged and listed with the reason, but does not make this function fail. */
 int plugins_new(const struct plugins_options *o, const struct plugins_events *ev,
                 struct plugins **ret, struct nm_error *reterr);
-/* Ends the workers, then frees `p` and calls fn(arg). Tasks continue. Handles of tasks
+/* Stops the workers, then frees `p` and calls fn(arg). Tasks continue. Handles of tasks
  * that remain are freed and must not be used any more; their pending callbacks are not
  * called. */
 void plugins_close(struct plugins *p, void (*fn)(void *arg), void *arg);
 /* Reads the directories and settings again (SIGHUP). Starts new plugins and those that
- * could not be used before, restarts plugins whose settings have changed, and ends those
- * whose file was removed. Tasks continue. */
+ * could not be used before, restarts plugins whose settings have changed, and stops
+ * plugins whose file was removed. Tasks continue. */
 void plugins_reload(struct plugins *p, const struct plugin_settings *settings, size_t n);
 
 struct plugin_info {
@@ -119,8 +120,8 @@ int plugin_kind(const struct plugin *p);
 const struct nomad_schema *plugin_config_schema(const struct plugin *p);
 uint32_t plugin_driver_flags(const struct plugin *p);
 uint32_t plugin_driver_isolation(const struct plugin *p);
-/* Returns true if the absolute path shows a task another file than its task directory has
- * there: one of its image, or of the node. */
+/* Returns true if, inside a task of this driver, the absolute `path` refers to a file of
+ * the task's image or of the node, not to the file at that path in the task directory. */
 bool plugin_driver_hides(const struct plugin *p, const char *path);
 /* For drivers with NOMAD_GROUP_NETWORK: creates the network namespace of an allocation.
  * The path is "" if there is none. */
@@ -129,10 +130,10 @@ void plugin_driver_network(struct plugin *p, const char *alloc_id, const char *h
                                       void *arg),
                            void *arg);
 void plugin_driver_network_end(struct plugin *p, const char *alloc_id);
-/* Sets the processors for tasks without reserved ones; "" means any. Does nothing for
- * drivers that do not support it. */
+/* Sets the CPU cores for tasks that have no reserved cores; "" means any core. Does
+ * nothing for drivers that do not support this call. */
 void plugin_driver_cores(struct plugin *p, const char *shared);
-/* Returns true if the driver supports that. */
+/* Returns true if the driver supports plugin_driver_cores(). */
 bool plugin_driver_places(const struct plugin *p);
 /* Decodes a task's configuration with the driver's schema. Errors name the field. The
  * worker checks the rules across fields (validate) when it starts the task. */
@@ -178,15 +179,16 @@ typedef void driver_cb(const struct nm_error *e, void *arg); /* `e` is NULL on s
 /* `network` is valid during the call, and NULL if the driver returned none. */
 typedef void driver_start_cb(const struct nm_error *e,
                              const struct nomad_network *network, void *arg);
-/* Starts a task. Store its ID first, so that the next agent can find the task. */
+/* Starts a task. The caller must store the task's ID first, so that the agent can find
+ * the task after a restart. */
 void driver_task_start(struct driver_task *t, driver_start_cb *cb, void *arg);
 /* Downloads what the task needs for its start. Afterwards, the handle can only be freed.
  * The driver must support this (plugin_driver_prefetches). */
 void driver_task_prefetch(struct driver_task *t, driver_cb *cb, void *arg);
 bool plugin_driver_prefetches(const struct plugin *p);
-/* Finds a task again after a restart of the agent. If `n` is 0, its start had begun and
- * the result is unknown; then -ENOENT means that no task was started. On -EAGAIN, try
- * again later: the driver does not know yet. */
+/* Finds a task again after a restart of the agent. `n` is 0 if the task's start had begun
+ * but its result is unknown; in that case -ENOENT means that no task was started. On
+ * -EAGAIN, try again later: the driver does not know yet whether the task runs. */
 void driver_task_recover(struct driver_task *t, const void *state, size_t n,
                          driver_cb *cb, void *arg);
 void driver_task_stop(struct driver_task *t, nomad_duration timeout, const char *signal,
@@ -245,7 +247,7 @@ void plugins_measure(const struct plugins *p);
  * this kind without settings starts with its first call. The data of these calls is never
  * logged, and the agent writes no core dump after it has seen a secret. */
 struct secret_session {
-    const char *cluster, *ns; /* "": those of the settings */
+    const char *cluster, *ns; /* "": use the values of the plugin's settings */
     const char *credential;   /* result of a login; NULL: the agent's own credential */
     const char *alloc_id, *task, *job_id, *job_ns;
     /* identity and role of the workload for this provider, or NULL */
@@ -256,7 +258,8 @@ struct secret_question {
     const char *path, *version; /* version NULL: the newest */
     nomad_map parameters;
     bool plain;       /* return only the members, as text */
-    const char *have; /* mark of the known value, or NULL */
+    /* mark (such as the version) of the value that the caller already has, or NULL */
+    const char *have;
     /* longest wait for a value that differs from `have`, in nanoseconds */
     int64_t wait_ns;
 };
@@ -321,8 +324,8 @@ struct catalogue_call *plugin_catalogue_ask(struct plugin *p, const struct nomad
                                             const char *identity, catalogue_cb *cb,
                                             void *arg);
 void catalogue_call_cancel(struct catalogue_call *c); /* `cb` is not called */
-/* Logs a workload in with its JWT; f->items has the credential. Logging out only logs an
- * error. */
+/* Logs a workload in with its JWT; f->items has the credential. plugin_catalogue_logout()
+ * has no callback: if it fails, the error is only written to the log. */
 struct catalogue_call *plugin_catalogue_login(struct plugin *p,
                                               const struct nomad_entry *e,
                                               const char *identity, catalogue_cb *cb,
@@ -331,8 +334,8 @@ void plugin_catalogue_logout(struct plugin *p, const struct nomad_entry *e,
                              const char *credential);
 /* Returns true if workloads can log in. Returns false if the plugin has not run yet. */
 bool plugin_catalogue_logs_in(const struct plugin *p);
-/* Finds the addresses of other agents, the names of f->items. A plugin that does not
- * support this returns -ENOTSUP. */
+/* Finds the addresses of other agents, and returns them as the keys of f->items. A plugin
+ * that does not support this returns -ENOTSUP. */
 struct catalogue_call *plugin_places(struct plugin *p, const struct nomad_places *q,
                                      catalogue_cb *cb, void *arg);
 /* Returns true if the plugin has a service catalog. Returns true also if it has not run
@@ -384,8 +387,8 @@ struct volume_answer { /* valid during the call */
 typedef void volume_cb(const struct nm_error *e, const struct volume_answer *r,
                        void *arg);
 struct volume_call;
-/* Runs a step. `secrets` replace v->secrets; NULL means none. `at` is for mount, unmount
- * and grow, whose staging and target paths depend on it. */
+/* Runs a step. `secrets` replaces v->secrets; NULL means none. `at` is needed for mount,
+ * unmount and grow: it determines their staging and target paths. */
 struct volume_call *plugin_volume(struct plugin *p, enum volume_step step,
                                   const struct nomad_volume *v, const nomad_map *secrets,
                                   const struct volume_place *at, volume_cb *cb,
@@ -396,7 +399,7 @@ void volume_call_cancel(struct volume_call *c); /* `cb` is not called */
 struct nomad_store *volume_store_copy(struct nm_arena *a, const struct nomad_store *s);
 bool volume_store_same(const struct nomad_store *a, const struct nomad_store *b);
 /* Returns true if the plugin serves as a bridge for storage plugins that run as tasks.
- * Only known while it runs. */
+ * The result is valid only while the plugin runs. */
 bool plugin_storage_for_tasks(const struct plugin *p);
 
 /* ---- object storage ---------------------------------------------------------------- */
@@ -421,7 +424,7 @@ struct logs_answer { /* valid during the call */
     int code;        /* result of the plugin's send function */
     int64_t after_ns;
     uint32_t refused; /* rejected lines */
-    const char *why;  /* reason of the code, or of the first rejected line */
+    const char *why;  /* explains `code`, or why the first line was rejected */
 };
 /* If `e` is set, the call did not reach the plugin. */
 typedef void logs_cb(const struct nm_error *e, const struct logs_answer *r, void *arg);
@@ -429,7 +432,8 @@ struct logs_call;
 struct logs_call *plugin_logs_send(struct plugin *p, const struct nomad_log_batch *b,
                                    logs_cb *cb, void *arg);
 void logs_call_cancel(struct logs_call *c); /* `cb` is not called */
-/* Returns the largest batch; 0 if it is unknown or the plugin has not run yet. */
+/* Returns the maximum number of lines and bytes in a batch; 0 if the limit is unknown or
+ * the plugin has not run yet. */
 void plugin_logs_limits(const struct plugin *p, uint32_t *ret_lines, uint32_t *ret_bytes);
 
 /* ---- scaling ----------------------------------------------------------------------- */
@@ -486,10 +490,10 @@ const struct nomad_schema *plugin_task_schema_in(const char *dir, const char *dr
  */
 int plugin_task_review(const struct nomad_schema *s, const struct nm_value *config,
                        struct nm_arena *a, struct nm_error *reterr);
-/* Checks settings with the plugin of their name in these directories (NULL-terminated).
- * Returns 1 if they are valid, or 0 if there is no such plugin; `names` receives the
- * existing ones, in arena `a`. Starts a worker and blocks: only for programs without a
- * loop. */
+/* Checks the settings `s` with the plugin that they name, which is searched in `dirs`
+ * (NULL-terminated). Returns 1 if they are valid, or 0 if there is no such plugin;
+ * `names` receives the names of the existing plugins, in arena `a`. Starts a worker and
+ * blocks: only for programs without a loop. */
 int plugin_settings_check(const char *const *dirs, const struct plugin_settings *s,
                           struct nm_arena *a, nomad_strings *names,
                           struct nm_error *reterr);

@@ -44,8 +44,8 @@ static const struct nomad_field *schema_get_field(const struct nomad_schema *s,
 static int schema_check(const struct nomad_schema *s, int depth, struct nm_error *e);
 static struct nm_value *value_parse_default(struct nm_arena *a, const char *text);
 
-/* Checks that the member accepts its default. Otherwise every task would fail, or get
- * another value. */
+/* Checks that a field's default is a valid value for the field. Otherwise every task
+ * would fail, or get a different value. */
 static int field_check_default(const struct nomad_schema *s, const struct nomad_field *f,
                                struct nm_error *e)
 {
@@ -283,8 +283,8 @@ static struct nm_value *value_add_defaults(const struct nomad_schema *s,
     return out;
 }
 
-/* Removes texts with ${...} from members of other types, because their value is known
- * only when the task runs. `v` is a map with defaults. */
+/* Removes strings that contain ${...} from members whose type is not string, because
+ * their value is known only when the task runs. `v` is a map with defaults. */
 static void value_remove_interpolations(const struct nomad_schema *s, struct nm_value *v,
                                         struct nm_arena *a)
 {
@@ -344,7 +344,8 @@ static bool schema_has_field(const struct nomad_schema *s, const char *name)
     return false;
 }
 
-/* Appends to the error what replaces unknown keys that are known from elsewhere. */
+/* Appends advice to the error if the configuration has unknown keys that come from other
+ * tools (config_advice.tbl.h). */
 static void error_add_advice(struct nm_error *e, const struct nomad_schema *s,
                              const struct nm_value *config)
 {

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The set of plugins: reads the directories, starts each plugin, and ends all of them. */
+/* The set of plugins: reads the directories, starts each plugin, and stops all plugins.
+ */
 #include <dirent.h>
 #include <fcntl.h>
 #include <sys/stat.h>
@@ -21,7 +22,7 @@ static const char *const root_folders[] = {
     "/usr",
 };
 
-#define CLOSE_NS (5 * NM_SECOND) /* time for workers to end by themselves */
+#define CLOSE_NS (5 * NM_SECOND) /* time for workers to exit by themselves */
 
 /* ---- one file ---------------------------------------------------------------------- */
 static struct plugin *plugin_new(struct plugins *all, const char *path)
@@ -45,7 +46,8 @@ static void plugin_free(struct plugin *p)
 {
     nm_list_del(&p->item);
     if (p->image.fd >= 0 && !p->inline_)
-        /* inline: the loader identifies the code by this number, so it stays open */
+        /* An inline plugin's descriptor stays open, because the dynamic loader identifies
+         * the code by the descriptor number. */
         close(p->image.fd);
     free(p->error);
     nm_arena_unref(p->desc_arena);
@@ -62,7 +64,7 @@ static struct plugin *plugins_find_by_path(struct plugins *all, const char *path
 }
 
 /* Resets a plugin that could not be used, because its file or its settings may have
- * changed. The handle stays, because others may have it. */
+ * changed. The struct is not freed, because other code may hold a pointer to it. */
 static void plugin_reset_failure(struct plugin *p)
 {
     if (p->image.fd >= 0 && !p->inline_)
@@ -180,8 +182,8 @@ static bool strings_are_equal(const nomad_strings *a, const nomad_strings *b)
     return a->n == b->n;
 }
 
-/* Restarts a running plugin if its settings have changed, or ends it until its next call
- * if it has none any more. Its tasks continue, and the new worker recovers them. */
+/* Restarts a running plugin if its settings have changed, or stops it until its next call
+ * if it no longer has settings. Its tasks continue, and the new worker recovers them. */
 static void plugin_update_settings(struct plugin *p, int dir,
                                    const struct plugin_settings *settings, size_t n)
 {
@@ -204,8 +206,9 @@ static void plugin_update_settings(struct plugin *p, int dir,
     same = config.n == p->config.n && inline_ == p->inline_ &&
            (!config.n || !memcmp(config.p, p->config.p, config.n)) &&
            strings_are_equal(&args, &p->args);
-    /* Scaling plugins depend on the block alone. Others without settings run because they
-     * were called. */
+    /* A scaling plugin is stopped when its block is removed, even if the block had no
+     * settings. Any other plugin without settings is running because it was called, and
+     * continues. */
     if (same && (p->kind != NOMAD_SCALING || !plugin_starts_on_demand(p->all, p)))
         return;
     p->config = config;
@@ -333,7 +336,7 @@ static bool plugins_dir_was_read(const struct plugins *p, uint32_t at)
     return false;
 }
 
-/* Ends plugins whose file was removed. Their tasks continue. */
+/* Stops plugins whose file was removed. Their tasks continue. */
 static void plugins_end_removed(struct plugins *all)
 {
     NM_LIST_EACH_SAFE(it, &all->all)
@@ -459,11 +462,11 @@ static void plugins_finish_close(void *arg)
     void (*fn)(void *) = p->closed;
     void *fn_arg = p->closed_arg;
 
-    if (!nm_list_empty(&p->links)) { /* CLOSE_NS is over */
+    if (!nm_list_empty(&p->links)) { /* CLOSE_NS has expired */
         NM_LIST_EACH_SAFE(it, &p->links)
         link_kill(NM_CONTAINER(it, struct link, item));
         if (!nm_list_empty(&p->links))
-            return; /* the last worker calls this function again */
+            return; /* this function is called again when the last worker has exited */
     }
     NM_LIST_EACH(it, &p->all) /* streams of commands close in a later loop iteration */
     if (!nm_list_empty(&NM_CONTAINER(it, struct plugin, item)->runs)) {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Frames and the schemas of what is in them. */
+/* Frames between the agent and a worker, and the schemas of their bodies. */
 #include "plugin/protocol.h"
 
 _Static_assert(sizeof(struct pw_header) == 16,

@@ -425,8 +425,9 @@ int pw_schema_unpack(struct nm_arena *a, const struct pw_schema *m,
 /* Decodes a map with a schema, after adding the defaults. `v` NULL: only the defaults. */
 int pw_config_decode(const struct nomad_schema *s, const struct nm_value *v,
                      struct nm_arena *a, void **ret, struct nm_error *reterr);
-/* Checks the configuration of a task. With `open`, texts with ${...} can have any type.
- * The error says what replaces keys that are known from other tools. */
+/* Checks the configuration of a task. If `open` is set, a string that contains ${...} is
+ * accepted for a member of any type. For keys that come from other tools, the error says
+ * what to use instead. */
 int pw_task_config_check(const struct nomad_schema *s, const struct nm_value *config,
                          bool open, struct nm_arena *a, struct nm_error *reterr);
 

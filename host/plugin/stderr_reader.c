@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Copies the stderr of a plugin (assertions, sanitizers, libraries) to the agent's log,
- * and keeps the last line for the reason of its end.
+ * and keeps the last line to explain why the worker exited.
  *
- * Lines beyond LINES_PER_S, after the first LINES_AT_ONCE, are read later: so a full pipe
- * slows the plugin down. */
+ * After a burst of LINES_AT_ONCE lines, reading is limited to LINES_PER_S. If the plugin
+ * writes faster, the pipe fills and slows the plugin down. */
 #include <fcntl.h>
 #include <unistd.h>
 
@@ -20,7 +20,8 @@ struct stderr_reader {
     int fd;
     struct net_watch *watch;
     struct nm_timer again;
-    /* monotonic time up to which the lines read so far are accounted for */
+    /* Rate limit: each line advances this monotonic time. Reading pauses while it is in
+     * the future. */
     int64_t paid_ns;
     char line[LINE_MAX_BYTES + 1], last[LINE_MAX_BYTES + 1];
     size_t n;

@@ -132,9 +132,9 @@ struct proc *proc_new(struct driver_task *t, const char *id, int64_t pid, int64_
     return pr;
 }
 
-/* Returns the name of the n-th process that a driver starts for a task. It is always the
- * same, so that the next agent finds a process that this one did not store
- * (procs_find_unrecorded). */
+/* Returns the name of the n-th process that a driver starts for a task. The name is
+ * deterministic, so that a restarted agent finds a process that was started but not
+ * recorded (procs_find_unrecorded). */
 static char *proc_name(const struct driver_task *t, unsigned n)
 {
     return nm_asprintf("%s.%u", t->m.id, n);
@@ -170,8 +170,8 @@ void procs_find_unrecorded(struct driver_task *t)
         bool known = proc_find_by_id(t, id);
 
         exists = known || proc_file_exists(t, id, ".");
-        /* The state is written before a process runs: without it, the launcher or the
-         * supervisor died before that. */
+        /* The file "state" is written before a process runs. If it is missing, the
+         * launcher or the supervisor died before the process started. */
         if (exists && !known)
             proc_new(t, id, 0, 0)->never_ran =
                 !proc_file_exists(t, id, "state") && !proc_file_exists(t, id, "exit");
@@ -204,7 +204,8 @@ struct proc_start {
     struct nm_list item;   /* member of all->starts */
     struct plugin *p;      /* NULL: the agent is ending */
     struct link *link;     /* worker that sent the request */
-    struct driver_task *t; /* searched again by its ID, because it may have been freed */
+    /* looked up again by its ID, because the task may have been freed */
+    struct driver_task *t;
     char *task_id, *id;
     uint64_t request;
 };
@@ -249,7 +250,8 @@ static void proc_on_started(const struct launcher_answer *a, void *arg)
         r = nm_fail(&e, -ESRCH, "the task has exited");
     else
         r = proc_open(pr, &e);
-    /* If the launcher is gone, it may have started the process: destroy checks that. */
+    /* If the launcher has exited, it may have started the process first. Keep the record,
+     * so that destroying the task checks for the process. */
     if (pr && r < 0 && a->code < 0 && r != -EPIPE && r != -ECANCELED)
         proc_free(pr);
     if (r < 0 || !pr) {
@@ -281,7 +283,8 @@ static void spec_set_limits(struct exec_spec *x, const struct pw_spec *s,
     x->cgroup_v1 = s->cgroup_v1;
     x->cgroup_v2 = s->cgroup_v2;
     x->cpuset = rs->cpuset;
-    x->cpu_shares = rs->cpu_mhz; /* a weight does not limit other tasks */
+    /* always set, because a CPU weight does not limit other tasks */
+    x->cpu_shares = rs->cpu_mhz;
     if (!(s->flags & NOMAD_CGROUP))
         return;
     x->memory_bytes = rs->memory_bytes;
@@ -371,8 +374,9 @@ static void request_start_process(struct plugin *p, uint64_t id, struct driver_t
 }
 
 /* ---- the other requests ------------------------------------------------------------ */
-/* Returns the process with this ID. `pid` is 0 if the driver was killed during a start;
- * then it is the process of that start, if there is one. */
+/* Returns the task's process with this pid and start time. `pid` is 0 if the driver was
+ * killed during a start; the function then returns the process that this start created,
+ * if there is one. */
 static struct proc *task_find_proc(struct driver_task *t, int64_t pid, int64_t started)
 {
     NM_LIST_EACH(it, &t->procs)
@@ -405,7 +409,7 @@ static void worker_request_on_done(struct command *c, const struct control_event
     struct worker_request *w = NM_CONTAINER(c, struct worker_request, c);
 
     if (w->p->link != w->link)
-        return; /* another worker, which sent no request */
+        return; /* the worker that sent the request has been replaced */
     if (ev->code < 0)
         supervise_fail(w->p, w->request, ev->code, ev->error);
     else
@@ -593,10 +597,11 @@ void proc_query_drop(struct proc_query *d)
 }
 
 /* ---- destroy ----------------------------------------------------------------------- */
-/* Interval for checking whether supervisors have ended. They can belong to an earlier
- * agent, so that this process is not notified. */
+/* Interval for polling whether supervisors have exited. An earlier agent may have started
+ * them, and then this process is not notified of their exit. */
 #define LOOK_AGAIN (50 * NM_MILLISECOND)
-/* checks until a supervisor that does not end its task is killed: one minute */
+/* A supervisor that does not terminate its task is killed after this many checks (one
+ * minute). */
 #define LOOKS_MAX 1200
 
 static void proc_on_cleaned(const struct launcher_answer *a, void *arg)
@@ -607,7 +612,8 @@ static void proc_on_cleaned(const struct launcher_answer *a, void *arg)
         close(a->fd);
     if (pr) {
         pr->cleaning = NULL;
-        pr->cleaned = a->code != -EPIPE; /* otherwise the next launcher removes them */
+        /* after -EPIPE, the next launcher removes the files */
+        pr->cleaned = a->code != -EPIPE;
         if (a->code < 0 && pr->cleaned)
             log_warn("plugin", "cannot remove the files of a supervisor", "supervisor",
                      pr->id, "reason", a->error, NULL);
@@ -615,8 +621,8 @@ static void proc_on_cleaned(const struct launcher_answer *a, void *arg)
     free(cleaning);
 }
 
-/* Lets the launcher end everything that is left, because the supervisor died or does not
- * respond. */
+/* Asks the launcher to remove everything that is left of the process, because the
+ * supervisor died or does not respond. */
 static void proc_clean_by_launcher(struct proc *pr)
 {
     if (pr->cleaning)
@@ -628,7 +634,7 @@ static void proc_clean_by_launcher(struct proc *pr)
     launcher_clean(pr->t->p->all->launcher, pr->id, proc_on_cleaned, pr->cleaning);
 }
 
-/* Ends a process if it runs. Returns true if nothing is left of it. */
+/* Terminates a process if it runs. Returns true if nothing is left of it. */
 static bool proc_end(struct proc *pr)
 {
     struct nm_error e = { 0 };

@@ -5,18 +5,18 @@
  * more.
  *
  * [T2] The state for recovery is one message: the driver's state and the supervisors that
- * were started for the task. So none is lost if a worker ends after it has started a
- * process and before it reports that.
+ * were started for the task. So no supervisor is lost if a worker exits after it has
+ * started a process but before it has reported the start.
  *
  * [T3] `exited` is reported once, and never before start or recover is answered.
  *
- * [T4] The end of a worker does not fail the task. Its pending calls are sent to the next
- * worker. For a start, that worker first searches for the task, and starts it only if
- * there is none.
+ * [T4] The exit of a worker does not fail the task. Its pending calls are sent to the
+ * next worker. For a start, that worker first searches for the task, and starts it only
+ * if there is none.
  *
  * [T5] A driver gets one call at a time for a task, and its stop takes up to the kill
- * timeout. Signals and statistics do not wait for that: if the task is a process under a
- * supervisor, the supervisor answers them. */
+ * timeout. Signals and statistics do not wait for the stop: if the task is a process
+ * under a supervisor, the supervisor answers them. */
 #include "base/logging/log.h"
 #include "executor/executor.h"
 #include "plugin/internal.h"
@@ -35,7 +35,8 @@ struct tcall {
     unsigned lost;    /* number of workers that ended during this call */
     unsigned retries; /* number of -EAGAIN results */
     struct nm_timer retry, slow;
-    /* an error that needs no worker, or the reason why the first one ended */
+    /* an error that occurred without a worker, or the reason why the first worker exited
+     */
     struct nm_error e;
 };
 
@@ -346,7 +347,7 @@ static void tcall_report_started(struct tcall *c, const struct nm_error *e,
         net.auto_advertise = m->auto_advertise;
     }
     if (e)
-        t->exit_delayed = false; /* the error is enough */
+        t->exit_delayed = false; /* report only the error, not the exit */
     if (t->exit_delayed)
         env_timer(t->p->all->env, &t->exit_timer, 0, task_report_exit, t);
     if (was.start_cb)
@@ -365,8 +366,9 @@ static void tcall_report_started(struct tcall *c, const struct nm_error *e,
 static void tcall_send_start(struct tcall *c);
 static void tcall_send_recover(void *arg);
 
-/* Lets the next worker continue the call, if this one has ended [T4]. Returns false if
- * the worker hung with this call, or too many have ended. */
+/* Retries the call with the next worker if the current worker has exited [T4]. Returns
+ * false if the worker hung during this call, or if too many workers have exited during
+ * it. */
 static bool tcall_retry_with_next_worker(struct tcall *c, const struct nm_error *e)
 {
     struct plugin *p = c->t->p;
@@ -402,8 +404,9 @@ static void tcall_on_destroyed(const struct nm_error *e, const uint8_t *body, si
         tcall_send_start(c);
 }
 
-/* Continues a start whose worker has ended: the task runs, or its state is not known yet,
- * or it was never started. */
+/* Continues a start whose worker has exited. The next worker has searched for the task
+ * and reports that it runs, that its state is not known yet, or that it was never
+ * started. */
 static void tcall_on_recovered(const struct nm_error *e, const uint8_t *body, size_t n,
                                void *arg)
 {
@@ -419,7 +422,8 @@ static void tcall_on_recovered(const struct nm_error *e, const uint8_t *body, si
         c->call = plugin_call(t->p, PW_DESTROY, &pw_ref_schema, &m,
                               task_get_call_timeout(t), tcall_on_destroyed, c);
     } else if (c->start_cb && e && e->code == -ENOTSUP) {
-        tcall_report_started(c, &c->e, NULL, 0); /* the driver can never know it */
+        /* the driver cannot determine whether the task was started */
+        tcall_report_started(c, &c->e, NULL, 0);
     } else {
         tcall_report_started(c, e, body, n);
     }
@@ -441,7 +445,7 @@ static void tcall_send_recover(void *arg)
                           tcall_on_recovered, c);
 }
 
-/* Explains in the task's events why nothing happens. */
+/* Adds a task event which explains why the start takes long. */
 static void tcall_report_slow_start(void *arg)
 {
     struct tcall *c = arg;
@@ -549,7 +553,8 @@ static void tcall_on_supervisor_response(const struct nm_error *e,
         was.cb(e, was.arg);
 }
 
-/* Returns false if the call has to go to the driver. */
+/* Sends a signal or a statistics query directly to the supervisor of a stopping task
+ * [T5]. Returns false if the call has to go to the driver instead. */
 static bool task_query_supervisor(struct driver_task *t, int signum, driver_cb *cb,
                                   driver_stats_cb *stats_cb, void *arg)
 {
@@ -572,8 +577,8 @@ void driver_task_stop(struct driver_task *t, nomad_duration timeout, const char 
 {
     int64_t ns = NM_MAX(timeout.ns, 0) + NM_MINUTE;
 
-    /* A pending start must end first. It gets a shorter deadline, because it is no longer
-     * wanted. */
+    /* A pending start must complete first. It gets a shorter deadline, because its result
+     * is no longer needed. */
     NM_LIST_EACH(it, &t->calls)
     {
         struct tcall *c = NM_CONTAINER(it, struct tcall, item);
@@ -654,8 +659,8 @@ static void task_destroy_on_response(const struct nm_error *e, const uint8_t *bo
 
     (void)body;
     (void)n;
-    /* The worker does not know the task, or has ended: the agent ends the processes
-     * below. */
+    /* Even if the worker does not know the task or has exited, procs_destroy() below
+     * kills the task's processes. */
     if (e && e->code != -ESRCH)
         d->e = *e;
     procs_destroy(d->t, task_destroy_on_procs_ended);
@@ -692,7 +697,8 @@ static void task_on_recovered(const struct nm_error *e, const uint8_t *body, siz
     if (t->exit_delayed)
         env_timer(t->p->all->env, &t->exit_timer, 0, task_report_exit, t);
     if (!e || t->p->state != PLUGIN_RUNNING)
-        /* the task was found, or the worker has ended again and the next one tries */
+        /* the task was found, or the worker has exited again and the next worker retries
+         * the recovery */
         return;
     t->running = false;
     if (t->ev.lost && !t->exit_delayed && !t->exited)

@@ -111,7 +111,7 @@ int proxy_tls_new(const struct nm_proxy_config *config, SSL_CTX **ret,
 {
     SSL_CTX *tls = SSL_CTX_new(TLS_method());
 
-    /* Only TLS 1.3 can end one direction of a connection and continue the other. */
+    /* Only TLS 1.3 can close one direction of a connection and keep the other open. */
     if (!tls || !SSL_CTX_set_min_proto_version(tls, TLS1_3_VERSION) ||
         !tls_add_certificates(tls, config->chain, tls_add_to_chain) ||
         !tls_use_key(tls, config->key) ||
@@ -120,9 +120,12 @@ int proxy_tls_new(const struct nm_proxy_config *config, SSL_CTX **ret,
         return nm_fail(reterr, -EINVAL, "cannot use the certificates or the key: %s",
                        proxy_tls_reason());
     }
-    ERR_clear_error(); /* the end of each list of certificates is an error */
+    /* reading past the last certificate of each list leaves an error in OpenSSL's queue
+     */
+    ERR_clear_error();
     SSL_CTX_set_verify(tls, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
-    /* A resumed session would not show its certificate to the current roots. */
+    /* Disable resumption: the certificate of a resumed session would not be verified
+     * against the current roots. */
     SSL_CTX_set_session_cache_mode(tls, SSL_SESS_CACHE_OFF);
     SSL_CTX_set_num_tickets(tls, 0);
     SSL_CTX_set_mode(tls, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN);

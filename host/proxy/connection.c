@@ -7,8 +7,9 @@
  *                 ^───────────┴── failure: the next endpoint
  *
  * Each direction has one buffer, and reads only while that is empty: a slow receiver
- * slows its sender. The end of one direction is passed on, and the other continues. After
- * an error both sockets are reset, so that no side takes a cut stream for a whole one. */
+ * slows its sender. End of file in one direction is forwarded, and the other direction
+ * stays open. After an error both sockets are reset, so that neither side mistakes a
+ * truncated stream for a complete one. */
 #include <netinet/tcp.h>
 #include <openssl/err.h>
 #include <openssl/x509v3.h>
@@ -21,7 +22,8 @@
 #define CONNECT_TIMEOUT_MS 5000
 #define HANDSHAKE_TIMEOUT_MS 15000
 #define ATTEMPTS_MAX 5
-/* Limits the memory for peers that have shown no certificate. The oldest one is reset. */
+/* Limits the memory for peers that have not presented a certificate yet. At the limit,
+ * the oldest such connection is reset. */
 #define STRANGERS_MAX 512
 #define KEEPALIVE_SECONDS 60
 
@@ -36,14 +38,15 @@ struct socket {
 struct direction {
     uint8_t *buffer;
     size_t sent, n;
-    bool ended;    /* the sender has ended */
-    bool finished; /* the receiver has got all data and the end */
+    bool ended;    /* the sender has closed its direction */
+    bool finished; /* all data and the end of file were forwarded to the receiver */
 };
 
 struct connection {
     struct proxy *p;
     struct nm_list link, stranger_link;
-    /* own reference: the configuration at the start stays valid until RELAY */
+    /* holds a reference, so that the configuration with which the connection started
+     * stays valid until RELAY */
     const struct nm_proxy_listener *listener;
     bool is_inbound;
     enum stage stage;
@@ -64,7 +67,7 @@ static void socket_on_closed(uv_handle_t *handle)
     free(NM_CONTAINER(handle, struct socket, poll));
 }
 
-/* Takes the descriptor. Returns NULL if the loop cannot watch it. */
+/* Takes ownership of the descriptor. Returns NULL if the loop cannot watch it. */
 static struct socket *socket_new(struct connection *c, int fd)
 {
     static const int on = 1, idle = KEEPALIVE_SECONDS;
@@ -143,8 +146,8 @@ static int tls_get_awaited_event(const struct connection *c, int result)
                                           : -1;
 }
 
-/* Moves one buffer from the task to the peer. Adds the events that continue it. Returns
- * false after an error. */
+/* Copies one buffer from the task to the peer. Adds the poll events that the transfer
+ * waits for to *plain_events and *secure_events. Returns false after an error. */
 static bool relay_to_secure(struct connection *c, int *plain_events, int *secure_events)
 {
     struct direction *d = &c->to_secure;
@@ -176,7 +179,7 @@ static bool relay_to_secure(struct connection *c, int *plain_events, int *secure
     return r >= 0;
 }
 
-/* Does the same from the peer to the task. */
+/* Like relay_to_secure(), but from the peer to the task. */
 static bool relay_to_plain(struct connection *c, int *plain_events, int *secure_events)
 {
     struct direction *d = &c->to_plain;

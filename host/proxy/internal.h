@@ -15,7 +15,7 @@
 struct proxy {
     uv_loop_t loop;
     const char *path;
-    struct nm_proxy_config *config; /* own reference */
+    struct nm_proxy_config *config; /* holds a reference */
     SSL_CTX *tls;                   /* for both directions; belongs to `config` */
     struct nm_list listeners;
     struct nm_list connections; /* oldest first */
@@ -34,7 +34,7 @@ int proxy_tls_new(const struct nm_proxy_config *config, SSL_CTX **ret,
 /* Returns OpenSSL's text for its last error, and clears its errors. */
 const char *proxy_tls_reason(void);
 
-/* Takes an accepted socket. `turn` selects the endpoint that is tried first.
+/* Takes ownership of an accepted socket. `turn` selects the endpoint that is tried first.
  * (connection.c) */
 void connection_start(struct proxy *p, const struct nm_proxy_listener *listener,
                       size_t turn, int fd);

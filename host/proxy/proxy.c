@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Starts and stops the proxy, follows its file, and accepts connections. A new file
- * affects open connections only if its rules deny them. */
+/* Starts and stops the proxy, watches its configuration file, and accepts connections. A
+ * new configuration affects open connections only if its rules deny them. */
 #include <libgen.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
@@ -9,7 +9,8 @@
 #include "proxy/internal.h"
 
 #define ACCEPTS_PER_EVENT 32
-/* Without free descriptors, a listener stays readable; it pauses instead of spinning. */
+/* When no descriptors are free, accept() fails and the listener stays readable. The
+ * listener then pauses for this time, to avoid a busy loop. */
 #define ACCEPT_PAUSE_MS 100
 
 struct listener {
@@ -19,7 +20,7 @@ struct listener {
     int fd;
     uv_poll_t poll;
     uv_timer_t pause;
-    size_t turn; /* counts connections, which take the endpoints in turn */
+    size_t turn; /* counts connections, to select endpoints round-robin */
 };
 
 /* ---- listeners --------------------------------------------------------------------- */
@@ -65,7 +66,8 @@ static int listener_open(struct proxy *p, const struct nm_proxy_listener *config
     struct listener *l = nm_alloc(sizeof *l);
     int r;
 
-    (void)proxy_address_parse(config->address, config->port, &address); /* was checked */
+    /* the address was validated earlier */
+    (void)proxy_address_parse(config->address, config->port, &address);
     l->fd = socket(address.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (l->fd < 0 || setsockopt(l->fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) < 0 ||
         bind(l->fd, (struct sockaddr *)&address, sizeof address) < 0 ||
@@ -108,7 +110,8 @@ static void listener_close(struct listener *l)
     close(l->fd);
 }
 
-/* Makes the open listeners those of p->config. Sockets with the same address stay. */
+/* Opens and closes listeners to match p->config. A socket whose address is unchanged
+ * stays open. */
 static int listeners_update(struct proxy *p, struct nm_error *reterr)
 {
     const nm_list *wanted = &p->config->listeners;
@@ -157,7 +160,8 @@ static int proxy_read_config(const char *path, struct nm_proxy_config **ret,
     return proxy_config_parse(nm_buf_cstr(&text), n, ret, reterr);
 }
 
-/* Applies the file. If it is invalid, the previous configuration stays. */
+/* Loads and applies the configuration file. If it is invalid, the previous configuration
+ * stays. */
 static int proxy_load(struct proxy *p, struct nm_error *reterr)
 {
     _cleanup_unref_ struct nm_proxy_config *config = NULL;
@@ -239,8 +243,9 @@ static void ready_on_connection(uv_stream_t *server, int status)
         uv_close((uv_handle_t *)asker, ready_on_closed);
 }
 
-/* Answers the client, which asks whether the other tasks can start. The name is relative,
- * because the path of a socket can have only 107 bytes. */
+/* Listens on the readiness socket, to which the client connects to learn whether the
+ * other tasks can start. Binds a relative name, because the path of a socket can have
+ * only 107 bytes. */
 static int ready_open(struct proxy *p, struct nm_error *reterr)
 {
     _cleanup_free_ char *folder = nm_strdup(nm_s(p->config->ready_socket));
@@ -251,7 +256,8 @@ static int ready_open(struct proxy *p, struct nm_error *reterr)
     uv_pipe_init(&p->loop, &p->ready, 0);
     uv_unref((uv_handle_t *)&p->ready);
     if (r == 0) {
-        /* Other tasks can write to the folder, so chmod() could follow their link. */
+        /* Use umask(), not chmod(): other tasks can write to the folder, so chmod() could
+         * follow a symbolic link that they have created. */
         mode_t mask = umask(0111);
 
         (void)unlink(name); /* left by an earlier run */
@@ -266,7 +272,8 @@ static int ready_open(struct proxy *p, struct nm_error *reterr)
 }
 
 /* ---- start and end ----------------------------------------------------------------- */
-/* Afterward only connections keep the loop running, so it ends with the last one. */
+/* Begins the shutdown. Afterward only open connections keep the loop running, so the loop
+ * exits when the last connection closes. */
 static void proxy_on_signal(uv_signal_t *signal, int number)
 {
     struct proxy *p = signal->data;
@@ -290,7 +297,8 @@ static int proxy_start(struct proxy *p, struct nm_error *reterr)
         p->signals[i].data = p;
         uv_signal_start(&p->signals[i], proxy_on_signal, stops[i]);
     }
-    /* The watch begins first, so that no change after the first reading is missed. */
+    /* Start the watch before reading the file for the first time, so that no change is
+     * missed. */
     uv_fs_event_init(&p->loop, &p->folder);
     uv_unref((uv_handle_t *)&p->folder);
     r = uv_fs_event_start(&p->folder, proxy_on_folder_change, dirname(folder), 0);

@@ -5,7 +5,7 @@
  *   task ── upstream listener ══ TLS ══► proxy of another service
  *   task ◄── inbound listener ◄══ TLS ══ proxy of another service
  *
- * The proxy runs as a task and talks to no agent. All that it knows is in one file
+ * The proxy runs as a task and talks to no agent. Its whole configuration is in one file
  * (struct nm_proxy_config), which the client replaces when something changes. */
 #ifndef NM_PROXY_H
 #define NM_PROXY_H
@@ -21,7 +21,7 @@ int proxy_config_parse(const char *text, size_t n, struct nm_proxy_config **ret,
 bool proxy_config_allows(const struct nm_proxy_config *config, const char *identity);
 
 /* Serves connections. After SIGINT or SIGTERM it accepts no more, and returns when the
- * last one has ended. */
+ * last connection has closed. */
 int proxy_run(const char *config_path, struct nm_error *reterr);
 
 #endif

@@ -6,7 +6,8 @@
 #include "base/logging/log.h"
 
 #define APPLY_MAX 256u                /* entries applied in one loop iteration ... */
-#define APPLY_NS (NM_MILLISECOND / 2) /* ... or for this long, and one more */
+/* ... or for this time, which the last entry may exceed */
+#define APPLY_NS (NM_MILLISECOND / 2)
 #define SEND_BYTES (1u << 20)         /* bytes of entries in one message */
 
 void consensus_fail(struct consensus *c, const char *what, int r)
@@ -140,7 +141,7 @@ static void consensus_send_message(struct consensus *c, struct raft_message *m)
     struct nm_buf buf = { 0 };
 
     if (m->server_id == c->o.id)
-        return; /* the answer to this server's own vote [G7] */
+        return; /* drop the answer to this server's own vote request [G7] */
     if (m->type == RAFT_APPEND_ENTRIES) {
         consensus_send_entries(c, m);
         return;
@@ -184,8 +185,8 @@ static void consensus_on_entries_written(void *arg, int r)
     if (k == 0 || c->dead || ev.persisted_entries.index <= c->raft.last_stored)
         return;
     consensus_step(c, &ev);
-    /* The disk often finishes many writes at the same time, and each can commit entries.
-     * Process the results of all of them in one loop iteration. */
+    /* The disk often finishes many writes at the same time, and each finished write can
+     * commit entries. Process the results of all of them in one loop iteration. */
     if (nm_list_empty(&c->writes))
         consensus_advance(c);
     else if (!c->notify.armed && !c->dead)
@@ -286,7 +287,8 @@ static void consensus_update_leadership(struct consensus *c)
         c->leader = true;
         c->leader_term = term;
         c->leader_since = env_mono(c->env);
-        /* this term can replace the lost entries */
+        /* the leader of this term can replace entries that followers have lost, so clear
+         * the records of losses */
         for (size_t i = 0; i < NM_COUNT(c->peers); i++)
             c->peers[i].lost_until = 0;
     }
@@ -348,8 +350,8 @@ bool configuration_has_sole_voter(const struct raft_configuration *conf, uint64_
 
 /* [G7] A follower that is the only voter is about to make itself leader in a term in
  * which it may have led before. This function lets it vote for itself in the next term
- * first. A server that has voted for another one would wait for that one to lead; this
- * does not apply here. */
+ * first. After granting a vote, the engine would wait for the candidate to lead. Here the
+ * candidate is this server, so the wait is skipped. */
 static void consensus_begin_own_term(struct consensus *c)
 {
     raft_time now = (raft_time)(env_mono(c->env) / NM_MILLISECOND);
@@ -375,12 +377,12 @@ static void consensus_begin_own_term(struct consensus *c)
             now - c->raft.follower_state.randomized_election_timeout;
 }
 
-/* elections without a leader after which the log names the reason */
+/* number of election timeouts without a leader after which the reason is logged */
 #define SILENT_ELECTIONS 10
 
 /* [G13] Lets a follower that lacks committed entries wait instead of becoming a
- * candidate. It forgets its leader, since the engine denies others its vote as long as it
- * has one. */
+ * candidate. The follower forgets its leader, because the engine rejects vote requests as
+ * long as it knows a leader. */
 static bool consensus_waits_for_committed(struct consensus *c, raft_time now)
 {
     struct raft *r = &c->raft;
@@ -405,7 +407,7 @@ static bool consensus_waits_for_committed(struct consensus *c, raft_time now)
     return true;
 }
 
-/* [G16] */
+/* [G16] Returns a candidate to the pre-vote phase. */
 static void candidate_repeat_pre_vote(struct consensus *c)
 {
     if (raft_state(&c->raft) == RAFT_CANDIDATE)
@@ -438,8 +440,8 @@ static void consensus_arm_timer(struct consensus *c)
 
     if (c->dead)
         return;
-    /* The engine's time can be in the past because of servers to which it does not send.
-     */
+    /* The engine's next timeout can be in the past, because it also counts servers to
+     * which the engine sends nothing. */
     if (after < NM_MILLISECOND)
         after = NM_MAX(c->o.heartbeat_ns / 4, NM_MILLISECOND);
     if (c->timer.armed && c->timer.at_ns == env_mono(c->env) + after)
@@ -447,9 +449,9 @@ static void consensus_arm_timer(struct consensus *c)
     env_timer(c->env, &c->timer, after, consensus_on_timeout, c);
 }
 
-/* Returns the place of this server in the order in which servers start an election after
- * the leader has gone. All servers count from the leader on, so that no two start at the
- * same time and split the votes. */
+/* Returns this server's position in the order in which servers start an election after
+ * they have lost the leader. All servers count positions from the leader, so that no two
+ * start at the same time and split the votes. */
 static unsigned consensus_election_place(const struct consensus *c, uint64_t leader)
 {
     const struct raft_configuration *conf = &c->raft.configuration;
@@ -467,10 +469,11 @@ static unsigned consensus_election_place(const struct consensus *c, uint64_t lea
     return place;
 }
 
-/* The engine waits for silence, and denies others its vote as long as it has a leader:
- * reset both. The first server in line starts an election when the others have noticed
- * the loss, too. Each server after it starts an eighth of an election timeout later, if
- * there is no leader by then. */
+/* The engine would wait for the election timeout, and rejects vote requests as long as it
+ * knows a leader. So this function clears the leader and shortens the timeout. The first
+ * server in the election order starts an election when the others have noticed the loss,
+ * too. Each later server starts an eighth of an election timeout after the previous one,
+ * if there is no leader by then. */
 void consensus_receive_closed(struct consensus *c, uint64_t id)
 {
     struct raft *r = &c->raft;
@@ -572,8 +575,8 @@ void consensus_on_notify(void *arg)
 }
 
 /* Applies committed entries. Returns false if more are left for the next loop iteration.
- * While that iteration is scheduled, other callers apply nothing: one iteration can
- * report a hundred finished writes. */
+ * While that iteration is scheduled, further calls apply nothing. Otherwise a hundred
+ * writes that finish in one iteration could each apply a batch. */
 static bool consensus_apply_committed(struct consensus *c)
 {
     int64_t began = env_mono(c->env);
@@ -620,9 +623,8 @@ static void consensus_report_advance(struct consensus *c)
         c->cb.advanced(c->arg);
 }
 
-/* Handles everything that follows from a step and involves callbacks. Callbacks can
- * submit entries (this only queues them) and even call this function again, which then
- * does nothing. */
+/* Runs all callbacks that result from a step of the engine. Callbacks can submit entries
+ * (this only queues them) and even call this function again, which then does nothing. */
 void consensus_advance(struct consensus *c)
 {
     if (c->advancing || c->dead || c->stopping || !c->started)

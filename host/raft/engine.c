@@ -72,8 +72,8 @@ void engine_reset_progress(struct raft *r, raft_id id, raft_index index)
     p->snapshot_sent = UINT64_MAX;
 }
 
-/* Lets an engine lead three servers, and compares its records of them with the layout
- * above. */
+/* Creates a test engine that leads three servers, and checks that its progress records
+ * match struct engine_progress. */
 static bool engine_check_progress_layout(void)
 {
     struct raft *r = nm_alloc(sizeof *r);
@@ -112,10 +112,10 @@ static bool engine_check_progress_layout(void)
 }
 
 /* [G6] Returns true if the loaded library is the supported version. Later versions have
- * the same soname and do not export their number, but they copy the configurations that
- * this version takes over (start, snapshot, configuration events): memory would leak, and
- * the library would free memory that it does not own. This function tests the behavior.
- */
+ * the same soname and do not export their number, but they copy the configurations of
+ * which this version takes ownership (start, snapshot, configuration events): memory
+ * would leak, and the library would free memory that it does not own. This function tests
+ * the behavior. */
 bool engine_is_supported(void)
 {
     struct raft *r = nm_alloc(sizeof *r);

@@ -154,7 +154,7 @@ void raft_message_encode_snapshot(struct nm_buf *out, const struct c_message *m,
 
 struct held_message {
     struct nm_list link;
-    uint64_t after; /* the message is sent when this vote is durable */
+    uint64_t after; /* the message is held until this write of term and vote is durable */
     uint64_t to;
     char *address;
     struct nm_buf bytes;
@@ -220,7 +220,7 @@ struct consensus {
         installing;
     uint64_t leader_term, reported_term;
     uint64_t applied, applied_term;
-    /* the last entry that may have been committed when the server started */
+    /* index of the last entry that may have been committed when the server started */
     uint64_t known_index;
     uint64_t stored; /* last durable index, as reported to the engine */
     struct { /* an entry or snapshot whose application takes long [consensus_delay_apply]
@@ -256,7 +256,8 @@ struct consensus {
     bool snap_wanted;
     uint64_t bad_messages;
     int64_t contact; /* monotonic time of the last message of a leader; 0: never */
-    /* Another server. If the array is full, a new one replaces the one silent longest. */
+    /* Another server. If the array is full, a new server replaces the server that has
+     * been silent longest. */
     struct peer {
         uint64_t id;
         int64_t received_ns; /* monotonic time of its last message; 0: none */
@@ -265,11 +266,15 @@ struct consensus {
         bool clocks;      /* it supports clocks (wire.c) */
         /* What the server reports about its disk, for the leader [G12]. */
         int64_t confirmed;   /* monotonic time at which it last confirmed entries */
-        uint64_t lost_until; /* it confirmed this index and lost it; 0: it lost none */
+        /* an index that it confirmed and later lost; 0: it lost no entries */
+        uint64_t lost_until;
         bool disk_full;      /* it cannot write its log */
     } peers[CONSENSUS_SERVERS_MAX];
-    int64_t began; /* monotonic start time; 0: started with an empty log */
-    /* monotonic time since which this server leads and has asked no other one to lead */
+    /* monotonic start time; 0: the stored term was at most 1, so no leader can rely on
+     * this server yet [G11] */
+    int64_t began;
+    /* monotonic time since which this server has been leader without requesting a
+     * transfer of leadership */
     int64_t leader_since;
     /* The last entry that is known to be committed anywhere [G13]. The term is a lower
      * bound. */
@@ -279,8 +284,9 @@ struct consensus {
         char *address;
         struct nm_buf request;
         int64_t until;  /* monotonic time at which the request is sent in any case */
-    } handover;         /* the request to lead that waits for commits [G14] */
-    bool logged_behind; /* the log already says that this server cannot be elected */
+    } handover;         /* a leadership transfer that waits for commits [G14] */
+    /* the error that this server cannot be elected was already logged */
+    bool logged_behind;
     /* the leader that sent the last message, and its clock in that message */
     uint64_t clock_of;
     int64_t leader_clock;
@@ -339,8 +345,8 @@ void consensus_install_snapshot(struct consensus *c, struct raft_update *u);
 /* membership.c */
 void consensus_continue_changes(struct consensus *c);
 void consensus_yield_if_full(struct consensus *c);
-/* Takes over the encoded request to lead, and sends it once all entries are committed
- * [G14]. */
+/* Takes ownership of the encoded request that asks server `to` to lead, and sends it once
+ * all entries are committed [G14]. */
 void handover_begin(struct consensus *c, uint64_t to, const char *address,
                     struct nm_buf *take);
 void handover_continue(struct consensus *c);

@@ -63,7 +63,8 @@ void clog_truncate(struct c_log *l, uint64_t from)
         l->first = from;
 }
 
-/* Large entries count as several, because freeing each page takes time. */
+/* A large entry counts as several entries in a batch, because freeing each of its pages
+ * takes time. */
 #define PAGE 4096u
 
 bool clog_remove_before(struct c_log *l, uint64_t first, size_t most)

@@ -49,7 +49,7 @@ static const struct raft_server *consensus_find_server(const struct consensus *c
     return NULL;
 }
 
-/* [G3] */
+/* Returns true if a change of members may be submitted now [G3]. */
 static bool consensus_can_change(const struct consensus *c)
 {
     uint64_t commit = raft_commit_index(&c->raft);
@@ -132,7 +132,8 @@ static void change_promote_server(struct consensus *c, struct membership_change 
             x->catching_up = true;
         return;
     }
-    /* Not started, or stopped because it was too slow: start (again). */
+    /* The catch-up has not started, or was stopped because it was too slow: start it
+     * (again). */
     if (c->raft.leader_state.promotee_id)
         return;
     ev.catch_up.server_id = x->id;
@@ -251,9 +252,10 @@ int consensus_transfer_leadership(struct consensus *c, uint64_t id)
 
     nm_assert_loop();
     ev.transfer.server_id = id;
-    /* [G11] The other server is asked to lead at once, even if it has received our
-     * messages recently. If it does not, the request can still arrive for a while: this
-     * leader has no lease until then. */
+    /* [G11] The other server is asked to start an election at once, even if it has
+     * received our messages recently. If it does not take over, the request may be
+     * delayed and still arrive, so this leader has no lease until that can no longer
+     * happen. */
     c->leader_since = env_mono(c->env) + 6 * c->o.election_ns;
     r = consensus_step(c, &ev);
     if (r != 0) /* no server was asked */
@@ -295,7 +297,8 @@ void handover_continue(struct consensus *c)
 }
 
 /* ---- a leader that cannot write ---------------------------------------------------- */
-/* Returns the voter that can write its log and has most of it, or 0. */
+/* Returns the ID of the voter with the longest durable log among the other voters that
+ * can write their logs, or 0. */
 static uint64_t consensus_find_writer(const struct consensus *c)
 {
     const struct raft_configuration *conf = &c->raft.configuration;

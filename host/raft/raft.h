@@ -80,15 +80,16 @@ struct consensus_callbacks {
      * only. Messages can be lost. */
     void (*send)(void *arg, uint64_t to, const char *address, const void *bytes,
                  size_t n);
-    /* Return the state as of the last applied entry, in pieces. `begin` freezes the
-     * state, which must be fast. `next` appends up to about 1 MiB to `out` and returns 1
-     * (more follow), 0 (done) or a negative code. `end` releases the state and is always
-     * called. */
+    /* These callbacks serialize the state as of the last applied entry, in pieces.
+     * `begin` freezes the state, which must be fast. `next` appends up to about 1 MiB to
+     * `out` and returns 1 (more follow), 0 (done) or a negative code. `end` releases the
+     * state and is always called. */
     void *(*snapshot_begin)(void *arg, uint64_t index);
     int (*snapshot_next)(void *arg, void *snap, struct nm_buf *out);
     void (*snapshot_end)(void *arg, void *snap);
-    /* Replaces the whole state by this one, which is as of `index`. The callee calls
-     * consensus_finish_apply() when it is done, and owns the snapshot. */
+    /* Replaces the whole state with the snapshot `take`, which contains the state at
+     * `index`. The callee owns the snapshot, and calls consensus_finish_apply() when it
+     * is done. */
     void (*snapshot_restore)(void *arg, uint64_t index, struct consensus_saved *take);
     /* Called if the server cannot continue. NULL: log the error and abort. If the
      * function returns (in tests), no further callback runs. */
@@ -108,8 +109,8 @@ int consensus_new(struct nm_env *env, const struct consensus_options *o,
  * everything else follows in later loop iterations. A single voter is leader at once;
  * became_leader runs in the next loop iteration. */
 int consensus_start(struct consensus *c, struct nm_error *reterr);
-/* Returns which part of the log of the last start is in the state again, in percent, or
- * -1 if all of it is. Entries that a leader has replaced do not count. */
+/* Returns the percentage of the log found at startup that has been applied again, or -1
+ * if all of it has been applied. Entries that a leader has replaced do not count. */
 int consensus_recovered_percent(const struct consensus *c);
 /* Returns the index of the last applied entry; 0: there is no state yet. */
 uint64_t consensus_get_applied(const struct consensus *c);
@@ -142,7 +143,7 @@ void consensus_barrier(struct consensus *c, consensus_cb *cb, void *arg);
  * seconds to apply, such as a whole state from a snapshot. Consensus continues in the
  * meantime, but nothing is applied until consensus_finish_apply() is called. */
 void consensus_delay_apply(struct consensus *c);
-/* Reports that the delayed entry or snapshot is in the state; its submitter is then
+/* Reports that the delayed entry or snapshot has been applied; its submitter is then
  * called back. `e` is not NULL if the state could not be restored from a snapshot: the
  * server cannot continue. This function can be called inside the callback that requested
  * the work. */
@@ -152,25 +153,25 @@ void consensus_finish_apply(struct consensus *c, const struct nm_error *e);
  * messages are dropped and counted. */
 void consensus_receive(struct consensus *c, uint64_t from, const void *bytes, size_t n);
 
-/* Reports that the other side has closed the connection with this server. If it was the
- * leader, an election starts without waiting for its silence. If it still leads, the
- * other servers deny their votes. */
+/* Reports that server `id` has closed its connection to this server. If `id` was the
+ * leader, an election starts without waiting for the election timeout. If `id` is in fact
+ * still leading, the other servers deny their votes. */
 void consensus_receive_closed(struct consensus *c, uint64_t id);
 
-/* Returns the nanoseconds since the last message of this server, or INT64_MAX if there
+/* Returns the nanoseconds since the last message from server `id`, or INT64_MAX if there
  * was none. */
 int64_t consensus_peer_silence_ns(const struct consensus *c, uint64_t id);
 
 bool consensus_is_leader(const struct consensus *c);
-/* Returns true if this server leads and certainly no other one does. All results that
- * clients have received are then applied here, or will be with the commits that are
- * known. If it returns false, this is uncertain: use a barrier. */
+/* Returns true if this server is the leader and no other server can be. Every write whose
+ * result a client has received is then applied here, or is among the entries known to be
+ * committed. If the function returns false, this is not guaranteed: use a barrier. */
 bool consensus_has_lease(const struct consensus *c);
-/* Reports that the connection for messages to this server has ended: the other server may
- * believe that this one is gone. */
+/* Reports that the connection for messages to server `id` has closed: that server may
+ * believe that this server is gone. */
 void consensus_send_closed(struct consensus *c, uint64_t id);
-/* Returns 0 if the leader is unknown. *ret_address (can be NULL) is valid until the next
- * loop iteration. */
+/* Returns the ID of the leader, or 0 if it is unknown. *ret_address (can be NULL) is
+ * valid until the next loop iteration. */
 uint64_t consensus_get_leader(const struct consensus *c, const char **ret_address);
 
 /* Change the members of the cluster. Only the leader can do this; one change runs at a
@@ -198,9 +199,9 @@ int consensus_decode_change(const void *bytes, size_t n, struct nm_arena *a,
                             struct consensus_server out[CONSENSUS_SERVERS_MAX],
                             size_t *ret_n);
 
-/* Appends to `out` what a snapshot in the log says about the servers (the `meta` of
- * wal_snapshot): they form the cluster from entry `index` on. This is for the log of a
- * stopped server. */
+/* Appends to `out` the metadata of a snapshot (the `meta` of wal_snapshot), which states
+ * that `servers` form the cluster from entry `index` on. This is for the log of a stopped
+ * server. */
 int consensus_encode_snapshot_meta(uint64_t index, const struct consensus_server *servers,
                                    size_t n, struct nm_buf *out, struct nm_error *reterr);
 
@@ -212,7 +213,7 @@ struct consensus_stats {
     uint64_t first_index;         /* oldest entry in memory */
     uint64_t pending;             /* submitted entries whose callback has not run yet */
     uint64_t configuration_index; /* index of the current configuration */
-    bool configuration_pending;   /* it is not committed yet */
+    bool configuration_pending;   /* the current configuration is not committed yet */
     uint64_t bad_messages;
     /* since the last message of the leader; 0 on the leader, -1: never */
     int64_t last_contact_ns;
@@ -225,7 +226,8 @@ struct consensus_disk {
     /* it lost entries that it had confirmed, and has not received them again yet */
     bool lost;
 };
-/* Returns false if this server does not lead or `id` is not part of the cluster. */
+/* Fills *ret with the disk state that server `id` has reported. Returns false if this
+ * server does not lead or `id` is not part of the cluster. */
 bool consensus_get_disk(const struct consensus *c, uint64_t id,
                         struct consensus_disk *ret);
 /* Returns true if this leader cannot write its log and another server can: leadership is

@@ -42,7 +42,8 @@ static void engine_receive_entries(struct consensus *c, uint64_t from,
     engine_receive_message(c, from, m);
 }
 
-/* [G8] */
+/* [G8] Rejects entries or a snapshot of an older term, instead of letting the engine
+ * answer. */
 void consensus_reject_stale(struct consensus *c, uint64_t from, const char *address,
                             uint64_t rejected)
 {
@@ -155,9 +156,9 @@ static void consensus_on_append(struct consensus *c, uint64_t from, struct c_mes
         a->prev_log_index++;
         a->prev_log_term = all[i++].term;
     }
-    /* The engine treats an index before our oldest entry as a missing one, and so as a
-     * loss [G12]. Answer for the entries that we have committed, which the leader has as
-     * well. */
+    /* The engine treats an index before our oldest entry as a missing entry, and the
+     * leader would take the rejection for a loss [G12]. So answer for our commit index
+     * instead: the leader has the committed entries as well. */
     if (i == n && a->prev_log_index < commit && consensus_term_at(c, commit)) {
         a->prev_log_index = commit;
         a->prev_log_term = consensus_term_at(c, commit);
@@ -192,8 +193,8 @@ static struct peer *peer_get(struct consensus *c, uint64_t id)
     return &c->peers[at];
 }
 
-/* [G12] The follower has received a message that was sent after it had confirmed entry
- * `index`, and does not have the entry. */
+/* [G12] Records that a follower has lost entries: it lacks entry `index` although it had
+ * confirmed that entry before the rejected message was sent. */
 static void peer_record_loss(struct consensus *c, struct peer *h, const char *address,
                              uint64_t index, uint64_t match)
 {
@@ -207,7 +208,8 @@ static void peer_record_loss(struct consensus *c, struct peer *h, const char *ad
     engine_reset_progress(&c->raft, h->id, index);
 }
 
-/* [G10] [G12] */
+/* Handles a follower's answer to entries. Distinguishes a late rejection [G10] from a
+ * loss of entries [G12]. */
 static void consensus_on_append_result(struct consensus *c, uint64_t from,
                                        struct c_message *m)
 {
@@ -285,8 +287,8 @@ void consensus_send_closed(struct consensus *c, uint64_t id)
     h->lost = env_mono(c->env);
 }
 
-/* Returns true if this server has just started: a leader may still rely on a vote that it
- * gave before. */
+/* Returns true if this server has just started and must not vote yet: a leader's lease
+ * may still rely on an answer that this server sent before the restart [G11]. */
 static bool consensus_must_not_vote_yet(const struct consensus *c,
                                         const struct c_message *m)
 {

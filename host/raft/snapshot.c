@@ -23,20 +23,24 @@
 
 #define PIECE (256u << 10)
 #define SNAPSHOT_SMALL (4u << 20) /* bytes; a snapshot of this size costs little */
-#define SNAPSHOT_SHARE 4u /* the log reaches at least this part of a larger snapshot */
+/* after a larger snapshot, the log must reach 1/SNAPSHOT_SHARE of its size before the
+ * next one */
+#define SNAPSHOT_SHARE 4u
 #define TRIM_MAX 64u      /* entries that are freed in one loop iteration */
 /* A server is idle if it applies fewer than IDLE_BYTES within IDLE_NS. */
 #define IDLE_NS (3 * NM_SECOND)
 #define IDLE_BYTES (32u << 10)
 #define IDLE_SHARE 16u /* SNAPSHOT_SHARE of an idle server */
-/* The default of snapshot_entries. An operator who raises it wants to keep the log. */
+/* The default of snapshot_entries. With a higher value, an idle server takes no early
+ * snapshots, because the operator wants to keep the log. */
 #define IDLE_THRESHOLD_MAX 8192u
 #define PIECE_RETRY_NS (300 * NM_MILLISECOND)
 #define SNAPSHOT_RETRY_MIN_NS NM_SECOND /* delay after a failure, doubled each time */
 #define SNAPSHOT_RETRY_MAX_NS (5 * NM_MINUTE)
-/* A transfer without progress for this long is replaced by another offer. */
+/* If a transfer makes no progress for this long, another offer can replace it. */
 #define TRANSFER_STALE_NS (5 * NM_SECOND)
-#define TRANSFER_DEPOSED_NS NM_SECOND /* the same if the sender is not the leader */
+/* the same, if the sender is no longer the leader */
+#define TRANSFER_DEPOSED_NS NM_SECOND
 
 /* ---- creating ---------------------------------------------------------------------- */
 static void creation_continue(struct consensus *c);
@@ -83,7 +87,8 @@ static void log_trim_batch(void *arg)
         env_timer(c->env, &c->trim_timer, 0, log_trim_batch, c);
 }
 
-/* Removes the entries that the snapshot replaces, which is durable now. */
+/* Removes the entries that the new snapshot replaces. The snapshot is durable at this
+ * point. */
 static void creation_remove_replaced(struct consensus *c)
 {
     struct snapshot_creation *t = &c->taking;
@@ -182,9 +187,9 @@ static void creation_begin(struct consensus *c)
 }
 
 /* Returns true if the log since the last snapshot is long enough for a new one. If the
- * state is large, the log must also have a part of its size. Otherwise the work for each
- * entry would grow with the state, which would be written after every few thousand
- * entries. */
+ * state is large, the log must also reach 1/SNAPSHOT_SHARE of its size. Otherwise the
+ * whole state would be written every few thousand entries, and the cost per entry would
+ * grow with the state. */
 static bool snapshot_is_due(const struct consensus *c)
 {
     return (c->applied - c->snap_index >= c->o.snapshot_entries ||
@@ -219,7 +224,8 @@ void consensus_snapshot_if_due(struct consensus *c)
         c->bytes_before_pause = c->bytes_since;
         env_timer(c->env, &c->idle_timer, IDLE_NS, snapshot_on_idle_timer, c);
     }
-    /* [G5] If applied entries are not durable here yet, the snapshot waits. */
+    /* The snapshot waits after a failure, and while applied entries are not durable here
+     * yet [G5]. */
     if (!c->snap_wanted && c->snap_fails && env_mono(c->env) < c->snap_again)
         return; /* the disk is probably full: do not try again at each commit */
     if (!due || c->taking.active || c->installing || c->delayed.running || !c->started ||
@@ -422,7 +428,7 @@ static void transfer_pass_to_engine(struct consensus *c)
     assert(r->staged);
     if (c->installing || r->term < raft_current_term(&c->raft) ||
         configuration_decode(r->conf.p, r->conf.n, &m.install_snapshot.conf) < 0)
-        return; /* the next offer of this snapshot is passed on */
+        return; /* the next offer of this snapshot is passed to the engine instead */
     m.install_snapshot.term = r->term;
     m.install_snapshot.last_index = r->index;
     m.install_snapshot.last_term = r->snap_term;

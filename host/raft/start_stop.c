@@ -183,7 +183,7 @@ int consensus_new(struct nm_env *env, const struct consensus_options *o,
     return 0;
 }
 
-/* [G7] at start, where the engine elects a single voter at once. */
+/* Implements [G7] at startup, when the engine elects a single voter at once. */
 static int consensus_write_own_term(struct consensus *c, struct nm_error *e)
 {
     struct wal_recovered *rec = c->recovered;
@@ -269,8 +269,8 @@ int consensus_start(struct consensus *c, struct nm_error *reterr)
     if (r < 0)
         return nm_fail(reterr, r, "the engine refuses the log in '%s'", c->dir);
     /* A server that has just started does not know which entries are committed, unless it
-     * is the only voter. All of them can be: until they are applied or replaced, the
-     * state is older than the log. */
+     * is the only voter. All entries may be committed: until they are applied or
+     * replaced, the state is older than the log. */
     c->known_index = c->log.n ? clog_last_index(&c->log) : c->snap_index;
     wal_recovered_done(c->recovered);
     free(c->recovered);
@@ -285,8 +285,8 @@ bool consensus_is_empty(const struct consensus *c)
     return c->log.n == 0 && c->snap_index == 0 && !c->installing;
 }
 
-/* The engine is created again, as after a restart of the process: the log was empty until
- * now. */
+/* Creates the engine again, as after a restart of the process, because the log was empty
+ * until now. */
 int consensus_form_cluster(struct consensus *c, const struct consensus_server *servers,
                            size_t n, struct nm_error *reterr)
 {

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Submits commands. The entries that are submitted in one loop iteration are passed to
  * the engine together. The callback of an entry stays with the entry in memory until it
- * is applied, or until its outcome is certainly unknown.
+ * is applied, or until this server can no longer report its outcome.
  *
  *   queue --flush--> log entry --applied--> called back without error
  *     |                 `--leadership lost, log replaced--> -NM_ENOLEADER
@@ -137,7 +137,8 @@ static void submit_add_to_queue(struct consensus *c, uint8_t type, uint8_t *data
         env_timer(c->env, &c->flush, 0, submit_queue, c);
 }
 
-/* Entries without a callback need one, too: `origin` (consensus_entry) depends on it. */
+/* Placeholder for entries that are submitted without a callback: `origin`
+ * (consensus_entry) is set only for entries that have one. */
 static void submit_ignore_result(void *arg, const struct nm_error *e, uint64_t index)
 {
     (void)arg;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Encodes and decodes the messages between our servers. The format is not Nomad's: our
- * servers and Nomad's never share a cluster, and the connection begins with a byte of its
- * own.
+ * servers and Nomad's never share a cluster, and the connection begins with a protocol
+ * byte that Nomad does not use.
  *
  *   u8 version, u8 type, u16 length of address, u32 crc32c of all that follows,
  *   address of the sender, the fields as u64, and what the type adds.  Little endian.

@@ -13,8 +13,9 @@ struct rpc_envelope {
 };
 
 /* Decides about a request of more than NM_DECODE_LOOP_MAX bytes before it is decoded.
- * Calls `go` once, now or later, with NULL or the reason for the refusal; the envelope
- * lives until then. The method checks the caller's capabilities afterwards. */
+ * Calls `go` once, now or later, with NULL to admit the request or with the reason for
+ * the refusal; the envelope lives until then. The method checks the caller's capabilities
+ * afterwards. */
 typedef void rpc_admit_fn(const struct rpc_envelope *env, rpc_guard_cb *go, void *go_arg,
                           void *arg);
 void rpc_set_admission(struct rpc_server *s, rpc_admit_fn *admit, void *arg);

@@ -30,8 +30,8 @@ static void call_put_text(struct nm_buf *out, const char *s)
     nm_msgpack_put_str(out, s, strlen(s));
 }
 
-/* Returns the method's name for the other side: if it has opened the session, it is a
- * node. */
+/* Returns the method name to send over this session. If the other side has opened the
+ * session, that side is a node, and the method's `to_node` name applies. */
 static const char *call_method_name(const struct wire_session *s,
                                     const struct rpc_method *m)
 {
@@ -277,7 +277,7 @@ static void stream_remote_input(void *impl, const void *p, size_t n)
 {
     struct stream *w = impl;
 
-    if (!w->acked) /* sent after the request */
+    if (!w->acked) /* queue the input, to be sent after the request */
         nm_buf_put(&w->request, p, n);
     else if (w->st)
         ystream_write(w->st, p, n);

@@ -8,7 +8,8 @@
 
 #include <ctype.h>
 
-/* Services with other names, in the count and in the time (NULL: the same name). */
+/* RPC services whose name in the metrics differs, for the count and for the time (NULL:
+ * the usual name). */
 static const struct {
     const char *service, *counted, *timed;
 } services[] = {

@@ -15,18 +15,23 @@
 
 #define DIAL_TIMEOUT (10 * NM_SECOND)
 #define DIAL_PAUSE (1 * NM_SECOND)
-/* fail over to another server of that region after this time */
+/* ping interval for another region; after an unanswered ping the caller fails over to
+ * another server of that region */
 #define REGION_PING (5 * NM_SECOND)
 #define WAIT_MAX (10 * NM_SECOND) /* time for which a call waits for a session */
-#define LEADERLESS_MAX 3 /* such answers from a server whose session has active calls */
+/* "no leader" answers until the caller leaves a server that has active calls on the
+ * session */
+#define LEADERLESS_MAX 3
 
 struct rpc_caller {
-    /* local: receives the calls; else: answers calls from servers */
+    /* If calls stay inside the process, this server handles them. Otherwise it answers
+     * the calls that servers send to us. */
     struct rpc_server *server;
     struct net_loop *loop; /* NULL: calls inside the process */
     struct nm_env *env;
     struct nm_list pending;
-    char **servers; /* first learnt_n announced ones, then the configured ones */
+    /* the first learnt_n were announced by a server; the rest are configured */
+    char **servers;
     size_t servers_n, learnt_n, next, tried;
     struct net_dial *dial;
     struct greet *greet; /* instead of `dial`, for connections between servers */
@@ -34,7 +39,8 @@ struct rpc_caller {
     struct nm_timer pause;
     bool is_server_link;          /* we are a server and prove our identity */
     char region[LINK_REGION_MAX]; /* region of the servers, with `is_server_link` */
-    bool fail_fast;      /* after one failed round all calls fail instead of waiting */
+    /* after each server was tried once, all calls fail instead of waiting */
+    bool fail_fast;
     struct net_tls *tls; /* NULL: not encrypted */
     char tls_name[300];
     bool freeing;
@@ -50,7 +56,7 @@ struct waiter {
     struct rpc_local *local;
     struct rpc_pending *call;
     struct seek *seek;             /* search for the server that has the node */
-    struct rpc_pending *forwarded; /* the call to that server */
+    struct rpc_pending *forwarded; /* the call to the server that has the node */
     enum rpc_method_id id;
     const void *req;
     struct nm_timer timer;
@@ -70,10 +76,10 @@ static void waiter_free(struct waiter *w)
 
 static void caller_leave_session(struct rpc_caller *c);
 
-/* A server without a leader may be cut off from the others, or no longer be part of the
- * cluster: changes to another server. Streams and logs that the server forwards through
- * this session would end with it. While there are any, the server gets time for an
- * election. */
+/* Switches to another server, because a server without a leader may be cut off from the
+ * others, or no longer be part of the cluster. Switching would end the streams and logs
+ * that the server forwards through this session. While there are any, the switch waits
+ * for LEADERLESS_MAX such errors, to allow time for an election. */
 static void caller_on_no_leader(struct rpc_caller *c)
 {
     if (c->is_server_link || !c->session || c->servers_n < 2 ||

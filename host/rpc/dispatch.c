@@ -19,7 +19,7 @@ static void dispatch_deliver(void *arg)
     if (c->cb && !c->cancelled)
         c->cb(c->error, c->error ? NULL : c->pub.resp, c->arg);
     nm_list_del(&c->item);
-    nm_arena_unref(c->pub.arena); /* c is part of it */
+    nm_arena_unref(c->pub.arena); /* c is allocated in this arena */
 }
 
 static void dispatch_on_answered(struct call *c)
@@ -59,7 +59,8 @@ void rpc_conn_set_node(struct rpc_call *pub, const char *node_id)
 {
     struct call *c = pub->impl;
 
-    /* The session of a canceled call can be gone. Only a node opens a node's session. */
+    /* The session of a canceled call may have been freed. A session that we dialed cannot
+     * belong to a node, because nodes open their sessions themselves. */
     if (c->cancelled || (c->session && c->session->dialled))
         return;
     if (!pub->peer.server && !*pub->peer.region)

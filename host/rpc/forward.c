@@ -40,7 +40,7 @@ static int node_find_target(struct rpc_server *s, const struct rpc_method *m,
 
 /* ---- calls ------------------------------------------------------------------------- */
 struct relay {
-    struct rpc_call *from; /* this struct lives in its arena */
+    struct rpc_call *from; /* this struct lives in the arena of that call */
     struct rpc_pending *to;
 };
 

@@ -21,7 +21,7 @@ struct rpc_server {
     void *admit_arg;
     size_t decoding;  /* large requests that are being admitted or decoded */
     size_t encoding;  /* long responses that worker threads are encoding */
-    size_t undecoded; /* bytes of requests that arrive or wait for a thread */
+    size_t undecoded; /* bytes of requests that are still arriving or wait for a thread */
     struct nm_list calls, streams;
     /* network */
     struct net_loop *loop;
@@ -46,8 +46,11 @@ struct call {
     void *arg;
     void (*cancel_fn)(void *arg);
     void *cancel_arg;
-    struct nm_error *error;       /* NULL: no failure. Many calls wait, and it is large */
-    struct wire_session *session; /* over which it arrived; NULL: inside the process */
+    /* NULL: no failure. A pointer, because the struct is large and many calls can be
+     * waiting */
+    struct nm_error *error;
+    /* session over which the call arrived; NULL: inside the process */
+    struct wire_session *session;
     int64_t began;                /* monotonic time, nanoseconds */
     bool running, answered, cancelled, guarded;
 };
@@ -82,7 +85,8 @@ bool region_forward_stream(struct rpc_server *s, struct rpc_stream *st);
 bool node_forward_call(struct rpc_server *s, struct rpc_call *c);
 bool node_forward_stream(struct rpc_server *s, struct rpc_stream *st);
 
-/* The handler is ready for payloads that have arrived: delivers them. */
+/* Delivers the payloads that have already arrived. Call it when the handler is ready for
+ * them. */
 void rpc_stream_wake(struct rpc_stream *st);
 
 /* Finds the server to which a node is connected (find_node.c). Calls `done` once, later,

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Large requests. The client determines how long the decoding takes. Therefore a worker
- * thread decodes them, and only if the client has any permission.
+/* Large requests. The client can make the decoding take long. Therefore a worker thread
+ * decodes them, and only if the client has at least one permission.
  *
  *   scanned -> admit (region, token) -> decoded by a worker thread -> done
  *                 \-> refused                  \-> malformed, too large

@@ -25,7 +25,9 @@ struct peer {
     struct greet *greet;
     struct net_conn *conn;
     struct nm_buf waiting;
-    int64_t pause, not_before; /* monotonic time, nanoseconds */
+    /* delay before the next connection attempt, and its earliest monotonic time;
+     * nanoseconds */
+    int64_t pause, not_before;
     bool leaving;
 };
 
@@ -80,7 +82,7 @@ static void peer_on_connected(struct net_conn *c, const struct nm_error *e, void
     p->conn = c;
     p->pause = 0;
     net_set_ops(c, &ops, p);
-    net_write(c, "", 1); /* selects messages */
+    net_write(c, "", 1); /* a zero byte selects the message protocol */
     net_write(c, p->waiting.p, p->waiting.n);
     nm_buf_done(&p->waiting);
 }
@@ -168,7 +170,8 @@ static void proof_on_closed(struct net_conn *c, int err, void *arg)
     (void)arg;
 }
 
-/* Ends the connection: greet_dial() has reported the result. */
+/* Closes the connection. It was needed only for the identity check, whose result
+ * greet_dial() has reported. */
 static void proof_on_result(struct net_conn *c, const struct nm_error *e, void *arg)
 {
     static const struct net_conn_ops ops = { .data = peer_discard_input,

@@ -57,7 +57,8 @@ const struct rpc_method *rpc_method(enum rpc_method_id id)
 
 const struct rpc_method *rpc_method_find(const char *name, bool to_node)
 {
-    /* Search these first: some share a name with a method of the servers. */
+    /* Search the `to_node` names first: some of them equal the name of a server's method.
+     */
     for (size_t i = 0; to_node && i < NM_COUNT(methods); i++)
         if (methods[i].to_node && !strcmp(methods[i].to_node, name))
             return &methods[i];
@@ -112,7 +113,7 @@ static bool visit_field(const struct visit *v, const struct nomad_field *f, cons
     }
 }
 
-/* Visits the texts at a path below an object. Absent blocks have none. */
+/* Visits the strings at a member path below an object. Absent blocks are skipped. */
 static bool visit_path(const struct visit *v, const struct nomad_schema *s,
                        const void *obj, const char *path)
 {

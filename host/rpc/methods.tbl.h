@@ -35,7 +35,8 @@ M(status_regions, "Region.List", nm_generic_request, nm_region_list_response, LO
 M(status_has_node_conn, "Status.HasNodeConn", nm_node_specific_request, nm_node_conn_query_response, LOCAL, NONE, SERVER)
 /* Not in Nomad: the gossip keyring of one server. */
 M(gossip_key, "Gossip.Key", nm_gossip_key_request, nm_gossip_key_response, LOCAL, NONE, SERVER)
-/* Not in Nomad: renews a certificate. Its private key is the proof of identity. */
+/* Not in Nomad: renews a certificate. The caller proves its identity with the private key
+ * of the old certificate. */
 M(cluster_renew, "Cluster.Renew", nm_cert_renew_request, nm_cert_renew_response, LOCAL, NONE, ANY, .whose = ANYBODYS,
   .local_only = true)
 
@@ -270,7 +271,7 @@ M(csi_plugin_get, "CSIPlugin.Get", nm_csi_plugin_get_request, nm_csi_plugin_get_
 M(event_stream, "Event.Stream", nm_event_stream_request, nm_empty, STREAM, RULE, USER)
 
 M(allocations_stats, "Allocations.Stats", nm_alloc_stats_request, nm_alloc_stats_response, CLIENT, READ_JOB, ANY)
-/* Not in Nomad: the same, for calls from servers. */
+/* Not in Nomad: like Allocations.Stats, for calls from servers. */
 M(allocations_usage, "Allocations.Usage", nm_alloc_stats_request, nm_alloc_stats_response, CLIENT, NONE, SERVER)
 M(allocations_checks, "Allocations.Checks", nm_alloc_checks_request, nm_alloc_checks_response, CLIENT, READ_JOB, ANY)
 M(allocations_signal, "Allocations.Signal", nm_alloc_signal_request, nm_generic_response, CLIENT, ALLOC_LIFECYCLE, ANY)

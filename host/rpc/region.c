@@ -30,7 +30,8 @@ static bool region_servers_equal(const struct rpc_caller *c, const nomad_strings
     return all;
 }
 
-/* Each server starts with a different server of the region. */
+/* Shuffles the servers of the other region, so that our servers do not all try the same
+ * one first. */
 static void region_shuffle_servers(const struct rpc_server *s, nomad_strings *l)
 {
     for (uint32_t i = l->n; i > 1; i--) {
@@ -102,7 +103,7 @@ static void region_set_no_path(struct nm_error *e)
 /* ---- calls ------------------------------------------------------------------------- */
 struct hop {
     struct rpc_server *s;
-    struct rpc_call *from; /* this struct lives in its arena */
+    struct rpc_call *from; /* this struct lives in the arena of that call */
     struct rpc_pending *to;
     const char *region;
     int tries;

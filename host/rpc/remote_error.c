@@ -2,8 +2,8 @@
 /* Interprets error texts of other agents (remote_error.h). */
 #include "rpc/remote_error.h"
 
-/* The first text that the error contains decides. Errors that wrap others come first,
- * specific texts before general ones. */
+/* The first text of this table that occurs in the error determines the reason. Errors
+ * that wrap others are listed first, and specific texts before general ones. */
 static const struct {
     const char *text;
     enum rpc_why why;
@@ -43,7 +43,7 @@ bool rpc_error_is_unanswered(const struct nm_error *e)
     case RPC_WHY_UNREACHED:
     case RPC_WHY_LOST:
         return true;
-    default: /* text of a server that shuts down */
+    default: /* also match the error text of a server that is shutting down */
         return strstr(e->what, nm_code_text(NM_ESHUTDOWN)) != NULL;
     }
 }

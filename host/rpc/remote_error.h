@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Maps the errors of other agents to codes on which callers can decide. */
+/* Maps the errors of other agents to codes that callers can test. */
 #ifndef RPC_REMOTE_ERROR_H
 #define RPC_REMOTE_ERROR_H
 
@@ -28,8 +28,8 @@ enum rpc_why rpc_error_reason(const struct nm_error *e);
  * moment. The result is then unknown, and the caller may try again. */
 bool rpc_error_is_unanswered(const struct nm_error *e);
 
-/* Texts of the table that our own clients and servers send, because Nomad interprets
- * them. */
+/* Error texts from the table in remote_error.c that our own clients and servers send,
+ * because Nomad interprets them. */
 #define RPC_SAYS_ASK_ANOTHER "CSI client error (retryable)"
 #define RPC_SAYS_VOLUME_TAKEN "FailedPrecondition"
 

@@ -53,12 +53,13 @@ enum rpc_named_kind {
     RPC_NAMED_SCALING_POLICY, /* ID of a scaling policy */
     RPC_NAMED_VOLUME_CLAIM,   /* ID of a claim of a host volume */
     RPC_NAMED_RECOMMENDATION, /* ID of a recommendation */
-    /* The namespace of a source in an intention. The method reads and changes none of its
-     * objects, so the caller needs no capability in it. */
+    /* The namespace of a source in an intention. The method reads and changes no objects
+     * in that namespace, so the caller needs no capability there. */
     RPC_NAMED_SOURCE_NS,
     /* Every caller is accepted; the response is filtered by the caller's capabilities. */
     RPC_NAMED_ROWS,
-    RPC_NAMED_ROWS_OF_ALL, /* The same, if the request is for all namespaces. */
+    /* Like RPC_NAMED_ROWS, if the request is for all namespaces. */
+    RPC_NAMED_ROWS_OF_ALL,
     RPC_NAMED_UNREAD       /* a member that the method overwrites or ignores */
 };
 struct rpc_named {
@@ -80,14 +81,15 @@ struct rpc_method {
     struct rpc_named names[RPC_NAMED_MAX + 1];
     bool open;
     bool local_only;     /* never forwarded to another region */
-    const char *to_node; /* its name towards nodes, or NULL if it is the same */
+    /* name used when a node is called, or NULL if it equals `name` */
+    const char *to_node;
 };
 const struct rpc_method *rpc_method(enum rpc_method_id id);
-/* Finds a method by its name towards servers or towards nodes. Returns NULL if there is
- * none. */
+/* Finds a method by the name that is used to call a server or, if `to_node` is set, a
+ * node. Returns NULL if there is no such method. */
 const struct rpc_method *rpc_method_find(const char *name, bool to_node);
-/* Calls fn for each text at a path like "Alloc.NodeID" until it returns false. Follows
- * lists and blocks; for a map it visits the keys. Returns false if fn did. */
+/* Calls fn for each string at a path like "Alloc.NodeID" until fn returns false. Follows
+ * lists and blocks; for a map it visits the keys. Returns false if fn returned false. */
 bool rpc_request_each_text(const struct nomad_schema *s, const void *obj,
                            const char *path, bool (*fn)(const char *text, void *arg),
                            void *arg);
@@ -135,9 +137,9 @@ void rpc_handle(struct rpc_server *s, enum rpc_method_id id, rpc_handler *fn, vo
 
 /* ---- authorization of calls to nodes --------------------------------------------------
  * Sets the guard: a function that authorizes methods which a node serves (modes CLIENT
- * and STREAM). It calls `go` once, now or later, with NULL or the reason for the refusal.
- * Methods of servers authorize their callers themselves. Without a guard every call is
- * accepted. */
+ * and STREAM). It calls `go` once, now or later, with NULL to accept the call or with the
+ * reason for the refusal. Methods of servers authorize their callers themselves. Without
+ * a guard every call is accepted. */
 typedef void rpc_guard_cb(const struct nm_error *e, void *arg);
 typedef void rpc_guard_fn(const struct rpc_method *m, const void *req, rpc_guard_cb *go,
                           void *go_arg, void *arg);
@@ -196,8 +198,8 @@ void rpc_call_forward(struct rpc_call *c, struct rpc_caller *to);
 
 /* Callbacks of the calling side, inside the process. */
 struct rpc_stream_events {
-    /* Receives a payload. Returns the receiver's own backlog in bytes: from NET_HIGH the
-     * stream pauses until rpc_stream_drained(). */
+    /* Receives a payload. Returns the receiver's own backlog in bytes: if it is NET_HIGH
+     * or more, the stream pauses until rpc_stream_drained(). */
     size_t (*data)(const void *p, size_t n, void *arg);
     /* called once; the handle is invalid afterwards */
     void (*end)(const struct nm_error *e, void *arg);
@@ -225,8 +227,8 @@ struct rpc_caller *rpc_caller_local(struct rpc_server *s);
 struct rpc_caller *rpc_caller_dial(struct net_loop *l, const nomad_strings *servers,
                                    struct rpc_server *serve);
 void rpc_caller_set_servers(struct rpc_caller *c, const nomad_strings *servers);
-/* Sets the servers that a server has announced. They are tried before those of
- * rpc_caller_set_servers(). */
+/* Sets the servers that a server has announced. They are tried before the servers that
+ * rpc_caller_set_servers() has set. */
 void rpc_caller_set_learned(struct rpc_caller *c, const nomad_strings *servers);
 /* Returns the announced servers or, if there are none, the configured ones. The list is
  * valid until it changes. */
@@ -281,26 +283,28 @@ struct rpc_link_key {
 };
 struct rpc_links_options {
     uint64_t id;        /* ID of this server, not 0 */
-    const char *region; /* the caller keeps this string and those returned below */
+    /* the caller keeps this string, and the strings that the callbacks return, alive */
+    const char *region;
     /* Returns the gossip keys, the active one first, and their number. May be NULL. */
     size_t (*keys)(struct rpc_link_key out[RPC_LINK_KEYS], void *arg);
-    /* Returns true if the gossip knows a server with this ID. Used only without TLS and
+    /* Returns true if a server with this ID is a gossip member. Used only without TLS and
      * without a gossip key. */
     bool (*member)(uint64_t id, void *arg);
-    /* Returns true if this server may call us. Used in the same case. NULL: every member
-     * may. */
+    /* Returns true if server `id` may call us. Used only without TLS and without a gossip
+     * key. NULL: every member may call. */
     bool (*may_call)(uint64_t id, void *arg);
     void (*message)(uint64_t from, const void *p, size_t n, void *arg);
     /* The server at this address has proved its identity. May be NULL. */
     void (*proved)(uint64_t id, const char *address, void *arg);
-    /* The connection for messages to this server has closed. May be NULL. */
+    /* The connection for messages to server `id` has closed. May be NULL. */
     void (*lost)(uint64_t id, void *arg);
-    /* The connection for messages from this server has closed. May be NULL. */
+    /* The connection for messages from server `id` has closed. May be NULL. */
     void (*disconnected)(uint64_t id, void *arg);
     /* Returns the addresses of the other servers of this region, and their number. */
     size_t (*others)(const char *out[RPC_OTHERS_MAX], void *arg);
-    /* Return the servers of another region, and the region of a server or NULL if it is
-     * ours. They are NULL without other regions. */
+    /* region_others() returns the servers of another region. region_of() returns the
+     * region of a server, or NULL if it is our region. Both pointers are NULL if there
+     * are no other regions. */
     size_t (*region_others)(const char *region, const char *out[RPC_OTHERS_MAX],
                             void *arg);
     const char *(*region_of)(uint64_t id, void *arg);
@@ -328,8 +332,8 @@ struct rpc_caller *rpc_link_caller(struct rpc_server *s, const char *address);
 struct rpc_caller *rpc_region_caller(struct rpc_server *s, const char *region);
 /* Forwards a call to another region. A handler calls it instead of answering. */
 void rpc_call_forward_region(struct rpc_call *c, const char *region);
-/* Call it when the gossip has changed: calls that wait for a server that is gone are sent
- * to another one. */
+/* Call this function when the gossip membership has changed. Calls that wait for a server
+ * that has left are sent to another server. */
 void rpc_regions_changed(struct rpc_server *s);
 
 /* ---- listening ------------------------------------------------------------------------
@@ -337,8 +341,8 @@ void rpc_regions_changed(struct rpc_server *s);
 int rpc_listen(struct rpc_server *s, struct net_loop *l, const char *addr,
                struct nm_error *reterr);
 /* Accepts TLS connections (first byte 4) from peers with a certificate of our
- * authorities. `required`: accepts nothing else. The caller owns `tls` and can replace it
- * with another call. */
+ * authorities. If `required` is set, connections without TLS are rejected. The caller
+ * owns `tls` and can replace it with another call. */
 void rpc_set_tls(struct rpc_server *s, struct net_tls *tls, bool required);
 /* Limits the number of connections from one address (0: no limit) and the time until a
  * connection has sent its first byte (0: 5 s). */

@@ -12,9 +12,10 @@
 #include "rpc/wire.h"
 
 #define PIPELINED_MAX (4u << 20) /* bytes that may wait behind an active call */
-/* bytes of requests that are not decoded yet, of all callers except servers */
+/* limit for the bytes of undecoded requests, summed over all callers except servers */
 #define UNDECODED_MAX (512u << 20)
-#define SHORT_MAX 4096u /* bytes that may wait in any case */
+/* bytes of input that a channel may buffer even if UNDECODED_MAX is exceeded */
+#define SHORT_MAX 4096u
 
 struct serve {
     struct nm_list item;
@@ -25,7 +26,7 @@ struct serve {
     size_t counted;  /* share of server->undecoded, in bytes */
     struct wire_scan scan;
     uint64_t seq; /* from the header of the call */
-    char *name;   /* of the method, from the header; NULL before the first one */
+    char *name;   /* method name from the header; NULL before the first header */
     const struct rpc_method *method;
     struct call *call;
     struct rpc_stream_call *stream;
@@ -96,8 +97,9 @@ static void serve_send_answer(struct serve *v, const struct nm_error *e, const v
 }
 
 /* ---- long answers ------------------------------------------------------------------ */
-/* Allocations with their jobs and long lists take too long to encode on the loop. A
- * worker thread encodes them. The objects are immutable, and are kept until then. */
+/* A response with at least LONG_ROWS list rows, or LONG_ALLOCS allocations with their
+ * jobs, takes too long to encode on the loop, so a worker thread encodes it. The objects
+ * are immutable, and are kept alive until it has finished. */
 #define LONG_ROWS 200
 #define LONG_ALLOCS 4
 
@@ -106,7 +108,7 @@ struct long_answer {
     struct rpc_server *server;
     struct serve *v; /* NULL: the caller is gone */
     const struct rpc_method *method;
-    const void *resp; /* a reference */
+    const void *resp; /* holds a reference */
     struct nm_buf out;
 };
 
@@ -215,7 +217,7 @@ static void serve_send_error(struct serve *v, const struct nm_error *e)
     v->state = AT_HEADER;
 }
 
-/* Checks the token and region of a request before it is decoded. */
+/* Checks the lengths of a request's token and region before the request is decoded. */
 static int request_check_texts(const struct wire_scan *s, struct nm_error *e)
 {
     if (s->token.n > NM_TOKEN_MAX)
@@ -569,8 +571,8 @@ static void serve_ystream_on_drain(struct ystream *s, void *arg)
         rpc_stream_drained(v->stream);
 }
 
-/* The other side has sent everything. It still gets its response, except for blocking
- * queries and streams, which could take minutes for a caller that is gone. */
+/* Handles the end of the other side's input. A pending call is still answered, except for
+ * blocking queries and streams, which could run for minutes for a caller that is gone. */
 static void serve_ystream_on_ended(struct ystream *s, bool reset, void *arg)
 {
     struct serve *v = arg;

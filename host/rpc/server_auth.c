@@ -10,7 +10,8 @@
  *
  * [L1] With TLS the other side must also present a certificate for server.<region>.nomad.
  * [L2] With neither TLS nor a gossip key, the gossip must know a server with this ID.
- *      That only separates clusters by mistake; it is no protection against attackers.
+ *      This only prevents accidental connections between clusters; it does not stop
+ *      attackers.
  * [L3] The byte after the proof selects the protocol, like the first byte of a connection
  *      (session.c).
  * [L4] The gossip knows the regions of other servers. A server of another region may send
@@ -26,7 +27,7 @@
 struct greet {
     struct rpc_server *server;
     struct net_conn *conn;
-    uint8_t hellos[2 * HELLO];    /* that of the caller first */
+    uint8_t hellos[2 * HELLO];    /* the caller's hello comes first */
     bool got_hello;               /* the other side's hello has arrived */
     struct wire_session *session; /* set on the called side */
     /* for the calling side */
@@ -98,7 +99,8 @@ static void proof_send(struct greet *g, bool with_hello)
     nm_wipe(keys, sizeof keys);
 }
 
-/* Not reported: the gossip will probably know the server by the next attempt. */
+/* A refusal with this reason is not reported: the server will probably be a gossip member
+ * by the next attempt. */
 static const char not_yet[] = "it is not a gossip member";
 
 /* Checks the region of the other side ([L4]). A called server must be of the expected
@@ -131,7 +133,7 @@ static bool greet_peer_has_certificate(const struct greet *g)
     return net_tls_peer_has_name(g->conn, name);
 }
 
-/* Returns true if the gossip knows the other server ([L2]). */
+/* Returns true if the other server is a gossip member ([L2]). */
 static bool greet_peer_is_member(const struct greet *g, uint64_t id, bool of_caller)
 {
     const struct rpc_links_options *o = &g->server->links->o;
@@ -339,6 +341,6 @@ void greet_cancel(struct greet *g)
         net_dial_cancel(g->dial);
         greet_dial_finish(g, NULL);
     } else {
-        net_close(g->conn); /* greet_dial_on_closed() frees it */
+        net_close(g->conn); /* greet_dial_on_closed() frees g */
     }
 }

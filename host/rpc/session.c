@@ -159,7 +159,7 @@ static void session_on_first_byte(struct net_conn *c, struct nm_buf *in, void *a
     struct wire_session *s = arg;
     uint8_t kind = in->p[0];
 
-    /* the first encrypted byte selects again */
+    /* TLS: the first decrypted byte selects the protocol again */
     if (kind == 4 && s->server->tls && !s->tls) {
         s->tls = true;
         nm_buf_drop(in, 1);

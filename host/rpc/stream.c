@@ -40,11 +40,12 @@ struct rpc_stream_call {
     void *arg;
     struct queue to_caller, to_handler;
     struct nm_error error;
-    size_t backlog; /* the caller's own, as returned by its `data` callback */
+    size_t backlog; /* the caller's own backlog, as returned by its `data` callback */
     const struct remote_ops *remote; /* NULL: the handler is in this process */
     void *remote_impl;
     bool started, ended, failed, cancelled, scheduled, high;
-    bool guard_called, asking; /* the guard was asked; its answer is pending */
+    /* guard_called: the guard was called; asking: its answer is pending */
+    bool guard_called, asking;
     bool refused;              /* the guard has revoked the permission */
     struct nm_timer retry;
 };
@@ -86,7 +87,7 @@ static void stream_free(struct rpc_stream_call *c)
     queue_clear(&c->to_caller);
     queue_clear(&c->to_handler);
     nm_list_del(&c->item);
-    nm_arena_unref(c->pub.arena); /* c is part of it */
+    nm_arena_unref(c->pub.arena); /* c is allocated in this arena */
 }
 
 static void stream_schedule(struct rpc_stream_call *c);
@@ -101,10 +102,10 @@ static void stream_ask_guard(struct rpc_stream_call *c, rpc_guard_cb *go)
 
 static void stream_repeat_guard(void *arg);
 
-/* Handles a repeated answer of the guard: ends the stream if it refuses. A deleted token,
- * an expired token and an identity whose allocation has terminated cause different
- * errors, so every refusal counts. If the servers cannot answer at the moment, the stream
- * continues. */
+/* Handles the result of a repeated authorization: ends the stream if the guard refuses. A
+ * deleted token, an expired token and an identity whose allocation has terminated cause
+ * different errors, so every refusal counts. If the servers cannot answer at the moment,
+ * the stream continues. */
 static void stream_on_guard_repeated(const struct nm_error *e, void *arg)
 {
     struct rpc_stream_call *c = arg;
@@ -186,8 +187,8 @@ static void stream_process(void *arg)
         c->backlog = c->ev.data(f->p, f->n, c->arg);
         free(f);
     }
-    /* A caller with a backlog below NET_HIGH never calls rpc_stream_drained(). Wait for
-     * it only above that. */
+    /* A caller with a backlog below NET_HIGH never calls rpc_stream_drained(), so wait
+     * for that call only if the backlog has reached NET_HIGH. */
     if (c->high && !c->ended && !c->cancelled && !c->refused && c->backlog < NET_HIGH &&
         c->to_caller.bytes < RPC_STREAM_HIGH / 2) {
         c->high = false;

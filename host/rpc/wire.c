@@ -6,9 +6,9 @@
 
 #define HEADER_MAX 4096 /* bytes of a header */
 
-/* The structure of a msgpack value, given by its tag: the number of bytes that encode its
- * length, fixed bytes, or elements. `per` is the number of values per element: 2 for
- * maps, 1 for lists. */
+/* The structure of a msgpack value, given by its tag. `length` is the number of bytes
+ * that encode the value's length. `bytes` and `elements` are sizes that the tag itself
+ * determines. `per` is the number of values per element: 2 for maps, 1 for lists. */
 struct shape {
     uint8_t length, extra, per;
     uint32_t bytes, elements;
@@ -84,7 +84,8 @@ static inline bool tag_is_whole_value(uint8_t tag)
            tag == 0xc2 || tag == 0xc3;
 }
 
-/* Skips short values inside inner lists. A message can have as many of them as bytes. */
+/* Quickly skips short values inside nested lists. A message can contain one such value
+ * for each of its bytes. */
 static void scan_skip_short_values(struct wire_scan *s, const uint8_t *p, size_t n)
 {
     uint64_t most = s->need > s->top ? s->need - s->top : 0;
@@ -273,7 +274,7 @@ void wire_error_read(const char *text, struct nm_error *e)
     }
     nm_fail(e,
             !strcmp(text, nm_code_text(NM_EDENIED)) ? NM_EDENIED
-            /* also inside the error of another server */
+            /* search the whole text, because another server may have wrapped the error */
             : strstr(text, nm_code_text(NM_ENOLEADER)) ? NM_ENOLEADER
                                                        : NM_EREMOTE,
             "%s", text);

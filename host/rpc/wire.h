@@ -24,12 +24,13 @@ struct wire_text {
 struct wire_scan {
     uint64_t need;  /* values that are still expected; 0: not started */
     size_t scanned; /* bytes scanned */
-    uint64_t top;   /* of `need`: keys and values of the outermost map */
+    /* the part of `need` that counts keys and values of the outermost map */
+    uint64_t top;
     struct wire_text region, token;
     struct wire_text *next; /* where to record the next value, or NULL; a key sets it */
 };
-/* Returns 1 if the value ends at s->offset (need is 0 again), 0 if more input is needed,
- * or -EBADMSG. */
+/* Returns 1 if the value is complete and ends at offset s->scanned (`need` is 0 again), 0
+ * if more input is needed, or -EBADMSG. */
 int wire_scan(struct wire_scan *s, const uint8_t *p, size_t n);
 
 /* A bidirectional byte channel: a stream of a session, or a whole connection. */
@@ -38,7 +39,7 @@ struct wire_chan {
     struct net_conn *conn;
 };
 size_t chan_write(struct wire_chan *ch, const void *p, size_t n);
-void chan_end(struct wire_chan *ch); /* after the queued data */
+void chan_end(struct wire_chan *ch); /* closes after the queued data is sent */
 
 /* Header of a request or response. */
 struct wire_header {
@@ -65,7 +66,8 @@ struct wire_session {
     struct nm_list item;       /* in server->sessions */
     struct rpc_server *server; /* answers calls from the other side; may be NULL */
     struct net_loop *loop;
-    struct net_conn *conn; /* before the first byte: the session closes it */
+    /* until the first byte arrives, the session is responsible for closing it */
+    struct net_conn *conn;
     struct yamux *y;
     struct nm_timer handshake;
     char peer[64];
@@ -81,10 +83,11 @@ struct wire_session {
     void (*closed)(struct wire_session *s, void *arg);
     void *arg;
 };
-/* Handles a request that is too large to be decoded on the loop (large_request.c). It is
- * admitted by the texts that the scan has found, then decoded by a worker thread. `done`
- * is called once, in a later loop iteration, with the request or the reason why it
- * failed. The request lives until `done` returns; keep its arena to use it longer. */
+/* Handles a request that is too large to be decoded on the loop (large_request.c). The
+ * request is admitted based on the region and token that the scan has found, then decoded
+ * by a worker thread. `done` is called once, in a later loop iteration, with the request
+ * or the reason why it failed. The request lives until `done` returns; keep its arena to
+ * use it longer. */
 struct wire_large;
 struct wire_body {
     struct nm_buf buf;
@@ -151,8 +154,8 @@ void greet_cancel(struct greet *g);
 void greet_accept(struct wire_session *s, struct net_conn *c, struct nm_buf *in);
 /* Like rpc_caller_dial(), for the address of one server of this region. */
 struct rpc_caller *rpc_caller_new_link(struct rpc_server *s, const char *address);
-/* The same for the servers of another region. Each server is tried once, then calls fail.
- * The session closes if rpc_caller_set_servers() removes its server. */
+/* Like rpc_caller_dial(), for the servers of another region. Each server is tried once,
+ * then calls fail. The session closes if rpc_caller_set_servers() removes its server. */
 struct rpc_caller *rpc_caller_new_region(struct rpc_server *s, const char *region,
                                          const nomad_strings *servers);
 /* Returns the identity of the session's other side. */

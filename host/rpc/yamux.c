@@ -18,7 +18,8 @@ enum { T_DATA, T_WINDOW, T_PING, T_GOAWAY };
 enum { F_SYN = 1, F_ACK = 2, F_FIN = 4, F_RST = 8 };
 
 #define HEADER 12
-#define JOINED_MAX 4096 /* bytes of a body that are copied behind their header */
+/* a body of up to this many bytes is sent in one write with its header */
+#define JOINED_MAX 4096
 #define PING_EVERY (30 * NM_SECOND)
 
 struct ystream {
@@ -33,7 +34,8 @@ struct ystream {
     bool ack_due; /* opened by the other side: our first frame must carry ACK */
     bool local_ended, remote_ended; /* we have ended it; they have ended it */
     bool reset, busy, fin_due;
-    uint8_t notified; /* notified to the owner: 0 nothing, 1 their end, 2 a reset */
+    /* last event reported to the owner: 0 none, 1 the other side's end, 2 a reset */
+    uint8_t notified;
 };
 
 struct yamux {
@@ -76,7 +78,8 @@ static void yamux_send_frame(struct yamux *y, int type, int flags, uint32_t id,
     frame[3] = (uint8_t)flags;
     yamux_put_u32(frame + 4, id);
     yamux_put_u32(frame + 8, length);
-    /* Each write is a system call and a packet, which cost more than a short call. */
+    /* Send a short body together with its header: each write costs a system call and a
+     * packet, which is more than the work of a short RPC. */
     if (joined)
         memcpy(frame + HEADER, p, joined);
     net_write(y->c, frame, HEADER + joined);
@@ -130,7 +133,8 @@ static void ystream_flush(struct ystream *s)
         s->sent += n;
         s->window_out -= n;
     }
-    /* Move at most as many bytes as were sent: linear time for any length. */
+    /* Compact the buffer only if at least as many bytes were sent as remain. This keeps
+     * the total time linear. */
     if (s->sent >= ystream_count_unsent(s)) {
         nm_buf_drop(&s->out, s->sent);
         s->sent = 0;
@@ -251,10 +255,11 @@ static void ystream_on_data(struct ystream *s, const uint8_t *p, uint32_t n)
     if (s->local_ended)
         return;
     s->consumed += (uint32_t)(before - s->in.n);
-    if (!s->in.n) /* The stream of a blocking query has no more input for minutes. */
+    /* Free the buffer: the stream of a blocking query receives no input for minutes. */
+    if (!s->in.n)
         nm_buf_done(&s->in);
-    /* The rest of a large message must fit although its first part is not processed yet.
-     */
+    /* Extend the window although the input is not processed yet. Otherwise the rest of a
+     * large message could never arrive. */
     if (s->in.n >= YAMUX_WINDOW / 2 && s->window_in < YAMUX_WINDOW / 2) {
         uint32_t more = YAMUX_WINDOW - s->window_in;
 
@@ -384,7 +389,7 @@ static void yamux_on_closed(struct net_conn *c, int err, void *arg)
     (void)c;
     y->closing = true;
     env_timer_cancel(net_loop_env(y->loop), &y->ping);
-    while ((s = y->streams) != NULL) { /* the callback may end others */
+    while ((s = y->streams) != NULL) { /* the callback may end other streams */
         s->busy = true;
         s->reset = s->remote_ended = true;
         ystream_notify_end(s);

@@ -25,8 +25,8 @@ struct yamux_ops {
     void (*closed)(struct yamux *y, int err, void *arg);
 };
 struct ystream_ops {
-    /* Receives input. Removes what it has processed from the front with nm_buf_drop();
-     * the rest is delivered again with the next input. */
+    /* Receives input. The callback removes the bytes that it has processed from the front
+     * of `in` with nm_buf_drop(); the rest is delivered again with the next input. */
     void (*data)(struct ystream *s, struct nm_buf *in, void *arg);
     /* all queued data was sent; may be NULL */
     void (*drain)(struct ystream *s, void *arg);
@@ -40,8 +40,8 @@ struct ystream_ops {
  * to yamux_input(). */
 struct yamux *yamux_new(struct net_loop *l, struct net_conn *c, bool dialler,
                         const struct yamux_ops *ops, void *arg);
-/* Sets the interval at which the session checks that the other side responds [30 s]. If a
- * check has no response when the next one is due, the session closes. */
+/* Sets the interval at which the session checks that the other side responds (default: 30
+ * s). If a check has no response when the next one is due, the session closes. */
 void yamux_set_ping_interval(struct yamux *y, int64_t every_ns);
 void yamux_close(struct yamux *y); /* `closed` is called later */
 /* Processes input that the previous owner of the connection has received. */
@@ -56,6 +56,6 @@ size_t ystream_write(struct ystream *s, const void *p, size_t n);
 /* Ends our direction after the queued data (FIN). The caller must not use the stream any
  * more. */
 void ystream_end(struct ystream *s);
-void ystream_reset(struct ystream *s); /* the same at once, with RST */
+void ystream_reset(struct ystream *s); /* like ystream_end(), but at once and with RST */
 
 #endif

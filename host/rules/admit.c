@@ -167,8 +167,8 @@ static void needs_add_consul_partition(const struct nm_consul *c, struct needs *
                   c->partition);
 }
 
-/* Adds the constraints of Consul: those of a task to the task, those of the group to the
- * group. */
+/* Adds the constraints that the use of Consul implies. A task's constraints are added to
+ * the task, and the group's constraints to the group. */
 static void needs_add_consul(struct nm_task_group *tg, struct needs *n)
 {
     needs_add_consul_services(&tg->services, n);
@@ -208,9 +208,9 @@ static void needs_add_bridge(const struct nm_task_group *tg, struct needs *n)
                   "semver", ">= 0.4.0");
 }
 
-/* Every group needs the providers of secrets of all tasks of the job. Further providers
- * get no constraint: no node has this many, and many groups would only make the job
- * large. */
+/* Every group gets a constraint for each secret provider that any task of the job uses.
+ * Providers beyond this limit get no constraint: no node has that many, and with many
+ * groups the constraints would only make the job large. */
 enum { SECRET_PROVIDERS_MAX = 64 };
 
 static nomad_strings job_secret_providers(const struct nm_job *j, struct nm_arena *a)
@@ -359,5 +359,6 @@ void nm_job_admit(struct nm_job *j, struct nm_arena *a)
 {
     static const struct nm_admission nothing;
 
-    (void)nm_job_admit_by(j, &nothing, a, NM_UNREAD); /* the validation reports it */
+    /* the validation reports any error */
+    (void)nm_job_admit_by(j, &nothing, a, NM_UNREAD);
 }

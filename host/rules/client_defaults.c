@@ -84,8 +84,8 @@ static void csi_plugin_set_defaults(struct nm_task_csi_plugin_config *c)
 
 /* ---- services ---------------------------------------------------------------------- */
 /* Combines the check_restart blocks of a service and its check. These members of `over`
- * replace those of `under`: a positive limit, a true ignore_warnings, and grace if it is
- * present. */
+ * replace the members of `under`: a positive limit, a true ignore_warnings, and grace if
+ * it is present. */
 static struct nm_check_restart *
 check_restart_combine(const struct nm_check_restart *under,
                       const struct nm_check_restart *over, struct nm_arena *a)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Completes a job that Nomad would reject, or whose tasks could not start, if the job
- * itself shows what its author means. Each addition is a warning with the line to write.
+ * itself shows what its author means. Each addition produces a warning that shows the
+ * line to add to the job file.
  *
  *   ports of tasks and services that no network block defines   (ports.c)
  *   a check without a timeout          the timeout of Consul, at most the interval

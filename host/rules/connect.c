@@ -22,9 +22,9 @@ bool nm_task_is_standard_proxy(const struct nm_task *t)
 }
 
 /* ---- searching in a group ---------------------------------------------------------- */
-/* A group to which parts are added, with indexes: its tasks by name and by kind, and the
- * ports of its first network by label. The place of a port is doubled, plus 1 for a port
- * with a fixed number. */
+/* A task group to which mesh parts are added, with lookup tables: its tasks by name and
+ * by kind, and the ports of its first network by label. `labels` stores 2 * index for a
+ * dynamic port, and 2 * index + 1 for a reserved port. */
 struct mesh {
     struct nm_job *j;
     struct nm_task_group *tg;
@@ -201,7 +201,7 @@ static void task_merge_sidecar(struct nm_task *t, const struct nm_sidecar_task *
 {
     if (!s)
         return;
-    /* proxy_task_new() or nm_task_canonicalize() has set them */
+    /* proxy_task_new() or nm_task_canonicalize() has set both members */
     assert(t->resources && t->log_config);
     if (!nm_empty(s->name))
         t->name = s->name;

@@ -80,8 +80,8 @@ static int field_parse_value(enum field f, const char *s, size_t n)
     return v >= fields[f].min && v <= fields[f].max ? v : -1;
 }
 
-/* Parses a, a-b, each with an optional /n; *, ?, and * /n. Returns a negative code if the
- * step is invalid. */
+/* Parses one entry of a cron field: a or a-b, each with an optional step /n; or *, ?, or
+ * * /n. Returns a negative code if the step is invalid. */
 static int entry_parse(enum field f, const char *s, size_t n, struct entry *ret)
 {
     const char *slash = memchr(s, '/', n), *dash;
@@ -380,7 +380,7 @@ static uint64_t cron_days_by_weekday(const struct nm_cron *c, const struct month
     return set;
 }
 
-/* [C2] */
+/* Returns the matching days of a month as a bit set [C2]. */
 static uint64_t cron_days_of_month(const struct nm_cron *c, int year, int month)
 {
     struct month m = month_init(year, month);
@@ -443,7 +443,8 @@ static bool zone_changes_near(const struct nm_zone *z, int64_t t)
 
 enum found { FOUND, AGAIN, NEVER };
 
-/* Moves *t to the first day that matches, at its midnight unless it is the same day. */
+/* Advances *t to midnight of the first matching day. If the day of *t already matches,
+ * the time of day is kept. */
 static enum found cron_find_day(const struct nm_cron *c, const struct nm_zone *z,
                                 int64_t *t)
 {
@@ -452,7 +453,7 @@ static enum found cron_find_day(const struct nm_cron *c, const struct nm_zone *z
 
     if (i < 0)
         return NEVER;
-    /* nm_cron_next() checks that there is a month */
+    /* nm_cron_next() checks that the set of months is not empty */
     assert(i >= now.year && first_month >= 1);
     if (i != now.year)
         *t = zone_time_of(z, i, first_month, 1, 0, 0, 0);
@@ -486,7 +487,8 @@ static enum found cron_find_time(const struct nm_cron *c, const struct nm_zone *
     int minute = set_find_from(c->minute, 0), second = set_find_from(c->second, 0);
     int i = set_find_from(c->hour, n.hour);
 
-    assert(minute >= 0 && second >= 0); /* nm_cron_next() checks that there are some */
+    /* nm_cron_next() checks that both sets are not empty */
+    assert(minute >= 0 && second >= 0);
     if (i < 0) {
         *t = zone_time_of(z, n.year, n.month, n.day + 1, 0, 0, 0);
         return AGAIN;

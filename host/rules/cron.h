@@ -35,12 +35,14 @@ struct nm_cron {
     uint64_t days, workdays;       /* days of the month */
     bool last_day, last_workday, days_restricted;
     uint64_t months;
-    uint64_t weekdays; /* every such weekday */
-    /* bit 7 * (n - 1) + weekday: the nth such weekday of the month */
+    uint64_t weekdays; /* bit set: weekdays that match in every week */
+    /* bit 7 * (n - 1) + weekday: matches the nth occurrence of that weekday in the month
+     */
     uint64_t nth_weekdays;
-    uint64_t last_weekdays; /* the last such weekday of the month */
+    /* bit set: matches the last occurrence of that weekday in the month */
+    uint64_t last_weekdays;
     bool weekdays_restricted;
-    uint64_t years[3]; /* from NM_CRON_YEAR_MIN on */
+    uint64_t years[3]; /* bit set; bit 0 is NM_CRON_YEAR_MIN */
 };
 #define NM_CRON_YEAR_MIN 1970
 #define NM_CRON_YEAR_MAX 2099
@@ -51,8 +53,9 @@ int nm_cron_parse(const char *spec, struct nm_cron *ret, struct nm_error *reterr
  * is none. */
 int64_t nm_cron_next(const struct nm_cron *c, const struct nm_zone *z, int64_t after_sec);
 
-/* The `schedule` block of a task: it runs from each time that matches `start` (minute,
- * hour, day, month, weekday, year) to the next time that matches `end` (minute, hour). */
+/* Validates the `schedule` block of a task. The task runs from each time that matches
+ * `start` (minute, hour, day, month, weekday, year) to the next time that matches `end`
+ * (minute, hour). */
 int nm_task_schedule_validate(const struct nm_task_schedule_cron *s,
                               struct nm_error *reterr);
 /* Returns whether the task runs at `now_sec`. *ret_change_sec is the time of the next

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* CSI volumes: see csi.h.
  *
- * The capabilities of a volume say which modes are possible. The first claim decides
- * which of them the volume has while it is in use; when the last claim is freed, it has
- * none again. */
+ * The capabilities of a volume say which modes are possible. The first claim selects the
+ * volume's mode for as long as the volume is in use. When the last claim is freed, the
+ * mode is cleared. */
 #include "rules/csi.h"
 
 #include "model/model.h"
@@ -208,8 +208,8 @@ static bool topologies_are_equal(const struct nm_csi_topology_request *a,
     return a && b ? nm_equal(&nm_csi_topology_request_schema, a, b) : a == b;
 }
 
-/* Compares mount options. No options and empty ones are equal, so that a volume in use
- * can be registered again without a change. */
+/* Compares mount options. Absent options equal empty options, so that a volume in use can
+ * be registered again without a change. */
 static bool mount_options_are_equal(const struct nm_csi_mount_options *a,
                                     const struct nm_csi_mount_options *b)
 {

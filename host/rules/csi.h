@@ -33,9 +33,9 @@ bool nm_csi_in_use(const struct nm_csi_volume *v);
 /* Returns the id that the storage provider uses for the volume. */
 const char *nm_csi_remote_id(const struct nm_csi_volume *v);
 
-/* Takes a claim, continues releasing it, or frees it, depending on its state. Changes
- * `v`, or returns an error. `known`: the allocation of the claim exists; if it has to and
- * does not, the function returns -ENOENT. */
+/* Acquires a claim, continues releasing it, or frees it, depending on the claim's state.
+ * Changes `v`, or returns an error. `known` is true if the claim's allocation exists.
+ * Returns -ENOENT if the operation needs the allocation and `known` is false. */
 int nm_csi_claim(struct nm_csi_volume *v, const struct nm_csi_volume_claim *c, bool known,
                  struct nm_error *reterr);
 
@@ -46,11 +46,13 @@ int nm_csi_volume_check(const struct nm_csi_volume *v, struct nm_arena *a,
 /* Copies the settings that can change from `wanted`. Sizes are ignored. */
 int nm_csi_volume_merge(struct nm_csi_volume *v, const struct nm_csi_volume *wanted,
                         struct nm_arena *a, struct nm_error *reterr);
-/* Returns a copy for API responses, in `a`: without secrets and mount flags, which can
- * contain passwords. Empty members are present. The copy shares the rest. */
+/* Returns a copy for API responses, in `a`, without secrets and mount flags, which can
+ * contain passwords. Absent lists and maps become empty ones. The other members are
+ * shared with `v`. */
 struct nm_csi_volume *nm_csi_volume_shown(struct nm_arena *a,
                                           const struct nm_csi_volume *v);
-/* Returns true if the volume has no topologies, or if one of them is that of the node. */
+/* Returns true if the volume has no topologies, or if one of them equals the node's
+ * topology. */
 bool nm_csi_reaches(const struct nm_csi_topology *node, const nm_list *volume);
 
 #endif

@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Finds a group of a job by its name. A job can have thousands of groups, and callers
- * often search for one after the other: after some searches in the same job a hash table
- * is created.
+ * often look up many of them in a row. So a hash table is created after several searches
+ * in the same job.
  *
- * [G1] The table is only a hint. The name at the place that it returns is compared, so a
- * table of a deleted job, whose address another job now has, does no harm. */
+ * [G1] The table is only a hint. The name of the group that it points to is always
+ * compared. So a stale table does no harm if another job now has the address of a deleted
+ * job. */
 #include "base/memory/hash.h"
 #include "rules/needs.h"
 
@@ -14,7 +15,7 @@
 static _Thread_local struct {
     const struct nm_job *job;
     uint32_t groups, asked, slots;
-    uint32_t *at; /* place + 1 */
+    uint32_t *at; /* index of the group + 1; 0: free slot */
 } table;
 
 static const struct nm_task_group *job_search_group(const struct nm_job *j,
@@ -76,7 +77,8 @@ const struct nm_task_group *rules_group(const struct nm_job *j, const char *name
          k = (k + 1) & (table.slots - 1)) {
         const struct nm_task_group *g;
 
-        /* [G1]: another job can have the table, but it has as many groups */
+        /* [G1]: the table may have been built for another job, but that job had the same
+         * number of groups */
         assert(table.at[k] <= j->task_groups.n);
         g = j->task_groups.v[table.at[k] - 1];
         if (nm_streq(g->name, name))

@@ -29,10 +29,11 @@ void nm_fill_(const struct nomad_schema *s, void *obj, enum nm_when when);
 /* Replaces the empty lists and maps of an object by absent ones. */
 void nm_drop_empty_(const struct nomad_schema *s, void *obj);
 #define NM_DROP_EMPTY(T, obj) nm_drop_empty_(&T##_schema, (obj))
-/* Copies the fields that are present in `over` to `obj`; objects below them are shared.
- */
+/* Copies the fields that are present in `over` to `obj`. Nested objects are shared, not
+ * copied. */
 void nm_overlay_(const struct nomad_schema *s, void *obj, const void *over);
-/* Returns a copy of `under` with the fields of `over` on top. Either can be NULL. */
+/* Returns a copy of `under` in which the fields present in `over` override its own.
+ * Either can be NULL. */
 void *nm_layered_(const struct nomad_schema *s, const void *under, const void *over,
                   struct nm_arena *a);
 #define NM_LAYERED(a, T, under, over)                                                    \
@@ -73,13 +74,13 @@ void nm_task_canonicalize(struct nm_task *t, const struct nm_job *j,
 /* Admits the job to Consul's service mesh: adds sidecar and gateway tasks, ports and
  * exposed checks. Returns 0, or -EINVAL if a check cannot be exposed through a proxy. */
 int nm_job_admit_connect(struct nm_job *j, struct nm_arena *a, struct nm_error *reterr);
-/* Turns a new proxy task into one of the cluster's own mesh. (own_mesh.c) */
+/* Configures a new proxy task for the cluster's own service mesh. (own_mesh.c) */
 void nm_task_set_own_proxy(struct nm_task *t, struct nm_arena *a);
 /* Adds the identity NM_MESH_IDENTITY, unless the task has one of this name. */
 void nm_task_add_mesh_identity(struct nm_task *t, struct nm_arena *a);
 /* Returns what is wrong with the network of a group whose service has a proxy, or NULL.
- * `what` names the requester in the text. With `host_fine` the host's network is allowed,
- * as for gateways. */
+ * The message refers to the feature that needs the network as `what`. If `host_fine` is
+ * true, host networking is allowed, as for gateways. */
 const char *nm_mesh_network_fault(struct nm_arena *a, const struct nm_task_group *tg,
                                   const char *what, bool host_fine);
 

@@ -14,8 +14,8 @@ static void res_max(struct res *to, const struct res *r)
     to->secrets = NM_MAX(to->secrets, r->secrets);
 }
 
-/* Sums by phase: tasks that run before the main tasks, at the same time as others, and
- * after them. */
+/* Resource sums by lifecycle phase: tasks that run before the main tasks, tasks that run
+ * beside others, the main tasks, and tasks that run after them. */
 struct phases {
     struct res before, beside, main, after;
 };
@@ -72,8 +72,8 @@ struct res res_of_alloc(const struct nm_alloc *alloc)
                                       : none;
 }
 
-/* Limits numbers that users can write, so that sums do not overflow: no node has so much.
- */
+/* Clamps an amount from a job to 0..INT32_MAX, so that sums do not overflow. No node has
+ * a larger amount. */
 static int64_t amount_limit(int64_t v)
 {
     return NM_MAX(NM_MIN(v, INT32_MAX), 0);

@@ -7,8 +7,8 @@
 
 #include "model/model.h"
 
-/* Return true if an allocation with this desired status was stopped by the servers, or
- * with this client status has ended on its node. */
+/* These two functions return true if the status is terminal: the servers have stopped the
+ * allocation (desired status), or it has terminated on its node (client status). */
 static inline bool desired_status_is_terminal(const char *desired)
 {
     return nm_streq(desired, "stop") || nm_streq(desired, "evict");

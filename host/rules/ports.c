@@ -3,16 +3,16 @@
  *
  * A container publishes the ports that its configuration names ("ports", "port_map"), a
  * service of a group has the port that it names, and the configuration of a program
- * contains variables such as ${NOMAD_PORT_http}. If no network block of the group
- * defines this port, Nomad accepts the job, and each of its allocations fails. Here the
- * group gets a dynamic port, and the submitter gets a warning that contains the missing
- * line. If the job does not show where the port leads, no port is created, and the
- * warning says why the job will fail.
+ * contains variables such as ${NOMAD_PORT_http}. If no network block of the group defines
+ * this port, Nomad accepts the job, and each of its allocations fails. Here the group
+ * gets a dynamic port, and the submitter gets a warning that contains the missing line.
+ * If the job does not show which program or container port is the target, no port is
+ * created, and the warning says why the job will fail.
  *
  * Invariant: the function changes only jobs whose allocations could not run. Therefore it
  * ignores ports that a driver ignores, such as those of a container in the network of the
- * node. The service of a task without its port is an error, as in Nomad, unless the
- * container of the task publishes the port. */
+ * node. A task's service that names an undefined port is an error, as in Nomad, unless
+ * the container of the task publishes the port. */
 #include "rules/validate/validate.h"
 
 /* Limits of the search for a misspelled label, and of the maps in "port_map". They keep
@@ -21,8 +21,8 @@ enum { UNUSED_MAX = 64, PORT_MAPS_MAX = 16 };
 
 struct group {
     struct nm_task_group *tg;
-    struct nm_places defined;       /* ports that exist or were reported */
-    struct nm_places variables;     /* the same, as in the names of variables */
+    struct nm_places defined; /* labels that are defined or already have a warning */
+    struct nm_places variables;     /* the same labels, spelled as in variable names */
     struct nm_places used;          /* labels that tasks and services name */
     struct nm_places strict;        /* labels that services of tasks name */
     const char *unused[UNUSED_MAX]; /* labels of ports that nothing names */
@@ -207,8 +207,9 @@ static void config_map_to_image(struct nm_task *t, const char *label, struct nm_
     nm_value_put(a, map, nm_arena_str(a, label), nm_value_float(a, 0));
 }
 
-/* Warns about a created port. `user` says what names it, `leads` what it leads to, and
- * `option` how to choose that. */
+/* Warns that a port was created. The arguments are parts of the message: `user` is the
+ * task or service that uses the port, `leads` describes the port's target, and `option`
+ * is the setting for the suggested port block. */
 static void group_warn_created(struct group *g, const char *user, const char *label,
                                const char *leads, const char *option)
 {
@@ -221,7 +222,8 @@ static void group_warn_created(struct group *g, const char *user, const char *la
                nm_quoted(g->f->a, g->tg->name), user, port, leads, port, option);
 }
 
-/* Says on which port a program must listen that has no mapping. */
+/* Returns the part of a warning that says where a program without a port mapping must
+ * listen. */
 static const char *label_format_listen(struct nm_arena *a, const char *label)
 {
     return nm_arena_printf(
@@ -229,8 +231,8 @@ static const char *label_format_listen(struct nm_arena *a, const char *label)
         label_format_variable(a, label));
 }
 
-/* Warns about a port that cannot be created because the job does not show what it means.
- */
+/* Warns about a port that cannot be created because its target cannot be derived from the
+ * job. */
 static void group_warn_undefined(struct group *g, const char *user, const char *label,
                                  const char *similar, const char *remedy)
 {
@@ -288,8 +290,8 @@ static bool task_can_listen(const struct group *g, const struct nm_task *t)
     return ONE_OF(t->driver, "exec", "raw_exec", "java");
 }
 
-/* Returns what the port of a service leads to, or NULL if no task of the service can
- * serve it. */
+/* Returns a description of the target of a service's port, or NULL if no task of the
+ * service can listen on it. */
 static const char *service_find_listener(const struct group *g,
                                          const struct nm_service *s, const char *label)
 {
@@ -311,7 +313,7 @@ static void service_create_port(struct group *g, const struct nm_service *s,
 {
     const char *similar, *user, *leads;
 
-    /* the validation rejects a service of a task without its port */
+    /* If a task's service names the undefined port, the validation rejects the job. */
     if (!label_is_undefined(g, label) || nm_places_get(&g->strict, label) != NM_NOWHERE)
         return;
     user = nm_arena_printf(g->f->a, "service %s has", nm_quoted(g->f->a, s->name));
@@ -347,7 +349,8 @@ static bool variable_is_defined(const struct group *g, const struct nm_task *t,
     return false;
 }
 
-/* Creates the port of an undefined variable. The driver would reject the task. */
+/* Creates the port that an undefined variable refers to. Without the port, the driver
+ * would reject the task. */
 static void variable_create_port(struct group *g, const struct nm_task *t,
                                  const char *name, const char *label)
 {
@@ -404,8 +407,8 @@ static void value_create_ports(struct group *g, const struct nm_task *t,
 }
 
 /* ---- virtual machines and pods ----------------------------------------------------- */
-/* A virtual machine runs without its ports, as in Nomad, and a port would change its
- * network card. So it gets only a warning. */
+/* Warns about an undefined port of a virtual machine, but does not create it. The machine
+ * runs without the port, as in Nomad, and a new port would change its network card. */
 static void machine_warn_port(struct group *g, struct nm_task *t, const char *label)
 {
     const char *port = nm_quoted(g->f->a, label);
@@ -421,8 +424,8 @@ static void machine_warn_port(struct group *g, struct nm_task *t, const char *la
         nm_quoted(g->f->a, g->tg->name), nm_quoted(g->f->a, t->name), port, port);
 }
 
-/* The number of a pod's port is the same in the whole cluster, so only the job can choose
- * it. */
+/* Warns about an undefined port of a pod, but does not create it. The port number is the
+ * same in the whole cluster, so only the job can choose it. */
 static void pod_warn_port(struct group *g, struct nm_task *t, const char *label)
 {
     struct nm_arena *a = g->f->a;

@@ -242,8 +242,8 @@ static void question_compare(struct question *q, const struct bound *b, const ch
     question_add_reason(q, b, what, needed, limit);
 }
 
-/* Returns true if a task of the group can use all memory of its node: that has no fixed
- * amount. */
+/* Returns true if a task of the group can use all memory of its node, so that the request
+ * has no fixed amount. */
 static bool request_is_unbounded(const struct quota_ask *one)
 {
     for (uint32_t i = 0; one->oversubscribe && i < one->tg->tasks.n; i++) {
@@ -302,7 +302,8 @@ void quota_find_exceeded(const struct nm_quota_limit *l,
 {
     struct question q = { .use = use, .n = n, .one = one, .a = a, .ret = ret };
 
-    /* without a place for the reasons, a refusal would look like success */
+    /* `ret` must be set: if the reasons could not be stored, a refusal would look like
+     * success. */
     assert(a && ret);
     question_compare_limits(&q, l);
 }

@@ -4,10 +4,10 @@
  *
  * An allocation counts with the resources that its group requests (needs.h), in the node
  * pool that its job names. It does not matter what the node has assigned, so an
- * allocation counts the same on every node. A device counts for each limit that can apply
- * to it: "nvidia/gpu/1080ti" also for "gpu".
+ * allocation counts the same on every node. A device counts against every matching limit:
+ * for example, "nvidia/gpu/1080ti" also counts against "gpu".
  *
- * A limit of 0 means that there is none; a negative one forbids any use. */
+ * A limit of 0 means unlimited; a negative limit forbids any use. */
 #ifndef RULES_QUOTA_H
 #define RULES_QUOTA_H
 
@@ -45,15 +45,14 @@ struct quota_ask {
     const struct nm_task_group *tg;
     bool oversubscribe; /* memory_max is in effect; if not, it is ignored */
 };
-/* Adds to *ret, in the words of "Quota limit hit", what one more allocation would exceed.
- * The resources in use are those of all n elements of `use`. Adds nothing if there is
- * enough capacity. */
+/* Appends to *ret each limit that one more allocation would exceed, worded as in the
+ * message "Quota limit hit". The resources in use are those of all n elements of `use`.
+ * Adds nothing if there is enough capacity. */
 void quota_find_exceeded(const struct nm_quota_limit *l,
                          const struct quota_use *const *use, size_t n,
                          const struct quota_ask *one, struct nm_arena *a,
                          nomad_strings *ret);
-/* Returns true if more is in use than the limit allows, of any resource that the group
- * requests. */
+/* Returns true if the usage of any resource that the group requests exceeds the limit. */
 bool quota_limit_is_exceeded(const struct nm_quota_limit *l,
                              const struct quota_use *const *use, size_t n,
                              const struct quota_ask *one);
@@ -67,7 +66,7 @@ int64_t quota_variables_limit(const struct nm_quota_limit *l);
 int64_t quota_host_volumes_limit(const struct nm_quota_limit *l, const char *pool);
 
 /* Checks a quota specification. Returns -EINVAL if something is wrong; the error text
- * lists everything. */
+ * lists all problems. */
 int quota_validate(const struct nm_quota_spec *q, struct nm_arena *a,
                    struct nm_error *reterr);
 

@@ -70,7 +70,7 @@ static void table_write_default(struct nm_buf *out, const struct nomad_field *f,
 {
     char text[40];
 
-    /* the table uses T for texts and D for numbers */
+    /* The table of defaults uses T rows for strings and D rows for numbers. */
     assert((f->kind == NOMAD_STRING) == (d->text != NULL));
     if (f->kind == NOMAD_STRING)
         nm_buf_printf(out, *d->text ? "`%s`" : "", d->text);
@@ -101,8 +101,8 @@ static void table_write_defaults(struct nm_buf *out, const struct nomad_schema *
     }
 }
 
-/* Names and descriptions of fields that job files write differently than the row says:
- * hooks of the parser convert them. */
+/* Names and descriptions of fields whose form in job files differs from their schema row.
+ * Hooks of the parser convert these fields. */
 static const struct other_name {
     const struct nomad_schema *of;
     const char *api, *hcl, *doc;

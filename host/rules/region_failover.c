@@ -4,7 +4,8 @@
  * [R1] Each region computes the distribution alone and adopts only its own share. Regions
  *      that know the same job and the same unreachable regions get the same distribution.
  * [R2] If one more region is lost, only its allocations move: the choice for an
- *      allocation does not depend on the regions that come after the chosen one.
+ *      allocation does not depend on the regions that would be tried after the chosen
+ *      one.
  *
  * The allocations of a lost region are numbered. Each number k selects one of the other
  * regions (k mod n); if that one is lost, too, k / n selects one of the remaining, and so
@@ -42,8 +43,8 @@ int64_t nm_job_region_count(const struct nm_job *j, uint32_t region, uint32_t gr
                    : NM_AT(nm_multiregion_region, j->multiregion->regions, region)->count;
 }
 
-/* Returns how many of the allocations from..to-1 of a lost region this region runs, if
- * the `n` regions `others` can run them. */
+/* Returns how many of a lost region's allocations, numbered from..to-1, this region runs.
+ * `others` lists the `n` candidate regions. */
 static int64_t range_count_own(const struct distribution *d, const uint32_t *others,
                                uint32_t n, uint64_t from, uint64_t to)
 {

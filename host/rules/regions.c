@@ -7,8 +7,9 @@
  * At most max_parallel regions run, in the order of the list. A region that has finished
  * its part is blocked until all have.
  *
- *  [M1] Each region decides about itself alone, from what it reads of the others.  So no
- *       region must be notified, and one that was unreachable decides when it is back.
+ *  [M1] Each region decides only its own next step, from the progress that it reads from
+ *       the others. So no region needs a notification, and a region that was unreachable
+ *       decides once it is reachable again.
  *  [M2] If a region fails, others fail with it: those after it in the list (default), all
  *       (fail_all), or none (fail_local).  A region that has succeeded stays successful.
  */

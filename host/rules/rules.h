@@ -12,9 +12,9 @@ struct nm_warnings {
     nomad_strings errors, warnings;
 };
 /* Completes a job that was parsed from text (HCL, or JSON at NM_JSON_CLIENT) like Nomad's
- * client library: inherited settings, and defaults of fields without a presence bit, by
- * job type. A job that Nomad's client library has sent over HTTP was completed before;
- * the HTTP server does it again, as Nomad's does. */
+ * client library: applies inherited settings, and sets absent fields (presence bit not
+ * set) to the defaults of the job type. A job that Nomad's client library has sent over
+ * HTTP was completed before; the HTTP server does it again, as Nomad's does. */
 void nm_job_canonicalize_client(struct nm_job *j, struct nm_arena *a);
 /* Completes a job on the server: removes client-only fields, replaces empty lists by nil,
  * and names the services. Calling it twice has the same result as calling it once. */
@@ -28,9 +28,8 @@ struct nm_admission;
  * Calling it again has no effect. */
 void nm_job_complete(struct nm_job *j, const struct nm_admission *admission,
                      struct nm_arena *a, nomad_strings *warnings);
-/* Settings of the server for the admission of jobs: the identities that tasks and
- * services get (objects of nm_workload_identity by cluster name; empty: none), and
- * limits. */
+/* Server settings for the admission of jobs: limits, and the identities that are added to
+ * tasks and services (nm_workload_identity by cluster name; empty: none). */
 struct nm_admission {
     nm_dict vault, consul_service, consul_task;
     /* Additional claims (nomad_map) of identities, by the name of the identity, such as
@@ -55,12 +54,12 @@ struct nm_admission {
  * the job lacks something that an addition needs. */
 int nm_job_admit_by(struct nm_job *j, const struct nm_admission *admission,
                     struct nm_arena *a, struct nm_error *reterr);
-/* Does the same for a server without identities. */
+/* Like nm_job_admit_by(), for a server that has no identities configured. */
 void nm_job_admit(struct nm_job *j, struct nm_arena *a);
 /* Returns true for a proxy task as nm_job_admit_by() adds it: it runs Envoy in a
- * container, with the image of the node. A node without a container engine can run it as
- * a program instead. It does so if it has the attribute NM_PROXY_DRIVER; the program is
- * in NM_PROXY_COMMAND. */
+ * container, with the image of the node. A node without a container engine can run the
+ * proxy as a plain program instead. The node does so if it has the attribute
+ * NM_PROXY_DRIVER; the attribute NM_PROXY_COMMAND names the program. */
 bool nm_task_is_standard_proxy(const struct nm_task *t);
 #define NM_PROXY_DRIVER "connect.proxy.driver"
 #define NM_PROXY_COMMAND "connect.proxy.command"
@@ -70,8 +69,8 @@ bool nm_task_is_standard_proxy(const struct nm_task *t);
  * the node pool exists, whether a driver is allowed). */
 int nm_job_validate_by(const struct nm_job *j, const struct nm_admission *admission,
                        struct nm_arena *a, struct nm_warnings *ret);
-/* Checks the number of allocations that the job requests against by->count_max. This
- * limit applies to every change of a job or of a count, not only to submitted jobs.
+/* Checks the number of allocations that the job requests against admission->count_max.
+ * This limit applies to every change of a job or of a count, not only to submitted jobs.
  * Returns 0, or -EINVAL (HTTP status 400) with the text of the validation. */
 int nm_job_check_count(const struct nm_job *j, const struct nm_admission *admission,
                        struct nm_error *reterr);
@@ -95,7 +94,7 @@ bool nm_job_spec_changed(const struct nm_job *old, const struct nm_job *new_);
 
 /* ---- jobs of several regions (regions.c) ------------------------------------------- */
 bool nm_job_is_multiregion(const struct nm_job *j);
-/* Returns the place of a region in the job's list, or the length of the list if it is not
+/* Returns the index of a region in the job's list, or the length of the list if it is not
  * there. */
 uint32_t nm_job_region_at(const struct nm_job *j, const char *region);
 /* Adapts the submitted job to one region of its list: the region's count for groups with
@@ -103,14 +102,14 @@ uint32_t nm_job_region_at(const struct nm_job *j, const char *region);
 void nm_job_for_region(struct nm_job *j, const char *region, struct nm_arena *a);
 
 /* ---- failover of regions (region_failover.c) --------------------------------------- */
-/* The number of regions that a job with failover can have. */
+/* The maximum number of regions in a job with failover. */
 #define NM_FAILOVER_REGIONS_MAX 16
-/* Returns true if the regions of the job run the allocations of unreachable ones. */
+/* Returns true if the job's regions take over the allocations of unreachable regions. */
 bool nm_job_has_failover(const struct nm_job *j);
-/* Stores the counts of the job file, before they are replaced by those of a region. */
+/* Saves the group counts of the job file, before a region's counts replace them. */
 void nm_job_keep_counts(struct nm_job *j, struct nm_arena *a);
-/* Returns the count of a group in a region, by the job file. Both are positions in the
- * lists of the job, which must have failover. */
+/* Returns the count that the job file specifies for a group in a region. `region` and
+ * `group` are indexes into the job's lists. The job must have failover. */
 int64_t nm_job_region_count(const struct nm_job *j, uint32_t region, uint32_t group);
 /* Computes how many allocations of each group a region runs in addition to its own count
  * while the regions `lost` are unreachable. `ret` has one element for each group. */
@@ -118,8 +117,8 @@ void nm_job_failover_shares(const struct nm_job *j, const nomad_strings *lost,
                             const char *region, int64_t *ret);
 
 /* ---- start order: dependencies, schedules and queues (order/) ---------------------- */
-/* Returns true if the job has allocations of its own, and a dependency, a schedule or
- * max_running of a group can delay them. */
+/* Returns true if the job runs allocations itself instead of launching child jobs, and a
+ * dependency, a schedule or max_running of a group can delay them. */
 bool nm_job_has_order(const struct nm_job *j);
 /* Returns true if the job or one of its groups has a rebalance block. */
 bool nm_job_has_rebalance(const struct nm_job *j);
@@ -133,24 +132,25 @@ int64_t nm_job_max_running(const struct nm_job *j);
 nomad_strings nm_job_dependencies(const struct nm_job *j, struct nm_arena *a);
 /* Returns a date of a schedule in Unix nanoseconds, or 0 if it is empty or invalid. */
 int64_t nm_schedule_date_ns(const char *date);
-/* Returns whether allocations run at `now_ns`. `s` can be NULL, and `z` is the zone of
- * its cron block. *ret_change_ns is the time of the next change, or 0 if there is none.
- */
+/* Returns true if the schedule allows allocations to run at `now_ns`. `s` can be NULL,
+ * and `z` is the zone of its cron block. *ret_change_ns is the time of the next change,
+ * or 0 if there is none. */
 struct nm_zone;
 bool nm_schedule_is_open(const struct nm_schedule *s, const struct nm_zone *z,
                          int64_t now_ns, int64_t *ret_change_ns);
 
 /* ---- order of the regions ---------------------------------------------------------- */
 /* The progress of one region with the deployment of a job version. `status` is the status
- * of the deployment; "": there is nothing to deploy, or, before `accepted` is set, it is
- * unknown. */
+ * of the deployment; "" means that there is nothing to deploy or, while `accepted` is
+ * false, that the status is unknown. */
 struct nm_region_progress {
     bool accepted;
     const char *status;
 };
 enum nm_region_step { REGION_WAITS, REGION_RUNS, REGION_SUCCEEDS, REGION_FAILS };
-/* Returns what the deployment of region `own` does next. `all` has the order of the job's
- * list. *ret_because is the region that has failed. */
+/* Returns what the deployment of region `own` does next. `all` holds the progress of each
+ * region, in the order of the job's region list. *ret_because is the region that has
+ * failed. */
 enum nm_region_step nm_region_next(const struct nm_multiregion *m,
                                    const struct nm_region_progress *all, uint32_t own,
                                    uint32_t *ret_because);
@@ -161,7 +161,8 @@ enum nm_region_step nm_region_next(const struct nm_multiregion *m,
 void nm_reference(const struct nomad_schema *s, struct nm_buf *out);
 
 /* ---- updates and rollouts (rollout.c) ---------------------------------------------- */
-/* Returns true if updates of the group download before the old allocation stops. */
+/* Returns true if an update of the group runs its downloads before the old allocation
+ * stops. */
 bool nm_group_prefetches(const struct nm_task_group *g);
 /* Returns true if a changed template, secret or artifact starts a rollout of the group.
  */

@@ -15,7 +15,7 @@ static unsigned count_fields(const char *s)
     return n;
 }
 
-/* `end` has a minute and an hour, and applies to each day. */
+/* Parses the end of a schedule: a cron minute and hour, which apply to every day. */
 static int end_parse(const char *end, struct nm_cron *ret, struct nm_error *reterr)
 {
     _cleanup_free_ char *spec = nm_asprintf("%s * * *", end);
@@ -57,7 +57,7 @@ int nm_task_schedule_validate(const struct nm_task_schedule_cron *s,
 static int64_t end_last(const struct nm_cron *end, const struct nm_zone *z,
                         int64_t now_sec)
 {
-    /* Two days back: a clock change can skip the time of one day. */
+    /* Start two days back: a clock change can skip the end time on one day. */
     int64_t last = now_sec - 2 * DAY_SEC, next;
 
     while ((next = nm_cron_next(end, z, last)) != NM_CRON_NONE && next <= now_sec)

@@ -35,8 +35,9 @@ struct sched {
 struct nodeset {
     const struct nm_job *job;
     uint32_t n;    /* number of nodes */
-    uint32_t from; /* slot with which the order of the nodes begins */
-    /* groups of the index that contain these nodes, and whether each group does */
+    uint32_t from; /* the node order starts at this slot */
+    /* `group` lists the node index groups (index.h) that make up the set; has_group[g] is
+     * true if group g is one of them. */
     uint32_t *group, n_groups;
     uint8_t *has_group;
     uint32_t *slot; /* all nodes in order; NULL before nodeset_list_slots() */
@@ -63,7 +64,7 @@ struct ctx {
     const struct sched_input *in;
     struct nm_arena *a;
     /* working memory that is freed after the evaluation: everything that grows with the
-     * number of nodes and is no result */
+     * number of nodes and is not part of the result */
     struct nm_arena *scratch;
     const struct nm_eval *eval;
     const struct nm_job *job; /* NULL: the job was deleted */
@@ -93,16 +94,17 @@ struct ctx {
     /* Members of pace.c. */
     const struct store *frozen; /* equal to `st` if the evaluation can pause, else NULL */
     uint64_t work, slice;  /* units of work since the last pause, and until the next */
-    uint64_t work_before;  /* units of work until the last pause */
+    uint64_t work_before;  /* total units of work before the last pause */
     uint32_t kept;         /* allocations that store_keep_open_allocs() keeps alive */
-    bool paused, canceled; /* there was a pause; the result is not needed any more */
+    bool paused, canceled; /* has paused at least once; the result is no longer needed */
     bool plan_kept; /* the plan is in the view: it was not undone after the evaluation */
-    bool job_changed; /* the job has changed since: the evaluation ends early, as stale */
-    /* there is capacity for placements that were not listed: another evaluation places
-     * them */
+    /* The job changed during a pause: the evaluation ends early with a stale result. */
+    bool job_changed;
+    /* The plan omits placements for which there is capacity; another evaluation places
+     * them. */
     bool unfinished;
     struct nm_job_order
-        *order;              /* NULL: the job has no settings for one (order/order.h) */
+        *order; /* NULL: the job has no start order settings (order/order.h) */
     bool order_due;          /* see sched_output */
     struct nm_map *progress; /* jobs that were read for dependencies (dependency.c) */
     /* Jobs with all_or_nothing: the failures of the first attempt, after which no new
@@ -128,11 +130,12 @@ enum {
 };
 void pace_begin(struct ctx *c);
 void pace_pause(struct ctx *c);
-/* Keeps all stored objects alive that the plan refers to, if the plan can outlive them.
+/* Keeps alive all stored objects that the plan refers to, if the plan can outlive them.
  */
 void pace_keep_objects(struct ctx *c);
-/* Undoes the changes of the view. If the plan will be in flight and only places
- * allocations, they stay in the view instead. */
+/* Undoes the evaluation's changes to the view. If the plan only places allocations and
+ * will be in flight (decided, but not yet applied), the changes stay in the view instead.
+ */
 void pace_undo_plan(struct ctx *c, int result);
 /* Applies the deferred changes to the view. If the plan is still valid, it is then in
  * flight. */
@@ -153,9 +156,9 @@ static inline void ctx_count_work(struct ctx *c, uint64_t n)
         pace_pause(c);
 }
 
-/* Check a constraint or affinity and count the work: a job can have thousands of them. If
- * `c` is NULL, nothing is counted. If the evaluation gives up, these functions return
- * true without a check. */
+/* These functions check a constraint or affinity and count the work, because a job can
+ * have thousands. If `c` is NULL, nothing is counted. If the evaluation is abandoned,
+ * they return true without a check. */
 bool pace_node_meets(struct ctx *c, const struct nm_node *node, const char *op,
                      const char *ltarget, const char *rtarget);
 bool pace_device_meets(struct ctx *c, const struct nm_node_device_resource *dev,
@@ -168,7 +171,8 @@ static inline void pace_count_check(struct ctx *c)
 
 /* ---- deferred.c: changes of the state during a pause ------------------------------- */
 void deferred_add_change(struct sched *s, int table, const void *old, const void *new_);
-/* Defers replacing an allocation of the view with the one that is stored at that time. */
+/* Queues a deferred view_reload_alloc(), which reads the store when the deferred changes
+ * are applied. */
 void deferred_add_reload(struct sched *s, const char *alloc_id);
 void deferred_apply_all(struct ctx *c);
 void deferred_done(struct sched *s);
@@ -194,8 +198,8 @@ void plan_stop_alloc(struct ctx *c, const struct nm_alloc *alloc, const char *re
 void plan_mark_stopped_as_lost(struct ctx *c, const struct nm_alloc *alloc);
 /* Removes the stop of an allocation from the plan. Returns false if there was none. */
 bool plan_cancel_stop(struct ctx *c, const struct nm_alloc *alloc);
-/* Adds an allocation to the plan, which is new or an update. The allocation is owned by
- * this evaluation. `job` is its job version, or NULL if that is the plan's. */
+/* Adds a new or updated allocation to the plan. The allocation is owned by this
+ * evaluation. `job` is its job version, or NULL if that is the plan's. */
 void plan_place_alloc(struct ctx *c, struct nm_alloc *alloc, const struct nm_job *job,
                       bool new_);
 void plan_preempt_alloc(struct ctx *c, const struct nm_alloc *alloc,
@@ -215,8 +219,8 @@ nm_list *plan_node_list(const nm_dict_list *d, const char *node_id);
 struct nm_eval *eval_new(struct ctx *c, const char *status, const char *trigger,
                          const char *description);
 struct nm_eval *eval_new_blocked(struct ctx *c);
-/* Returns a copy of the input evaluation, still blocked, with the classes that it waits
- * for now. */
+/* Returns a copy of the input evaluation, still blocked, with an updated list of the node
+ * classes that it waits for. */
 struct nm_eval *eval_copy_blocked(struct ctx *c);
 /* Returns a copy of the input evaluation with this status and the results. */
 struct nm_eval *eval_copy_updated(struct ctx *c, const char *status,
@@ -237,8 +241,8 @@ void metric_add_score(struct ctx *c, struct nm_alloc_metric *m,
 /* Adds the resources of `n` allocations of the group to those that were exhausted. */
 void metric_add_resources(struct ctx *c, struct nm_alloc_metric *m,
                           const struct nm_task_group *tg, int64_t n);
-/* Records a failed placement. The first one of a group keeps its metric, the others are
- * counted. */
+/* Records a failed placement. Keeps the metric of a group's first failure, and only
+ * counts later failures. */
 void metric_add_failure(struct ctx *c, const struct nm_task_group *tg,
                         struct nm_alloc_metric *m);
 /* Records `n` placements that were not tried, because a placement of the same group has
@@ -253,8 +257,8 @@ struct nm_group_explanation *explain_group(struct ctx *c, const char *name,
 
 /* ---- schedulers -------------------------------------------------------------------- */
 int generic_process(struct ctx *c, struct nm_error *reterr);
-/* Places the replacement of an allocation that the plan has stopped on the chosen node.
- * `why` is the description of the new allocation. */
+/* Places a new allocation on the node in `ch`. It replaces `prev`, which the plan has
+ * stopped. `why` is the description of the new allocation. */
 struct choice;
 void generic_place_replacement(struct ctx *c, const struct nm_alloc *prev,
                                const struct nm_task_group *tg, const struct choice *ch,

@@ -80,7 +80,8 @@ static void eval_set_missing_volumes(struct ctx *c, struct nm_eval *e)
 static void eval_set_classes(struct ctx *c, struct nm_eval *e)
 {
     e->quota_limit_reached = c->quota && c->quota->hit ? c->quota->spec->name : "";
-    /* An attempt that withholds its allocations has not examined the classes. */
+    /* An attempt that withholds its allocations (all_or_nothing) has not examined the
+     * node classes. */
     e->escaped_computed_class =
         eligibility_is_escaped(&c->elig) || job_uses_csi(c->job) || c->withheld;
     if (c->withheld && c->quota)

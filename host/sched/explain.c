@@ -4,7 +4,8 @@
  * view, so the resources that it uses are not free. */
 #include "sched/node/select.h"
 
-/* The checks in their order. A node is nearer to a placement if a later check fails. */
+/* The checks, in the order in which they run. The later the check that a node fails, the
+ * closer the node is to being usable. */
 enum step {
     STEP_POOL,
     STEP_DATACENTER,
@@ -80,7 +81,7 @@ static bool node_runs_group(const struct ctx *c, uint32_t slot,
 
 static struct finding node_examine(struct ctx *c, struct selector *s, uint32_t slot)
 {
-    /* quotas belong to the namespace, not to a node */
+    /* `exists` skips the quota check: quotas apply to the namespace, not to a node. */
     static const struct choice_options o = { .alloc_name = "", .exists = true };
     const struct nm_node *node = c->v->node[slot].node;
     const struct nm_job *j = c->job;

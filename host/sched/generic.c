@@ -211,8 +211,9 @@ static const char *task_image(const struct nm_task *t)
                : "";
 }
 
-/* Returns true if a new allocation must download what one of group `old` does not have.
- * Tasks are compared by their position, which is enough for a preference. */
+/* Returns true if group `tg` needs a download that its older version `old` does not need.
+ * Tasks are compared by their position, which is accurate enough because the result only
+ * selects a preferred node. */
 static bool group_needs_downloads(const struct nm_task_group *tg,
                                   const struct nm_task_group *old)
 {
@@ -226,16 +227,17 @@ static bool group_needs_downloads(const struct nm_task_group *tg,
     return false;
 }
 
-/* Returns true if the client of a node is this program, which reports its version as the
- * revision. Nomad's client reports a commit, and does not prefetch. */
+/* Returns true if the node runs this project's client, which reports a version number in
+ * "nomad.revision". Nomad's client reports a commit hash there, and does not prefetch. */
 static bool node_prefetches(const struct nm_node *n)
 {
     return n && strchr(nm_s(nm_map_value(&n->attributes, "nomad.revision")), '.');
 }
 
-/* Returns true if an update keeps its node, because only the same node can keep the old
- * allocation running during the downloads. The default for prefetch changes a placement
- * only if that helps, and if the job has no preferences of its own. */
+/* Returns true if the replacement should prefer the node of `old`, because prefetching
+ * while `old` still runs works only on the same node. If prefetch is on only by default,
+ * returns true only if that node can prefetch needed downloads and the job has no
+ * affinities or spreads. */
 static bool update_stays_on_node(const struct ctx *c, const struct nm_alloc *old,
                                  const struct nm_task_group *tg)
 {
@@ -267,8 +269,8 @@ static const char *placement_preferred_node(const struct ctx *c,
     return p->prev && d && d->sticky ? p->prev->node_id : NULL;
 }
 
-/* Returns the job version that an update of an allocation has to name so that the
- * allocation keeps its own, or NULL if that is the version of the plan. */
+/* Returns the job version that an update of a stored allocation must carry so that the
+ * allocation keeps its current version. Returns NULL if that is the plan's version. */
 static const struct nm_job *alloc_own_job(const struct ctx *c, const char *alloc_id)
 {
     const struct nm_alloc *stored = store_alloc(c->st, alloc_id);
@@ -380,8 +382,9 @@ static void placement_try(struct ctx *c, const struct placement *p)
     placement_postpone(c, p);
 }
 
-/* Handles the placements that `p` only counts (want_place.more). If the group has failed,
- * they wait with the blocked evaluation, else another evaluation places them. */
+/* Handles the further placements that `p` counts but does not list (want_place.more). If
+ * a placement of the group has failed, they wait for the blocked evaluation. Otherwise
+ * another evaluation places them. */
 static void placement_defer_rest(struct ctx *c, const struct placement *p)
 {
     if (!p->more || c->withheld)

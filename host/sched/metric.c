@@ -13,7 +13,7 @@ struct nm_alloc_metric *metric_new(struct ctx *c, const struct nodeset *set)
 
     assert(set->n_dcs <= c->v->dcs.n);
     m->nodes_in_pool = set->n;
-    if (!c->system) /* Nomad's system scheduler leaves it out, too. */
+    if (!c->system) /* Nomad's system scheduler omits the node pool, too. */
         m->node_pool = nm_empty(set->job->node_pool) ? "default" : set->job->node_pool;
     /* An empty map, not an absent one. */
     m->nodes_available.k = nm_arena_get(c->a, sizeof(char *));

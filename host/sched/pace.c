@@ -95,7 +95,8 @@ void pace_keep_objects(struct ctx *c)
             SCHED_BORROWS)
         return;
     store_keep_open_allocs(c->s->store, &c->kept, c->a);
-    /* New allocations point to members of their node only; metrics have copies. */
+    /* Keep the nodes of new allocations alive, because the allocations point to their
+     * members. Other nodes are not needed: metrics hold copies. */
     for (uint32_t i = 0; i < p->node_allocation.n; i++) {
         uint32_t slot = view_find_slot(v, p->node_allocation.k[i]);
 
@@ -157,9 +158,9 @@ static bool plan_has_delayed_stops(const struct ctx *c, const struct nm_plan *pl
                c->in->first_stops;
 }
 
-/* Makes the view count the allocations again that the plan stops. Another plan that used
- * their capacity could be applied before they are stopped: the node or the quota would be
- * exceeded until then. */
+/* Puts the allocations that the plan stops back into the view. Otherwise another plan
+ * could use their capacity and be applied before the stops, which would overcommit the
+ * node or the quota until then. */
 static void plan_undo_stops(struct ctx *c, const struct nm_plan *plan)
 {
     lists_for_each_alloc(c, &plan->node_update, inflight_remove_alloc);
@@ -187,8 +188,8 @@ void pace_undo_plan(struct ctx *c, int result)
         ctx_count_work(c, UNDO_PART * (c->plan_kept ? WORK_VISIT : WORK_DECODE));
 }
 
-/* Releases the frozen store in batches. This comes before the deferred changes are
- * applied for the last time, because the function pauses. */
+/* Releases the frozen store in batches. Call this function before the deferred changes
+ * are applied for the last time, because more can arrive during its pauses. */
 static void pace_release_frozen(struct ctx *c)
 {
     while (!store_thaw_some(c->frozen, THAW_PART))
@@ -206,7 +207,8 @@ void pace_end(struct ctx *c, struct sched_output *ret)
     ret->work = c->job_changed ? UINT64_MAX : c->work_before + c->work;
     ret->inflight =
         c->in->inflight && !c->canceled && ret->plan && plan_has_changes(ret->plan);
-    if (c->plan_kept && !ret->inflight) /* the evaluation was canceled since */
+    /* the evaluation was canceled after the plan was kept */
+    if (c->plan_kept && !ret->inflight)
         plan_for_each_alloc(c, c->plan, inflight_remove_alloc);
     if (!s->busy) {
         if (ret->inflight && !c->plan_kept)

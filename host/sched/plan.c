@@ -79,7 +79,8 @@ void plan_mark_stopped_as_lost(struct ctx *c, const struct nm_alloc *alloc)
     node = store_node(c->st, alloc->node_id);
     if (node && !nm_streq(node->status, "down"))
         return;
-    /* The reason of the stop decides whether a replacement refers to the allocation. */
+    /* Keep the original stop reason: it decides whether a replacement refers to this
+     * allocation. */
     is_evicted = nm_streq(alloc->desired_status, "evict");
     plan_stop_alloc(c, alloc, is_evicted ? WHY_LOST : nm_s(alloc->desired_description),
                     "lost", "");
@@ -131,8 +132,8 @@ void plan_preempt_alloc(struct ctx *c, const struct nm_alloc *alloc, const char 
     struct nm_alloc *gone = NM_NEW(c->a, nm_alloc);
 
     assert(!nm_streq(alloc->id, by_alloc));
-    /* Only the members that the FSM needs: it takes the rest from the stored allocation.
-     */
+    /* Set only the members that the FSM needs. The FSM takes the rest from the stored
+     * allocation. */
     gone->id = alloc->id;
     gone->job_id = alloc->job_id;
     gone->namespace = alloc->namespace;

@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Preemption: chooses the allocations of lower priority that are stopped to make capacity
- * for another one (docs/internals/scheduling.md, "Preemption"; recorded preemption).
+ * for another one (docs/internals/scheduling.md, "Preemption"; recorded cases in
+ * tests/unit/sched/preemption.tsv).
  *
  * Victims are chosen from the lowest priority upwards, each time the one nearest to the
  * resources that are still missing (Euclidean distance of the normalized memory, cpu and
- * disk). A group that loses more than its migrate.max_parallel in this plan counts as
- * farther away. Afterwards the victims that turn out not to be needed are left out,
- * beginning with the nearest. */
+ * disk). If this plan preempts more allocations of a group than its migrate.max_parallel,
+ * a penalty is added to their distance. Afterwards the victims that turn out not to be
+ * needed are left out, beginning with the nearest. */
 #include "sched/preempt.h"
 
 #include <math.h>
@@ -18,7 +19,8 @@ struct victim {
     const struct store_alloc *alloc;
     struct res res;
     int64_t priority, max_parallel;
-    struct victim_group *group; /* NULL if max_parallel is 0: its losses do not matter */
+    /* NULL if max_parallel is 0, because the group then has no penalty */
+    struct victim_group *group;
     double distance; /* from the resources that are missing in the current step */
     bool chosen;
 };
@@ -209,9 +211,10 @@ static bool victims_have_same_amounts(const struct victim *a, const struct victi
            a->alloc->devices == b->alloc->devices;
 }
 
-/* Lists the groups on whose losses the choice depends. All allocations below the priority
- * of the last victim are chosen anyway. A penalty only grows, so it cannot bring an
- * allocation into the choice, but only push a chosen one out of it. */
+/* Adds to q->depends_on the groups whose number of preempted allocations can change the
+ * choice. All allocations below the priority of the last victim are chosen anyway. A
+ * penalty only grows, so it cannot bring an allocation into the choice, but only push a
+ * chosen one out of it. */
 static void victims_list_dependencies(struct preemption *h, const struct victim *last)
 {
     bool same_amounts = h->q->by_amounts, same_penalty = true;

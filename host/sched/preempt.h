@@ -13,7 +13,8 @@
 
 #include "sched/node/select.h"
 
-/* A task group of another job, with the allocations that it loses in this plan. */
+/* A task group of another job, with the number of its allocations that this plan
+ * preempts. */
 struct victim_group {
     const char *namespace, *name;
     int64_t preempted;
@@ -30,8 +31,8 @@ struct victim_search {
     uint32_t slot;
     /* Only the amounts of the victims matter, not which ports or cores they release. */
     bool by_amounts;
-    /* Result: the victim_group objects whose further losses can lead to victims with
-     * other amounts or, without `by_amounts`, to any other victims. */
+    /* Result: the victim_group objects for which further preemptions can change the
+     * victims. With `by_amounts`, only changes of the victims' resource amounts count. */
     nm_list depends_on;
 };
 
@@ -50,7 +51,7 @@ struct victim_group *victim_group_get(struct ctx *c, const char *namespace,
 
 /* ---- preempt_devices.c ------------------------------------------------------------- */
 /* Finds the victims (struct store_alloc) that free the devices which a group requests;
- * none if enough are free. Returns false if that is not possible. */
+ * the list is empty if enough are free. Returns false if that is not possible. */
 bool preempt_find_device_victims(const struct victim_search *q,
                                  const struct nm_task_group *tg, nm_list *ret);
 

@@ -139,7 +139,7 @@ static bool holders_choose_victims(const struct device_preemption *h,
         got += v[taken++].units;
     if (got < count)
         return false;
-    /* fewer victims if those with many instances come first */
+    /* taking the holders with the most instances first needs fewer victims */
     qsort(v, taken, sizeof *v, holder_compare_by_units);
     *ret = (nm_list){ 0 };
     *ret_cost = 0;

@@ -42,8 +42,8 @@ static struct victim_search victim_search_make(const struct selector *s, uint32_
                                    .by_amounts = request_is_plain(&s->request) };
 }
 
-/* Chooses the victims on a node, and hides them in the view. The caller shows them again.
- */
+/* Chooses the victims on a node, and hides them in the view. The caller restores them
+ * with view_show_allocs(). */
 static nm_list victims_hide(struct selector *s, struct victim_search *q)
 {
     struct res need = selector_node_need(s, q->slot);
@@ -69,7 +69,8 @@ bool preempt_try_node(struct selector *s, uint32_t slot, const struct choice_opt
     _cleanup_(nm_arena_freep) struct nm_arena *work = nm_arena_new();
     struct victim_search q = victim_search_make(s, slot, work);
     nm_list victims = victims_hide(s, &q);
-    /* An assignment that fails would take random numbers [P3]. */
+    /* Check with offer_is_possible() first: a failed assignment would consume random
+     * numbers [P3]. */
     bool fits = victims.n && (q.by_amounts || offer_is_possible(s, slot, work)) &&
                 !selector_assign_resources(s, slot, o, ret, score);
 

@@ -24,7 +24,8 @@ static void sched_read_store(struct sched *s)
     it = store_allocs(s->store, NULL);
     while ((a = store_next_alloc(&it)) != NULL)
         view_set_record(&s->view, a);
-    index_update(&s->view, UINT32_MAX); /* not later, on the loop thread */
+    /* build the index now, so that the loop thread need not do it later */
+    index_update(&s->view, UINT32_MAX);
 }
 
 struct sched *sched_new(const struct store *store)
@@ -252,7 +253,8 @@ static bool ctx_has_partial_plan(const struct ctx *c)
 }
 
 /* Makes one attempt. Returns -EAGAIN if its plan is partial and was discarded. Then
- * *failures has the reasons, and an attempt with them places no new allocation. */
+ * *failures holds the reasons. A second attempt that receives these failures places no
+ * new allocation. */
 static int sched_attempt(struct sched *s, const struct sched_input *in,
                          struct nm_arena *a, nm_dict *failures, struct sched_output *ret,
                          struct nm_error *reterr)
@@ -341,7 +343,8 @@ int sched_process(struct sched *s, const struct sched_input *in, struct nm_arena
 
     if (!s->checked || in->all_nodes)
         return sched_decide(s, in, a, ret, reterr);
-    /* Both need the same numbers, and others take some of the caller's in the pauses. */
+    /* Both runs need the same random numbers. Use private generators, because other code
+     * draws from in->rng during pauses. */
     nm_rng_seed(&rng, nm_rng_u64(in->rng));
     copy = rng;
     few.rng = &rng;

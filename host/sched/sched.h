@@ -48,9 +48,9 @@ void sched_on_change(struct sched *s, int table, const void *old, const void *ne
 
 /* How an evaluation shares its thread. After each `slice` units of work the scheduler
  * calls pause(). A unit is an allocation that is read or a node that is scored, never
- * time, so that all machines do the same. During pause() the state can change, and the
- * caller can call sched_on_change() and sched_inflight_remove(). pause() returns false if
- * the result is not needed any more; the evaluation then ends early. */
+ * time, so that all machines pause at the same points. During pause() the state can
+ * change, and the caller can call sched_on_change() and sched_inflight_remove(). pause()
+ * returns false if the result is not needed any more; the evaluation then ends early. */
 struct sched_pace {
     bool (*pause)(void *arg);
     void *arg;
@@ -92,8 +92,8 @@ struct sched_pool_rules {
     bool oversubscribe; /* tasks may use up to memory_max                            */
 };
 
-/* Returns the settings of the pool, and those of the cluster (NULL: Nomad's defaults) for
- * whatever the pool leaves open. */
+/* Returns the scheduler settings of a node pool. Settings that the pool does not specify
+ * come from `cluster` (NULL: Nomad's defaults). */
 struct sched_pool_rules
 sched_pool_rules(const struct store *s, const char *pool,
                  const struct nm_scheduler_configuration *cluster);
@@ -152,8 +152,8 @@ struct sched_output {
 int sched_process(struct sched *s, const struct sched_input *in, struct nm_arena *a,
                   struct sched_output *ret, struct nm_error *reterr);
 
-/* From now on every evaluation is also decided by a visit of all nodes. The process ends
- * if the results differ. This is for tests and the simulator. */
+/* From now on, runs every evaluation a second time with a scan of all nodes, and aborts
+ * the process if the results differ. This is for tests and the simulator. */
 void sched_check_choices(struct sched *s);
 
 /* Removes a plan that is in flight, which means decided but not yet applied
@@ -166,8 +166,8 @@ void sched_inflight_remove(struct sched *s, const struct nm_plan *plan,
 
 /* Returns true if a plan stops this allocation in order to replace it. When a plan is
  * written in several log entries, such a stop names the evaluation (followup_eval_id). If
- * the entry with the replacement is missing, the evaluation runs again and finds here
- * which allocations still need one. */
+ * the entry with the replacement is missing, the evaluation runs again and uses this
+ * function to find the allocations that still need a replacement. */
 bool sched_stop_needs_replacement(const struct nm_alloc *stop);
 
 /* Returns true if the servers stopped an allocation of a system or sysbatch job before
@@ -175,8 +175,9 @@ bool sched_stop_needs_replacement(const struct nm_alloc *stop);
  * resources. */
 bool sched_alloc_was_interrupted(const struct nm_alloc *a);
 
-/* Triggers of evaluations: what a group waits for has changed; groups with a rebalance
- * block can move allocations; a user wants all groups to move allocations. */
+/* Evaluation triggers. ORDER: a condition that a group waits for has changed. REBALANCE:
+ * groups with a rebalance block may move allocations. REBALANCE_ALL: a user requested
+ * that all groups move allocations. */
 #define SCHED_TRIGGER_ORDER "job-order"
 #define SCHED_TRIGGER_REBALANCE "rebalance"
 #define SCHED_TRIGGER_REBALANCE_ALL "rebalance-request"
@@ -220,8 +221,8 @@ bool sched_datacenter_matches(const nomad_strings *globs, const char *node_dc);
 /* Returns the computed class of a node, "v1:<number>", in arena `a`. Nodes of one class
  * are alike for feasibility. */
 char *sched_computed_class(const struct nm_node *node, struct nm_arena *a);
-/* Returns the computed class and, after a line end, a hash of the state that feasibility
- * also depends on: health of drivers and devices, networks. Nodes with equal texts can
+/* Returns the computed class and, after a newline, a hash of the state that feasibility
+ * also depends on: health of drivers and devices, networks. Nodes with equal results can
  * run the same groups. */
 char *sched_state_class(const struct nm_node *node, struct nm_arena *a);
 

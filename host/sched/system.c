@@ -257,9 +257,9 @@ static void system_mark_current_groups(struct system_eval *s, const nm_list *l)
     }
 }
 
-/* Decides how an allocation that has ended is replaced while canaries run: a canary by a
- * canary, an older allocation by one of its own job version. Returns false if nothing is
- * placed: a node that had no allocation waits for the promotion. */
+/* Decides how to replace a terminated allocation while canaries run. A canary is replaced
+ * by a canary; an older allocation is replaced with its own job version. Returns false if
+ * nothing is placed: a node that had no allocation waits for the promotion. */
 static bool placement_follow_canaries(struct system_eval *s, const struct system_group *g,
                                       const struct nm_alloc *ended, struct placement *p)
 {
@@ -299,8 +299,9 @@ static bool alloc_is_retried(const struct nm_alloc *a)
 }
 
 /* Returns true if this evaluation must not replace a failed allocation yet. Each failure
- * has an evaluation for its own time. If the first of them replaced all allocations, a
- * job that fails on many nodes would restart without a delay. */
+ * has its own evaluation, which runs when its retry is due. If the earliest evaluation
+ * replaced all failed allocations, a job that fails on many nodes would restart without a
+ * delay. */
 static bool alloc_awaits_retry(const struct ctx *c, const struct nm_alloc *a)
 {
     return nm_streq(c->eval->triggered_by, "alloc-reschedule") &&
@@ -350,7 +351,7 @@ static size_t system_places_per_node(const struct system_eval *s)
 }
 
 /* Places the allocations that the node lacks. A sysbatch job can request any number of
- * copies: the last one that is listed also counts the rest. */
+ * copies: the last listed placement counts the unlisted rest in `more`. */
 static void system_place_missing(struct system_eval *s, struct system_node *n)
 {
     for (size_t i = 0; n->eligible && i < s->n_groups; i++) {
@@ -367,7 +368,7 @@ static void system_place_missing(struct system_eval *s, struct system_node *n)
         if (k == all)
             continue;
         assert(s->n - had == system_places_per_node(
-                                 s)); /* the last one belongs to this group and node */
+                                 s)); /* the last placement is for this group and node */
         s->place[s->n - 1].more = all - k;
         g->desired->place += (uint64_t)(all - k);
     }
@@ -561,7 +562,7 @@ static void system_plan(struct ctx *c)
     system_place_all(&s);
     system_deploy_end(&s);
     if (!c->deployment && !sched_job_stopped(c->job) &&
-        !s.rec.batch) /* the evaluation also names a deployment that has ended */
+        !s.rec.batch) /* the evaluation records the deployment even if it has ended */
         c->deployment =
             store_latest_deployment(c->st, c->eval->namespace, c->eval->job_id);
     touched = system_desired_updates(&s);

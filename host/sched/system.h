@@ -11,7 +11,8 @@ struct system_node {
     const char *id;
     const struct nm_node *node; /* NULL: deleted from the store */
     bool eligible;       /* the node is ready, and in the job's pool and datacenters */
-    nm_list live, ended; /* nm_alloc of the job; the newest of `ended` is the last */
+    /* the job's nm_alloc on this node; in `ended`, the newest comes last */
+    nm_list live, ended;
     struct system_node *next;
 };
 
@@ -26,7 +27,7 @@ struct system_group {
     bool has_allocs;  /* this version of the job already has allocations */
     bool has_live;    /* the group has allocations that have not ended */
     bool fresh;       /* this evaluation created `ds` */
-    bool unpromoted; /* canaries wait for their promotion, and the other nodes for them */
+    bool unpromoted; /* canaries await promotion, and the other nodes wait until then */
     bool busy;       /* an allocation was placed, or must be */
 };
 

@@ -3,10 +3,10 @@
  * "Deployments").
  *
  * A change of the job proceeds from node to node as the update block of the group says:
- * at most max_parallel nodes at a time, the next ones when those are healthy. `canary` is
- * a percentage of the nodes that can run the group: these are replaced first, the others
- * wait for the promotion. A node never runs the old and the new allocation at the same
- * time.
+ * at most max_parallel nodes at a time, and the next nodes follow when the new
+ * allocations are healthy. `canary` is a percentage of the nodes that can run the group:
+ * these are replaced first, the others wait for the promotion. A node never runs the old
+ * and the new allocation at the same time.
  *
  * A new node gets its allocation at once, except while canaries run. */
 #include "sched/system.h"
@@ -66,7 +66,7 @@ static void group_start_deployment(struct system_eval *s, struct system_group *g
         return; /* without a node there is no deployment */
     if (group_order_is_closed(g->order) ||
         (g->order && nm_streq(g->order->state, "failed")))
-        return; /* the deployment would not end */
+        return; /* the group cannot start, so the deployment would never finish */
     if (!g->update.n && !g->inplace.n && (g->has_allocs || job_was_deployed(r)) &&
         !group_starts_again(r, g))
         return;
@@ -110,7 +110,7 @@ const char *system_deployment_id(const struct system_eval *s,
 /* ---- rolling updates --------------------------------------------------------------- */
 
 /* Returns how many allocations can be replaced now. Each allocation with unknown health
- * uses one of the max_parallel places; an unhealthy one stops the update. */
+ * uses one of the max_parallel slots; an unhealthy one stops the update. */
 static int64_t group_free_update_slots(const struct system_eval *s,
                                        const struct system_group *g,
                                        int64_t *ret_canaries)
@@ -162,7 +162,8 @@ static void group_update_next_nodes(struct system_eval *s, struct system_group *
 
         ctx_count_work(s->c, WORK_DECODE);
         if (g->ds && !system_node_is_feasible(s, g, system_get_node(s, a->node_id))) {
-            /* the replacement is filtered later, so the allocation only stops */
+            /* The node is infeasible, so the replacement is dropped later and the
+             * allocation only stops. */
             system_replace_alloc(s, g, a, false);
         } else if (remaining > 0) {
             remaining--;

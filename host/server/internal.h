@@ -74,7 +74,8 @@ struct server {
     struct origin *origin;
     struct nm_repeat strangers; /* limits log lines about unknown servers */
 
-    /* This member and those up to `locks` are NULL without methods (watchers.h). */
+    /* This member and those up to `locks` are NULL if the server was created without
+     * `methods` (watchers.h). */
     struct keyring *keyring;
     struct deploy *deploy;
     struct periodic *periodic;
@@ -94,7 +95,9 @@ struct server {
     bool started, leader, ready, stopping, dead;
     uint64_t term;        /* term of our leadership */
     int64_t leader_since; /* start of our leadership, Unix time in nanoseconds */
-    int64_t led_at;       /* monotonic time at which we certainly led (server_may_read) */
+    /* latest monotonic time at which this server was confirmed as leader
+     * (server_may_read) */
+    int64_t led_at;
     /* monotonic start of the barrier that confirms our leadership; 0: none */
     int64_t asked_at;
     void (*on_readiness)(struct server *s); /* listener, or NULL (leader.c) */
@@ -148,7 +151,8 @@ void leader_pause_duties(struct server *s);
 void leader_restart_duties(struct server *s);
 /* Calls the listener of server_on_readiness(). */
 void readiness_report(struct server *s);
-/* Does the same if the leader or the state of this server has changed since. */
+/* Like readiness_report(), but only if the leader or this server's readiness has changed
+ * since the last report. */
 void readiness_report_changes(struct server *s);
 /* propose.c: callbacks of the consensus */
 void propose_apply(struct server *s, const struct consensus_entry *e);
@@ -156,7 +160,8 @@ void propose_apply(struct server *s, const struct consensus_entry *e);
 void propose_report_refused(struct server *s);
 /* Rejects the proposals that are still being encoded. */
 void propose_cancel_encoding(struct server *s);
-/* Lets a worker finish decoding, and ignores the result. For the end of the server. */
+/* Lets a worker finish decoding, and ignores the result. Called when the server shuts
+ * down. */
 void propose_cancel_decoding(struct server *s);
 /* Completes the entry that replaced the state. `e` is the reason if the saved state could
  * not be read. */
@@ -248,7 +253,7 @@ void form_try_bootstrap(struct server *s);
 /* Handles a message of another server's form.c. Returns false if the message belongs to
  * the consensus. */
 bool form_receive(struct server *s, uint64_t from, const uint8_t *p, size_t n);
-/* Forgets a server that has left for good. */
+/* Forgets a server that has left permanently. */
 void form_forget_server(struct server *s, uint64_t id);
 
 /* planner.c */
@@ -268,6 +273,6 @@ evals_fail_and_retry(struct server *s, const struct nm_eval *eval, struct nm_are
 struct heartbeat *heartbeat_new(struct server *s);
 void heartbeat_free(struct heartbeat *h);
 /* Returns the shortest time to live for this number of nodes, in nanoseconds. The server
- * adds up to the same time at random. */
+ * adds random jitter of up to the same length. */
 int64_t heartbeat_ttl(size_t nodes, double per_second, int64_t min_ns);
 #endif

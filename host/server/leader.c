@@ -87,9 +87,9 @@ static void leader_on_read_barrier(void *arg, const struct nm_error *e, uint64_t
     readiness_report(s);
 }
 
-/* Usually a majority of the servers has answered recently (lease). Otherwise one entry of
- * the log confirms the leadership for all waiting reads: if it is committed, this server
- * led when the entry was written. */
+/* Usually a lease proves the leadership: a majority of the servers has answered recently.
+ * Without a lease, one barrier entry confirms the leadership for all waiting reads: if it
+ * commits, this server was the leader when the entry was written. */
 bool server_may_read(struct server *s, int64_t came)
 {
     if (consensus_has_lease(s->consensus) || s->led_at >= came)
@@ -130,7 +130,8 @@ void readiness_report_changes(struct server *s)
 }
 
 /* ---- duties ------------------------------------------------------------------------ */
-/* The first duty receives heartbeats, and proposes nothing except the loss of a node. */
+/* The first duty, the heartbeats, keeps running. It proposes nothing except the loss of a
+ * node. */
 void leader_pause_duties(struct server *s)
 {
     assert(!s->established || nm_streq(s->hooks[0].name, "heartbeat"));
@@ -142,7 +143,7 @@ void leader_pause_duties(struct server *s)
     }
 }
 
-/* The state was replaced, so all duties start with it from the beginning. */
+/* The state was replaced, so all duties restart from scratch with the new state. */
 void leader_restart_duties(struct server *s)
 {
     if (!s->ready)
@@ -178,8 +179,8 @@ void leader_start_term(struct server *s, uint64_t term)
     origin_note(s);
     s->term = term;
     s->leader_since = env_now(s->env);
-    /* A term begins with two entries, as in Nomad's log: so the first objects of a
-     * cluster have the same index as with Nomad, which scripts compare. */
+    /* A term begins with two entries, as in Nomad's log. The first objects of a cluster
+     * then have the same indexes as in Nomad, and scripts compare these indexes. */
     server_barrier(s, leader_on_first_entry, NULL);
     leader_try_barrier(s);
 }

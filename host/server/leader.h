@@ -9,9 +9,9 @@
 
 struct server;
 
-/* A duty of the leader. After the barrier of a new term, the server calls establish() of
- * all duties in the order of registration. When it stops leading, it calls revoke() in
- * reverse order. */
+/* A duty of the leader. When this server becomes the leader and has applied the barrier
+ * entry of its term, it calls establish() of all duties in the order of registration.
+ * When it stops leading, it calls revoke() in reverse order. */
 struct server_leader_hook {
     const char *name;
     void (*establish)(struct server *s, void *arg);
@@ -25,21 +25,22 @@ void server_leader_hook(struct server *s, const char *name,
                         void (*establish)(struct server *s, void *arg),
                         void (*revoke)(struct server *s, void *arg), void *arg);
 
-/* Receives each fact of each applied entry, on every server, in order, after the entry is
- * applied. Listeners that act only on the leader check server_is_ready(). */
+/* Receives each fact (a change that fsm_apply reports) of each applied log entry, on
+ * every server, in order, after the entry is applied. Listeners that must act only on the
+ * leader check server_is_ready(). */
 typedef void server_fact_fn(struct server *s, uint64_t index, const struct fsm_fact *f,
                             void *arg);
 void server_on_fact(struct server *s, server_fact_fn *fn, void *arg);
 
-/* Returns true if the leader can answer a read that arrived at the given monotonic time
- * from its own state, because no other server can have led since then. If it returns
- * false, the listener of server_on_readiness() is called when the caller can try again.
- */
+/* Returns true if the leader can answer a read from its own state, because no other
+ * server can have been the leader since the read arrived. `came` is the monotonic time of
+ * arrival. If the result is false, the listener of server_on_readiness() is called when
+ * the caller can try again. */
 bool server_may_read(struct server *s, int64_t came);
 
-/* Sets the listener for everything that calls wait for before they can run: a leader is
- * known, this server is ready to lead, its state is complete, the first key exists, a
- * read is confirmed, or other regions have received a job. */
+/* Sets the function that is called when a condition that RPC calls wait for becomes true:
+ * a leader is known, this server is ready to lead, its state is complete, the first root
+ * key exists, a read is confirmed, or other regions have received a job. */
 void server_on_readiness(struct server *s, void (*fn)(struct server *s));
 
 #endif

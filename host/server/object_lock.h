@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Serializes decisions on one object. A decision that is made from the state does not see
- * changes that are proposed and not applied yet. So only one caller at a time decides on
- * an object: an RPC call waits until the previous one has its answer, and a watcher tries
- * again later.
+ * changes that are proposed and not applied yet. So only one caller at a time may propose
+ * a change of an object: an RPC call waits until the previous call is answered, and a
+ * watcher tries again later.
  *
- * [T1] The owner of a lock sees the state as the previous owner left it. The lock ends
- * when the call is answered, or with object_lock_release().
+ * [T1] The owner of a lock sees the state as the previous owner left it. The lock is
+ * released when the RPC call is answered, or by object_lock_release().
  *
  * [T2] Waiters get the lock in the order in which they came.
  *
@@ -26,10 +26,10 @@ struct object_lock_waiter {
                          *w);
 };
 
-/* Returns the key for decisions on a job. The caller frees it. */
+/* Returns the key of the lock for a job. The caller frees it. */
 char *object_lock_key_of_job(const char *ns, const char *job_id);
-/* Acquires the lock of an object; consumes `key`. Returns true if the waiter owns it now.
- * Otherwise mine() is called when it does. */
+/* Acquires the lock of an object; consumes `key`. Returns true if `w` owns the lock now.
+ * Otherwise `w` waits, and its callback mine() is called when it becomes the owner. */
 bool object_lock_acquire(struct server *s, char *key, struct object_lock_waiter *w);
 /* Acquires the lock of a job for a watcher. Returns NULL if another caller owns it. */
 struct object_lock *object_lock_try_job(struct server *s, const char *ns,

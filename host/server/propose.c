@@ -128,8 +128,9 @@ static void pending_refuse(struct pending *p)
         env_timer(s->env, &s->refused_timer, 0, proposals_on_refused_timer, s);
 }
 
-/* Checks the limits that belong to an object. They hold for every writer: users, the
- * autoscaler, a periodic launch. A method may check them before, for a better answer. */
+/* Checks a job registration against job_max_count. The limit applies to every writer:
+ * users, the autoscaler, a periodic launch. An RPC method may check it earlier, to return
+ * a better error. */
 static int command_check_limits(struct server *s, enum fsm_command cmd, const void *obj,
                                 struct nm_error *reterr)
 {
@@ -171,7 +172,8 @@ static void command_encode_compact(enum fsm_command cmd,
                                    struct nm_buf *out)
 {
     nm_buf_putc(out, (int)cmd);
-    /* Other commands change the objects of their entry while they are applied. */
+    /* Only plan results share repeated objects after decoding. Other commands must not,
+     * because they change the objects of their entry while they are applied. */
     nm_msgpack_encode_compact(schema, obj, cmd == FSM_apply_plan_results, out);
 }
 
@@ -213,7 +215,7 @@ void server_propose_for_client(struct server *s, enum fsm_command cmd,
 
 /* ---- large objects, encoded by a worker -------------------------------------------- */
 struct writing {
-    struct pending *p; /* NULL: the server has ended */
+    struct pending *p; /* NULL: the server was freed */
     struct nm_list link;
     struct nm_work work;
     enum fsm_command cmd;
@@ -377,7 +379,7 @@ static void entry_measure_apply(struct server *s, uint8_t cmd, int64_t began)
                   */
 
 struct reading {
-    struct server *s; /* NULL: the server has ended */
+    struct server *s; /* NULL: the server was freed */
     struct nm_work work;
     struct nm_buf bytes;
     struct fsm_entry entry;

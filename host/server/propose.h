@@ -47,8 +47,8 @@ void server_propose_for_client(struct server *s, enum fsm_command cmd,
                                server_propose_cb *cb, void *arg);
 
 /* Proposes a change like server_propose_for_client(), but a worker encodes the object,
- * because that takes longer than a loop iteration may. Nobody may change the object
- * before the callback. Later proposals can be applied first. */
+ * because encoding would block the loop for too long. The object must not change until
+ * `cb` is called. Later proposals can be applied first. */
 void server_propose_large(struct server *s, enum fsm_command cmd,
                           const struct nomad_schema *schema, const void *obj,
                           server_propose_cb *cb, void *arg);

@@ -71,7 +71,8 @@ static void server_send_message(void *arg, uint64_t to, const char *address,
         nm_buf_put(&out, bytes, n);
     else
         origin_add_to_message(s, bytes, n, &out);
-    /* The log has the address that the server had when it was added. */
+    /* Prefer the address from the gossip: `address` comes from the Raft log, and is the
+     * address that the server had when it was added. */
     s->o.send(s->o.arg, to, m && !m->doubted && !m->foreign ? m->rpc_address : address,
               out.p, out.n);
     nm_buf_done(&out);

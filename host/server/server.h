@@ -25,12 +25,12 @@ struct keyring;
 struct fsm_snapshot;
 
 /* Functions of the module that implements the RPC methods (api_methods of the module
- * endpoints; others in tests). */
+ * endpoints; tests can pass their own). */
 struct server_methods {
     /* Called after the store is created and before the consensus starts, also without an
      * RPC server. */
     void (*init)(struct server *s);
-    /* Called at the end, when nothing is proposed any more. */
+    /* Called when the server is freed, after the last proposal. */
     void (*free)(struct server *s);
 };
 
@@ -82,13 +82,15 @@ struct server_options {
     bool acl_enabled;                     /* requests need a token */
     int64_t acl_token_min_ttl_ns, acl_token_max_ttl_ns; /* [1 min, 24 h] */
     const char *oidc_issuer; /* issuer in the tokens of workloads and nodes [none] */
-    const char *dns_domain;  /* of the names in certificates of tasks ["nomad"] */
+    /* domain of the DNS names in certificates of tasks ["nomad"] */
+    const char *dns_domain;
     const char *rpc_address; /* address advertised to other servers ["127.0.0.1:4647"] */
     const char *gossip_address; /* address in the list of members ["127.0.0.1:4648"] */
     const char *data_dir;       /* path below the environment's root ["server"] */
-    struct nm_env *log_env;     /* writes the files of the log; has the same root [env] */
+    /* environment that writes the log files; must have the same root as `env` [env] */
+    struct nm_env *log_env;
     int bootstrap_expect;       /* servers that form the cluster, or SERVER_JOINS [1] */
-    /* first configuration, instead of bootstrap_expect (simulator) */
+    /* initial servers of the cluster, instead of bootstrap_expect (simulator) */
     const struct server_peer *peers;
     size_t peers_n;
     bool dev; /* development mode: small files, short timers */
@@ -97,9 +99,10 @@ struct server_options {
     /* token for requests to the authoritative region [none] */
     const char *replication_token;
     bool reader; /* the server has the state and never votes */
-    /* redundancy zone: one server of each zone votes if that is enabled */
+    /* redundancy zone; if zones are enabled, one server of each zone votes */
     const char *zone;
-    /* the servers with the highest version vote if that is enabled */
+    /* version for upgrade migrations; if they are enabled, the servers with the highest
+     * version vote */
     const char *upgrade_version;
     int64_t min_heartbeat_ttl_ns;      /* [10 s] */
     double max_heartbeats_per_second;  /* [50] */
@@ -107,10 +110,11 @@ struct server_options {
     int64_t failover_heartbeat_ttl_ns; /* [5 min] */
     /* default and longest time to live of tokens that introduce nodes [5, 30 min] */
     int64_t intro_ttl_ns, intro_ttl_max_ns;
-    /* how the server treats nodes that register without such a token */
+    /* how the server treats nodes that register without an introduction token */
     enum server_introduction introduction;
     struct server_retention keep;
-    /* First values of a new cluster. Borrowed for the server's life [defaults of fsm]. */
+    /* Initial configuration of a new cluster. Both objects must outlive the server
+     * [defaults of fsm]. */
     const struct nm_scheduler_configuration *scheduler;
     const struct nm_autopilot_config *autopilot;
     struct server_search search;
@@ -142,15 +146,18 @@ struct server_options {
      * server_confirm_member() after the proof. Both are NULL if no proof is needed. */
     bool (*must_prove)(void *arg);
     void (*prove)(void *arg, const char *region, const char *address);
-    /* is_open() returns true if neither a key nor TLS protects the cluster. Then only
-     * servers on hosts for which named() returns true may join; name_host() stores
-     * another host (allowed_servers.c). All are NULL if every server may join. */
+    /* is_open() returns true if neither a gossip key nor TLS protects the cluster. Then
+     * only servers on hosts for which named() returns true may join; name_host() adds a
+     * host to this list (allowed_servers.c). All are NULL if every server may join. */
     bool (*is_open)(void *arg);
     bool (*named)(void *arg, const char *host);
     void (*name_host)(void *arg, const char *host);
-    struct server_kms kms; /* encrypts the root keys [a key in the log does] */
+    /* external services that encrypt the root keys [none: a key in the log encrypts them]
+     */
+    struct server_kms kms;
     void *arg;
-    /* calls identity providers; all members NULL: logins with them fail */
+    /* HTTP client for identity providers; if all members are NULL, logins through a
+     * provider fail */
     struct nm_fetcher fetcher;
 };
 
@@ -167,15 +174,15 @@ void server_stop(struct server *s, void (*done)(void *arg), void *arg);
 /* Frees the server, after `done` or, to simulate a crash, at any time. */
 void server_free(struct server *s);
 
-/* Replaces the option of this name. */
+/* Replaces the option replication_token. */
 void server_set_replication_token(struct server *s, const char *token);
 
 /* Handles a message of the consensus from another server. */
 void server_receive(struct server *s, uint64_t from, const void *bytes, size_t n);
-/* Reports that the connection on which this server's messages arrived has closed. If it
- * led, an election starts soon. */
+/* Reports that the connection on which messages from server `id` arrived has closed. If
+ * that server was the leader, an election starts soon. */
 void server_incoming_closed(struct server *s, uint64_t id);
-/* Reports that the connection on which we send to this server has closed. */
+/* Reports that the connection on which this server sends to server `id` has closed. */
 void server_outgoing_closed(struct server *s, uint64_t id);
 
 /* ---- other servers (members.c) --------------------------------------------------------
@@ -184,26 +191,30 @@ void server_outgoing_closed(struct server *s, uint64_t id);
  * later and removes those that left. */
 /* The value of the tag `role` of servers. HashiCorp's servers ignore members with it. */
 #define SERVER_ROLE "nomad.c"
-/* The tag that names the origin of a server's cluster (origin.c). Servers of earlier
- * versions have no such tag and get messages without an origin. */
+/* The gossip tag that contains a server's protocol version. Servers of earlier versions
+ * have no such tag, and are sent messages without the origin of the cluster (origin.c).
+ */
 #define SERVER_SPEAKS "speaks"
-/* The values of this tag: 2 knows the origin, 3 also the log entry region_failover. */
+/* The values of this tag: version 2 supports the origin; version 3 also supports the log
+ * entry region_failover. */
 #define SERVER_SPEAKS_FAILOVER 3
-/* 4 also knows the log entries of the authority and of intentions. */
+/* Version 4 also supports the log entries of the certificate authority and of intentions.
+ */
 #define SERVER_SPEAKS_MESH 4
-/* 5 also knows the log entry job_order. */
+/* Version 5 also supports the log entry job_order. */
 #define SERVER_SPEAKS_ORDER 5
-/* 6 also stores the ingress settings of jobs, services and namespaces. */
+/* Version 6 also stores the ingress settings of jobs, services and namespaces. */
 #define SERVER_SPEAKS_INGRESS 6
-/* 7 also knows the compact format of log entries. */
+/* Version 7 also supports the compact format of log entries. */
 #define SERVER_SPEAKS_COMPACT 7
-/* The value of this version. */
+/* The protocol version of this program. */
 #define SERVER_SPEAKS_OWN SERVER_SPEAKS_COMPACT
-/* Returns true if all servers of this region have at least this value, so that the log
- * can contain what they know. */
+/* Returns true if all servers of this region have at least this protocol version
+ * (SERVER_SPEAKS), so that the log can contain entries that need it. */
 bool server_all_speak(const struct server *s, int64_t version);
-/* Returns true if that is certain. After a start, the cluster has servers that the gossip
- * has not reported yet: server_all_speak() ignores them, and this function does not. */
+/* Like server_all_speak(), but stricter. After a start, the cluster can have servers that
+ * the gossip has not reported yet: server_all_speak() ignores them, and this function
+ * does not. */
 bool server_cluster_speaks(const struct server *s, int64_t version);
 struct server_member {
     const char *name; /* "web-1.global" */
@@ -222,8 +233,8 @@ void server_remove_member(struct server *s, const char *name);
 void server_confirm_member(struct server *s, uint64_t id, const char *address);
 /* Returns true if the gossip knows a server of this region with this ID. */
 bool server_has_member(const struct server *s, uint64_t id);
-/* Returns true if the server with this ID may call this one in a cluster without a key
- * and TLS. Strangers may not (allowed_servers.c). */
+/* Returns true if the server with this ID may call this server in a cluster that has
+ * neither a gossip key nor TLS. Unknown servers may not (allowed_servers.c). */
 bool server_trusts(const struct server *s, uint64_t id);
 /* Returns the address of the server with this name or ID, or of the leader if `who` is
  * "leader". Returns NULL if there is none. */
@@ -249,8 +260,9 @@ bool server_is_leader(const struct server *s);
 bool server_is_ready(const struct server *s);
 /* Returns the progress of a restore in percent, or -1 if none is running. */
 int server_restoring(const struct server *s);
-/* Returns true if there is no state, or if it is older than the log was at the start.
- * Such a server cannot answer reads. */
+/* Returns true if this server has applied no entry yet, or has not yet applied the
+ * entries that its log contained at startup. The server cannot answer reads until then.
+ */
 bool server_is_blank(const struct server *s);
 /* Returns the RPC address of the leader, or NULL. */
 const char *server_leader_address(const struct server *s);
@@ -294,8 +306,8 @@ struct keyring *server_keyring(const struct server *s);
 /* Frees a snapshot of the state, some objects in each loop iteration. */
 void server_end_snapshot(struct server *s, struct fsm_snapshot *sn);
 
-/* The state of the module endpoints: the init of the methods sets it, and their free
- * clears it. */
+/* Get and set the private data of the module endpoints. server_methods.init sets it, and
+ * server_methods.free clears it. */
 void *server_endpoints(const struct server *s);
 void server_set_endpoints(struct server *s, void *endpoints);
 /* Calls fn(name, value, arg) for each statistic of the consensus, as text for operators.
@@ -303,11 +315,10 @@ void server_set_endpoints(struct server *s, void *endpoints);
 void server_stats(const struct server *s,
                   void (*fn)(const char *name, const char *value, void *arg), void *arg);
 
-/* ---- data of a stopped server
- * ----------------------------------------------------------- Adds the log or the state
- * in the data directory `dir` of a stopped server to `out`, as JSON without secrets.
- * `env` should be one that changes nothing (net_env_read_only). Returns 0 or a negative
- * code. */
+/* ---- data of a stopped server ------------------------------------------------------
+ * Adds the log or the state in the data directory `dir` of a stopped server to `out`, as
+ * JSON without secrets. `env` should be read-only (net_env_read_only). Returns 0 or a
+ * negative code. */
 enum server_rest {
     SERVER_REST_INFO, /* {"Length", "First", "Last"} of the log */
     SERVER_REST_LOGS, /* one JSON object for each entry, each on its own line */
@@ -331,8 +342,7 @@ int server_archive(const void *p, size_t n, enum server_archive_use use,
 int server_simulate(const void *p, size_t n, const struct simulation_changes *changes,
                     struct nm_buf *out, struct nm_error *reterr);
 
-/* ---- parts of a server that the endpoints use
- * ------------------------------------------- */
+/* ---- parts of a server that the endpoints use -------------------------------------- */
 #include "raft/raft.h"
 #include "server/cluster/heartbeat.h"
 #include "server/cluster/member.h"

@@ -4,8 +4,8 @@
  * is visited before walk_begin() returns.
  *
  * Listeners receive changes during the walk as usual (server_on_fact), so each() must
- * accept an object that its owner already knows. All functions run on the loop of the
- * leader. */
+ * accept an object that the owner of the walk has already received from a listener. All
+ * functions run on the loop of the leader. */
 #ifndef CONTROL_WALK_H
 #define CONTROL_WALK_H
 

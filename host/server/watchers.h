@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The watchers: duties of the leader that act on the state without a request. The server
- * creates them before the init of the methods, which use them too. */
+ * creates them before it calls server_methods.init, because the RPC methods use them too.
+ */
 #ifndef CONTROL_WATCHERS_H
 #define CONTROL_WATCHERS_H
 
@@ -11,7 +12,8 @@ struct keyring;
 /* ---- keyring.c: signing keys, workload and node identities ------------------------- */
 void keyring_init(struct server *s);
 void keyring_free(struct server *s);
-/* Count work on a worker thread. keyring_release() returns false if the server has
+/* Keep the keyring alive during work on a worker thread: call keyring_hold() before the
+ * work and keyring_release() after it. keyring_release() returns false if the server has
  * stopped meanwhile. */
 struct keyring *keyring_hold(struct keyring *k);
 bool keyring_release(struct keyring *k);

@@ -6,27 +6,30 @@
 #include "rules/rules.h"
 #include "store/internal.h"
 
-/* Number of allocations that stay open, for callers that soon need them again. With
- * sanitizers it is 0, so that they detect callers that keep an object for too long. */
+/* Number of allocations that stay open (unpacked), for callers that soon need them again.
+ * With sanitizers it is 0, so that the sanitizers detect callers that keep an object for
+ * too long. */
 #ifdef NM_SANITIZED
 #define OPEN_KEPT 0u
 #define SETTLE_MIN UINT32_MAX
 #define SETTLE_MAX UINT32_MAX
 #else
 #define OPEN_KEPT 1024u
-/* Limits of the work per log entry, in closings; more are closed if many are open. */
+/* Budget for closing records during one log entry; closing one record costs 1. The budget
+ * grows from SETTLE_MIN to SETTLE_MAX with the number of open records. */
 #define SETTLE_MIN 192u
 #define SETTLE_MAX 512u
 #endif
-#define PACK_COST 8u /* cost of packing an allocation, in closings */
+#define PACK_COST 8u /* budget that closing costs if the record must be packed first */
 
 struct alloc_heap {
     struct nm_slab *slab; /* memory of the records; its owner is this heap */
     struct nm_pool *pool;
     /* Empty allocation, the template for the part that a record holds. */
     struct nm_alloc *blank;
-    /* The open records in the order of opening: a ring buffer with the seats first to
-     * next - 1. NULL: closed since. */
+    /* The open records in the order of opening: a ring buffer whose positions ("seats")
+     * are numbered from `first` to `next` - 1. A slot is NULL if its record was closed
+     * since. */
     struct store_alloc **open;
     uint32_t first, next, cap; /* cap: size of the ring, a power of two */
     size_t records;
@@ -91,7 +94,7 @@ static void record_add_open(struct store_alloc *r)
     struct alloc_heap *h = record_heap(r);
 
     assert(!r->seat && r->open);
-    while (!r->seat) { /* 0 means no seat: it stays empty */
+    while (!r->seat) { /* seat 0 means "no seat", so skip it when the numbers wrap */
         if (h->next - h->first == h->cap)
             heap_grow_open(h);
         r->seat = h->next++;
@@ -112,8 +115,9 @@ static void record_remove_open(struct store_alloc *r)
     X(namespace) X(job_id) X(node_id) X(eval_id) X(deployment_id) X(task_group)
 #define NUMBERS(X) X(create_index) X(modify_index) X(alloc_modify_index)
 
-/* Copies the members that the record holds. Equal texts of two records then have the same
- * address, so the indexes compare them without reading them. */
+/* Copies the members that the record holds from `head`. Strings are interned in the pool:
+ * equal strings of two records have the same address, so the indexes can compare them
+ * without reading them. */
 static void record_set_head(struct store_alloc *r, const struct nm_alloc *head)
 {
     struct nm_pool *p = record_heap(r)->pool;
@@ -222,7 +226,7 @@ void alloc_close(const struct store_alloc *r)
 void store_keep_open_allocs(const struct store *s, uint32_t *since, struct nm_arena *a)
 {
     const struct alloc_heap *h = s->heap;
-    /* Seat numbers wrap around. Skip what earlier calls have kept. */
+    /* Seat numbers wrap around. Skip the records that earlier calls have already kept. */
     uint32_t from = *since && *since - h->first <= h->next - h->first ? *since : h->first;
 
     for (; from != h->next; from++) {

@@ -28,12 +28,13 @@ struct store_alloc {
     /* Position in the scheduler's view; written by the scheduler. */
     uint32_t seat_node, seat_at;
     /* The following members are private to the store. */
-    uint32_t refs, seat;         /* seat: number among the open records, 0: none */
+    uint32_t refs, seat;         /* seat: position in the ring of open records; 0: none */
     const struct nm_alloc *open; /* the unpacked allocation, or NULL */
-    uint8_t *packed;             /* the packed rest; NULL: never packed */
+    /* the members that the record does not hold, packed; NULL: never packed */
+    uint8_t *packed;
     /* is_terminal: stopped or terminated; is_client_terminal: terminated on its node. */
     bool is_terminal, is_client_terminal;
-    bool is_exclusive : 1; /* it has ports, devices or cores */
+    bool is_exclusive : 1; /* the allocation reserves ports, devices or cores */
     bool is_planned : 1;   /* the record was made for a plan and is not in the state */
     bool has_plan_job : 1; /* `job` is that of the plan, not of the allocation */
     /* Placed while memory oversubscription was off: memory_max does not apply. */
@@ -48,9 +49,9 @@ struct store_alloc {
 /* Returns the complete allocation [A2]. */
 const struct nm_alloc *store_alloc_open(const struct store_alloc *r);
 /* Return a new record, with one reference, of an allocation that is not part of the
- * state, for example one of a plan. Such a record is never packed, because its object can
- * refer to memory of others that is freed earlier. store_alloc_make_planned uses `job` if
- * the allocation has no job of its own. */
+ * state, for example one of a plan. Such a record is never packed, because its allocation
+ * can point to memory that other objects own and free earlier. store_alloc_make_planned
+ * uses `job` if the allocation has no job of its own. */
 const struct store_alloc *store_alloc_make(const struct store *s,
                                            const struct nm_alloc *a);
 const struct store_alloc *store_alloc_make_planned(const struct store *s,

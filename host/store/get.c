@@ -37,7 +37,7 @@ static const void *index_get_row(const struct store *s, enum store_index_id ix, 
     return iter_next_row(&it);
 }
 
-/* Returns the object of that row. */
+/* Like index_get_row(), but returns the object of the row. */
 static const void *index_get_only(const struct store *s, enum store_index_id ix, size_t n,
                                   const char *a, const char *b)
 {
@@ -56,9 +56,9 @@ static const void *index_get_version(const struct store *s, enum store_index_id 
     return store_next(&it);
 }
 
-/* Iterates over the rows of one namespace, or of all. With all namespaces the order
- * cannot be used for a prefix of the ID: the result contains all rows, and the caller
- * must filter them. */
+/* Iterates over the rows of one namespace, or of all. With all namespaces, `prefix` is
+ * ignored, because the index is sorted by namespace first: the caller must filter the
+ * rows by their ID. */
 static struct store_iter index_scan_namespace(const struct store *s,
                                               enum store_index_id ix, const char *ns,
                                               const char *prefix)

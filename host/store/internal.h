@@ -40,7 +40,7 @@ struct store {
     size_t jobs_by_status[3];   /* pending, running, dead; 0 in a frozen store */
     struct recent_rows *recent; /* NULL in a frozen store */
     struct usages *usage;       /* by namespace; NULL in a frozen store */
-    /* Index of the last entry that deleted an allocation, for each node. gone_before
+    /* Index of the last entry that deleted an allocation, for each node. loaded_index
      * applies to all nodes: it is the index of the state that was loaded. */
     struct nm_map *removal_index;
     uint64_t loaded_index;
@@ -88,7 +88,8 @@ void watch_touch(struct store *s, enum store_table t, const void *old_, const vo
 void watch_touch_table(struct store *s, enum store_table t);
 void watch_touch_all(struct store *s);
 void watch_fire(struct store *s);
-bool watch_fire_some(struct store *s, size_t n); /* true: none is left */
+/* Returns true if no fired watch is left. */
+bool watch_fire_some(struct store *s, size_t n);
 void watch_clear(struct store *s); /* disarms all watches before the store is freed */
 
 #endif

@@ -20,7 +20,7 @@ static uint64_t row_number_part(const struct store_index_def *d, size_t i,
     return *(const uint64_t *)((const char *)item + d->part[i].offset);
 }
 
-/* Returns -1 if item is before the wanted rows, 0 if it is one of them, 1 if it is behind
+/* Returns -1 if item is before the wanted rows, 0 if it is one of them, 1 if it is after
  * them. */
 static int iter_compare_range(const struct store_iter *it, const void *item)
 {
@@ -56,7 +56,7 @@ static bool iter_is_outside(const struct store_iter *it, const void *item)
     return iter_compare_range(it, item) != 0;
 }
 
-/* Returns the beginning of the key that all wanted rows have. */
+/* Returns the abbreviated key (tree_key) that all wanted rows have. */
 static uint32_t iter_first_key(const struct store_iter *it)
 {
     const struct store_part *p = &it->def->part[0];
@@ -68,8 +68,9 @@ static uint32_t iter_first_key(const struct store_iter *it)
     return p->kind == STORE_DOWN ? ~number : number;
 }
 
-/* Returns the number of items of n that are before the position. If `key` is not NULL,
- * all items at the position begin with it. */
+/* Returns the number of items of n that are before the wanted position. `key`, if not
+ * NULL, is the abbreviated key (tree_key) of the items at that position; it saves most
+ * calls of before(). */
 static int node_count_before(const struct store_tnode *n, const uint32_t *key,
                              tree_before *before, void *arg)
 {
@@ -91,7 +92,8 @@ static bool row_is_before_bound(const void *item, void *arg);
 void tree_seek(struct store_iter *it, tree_before *before, void *arg)
 {
     const struct store_tnode *n = it->tree->root;
-    /* The token of a caller can name any position. */
+    /* A page token from a caller can name any position, also outside the wanted rows, so
+     * their abbreviated key cannot be used to search for it. */
     bool has_key = it->n > 0 && before != row_is_before_bound;
     uint32_t key = has_key ? iter_first_key(it) : 0;
 
@@ -153,8 +155,9 @@ static bool row_is_before_last(const void *item, void *arg)
     return it->reverse ? c < 0 : c <= 0;
 }
 
-/* Returns true if a token contains this part of the key. Parts after the first that the
- * query fixes are equal in all its rows and are left out. */
+/* Returns true if a page token contains this part of the key. A token always contains the
+ * first part. It omits the other parts that the query fixes, because they are equal in
+ * all rows of the query. */
 static bool token_has_part(const struct store_iter *it, size_t part)
 {
     return part == 0 || part >= it->n;
@@ -245,7 +248,7 @@ void store_iter_seek(struct store_iter *it, const char *token)
         if (d->part[i].kind == STORE_STR)
             b.part[i].s = p;
         else if (nm_parse_u64(p, &b.part[i].u) < 0)
-            b.part[i].u = UINT64_MAX; /* invalid token: behind all rows */
+            b.part[i].u = UINT64_MAX; /* invalid token: after all rows */
         p = dot ? dot + 1 : NULL;
     }
     it->started = true;

@@ -15,14 +15,14 @@
 
 /* Nodes with fewer attributes are stored as they are, because they would save little. */
 #define ATTRIBUTES_MIN 16
-#define UNUSED_MAX 256 /* bytes in the arena of a stored node */
+#define UNUSED_MAX 256 /* most unused bytes in the arena of a stored node */
 #define TEMPLATES_MAX 256
 #define SHAPE_MAX (64u << 10) /* bytes; larger nodes get no template */
 
 struct node_template {
     struct nm_arena *arena; /* contains this struct */
     nm_bytes shape;         /* the result of node_write_shape() */
-    nomad_map attributes;   /* those of the first node with this shape */
+    nomad_map attributes;   /* attributes of the first node with this shape */
     struct nm_legacy_node_cpu_resources *cpu;
     struct nm_node_processor_resources *processors;
     struct nm_node_reserved_resources *reserved;

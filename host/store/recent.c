@@ -34,7 +34,8 @@ static const char *row_key_part(enum store_table t, const void *row, size_t i)
     return nm_s(*(const char *const *)((const char *)row + store_defs[t].part[i].offset));
 }
 
-/* The last part of a key is its ID; the namespace before it rarely differs. */
+/* Returns the cache slot for a key. Only the ID, the last part of the key, is hashed,
+ * because the namespace before it rarely differs. */
 static size_t recent_slot_of_id(enum store_table t, const char *id)
 {
     return nm_hash64(id, strlen(id), t) % RECENT_SLOTS;

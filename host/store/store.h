@@ -243,7 +243,7 @@ struct store_iter store_scan(const struct store *s, enum store_index_id ix, size
 void store_iter_reverse(struct store_iter *it); /* call it before the first store_next */
 /* store_iter_token returns a text that names the position of a row in the iteration.
  * store_iter_seek moves a new iterator to the first row that is not before this position
- * (in reverse order: not behind it), whether or not the row still exists. The format
+ * (in reverse order: not after it), whether or not the row still exists. The format
  * depends on the index: "createindex.id", "namespace.id" or "id"; the last parts may be
  * missing. Call store_iter_seek before the first store_next. */
 char *store_iter_token(const struct store_iter *it, const void *row, struct nm_arena *a);
@@ -322,7 +322,7 @@ struct store_watch {
     store_watch_fn *fn;
     void *arg;
     size_t n;
-    void *name[STORE_WATCH_NAMES_MAX]; /* links of the store; see watch.c */
+    void *name[STORE_WATCH_NAMES_MAX]; /* private to the store; see watch.c */
     struct nm_list fired;              /* entry in the list of watches to call */
 };
 void store_watch_init(struct store_watch *w, struct store *s, store_watch_fn *fn,

@@ -77,7 +77,9 @@ uint32_t tree_text_key(const char *text)
 
         key = key << 5 | class;
         left--;
-        if (!class_is_one_char(class)) /* what follows has no meaning for the order */
+        /* the class has several characters, so later characters cannot decide the order
+         */
+        if (!class_is_one_char(class))
             return key << 5 * left;
     }
     return key;
@@ -439,8 +441,8 @@ void tree_clear(struct store_tree *t)
     t->writes++;
 }
 
-/* Frees a subtree in batches, from its end, so that the rest is always a valid node with
- * its children. */
+/* Frees nodes of a subtree until *budget is used up. Starts at the end of the subtree, so
+ * that the remainder is always a valid node with its children. */
 static void node_free_some(const struct store_tree *t, struct store_tnode **slot,
                            size_t *budget)
 {

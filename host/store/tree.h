@@ -72,9 +72,9 @@ struct store_tree {
 /* Compares two objects by the parts of the index. */
 int tree_cmp(const struct store_index_def *def, const void *a, const void *b);
 
-/* Return a number that follows the order of the first part of the key: if one row has a
- * smaller number than another, it is before the other one. Equal numbers decide nothing.
- */
+/* Return the abbreviated key: a number that is derived from the first part of the key. A
+ * row with a smaller number sorts before a row with a larger one. If the numbers are
+ * equal, the caller must compare the rows. */
 uint32_t tree_text_key(const char *text);
 uint32_t tree_key(const struct store_index_def *def, const void *obj);
 
@@ -85,8 +85,9 @@ const void *tree_put(struct store_tree *t, const void *obj);
 /* Removes a row and returns it with its reference, or NULL. */
 const void *tree_delete(struct store_tree *t, const void *obj);
 void tree_clear(struct store_tree *t);
-/* Clears a tree without readers, in batches. Subtracts the number of freed
- * rows from *budget and stops when it is 0. Returns true when the tree is empty. */
+/* Frees one batch of the tree's rows. After the first call, the caller must not read the
+ * tree until it is empty. Subtracts the number of freed rows from *budget and stops when
+ * it is 0. Returns true when the tree is empty. */
 bool tree_clear_some(struct store_tree *t, size_t *budget);
 /* Fills an empty tree with rows that are in order. Its nodes become as full as
  * possible. */

@@ -3,15 +3,15 @@
  * tables that it depends on, so no caller has to iterate over them. It is derived
  * data: snapshots do not contain it.
  *
- * [U1] An allocation counts until it is stopped or has terminated. An update that does
- *      not change this, its job or its group changes nothing here.
+ * [U1] An allocation counts until it is stopped or has terminated. An update changes the
+ *      usage only if it changes whether the allocation counts, its job or its group.
  * [U2] When a namespace and everything in it has been deleted, its entry is deleted
  *      too. */
 #include "store/usage.h"
 
 #include "store/internal.h"
 
-#define VOLUME_MAX (INT64_C(1) << 50) /* larger sizes count as this */
+#define VOLUME_MAX (INT64_C(1) << 50) /* bytes; larger sizes are clamped to this value */
 
 struct usages {
     struct nm_map *by_ns;
@@ -83,7 +83,7 @@ static void usage_remove_if_empty(struct store *s, const char *ns)
 }
 
 /* ---- allocations ------------------------------------------------------------------- */
-#define MANY 32u /* number of groups from which on a job gets an index of them */
+#define MANY 32u /* a job with more groups than this gets an index of them */
 
 void usage_groups_done(struct usage_groups *g)
 {
@@ -262,7 +262,8 @@ static uint64_t row_modify_index(enum store_table t, const void *row)
                                    : 0;
 }
 
-/* Counts a whole table after a restore. The index is that of its last changed row. */
+/* Computes the usage from a whole table after a restore. Each row counts with its own
+ * modify index, so the usage gets the index of the row that changed last. */
 void usage_load(struct store *s, enum store_table t, const void *const *rows, size_t n)
 {
     for (size_t i = 0; i < n; i++)

@@ -31,7 +31,7 @@ void usage_groups_done(struct usage_groups *g);
 void store_usage_count(struct quota_use *use, const struct store_alloc *r, int sign,
                        struct usage_groups *groups);
 /* Returns the bytes that a host volume counts for the quota: its capacity, or the
- * requested capacity until it exists. */
+ * requested capacity until the volume is created. */
 int64_t store_volume_bytes(const struct nm_host_volume *v);
 
 #endif

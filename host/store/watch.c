@@ -69,7 +69,7 @@ static void watch_arm(struct store_watch *w, enum store_index_id ix, size_t dept
 
 void store_watch_table(struct store_watch *w, enum store_table t)
 {
-    /* The primary index has the number of its table. */
+    /* The ID of a table's primary index equals the ID of the table. */
     enum store_index_id ix = (enum store_index_id)t;
 
     watch_arm(w, ix, 0, channel_key_start(ix, 0));

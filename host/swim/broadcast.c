@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sends rumors to a few members at a time. The number of times grows with the logarithm
- * of the number of members (at least twice memberlist's: in small clusters a rumor is
- * lost easily). Rumors are also appended to every ping and answer. */
+/* Sends rumors to a few members at a time. The number of times that a rumor is sent grows
+ * with the logarithm of the number of members (at least twice memberlist's: in small
+ * clusters a rumor is lost easily). Rumors are also appended to every ping and answer. */
 #include "swim/internal.h"
 
 #include <math.h>
@@ -11,7 +11,7 @@
 #define PACKET 1400u /* bytes of a packet that is not fragmented on the Internet */
 #define OVERHEAD 64u /* bytes for encryption, checksum and compound header */
 #define PARTS_MAX 64u
-#define EVENTS_MAX 512u /* rumors that are not about a member */
+#define EVENTS_MAX 512u /* most queued rumors that are not about a member */
 /* dead members get rumors for this long: they may be alive */
 #define GOSSIP_TO_DEAD_NS (60 * NM_SECOND)
 

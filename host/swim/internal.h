@@ -23,7 +23,7 @@
 #define SEEN_MAX 256
 #define NEVER INT64_MAX
 
-/* numbers of the protocol */
+/* The values are those of memberlist's protocol. */
 enum node_state { NODE_ALIVE, NODE_SUSPECT, NODE_DEAD, NODE_LEFT };
 
 struct node {
@@ -35,7 +35,7 @@ struct node {
     uint32_t inc;
     int64_t changed; /* time of the last change of `state` */
     uint64_t ltime;  /* Lamport time of the last intent */
-    /* sender that reported the member first; 0: a member that we contacted */
+    /* hash of the address that reported the member first; 0: this member contacted it */
     uint64_t source;
     bool probed; /* already probed in this round */
     /* Used while the member is suspected. */
@@ -46,7 +46,9 @@ struct node {
 
 struct rumor {
     struct nm_list item;
-    char *about; /* name of the member, or NULL: the rumor is replaced by no other one */
+    /* name of the member that the rumor is about; NULL: no newer rumor replaces this one
+     */
+    char *about;
     struct nm_buf bytes;
     int sent_count; /* how often it was sent */
 };

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Decompresses LZW as memberlist uses it: codes of 9 to 12 bits, low bits first; code 256
- * resets the table, 257 ends. We never compress, because packets need not be compressed.
- */
+ * resets the table, code 257 ends the data. There is no compressor, because compression
+ * is optional in the protocol. */
 #include "swim/wire.h"
 
 #define CLEAR 256u

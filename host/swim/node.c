@@ -5,7 +5,8 @@
  *  [N1] Of two messages about a member the one with the later incarnation counts; if they
  *       are equal, the one with the worse state.  Only the member itself increases its
  *       incarnation, to report that it is alive.
- *  [N2] A suspected member has time to refute: the more members suspect it, the less. */
+ *  [N2] A suspected member has time to refute the suspicion. This time shrinks as more
+ *  members suspect it. */
 #include "swim/internal.h"
 
 #include <math.h>
@@ -194,8 +195,8 @@ void node_set_own_tags(struct swim *s, const nomad_map *tags)
 }
 
 /* ---- receiving --------------------------------------------------------------------- */
-/* Returns true if a member of this name can have this address: if it had another one, it
- * must be dead or have left. */
+/* Returns true if a message may set this address for the member. A member that has a
+ * different address must be dead or have left. */
 static bool node_can_have_address(const struct node *n, const struct nm_addr *addr)
 {
     return !n->pub.addr.n || nm_addr_equal(&n->pub.addr, addr) || n->state == NODE_DEAD ||
@@ -227,7 +228,8 @@ static void node_set_alive(struct swim *s, int64_t now, struct node *n,
         member_set_status(s, n, n->pub.status, SWIM_UPDATED);
 }
 
-/* Returns true if the current sender has reported as many members as one address may. */
+/* Returns true if the current sender has reached the limit of members that one address
+ * may introduce (SWIM_REPORTED_MAX). */
 static bool source_has_too_many_members(const struct swim *s)
 {
     size_t n = 0;

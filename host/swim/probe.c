@@ -5,8 +5,9 @@
  *        -> no answer in time: ask other members to ping it -> answer   alive
  *                                                           -> none     suspected
  *
- * [P1] Lifeguard: a member that could not reach the target either sends a nack. If nacks
- * are missing, our own connection is probably bad, and we wait longer the next time. */
+ * [P1] Lifeguard: a helper that also fails to reach the target sends a nack (negative
+ * acknowledgment). If nacks are missing, our own connection is probably bad, and we wait
+ * longer the next time. */
 #include "swim/internal.h"
 
 #define PROBE_HELPERS 3
@@ -49,7 +50,7 @@ void probe_on_ping(struct swim *s, const struct nm_addr *from, const struct nm_v
     struct nm_buf out = { 0 };
 
     if (*name && strcmp(name, s->self->pub.name) != 0)
-        return; /* a former member with this address is meant */
+        return; /* the ping is for a former member that had this address */
     wire_read_addr(m, "SourceAddr", "SourcePort", &to);
     ack_write((uint32_t)nm_value_get_int(m, "SeqNo", 0), &out);
     packet_send(s, &to, &out, 1, false);
@@ -71,7 +72,7 @@ void probe_on_indirect_ping(struct swim *s, int64_t now, const struct nm_addr *f
     r->caller_seq = (uint32_t)nm_value_get_int(m, "SeqNo", 0);
     r->asker = *from;
     wire_read_addr(m, "SourceAddr", "SourcePort", &r->asker);
-    /* while the requester still waits */
+    /* Time out early enough that the requester still waits for the answer. */
     r->until = now + (s->o.probe_ns - s->o.probe_wait_ns) * 3 / 4;
     r->nack = nack && nack->type == NM_BOOL && nack->b;
     nm_list_add(&s->relays, &r->item);

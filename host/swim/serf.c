@@ -4,7 +4,7 @@
  * we only forward. */
 #include "swim/internal.h"
 
-#define STATE_ELEMENTS 65536 /* msgpack values of the state in an exchange */
+#define STATE_ELEMENTS 65536 /* most msgpack values in serf's state in an exchange */
 
 enum serf_kind { SERF_LEAVE, SERF_JOIN, SERF_SYNC, SERF_EVENT, SERF_QUERY };
 
@@ -54,8 +54,9 @@ static void member_set_leaving(struct swim *s, struct node *n, bool prune)
     node_remove(s, n);
 }
 
-/* Handles the request of an operator to remove a member. As with serf, the message is not
- * sent if no other member is alive, so that the last one cannot refute it. */
+/* Handles the request of an operator to remove a member. As with serf, the leave intent
+ * is not broadcast if no other member is alive, so that the last member cannot refute it.
+ */
 void serf_force_leave(struct swim *s, struct node *n, bool prune)
 {
     uint64_t ltime = NM_MAX(s->clock, n->ltime + 1);
@@ -83,7 +84,7 @@ void serf_on_intent(struct swim *s, const char *name, uint64_t ltime, bool leave
         return;
     if (n == s->self && leave && s->leaving == LEAVE_NONE) {
         serf_spread_intent(s, false, name, s->clock++,
-                           false); /* this member does not leave */
+                           false); /* refute: this member is not leaving */
         return;
     }
     n->ltime = ltime;
@@ -94,7 +95,7 @@ void serf_on_intent(struct swim *s, const char *name, uint64_t ltime, bool leave
         member_set_status(s, n, SWIM_ALIVE, SWIM_UPDATED);
 }
 
-/* Forwards events and queries, which other programs use, once. */
+/* Forwards each of serf's events and queries once. Only other programs use them. */
 static void serf_forward_message(struct swim *s, const uint8_t *p, size_t n)
 {
     uint64_t hash = nm_hash64(p, n, 0);
@@ -194,7 +195,7 @@ void serf_state_read(struct swim *s, const uint8_t *p, size_t n)
     left = nm_value_get(m, "LeftMembers");
     if ((times && times->type == NM_MAP && times->n > SWIM_MEMBERS_MAX) ||
         (left && left->type == NM_LIST && left->n > SWIM_MEMBERS_MAX))
-        return; /* each entry of one list is searched for in the other */
+        return; /* too large: comparing the two lists takes quadratic time */
     if (nm_value_get_int(m, "LTime", 0) > 0)
         lamport_clock_update(&s->clock, (uint64_t)nm_value_get_int(m, "LTime", 0) - 1);
     if (nm_value_get_int(m, "EventLTime", 0) > 0)

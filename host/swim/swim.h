@@ -30,7 +30,7 @@ struct swim;
 #define SWIM_STREAM_MAX (8u << 20)  /* bytes of one side of an exchange */
 #define SWIM_MEMBER_MAX (64u << 10) /* bytes of one member in an exchange */
 #define SWIM_MEMBERS_MAX 4096
-#define SWIM_REPORTED_MAX 256 /* members that one address may have reported first */
+#define SWIM_REPORTED_MAX 256 /* most members that one sender address may introduce */
 #define SWIM_KEYS_MAX 16
 #define SWIM_NAME_MAX 128
 
@@ -85,18 +85,20 @@ void swim_free(struct swim *s);
 
 void swim_receive_packet(struct swim *s, int64_t now, const struct nm_addr *from,
                          const void *p, size_t n);
-/* Does what is due. Call it again at the time that swim_next_due() returns; any other
- * call can make that earlier. */
+/* Runs the timers that are due. Call it again at the time that swim_next_due() returns.
+ * Any other function of this module can make that time earlier. */
 void swim_tick(struct swim *s, int64_t now);
 int64_t swim_next_due(const struct swim *s);
 
 /* ---- exchanges over a stream -------------------------------------------------------
- * Both sides write, then read. The side that accepted the connection reads first. */
+ * The side that opened the connection writes its state, then reads. The side that
+ * accepted the connection reads first, then writes. */
 void swim_sync_write(struct swim *s, int64_t now, bool join, struct nm_buf *out);
 /* How far one side of an exchange has been examined. Set it to zero when the stream is
  * opened. */
 struct swim_scan {
-    struct nm_addr from; /* address of the caller; all zero if this member has called */
+    /* address of the peer that connected; all zero if this member connected */
+    struct nm_addr from;
     struct nm_msgpack_scan frame; /* the compressed frame around everything */
     struct nm_msgpack_scan value; /* the head, then each member */
     size_t began;                 /* offset of the value that is being examined */
@@ -107,11 +109,13 @@ struct swim_scan {
 /* Reads one side of an exchange. `p` holds the n bytes that have arrived so far, from the
  * first one on. Each byte is examined once, in whatever pieces it arrives. Returns 1 when
  * everything has arrived and is merged, 0 if more bytes are needed, or a negative code if
- * this is no exchange. Adds to `answer` what to send before the stream ends instead of
- * swim_sync_write() (the answer to a ping); NULL: pings are rejected. */
+ * the data is invalid. If the stream contains a ping, appends the reply to `answer`: send
+ * it instead of the output of swim_sync_write(), then close the stream. If `answer` is
+ * NULL, pings are rejected. */
 int swim_sync_read(struct swim *s, struct swim_scan *x, int64_t now, const void *p,
                    size_t n, struct nm_buf *answer, struct nm_error *reterr);
-/* Announces this member to all others, after an exchange with the first one. */
+/* Announces this member to all others. Call it after the first exchange with a member of
+ * the cluster. */
 void swim_announce_join(struct swim *s, int64_t now);
 
 /* ---- changes ----------------------------------------------------------------------- */

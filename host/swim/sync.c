@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Exchanges: two members send each other their whole state over a stream. A new member
- * gets the list of members this way, and lost rumors are made up for. */
+ * gets the list of members this way, and members catch up on rumors that they have
+ * missed. */
 #include "swim/internal.h"
 
 #define STATE_MAX (2u << 20)
@@ -36,7 +37,9 @@ static void exchange_merge_member(struct swim *s, int64_t now, const struct nm_v
     case NODE_LEFT:
         node_on_dead(s, now, name, inc, name);
         break;
-    default: /* a member that is dead for the sender may have refuted this elsewhere */
+    /* treat dead as suspected: the member may have refuted it without the sender's
+     * knowledge */
+    default:
         node_on_suspect(s, now, name, inc, s->self->pub.name);
         break;
     }

@@ -6,8 +6,8 @@
 
 #define NONCE 12u
 #define TAG 16u
-#define TAGS_MAX 64 /* number of tags of a member */
-#define DEPTH 4     /* number of nested layers */
+#define TAGS_MAX 64 /* most tags of a member */
+#define DEPTH 4     /* most nested layers */
 #define HEAD 5u     /* header of an encrypted stream: kind, length */
 
 /* ---- layers ------------------------------------------------------------------------ */
@@ -103,7 +103,7 @@ struct opening {
     const struct wire_seal *seal;
     wire_fn *fn;
     void *arg;
-    size_t budget; /* bytes that its compressed parts may still unpack to */
+    size_t budget; /* remaining bytes that the packet's compressed parts may unpack to */
     bool unpacked; /* the current part was compressed */
 };
 
@@ -216,8 +216,8 @@ void wire_write_packet(const struct wire_seal *seal, const struct nm_buf *messag
 }
 
 /* ---- streams ----------------------------------------------------------------------- */
-/* Opens the frame inside the encryption. A compressed frame has no length: it is complete
- * when its map is. */
+/* Reads the frame of a stream after decryption. A compressed frame has no length field:
+ * it is complete when its msgpack map is complete. */
 static int stream_read_plain(const struct wire_seal *seal, struct nm_msgpack_scan *scan,
                              const uint8_t *p, size_t n, struct nm_buf *plain,
                              const uint8_t **ret, size_t *ret_n)
@@ -271,7 +271,7 @@ int wire_read_stream(const struct wire_seal *seal, struct nm_msgpack_scan *scan,
         r = stream_read_plain(seal, scan, inside.p, inside.n, plain, ret, ret_n);
     if (r == 0)
         r = -EBADMSG;
-    if (r > 0 && *ret == inside.p) { /* it was not compressed: the caller frees it */
+    if (r > 0 && *ret == inside.p) { /* not compressed: the caller takes over `inside` */
         *plain = inside;
         return r;
     }
@@ -290,7 +290,8 @@ void wire_write_stream(const struct wire_seal *seal, const struct nm_buf *plain,
     }
     nm_buf_putc(out, WIRE_ENCRYPTED);
     wire_write_u32(out, (uint32_t)(1 + NONCE + plain->n + TAG));
-    /* no reallocation: the header is read while text is added */
+    /* Reserve the space first: wire_encrypt() reads the header in `out` while it appends
+     * to `out`, so the buffer must not be reallocated. */
     nm_buf_reserve(out, plain->n + 64);
     wire_encrypt(seal, plain->p, plain->n, out->p + at, HEAD, out);
 }

@@ -51,9 +51,10 @@ int wire_read_packet(const struct wire_seal *seal, const void *p, size_t n, wire
 void wire_write_packet(const struct wire_seal *seal, const struct nm_buf *messages,
                        size_t n, bool crc, struct nm_buf *out);
 
-/* Opens the frame of a stream. Returns 1 when the frame is complete: *ret and *ret_n are
- * then the bytes from the kind on, within `p` or within `plain`, which the caller frees.
- * Returns 0 if more bytes are needed. `scan` stores what was examined before. */
+/* Decrypts and decompresses the frame of a stream. Returns 1 when the frame is complete:
+ * *ret and *ret_n are then the message, starting with the byte for its kind, within `p`
+ * or within `plain`, which the caller frees. Returns 0 if more bytes are needed. `scan`
+ * stores what was examined before. */
 int wire_read_stream(const struct wire_seal *seal, struct nm_msgpack_scan *scan,
                      const void *p, size_t n, struct nm_buf *plain, const uint8_t **ret,
                      size_t *ret_n);
@@ -68,8 +69,9 @@ int lzw_decode(const void *p, size_t n, size_t max, struct nm_buf *out);
 /* Most messages have fewer than 20 elements; the tags of a member have at most 64 pairs.
  */
 #define WIRE_ELEMENTS_MAX 256
-/* Decodes the map at `p` into `a`. Returns NULL if it is no map, or if it has more than
- * `max` elements: each uses some 50 times its size in memory. */
+/* Decodes the map at `p` into `a`. Returns NULL if it is not a map, or if it has more
+ * than `max` elements. The limit is needed because a decoded element uses about 50 times
+ * its encoded size in memory. */
 struct nm_value *wire_read_map(const void *p, size_t n, size_t max, struct nm_arena *a,
                                size_t *ret_used);
 void wire_write_key(struct nm_buf *out, const char *key);

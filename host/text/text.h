@@ -27,8 +27,8 @@ uint32_t text_lower(uint32_t c);
 /* Returns the character as it is written at the beginning of a word. This differs from
  * upper case only for digraphs such as U+01C6. */
 uint32_t text_title(uint32_t c);
-/* Applies one of these functions to a whole text. The result is in the arena and ends
- * with a zero byte. */
+/* Applies `fn`, such as text_upper(), to each character of a text. The result is in the
+ * arena and ends with a zero byte. */
 char *text_map(struct nm_arena *a, const char *s, size_t n, uint32_t (*fn)(uint32_t c),
                size_t *ret_n);
 

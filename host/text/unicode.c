@@ -15,9 +15,9 @@ static bool text_is_ascii(const char *s, size_t n)
     return true;
 }
 
-/* Two rules need more context than the previous character, which is all that version 1.0
- * of the library considers: emoji that a joiner connects (GB11), and flags, which consist
- * of two regional indicators (GB12). */
+/* Version 1.0 of libunistring looks only at the previous character, but two rules of UAX
+ * 29 need more context and are implemented here: emoji that a joiner connects (GB11), and
+ * flags, which consist of two regional indicators (GB12). */
 size_t text_cluster_length(const char *s, size_t n)
 {
     uint32_t c, next;

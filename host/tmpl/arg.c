@@ -27,7 +27,8 @@ const char *gt_param_type_name(char p)
     return names[(unsigned char)p & 127];
 }
 
-/* As in Go, a named type can be assigned to its unnamed form (tags of a service). */
+/* As in Go, a value of a named type (such as the tags of a service) can be assigned to a
+ * parameter of its underlying type. */
 static bool type_is_assignable(const struct gt_type *t, char want)
 {
     return strcmp(t->name, gt_param_type_name(want)) == 0 ||

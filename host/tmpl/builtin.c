@@ -5,7 +5,8 @@
 
 typedef const struct gt_value *gtv;
 
-/* exec.c evaluates them, because they can stop early */
+/* Placeholder for `and` and `or`. exec.c evaluates them itself, because they
+ * short-circuit. */
 static gtv builtin_and_or(struct gt_call *c)
 {
     return c->arg[0];

@@ -323,8 +323,8 @@ static bool command_check_no_args(struct gt_run *s, const struct args *x)
     return false;
 }
 
-/* Evaluates a term that can have arguments. *ret_is is set to false, and NULL returned,
- * if n is not such a term. */
+/* Evaluates a term that can have arguments. If n cannot have arguments, sets *ret_is to
+ * false and returns NULL. */
 static gtv eval_callable(struct gt_run *s, gtv dot, const struct gt_node *n,
                          const struct gt_node *cmd, const struct args *x, bool *ret_is)
 {

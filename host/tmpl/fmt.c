@@ -273,8 +273,8 @@ static void fmt_integer(struct fmt *f, const struct gt_value *v, uint32_t verb)
     }
 }
 
-/* The flag '#' of a float: always writes a decimal point, and for %g the zeros that fill
- * the precision. */
+/* Applies the flag '#' to a formatted float: ensures a decimal point, and for %g pads
+ * with zeros to the precision. */
 static void float_add_point(struct nm_buf *b, char verb, int digits)
 {
     struct nm_buf tail = { 0 };
@@ -445,7 +445,8 @@ static void fmt_value(struct fmt *f, const struct gt_value *v, uint32_t verb, in
 {
     struct nm_buf b = { 0 };
 
-    /* shared values can repeat without end */
+    /* Limit depth and size, because shared values can make the output grow without bound.
+     */
     if (depth > NM_DEPTH_MAX || f->out->n > NM_TMPL_OUT_MAX) {
         nm_buf_puts(f->out, depth > NM_DEPTH_MAX ? "..." : "");
         return;

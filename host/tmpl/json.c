@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads and writes JSON like Go's encoding/json: numbers are float64, errors have its
- * words, and maps are written in the order of their keys. */
+/* Reads and writes JSON like Go's encoding/json: numbers are float64, error messages are
+ * those of Go, and maps are written in the order of their keys. */
 #include <math.h>
 
 #include "model/model.h"

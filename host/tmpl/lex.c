@@ -2,8 +2,8 @@
 /* Splits a template into tokens.
  *
  * Outside of delimiters everything is text. "{{- " and " -}}" remove the white space next
- * to them. A comment fills its delimiters. Inside of delimiters, spaces separate
- * arguments, so a sequence of spaces is a token. */
+ * to them. A comment must be the only content between its delimiters. Inside of
+ * delimiters, spaces separate arguments, so a sequence of spaces is a token. */
 #include <ctype.h>
 
 #include "tmpl/internal.h"

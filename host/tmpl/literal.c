@@ -178,7 +178,8 @@ int gt_parse_uint(const char *s, size_t n, int base, uint64_t *ret)
         if (d < 0 || d >= base)
             return -EINVAL;
         if (v > (UINT64_MAX - (uint64_t)d) / (uint64_t)base) {
-            for (; i < n; i++) /* an invalid digit takes precedence over the range */
+            /* -EINVAL for a later digit takes precedence over -ERANGE */
+            for (; i < n; i++)
                 if (!(s[i] == '_' && prefixed) &&
                     (nm_hex_digit_value(s[i]) < 0 || nm_hex_digit_value(s[i]) >= base))
                     return -EINVAL;
@@ -223,7 +224,7 @@ int gt_parse_float(const char *s, size_t n, bool under, double *ret)
     }
     buf[k] = '\0';
     if (is_hex && !strpbrk(buf, "pP"))
-        return -EINVAL; /* strtod() accepts it, Go does not */
+        return -EINVAL; /* unlike strtod(), Go requires an exponent here */
     if (isspace((unsigned char)buf[0]) || strchr(buf, '('))
         return -EINVAL;
     *ret = strtod(buf, &end);

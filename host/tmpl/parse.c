@@ -16,7 +16,8 @@ struct parser {
     struct nm_arena *a;
     struct nm_error *err;
     const struct gt_token *tok;
-    /* next token, and the last token that was read; its line is used in errors */
+    /* at: index of the next token; far: index of the furthest token that was read, whose
+     * line is used in errors */
     size_t tok_n, at, far;
     const char *name; /* name of the template that is being defined */
     const char **vars;
@@ -220,7 +221,7 @@ static const struct gt_value *function_disabled(struct gt_call *c)
     return gt_call_fail(c, "function is disabled");
 }
 
-/* Returns a function of this name whose calls fail. */
+/* Creates a placeholder for a disabled function. Each call of it fails. */
 static const struct gt_func *function_new_disabled(struct parser *p, const char *name)
 {
     struct gt_func *f = NM_GET(p->a, struct gt_func);

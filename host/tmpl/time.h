@@ -40,7 +40,8 @@ size_t gt_time_layout_part(const char *layout, enum gt_time_part *ret);
  * with the message of Go. */
 int gt_time_parse(const char *layout, const char *value, struct nm_time *ret,
                   struct nm_error *reterr);
-/* Create a time.Time, and return the time that a time.Time contains. */
+/* gt_time_new() creates a time.Time value; gt_time_get() returns the time that it
+ * contains. */
 const struct gt_value *gt_time_new(struct nm_arena *a, struct nm_time t);
 struct nm_time gt_time_get(const struct gt_value *v);
 

@@ -145,8 +145,9 @@ const struct gt_value *gt_call_fail(struct gt_call *c, const char *fmt, ...)
 /* Returns true if the call can allocate n more bytes. Otherwise reports an error, and the
  * function must return NULL. */
 bool gt_call_reserve(struct gt_call *c, size_t n);
-/* Counts one step of a function that walks over values, which can be shared many times.
- * Returns false and reports an error if there are too many steps. */
+/* Counts one step toward the limit of the rendering. Functions that walk over values must
+ * call it, because shared values can be visited many times. Returns false and reports an
+ * error if there are too many steps. */
 bool gt_call_step(struct gt_call *c);
 /* Returns the content of b as a string and frees b. Returns NULL if the string is too
  * large. */
@@ -167,7 +168,7 @@ struct gt_options {
     const char *name;         /* name of the template in messages */
     const char *left, *right; /* delimiters; NULL or "": {{ and }} */
     enum gt_missing missing;
-    /* libraries of functions; the first one that has a name is used */
+    /* libraries of functions; if several define a name, the first one is used */
     const struct gt_lib *libs;
     /* patterns of disabled functions; calls fail with "function is disabled" */
     const char *const *deny;
@@ -216,14 +217,14 @@ void gt_time_format(struct nm_buf *out, const char *layout, int64_t unix_ns);
 void gt_format_float(struct nm_buf *out, double v, char verb, int prec);
 
 /* ---- JSON, as Go's encoding/json --------------------------------------------------- */
-/* Converts a free-form value of the model. floats: numbers become float64, as in Go's
- * JSON decoder. */
+/* Converts a free-form value of the model. If `math_floats` is true, numbers become
+ * float64, as in Go's JSON decoder. */
 const struct gt_value *gt_from_value(struct nm_arena *a, const struct nm_value *v,
                                      bool math_floats);
 int gt_json_parse(struct nm_arena *a, const char *s, size_t n,
                   const struct gt_value **ret, struct nm_error *reterr);
-/* Writes a value as JSON. indent: NULL writes one line. html: escapes <, > and & as
- * \u003c etc. */
+/* Writes a value as JSON, on one line if `indent` is NULL. If `builtin_html` is true,
+ * escapes <, > and & as \u003c etc. */
 int gt_json_write(struct nm_buf *out, const struct gt_value *v, const char *indent,
                   bool builtin_html, struct nm_error *reterr);
 

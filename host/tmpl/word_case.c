@@ -171,7 +171,8 @@ gtv sp_kebabcase(struct gt_call *c)
     return words_join(c, '-');
 }
 
-/* Leading gaps are kept. Of each later gap, the last character is removed. */
+/* Converts a text to camel case. Separators at the start are kept. Of each later sequence
+ * of separators, the last character is removed. */
 gtv sp_camelcase(struct gt_call *c)
 {
     const char *s = c->arg[0]->s, *end = s + c->arg[0]->len;

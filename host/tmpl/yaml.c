@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads YAML with libyaml, with the words of YAML 1.1 for scalars, and writes plain data
- * in block style. */
+/* Reads YAML with libyaml, resolves scalars by the rules of YAML 1.1, and writes plain
+ * data in block style. */
 #include <ctype.h>
 #include <math.h>
 #include <yaml.h>
@@ -53,7 +53,8 @@ static gtv scalar_parse_number(struct nm_arena *a, const char *s)
     return gt_parse_float(plain, n, false, &f) == 0 ? gt_float(a, f) : NULL;
 }
 
-/* Returns the value of a plain scalar that is not text, or NULL. */
+/* Returns the value of an unquoted scalar that stands for null, a boolean or a number.
+ * Returns NULL if the scalar is a string. */
 static gtv scalar_resolve(struct nm_arena *a, const char *s)
 {
     if (text_is_in(s, null, NM_COUNT(null)))

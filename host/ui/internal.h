@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What embed.py writes. */
+/* Declares the data that embed.py generates. */
 #ifndef UI_INTERNAL_H
 #define UI_INTERNAL_H
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finding a file of the page; the files themselves are made by embed.py. */
+/* Looks up the embedded files of the web page. embed.py generates their data. */
 #include "ui/internal.h"
 
 const struct ui_file *ui_file(const char *name)

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* ui: the page that people open in a browser, as files inside of the program.
+/* ui: the web page, as files that are embedded in the program.
  *
- * page/ has the sources: ES modules, one sheet of style, one document.  There is no step
- * between them and the browser but gzip: embed.py packs them when the program is built.
- * The agent serves them (agent/http/web_page.c); whatever the page shows it reads from
- * the HTTP API with the rights of its user, as any other client does. */
+ * page/ has the sources: ES modules, one style sheet, one HTML document. The only build
+ * step is gzip: embed.py compresses them when the program is built. The agent serves them
+ * (agent/http/web_page.c); the page reads all data from the HTTP API with the permissions
+ * of its user, like any other client. */
 #ifndef NM_UI_H
 #define NM_UI_H
 
@@ -13,17 +13,18 @@
 struct ui_file {
     const char *name; /* "app.js"                                                  */
     const char *type; /* content type                                              */
-    const char *etag; /* quoted                                                    */
+    const char *etag; /* ETag header, with its quotes */
     const unsigned char *gzip;
-    size_t gzip_n, plain_n; /* bytes, packed and not                                   */
+    size_t gzip_n, plain_n; /* size in bytes, compressed and uncompressed */
 };
 
-/* NULL: there is no such file. */
+/* Returns the embedded file with this name, or NULL. */
 const struct ui_file *ui_file(const char *name);
 /* Returns the document for a path below /ui/, never NULL. The documents differ only in
  * the modules that they preload. */
 const struct ui_file *ui_document(const char *path);
-/* Changes with every file; part of their addresses, so that a browser asks once. */
+/* Returns a hash of all files of the page. It is part of their URLs, so that a browser
+ * can cache each file until any file changes. */
 const char *ui_version(void);
 
 #endif

@@ -57,7 +57,8 @@ static inline uint64_t wal_round_up(uint64_t n) /* Rounds up to whole blocks. */
 
 struct wal_segment_head {
     uint64_t number, wal_id, first_seq;
-    /* If not 0, all earlier segments are void, and this is the next index. */
+    /* If not 0, the log was reset: all earlier segments are invalid, and this value is
+     * the index of the next entry. */
     uint64_t reset;
 };
 void wal_segment_head_write(uint8_t block[WAL_BLOCK], const struct wal_segment_head *h);

@@ -140,7 +140,8 @@ static int meta_load(struct scan *s)
     d->wal_id = d->meta.wal_id;
     if (ok[0] && ok[1] && m[0].seq == m[1].seq)
         return 0;
-    /* A crash (or damage) between the two copies: make them equal again. */
+    /* The two copies of term and vote differ, because of a crash between their writes or
+     * because of damage. Write both again. */
     n = wal_disk_write_vote(d, d->meta.term, d->meta.vote);
     return n < 0 ? recover_fail_io(s->e, (int)n, d->error, "") : 0;
 }
@@ -197,7 +198,8 @@ static int scan_add_entry(struct scan *s, uint64_t index, const struct wal_entry
     }
     if (index > r->first + r->n)
         return -1;
-    /* an entry with an existing index replaces that one and all later ones */
+    /* An entry with an existing index replaces the old entry and discards all later
+     * entries. */
     r->n = index - r->first;
     if (r->n == s->entries_cap) {
         s->entries_cap = s->entries_cap ? s->entries_cap * 2 : 1024;

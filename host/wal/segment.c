@@ -175,8 +175,8 @@ static int segment_new(struct wal_disk *d, uint64_t batch_bytes, uint64_t reset)
     return 0;
 }
 
-/* Records after the first batch that the log has entries: from now on it is not a new log
- * if no segment exists. */
+/* Records in the meta file, after the first batch, that the log has entries. From then
+ * on, recovery does not mistake a log without segments for a new log. */
 static int meta_mark_begun(struct wal_disk *d)
 {
     int r;
@@ -188,7 +188,7 @@ static int meta_mark_begun(struct wal_disk *d)
     d->meta.began = r >= 0;
     return error_is_disk_full(r)
                ? 0
-               : r; /* the entry is durable; the next batch tries this again */
+               : r; /* disk full: the entry is durable; the next batch retries */
 }
 
 int wal_disk_write_batch(struct wal_disk *d, struct wal_step *s)

@@ -25,7 +25,8 @@ struct wal_writer {
     bool receiving, staged, busy, aborted;
     int fd;
     char *path;
-    /* offset of the next write; bytes of payload; announced size */
+    /* offset: position of the next write; total: bytes of payload; expect: announced size
+     */
     uint64_t offset, total, expect;
     uint32_t crc;
     struct nm_buf buf; /* bytes that the worker writes next */
@@ -440,9 +441,9 @@ void wal_receive_finish(struct wal_writer *s, wal_cb *cb, void *arg)
 }
 
 /* Renames the received snapshot and resets the log. Runs on the worker, in the queue of
- * steps: the new name of the snapshot is durable before the log is void. After a crash
- * between the two, recovery finds a log that ends before the snapshot, or differs from
- * it, and discards it. */
+ * steps: the new name of the snapshot is durable before the log is discarded. After a
+ * crash between the two, recovery finds a log that ends before the snapshot, or differs
+ * from it, and discards it. */
 int wal_install_run(struct wal *w, uint64_t index, uint64_t term)
 {
     struct wal_disk *d = &w->disk;
@@ -450,7 +451,8 @@ int wal_install_run(struct wal *w, uint64_t index, uint64_t term)
     _cleanup_free_ char *to = wal_snapshot_path(w, index, term, false);
     int r = w->env->fs.rename(w->env, from, to);
 
-    if (r == -ENOENT) { /* the second attempt, after the disk was full at the reset */
+    /* already renamed: this is a retry after the reset found the disk full */
+    if (r == -ENOENT) {
         int fd = w->env->fs.open(w->env, to, O_RDONLY | O_CLOEXEC, 0);
 
         if (fd >= 0)

@@ -12,7 +12,7 @@
  *       It includes at least all calls whose callbacks have run.  wal_open never fails
  *       because of a crash.
  *  [W4] Damage that no crash explains is an error: -NM_ECORRUPT with file and offset.
- *  [W5] An I/O error (other than a full disk) ends the server through `fatal`: after a
+ *  [W5] An I/O error (other than a full disk) stops the server through `fatal`: after a
  *       failed fsync the kernel's reports about the file cannot be trusted, and no
  *       callback runs any more.
  *
@@ -119,9 +119,9 @@ void wal_get_stats(const struct wal *w, struct wal_stats *ret);
 /* ---- writing a snapshot ------------------------------------------------------------
  * Call begin, then write and wait for its callback, repeatedly, then end. The file gets
  * its final name only when all of it is durable, and replaces older ones. The previous
- * one is kept until the next, for followers that are reading it. If the disk is full, the
- * result is -ENOSPC: abort the snapshot then. Other writers are not delayed: each write
- * is a separate piece of work. */
+ * snapshot is kept until the next one is written, for followers that are reading it. If
+ * the disk is full, the result is -ENOSPC: abort the snapshot then. Other writers are not
+ * delayed: each write is a separate piece of work. */
 struct wal_writer;
 struct wal_writer *wal_snapshot_begin(struct wal *w, uint64_t index, uint64_t term,
                                       const void *meta, size_t meta_n);

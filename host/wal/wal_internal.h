@@ -27,7 +27,7 @@ struct wal_disk {
     uint64_t offset, size; /* offset of the next batch; reserved size of the segment */
     uint64_t next_number, next_seq;
     struct wal_meta meta;
-    char error[256]; /* description of the last error, for the log line */
+    char error[256]; /* description of the last error, for the error message */
 };
 
 enum wal_step_kind { STEP_BATCH, STEP_VOTE, STEP_COMPACT, STEP_INSTALL };

@@ -3,9 +3,10 @@
  * node and describe what a task needs in order to use one.
  *
  * The host calls fingerprint when the plugin starts, every 30 s, and after host->changed.
- * The scheduler assigns units to tasks, and reserve returns what such a task gets. The
- * plugin stores no assignments: the host ensures that a unit is assigned to one task at a
- * time, and frees it when that task has terminated.
+ * The scheduler assigns units to tasks, and reserve returns the environment variables,
+ * device files and mounts for the task. The plugin stores no assignments: the host
+ * ensures that a unit is assigned to one task at a time, and frees it when that task has
+ * terminated.
  *
  * If the vendor's library is not installed, fingerprint must succeed and report no
  * devices. If fingerprint fails, the host marks the devices that it knows as unhealthy:
@@ -33,8 +34,9 @@ struct nomad_device_group {
     uint32_t size;
     const char *vendor, *type, *name; /* "nvidia", "gpu", "Tesla T4" */
     nomad_blocks units;               /* struct nomad_device_unit */
-    /* Attributes for constraints. Numbers carry their unit, so that a constraint can use
-     * another one: "memory" to "16384 MiB", "cores_clock" to "1590 MHz". */
+    /* Attributes for constraints. Numbers include their unit of measurement, so that a
+     * constraint can use a different unit. Examples that map a key to a value: "memory"
+     * to "16384 MiB", "cores_clock" to "1590 MHz". */
     nomad_map attributes;
     /* Attributes that are text even if they look like numbers: "driver_version" to
      * "535.10". */
@@ -65,7 +67,7 @@ struct nomad_device_value {
     uint32_t size;
     const char *unit_id, *name;
     const char *text;      /* the value, if it is text; NULL: it is a number */
-    double value, maximum; /* the number and its maximum; of = 0: it has no maximum */
+    double value, maximum; /* the number and its maximum; maximum 0: it has no maximum */
     bool fraction;         /* the number can have a fractional part */
     const char *unit;      /* "MiB"; NULL: none */
     const char *doc;       /* description, one sentence; NULL: none */

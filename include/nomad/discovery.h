@@ -2,8 +2,9 @@
 /* Interface of service discovery plugins: they register services in an external catalog
  * (Consul, DNS zones, a hosts file) and look services up there.
  *
- * The host knows the wanted services: those of this node's tasks, with their checks and
- * health. The plugin receives differences and needs no list of its own:
+ * The host keeps the list of services that should be registered: the services of this
+ * node's tasks, with their checks and health. The plugin receives differences and needs
+ * no list of its own:
  *
  *   at start and every few minutes            list --> services registered by this node
  *       the host compares                     apply(missing, changed and extra services)
@@ -11,13 +12,14 @@
  *
  * The plugin must not change registrations of others. It stores the owner in whatever
  * form the catalog allows (a prefix of the ID, metadata of a record), and list returns
- * only what has the owner of this node. If several nodes share one record (the addresses
- * of a name), apply changes only the part of this node, with the catalog's
+ * only the registrations that this node owns. If several nodes share one record (the
+ * addresses of a name), apply changes only the part of this node, with the catalog's
  * compare-and-set.
  *
- * apply and list never overlap; ask can overlap with every call. The deadline is 60 s,
- * for ask plus its `wait`. If a change fails with -EAGAIN, the host repeats it with
- * growing pauses; after any other error it repeats the change after the next list. */
+ * apply and list never overlap; ask can overlap with every call. The deadline is 60 s;
+ * for ask it is 60 s plus the `wait` of the query. If a change fails with -EAGAIN, the
+ * host repeats it with growing pauses; after any other error it repeats the change after
+ * the next list. */
 #ifndef NOMAD_DISCOVERY_H
 #define NOMAD_DISCOVERY_H
 
@@ -45,7 +47,7 @@ struct nomad_check {
     nomad_duration interval, timeout;
     /* Number of successive results that change the status. */
     int64_t success_before_passing, failures_before_warning, failures_before_critical;
-    const char *notes; /* text of the job for people                             */
+    const char *notes; /* free text from the job file, for human readers */
 };
 struct nomad_header {
     uint32_t size;
@@ -68,22 +70,23 @@ struct nomad_service {
     const char *name;    /* "web" */
     const char *address; /* IP address or host name */
     int64_t port;        /* 0: none */
-    nomad_strings tags;  /* tags in effect: canaries have those of canary_tags */
+    nomad_strings tags;  /* tags in effect; for canaries, the job's canary_tags */
     bool canary;
-    nomad_map meta; /* metadata in effect: canaries have those of canary_meta */
+    nomad_map meta; /* metadata in effect; for canaries, the job's canary_meta */
     nomad_map tagged_addresses;             /* "lan_ipv4" to "10.0.0.1:80" */
     int64_t weight_passing, weight_warning; /* DNS weights by health */
     bool enable_tag_override; /* others may change the tags in the catalog */
     int64_t status;      /* worst status of the checks; NOMAD_PASSING without checks */
     nomad_blocks checks; /* struct nomad_check */
-    const char *cluster; /* name of the catalog; "default" */
-    const char *ns, *partition; /* in the catalog; "": those of the plugin's settings */
+    const char *cluster; /* name of the catalog, for example "default" */
+    /* namespace and partition in the catalog; "": use the plugin's settings */
+    const char *ns, *partition;
     const struct nomad_owner *owner;
     /* Credential from login, to register the service with its own rights. When the
      * service is removed, the host logs out with it afterwards. NULL: use the agent's
      * rights. */
     const struct nomad_secret *identity;
-    /* Part of the service in a service mesh, as a JSON object; its json is NULL: none.
+    /* Service mesh settings, as a JSON object; mesh.json is NULL if there are none.
      *   Connect  the `connect` block in the format of the API
      *   Name     name of the service before its variables were replaced
      *   Port     label of the service's port
@@ -99,9 +102,9 @@ struct nomad_service_change {
     /* A service to remove has only id, name, cluster, ns, partition, address, port and
      * owner. */
     const struct nomad_service *service;
-    /* The service is a gateway of the mesh, and this change is not about an instance of
-     * it: write the configuration that its instances share, which `mesh` contains.
-     * Servers send this change when the job is submitted. */
+    /* If true, the service is a mesh gateway, and this change is not about one of its
+     * instances. Write the configuration that all instances share, which service->mesh
+     * contains. Servers send this change when the job is submitted. */
     bool shared;
 };
 struct nomad_changes {
@@ -126,8 +129,8 @@ enum nomad_lookup {
     NOMAD_FIND_MESH_ROOTS,  /* root certificates of the mesh: item("", JSON) */
     /* certificate and key of the service `name`: item("", JSON) */
     NOMAD_FIND_MESH_LEAF,
-    /* What the proxy of the service `name` needs at its start, or its task if the task
-     * implements the protocol of the mesh itself. Items:
+    /* Startup configuration for the proxy of the service `name`, or for the service's
+     * task if the task implements the mesh protocol itself. Items:
      *   "file:NAME"    content of a file in the task's folder for secrets
      *   "env:NAME"     value of an environment variable
      *   "socket:NAME"  "tcp://HOST:PORT" or "unix:///PATH", to which the host connects
@@ -150,7 +153,7 @@ struct nomad_query {
     uint32_t lookup; /* enum nomad_lookup */
     const char *name;
     const char *tag;                                   /* "": any */
-    const char *cluster, *datacenter, *ns, *partition; /* "": those of the settings */
+    const char *cluster, *datacenter, *ns, *partition; /* "": use the plugin's settings */
     const char *near_node; /* sort by distance from this node; "": any order */
     bool passing_only;     /* only healthy instances */
     const struct nomad_secret
@@ -159,7 +162,7 @@ struct nomad_query {
      * has changed, for at most `wait`. */
     uint64_t index;
     nomad_duration wait;
-    nomad_map args; /* of NOMAD_FIND_MESH_START */
+    nomad_map args; /* arguments for NOMAD_FIND_MESH_START */
 };
 
 /* Receives results. Pass `ref` to each function; they copy their arguments. */
@@ -177,7 +180,9 @@ struct nomad_found {
 struct nomad_entry {
     uint32_t size;
     const char *cluster, *ns, *partition; /* as in struct nomad_service */
-    bool service; /* to register a service; else for a task and its templates */
+    /* true: the credential registers a service; false: it is for a task and its templates
+     */
+    bool service;
     const struct nomad_owner *owner;
     const struct nomad_secret *identity; /* login: the JWT; logout: the credential */
 };
@@ -211,9 +216,9 @@ struct nomad_discovery {
     /* Reports all registrations of this node (owner->node_id equals in->node_id) with
      * out->service. */
     int (*list)(struct nomad_instance *in, struct nomad_found *out);
-    /* Looks something up in the catalog. NULL: the plugin cannot do that. When a service
-     * moves here from another catalog, the host removes it there only after
-     * NOMAD_FIND_SERVICE has returned its ID here. */
+    /* Looks something up in the catalog. NULL: the plugin does not support lookups. When
+     * a service moves from another catalog to this one, the host removes it from the old
+     * catalog only after NOMAD_FIND_SERVICE has returned its ID from this one. */
     int (*ask)(struct nomad_instance *in, const struct nomad_query *q,
                struct nomad_found *out);
     /* Reports attributes of the node ("consul.version") and the health of the catalog.
@@ -225,14 +230,14 @@ struct nomad_discovery {
     int (*find)(struct nomad_instance *in, const struct nomad_places *q,
                 struct nomad_found *out);
     /* Creates a credential for a workload. Reports it as the value of an item without a
-     * name. If it expires, reports the Unix time of that with out->index; the host logs
-     * in again before. Returns -EACCES if the catalog rejects the workload, and -EAGAIN
-     * if the login may succeed later. apply and ask return -EKEYEXPIRED when a credential
-     * has expired. NULL, like logout: workloads have no rights of their own in this
-     * catalog. */
+     * name. If the credential expires, reports the Unix time of its expiry with
+     * out->index; the host logs in again before that time. Returns -EACCES if the catalog
+     * rejects the workload, and -EAGAIN if the login may succeed later. apply and ask
+     * return -EKEYEXPIRED when a credential has expired. login and logout are both NULL
+     * if workloads have no rights of their own in this catalog. */
     int (*login)(struct nomad_instance *in, const struct nomad_entry *e,
                  struct nomad_found *out);
-    /* Revokes a credential of login. */
+    /* Revokes a credential that login has created. */
     int (*logout)(struct nomad_instance *in, const struct nomad_entry *e);
 };
 

@@ -196,8 +196,8 @@ enum nomad_driver_flags {
     NOMAD_GROUP_NETWORK =
         1 << 5, /* `network` creates the namespace of a group's network */
     /* Tasks run on other machines and continue when this node or its connection fails.
-     * While recover returns -EAGAIN, the host repeats the call without a limit. It starts
-     * the task a second time only after another error. */
+     * While recover returns -EAGAIN, the host repeats the call without a limit. The host
+     * starts the task a second time only if recover fails with a different error. */
     NOMAD_RUNS_ELSEWHERE = 1 << 6
 };
 
@@ -217,11 +217,11 @@ struct nomad_driver {
      * restored. */
     uint32_t state_version;
     /* Converts a state that an earlier version of the driver has saved. `json` holds that
-     * state, as it was described then. The function writes into t->state, which has its
-     * default values. If it fails or is NULL, the state counts as unreadable: recover
-     * gets the default values (see the top of this file). The same applies to a state
-     * that a newer version has saved. The task is kept in both cases, and its events name
-     * the reason. */
+     * state, in the format of that version's task_state. The function writes into
+     * t->state, which has its default values. If it fails or is NULL, the state counts as
+     * unreadable: recover gets the default values (see the top of this file). The same
+     * applies to a state that a newer version has saved. The task is kept in both cases,
+     * and its events name the reason. */
     int (*migrate)(struct nomad_task *t, uint32_t version, const char *json);
     /* Reports the attributes of the node and the driver's health. The host calls it when
      * the plugin starts, every 30 s, and after host->changed. Each call must report every
@@ -261,8 +261,8 @@ struct nomad_driver {
      * namespace. */
     int (*network)(struct nomad_instance *in, const char *alloc_id, const char *hostname,
                    char *ret_path, size_t size);
-    /* Deletes that namespace. The host calls it when all tasks of the group have
-     * stopped. */
+    /* Deletes the namespace that `network` has created. The host calls this function when
+     * all tasks of the group have stopped. */
     void (*network_end)(struct nomad_instance *in, const char *alloc_id);
     /* Sets the CPU cores that tasks without reserved cores can use from now on, including
      * tasks that run already: "0,2-3"; "": all cores. The host calls it whenever the set
@@ -279,7 +279,8 @@ struct nomad_driver {
 /* ---- services of the host for drivers: t->host->driver ----------------------------- */
 /* A process of this node that a supervisor of the host runs. */
 struct nomad_exec {
-    uint32_t size;   /* 0 if it comes from a restored state: two members then exist */
+    /* 0 if the struct comes from a restored state; then only pid and started exist */
+    uint32_t size;
     int64_t pid;     /* process ID of the task */
     int64_t started; /* its start time in clock ticks, which detects a reused pid */
 };
@@ -299,7 +300,7 @@ struct nomad_driver_host {
      * task, from any thread. Do not call it for processes that exec_start runs: the host
      * detects their exit. */
     void (*exited)(struct nomad_task *t, const struct nomad_exit *e);
-    /* Saves t->state to disk now. After start the host saves it without a call. */
+    /* Saves t->state to disk now. The host also saves it automatically after start. */
     int (*save)(struct nomad_task *t);
     /* Returns true if a stop or destroy of this task is waiting. A slow start, for
      * example one that pulls an image, can then give up. */
@@ -312,9 +313,9 @@ struct nomad_driver_host {
      * again. Returns the current position in the log of the stream. Save it in t->state
      * together with the position in the source. */
     int64_t (*output_mark)(struct nomad_task *t, int stream);
-    /* Returns how many bytes output() has written after such a position. After a
-     * restart the driver skips that many bytes of its source. Returns -ENOENT if it is
-     * unknown. */
+    /* Returns how many bytes output() has written after `mark`, a result of
+     * output_mark(). After a restart the driver skips that many bytes of its source.
+     * Returns -ENOENT if the number is unknown. */
     int64_t (*output_since)(struct nomad_task *t, int stream, int64_t mark);
 
     /* Starts a process on this node under a supervisor that outlives the agent. The
@@ -359,8 +360,8 @@ struct nomad_exec_spec {
     const char *cwd;        /* NULL: directory of the task; with a `root`, "/" */
     const char *user;       /* NULL: user of the task */
     const char *root;       /* directory that becomes "/" (pivot_root); NULL: none */
-    /* Host path to path below `root`, mounted read-only. If `v` is NULL, the client's
-     * setting chroot_env applies. */
+    /* Maps paths of the host to paths below `root`, where they are mounted read-only. If
+     * `v` is NULL, the client's setting chroot_env applies. */
     nomad_map chroot;
     const char *netns;   /* path of a network namespace; NULL: that of task->network */
     nomad_blocks mounts; /* struct nomad_mount; added after the mounts of the task */

@@ -16,7 +16,7 @@ struct nomad_fetch_request {
     /* URL without the getter prefix ("git::") and without options that the host
      * handles. */
     const char *url;
-    nomad_map headers, options;  /* those of the job's `artifact` block */
+    nomad_map headers, options;  /* from the job's `artifact` block */
     const char *dest;            /* file to create; a directory if the source is a tree */
     bool insecure;               /* do not verify certificates */
     int64_t max_bytes;           /* largest download; 0: no limit */

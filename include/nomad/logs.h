@@ -41,8 +41,8 @@ struct nomad_log_batch {
     uint32_t size;
     const struct nomad_log_source *source;
     uint32_t n; /* number of lines, at least 1 */
-    /* In order within each stream. The distance between two elements is v[0].size
-     * bytes. */
+    /* The lines, in order within each stream. The distance between two elements is
+     * v[0].size bytes. */
     const struct nomad_log_line *v;
     void *ref;
     /* Reports that the collector rejects line i permanently. The host skips the line and

@@ -152,8 +152,9 @@ struct nomad_fingerprint {
     void (*health)(void *ref, int health, const char *description);
 };
 
-/* A foreign file in a plugin directory, such as an executable that was made for HashiCorp
- * Nomad. A plugin with the function `become` acts on its behalf. */
+/* A foreign file: a file in a plugin directory that does not implement this interface,
+ * such as an executable that was made for HashiCorp Nomad. A plugin with the function
+ * `become` acts on its behalf. */
 struct nomad_guest {
     uint32_t size;
     const char *path;
@@ -171,18 +172,20 @@ struct nomad_plugin {
     const char *name;              /* as in `driver = "name"` of a job */
     const char *version;
     const void *ops; /* functions of the kind: struct nomad_driver, nomad_metrics, ... */
-    const struct nomad_schema *config; /* of plugin "name" { config { } }; NULL: none */
+    /* schema of plugin "name" { config { } }; NULL: none */
+    const struct nomad_schema *config;
     uint32_t state_size;               /* bytes of nomad_instance.state */
     /* Prepares a new instance. Returns 0 or a negative errno value. May be NULL. */
     int (*init)(struct nomad_instance *in);
     /* Frees what init has created. May be NULL. */
     void (*fini)(struct nomad_instance *in);
     /* Describes a foreign plugin file. `as` begins as a copy of this struct; the function
-     * replaces name, version, config and ops with those that the file reports. They must
-     * stay valid as long as the process runs. The host calls this function before any
-     * other, in a separate worker process for each file, never inline, with a deadline of
-     * 25 s. Returns 0, or a negative errno value with the reason in g->why; -EAGAIN means
-     * that it may succeed later. NULL for ordinary plugins. */
+     * replaces name, version, config and ops with the values that the foreign file
+     * reports. They must stay valid as long as the process runs. The host calls this
+     * function before any other, in a separate worker process for each file, never
+     * inline, with a deadline of 25 s. Returns 0, or a negative errno value with the
+     * reason in g->why; -EAGAIN means that it may succeed later. NULL for ordinary
+     * plugins. */
     int (*become)(const struct nomad_guest *g, struct nomad_plugin *as);
 };
 

@@ -24,14 +24,14 @@ struct nomad_policy_request {
     const char *object;
     const char *before; /* the object before the change; "null": it does not exist */
     const char *token_name, *token_accessor, *token_type; /* the caller's ACL token */
-    nomad_strings policies, roles; /* names of those of the token */
+    nomad_strings policies, roles; /* names of the token's policies and roles */
     const char *remote;            /* address of the caller */
     bool dry_run; /* request of `nomad job plan`: nothing will be changed */
     /* A policy of the cluster (`nomad sentinel apply`) that the plugin evaluates instead
-     * of its own rules. policy_name is NULL if it is asked for its own decision. The
+     * of its own rules. If policy_name is NULL, the plugin applies its own rules. The
      * policy sees the members of the JSON object policy_input, such as job, existing_job,
-     * namespace and nomad_acl_token. With the operation "policy.check", the plugin denies
-     * a text with syntax errors, and evaluates nothing. */
+     * namespace and nomad_acl_token. With the operation "policy.check", the plugin only
+     * checks the syntax of policy_text, and denies the request if it has errors. */
     const char *policy_name, *policy_text, *policy_input;
 };
 

@@ -8,7 +8,7 @@
  *
  * The host stores credentials and leases, also across restarts of agent and plugin. It
  * decides when to read a value again, to renew a lease or to revoke it. The plugin needs
- * no list of them; it only keeps its own session with the store.
+ * no list of credentials or leases; it only keeps its own session with the store.
  *
  * Values and credentials are passed as struct nomad_secret or through the functions of
  * struct nomad_secrets_answer. Never put them into nomad_fail() or a log line, and set
@@ -31,7 +31,7 @@ extern "C" {
 struct nomad_lease {
     uint32_t size;
     const char *id;          /* "": the lease can be neither renewed nor revoked */
-    nomad_duration duration; /* from now on; 0: no expiry is known */
+    nomad_duration duration; /* validity from now on; 0: no expiry is known */
     bool renewable;          /* false: the host reads the value again before it expires */
 };
 
@@ -77,8 +77,9 @@ struct nomad_secrets_question {
      * store's own API, for templates. For Vault that is { "data": { "password": "x" },
      * "metadata": { ... } }. */
     bool plain;
-    /* Mark of the value that the host has already. If that value is still the newest, the
-     * plugin returns only this mark again, without a value. */
+    /* The mark (see nomad_secrets_answer.mark) of the value that the host has already. If
+     * that value is still the newest, the plugin returns only this mark again, without a
+     * value. */
     const char *have;
     /* With `have`: wait up to this time for a change before returning. */
     nomad_duration wait;
@@ -108,11 +109,12 @@ struct nomad_secrets {
     /* Reads, lists or writes secrets. */
     int (*ask)(struct nomad_instance *in, const struct nomad_secrets_question *rq,
                struct nomad_secrets_answer *out);
-    /* Renews a lease of ask, or with the ID "" the credential itself. Reports the new
-     * lease, which may be shorter than the old one. NULL: leases cannot be renewed. */
+    /* Renews a lease that ask has returned, or the credential itself if `lease` is "".
+     * Reports the new lease, which may be shorter than the old one. NULL: leases cannot
+     * be renewed. */
     int (*renew)(struct nomad_instance *in, const struct nomad_secrets_session *session,
                  const char *lease, struct nomad_secrets_answer *out);
-    /* Revokes a lease, or with the ID "" the credential itself. */
+    /* Revokes a lease, or the credential itself if `lease` is "". */
     int (*revoke)(struct nomad_instance *in, const struct nomad_secrets_session *session,
                   const char *lease);
     /* Reports attributes of the node ("vault.version") and the health of the store. NULL:

@@ -12,9 +12,10 @@
  * All steps have the same signature, nomad_storage_step. A step must be idempotent: it
  * returns 0 if its result exists already, because the host may not know whether an
  * earlier call has succeeded. Unsupported steps are NULL; only describe, publish and
- * unpublish are required. Steps from create to detach run on a node with the part
- * NOMAD_CONTROLLER, the others on the node of the task. Calls about one volume never
- * overlap. The deadline is 10 minutes, for describe 30 s.
+ * unpublish are required. The controller steps (create to detach in struct nomad_storage)
+ * run on a node where the plugin reports NOMAD_CONTROLLER. The other steps run on the
+ * node of the task. Calls about one volume never overlap. The deadline is 10 minutes, for
+ * describe 30 s.
  *
  * The host creates the staging directory and the parent directory of `target`; the plugin
  * creates `target` itself. If something is mounted at `target`, the host does not publish
@@ -46,7 +47,8 @@ struct nomad_volume_use {
     nomad_strings mount_flags; /* can contain secrets: never print them */
 };
 
-/* Places from which a volume can be reached: "zone" to "a", "rack" to "1". */
+/* Places from which a volume can be reached. `segments` maps keys to values, for example
+ * "zone" to "a" and "rack" to "1". */
 struct nomad_topology {
     uint32_t size;
     nomad_map segments;
@@ -79,8 +81,10 @@ struct nomad_volume {
 
 /* Parts and capabilities of a storage system (struct nomad_store). */
 enum nomad_store_can {
-    NOMAD_CONTROLLER = 1 << 0,       /* can run the steps create to detach */
-    NOMAD_NODE = 1 << 1,             /* can run the steps stage to grow */
+    /* supports the steps from create to detach in struct nomad_storage */
+    NOMAD_CONTROLLER = 1 << 0,
+    /* supports the steps from stage to grow in struct nomad_storage */
+    NOMAD_NODE = 1 << 1,
     NOMAD_NEEDS_CONTROLLER = 1 << 2, /* volumes are unusable without a controller */
     NOMAD_NEEDS_TOPOLOGY = 1 << 3,   /* volumes can be reached only from some nodes */
     NOMAD_CAN_CREATE = 1 << 4,       /* create and remove */

@@ -2,9 +2,9 @@
 /* blob-azure_blob: stores objects in a container of Azure Storage.
  *
  * Requests are authorized with the key of the storage account ("Authorize with Shared
- * Key" in Azure's documentation), or without one with an identity of Microsoft Entra.
- * Small objects are written at once, larger ones in blocks, which become visible when the
- * list of blocks is written. */
+ * Key" in Azure's documentation), or, if no key is set, with a Microsoft Entra identity.
+ * Small objects are written with one request, larger ones in blocks, which become visible
+ * when the list of blocks is written. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -25,7 +25,8 @@
 #define BLOCK_MIN (8LL << 20)
 #define BLOCKS_MAX 50000
 #define TRIES 6
-#define RETRY_NS 500000000 /* before the second attempt; doubled for each further one */
+/* delay before the second attempt; doubled for each further one */
+#define RETRY_NS 500000000
 
 struct settings {
     const char *account_name, *account_key, *container, *endpoint, *prefix;

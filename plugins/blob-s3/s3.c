@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* blob-s3: stores objects in a bucket of Amazon S3, or of a service with the same API.
  *
- * Small objects are written at once, larger ones in parts. Each part is signed with its
- * content, so the object is read only once, and memory is needed for one part. */
+ * Small objects are written with one request, larger ones in parts. Each part is signed
+ * with its content, so the object is read only once, and memory is needed for one part.
+ */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -71,7 +72,7 @@ static int blob_s3_init(struct nomad_instance *in)
         snprintf(st->base, sizeof st->base, "%s", s->endpoint);
         if (st->base[strlen(st->base) - 1] == '/')
             st->base[strlen(st->base) - 1] = '\0';
-        /* no certificate is valid for such a host name */
+        /* no TLS certificate matches a host name whose bucket part contains a dot */
     } else if (strchr(s->bucket, '.')) {
         snprintf(st->base, sizeof st->base, "https://s3.%s.amazonaws.com", st->region);
     } else {

@@ -86,8 +86,9 @@ static void group_add_node(struct group *g, const json_t *node)
     }
 }
 
-/* Reports all units of the same model as those of nodes[first], unless an earlier node
- * has reported them. */
+/* Reports as one group the units of all cluster nodes that have the same GPU model as
+ * nodes[first]. Does nothing if an earlier node has this model, because the group is
+ * already reported. */
 static void group_report(struct nomad_devices *out, const json_t *nodes, size_t first,
                          size_t sort)
 {

@@ -48,7 +48,7 @@ struct state {
     pthread_mutex_t lock; /* protects the members below */
     struct nvml n;
     char why[128]; /* why the library is not used, as it was logged */
-    /* cards by index: a card that was lost does not report its name any more */
+    /* last known data of each card, by index: a lost card no longer reports its name */
     struct unit seen[CARDS_MAX];
     uint64_t timer;
     bool ending;
@@ -68,8 +68,8 @@ static bool nvml_is_ready(struct nomad_instance *in)
     if (!st->n.library)
         reason = nvml_open(&st->n, s->library, &installed);
     if (reason && strcmp(reason, st->why)) {
-        /* Most machines have no GPU, which is logged only for debugging. A library
-         * without a driver is worth a warning. */
+        /* Most machines have no GPU, so a missing library is logged only at debug level.
+         * An installed library without a driver is logged as a warning. */
         in->host->log(in, installed ? NOMAD_WARN : NOMAD_DEBUG, "no GPUs: %s: %s",
                       s->library, reason);
         snprintf(st->why, sizeof st->why, "%s", reason);
@@ -414,7 +414,7 @@ static int nvidia_init(struct nomad_instance *in)
         return nomad_fail(in, -EINVAL, "fingerprint_period must be greater than 0");
     pthread_mutex_init(&st->lock, NULL);
     if (s->enabled &&
-        s->fingerprint_period.ns < INT64_C(30000000000)) /* the host's own period */
+        s->fingerprint_period.ns < INT64_C(30000000000)) /* the host's default interval */
         st->timer = in->host->timer(in, s->fingerprint_period, devices_check_again, in);
     return 0;
 }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The used part of NVIDIA's management library. The library belongs to the card's driver,
- * so it is opened at run time. Each function is looked up under the name of the version
- * whose types are declared here. */
+/* Declares the functions that this plugin uses from NVIDIA's management library. The
+ * library belongs to the card's driver, so it is opened at run time. Each function is
+ * looked up under the name of the version whose types are declared here. */
 #ifndef NVML_H
 #define NVML_H
 
@@ -75,8 +75,8 @@ struct nvml {
 #undef N
 };
 
-/* Calls a function. A function that the library does not have returns the same code as an
- * unsupported one. */
+/* Calls a library function. Returns NVML_NOT_SUPPORTED if the library lacks the function.
+ */
 #define NVML(n, function, ...)                                                           \
     ((n)->function ? (n)->function(__VA_ARGS__) : NVML_NOT_SUPPORTED)
 

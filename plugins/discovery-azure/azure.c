@@ -19,7 +19,7 @@
 #include "nomad/http.h"
 
 #define INTERFACES_API "2023-09-01"
-/* the only version with the interfaces of a scale set */
+/* the only API version that lists the network interfaces of a scale set */
 #define SCALE_SET_API "2018-10-01"
 #define PAGES_MAX 1000
 
@@ -96,7 +96,7 @@ static int query_parse(struct nomad_instance *in, const nomad_map *args, struct 
                       "resource_group and vm_scale_set");
 }
 
-/* Returns the credentials of a query. Arguments that it does not have come from the
+/* Returns the credentials of a query. Arguments that the query omits are taken from the
  * plugin's settings. */
 static struct azure_identity query_get_identity(const struct settings *s,
                                                 const struct query *q)

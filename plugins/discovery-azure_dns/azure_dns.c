@@ -5,8 +5,8 @@
  *     web  TXT  "nomad NODE" "ID" "ADDRESS PORT WEIGHT"
  *
  * Each node changes its own records in this set, protected by the set's ETag. The other
- * record sets are derived from it. The node that has changed the TXT set rewrites them
- * until the TXT set did not change meanwhile:
+ * record sets are derived from it. The node that has changed the TXT set rewrites the
+ * derived sets, and repeats this if the TXT set has changed meanwhile:
  *
  *     web                     A, AAAA    the addresses
  *     _web._tcp               SRV        ports and weights
@@ -314,7 +314,8 @@ static int sync_service(struct nomad_instance *in, const struct nomad_changes *a
     return r == -ESTALE || r == 0 ? -EAGAIN : r;
 }
 
-/* Applies changes. All changes of a service are applied together with the first one. */
+/* Applies changes. At the first change of a service, all changes of that service are
+ * applied together. */
 static int azure_dns_apply(struct nomad_instance *in, const struct nomad_changes *all)
 {
     for (uint32_t i = 0; i < all->changes.n; i++) {
@@ -364,7 +365,8 @@ static int zone_read_all(struct nomad_instance *in, json_t *to)
             json_object_set(to, key, set);
         }
         next = json_string_value(json_object_get(a, "nextLink"));
-        /* the token is sent only to its own host */
+        /* follow the link only if it is on the endpoint, so that no other host receives
+         * the token */
         if (next && !strncmp(next, s->endpoint, strlen(s->endpoint)))
             snprintf(at, sizeof at, "%s", next);
         else
@@ -472,8 +474,8 @@ static int azure_dns_list(struct nomad_instance *in, struct nomad_found *out)
     return r;
 }
 
-/* Returns true if the SRV records contain the instance: clients look up SRV, so an
- * instance cannot be found before. */
+/* Returns true if the SRV records contain the instance. Clients look up SRV records, so
+ * they cannot find the instance until then. */
 static bool is_found(const struct nomad_instance *in, const char *service,
                      const json_t *record, const json_t *srv)
 {

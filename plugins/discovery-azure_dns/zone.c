@@ -10,7 +10,7 @@
 #include "zone.h"
 
 #define API "api-version=2020-06-01"
-#define TRIES 20 /* other nodes write the same record set */
+#define TRIES 20 /* attempts per write, because other nodes write the same record set */
 
 /* ---- requests ---------------------------------------------------------------------- */
 static int zone_fail(struct nomad_instance *in, const char *what, int status,
@@ -29,8 +29,8 @@ static int zone_fail(struct nomad_instance *in, const char *what, int status,
                       code ? code : "", text ? text : "");
 }
 
-/* Returns the address of a record set, or path itself if it is an address already.  The
- * caller frees it. */
+/* Returns the URL of a record set, or a copy of `path` if it is already a URL. The caller
+ * frees the result. */
 static char *zone_url_format(const struct settings *s, const char *path)
 {
     char *escaped = text_url_path(path), *url;

@@ -20,7 +20,7 @@ struct state {
 
 /* Sends one request about a record set. path is "A/web", or the whole URL of a next page.
  * etag: change only this version; "*": only if it does not exist; NULL: any. body_take is
- * freed. Returns 0, -ENOENT, -ESTALE if the version is another one, or -EAGAIN and other
+ * freed. Returns 0, -ENOENT, -ESTALE if the ETag does not match, or -EAGAIN and other
  * codes after nomad_fail. */
 int zone_call(struct nomad_instance *in, const char *method, const char *path,
               const char *etag, json_t *body_take, json_t **ret);

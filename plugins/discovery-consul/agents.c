@@ -2,8 +2,9 @@
 /* Finds agents that are registered in Consul, by themselves or by an operator. Servers
  * have the tag "serf" on their gossip port and "rpc" on the port for clients.
  *
- * Agents that pass their checks are reported first. The others can belong to a cluster
- * that is just starting and has no leader yet. */
+ * Agents that pass their checks are reported first. Agents with failing checks are
+ * reported too, because they can belong to a cluster that is just starting and has no
+ * leader yet. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -81,7 +81,7 @@ static int request_format_url(const struct call *q, char *url, size_t cap,
 {
     const char *at = q->c->address, *scheme = q->c->ssl ? "https://" : "http://";
     bool none = !or_null(q->ns) || (!*q->c->ns && !strcmp(q->ns, "default"));
-    /* an edition of Consul without namespaces rejects any of them */
+    /* Consul editions without namespaces reject every namespace, even "default" */
     const char *ns = none ? or_null(q->c->ns) : q->ns;
     char *escaped = text_url(ns ? ns : "");
     int n;
@@ -102,7 +102,8 @@ static int request_format_url(const struct call *q, char *url, size_t cap,
     return n > 0 && (size_t)n < cap ? 0 : -ENAMETOOLONG;
 }
 
-/* Returns advice for the operator. A workload's own token is renewed without one. */
+/* Returns advice for the operator about a token error. Returns "" for a workload's own
+ * token, which is renewed without the operator. */
 static const char *error_get_advice(const struct call *q, int code, const char *token)
 {
     if (or_null(q->token))
@@ -142,7 +143,8 @@ static struct peer *cluster_get_peer(const struct nomad_instance *in,
 
     while (cluster_at(in, i) && cluster_at(in, i) != c)
         i++;
-    /* clusters with the same entry only share pauses */
+    /* Clusters can share an entry. The only effect is that a pause for one also applies
+     * to the other. */
     return &s->peers[i % CONSUL_PEERS];
 }
 
@@ -278,8 +280,8 @@ static void agent_report_attributes(struct nomad_fingerprint *out,
     agent_report_mesh(out, c, self);
 }
 
-/* Reports each cluster. A node without Consul is healthy, unless it had Consul before. If
- * Consul rejects the token, the reason is reported. */
+/* Reports the attributes of each Consul cluster. A node without Consul is healthy, unless
+ * it had Consul before. If Consul rejects the token, the reason is reported. */
 static int consul_fingerprint(struct nomad_instance *in, struct nomad_fingerprint *out)
 {
     struct state *s = in->state;

@@ -20,7 +20,7 @@ struct cluster {
     nomad_duration timeout;
 };
 struct state {
-    bool agent_responded; /* a Consul agent has responded since the start */
+    bool agent_responded; /* a Consul agent has responded since the plugin started */
     /* one for each cluster, in the order of the settings */
     struct peer peers[CONSUL_PEERS];
 };
@@ -30,11 +30,11 @@ const struct cluster *cluster_at(const struct nomad_instance *in, uint32_t i);
 /* Returns a cluster by name, or NULL after nomad_fail. */
 const struct cluster *cluster_find(struct nomad_instance *in, const char *name);
 
-/* One request. path is relative to /v1/, for example "agent/self". ns can be NULL. The
- * body is freed; NULL: none. Returns 0 and the response (NULL if it is empty; ret can be
- * NULL) for a status 2xx, or else -errno after nomad_fail: -EAGAIN for temporary errors,
- * -ENOENT if the object does not exist, -EKEYEXPIRED if the token is not valid any more.
- */
+/* Describes one request for consul_call(). path is relative to /v1/, for example
+ * "agent/self". ns can be NULL. consul_call() frees the body, which can be NULL. It
+ * returns 0 and the response (NULL if it is empty; ret can be NULL) for a status 2xx, or
+ * else -errno after nomad_fail: -EAGAIN for temporary errors, -ENOENT if the object does
+ * not exist, -EKEYEXPIRED if the token is not valid any more. */
 struct call {
     const struct cluster *c;
     const char *method, *path, *ns;
@@ -50,7 +50,7 @@ int consul_ask(struct nomad_instance *in, const struct nomad_query *q,
                struct nomad_found *out);
 
 /* mesh.c */
-/* Adds the service's part in the mesh to the body of its registration. */
+/* Adds the service mesh settings of the service to the body of its registration. */
 int service_add_mesh(struct nomad_instance *in, const struct nomad_service *s,
                      json_t *body);
 

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Builds the configuration with which Envoy starts (envoy.config.bootstrap.v3). It only
- * says who this proxy is and where Consul is. Listeners and clusters of the mesh follow
- * from Consul over the xDS protocol, version 3, in its incremental form. */
+/* Builds the configuration with which Envoy starts (envoy.config.bootstrap.v3). It
+ * contains only the identity of this proxy and the address of Consul. Envoy then receives
+ * the listeners and clusters of the mesh from Consul over the xDS protocol, version 3, in
+ * its incremental form. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -70,8 +71,8 @@ static json_t *cluster_new_consul(const struct envoy_start *s)
 }
 
 /* ---- listeners for monitoring ------------------------------------------------------ */
-/* Returns a listener that answers requests for one path with a path of Envoy's own
- * administration interface. */
+/* Returns a listener that forwards requests for `path` to `own_path` of Envoy's admin
+ * interface. */
 static json_t *listener_new(const char *name, const struct envoy_address *a,
                             const char *path, const char *own_path)
 {

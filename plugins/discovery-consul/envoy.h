@@ -18,7 +18,8 @@ struct envoy_start {
     bool tls;                    /* use TLS for Consul's gRPC port */
     const char *ca, *cert, *key; /* PEM texts; "": none */
     struct envoy_address admin;
-    struct envoy_address ready[2]; /* answer /ready; host "" ends the list */
+    /* listeners that answer /ready; host "" ends the list */
+    struct envoy_address ready[2];
     const json_t *tags;            /* object: tags of all metrics */
     /* Settings of the proxy in Consul, such as envoy_prometheus_bind_addr. */
     const json_t *config;

@@ -12,7 +12,7 @@
 #include "consul.h"
 
 /* Interval for checking whether the catalog has removed the service. A blocking query
- * would not return if it was removed before. */
+ * would not return if the service was removed before the query began. */
 #define LOOK_NS 200000000
 
 /* Returns the expiration time of a token, "2026-11-24T20:00:00.123Z", or 0 if it does not
@@ -70,7 +70,7 @@ static int logout(struct nomad_instance *in, const struct cluster *c, const char
             .c = c, .method = "POST", .path = "acl/logout", .ns = ns, .token = token },
         NULL);
 
-    /* the token does not exist any more, which was the goal */
+    /* the token no longer exists, so the logout counts as successful */
     return r == -EKEYEXPIRED ? 0 : r;
 }
 
@@ -81,9 +81,9 @@ int consul_logout(struct nomad_instance *in, const struct nomad_entry *e)
     return c ? logout(in, c, e->ns, in->host->reveal(e->identity, NULL)) : -ENOENT;
 }
 
-/* Consul's agent updates the catalog a moment after a deregistration, with the token of
- * the service. If the token were revoked before, the service would stay in the catalog.
- */
+/* Consul's agent uses the service's token to update the catalog shortly after a
+ * deregistration. If the token were revoked before that update, the service would stay in
+ * the catalog. */
 void consul_ends(struct nomad_instance *in, const struct cluster *c,
                  const struct nomad_service *s, const char *token, int64_t until_s)
 {

@@ -14,11 +14,11 @@
 /* ---- ports ------------------------------------------------------------------------- */
 struct port {
     const char *ip;
-    int64_t outside, inside; /* on the node, and in the network of the group */
+    int64_t outside, inside; /* port on the node, and port in the group's network */
 };
 
-/* Finds a port of the group by its label. A number means this port in the network of the
- * group. */
+/* Finds a port of the group by its label. A numeric label is a port number in the group's
+ * network. */
 static struct port port_find(const json_t *mesh, const char *label)
 {
     const json_t *p = json_object_get(json_object_get(mesh, "Ports"), label);
@@ -42,7 +42,8 @@ static struct port port_find_named(const json_t *mesh, const char *prefix,
 }
 
 /* ---- sidecars ---------------------------------------------------------------------- */
-/* Copies members that are set, because older versions of Consul reject some of them. */
+/* Copies the named members, except empty ones: older versions of Consul reject some of
+ * these members. */
 static void members_copy(json_t *to, const json_t *from, const char *const *names)
 {
     for (; *names; names++) {
@@ -196,8 +197,8 @@ static int service_add_sidecar(struct nomad_instance *in, const struct nomad_ser
 }
 
 /* ---- gateways ---------------------------------------------------------------------- */
-/* Returns the port on which a gateway listens in the network of its group. The servers
- * write -1 for a port that they could not know. */
+/* Returns the port on which a gateway listens in the network of its group. Nomad's
+ * servers set `port` to -1 if they cannot determine it. */
 static int64_t gateway_get_bind_port(const json_t *mesh, const char *name, int64_t port)
 {
     if (port >= 0)
@@ -262,7 +263,7 @@ static bool json_is_unset(const json_t *v)
             !json_object_size(v));
 }
 
-/* Removes members without a value, in all depths: Consul rejects some of them. */
+/* Recursively removes members without a value, because Consul rejects some of them. */
 static void json_prune(json_t *v)
 {
     const char *key;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Answers NOMAD_FIND_MESH_START: what the Envoy proxy of a service, or a task that
- * implements the protocol of the mesh itself, needs to find Consul.
+/* Answers NOMAD_FIND_MESH_START with the settings that a task needs to reach Consul. The
+ * task is the Envoy proxy of a service, or implements the mesh protocol itself.
  *
  * A group with its own network cannot reach the Consul agent on the node's loopback
  * address. Its tasks use a unix socket, which the host connects to the agent. */
@@ -18,13 +18,13 @@
 #define GRPC_TLS_PORT 8503
 #define PEM_MAX (256 << 10)
 #define SOCKET_PATH_MAX 107 /* unix(7) */
-/* Envoy for versions of Consul that do not report which ones they support */
+/* Envoy version to use if Consul does not report which versions it supports */
 #define ENVOY_VERSION "1.11.2"
 
 /* ---- Consul's gRPC port ------------------------------------------------------------ */
 struct grpc {
     char host[256];
-    int port; /* 0: Consul offers none */
+    int port; /* 0: Consul has no gRPC port */
     bool tls;
 };
 
@@ -47,8 +47,8 @@ static void address_split(const char *text, struct grpc *to)
              at + (*at == '['));
 }
 
-/* Finds the port in the description of the agent. Consul 1.14 has a port of its own for
- * TLS. Earlier versions use TLS if their HTTP port does. */
+/* Finds the gRPC port in Consul's response to agent/self. Consul 1.14 has a port of its
+ * own for TLS. Earlier versions use TLS if their HTTP port does. */
 static void grpc_find_port(const struct cluster *c, const json_t *self, struct grpc *to)
 {
     const json_t *ports = json_object_get(json_object_get(self, "xDS"), "Ports");
@@ -108,8 +108,8 @@ struct pem {
     char *ca, *cert, *key;
 };
 
-/* Reads the certificates that tasks get: the agent's own certificate only if
- * share_ssl allows it. */
+/* Reads the certificates to pass to tasks: the CA certificate, and the agent's own
+ * certificate and key only if share_ssl is set. */
 static int pem_read(struct nomad_instance *in, const struct cluster *c, const char *ca,
                     struct pem *ret)
 {
@@ -142,7 +142,7 @@ static void item_add(struct nomad_found *out, const char *type, const char *name
 }
 
 /* Returns the address under which a task reaches Consul: directly, or through a socket
- * that the host connects to it. `path` gets the path of the socket. */
+ * that the host connects to Consul. `path` gets the path of the socket. */
 static int address_for_task(struct nomad_instance *in, const struct nomad_query *q,
                             const char *what, const char *host, int port,
                             struct nomad_found *out, char path[SOCKET_PATH_MAX + 1],
@@ -174,8 +174,8 @@ static int address_for_task(struct nomad_instance *in, const struct nomad_query 
 }
 
 /* ---- the proxy --------------------------------------------------------------------- */
-/* Reads how the proxy is registered. Fails with -EAGAIN until it is, because Consul ends
- * the requests of unknown proxies. */
+/* Reads the proxy's registration from Consul. Fails with -EAGAIN until the proxy is
+ * registered, because Consul aborts the requests of unknown proxies. */
 static int proxy_read(struct nomad_instance *in, const struct cluster *c,
                       const struct nomad_query *q, const char *token, const char *id,
                       json_t **ret)
@@ -371,7 +371,8 @@ int mesh_start(struct nomad_instance *in, const struct cluster *c,
 {
     const char *token = in->host->reveal(q->identity, NULL);
     json_t *self = NULL;
-    /* the token of a service has no right to read the agent's description */
+    /* use the token of the settings: a service's token is not allowed to read agent/self
+     */
     int r = consul_call(in, &(struct call){ c, "GET", "agent/self", NULL, NULL, NULL },
                         &self);
 

@@ -222,11 +222,12 @@ static int service_deregister(struct nomad_instance *in, const struct cluster *c
     if (r == -EKEYEXPIRED || r == -EACCES) /* retry with the agent's token */
         r = consul_call(in, &(struct call){ c, "PUT", path, s->ns, NULL, NULL }, NULL);
     free(path);
-    /* the service does not exist any more, which was the goal */
+    /* the service no longer exists, so the removal counts as successful */
     return r == -ENOENT ? 0 : r;
 }
 
-/* Revokes the tokens of removed services, all within the same few seconds. */
+/* Revokes the tokens of removed services. All revocations share one deadline of END_WAITS
+ * seconds. */
 static void tokens_revoke_removed(struct nomad_instance *in,
                                   const struct nomad_changes *all, const bool *done)
 {
@@ -242,7 +243,8 @@ static void tokens_revoke_removed(struct nomad_instance *in,
     }
 }
 
-/* Applies changes. After a cluster has not responded, its other services are skipped. */
+/* Applies changes. If a Consul cluster does not respond, the remaining changes for that
+ * cluster are skipped. */
 int consul_apply(struct nomad_instance *in, const struct nomad_changes *all)
 {
     bool *done = calloc(all->changes.n + 1, sizeof *done);

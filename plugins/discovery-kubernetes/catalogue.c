@@ -35,7 +35,7 @@ static int kubernetes_list(struct nomad_instance *in, struct nomad_found *out)
 
 /* ---- instances --------------------------------------------------------------------- */
 /* Checks that the operator's selector allows templates to find the service. Returns 0 if
- * it does. */
+ * the service is allowed. */
 static int service_check_selected(struct nomad_instance *in, const char *ns,
                                   const char *name)
 {
@@ -96,7 +96,7 @@ static void service_report_endpoints(struct nomad_found *out, const char *ns,
                 endpoint_report(out, ns, name, address, port, ready == 0);
 }
 
-/* Ends the request at the first change. */
+/* Aborts the watch request when the first change arrives. */
 static int on_change(void *ref, const void *p, size_t n)
 {
     (void)p;
@@ -105,7 +105,7 @@ static int on_change(void *ref, const void *p, size_t n)
     return 1;
 }
 
-/* Waits until the service's addresses differ from this version. */
+/* Waits until the service's endpoints are newer than the version q->index. */
 static void service_wait_for_change(struct nomad_instance *in, const char *ns,
                                     const char *name, const struct nomad_query *q)
 {
@@ -124,7 +124,7 @@ static void service_wait_for_change(struct nomad_instance *in, const char *ns,
         "endpoints?watch=1&fieldSelector=metadata.name%%3D%s&resourceVersion=%llu"
         "&timeoutSeconds=%lld",
         ns, name, (unsigned long long)q->index, (long long)(q->wait.ns / 1000000000));
-    /* the watch failed: the caller polls, with this interval */
+    /* the watch failed: sleep, so that the caller polls at this interval */
     if (!changed && (r < 0 || rs.status >= 300))
         nanosleep(&(struct timespec){ 10, 0 }, NULL);
     in->host->http_free(&rs);
@@ -149,7 +149,7 @@ static int service_find_endpoints(struct nomad_instance *in, const struct nomad_
         service_wait_for_change(in, ns, name, q);
     r = service_check_selected(in, ns, name);
     if (r == -ENOENT)
-        /* as a service without instances, which the host looks up again later */
+        /* treat it as a service without instances; the host looks it up again later */
         return 0;
     if (r == 0)
         r = kube_request(

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Finds agents in pods: retry_join = ["provider=k8s label_selector=\"app = nomad\""].
- * Pods that are ready are reported first. The others can be waiting for the cluster that
- * this agent looks for. */
+ * Pods that are ready are reported first. The other pods are reported too, because they
+ * may be waiting for the cluster that this agent wants to join. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -2,9 +2,9 @@
 /* Connects to the engine (a unix socket or TCP) and selects the version of its API.
  *
  * The path of each request contains the version. Engines reject versions that are too old
- * or too new for them, and behave like an engine of the requested version. The version is
- * selected before the first request, and again when the engine rejects a request, because
- * it can be upgraded while its containers run. */
+ * or too new for them, and otherwise behave like an engine of the requested version. The
+ * version is selected before the first request, and again when the engine rejects a
+ * request, because the engine can be upgraded while its containers run. */
 #include <ctype.h>
 
 #include "docker.h"

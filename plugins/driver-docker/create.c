@@ -196,7 +196,8 @@ static json_t *volume_options(const struct volume_options *v)
 }
 
 /* Adds a mount from a folder of the task. The engine creates a missing folder only for
- * entries of "Binds", which cannot express all mounts. Returns false for those. */
+ * entries of "Binds", which cannot express all mounts. Returns false if "Binds" cannot
+ * express this mount. */
 static bool bind_task_folder(struct nomad_task *t, const struct mount *m,
                              const char *path, json_t *binds)
 {
@@ -428,7 +429,8 @@ int64_t docker_port_inside(struct nomad_task *t, const struct config *c,
     const char *mapped = text_map_get(&c->port_map, p->label);
     long port = strtol(mapped, NULL, 10);
 
-    /* "ports" uses the port in the network block, as in Nomad */
+    /* as in Nomad, a port that is listed in "ports" ignores its port_map number and uses
+     * the network block */
     if (port > 0 && !create_list_contains(&c->ports, p->label))
         return port;
     if (p->to > 0)

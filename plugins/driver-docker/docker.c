@@ -140,8 +140,8 @@ static int64_t docker_now_ns(void)
     return ts.tv_sec * 1000000000LL + ts.tv_nsec;
 }
 
-/* Removes containers of this node that no task knows. They remain after a crash during a
- * start or a removal. */
+/* Removes containers of this node that belong to no task. Such containers remain after a
+ * crash during a start or a removal. */
 static void dangling_collect(struct nomad_instance *in)
 {
     const struct gc_dangling *g = dangling_settings(in);
@@ -175,8 +175,8 @@ static void dangling_collect(struct nomad_instance *in)
 
 static void containers_remove_dangling(void *arg);
 
-/* Starts the timer for containers_remove_dangling(), with the shorter interval of
- * gc.image_delay and gc.dangling_containers.period. */
+/* Starts the timer for containers_remove_dangling(), with gc.image_delay or
+ * gc.dangling_containers.period as its interval, whichever is shorter. */
 static void collect_schedule(struct nomad_instance *in)
 {
     const struct gc_dangling *g = dangling_settings(in);
@@ -312,8 +312,8 @@ static void container_forget(struct nomad_task *t)
 }
 
 /* ---- exit and removal -------------------------------------------------------------- */
-/* Returns the signal that stops the container: the job's, or else the image's
- * (STOPSIGNAL). */
+/* Returns the signal that stops the container: the signal that the job sets, or else the
+ * image's STOPSIGNAL. */
 static void stop_signal(struct nomad_task *t, char *out, size_t size)
 {
     const struct state *st = t->state;

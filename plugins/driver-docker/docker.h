@@ -118,8 +118,8 @@ struct state {
 extern const struct nomad_schema settings_schema, config_schema, state_schema;
 
 /* ---- the engine (api.c) ------------------------------------------------------------ */
-/* Returns true if the engine did not respond to a request of this thread since the last
- * engine_lost_clear(). */
+/* engine_was_lost() returns true if the engine did not respond to a request of this
+ * thread since the last engine_lost_clear(). */
 void engine_lost_clear(void);
 bool engine_was_lost(void);
 /* returns true if the engine and containerd respond */
@@ -144,15 +144,17 @@ void images_collect(struct nomad_instance *in);
 /* ---- containers -------------------------------------------------------------------- */
 /* label of every container: the node that it belongs to */
 #define NODE_LABEL "nomad.node_id"
-#define TASK_LABEL "nomad.task_id" /* label: the start of a task that created it */
-#define MARK_LABEL "nomad.output"  /* label: out_mark and err_mark when it was created */
+/* label: ID of the task run that created the container */
+#define TASK_LABEL "nomad.task_id"
+/* label: out_mark and err_mark when the container was created */
+#define MARK_LABEL "nomad.output"
 struct container {
     struct container *next; /* next in the plugin's list */
     struct box box;
     char image_id[96];
     /* Used by the waiter. away: the engine did not respond since the container was last
-     * seen running. told: the exit code is known from the supervisor, which reports it on
-     * a descriptor (-1: none). */
+     * seen running. reported: told_code holds the exit code, as reported by the engine or
+     * by the supervisor on the descriptor `shim` (-1: none). */
     bool away, reported;
     bool lost; /* the container may have run, but its exit is unknown */
     int64_t told_code;
@@ -164,15 +166,17 @@ struct plugin_state {
     struct keeper *keepers;
     struct shims shims;
     char api_version[16];  /* "1.44"; "": not selected yet; protected by lock */
-    bool engine_responded; /* the engine has responded since the start */
+    bool engine_responded; /* the engine has responded since the plugin started */
     struct container *list;
     /* time of the last collection of unknown containers, monotonic */
     int64_t dangling_at_ns;
     uint64_t collect_timer;
-    bool ending; /* the plugin ends, no timer is started any more; protected by lock */
+    /* the plugin is stopping, so no timer may be started; protected by lock */
+    bool ending;
     pthread_mutex_t lock;
 };
-/* Returns how long an image stays after its last task, or -1 if images are kept. */
+/* Returns how long an image is kept after its last task, or -1 if images are never
+ * removed. */
 static inline int64_t image_delay_ns(const struct settings *s)
 {
     return !s->gc ? 180000000000 : s->gc->image ? s->gc->image_delay.ns : -1;
@@ -186,8 +190,8 @@ static inline struct plugin_state *plugin_of(struct nomad_instance *in)
 /* create.c: returns the body of POST /containers/create, or NULL after nomad_fail. */
 json_t *container_json(struct nomad_task *t, const struct config *c,
                        const char *image_id);
-/* Returns the port inside the container to which a port of the group leads. `report` adds
- * an event if the image does not determine it. */
+/* Returns the container port that a port of the group maps to. If `report` is true, adds
+ * a task event when the image does not determine the port. */
 int64_t docker_port_inside(struct nomad_task *t, const struct config *c,
                            const struct nomad_port *p, const char *image_id, bool report);
 
@@ -200,8 +204,9 @@ int docker_start(struct nomad_task *t, struct nomad_network *ret);
 int docker_recover(struct nomad_task *t);
 
 /* network.c: connects containers to the group's network, which the launcher has created.
- * A keeper container represents it. Each container of a task uses the keeper from get or
- * use until release; the last release removes it. */
+ * A keeper container represents this network in the engine. Each container of a task
+ * holds a reference to the keeper from keeper_get() or keeper_use() until
+ * keeper_release(); the last release removes the keeper. */
 #define KEEPER_LABEL "nomad.network_of" /* label of a keeper: the allocation ID */
 #define KEEPER_NAME 80
 bool keeper_is_needed(const struct nomad_task *t);

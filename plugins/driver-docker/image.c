@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Manages images: which exist, pulls with registry credentials, and their use by tasks.
+/* Manages images: checks which ones exist, pulls them with registry credentials, and
+ * tracks their use by tasks.
  *
  * References follow Docker's rules (distribution/reference): the part before the first
  * "/" is a registry if it contains "." or ":" or is "localhost"; without tag and digest,
@@ -134,7 +135,7 @@ void images_collect(struct nomad_instance *in)
 
 /* ---- references -------------------------------------------------------------------- */
 struct reference {
-    char repo[512], tag[256]; /* tag: or a digest, with its "sha256:" */
+    char repo[512], tag[256]; /* tag: the tag, or a digest including "sha256:" */
     char registry[256];       /* "": Docker Hub */
 };
 
@@ -509,7 +510,8 @@ int image_prefetch(struct nomad_task *t)
 {
     const struct config *c = t->config;
     char *id = NULL;
-    int r = *c->load ? 0 : image_get(t, c, &id); /* an archive does not exist yet */
+    /* an image archive is not downloaded yet */
+    int r = *c->load ? 0 : image_get(t, c, &id);
 
     if (r == 0 && id)
         image_release(t->instance, id);

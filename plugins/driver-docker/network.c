@@ -2,9 +2,9 @@
 /* Connects containers to the group's network.
  *
  * The launcher has created the network, but an engine cannot connect a container to it. A
- * helper container can (keeper/keeper.c). Each allocation has one, from an image that
- * this plugin contains, as long as it has other containers. All of them use the keeper's
- * host name, /etc/hosts and resolv.conf. */
+ * helper container can (keeper/keeper.c). Each allocation has one such keeper for as long
+ * as it has other containers; the keeper's image is embedded in this plugin. All
+ * containers of the allocation use the keeper's host name, /etc/hosts and resolv.conf. */
 #include <time.h>
 
 #include "docker.h"
@@ -12,8 +12,8 @@
 #include "common/text/text.h"
 
 #define IMAGE "nomad-keeper"
-/* Number of checks whether the keeper is ready, a hundred per second. The engine reports
- * the start of a container, not its progress. */
+/* Maximum number of polls for the keeper's readiness, at 100 per second. The engine
+ * reports only that a container has started, not that it is ready. */
 #define READY_LOOKS 500
 #define CREATE_TRIES 5
 
@@ -34,7 +34,7 @@ struct keeper {
 
 /* ---- the image --------------------------------------------------------------------- */
 /* Formats the image's tag from a hash of its content, because another version of this
- * plugin can have another program. */
+ * plugin can embed a different keeper program. */
 static void image_tag(char tag[20])
 {
     uint64_t h = text_hash(0, keeper_begin, (size_t)(keeper_end - keeper_begin));
@@ -181,9 +181,10 @@ static int pause_container_request(struct nomad_task *t, json_t *body, const cha
     return r;
 }
 
-/* Creates the container unless it runs. The name contains the allocation's ID, so a
- * stopped container with this name is a remainder of an earlier start: the engine can
- * complete a request after the plugin process that sent it has ended. */
+/* Creates the keeper container unless it is already running. The name contains the
+ * allocation's ID, so a stopped container with this name is left over from an earlier
+ * start: the engine can complete a request after the plugin process that sent it has
+ * ended. */
 static int keeper_create(struct nomad_task *t)
 {
     char tag[20], name[KEEPER_NAME];

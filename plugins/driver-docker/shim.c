@@ -272,8 +272,9 @@ static pid_t shims_get_known(const struct shims *s, const char *container)
     return 0;
 }
 
-/* Finds the supervisor of a container. A list from before the call can lack the
- * container, so it is read again. Concurrent callers share the result. */
+/* Finds the supervisor of a container. A list of supervisors from before this call can
+ * lack the container; the list is then read again. Concurrent callers share the result.
+ */
 static pid_t shims_find(struct shims *s, const char *container)
 {
     int64_t asked_ns = shim_now_ns();
@@ -329,8 +330,9 @@ static int proc_open(pid_t pid, const char *what)
     return open(path, O_PATH | O_DIRECTORY | O_CLOEXEC);
 }
 
-/* Stores the working folder of a supervisor. Those of the engine's other containers are
- * next to it, named by their containers. */
+/* Stores the root folder of a supervisor and the parent of its working folder. That
+ * parent also contains the working folders of the engine's other supervisors, named after
+ * their containers. */
 static void shims_record_root(struct shims *s, pid_t pid)
 {
     int folders = proc_open(pid, "cwd/.."), root = proc_open(pid, "root");
@@ -482,9 +484,9 @@ static int64_t changed_ns(const struct stat *st)
 
 /* Reads whether the container's program was started. runc blocks a new process with the
  * pipe exec.fifo until a byte is written to it, and then removes the pipe. If an engine
- * is killed in between, a used pipe remains: the byte has updated its time, which is then
- * later than that of init.pid, the last file that is written when the process is created.
- */
+ * is killed in between, a used pipe remains: writing the byte has updated the pipe's
+ * modification time, which is then later than that of init.pid, the last file that is
+ * written when the process is created. */
 void shim_gate(struct shims *s, const char *container, struct shim_gate *ret)
 {
     pid_t pid = shims_find(s, container);
@@ -510,8 +512,8 @@ void shim_gate(struct shims *s, const char *container, struct shim_gate *ret)
     ret->fd = openat(folder, "exec.fifo", O_PATH | O_NOFOLLOW | O_CLOEXEC);
     if (ret->fd < 0 && errno == ENOENT)
         ret->without = ret->made_ns < INT64_MAX ? BEGUN_YES : BEGUN_NO;
-    /* The process is still being created: any later use of the pipe starts its program.
-     */
+    /* The process is still being created, so record the pipe's modification time: a later
+     * change of it means that the program has started. */
     if (ret->fd >= 0 && ret->made_ns == INT64_MAX && fstat(ret->fd, &made) == 0)
         ret->made_ns = changed_ns(&made);
     close(folder);

@@ -2,13 +2,13 @@
 /* The supervisor that containerd starts for each container: "containerd-shim-runc-v2 -id
  * ID".
  *
- * It survives an engine that is killed, and knows what the engine has lost: whether the
- * container's process was started, and how it ended. The next engine removes a supervisor
- * whose process has ended without reading its status, so this plugin reads the status
- * while the engine is away.
+ * The supervisor survives when the engine is killed, and keeps the state that the engine
+ * loses: whether the container's process was started, and how it ended. The next engine
+ * removes a supervisor whose process has ended without reading its status, so this plugin
+ * reads the status while the engine is down.
  *
  * The supervisor is optional: an engine of another kind, on another machine or without
- * containerd has none. Then every function here returns that nothing is known. */
+ * containerd has none. Then every function here reports that the state is unknown. */
 #ifndef DOCKER_SHIM_H
 #define DOCKER_SHIM_H
 
@@ -20,8 +20,8 @@
 
 #define SHIM_ID 80
 
-/* Supervisors and their containers, as of the last search. A node that loses its engine
- * needs them for all containers at once. */
+/* Supervisors and their containers, as of the last search. The list is cached because,
+ * when the engine dies, all containers need their supervisors at the same time. */
 struct shims {
     pthread_mutex_t lock;
     int64_t looked_ns; /* time of the last search, monotonic */
@@ -48,8 +48,9 @@ enum shim_says shim_ask(struct shims *s, const char *container, int64_t *ret_cod
 
 /* Returns a descriptor on which the supervisor reports the end of the process, or -1. */
 int shim_wait(struct shims *s, const char *container);
-/* Returns the same for a container that is being started. It is cheap enough to be called
- * repeatedly, but finds nothing before another container of the engine was found. */
+/* Like shim_wait(), but for a container that is being started. It is cheap enough to be
+ * called repeatedly, but finds nothing until the supervisor of another container of this
+ * engine has been found. */
 int shim_wait_early(struct shims *s, const char *container);
 enum shim_word {
     SHIM_LATER,
@@ -57,25 +58,27 @@ enum shim_word {
     SHIM_NO_WORD /* the supervisor does not know the process */
 };
 enum shim_word shim_hear(int fd, int timeout_ms, int64_t *ret_code);
-/* Waits up to a timeout for the supervisor's report of the end. */
+/* Waits up to timeout_ms for the supervisor to report the exit. Returns true and the exit
+ * code if it does. */
 bool shim_told(int fd, int timeout_ms, int64_t *ret_code);
 
 /* The pipe that blocks a new process until it can execute the container's program. If an
  * engine dies during a start, the process can still be blocked, can have ended before it
  * executed the program, or can run without a record in the engine. Only the pipe
- * distinguishes these cases. The next engine removes it, so it is opened before, and
- * stays readable as long as it is open. */
+ * distinguishes these cases. The restarted engine removes the pipe, so this plugin opens
+ * it before then; the open descriptor can still be inspected afterwards. */
 enum shim_begun { BEGUN_UNKNOWN, BEGUN_NO, BEGUN_YES };
 struct shim_gate {
     int fd;                  /* -1: there is no pipe */
-    enum shim_begun without; /* what a missing pipe means */
-    int64_t made_ns;         /* when the process was ready */
+    enum shim_begun without; /* the result if there is no pipe */
+    int64_t made_ns;         /* time when the creation of the process was completed */
 };
 void shim_gate(struct shims *s, const char *container, struct shim_gate *ret);
 enum shim_begun shim_begun(const struct shim_gate *g);
 
-/* Sends the event "container started" to the engine again. The engine was killed before
- * it recorded the event, and treats the container as never started. */
+/* Sends the event "container started" to the engine again. This is needed if the engine
+ * was killed before it recorded the event, and so treats the container as never started.
+ */
 bool shim_announce(struct shims *s, const char *container);
 /* Kills the process and its supervisor. */
 void shim_end(struct shims *s, const char *container);

@@ -2,7 +2,7 @@
 /* Starts a container, and recovers from an interrupted start.
  *
  * An engine can be killed at any moment of a start. Then the container's supervisor
- * (shim.h) and the next engine determine how far the start came:
+ * (shim.h) and the restarted engine determine how far the start progressed:
  *
  *   the engine died ...           what remains      result
  *   before there was a process    nothing           a new start
@@ -10,9 +10,9 @@
  *   before it recorded the start  a used pipe       the next engine gets the event again
  *   after the program had ended   its exit status   the task has ended with this status
  *
- * The next engine removes what remains. If this driver was dead or too slow to look
- * before, there can still be folders of mounts. Then the program may have run, and the
- * task fails.
+ * The restarted engine removes these remains. If this driver was not running or too slow
+ * to inspect them first, it checks the container for mount point folders. If they exist,
+ * the program may have run, and the task fails.
  *
  * A task never runs twice because its engine died. */
 #include <poll.h>
@@ -22,10 +22,11 @@
 
 #include "docker.h"
 
-/* Number of checks whether the engine answers again, two per second. It does not report
- * its start. */
+/* Maximum number of polls for a restarted engine, at two per second. The engine does not
+ * announce that it has started. */
 #define ENGINE_LOOKS 120
-/* Number of checks whether the engine has seen that the program runs, five per second.
+/* Maximum number of polls until the engine reports that the program runs, five per
+ * second.
  * */
 #define NOTICE_LOOKS 50
 #define EARLY_MS 5
@@ -49,9 +50,10 @@ struct previous_start {
     bool exited; /* the supervisor has reported the end, with `code` */
     int64_t code;
     struct shim_gate gate;
-    bool unseen;  /* no supervisor was found after the engine stopped: the next engine can
-                   * have removed it before */
-    bool runs;    /* according to the engine */
+    /* no supervisor was found after the engine stopped; the restarted engine may have
+     * removed it first */
+    bool unseen;
+    bool runs;    /* the engine reports the container as running */
     bool refused; /* the engine reports why the start failed */
     bool lost;    /* the container may have run, and its exit is unknown */
 };
@@ -70,7 +72,7 @@ static void before_done(struct previous_start *b)
 }
 
 /* Returns true if the engine has recorded a start or an end. "0001-01-01T00:00:00Z" means
- * never. A container that ran while the engine was away can lack one of them. */
+ * never. A container that ran while the engine was down can lack one of these times. */
 static bool has_run(const json_t *state)
 {
     return json_is_true(json_object_get(state, "Running")) ||
@@ -140,8 +142,8 @@ static bool container_announce(struct nomad_task *t, const struct previous_start
     return false;
 }
 
-/* Returns true if the container's program was never executed, and ends the process that
- * was waiting for it. */
+/* Returns true if the container's program was never executed, and then kills the process
+ * that was waiting to execute it. */
 static bool never_began(struct nomad_task *t, struct previous_start *b)
 {
     struct shims *s = &plugin_of(t->instance)->shims;
@@ -179,7 +181,8 @@ static int container_may_have_run(struct nomad_task *t, const struct previous_st
 }
 
 /* Makes the engine aware of a container that runs without its knowledge. If that fails,
- * the container is terminated, and its result is lost: it must not be started again. */
+ * the container is terminated and its result is lost, and the container must not be
+ * started again. */
 static int container_recover(struct nomad_task *t, struct previous_start *b)
 {
     struct shims *s = &plugin_of(t->instance)->shims;
@@ -199,8 +202,8 @@ static int container_recover(struct nomad_task *t, struct previous_start *b)
     return 1;
 }
 
-/* Finds the container of an interrupted start. The engine may have been killed between
- * the start and its record. */
+/* Finds the container of an interrupted start. The engine may have been killed after it
+ * started the container and before it recorded the start. */
 static int start_find_container(struct nomad_task *t, struct previous_start *b)
 {
     struct shims *s = &plugin_of(t->instance)->shims;
@@ -230,8 +233,8 @@ static int start_find_container(struct nomad_task *t, struct previous_start *b)
             return container_recover(t, b);
         break;
     }
-    /* If a supervisor was found after the engine stopped, it would have shown that the
-     * program had begun. */
+    /* Look for traces of a run only if no supervisor was found after the engine stopped.
+     * A supervisor would have shown whether the program had begun. */
     r = b->unseen && !b->refused ? container_may_have_run(t, b) : 0;
     b->lost = r > 0;
     return r;
@@ -313,7 +316,8 @@ static int order_start(struct nomad_task *t, struct previous_start *b, struct an
     atomic_store(&a.over, true);
     if (on)
         pthread_join(thread, NULL);
-    /* the exit code belongs to another process, if there was one */
+    /* the start request failed, so any exit code that was received belongs to another
+     * process */
     if (r == 0 && ret->status >= 300) {
         b->exited = false;
         if (b->shim >= 0)
@@ -426,7 +430,7 @@ static void start_read_supervisor(struct nomad_task *t, struct previous_start *b
 }
 
 /* Tries to start the container. If the engine stops meanwhile, *b describes how far the
- * start came. */
+ * start progressed. */
 static int container_start_once(struct nomad_task *t, struct nomad_network *ret,
                                 struct previous_start *b)
 {
@@ -460,8 +464,8 @@ static int container_start_once(struct nomad_task *t, struct nomad_network *ret,
     return container_watch(container_from_start(t, b));
 }
 
-/* Waits for the engine. Returns false if it does not return, or if the task was stopped
- * meanwhile. */
+/* Waits until the engine responds again. Returns false on timeout, or if the task was
+ * stopped meanwhile. */
 static bool engine_back(struct nomad_task *t)
 {
     for (int i = 0; i < ENGINE_LOOKS && !t->host->driver->unwanted(t); i++) {
@@ -476,7 +480,7 @@ static bool engine_back(struct nomad_task *t)
 
 /* Determines the result of a start during which the engine stopped (an upgrade, a crash),
  * after waiting for the engine. Returns the same as start_find_container(). If the engine
- * does not return, a running container is left to the waiter. */
+ * does not come back, a running container is left to the waiter. */
 static int start_wait_result(struct nomad_task *t, struct previous_start *b)
 {
     int64_t code;
@@ -500,7 +504,7 @@ static int start_wait_result(struct nomad_task *t, struct previous_start *b)
                       "running");
 }
 
-/* Starts to watch the container, whose engine may have been away. */
+/* Starts to watch the container after the engine may have been down. */
 static int container_watch_again(struct container *box)
 {
     box->away = true;
@@ -541,9 +545,9 @@ int docker_start(struct nomad_task *t, struct nomad_network *ret)
 }
 
 /* ---- after a restart of the agent or of this plugin -------------------------------- */
-/* Reads the ID of the task's container from the list of containers; it stays empty if
- * there is none. The engine answers other requests about a container only after a start
- * that is in progress, and can be killed before. */
+/* Reads the ID of the task's container from the list of containers; b->id stays empty if
+ * there is none. Other requests about a container block until its start has completed,
+ * and the engine can be killed before it answers them. */
 static void container_find_id(struct nomad_task *t, struct previous_start *b)
 {
     struct answer a;
@@ -593,8 +597,8 @@ int docker_recover(struct nomad_task *t)
 
     if (!st->container_id || !*st->container_id)
         return recover_start(t);
-    /* Without an engine the waiter waits for it. Only a response of the engine ends the
-     * task. */
+    /* If the engine is down, the waiter thread waits for it. Only a response of the
+     * engine can mark the task as exited. */
     r = engine_request(t, t->instance, "GET", NULL, &a, "/containers/%s/json",
                        st->container_id);
     if (r == 0 && answer_is_not_found(&a)) {

@@ -6,7 +6,8 @@
  * of dockerd with live-restore the containers still run; otherwise they have ended, and
  * the engine reports how. For some of them the next engine only knows that they have
  * ended (exit code 255). Therefore the container's supervisor reports the exit, too
- * (shim.h). The task is given up after GRACE without an engine. */
+ * (shim.h). The driver gives up on the task if the engine stays down for longer than
+ * GRACE. */
 #include <time.h>
 #include <unistd.h>
 
@@ -77,9 +78,9 @@ static int poll_closing(void *ref)
     return box_is_closing(&((struct container *)ref)->box);
 }
 
-/* Connects to the supervisor from the start. An engine reads the exit status from the
- * supervisor, removes the supervisor and then records the status: if the engine is killed
- * in between, the status is lost. */
+/* Connects to the supervisor as soon as the watch begins. An engine reads the exit status
+ * from the supervisor, removes the supervisor and then records the status: if the engine
+ * is killed in between, the status is lost. */
 static void watch_connect_supervisor(struct container *c)
 {
     if (c->shim < 0)

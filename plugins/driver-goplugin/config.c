@@ -38,7 +38,8 @@ __attribute__((format(printf, 2, 3))) static bool coder_fail(struct coder *c,
     return false;
 }
 
-/* Appends a member to the path. The result restores the path in coder_leave_member(). */
+/* Appends a member to the path. Pass the result to coder_leave_member() to restore the
+ * path. */
 static size_t coder_enter_member(struct coder *c, const char *name)
 {
     size_t n = strlen(c->path);
@@ -112,7 +113,7 @@ static bool coder_put_text(struct coder *c, const char *s)
     if (n < 32)
         coder_put_byte(c, 0xa0 | (int)n);
     else if (n < 65536)
-        /* a 16-bit length, which old decoders support, too */
+        /* a 16-bit length, which old decoders also support */
         coder_put_number(c, 0xda, n, 2);
     else
         coder_put_number(c, 0xdb, n, 4);
@@ -337,7 +338,7 @@ static const json_t *block_at(const json_t *blocks, size_t i)
     return json_is_array(blocks) ? json_array_get(blocks, i) : blocks;
 }
 
-/* Returns true if the description uses this name of the block. */
+/* Returns true if the Spec describes an argument or nested block with this name. */
 static bool spec_has_name(const Go__Spec *s, const char *implied, const char *name)
 {
     const char *own = spec_name(s, implied);

@@ -42,7 +42,7 @@ static const void *exec_next_message(void *ref, bool *ret_end)
         s->size.width = cols;
         s->out.size = &s->size;
     }
-    /* the caller can cancel after the end of the input */
+    /* keep reading after the end of the input, because the caller can still cancel */
     if (io->read && fd_is_readable(io->event_fd)) {
         n = io->read(io->ref, s->buf, sizeof s->buf);
         s->cancelled = n == -ECANCELED;
@@ -73,7 +73,8 @@ static bool exec_on_message(void *ref, const void *message)
     return !s->cancelled;
 }
 
-/* Runs a command without streams, for older drivers that respond once after its end. */
+/* Runs a command without streams, for older drivers that send one response after the
+ * command has exited. */
 static int exec_run_stream(struct nomad_task *t, struct nomad_exec_io *io)
 {
     const struct grpc_call c =

@@ -42,7 +42,7 @@ struct peer {
     const char *path, *data_dir;
     char address[200]; /* "unix:/..." */
     int pid, pidfd;
-    /* start time of the process, which detects that its pid was reused */
+    /* start time of the process, used to detect that its pid was reused */
     unsigned long long started;
     bool is_child; /* the program is a child process, so its exit status can be read */
     int log;       /* log file with its stderr */
@@ -62,13 +62,14 @@ int peer_open(const struct nomad_guest *g);
 int peer_watch(struct nomad_instance *in);
 /* Cancels all long calls. */
 void peer_leave(void);
-/* Closes the connection. With `stay`, the program continues because it has tasks. */
+/* Closes the connection. If `stay` is true, the program keeps running, because it still
+ * has tasks. */
 void peer_close(bool stay);
 
 struct grpc_call peer_call(const char *method, const ProtobufCMessageDescriptor *reply,
                            int64_t timeout_ns);
 /* Sends a request. If the program has ended, this function does not return and the worker
- * process ends. */
+ * process exits. */
 void *peer_ask(const struct grpc_call *c, const void *request, struct grpc_status *st);
 
 /* ---- streams of updates (latest_message.c) ----------------------------------------- */

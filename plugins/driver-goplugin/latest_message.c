@@ -2,7 +2,7 @@
 /* Keeps the latest message of a stream. */
 #include "goplugin.h"
 
-/* wait for the first message in seconds: the driver may need another service */
+/* seconds to wait for the first message: the driver may depend on another service */
 #define FIRST_S 5
 
 static void *message_copy(const void *message, const ProtobufCMessageDescriptor *type)
@@ -29,7 +29,9 @@ static bool latest_on_message(void *ref, const void *message)
     l->message = fresh;
     pthread_cond_broadcast(&l->changed);
     pthread_mutex_unlock(&l->lock);
-    if (!l->interval_ns) /* otherwise the driver sends messages periodically */
+    /* notify the host only of changes: with an interval, the driver sends messages
+     * periodically */
+    if (!l->interval_ns)
         l->in->host->changed(l->in);
     return true;
 }

@@ -2,11 +2,11 @@
 /* Forwards the output of a task to its rotated log files.
  *
  * A driver needs the paths of two FIFOs that are read as long as the task runs, even if
- * the agent, this worker or the driver ends. The supervisor of a process reads in this
- * way. Therefore each task has a carrier process with a supervisor of its own:
+ * the agent, this worker or the driver ends. The supervisor of a process reads its output
+ * in this way. Therefore each task has a carrier process with a supervisor of its own:
  *
  *   as root    The carrier sleeps. The task writes to its stdout and stderr, which are
- * pipes of the supervisor (/proc/PID/fd/1). as a user  Those pipes belong to root, so the
+ * pipes of the supervisor (/proc/PID/fd/1). Non-root: Those pipes belong to root, so the
  * carrier copies from FIFOs of this plugin.
  *
  * The carrier runs until the task is destroyed. */
@@ -17,8 +17,9 @@
 
 #include "goplugin.h"
 
-#define DRAIN_MS 1000 /* wait for the last output of a task if it is copied */
-#define COPY_MS 20    /* delay of a copy between two pipes */
+/* maximum wait for the last output of a task, if the carrier copies it */
+#define DRAIN_MS 1000
+#define COPY_MS 20    /* time allowed for a copy between two pipes */
 
 static bool output_is_copied(void)
 {
@@ -77,7 +78,8 @@ char *output_path(const struct nomad_task *t, int fd)
     return path;
 }
 
-/* Waits until the host has copied the rest of the output, which it does not report. */
+/* Waits until the host has copied the rest of the output. The host does not report when
+ * it has finished. */
 void output_drain(const struct nomad_task *t)
 {
     for (int fd = 1; output_is_copied() && fd <= 2; fd++) {

@@ -18,7 +18,7 @@
 #include "common/text/text.h"
 #include "goplugin.h"
 
-#define START_S 20           /* wait for the first line */
+#define START_S 20           /* seconds to wait for the first line of output */
 #define LOG_MAX (1 << 20)    /* size in bytes at which the log file is truncated */
 #define ASK_NS (10 * SECOND) /* timeout of requests about the program itself */
 #define API "v0.1.0"
@@ -48,8 +48,8 @@ static char *state_path(void)
     return path;
 }
 
-/* Returns a hash of the program's file, the machine's boot and the arguments. A running
- * program is used again only if it is equal. */
+/* Returns a hash of the program's file, the machine's boot ID and the arguments. A
+ * running program is reused only if its hash is equal. */
 static uint64_t guest_identity(const struct nomad_guest *g)
 {
     char boot[64] = "";
@@ -156,7 +156,8 @@ static _Noreturn void guest_exec_child(const struct nomad_guest *g, char *const 
 
     setsid();
     if (!*g->data_dir)
-        /* only its description is needed, so it must not survive this process */
+        /* the program runs only to describe itself, so it must not outlive this process
+         */
         prctl(PR_SET_PDEATHSIG, SIGKILL);
     sigemptyset(&none);
     sigprocmask(SIG_SETMASK, &none, NULL);
@@ -177,7 +178,7 @@ static void guest_set_environment(void)
     setenv("PLUGIN_MIN_PORT", "10000", 1);
     setenv("PLUGIN_MAX_PORT", "25000", 1);
     unsetenv("PLUGIN_CLIENT_CERT"); /* connections over unix sockets do not use TLS */
-    /* short enough for a socket address */
+    /* only if the path is short enough for a socket address */
     if (*peer.data_dir && strlen(peer.data_dir) < 80)
         setenv("PLUGIN_UNIX_SOCKET_DIR", peer.data_dir, 1);
 }

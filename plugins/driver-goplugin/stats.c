@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reads the resource usage of a task. The driver measures periodically after the first
  * request, and reports the use of the processor since the previous measurement, while the
- * host needs the sum. */
+ * host needs the cumulative total. */
 #include <time.h>
 
 #include "goplugin.h"
 
 /* Interval of measurements that the driver sends, in seconds. */
 #define INTERVAL_S 1
-#define FIRST_S 5 /* wait for the first measurement */
+#define FIRST_S 5 /* seconds to wait for the first measurement */
 
 static int64_t clock_ns(clockid_t clock)
 {

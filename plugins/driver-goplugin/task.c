@@ -6,9 +6,9 @@
 #include "common/text/text.h"
 #include "goplugin.h"
 
-/* additional time after the task's own timeout, until the driver has stopped it */
+/* time that the driver gets to stop a task, in addition to the task's own timeout */
 #define STOP_NS (60 * SECOND)
-#define END_S 10 /* wait for the exit event after a stop */
+#define END_S 10 /* seconds to wait for the exit event after a stop */
 #define SHORT_NS (30 * SECOND)
 #define RUNNING 1
 
@@ -162,8 +162,8 @@ static void task_save_handle(struct nomad_task *t, const Go__Handle *h)
     st->version = h->version;
 }
 
-/* Passes on the driver's network settings. The host copies them before the next call of
- * this thread. */
+/* Passes the driver's network settings to the host. The strings are thread-local; the
+ * host copies them before this thread's next call. */
 static void task_report_network(const Go__Override *o, struct nomad_network *ret)
 {
     static __thread char ip[64], numbers[64][12], labels[64][64];
@@ -216,8 +216,8 @@ int task_start(struct nomad_task *t, struct nomad_network *ret_network)
     return r;
 }
 
-/* Checks whether the driver runs a task whose start was interrupted. Only the driver
- * knows. */
+/* Checks whether the driver runs a task whose start was interrupted. Only the driver has
+ * this information. */
 static int task_check_running(struct nomad_task *t)
 {
     const struct grpc_call c =

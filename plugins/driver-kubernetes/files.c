@@ -2,14 +2,16 @@
 /* Copies the task's environment and the files of templates, artifacts and identities to a
  * pod, which has no access to the task's folders.
  *
- * Both are sent as secrets of the cluster, because a template can contain a password.
- * NAME-env is the base of the container's environment. NAME-files is mounted at /secrets,
- * and each file of local/ is mounted separately, so that the task can write next to it.
- * Changes in secrets/ while the pod runs, such as a renewed token, are copied, too.
+ * Both are sent as secrets of the cluster, because a template can contain a password. The
+ * secret NAME-env is the base of the container's environment. The secret NAME-files is
+ * mounted at /secrets, and each file of local/ is mounted separately, so that the task
+ * can write next to it. Changes in secrets/ while the pod runs, such as a renewed token,
+ * are copied, too.
  *
  * The kubelet updates all files of a secret at once: within seconds if the pod changes at
  * the same time, otherwise within two minutes. /secrets/.nomad-revision names the version
- * that the container has. A signal about a changed file waits for it. */
+ * that the container has. A signal about a changed file is delayed until the container
+ * has the new version. */
 #include <ctype.h>
 #include <dirent.h>
 #include <fcntl.h>
@@ -23,8 +25,8 @@
 #define DEPTH_MAX 16
 #define REVISION ".nomad-revision"
 #define FILES_NOTE "nomad.files" /* annotation with the latest revision */
-#define SHOW_S 90                /* wait until the kubelet has updated the files */
-#define NO_SHELL_S 5 /* the same wait if the container has no shell to check them */
+#define SHOW_S 90                /* maximum wait for the kubelet to update the files */
+#define NO_SHELL_S 5 /* the wait if the container has no shell to check the files */
 
 /* ---- environment ------------------------------------------------------------------- */
 static bool is_name(const char *s, size_t n)
@@ -110,7 +112,7 @@ static void walk_add_file(struct walk *w, const char *root, const char *path, in
         w->r = nomad_fail(w->t, -errno, "cannot read '%s': %s", path, strerror(errno));
     } else {
         secret_key_format(root, path, key, sizeof key);
-        /* a sum, so that the order does not matter */
+        /* XOR, so that the order of the files does not matter */
         w->hash ^= text_hash(text_hash(0, key, strlen(key)), p, (size_t)n);
         json_object_set_new(w->data, key, json_from_base64(p, (size_t)n));
         json_array_append_new(w->items,
@@ -159,7 +161,7 @@ static void revision_text(uint64_t hash, char ret[20])
     snprintf(ret, 20, "%016llx", (unsigned long long)hash);
 }
 
-/* Adds the file that names the version of all others. */
+/* Adds the file that contains the revision of all other files. */
 static void add_revision(struct walk *w)
 {
     char text[20], line[24];
@@ -249,7 +251,8 @@ json_t *files_read(struct nomad_task *t, json_t *volumes, json_t *mounts,
 }
 
 /* Changes an annotation of the pod. The kubelet checks changed pods at once, and others
- * once a minute. An account that cannot patch pods waits for that. */
+ * once a minute. If the account cannot patch pods, the update waits for that periodic
+ * check. */
 static void hurry_kubelet(const struct pod *p, uint64_t hash)
 {
     char text[20];
@@ -335,7 +338,7 @@ void files_wait(struct pod *p)
            !p->t->host->driver->unwanted(p->t) &&
            pod_wait(p, POD_RUNS, SECOND / 2) < POD_ENDED)
         if (what == OTHER && files_look(p, hash) == SHOWN)
-            what = SHOWN; /* a failed check is repeated: the first one found a shell */
+            what = SHOWN; /* failed checks are retried: the first check found a shell */
     pthread_mutex_lock(&p->files_lock);
     if (what != OTHER)
         p->files_shown = hash;

@@ -6,7 +6,7 @@
 #include "common/text/text.h"
 #include "kube.h"
 
-/* wait until a node confirms the end of a pod, after its grace period */
+/* seconds to wait, after a pod's grace period, for its node to confirm the termination */
 #define CONFIRM_S 30
 /* Interval for searching pods of this node that no task owns, in seconds. A task that
  * was never saved cannot report its pod. */
@@ -151,8 +151,8 @@ static void dangling_pod_remove(struct nomad_instance *in, const char *namespace
     answer_done(&a);
 }
 
-/* Removes pods of this node that no task knows. They remain after a crash during a start.
- */
+/* Removes pods of this node that belong to no task. Such pods remain after a crash during
+ * a start. */
 static void pods_remove_dangling(struct nomad_instance *in)
 {
     struct plugin_state *p = in->state;
@@ -191,8 +191,8 @@ static int pod_delete(struct nomad_task *t, const struct pod *p, int64_t grace_s
     return r;
 }
 
-/* Stops the pod. The node sends the image's STOPSIGNAL; another signal is sent by exec
- * first. */
+/* Stops the pod. The node sends the image's STOPSIGNAL; any other requested signal is
+ * first sent through exec in the container. */
 static int kubernetes_stop(struct nomad_task *t, nomad_duration timeout,
                            const char *signal)
 {
@@ -209,7 +209,8 @@ static int kubernetes_stop(struct nomad_task *t, nomad_duration timeout,
             return 0;
         grace = 0;
     }
-    /* with 0 the cluster does not wait for the node */
+    /* at least 1 second: with a grace period of 0, the cluster does not wait for the node
+     */
     r = pod_delete(t, p, grace > 0 ? grace : 1);
     if (r < 0 || pod_wait(p, POD_RUNS, (grace + CONFIRM_S) * SECOND) >= POD_ENDED)
         return r;
@@ -222,7 +223,7 @@ static int kubernetes_signal(struct nomad_task *t, const char *signal)
 {
     struct pod *p = t->user_data;
 
-    if (p) { /* the signal can be about changed files */
+    if (p) { /* the signal may announce changed files, so update them first */
         files_refresh(p);
         files_wait(p);
     }

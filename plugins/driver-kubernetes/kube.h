@@ -10,12 +10,12 @@
  *
  * Requests to the cluster are sent by common/kubernetes.
  *
- * Threads: one for each namespace watches all pods of this node there. One for each pod
- * forwards its output and reports its exit. struct pod is shared by them and the host's
- * calls, protected by its lock.
+ * Threads: one thread per namespace watches all pods of this node in that namespace. One
+ * thread per pod forwards its output and reports its exit. struct pod is shared by them
+ * and the host's calls, protected by its lock.
  *
- * The name of a pod follows from the task's ID. So each start of a task has exactly one
- * pod, even if the start was interrupted. */
+ * The name of a pod is derived from the task's ID. So each start of a task has exactly
+ * one pod, even if the start was interrupted. */
 #ifndef KUBE_H
 #define KUBE_H
 
@@ -82,11 +82,12 @@ void pod_get_status(const json_t *pod, const char *container, struct pod_status 
 /* ---- pods -------------------------------------------------------------------------- */
 #define NODE_LABEL "nomad.node_id" /* label: the node that the pod belongs to */
 #define ALLOC_LABEL "nomad.alloc_id"
-#define TASK_NOTE "nomad.task_id" /* annotation: the start of a task that created it */
+/* annotation: ID of the task run that created the pod */
+#define TASK_NOTE "nomad.task_id"
 #define CONTAINER_NOTE                                                                   \
     "nomad.container"            /* annotation: the container that is the task           \
                                   */
-#define MARK_NOTE "nomad.output" /* annotation: log_mark when it was created */
+#define MARK_NOTE "nomad.output" /* annotation: log_mark when the pod was created */
 struct watch;
 struct pod {
     struct pod *next; /* next in the plugin's list */
@@ -107,8 +108,9 @@ struct pod {
     int64_t ends_at;  /* end of the grace period, monotonic; 0: not deleted */
     bool silent_told; /* a task event has reported that the node does not respond */
     bool exited;      /* the exit was reported to the host */
-    uint32_t round;   /* number of the last list that contained the pod */
-    bool no_summary, no_metrics; /* the account has no permission for them (stats.c) */
+    uint32_t round;   /* sequence number of the last list that contained the pod */
+    /* the kubelet summary or the metrics server is not accessible (stats.c) */
+    bool no_summary, no_metrics;
     double used_ns;
     int64_t used_at;
     pthread_t teller;
@@ -121,7 +123,7 @@ struct plugin_state {
     struct kube cluster; /* must be the first member: see kubernetes.h */
     struct pod *list;
     struct watch *watches;
-    bool cluster_responded; /* the cluster has responded since the start */
+    bool cluster_responded; /* the cluster has responded since the plugin started */
     int64_t looked_at;      /* last search for unknown pods, monotonic seconds */
     pthread_mutex_t lock;
     pthread_cond_t wake; /* signaled when a pod is added or the plugin ends */
@@ -146,21 +148,22 @@ int pod_check(struct nomad_instance *in, const struct config *c);
 
 /* files.c: return the task's environment and files as data of secrets. */
 json_t *files_env(struct nomad_task *t);
-/* Adds volumes and mounts for the files to the pod; with NULL only secrets/ is read.
- * Returns NULL after nomad_fail. */
+/* Adds volumes and mounts for the files to the pod; if `volumes` is NULL, only secrets/
+ * is read. Returns NULL after nomad_fail. */
 json_t *files_read(struct nomad_task *t, json_t *volumes, json_t *mounts,
                    const char *name, uint64_t *ret_hash);
 /* Copies changed files to the pod's secret. */
 void files_refresh(struct pod *p);
-/* Waits until the container has the files of its secret, which the kubelet updates some
- * time after the secret. */
+/* Waits until the container sees the current files of its secret. The kubelet updates
+ * them some time after the secret changes. */
 void files_wait(struct pod *p);
 
 /* objects.c: objects that exist as long as the pod. */
 /* Creates or updates a secret of the task, and frees data. */
 int secret_apply(struct nomad_task *t, const char *namespace, const char *pod,
                  const char *end, json_t *data);
-/* Creates the objects of the manifest. References for objects_own() are added to made. */
+/* Creates the objects of the manifest. References for objects_own() are added to `made`.
+ */
 int objects_apply(struct nomad_task *t, const char *namespace, const json_t *objects,
                   json_t *made);
 /* Makes the pod the owner of the objects and secrets, so that the cluster deletes them
@@ -181,15 +184,16 @@ struct pod *pod_new(struct nomad_task *t, const char *namespace, const char *nam
                     const char *container);
 /* copies the paths */
 void pod_objects(struct pod *p, const char *const *paths, uint32_t n);
-void pod_free(struct pod *p); /* ends the pod's thread without a report */
+void pod_free(struct pod *p); /* stops the pod's thread without reporting an exit */
 /* Updates the status from a response; NULL: the pod does not exist any more. */
 void pod_seen(struct pod *p, const json_t *pod);
 /* Waits until the pod is beyond this phase of its life, the timeout has passed (0: does
  * not wait) or the pod is released. Returns the current phase. */
 enum life pod_wait(struct pod *p, enum life life, int64_t timeout_ns);
 struct pod_status pod_now(struct pod *p);
-/* Ends the task of a pod that the cluster has deleted and whose node does not confirm its
- * end within lost_after. Reports a node that does not answer. */
+/* Marks the task as lost if the cluster has deleted its pod and the pod's node does not
+ * confirm the termination within lost_after. Also reports a node that does not respond.
+ */
 void pod_check_node(struct pod *p);
 void watches_end(struct plugin_state *s);
 int64_t watch_now_ns(void);

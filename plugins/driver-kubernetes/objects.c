@@ -177,8 +177,8 @@ static int object_path_format(struct nomad_task *t, const char *namespace,
     return r;
 }
 
-/* Checks that the object does not exist, or was created by this driver: objects of others
- * are not changed. */
+/* Checks that the object does not exist, or was created by this driver: the driver does
+ * not change objects that others created. */
 static int is_free(struct nomad_task *t, const char *path, const char *kind,
                    const char *name)
 {

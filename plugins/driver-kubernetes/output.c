@@ -156,7 +156,8 @@ static void pod_do_periodic_work(struct pod *p)
     p->refresh_at = watch_now_ns() + REFRESH_S * SECOND;
 }
 
-/* Ends a request whose pod or node has ended, which the connection may not show. */
+/* Aborts the log request if the pod has ended or its node is lost, because the connection
+ * may stay open in these cases. */
 static int poll_output(void *ref)
 {
     const struct follower *f = ref;
@@ -265,7 +266,8 @@ static void *pod_run_reporter(void *arg)
     const struct state *st = p->t->state;
     int64_t over = p->t->host->driver->output_since(p->t, NOMAD_STDOUT, st->log_mark);
 
-    /* unknown: duplicated output is better than lost output */
+    /* if the amount is unknown, skip nothing: duplicated output is better than lost
+     * output */
     p->log_over = over > 0 ? over : 0;
     while (!pod_is_closing(p) && pod_wait(p, POD_WAITS, 3600 * SECOND) == POD_WAITS)
         ;

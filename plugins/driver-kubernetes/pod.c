@@ -3,7 +3,7 @@
  *
  * The base is pod_spec of the job, or the Pod of its manifest. The task's configuration
  * overrides it. Values that every task has, such as resources, folders and environment,
- * are used where both leave them open. The pod never restarts containers, because Nomad
+ * are used where neither sets them. The pod never restarts containers, because Nomad
  * decides about restarts. */
 #include <ctype.h>
 
@@ -80,8 +80,9 @@ static void put_map(json_t *o, const char *key, const nomad_map *m)
         json_object_set_new(to, m->k[i], json_string(m->v[i]));
 }
 
-/* Converts text to JSON. The cluster replaces "$(NAME)" with variables, and "$$" with
- * "$". The latter is escaped, because in a shell it is the process ID. */
+/* Converts text to a JSON string. The cluster replaces "$(NAME)" with variables, and "$$"
+ * with "$". This function escapes "$$" so that it is preserved, because a shell uses it
+ * for the process ID. */
 static json_t *json_from_text(const char *s)
 {
     char *text = malloc(2 * strlen(s) + 1), *p = text;
@@ -235,7 +236,8 @@ static void container_set_environment(const struct config *c, const char *name,
         json_array_append_new(
             env, json_pack("{s:s,s:s}", "name", c->env.k[k], "value", c->env.v[k]));
     }
-    /* First, so that variables of the pod override them. */
+    /* Insert the task's environment first, so that the pod's own variables override it.
+     */
     json_array_insert_new(
         json_get_or_add(box, "envFrom", true), 0,
         json_pack("{s:{s:s++}}", "secretRef", "name", name, "-env", ""));

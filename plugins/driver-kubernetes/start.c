@@ -165,9 +165,10 @@ static void pod_report_events(struct pod *p, struct reported *told)
     answer_done(&a);
 }
 
-/* Returns 0 while the pod can still run, or else why it cannot. The kubelet tries again
- * by itself after CreateContainerConfigError (a secret or config map is not there yet),
- * CreateContainerError and RunContainerError: the pod waits, up to start_timeout. */
+/* Returns 0 if the pod can still start, otherwise an error that explains why it cannot.
+ * The kubelet tries again by itself after CreateContainerConfigError (a secret or config
+ * map is not there yet), CreateContainerError and RunContainerError: the pod waits, up to
+ * start_timeout. */
 static int pod_get_start_failure(struct nomad_task *t, const struct pod_status *now)
 {
     /* Another pod can succeed, because its node may have the image or free capacity. */
@@ -237,8 +238,8 @@ static bool declares_port(const json_t *pod, int64_t number)
     return false;
 }
 
-/* Returns the pod's address and those of the group's ports that it declares. With them
- * the host finds the task that a service belongs to. */
+/* Returns the pod's address and the group's ports that the pod declares. The host uses
+ * them to find the task that a service belongs to. */
 static void pod_get_address(struct pod *p, const json_t *pod, struct nomad_network *ret)
 {
     static _Thread_local char ip[64], values[64][24];
@@ -307,8 +308,8 @@ static const char *pod_container_name(const json_t *pod)
     return json_text(notes, CONTAINER_NOTE);
 }
 
-/* Waits for an existing pod, which can still wait for a node or its images. A pod that
- * can never run is removed, so that the task is started again. */
+/* Waits for an existing pod to start; it may still be waiting for a node or its images. A
+ * pod that can never run is removed, so that the task is started again. */
 static int pod_take_over(struct pod *p, const json_t *pod)
 {
     struct nomad_task *t = p->t;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reads the resource usage of a pod from its kubelet, if the account has access
- * (nodes/proxy), or else from the cluster's metrics server. The latter reports only the
- * current use of the processor, which is summed up here. */
+ * (nodes/proxy), or else from the cluster's metrics server. The metrics server reports
+ * only the current processor usage, so this file accumulates the total. */
 #include <time.h>
 
 #include "kube.h"

@@ -18,7 +18,8 @@ static void status_set_reason(struct pod_status *s, const char *reason,
     snprintf(s->message, sizeof s->message, "%s", message);
 }
 
-/* Sets the exit of the container, which the runtime may never have started. */
+/* Sets the exit status from the container's terminated state. The runtime may never have
+ * started the container. */
 static void status_set_exit(struct pod_status *s, const json_t *end)
 {
     const char *reason = json_text(end, "reason");

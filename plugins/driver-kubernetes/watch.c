@@ -15,7 +15,7 @@
 #include "kube.h"
 
 #define WATCH_S 290
-#define SILENCE_S 150 /* bookmarks arrive every minute */
+#define SILENCE_S 150 /* idle timeout of a watch; bookmarks arrive every minute */
 #define LINE_MAX (64u << 20)
 
 struct watch {
@@ -156,7 +156,7 @@ static void watch_dispatch_pod(struct watch *w, const json_t *pod, bool gone)
     struct plugin_state *s = plugin_of(w->in);
     struct pod *p;
 
-    pthread_mutex_lock(&s->lock); /* prevents that the pod is freed meanwhile */
+    pthread_mutex_lock(&s->lock); /* keeps the pod from being freed meanwhile */
     for (p = s->list; p && (strcmp(p->name, name) || strcmp(p->namespace, w->namespace));
          p = p->next)
         ;
@@ -180,7 +180,8 @@ static bool was_seen(struct pod *p)
 }
 
 /* ---- listing ----------------------------------------------------------------------- */
-/* Requests one pod that the list lacks. Returns false if there are no more. */
+/* Requests by name one pod that was missing from the last list. Returns false if no such
+ * pod remains. */
 static bool watch_request_missing(struct watch *w)
 {
     struct plugin_state *s = plugin_of(w->in);
@@ -279,7 +280,7 @@ static int on_piece(void *ref, const void *p, size_t n)
     return w->closing || w->stale || w->n > LINE_MAX;
 }
 
-/* Requires the plugin's lock. */
+/* The caller must hold the plugin's lock. */
 static bool has_pods(const struct watch *w)
 {
     const struct pod *p;
@@ -306,7 +307,7 @@ static void watch_wait_for_pods(struct watch *w)
 
     pthread_mutex_lock(&s->lock);
     if (!has_pods(w))
-        w->version[0] = '\0'; /* too old after the pause */
+        w->version[0] = '\0'; /* will be too old after the wait */
     while (!has_pods(w) && !w->closing)
         pthread_cond_wait(&s->wake, &s->lock);
     pthread_mutex_unlock(&s->lock);
@@ -340,7 +341,7 @@ static bool watch_follow_changes(struct watch *w)
     return w->stale || r == -ECANCELED || (r == 0 && rs.status < 300);
 }
 
-/* Sleeps in short steps, because `closing` is set without a signal. */
+/* Sleeps in short steps, because nothing wakes this thread when `closing` is set. */
 static void watch_sleep(const struct watch *w, int64_t ns)
 {
     for (int64_t until = watch_now_ns() + ns; !w->closing && watch_now_ns() < until;)
@@ -384,7 +385,7 @@ static void *watch_run(void *arg)
 }
 
 /* ---- the plugin's list ------------------------------------------------------------- */
-/* Requires the plugin's lock. */
+/* The caller must hold the plugin's lock. */
 static void watch_for(struct plugin_state *s, const struct nomad_task *t,
                       const char *namespace)
 {
@@ -401,7 +402,7 @@ static void watch_for(struct plugin_state *s, const struct nomad_task *t,
     snprintf(w->namespace, sizeof w->namespace, "%s", namespace);
     snprintf(w->node, sizeof w->node, "%s", t->node_id);
     if (pthread_create(&w->thread, NULL, watch_run, w)) {
-        free(w); /* the next pod tries again */
+        free(w); /* retried for the next pod */
         return;
     }
     w->next = s->watches;

@@ -26,7 +26,8 @@ struct state {
     int64_t started_ns;
 };
 
-/* Members that simulate a command: that of the task, or of exec. */
+/* Members that describe a simulated command: the task's own command, or a command run
+ * with exec. */
 #define COMMAND                                                                          \
     nomad_duration run_for;                                                              \
     int64_t exit_code, exit_signal;                                                      \
@@ -385,7 +386,7 @@ static int mock_exec(struct nomad_task *t, struct nomad_exec_io *io)
         io->write(io->ref, NOMAD_STDERR, c->stderr_string, strlen(c->stderr_string));
     if (c->run_for.ns > 0)
         sleep_ns(c->run_for.ns);
-    else /* returns the input, which tests streams */
+    else /* echo the input, to test streams */
         while ((n = io->read(io->ref, buf, sizeof buf)) > 0)
             io->write(io->ref, NOMAD_STDOUT, buf, (size_t)n);
     io->exit->code = c->exit_code;

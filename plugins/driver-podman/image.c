@@ -133,7 +133,7 @@ int image_prefetch(struct nomad_task *t)
 
     if (text_skip_prefix(c->image, "docker-archive:") ||
         text_skip_prefix(c->image, "oci-archive:"))
-        return 0; /* the archive does not exist yet */
+        return 0; /* the archive is not downloaded yet */
     r = image_get(t, &name);
     free(name);
     return r;

@@ -6,8 +6,8 @@
 #include <unistd.h>
 
 #define API "/v4.0.0/libpod"
-/* Number of checks whether Podman answers again, two per second. It does not report its
- * start. */
+/* Maximum number of polls until Podman responds again, at two per second. Podman does not
+ * announce that it has started. */
 #define LOOKS 120
 
 /* ---- the socket -------------------------------------------------------------------- */
@@ -113,8 +113,8 @@ static bool was_started(const json_t *state)
     return strncmp(json_text(state, "StartedAt"), "0001-", 5) != 0;
 }
 
-/* Returns true if the container may have run: Podman was killed between a start and its
- * record, and knows only that there is a process. */
+/* Returns true if the container may have run: Podman was killed after it started the
+ * container and before it recorded the start, so its state shows only a process ID. */
 static bool container_may_have_run(const json_t *state)
 {
     return !was_started(state) && json_int(state, "Pid") != 0;
@@ -154,7 +154,7 @@ static int poll_closing(void *ref)
 }
 
 /* Waits for the exit. The socket can be unavailable for a long time, because systemd
- * starts Podman on demand. Containers do not need it. */
+ * starts Podman on demand. Running containers do not need the socket. */
 static void *container_wait_exit(void *arg)
 {
     struct box *b = arg;
@@ -294,9 +294,10 @@ static int container_start_once(struct nomad_task *t, char *id, size_t size)
     return r;
 }
 
-/* Finds the container of an interrupted start. One that has run, or may have run, is the
- * task. One with only a process is started: the runtime rejects that if its program had
- * begun. Returns -ENOENT if nothing was started, -EAGAIN if Podman does not respond. */
+/* Finds the container of an interrupted start. A container that has run, or may have run,
+ * is adopted as the task. A container in the state "initialized" is started; the runtime
+ * rejects that if its program has already begun. Returns -ENOENT if nothing was started,
+ * -EAGAIN if Podman does not respond. */
 static int start_find_container(struct nomad_task *t, char *id, size_t size)
 {
     char *name = container_name(t, t->name);
@@ -382,7 +383,7 @@ static int podman_recover(struct nomad_task *t)
         return nomad_fail(t, -ENOENT, "container %.12s no longer exists",
                           st->container_id);
     return container_watch(
-        t, st->container_id); /* without a socket the waiter waits for it */
+        t, st->container_id); /* if Podman is down, the waiter waits for it */
 }
 
 /* ---- running containers ------------------------------------------------------------ */

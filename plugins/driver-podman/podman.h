@@ -57,7 +57,8 @@ struct state {
 };
 extern const struct nomad_schema settings_schema, config_schema, state_schema;
 
-#define TASK_LABEL "nomad.task_id" /* label: the start of a task that created it */
+/* label: ID of the task run that created the container */
+#define TASK_LABEL "nomad.task_id"
 
 /* create.c: returns the body of POST /containers/create, or NULL after nomad_fail. */
 json_t *container_json(struct nomad_task *t, const char *image);

@@ -3,9 +3,9 @@
  * image names.
  *
  * QEMU detects the format of an image by its first bytes, and several formats name other
- * files: backing images, or files with the data. An image comes with the job, so these
- * names are requests of the job to read files of the node. They must be in the same
- * allowed folders as the image itself. */
+ * files: backing images, or files with the data. An image comes with the job, so a job
+ * could use these names to read files of the node. The named files must therefore be in
+ * the same allowed folders as the image itself. */
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -113,7 +113,7 @@ static void image_read_header(struct image *m)
     else if (!memcmp(m->head, "COWD", 4) || !memcmp(m->head, "version=", 8) ||
              memchr("# \r\n", m->head[0], 4))
         m->apart = "it is a VMDK image that consists of several "
-                   "files"; /* a text file that describes them */
+                   "files"; /* a text descriptor that names the files */
 }
 
 static int image_read_bytes(struct nomad_task *t, const char *path, struct image *m)
@@ -161,8 +161,9 @@ static int image_follow_backing(struct nomad_task *t, const struct image *m,
     return 0;
 }
 
-/* Finds the image of a job whose image_path has another file name than the artifact: the
- * only file in the same folder of the task. An event names it. */
+/* Fallback if image_path does not match the file name of the artifact: selects the only
+ * file in the task folder that image_path points into. A task event names the selected
+ * file. */
 static bool image_find_only_file(struct nomad_task *t, const char *name,
                                  const char *missing, char path[QEMU_PATH_MAX])
 {
@@ -177,7 +178,7 @@ static bool image_find_only_file(struct nomad_task *t, const char *name,
     while (d && (e = readdir(d)) != NULL)
         if (e->d_name[0] != '.') {
             snprintf(found, sizeof found, "%s", e->d_name);
-            count += e->d_type == DT_REG ? 1 : 2; /* a folder is no image */
+            count += e->d_type == DT_REG ? 1 : 2; /* a folder is not an image */
         }
     if (d)
         closedir(d);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tests whether KVM can run a guest, by running one of two bytes. The existence of
- * /dev/kvm is not sufficient: virtual machines often have this device although nested
- * virtualization does not work. */
+/* Tests whether KVM can run a guest, by running a guest whose code is two bytes long. The
+ * existence of /dev/kvm is not sufficient: virtual machines often have this device
+ * although nested virtualization does not work. */
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/kvm.h>
@@ -53,8 +53,8 @@ static const char *kvm_run_test(int kvm, int vm, int cpu)
     return reason;
 }
 
-/* Returns true if the processor has the features without which a guest can start but hang
- * later, as on some nested machines. */
+/* Returns true if the processor has the features that guests need. Without them, a guest
+ * can start but hang later, as on some nested virtual machines. */
 static bool processor_can(void)
 {
     char line[8192];

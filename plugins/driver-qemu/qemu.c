@@ -496,8 +496,8 @@ static int qemu_recover(struct nomad_task *t)
     return t->host->driver->exec_attach(t, &((struct state *)t->state)->exec);
 }
 
-/* Waits until the monitor has executed a command. It reads the input byte by byte, and
- * drops the rest when the connection is closed. */
+/* Waits until the monitor has executed a command. The monitor reads its input byte by
+ * byte, and drops the rest when the connection is closed. */
 static bool monitor_ready(int s)
 {
     static const char prompt[] = "(qemu) ";
@@ -550,8 +550,8 @@ static int qemu_stop(struct nomad_task *t, nomad_duration timeout, const char *s
     const struct config *c = t->config;
     const struct nomad_exec *exec = &((struct state *)t->state)->exec;
 
-    /* QEMU ignores SIGCONT. The supervisor waits for the exit, and kills QEMU after the
-     * timeout. */
+    /* Send SIGCONT, which QEMU ignores, so that the guest can shut down. The supervisor
+     * waits for the exit, and kills QEMU after the timeout. */
     if (c->graceful_shutdown && timeout.ns > 0 && power_down(t))
         signal = "SIGCONT";
     return t->host->driver->exec_stop(t, exec, timeout, signal);

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Driver raw_exec: runs a program of the node without isolation. The program can access
  * everything that the agent can, and runs as the agent's user unless the job names
- * another one. Its control group only measures and ends it. The operator must enable this
- * driver. */
+ * another one. Its control group is used only to measure its resource usage and to kill
+ * it. The operator must enable this driver. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -61,9 +61,10 @@ static void fetch_fini(struct nomad_instance *in)
 /* ---- the source -------------------------------------------------------------------- */
 struct source {
     char host[300];      /* with the port */
-    char account[100];   /* first label of the host; else that of the settings */
+    /* first label of the host name, or else the account of the settings */
+    char account[100];
     char url[2600];      /* without options */
-    const char *path;    /* in url */
+    const char *path;    /* points into url */
     char key[512];       /* option account_key */
     char snapshot[64];   /* option snapshot: a version of the object */
     char version_id[64]; /* option version_id */
@@ -90,8 +91,8 @@ static bool host_is_azure(const char *host)
     return false;
 }
 
-/* Hosts are trusted only if they belong to Azure or to the operator: every author of a
- * job can write an address. */
+/* Hosts are trusted only if they belong to Azure or to the operator: any job author can
+ * specify any URL. */
 static bool host_is_trusted(const struct settings *s, const char *host, bool encrypted)
 {
     if (host[strspn(host, HOST_CHARACTERS)]) /* "evil.example#.blob.core.windows.net" */
@@ -149,7 +150,7 @@ static int source_parse(struct nomad_instance *in, const char *url, struct sourc
             "%s is not a host of Azure Storage with https. The operator can allow it: "
             "plugin \"fetch-azure_blob\" { config { endpoints = [\"%s\"] } }",
             s->host, s->host);
-    escaped = text_url_whole(raw); /* it can have escapes already */
+    escaped = text_url_whole(raw); /* the URL may already contain escapes */
     snprintf(s->url, sizeof s->url, "%s://%s%s",
              !strncmp(url, "http://", 7) ? "http" : "https", s->host, escaped);
     free(escaped);

@@ -122,8 +122,8 @@ static void git_exec_child(const struct work *w, int out)
 }
 
 /* Returns the environment of git. The operator selects GIT_ variables with
- * client.artifact.set_environment_variables. The variables of this function come first,
- * so that these cannot replace them. */
+ * client.artifact.set_environment_variables. The variables that this function sets come
+ * first, so that the operator's variables cannot override them. */
 static const char *const *git_environment(const struct work *w, char text[3][300])
 {
     static _Thread_local const char *env[48];

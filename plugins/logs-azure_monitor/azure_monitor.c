@@ -90,7 +90,7 @@ static void azure_monitor_fini(struct nomad_instance *in)
 
 /* ---- rows -------------------------------------------------------------------------- */
 static const struct {
-    const char *column, *fact; /* of common/text/log_words.h */
+    const char *column, *fact; /* fact: a name from common/text/log_words.h */
 } columns[] = {
     { "Namespace", "namespace" }, { "Job", "job" },
     { "TaskGroup", "group" },     { "Task", "task" },
@@ -125,7 +125,7 @@ static json_t *row_from_line(const struct nomad_log_source *from, json_t *meta,
 
     gmtime_r(&s, &t);
     strftime(day, sizeof day, "%Y-%m-%dT%H:%M:%S", &t);
-    /* Azure stores times with seven digits after the second. */
+    /* Azure stores times with seven fractional digits. */
     snprintf(at, sizeof at, "%s.%07lldZ", day, (long long)(l->at_ns % 1000000000 / 100));
     json_object_set_new(row, "TimeGenerated", json_string(at));
     json_object_set_new(row, "Message", log_text(l->text, l->n));
@@ -165,7 +165,7 @@ static int response_check(struct nomad_instance *in, int status, const json_t *a
 
     if (status / 100 == 2)
         return 0;
-    /* A new role or rule takes up to half an hour until it is known everywhere. */
+    /* A new role or rule takes up to half an hour to propagate in Azure. */
     return nomad_fail(
         in,
         status == 413   ? -EMSGSIZE

@@ -148,8 +148,8 @@ static const char *error_get_reason(const json_t *answer)
                                     : "";
 }
 
-/* Checks the result of each line. If some of them can succeed later, the whole batch is
- * sent again; the others are already stored. */
+/* Checks the result of each line. If some lines failed with a temporary error, the whole
+ * batch is sent again; lines that are already stored are not duplicated. */
 static int response_check_items(struct nomad_instance *in,
                                 const struct nomad_log_batch *b, const json_t *answer)
 {

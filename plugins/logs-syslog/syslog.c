@@ -69,8 +69,8 @@ static void syslog_fini(struct nomad_instance *in)
 }
 
 /* ---- headers ----------------------------------------------------------------------- */
-/* Copies at most max characters of a header field, without spaces and other characters
- * than printable ASCII. An empty field becomes "-". */
+/* Copies at most max characters of a header field, excluding spaces and all characters
+ * that are not printable ASCII. An empty field becomes "-". */
 static void field_format(char *to, const char *s, size_t n, size_t max)
 {
     size_t k = 0;

@@ -61,7 +61,7 @@ static const struct nomad_field settings_rows[] = {
 static const struct nomad_schema settings_schema =
     NOMAD_SCHEMA(struct settings, settings_rows);
 
-/* A list of the environment: "key=value,key=value". */
+/* A list from an environment variable: "key=value,key=value". */
 struct pairs {
     char *text; /* holds the names and values */
     uint32_t n;
@@ -124,8 +124,9 @@ static int pairs_parse(struct nomad_instance *in, const char *name, struct pairs
     return 0;
 }
 
-/* Sets the address as OpenTelemetry defines it: a general endpoint gets the path, the one
- * for metrics is used as it is. An endpoint of the settings may have the path already. */
+/* Sets the URL as OpenTelemetry defines it: the metrics path is appended to a general
+ * endpoint, and a metrics endpoint is used as it is. An endpoint in the settings may
+ * already contain the path. */
 static int exporter_set_url(struct nomad_instance *in, struct exporter *x)
 {
     const struct settings *s = in->config;
@@ -293,8 +294,8 @@ static const struct nomad_metric *metric_at(const struct nomad_metrics_set *set,
     return (const void *)((const char *)set->v + (size_t)i * set->v->size);
 }
 
-/* Writes a metric with the data points of all its labels, from number i on. Returns the
- * number of the next metric. */
+/* Writes a metric with one data point for each of its label sets, starting at index i.
+ * Returns the index of the next metric. */
 static uint32_t metric_write(struct protobuf *b, const struct nomad_metrics_set *set,
                              uint32_t i, uint32_t end)
 {
@@ -452,7 +453,7 @@ static int otlp_push(struct nomad_instance *in, const struct nomad_metrics_set *
     int r = 0;
 
     if (!*x->url || time(NULL) < x->quiet_until_s)
-        return 0; /* the next interval has the same counters */
+        return 0; /* the counters are cumulative, so the next interval includes them */
     for (uint32_t i = 0; r == 0 && i < set->n; i += POINTS_MAX) {
         struct protobuf b = { 0 };
         uint32_t end = set->n - i > POINTS_MAX ? i + POINTS_MAX : set->n;

@@ -38,7 +38,7 @@ static void buffer_append(struct protobuf *b, const void *p, size_t n)
     }
 }
 
-/* Returns the length, at most 10 bytes. */
+/* Encodes v as a varint. Returns the length, at most 10 bytes. */
 static size_t number_encode(uint64_t v, char *to)
 {
     size_t n = 0;

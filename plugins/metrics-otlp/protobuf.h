@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes messages in the binary format of Protocol Buffers. The text of a nested message
- * is written first; its length is inserted when it ends. */
+/* Writes messages in the binary format of Protocol Buffers. The content of a nested
+ * message is written first; protobuf_end() inserts its length. */
 #ifndef OTLP_PROTOBUF_H
 #define OTLP_PROTOBUF_H
 
@@ -8,8 +8,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* Starts empty with zeros. After memory was exhausted, `failed` is set and nothing more
- * is written. */
+/* An output buffer; a zeroed struct is empty. If memory is exhausted, `failed` is set and
+ * nothing more is written. */
 struct protobuf {
     char *p;
     size_t n, cap;

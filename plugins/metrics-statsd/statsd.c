@@ -3,8 +3,8 @@
  *
  *   push -> for each address: lines -> packets below the network's MTU -> UDP or TCP
  *
- * The host counts since the agent's start, and StatsD needs increments. Therefore the
- * last sum of each counter is kept. */
+ * The host's counters are totals since the agent started, but StatsD needs increments.
+ * Therefore the last sum of each counter is kept. */
 #include <errno.h>
 #include <math.h>
 #include <netdb.h>

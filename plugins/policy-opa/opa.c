@@ -65,8 +65,8 @@ static json_t *opa_json_strings(const nomad_strings *l)
     return a;
 }
 
-/* Converts the request to JSON. The object is its member "job" or the name of its type.
- */
+/* Converts the request to JSON. The object is in input.object, and for job.register also
+ * in input.job. */
 static char *request_to_json(const struct nomad_policy_request *rq)
 {
     json_t *object = json_loads(rq->object, JSON_DECODE_ANY, NULL);

@@ -4,9 +4,10 @@
  *
  *   read the module -> it is missing or has another text: upload it -> query its package
  *
- * The cluster has the only copy that counts, so the server can lose its modules at any
- * time. The module gets a package that is named after the digest of its text. Therefore
- * policies do not share rules, and a query never gets the result of another version. */
+ * The cluster holds the authoritative copy of each policy, so it does no harm if the OPA
+ * server loses its modules. The module gets a package that is named after the digest of
+ * its text. Therefore policies do not share rules, and a query never gets the result of
+ * another version. */
 #include <errno.h>
 #include <openssl/evp.h>
 #include <stdio.h>
@@ -22,9 +23,9 @@ struct module {
     struct nomad_instance *in;
     const struct nomad_policy_request *rq;
     const struct nomad_policy_verdict *out;
-    char *text;      /* with the replaced package */
-    char *url;       /* of the module */
-    char *query_url; /* of its package */
+    char *text;      /* policy text with the replaced package name */
+    char *url;       /* URL of the module */
+    char *query_url; /* URL to query the module's package */
     bool has_allow, has_deny;
 };
 
@@ -62,8 +63,8 @@ static char *text_replace_package(const char *text, const char *package)
     return copy;
 }
 
-/* A text that is only checked gets a module of its own, and replaces none that is used.
- */
+/* Initializes the module's text and URLs. A policy that is only checked (is_check) gets a
+ * separate module, so that it does not replace a module in use. */
 static int module_init(struct module *m, bool is_check)
 {
     const char *url = ((const struct settings *)m->in->config)->url;
@@ -113,8 +114,9 @@ static size_t module_report_errors(const struct module *m, const json_t *respons
     return json_array_size(errors);
 }
 
-/* Finds the rules that decide. The result of a query does not show a rule whose
- * conditions are false, so `allow` would look as if the policy had no such rule. */
+/* Records whether the policy defines the rules `allow` and `deny`. A query result omits a
+ * rule whose conditions are false, so a false `allow` would look like a policy without
+ * this rule. */
 static void module_find_rules(struct module *m, const json_t *ast)
 {
     const json_t *rule;

@@ -2,7 +2,7 @@
 /* Evaluates expressions.
  *
  * Rules are evaluated when they are first used, and keep their value. The conditions that
- * decide about a rule are recorded for the report (report.c). */
+ * determine a rule's value are recorded for the report (report.c). */
 #include "internal.h"
 
 /* ---- scopes ------------------------------------------------------------------------ */
@@ -47,7 +47,7 @@ static bool node_is_condition(const struct node *n)
            !(n->kind == N_BINARY && n->op <= OP_AND);
 }
 
-/* Evaluates an expression that decides about a rule, and records its result. */
+/* Evaluates a condition of a rule, and records its result for the report. */
 static struct value condition_evaluate(struct run *r, struct scope *s,
                                        const struct node *n)
 {

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What the parts of the interpreter share.
+/* Declarations that the files of the interpreter share.
  *
  *     text -> lex.c -> parse.c, parse_statements.c -> tree of nodes
  *          -> statements.c, expressions.c, operators.c -> value of the rule `main`
  *
- * All memory of a run belongs to its blocks and is freed at its end. An error leaves the
- * run with longjmp(), which is safe for this reason. */
+ * All memory of a run is allocated from the run's blocks and is freed when the run ends.
+ * Therefore an error can abort the run with longjmp() without leaks. */
 #ifndef SENTINEL_INTERNAL_H
 #define SENTINEL_INTERNAL_H
 
@@ -206,7 +206,7 @@ struct run {
     struct block *blocks;
     size_t memory_left;
     uint64_t steps_left;
-    const char *stack; /* address of a frame at the start */
+    const char *stack; /* stack address at the start of the run, for the stack limit */
     jmp_buf on_error;
     char error[512];
     /* the result of a `return`, while the function ends */
@@ -247,7 +247,7 @@ struct lexer {
     struct run *run;
     const char *at, *end, *line_start;
     uint32_t line;
-    struct token token; /* the next token that was not accepted yet */
+    struct token token; /* the next token, not consumed yet */
 };
 void lexer_start(struct lexer *l, struct run *r);
 void lexer_next(struct lexer *l);

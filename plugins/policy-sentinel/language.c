@@ -66,7 +66,8 @@ static void report_add_trace(struct report *o, const struct run *r)
     }
 }
 
-/* Adds where an undefined value comes from: usually a member that does not exist. */
+/* Adds to the report the origin of an undefined value: usually a member that does not
+ * exist. */
 static void report_add_undefined(struct report *o, const struct run *r, struct value v)
 {
     if (v.type != UNDEFINED || !v.where)

@@ -13,7 +13,8 @@ struct block {
     _Alignas(max_align_t) char data[];
 };
 
-/* Returns NULL at the limit, also for callers in libraries that cannot be left. */
+/* Allocates memory of the run. Returns NULL at the memory limit instead of failing the
+ * run, so libraries that longjmp() must not unwind can use it. */
 void *run_try_alloc(struct run *r, size_t n)
 {
     struct block *b = r->blocks;

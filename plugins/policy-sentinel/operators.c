@@ -182,7 +182,8 @@ static bool collection_contains(struct run *r, const struct node *at, enum opera
 }
 
 /* ---- regular expressions ----------------------------------------------------------- */
-/* These functions must return to the library, which reports the missing memory. */
+/* Allocator for PCRE2. These functions must not longjmp(): they return to the library,
+ * which reports that memory is exhausted. */
 static void *regex_alloc(size_t n, void *r)
 {
     return run_try_alloc(r, n);
@@ -190,7 +191,7 @@ static void *regex_alloc(size_t n, void *r)
 
 static void regex_free(void *p, void *r)
 {
-    (void)p; /* the end of the run frees it */
+    (void)p; /* freed when the run ends */
     (void)r;
 }
 

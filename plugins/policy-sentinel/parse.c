@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses expressions. The operators, from the weakest to the strongest:
+/* Parses expressions. The operators, from the lowest precedence to the highest:
  *
  *     or xor | and | not | comparisons, in, contains, matches | else | + - | * / %
  *
@@ -354,7 +354,7 @@ static struct node *parse_binary(struct lexer *l, int level)
     }
 }
 
-/* `not` is weaker than comparisons, `-` is stronger than all operators. */
+/* `not` has lower precedence than comparisons; unary `-` has the highest precedence. */
 static struct node *parse_unary(struct lexer *l)
 {
     struct node *n;

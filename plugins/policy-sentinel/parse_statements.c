@@ -4,7 +4,7 @@
 
 static struct node *parse_statement(struct lexer *l);
 
-/* Statements end with a line, a semicolon, or the block that contains them. */
+/* A statement ends at a newline, a semicolon, or the end of its block. */
 static void parse_statement_end(struct lexer *l)
 {
     if (lexer_accept(l, ";") || l->token.first || token_is(l, "}"))
@@ -12,7 +12,7 @@ static void parse_statement_end(struct lexer *l)
     lexer_fail(l, "a new line");
 }
 
-/* Parses statements up to one of these words, which is not accepted. */
+/* Parses statements up to one of these words, which is not consumed. */
 static struct node *parse_statements(struct lexer *l, const char *end, const char *end2,
                                      const char *end3)
 {

@@ -8,7 +8,8 @@
 #include "language.h"
 #include "nomad/policy.h"
 
-/* Removes empty lines at the end, which would separate the text from the next one. */
+/* Removes trailing empty lines, which would separate the report from the text that
+ * follows it. */
 static void report_trim(char *report)
 {
     size_t n = strlen(report);

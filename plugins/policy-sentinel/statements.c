@@ -77,7 +77,7 @@ static enum flow execute_case(struct run *r, struct scope *s, const struct node 
 
     for (size_t i = 0; i < n->list.n; i++) {
         const struct node *when = n->list.v[i];
-        bool found = when->list.n == 0; /* else */
+        bool found = when->list.n == 0; /* the `else` clause */
 
         for (size_t k = 0; !found && k < when->list.n; k++)
             found = value_is_equal(r, v, expression_evaluate(r, s, when->list.v[k]));

@@ -75,7 +75,7 @@ bool value_is_equal(struct run *r, struct value a, struct value b)
 }
 
 /* ---- collections ------------------------------------------------------------------- */
-/* Returns a copy with twice the room. */
+/* Returns a copy with twice the capacity. */
 static struct value *values_grow(struct run *r, const struct value *v, size_t n,
                                  size_t room)
 {

@@ -33,7 +33,7 @@ static int config_get_number(struct nomad_instance *in, const nomad_map *config,
     return 0;
 }
 
-/* Converts any result to a valid count. */
+/* Converts a number to a count from 0 to 1e9. */
 static int64_t number_round(double v)
 {
     return v < 0 ? 0 : v > 1e9 ? 1000000000 : (int64_t)v;

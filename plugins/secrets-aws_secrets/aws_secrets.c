@@ -45,7 +45,7 @@ static void secrets_fini(struct nomad_instance *in)
 }
 
 struct where {
-    bool parameter; /* of Systems Manager */
+    bool parameter; /* a parameter of Systems Manager, not a secret */
     const char *name;
     char region[64];
 };

@@ -65,8 +65,8 @@ struct where {
     char owner[200];
 };
 
-/* Selects the credentials: those of the task's own identity if it has one, never others
- * in their place. */
+/* Selects the credentials. If the task has its own identity, only that identity is used,
+ * with no fallback to the plugin's credentials. */
 static void secret_set_identity(struct nomad_instance *in,
                                 const struct nomad_secrets_session *session,
                                 struct where *w)
@@ -142,7 +142,8 @@ static int keyvault_response_fail(struct nomad_instance *in, const struct where 
                       code ? code : "", text ? text : "");
 }
 
-/* Sends a GET request with a token. A rejected token is replaced once. */
+/* Sends a request with a token: POST if there is a body, otherwise GET. If the token is
+ * rejected, retries once with a new token. */
 static int secret_request(struct nomad_instance *in, const struct where *w,
                           const char *url, const char *body, json_t **ret)
 {
@@ -338,7 +339,8 @@ static int secret_list_names(struct nomad_instance *in, struct where *w,
                 json_array_append_new(names, json_string(name + 1));
         }
         next = json_string_value(json_object_get(a, "nextLink"));
-        /* The token is sent only to its own vault. */
+        /* Follow the link only within this vault, so that no other host receives the
+         * token. */
         if (next && !strncmp(next, w->vault, strlen(w->vault)) &&
             next[strlen(w->vault)] == '/')
             snprintf(url, sizeof url, "%s", next);

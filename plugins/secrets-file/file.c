@@ -93,8 +93,8 @@ static char *secret_file_read(struct nomad_instance *in, int fd, const char *pat
     return NULL;
 }
 
-/* Returns true if the file is probably being written: it is empty, or an object without
- * its end. */
+/* Returns true if the file is probably being written: it is empty, or contains a JSON
+ * object without its closing brace. */
 static bool is_half(const char *text, size_t n)
 {
     size_t at = strspn(text, " \t\r\n"), next;

@@ -2,8 +2,8 @@
 /* Reads secrets of any engine of Vault, including both versions of the key-value engine.
  *
  * Version 2 of the key-value engine has values below data/ and names below metadata/.
- * Paths can be written without these parts, because Vault reports the version of a mount
- * to clients that can read there. */
+ * Paths can be written without these parts, because Vault reports the engine version of a
+ * mount to clients that have read access to the mount. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -103,7 +103,8 @@ static void answer_set_lease(const json_t *answer, struct nomad_secrets_answer *
     out->lease(out->ref, &l);
 }
 
-/* Reports version and time of a key-value secret, which identify its content. */
+/* Reports version and time of a key-value secret, which identify its content. Returns
+ * true if they equal `have`. */
 static bool answer_set_version(const json_t *data, const char *have,
                                struct nomad_secrets_answer *out)
 {

@@ -89,7 +89,8 @@ static struct peer *cluster_get_peer(const struct nomad_instance *in,
 
     while (cluster_at(in, i) && cluster_at(in, i) != c)
         i++;
-    /* clusters with the same entry only share pauses */
+    /* Clusters can share an entry. The only effect is that a pause for one also applies
+     * to the other. */
     return &s->peers[i % VAULT_PEERS];
 }
 
@@ -116,7 +117,7 @@ static const char *or_null(const char *s)
     return s && *s ? s : NULL;
 }
 
-/* Returns the address of a request.  The caller frees it. */
+/* Returns the URL of a request. The caller frees it. */
 static char *call_url_format(const struct call *q)
 {
     size_t n = strcspn(q->path, "?");

@@ -175,7 +175,7 @@ static int vault_revoke(struct nomad_instance *in,
                                    session->credential, session->ns, NULL },
                    &answer, &status);
     json_decref(answer);
-    /* the lease does not exist any more, which was the goal */
+    /* the lease no longer exists, so the revocation counts as successful */
     return lease_error_code(r) == -EKEYEXPIRED ? 0 : r;
 }
 

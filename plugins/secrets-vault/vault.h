@@ -23,10 +23,11 @@ const struct cluster *cluster_find(struct nomad_instance *in, const char *name);
 /* Returns the i-th cluster of the settings, or NULL. */
 const struct cluster *cluster_at(const struct nomad_instance *in, uint32_t i);
 
-/* One request. token and ns can be NULL. The body is freed; NULL: none. Returns 0 and the
- * response (NULL if it is empty) for a status 2xx, or else -errno after an error message
- * in Vault's format. *ret_status is set if there was a response. -EAGAIN also means that
- * another server than Vault responded. */
+/* Describes one request for vault_call(). token and ns can be NULL. vault_call() frees
+ * the body, which can be NULL. It returns 0 and the response (NULL if it is empty) for a
+ * status 2xx, or else -errno after an error message in Vault's format. *ret_status is set
+ * if there was a response. -EAGAIN also means that the response came from a server other
+ * than Vault. */
 struct call {
     const struct cluster *c;
     const char *method;

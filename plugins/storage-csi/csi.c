@@ -14,7 +14,7 @@
 
 #include "common/text/secret_json.h"
 
-#define LOOK_NS 5000000000 /* timeout of each of the five requests at most */
+#define LOOK_NS 5000000000 /* timeout of each request; there are at most five */
 
 /* Map capabilities of the interface to those of the host. */
 static const uint64_t controller_can[] = {

@@ -28,12 +28,13 @@ size_t operation_pairs(struct operation *t, const nomad_map *m, Csi__Pair ***ret
 size_t operation_secrets(struct operation *t, Csi__Pair ***ret);
 size_t operation_uses(struct operation *t, Csi__Use ***ret);
 Csi__Use *operation_use(struct operation *t); /* returns the first capability, or NULL */
-Csi__Range *operation_range(struct operation *t); /* returns NULL for any size */
-/* Converts a string for a message, whose members are not const although they are never
- * written. */
+Csi__Range *operation_range(struct operation *t); /* NULL: any size is acceptable */
+/* Casts away const for a member of a protobuf message. Such members are not const,
+ * although they are never written. */
 char *operation_text(const char *s);
 
-/* Converts pairs to a map of the host, which refers to them. map_done() frees the map. */
+/* Converts pairs to a nomad_map, which points to their strings. map_done() frees the map.
+ */
 nomad_map map_of(size_t n, Csi__Pair **v);
 void map_done(nomad_map *m);
 
@@ -44,8 +45,8 @@ void *operation_request(struct operation *t, const char *method,
                         const ProtobufCMessageDescriptor *reply, const void *rq);
 /* Reports the error of the last call for the operator. Returns its code. */
 int operation_fail(struct operation *t);
-/* Sends a request whose response has no content. With `missing`, the error "not found"
- * counts as success. */
+/* Sends a request whose response has no content. If `missing` is true, the error "not
+ * found" counts as success. */
 int operation_run(struct operation *t, const char *method, const void *rq, bool missing);
 
 /* controller.c, node.c: operations. */

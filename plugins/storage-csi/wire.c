@@ -10,8 +10,9 @@
 
 #include "common/net/retry.h"
 
-#define TRY_NS 120000000000 /* the default of other clients of the interface */
-#define PAUSE_NS 100000000  /* before the second attempt, doubled for each further one */
+#define TRY_NS 120000000000 /* timeout of one attempt; the default of other CSI clients */
+/* delay before the second attempt, doubled for each further one */
+#define PAUSE_NS 100000000
 
 /* ---- memory of a request ----------------------------------------------------------- */
 struct piece {

@@ -16,7 +16,8 @@ struct options {
     const char *url;    /* URL to download (fetchers), or socket of a storage system */
     const char *path;   /* path of an existing secret */
     bool verbose;
-    bool program; /* result: the file is a foreign program that another plugin acts for */
+    /* output: the file is a third-party program that runs through an adapter plugin */
+    bool program;
 };
 
 /* A host with this single plugin, in a temporary directory. */
@@ -40,7 +41,8 @@ struct world {
 /* report.c: writes the results as TAP, for people and for programs such as prove */
 void report_begin(void); /* before the first result and the first fork */
 void report_end(void);
-/* Reports the result of one check. If it failed, also what was observed. */
+/* Reports the result of one check. If the check failed, also reports what was observed
+ * (`seen`). */
 bool report_result(bool kept, const char *text, const char *seen, ...) NM_PRINTF(3, 4);
 void report_skip(const char *text, const char *reason);
 void report_note(const char *fmt, ...) NM_PRINTF(1, 2);
@@ -58,7 +60,7 @@ char *check_find_program(const char *name); /* path of a helper program, or NULL
 
 /* static_checks.c: checks that do not run the plugin; false: it cannot be loaded */
 bool check_file(struct options *o, int *ret_kind);
-/* Returns the name of the plugin from its note. `file` must contain a directory. */
+/* Returns the name of the plugin from its ELF note. `file` must contain a directory. */
 const char *check_plugin_name(const char *file, char *buf, size_t size);
 /* Checks of the running plugin: each kind has a function in a file of its own. */
 void check_driver(struct world *w);

@@ -9,7 +9,7 @@ struct found {
     struct nm_error e;
     struct nm_arena *a;
     nm_list groups;      /* struct nomad_device_group */
-    uint32_t env, files; /* number of those that a task would get */
+    uint32_t env, files; /* number of variables and files that a task would get */
 };
 
 static void device_on_found(const struct nm_error *e, const uint8_t *body, size_t n,

@@ -377,8 +377,8 @@ static void check_foreign_state(struct world *w)
     struct driver_task *t =
         driver_new_task(s, w, "foreign", w->o->task ? w->o->task : "{}");
 
-    /* The state of a driver that has saved nothing: the driver must fail and not recover
-     * another task. */
+    /* Recover from the state of a driver that has saved nothing. The driver must fail,
+     * and must not recover another task. */
     driver_task_recover(t,
                         "\x82\xa6"
                         "driver\xc0\xa5"

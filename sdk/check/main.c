@@ -41,7 +41,7 @@ static int run_mode(const struct options *o, const char *mode, int kind)
     if (world_open(&w, o, mode) < 0)
         return 2;
     if (world_start(&w)) {
-        /* For a foreign program the kind is known only now. */
+        /* The kind of a third-party program is known only after it has started. */
         kind = plugin_kind(w.plugin);
         if (kind == NOMAD_DRIVER)
             check_driver(&w);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Checks the file without running it: its note, its symbols, how it was linked. */
+/* Checks the file without running it: its ELF note, its symbols, and how it was linked.
+ */
 #include "check.h"
 
 #include <elf.h>

@@ -189,7 +189,7 @@ bool world_start(struct world *w)
 
     w->settled = false;
     w->plugin = NULL;
-    /* The settings are selected by the name of the plugin, which is in its note. */
+    /* The settings are selected by the name of the plugin, which is in its ELF note. */
     if (w->o->config &&
         nm_value_from_json(a, w->o->config, strlen(w->o->config), &config, &e) < 0) {
         fprintf(stderr, "--config: %s\n", e.what);
@@ -201,7 +201,7 @@ bool world_start(struct world *w)
         world_until(w, &w->settled, 40 * NM_SECOND);
         if (plugins_info(w->plugins, 0, &info) &&
             (info.running ||
-             nm_empty(info.error)) /* some start only on their first call */)
+             nm_empty(info.error)) /* some plugins start on their first call */)
             w->plugin = plugins_find(w->plugins, info.kind, info.name);
     }
     report_result(w->plugin, "the plugin can be loaded, accepts its settings, and starts",

@@ -157,7 +157,7 @@ static int host_http(const void *ref, const struct nomad_http_request *rq,
         rs->body_n = 0;
     }
     if (r < 0)
-        host_http_free(rs); /* the plugin frees only responses that it got */
+        host_http_free(rs); /* the plugin frees a response only on success */
     return r;
 }
 

@@ -78,13 +78,13 @@ struct nomad_mock_answer {
     nomad_duration duration;
     bool renewable;
 };
-/* token: credential of the session; NULL: the agent's own. The session is that of a task,
- * unless the test has set q->at. */
+/* Calls the secret store's `ask`. `token` is the credential of the session, or NULL for
+ * the agent's own. The session belongs to a task, unless the test has set q->at. */
 const struct nomad_mock_answer *nomad_mock_ask(struct nomad_mock *m, const char *token,
                                                struct nomad_secrets_question *q);
 const struct nomad_mock_answer *nomad_mock_login(struct nomad_mock *m, const char *role,
                                                  const char *identity);
-/* lease "": the token itself. */
+/* Renew or revoke a lease. If `lease` is "", they apply to the token itself. */
 const struct nomad_mock_answer *nomad_mock_renew(struct nomad_mock *m, const char *token,
                                                  const char *lease);
 int nomad_mock_revoke(struct nomad_mock *m, const char *token, const char *lease);

@@ -113,7 +113,7 @@ const struct nomad_mock_answer *nomad_mock_renew(struct nomad_mock *m, const cha
 {
     const struct nomad_secrets *ops = m->plugin->ops;
     struct nomad_secrets_session session = session_new(token);
-    /* It can be part of the last answer, which is overwritten. */
+    /* Copy `lease`: it can point into the last answer, which is overwritten below. */
     char *id = strdup(lease);
     struct nomad_secrets_answer out = answer_begin(m);
 

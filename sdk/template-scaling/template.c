@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* An example of a scaling plugin: one allocation for a number of waiting requests.
+/* An example of a scaling plugin: runs one allocation per configured number of waiting
+ * requests.
  *
  *   check "queue" {
  *     source = "prometheus"

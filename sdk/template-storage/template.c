@@ -68,7 +68,7 @@ static int template_create(struct nomad_instance *in, const struct nomad_volume 
 
     if (r < 0)
         return r;
-    /* An earlier call may have created it. */
+    /* An earlier call may have created the directory. */
     if (mkdir(path, 0755) < 0 && errno != EEXIST)
         return nomad_fail(in, -errno, "cannot create '%s': %s", path, strerror(errno));
     out->volume(out->ref, &is);

@@ -7,8 +7,8 @@
  * The http module holds the request while its user is looked up and while an event is
  * written to a sink with delivery_guarantee "enforced".
  *
- * [A1] A record lives in the arena of its request. It refers to the agent and not to a
- *      struct audit, because a reload replaces that. */
+ * [A1] A record lives in the arena of its request. It points to the agent and not to the
+ *      struct audit, because a reload replaces the struct audit. */
 #include "agent/audit/audit.h"
 #include "agent/audit/event.h"
 #include "agent/audit/sink.h"
@@ -23,7 +23,8 @@
 struct audit {
     struct nm_env *env;
     const struct nm_agent_audit *cfg;
-    uint32_t n, open; /* sinks, and those that audit_close() has not closed yet */
+    /* number of sinks, and of sinks that audit_close() has not closed yet */
+    uint32_t n, open;
     struct {
         struct audit_sink *sink;
         bool enforced;
@@ -34,13 +35,13 @@ struct audit {
 
 struct audit_record {
     struct agent *ag;
-    struct http_request *r; /* NULL: it has become a WebSocket */
+    struct http_request *r; /* NULL after the upgrade to a WebSocket */
     struct nm_arena *a;
     char id[NM_UUID_LEN + 1];
     struct audit_event event;
     const char *token;
     struct rpc_pending *pending; /* the call that resolves the token */
-    bool refused;                /* the response has the refusal and is not recorded */
+    bool refused; /* the audit log refused the request; that response is not recorded */
     /* the event that is being written */
     uint32_t left; /* sinks that have not answered yet */
     bool failed;
@@ -133,7 +134,8 @@ static const char *auth_without_token(const struct agent *ag, struct nm_arena *a
     return audit_auth_text(&id, NM_UNREAD, a);
 }
 
-/* Calls the servers to learn whose token this is. Returns false if there is no need. */
+/* Asks the servers whose token this is. Returns false, without a call, if the token is
+ * empty. */
 static bool record_resolve_token(struct audit_record *rec, const char *token,
                                  rpc_local_cb *cb, void *arg)
 {
@@ -304,7 +306,7 @@ void audit_identify(struct audit_record *rec, const char *token,
     if (record_resolve_token(rec, token, session_on_user, i))
         return;
     nm_arena_unref(rec->a);
-    go(NULL, arg); /* the record has this user already */
+    go(NULL, arg); /* no token, so there is no user to look up */
 }
 
 void audit_finish(struct audit_record *rec, const char *error)

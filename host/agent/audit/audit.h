@@ -13,8 +13,8 @@ struct audit;
 /* Creates the audit log of a configuration; *ret is NULL if it has none. */
 int audit_new(struct agent *ag, const struct nm_agent_config *cfg, struct audit **ret,
               struct nm_error *reterr);
-/* Returns whether events are sent to log plugins, which a server does not need for
- * anything else. */
+/* Returns whether audit events are sent to log plugins. A server needs log plugins for
+ * nothing else. */
 bool audit_uses_plugins(const struct nm_agent_audit *cfg);
 /* Returns -EINVAL if the type of a sink is neither built in nor a plugin block of `cfg`.
  */
@@ -36,9 +36,9 @@ bool audit_on_response(struct http_request *r, int status, const char *text, voi
  * record lives as long as the arena of the request. */
 struct audit_record;
 struct audit_record *audit_take_record(struct http_request *r);
-/* Records the user who is known only from the first message of a WebSocket. Calls
- * go(refusal, arg) once, before or after it returns; `refusal` is NULL if the session can
- * continue. `rec` can be NULL. */
+/* Records the user of a WebSocket whose token arrives only in the first message. Calls
+ * go(refusal, arg) once, before or after this function returns; `refusal` is NULL if the
+ * session can continue. `rec` can be NULL. */
 void audit_identify(struct audit_record *rec, const char *token,
                     void (*go)(const char *refusal, void *arg), void *arg);
 /* Records the end of a session. `error` and `rec` can be NULL. */

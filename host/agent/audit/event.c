@@ -56,7 +56,8 @@ static void auth_put_token(struct nm_buf *out, const struct nm_acl_token *t,
     json_put_time(out, "create_time", t->create_time);
 }
 
-/* Writes a caller without an ACL token: a workload, a node or a client certificate. */
+/* Writes the identity of a caller that has no ACL token: a workload, a node or a client
+ * certificate. */
 static void auth_put_identity(struct nm_buf *out,
                               const struct nm_authenticated_identity *id)
 {

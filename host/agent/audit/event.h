@@ -16,8 +16,8 @@ struct audit_event {
 };
 void audit_event_write(const struct audit_event *ev, struct nm_buf *out);
 
-/* Returns the JSON object that names the user, without secrets. `id` NULL: the token
- * could not be resolved because of `e`. */
+/* Returns the JSON object that names the user, without secrets. If `id` is NULL, the
+ * token could not be resolved, and `e` is the reason. */
 const char *audit_auth_text(const struct nm_authenticated_identity *id,
                             const struct nm_error *e, struct nm_arena *a);
 

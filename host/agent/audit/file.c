@@ -77,10 +77,12 @@ static void file_split_path(const char *path, struct file_names *ret)
     snprintf(ret->ending, sizeof ret->ending, "%s", dot);
 }
 
-/* Length of a time in nanoseconds. Files with other numbers belong to other programs. */
+/* Digits of the timestamp (in nanoseconds) in a rotated file's name. Files with another
+ * number of digits belong to other programs. */
 #define TIME_DIGITS 19
 
-/* Returns whether a name is one of a rotated file, and sets *ret_ns to its time. */
+/* Returns whether `name` is the name of a rotated file, and sets *ret_ns to its
+ * timestamp. */
 static bool name_is_rotated(const struct file_names *n, const char *name, int64_t *ret_ns)
 {
     size_t len = strlen(name), before = strlen(n->before), ending = strlen(n->ending);
@@ -134,7 +136,7 @@ static int file_rotate(struct audit_file *f, struct nm_error *e)
 }
 
 /* ---- writing ----------------------------------------------------------------------- */
-/* Opens the file if it is closed, or if its name no longer leads to it. */
+/* Opens the file if it is closed, or if its path no longer refers to the open file. */
 static int file_ensure_open(struct audit_file *f, struct stat *ret, struct nm_error *e)
 {
     struct stat named;

@@ -18,7 +18,7 @@
 
 #define BATCH_EVENTS 1000 /* events in one write */
 #define BATCH_BYTES (512u << 10)
-/* bytes that wait for a log server before a sink with "best-effort" drops events */
+/* limit of bytes queued for a log server; beyond it, a "best-effort" sink drops events */
 #define WAITING_MAX (32u << 20)
 #define SYSLOG_WAIT_S 5 /* time for syslog to accept an event */
 /* time for a log plugin to deliver the events of an enforced sink */
@@ -44,9 +44,10 @@ struct audit_sink {
     struct nm_error e; /* result of the batch */
     bool busy, closing, failing;
     struct nm_timer retry;
-    int64_t batch_ns;   /* time at which a log plugin got the batch first, monotonic */
+    int64_t batch_ns;   /* monotonic time when the batch was first sent to a log plugin */
     uint32_t lines_max; /* 0: no limit */
-    /* position of the next event for log plugins: the start of the sink, and a number */
+    /* position of the next event, as sent to log plugins: the sink's start time, and a
+     * sequence number */
     int64_t started_ns, sent_events;
     void (*closed)(void *arg);
     void *closed_arg;
@@ -203,7 +204,8 @@ static void plugin_on_sent(const struct nm_error *e, const struct logs_answer *r
     sink_finish_batch(s);
 }
 
-/* Sends the batch as lines of a task that does not exist: job "nomad", task "audit". */
+/* Sends the batch to the log plugin as log lines of a fictitious task: job "nomad", task
+ * "audit". */
 static void plugin_send_batch(void *arg)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *a = nm_arena_new();
@@ -288,7 +290,7 @@ void audit_sink_write(struct audit_sink *s, const void *p, size_t n, audit_writt
     struct event *ev;
 
     if (!done && s->waiting_bytes + n > WAITING_MAX)
-        return; /* the log has reported that the sink fails */
+        return; /* drop the event; the sink's failure is already logged */
     ev = nm_alloc(sizeof *ev + n + 1);
     ev->done = done;
     ev->arg = arg;

@@ -16,13 +16,13 @@ struct audit_sink_options {
     unsigned mode;    /* permissions of new files */
     uint64_t rotate_bytes;
     int64_t rotate_ns;
-    int64_t rotate_max_files; /* 0: all */
+    int64_t rotate_max_files; /* rotated files to keep; 0: all */
     int facility;             /* of syslog */
     bool enforced;            /* events are never dropped without an error */
     struct nm_env *env;
     struct plugins *(*plugins)(void *arg); /* can return NULL */
     void *arg;
-    /* where the events of log plugins come from */
+    /* the origin of the events, as reported to log plugins */
     const char *node_id, *node_name, *region, *datacenter;
 };
 
@@ -31,9 +31,9 @@ struct audit_sink;
  * cannot be written is an error at the start of the agent. */
 int audit_sink_new(const struct audit_sink_options *o, struct audit_sink **ret,
                    struct nm_error *reterr);
-/* Writes an event, a line of n bytes without its end. done(error, arg) is called once in
- * a later loop iteration; `error` is NULL if the event was written. `done` can be NULL.
- */
+/* Writes an event, a line of n bytes without the newline. done(error, arg) is called once
+ * in a later loop iteration; `error` is NULL if the event was written. `done` can be
+ * NULL. */
 typedef void audit_written(const char *error, void *arg);
 void audit_sink_write(struct audit_sink *s, const void *p, size_t n, audit_written *done,
                       void *arg);

@@ -6,11 +6,11 @@
  *   { "Name", "Address", "PublicKey" } -> the data for the machine
  * (cli/cluster/cluster.h)
  *
- * The route decides about the role, and the table of rights about who can call it. So a
- * secret for clients never gives a certificate of a server. The private key of the new
- * certificate stays on the machine. The certificate contains the address from which the
- * machine connects. If a proxy changes this address, the request is rejected, because the
- * certificate would be valid for the proxy. */
+ * The route determines the role, and the table of rights determines who can call the
+ * route. So a join secret for clients never yields a server certificate. The private key
+ * of the new certificate stays on the machine. The certificate contains the address from
+ * which the machine connects. If a proxy changes this address, the request is rejected,
+ * because the certificate would be valid for the proxy. */
 #include "agent/http/route.h"
 #include "agent/modules.h"
 #include "base/clock.h"
@@ -30,8 +30,8 @@ struct admission {
 };
 
 /* ---- addresses --------------------------------------------------------------------- */
-/* Returns the host of "10.0.0.12:50123" or "[fd00::12]:50123". An IPv4 address can appear
- * in its IPv6 form. */
+/* Returns the host of "10.0.0.12:50123" or "[fd00::12]:50123". An IPv4-mapped address
+ * ("::ffff:10.0.0.12") is returned as IPv4. */
 static const char *address_get_host(struct nm_arena *a, const char *address)
 {
     const char *colon = strrchr(address, ':');
@@ -43,7 +43,7 @@ static const char *address_get_host(struct nm_arena *a, const char *address)
     return nm_has_prefix(host, "::ffff:") && strchr(host, '.') ? host + 7 : host;
 }
 
-/* Returns the address as agents write it into their configuration: without the usual
+/* Returns the address as agents write it into their configuration: without the default
  * port. */
 static const char *address_cut_port(struct nm_arena *a, const char *address,
                                     const char *port)
@@ -141,8 +141,8 @@ static int pem_file_read(const char *path, struct nm_buf *ret, struct nm_error *
     return r < 0 ? nm_fail(e, r, "cannot read '%s': %s", path, nm_code_text(r)) : 0;
 }
 
-/* Adds the names of this server's certificate that are not its own, such as the name of a
- * load balancer, so that all servers can be reached by them. */
+/* Appends to `v` the names in this server's certificate that are not in `own`, such as
+ * the name of a load balancer, so that all servers can be reached by these names. */
 static size_t names_add(struct nm_arena *a, const char *names, const char *const *own,
                         const char **v, size_t n)
 {
@@ -221,7 +221,8 @@ static struct nm_value *response_make(const struct admission *d, struct nm_buf *
     return o;
 }
 
-/* Adds what only servers know: the gossip key, and the issuer of certificates. */
+/* Adds the data that only a new server receives: the gossip key, and the issuer of
+ * certificates. */
 static void response_add_server_data(const struct admission *d, struct nm_value *o,
                                      struct nm_buf *issuer, struct nm_buf *issuer_key)
 {

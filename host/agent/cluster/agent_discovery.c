@@ -126,7 +126,7 @@ bool places_may_change(const struct places *p)
 
 static void places_continue(void *arg);
 
-/* Logs an error, but not the same one again, because the search is repeated. */
+/* Logs an error unless it equals the last one logged, because the search is repeated. */
 static void places_log_error(struct places *p, const char *plugin, const char *reason)
 {
     if (p->next == p->implied) {

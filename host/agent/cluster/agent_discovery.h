@@ -9,19 +9,19 @@
 struct agent;
 struct places;
 
-/* Returns whether the text is such an entry, and not an address. */
+/* Returns whether `entry` is a discovery entry ("provider=..."), and not an address. */
 bool places_is(const char *entry);
-/* Gets the name of the plugin and its arguments. The texts are in `a`. */
+/* Parses a discovery entry into the plugin's name and its arguments, allocated in `a`. */
 int places_parse(const char *entry, struct nm_arena *a, const char **ret_plugin,
                  nomad_map *ret_args, struct nm_error *reterr);
 
-/* Creates a search. `entries` are addresses and such entries, and are copied. `implied`
- * is an additional entry that was not configured, so its errors are not logged; NULL:
- * none. */
+/* Creates a search. `entries` contains addresses and discovery entries, and is copied.
+ * `implied` is an additional entry that was not configured, or NULL; its errors are
+ * logged only at debug level. */
 struct places *places_new(struct agent *ag, const nomad_strings *entries,
                           const char *implied, bool for_client);
 void places_free(struct places *p); /* accepts NULL; a pending callback is not called */
-/* returns whether plugins find some addresses */
+/* Returns whether any entry uses a plugin, so that the addresses can change. */
 bool places_may_change(const struct places *p);
 /* Finds all addresses, in the order of the entries. The list is valid only in the
  * callback. An entry that fails is logged and skipped. Only one search can run at a time.

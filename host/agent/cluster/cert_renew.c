@@ -7,7 +7,7 @@
  *
  * Existing connections keep their certificate. No private key leaves its machine. The
  * configured files are never written, because they can belong to root; if an operator
- * replaces them with later ones, these are used. */
+ * replaces them with a certificate that expires later, the agent uses that one. */
 #include "agent/modules.h"
 #include "base/clock.h"
 #include "net/net.h"

@@ -2,11 +2,11 @@
 /* Reads the certificate of this agent from a store of secrets (tls.cert_from), and warns
  * before a certificate expires.
  *
- *   start      a plugin that is started for one question (secret_source.c)
+ *   start      a plugin that is started for one request (secret_source.c)
  *   each hour  the running plugin; a changed certificate is used at once
  *
- * The file in the data folder has the last certificate and its key, so that an agent also
- * starts while the store is away. */
+ * The file in the data folder caches the last certificate and its key, so that an agent
+ * can also start while the store is unreachable. */
 #include "agent/modules.h"
 #include "base/clock.h"
 
@@ -14,15 +14,15 @@
 #define STORE_INTERVAL NM_HOUR
 #define WATCH_INTERVAL (24 * NM_HOUR)
 #define RETRY_INTERVAL NM_MINUTE
-/* A warning comes when a fifth of the lifetime remains, at most 30 days before the end.
- */
+/* The agent warns when a fifth of the certificate's lifetime remains, at most 30 days
+ * before it expires. */
 #define WARN_SHARE 5
 #define WARN_SECONDS_MAX (30 * 24 * 3600)
 
 struct cert_watch {
     struct agent *ag;
     struct nm_timer timer;
-    struct secret_call *call; /* question to the store in progress, or NULL */
+    struct secret_call *call; /* pending request to the store, or NULL */
 };
 
 /* ---- the stored certificate -------------------------------------------------------- */
@@ -34,7 +34,8 @@ void cert_store_settle(struct nm_agent_config *cfg, const char *data_dir,
             nm_arena_printf(a, "%s/" FILE_NAME, data_dir);
 }
 
-/* Returns name and path of "PLUGIN:PATH" in the arena, or false. */
+/* Splits "PLUGIN:PATH" into plugin name and path, allocated in `a`. Returns false if the
+ * text does not have this form. */
 static bool source_split(const char *from, struct nm_arena *a, const char **plugin,
                          const char **path)
 {
@@ -149,7 +150,8 @@ static int certificate_replace(struct agent *ag, const struct secret_answer *ans
         if (r == 0)
             log_info("agent", "the certificate was replaced by that of its store", "from",
                      t->cert_from, NULL);
-        else if (old.n) /* the next start must not find a certificate that is unusable */
+        /* restore the old file: the next start must find a usable certificate */
+        else if (old.n)
             replace_file(t->cert_file, old.p, old.n, 0600, NM_UNREAD);
     }
     text_wipe(&pem);

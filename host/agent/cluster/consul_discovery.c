@@ -15,8 +15,8 @@ static const struct nm_agent_consul *agent_get_consul(const struct agent *ag)
 }
 
 /* Returns whether this server finds others through Consul. Nomad always tries Consul at
- * 127.0.0.1. Here, without a consul block, only servers do this that wait for others and
- * name none. */
+ * 127.0.0.1. Here, without a consul block, a server does so only if bootstrap_expect is
+ * above 1 and no addresses to join are configured. */
 static bool server_uses_consul(const struct agent *ag)
 {
     const struct nm_agent_server *s = ag->cfg->server;

@@ -20,7 +20,7 @@
 #define PAUSE_MIN NM_SECOND
 #define CHECK_EVERY (10 * NM_SECOND)
 #define CHECK_WAITS (5 * NM_SECOND)
-#define END_WAITS (2 * NM_SECOND) /* longest wait for Consul at the end */
+#define END_WAITS (2 * NM_SECOND) /* longest wait for Consul when the agent stops */
 #define SERVICES_MAX 4
 
 struct announcing {
@@ -68,8 +68,9 @@ static const char *address_split_port(struct nm_arena *a, const char *address,
     return nm_arena_strn(a, address, n);
 }
 
-/* Returns the address for checks. Consul runs on this machine and checks the address on
- * which the agent listens; if it listens on all addresses, the advertised one. */
+/* Returns the address for Consul's health checks. Consul runs on this machine, so this is
+ * the bind address; if the agent listens on all addresses, it is the advertised address.
+ */
 static const char *announce_get_check_address(const struct announcing *an,
                                               const char *bound, const char *advertised)
 {

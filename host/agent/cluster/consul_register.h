@@ -8,9 +8,9 @@ struct announcing;
 
 /* Starts the registration. Requires the plugins. Returns NULL if it is disabled. */
 struct announcing *announce_start(struct agent *ag);
-/* Removes the registration, for at most two seconds, then calls fn(arg). */
+/* Removes the registration, waiting at most two seconds, then calls fn(arg). */
 void announce_end(struct announcing *an, void (*fn)(void *arg), void *arg);
-/* after the plugins have stopped; accepts NULL */
+/* Call this after the plugins have stopped. Accepts NULL. */
 void announce_free(struct announcing *an);
 
 #endif

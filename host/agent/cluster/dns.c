@@ -66,7 +66,7 @@ struct found {
     struct responder *d;
     char *key;
     struct rpc_pending *pending;
-    struct nm_timer timer; /* timeout of the call, then end of the cache time */
+    struct nm_timer timer; /* first the timeout of the call, then the cache expiry */
     struct nm_list waiting;
     enum dns_code code;
     struct nm_arena *arena; /* memory of the tags and names */
@@ -285,7 +285,8 @@ static bool address_exceeds_limit(struct responder *d, const struct nm_addr *fro
     int64_t second = env_mono(d->ag->env) / NM_SECOND;
     size_t n = from->n == 16
                    ? 8
-                   /* an owner of an IPv6 address usually has its whole /64 network */
+                   /* count IPv6 by /64 network, because one owner usually has all of it
+                    */
                    : from->n;
     uint16_t *asked = &d->question_counts[nm_hash64(from->ip, n, d->seed) %
                                           NM_COUNT(d->question_counts)];

@@ -52,7 +52,8 @@ struct gossip {
     size_t members;                       /* number of other members */
     struct nm_repeat news[SWIM_GONE + 1]; /* limits log lines of each kind */
     struct joining *joining;
-    int64_t give_up; /* time at which leaving ends without confirmation */
+    /* time at which the server stops waiting for its leave to complete */
+    int64_t give_up;
     void (*left)(void *arg);
     void *left_arg;
 };
@@ -178,8 +179,8 @@ static void exchange_end(struct exchange *x)
     free(x);
 }
 
-/* Counts the bytes that an accepted exchange stores. Returns false if all of them store
- * too much. */
+/* Counts the bytes that an accepted exchange stores. Returns false if all accepted
+ * exchanges together store too much. */
 static bool exchange_hold(struct exchange *x, size_t n)
 {
     struct gossip *g = x->g;
@@ -469,8 +470,8 @@ void gossip_message(void *arg, uint64_t to, const char *address, const void *p, 
 }
 
 /* ---- life -------------------------------------------------------------------------- */
-/* Resolves the advertised address. Other servers get the number, so a name is resolved
- * only once. */
+/* Resolves the advertised address. Other servers receive the numeric IP address, so a
+ * host name is resolved only once. */
 static int address_resolve_own(const char *text, struct nm_addr *ret, struct nm_error *e)
 {
     const char *colon = strrchr(text, ':');
@@ -557,8 +558,8 @@ int gossip_start(struct agent *ag, struct nm_error *e)
     return 0;
 }
 
-/* Checks whether all members had time to receive that this server leaves. That depends on
- * time only, so there is no event. */
+/* Checks whether all members had time to learn that this server leaves. This depends only
+ * on elapsed time, so there is no event to wait for and a timer polls. */
 static void gossip_check_left(void *arg)
 {
     struct gossip *g = arg;

@@ -12,7 +12,7 @@ struct gossip;
  * the port is in use. */
 int gossip_start(struct agent *ag, struct nm_error *e);
 /* Starts connections to other servers; call it after rpc_listen(). gossip_message() sends
- * for the server (server_options.send). */
+ * a message on behalf of the server module (server_options.send). */
 void gossip_link(struct agent *ag);
 void gossip_message(void *arg, uint64_t to, const char *address, const void *p, size_t n);
 
@@ -20,7 +20,7 @@ void gossip_message(void *arg, uint64_t to, const char *address, const void *p, 
  * on success. */
 enum gossip_why {
     GOSSIP_EXCHANGE, /* both are members */
-    GOSSIP_REJOIN,   /* this server returns to servers that it knows */
+    GOSSIP_REJOIN,   /* this server reconnects to servers that it already knows */
     GOSSIP_JOIN      /* an operator named the address: its servers can join */
 };
 typedef void gossip_cb(const struct nm_error *e, void *arg);
@@ -28,10 +28,10 @@ void gossip_join(struct gossip *g, const char *address, enum gossip_why why,
                  gossip_cb *done, void *arg);
 /* Returns the number of other members. */
 size_t gossip_others(const struct gossip *g);
-/* returns the name of a failed member, or NULL */
+/* Returns the name of a failed member, or NULL. */
 const char *gossip_failed(const struct gossip *g);
 void gossip_leave(struct gossip *g, void (*done)(void *arg), void *arg);
-/* -ENOENT: unknown */
+/* Forces a member to leave. Returns -ENOENT if the name is unknown. */
 int gossip_force_leave(struct gossip *g, const char *name, bool prune);
 /* Hosts whose servers can join an unprotected cluster, one without gossip key and TLS
  * (gossip_allowed_hosts.c; server_options.is_open, named, name_host). */
@@ -54,7 +54,7 @@ void gossip_rekey(struct gossip *g);              /* applies changed keys */
 /* Writes "serf": {...} for the agent's statistics, with a leading comma. */
 void gossip_stats(const struct gossip *g, struct nm_buf *out);
 
-/* server_join.c: joins the first other server, as configured. */
+/* server_join.c: joins this server to its first peer, using the configured addresses. */
 struct joining;
 struct joining *joining_new(struct agent *ag);
 void joining_again(struct joining *j); /* has no effect within 30 s after the last call */

@@ -7,9 +7,9 @@
  *
  * A new key is installed everywhere before it is used, so that no server is excluded.
  *
- *   [G1] A server that misses a change cannot read any message afterwards. Therefore
- *        nothing is changed while a server has failed. Before another key is used or one
- *        is removed, all servers report their keys. */
+ *   [G1] A server that misses a change cannot decrypt any message afterwards. Therefore
+ *        no key is changed while any server is marked as failed. Before another key is
+ *        used or one is removed, all servers report their keys. */
 #include "agent/http/route.h"
 
 #include <fcntl.h>
@@ -174,7 +174,7 @@ struct round {
     const char *op, *key;
     bool read_only; /* only collect the keys before the change [G1] */
     size_t servers, answered, failed;
-    /* servers without an answer, and servers that encrypt with the key */
+    /* numbers of servers that did not answer, and that encrypt with the key */
     size_t silent, using;
     nomad_strings keys;
     size_t count[RPC_LINK_KEYS + 1];

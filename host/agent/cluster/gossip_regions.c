@@ -7,7 +7,8 @@
  *   the last run (serf.members) ------------> "region address" --> no living member? join
  *   changes of members --------------------/
  *
- * Therefore one `server join` connects regions, and a restart needs none. */
+ * Therefore `server join` is needed only once to connect regions, and not after a
+ * restart. */
 #include "base/backoff.h"
 #include "agent/cluster/gossip.h"
 
@@ -89,7 +90,8 @@ static void finder_load(struct finder *f)
 struct round {
     const struct finder *f;
     struct nm_arena *a;
-    /* addresses, and regions with a member (with `living`: a living one) */
+    /* `now`: the members' addresses. `regions`: the regions that have a member; if
+     * `living` is set, a member that is alive. */
     nomad_strings now, regions;
     bool living;
 };
@@ -147,7 +149,7 @@ void finder_news(struct finder *f)
 /* ---- search ------------------------------------------------------------------------ */
 static void finder_on_joined(const struct nm_error *e, void *arg)
 {
-    (void)e; /* the next check continues */
+    (void)e; /* ignore the error: the next check tries again */
     (void)arg;
 }
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The token with which a new node introduces itself to the servers: from the environment,
- * the command line, or a file below the data directory, which an image or cloud-init
- * writes. */
+/* Reads the introduction token, which a new node presents to the servers. It comes from
+ * the environment, the command line, or a file below the data directory, which an image
+ * or cloud-init writes. */
 #include "agent/internal.h"
 #include "agent/modules.h"
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Finds the servers of a client through plugins. The client first calls the servers that
- * are found here. Afterwards servers tell it about each other, until none of them answers
- * any more. */
+ * are found here. Afterwards it learns of other servers from their responses. Discovery
+ * resumes when no server answers. */
 #include "base/backoff.h"
 #include "agent/internal.h"
 #include "agent/cluster/agent_discovery.h"

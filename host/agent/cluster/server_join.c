@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Joins a server to the first of the others, as configured.
+/* Joins this server to its first peer, using the configured addresses.
  *
  *   get addresses (places) -> join each address -> is another server known? done
  *        ^                                             | no
@@ -44,7 +44,8 @@ static void joining_finish_round(struct joining *j)
     j->busy = false;
     if (joining_is_complete(j))
         return;
-    if (j->answered) { /* as in Nomad, this server itself counts, too */
+    /* as in Nomad, an answer from this server itself counts as success */
+    if (j->answered) {
         j->required = false;
         j->give_up = 0;
     }
@@ -99,7 +100,7 @@ static void joining_on_places(const nomad_strings *l, void *arg)
     j->found = (nomad_strings){ 0 };
     for (uint32_t i = 0; i < l->n; i++) {
         nm_strings_push(j->arena, &j->found, nm_arena_str(j->arena, l->v[i]));
-        /* a configured name is accepted after it was joined */
+        /* allow servers on this host to join an unprotected cluster */
         gossip_name_address(j->ag, l->v[i]);
     }
     j->next = j->answered = 0;

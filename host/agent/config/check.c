@@ -3,7 +3,7 @@
  *
  * The formats of texts (times, sizes, ports ...) are in a table: value_formats.tbl.h.
  * Keys without an effect cause a warning: ignored_keys.tbl.h. This file reads keys only
- * to check them, so it does not count as their reader (tests/keys). */
+ * to check them, so tests/keys does not count it as code that uses them. */
 #include "agent/internal.h"
 #include "agent/audit/audit.h"
 #include "agent/external_keys.h"
@@ -364,7 +364,8 @@ static const struct {
 #undef U
 };
 
-/* Returns whether the key is one of the words, or inside a block that is. */
+/* Returns whether `key` is listed in `words`, or is inside a block that is listed there.
+ */
 static bool words_cover_key(const char *words, const char *key)
 {
     while (*words) {
@@ -385,7 +386,8 @@ static bool strings_have(const nomad_strings *l, const char *s)
     return false;
 }
 
-/* Adds the given keys that the words cover, each once. Returns the number of keys. */
+/* Adds to `to` each key of `given` that words_cover_key() matches, without duplicates.
+ * Returns the number of keys. */
 static int keys_add_covered(const char *words, const nomad_strings *given,
                             nomad_strings *to, struct nm_arena *a)
 {
@@ -461,8 +463,8 @@ static int config_check_audit(const struct nm_agent_audit *audit, struct nm_erro
     return r;
 }
 
-/* The plugin block can be in a file that is not checked now, so this is only a warning.
- */
+/* Warns about audit sinks of an unknown type. This is not an error, because the sink's
+ * plugin block can be in a file that is not checked now. */
 static void config_warn_audit_types(const struct nm_agent_config *cfg,
                                     const struct agent_flags *f)
 {
@@ -501,7 +503,8 @@ static bool config_uses_vault(const struct nm_agent_config *cfg)
     return false;
 }
 
-/* Names the configured programs that verify_https_client locks out. */
+/* Warns about configured programs (Vault, Consul, Prometheus) that cannot connect because
+ * verify_https_client requires a client certificate. */
 static void config_warn_locked_out(const struct nm_agent_config *cfg,
                                    const struct agent_flags *f)
 {
@@ -541,8 +544,8 @@ static int config_check_telemetry(const struct nm_agent_config *cfg, struct nm_e
     return 0;
 }
 
-/* Checks the limits. Some connections of an address are reserved for calls, the others
- * for streams. */
+/* Checks the limits block. rpc_max_conns_per_client must be 0 or above 25, because some
+ * of a client's connections are reserved for calls and only the rest carry streams. */
 static int config_check_limits(const struct nm_agent_config *cfg, struct nm_error *e)
 {
     const struct nm_agent_limits *l = cfg->limits;

@@ -2,7 +2,7 @@
 /* Keys of the configuration that are accepted and shown, but have no effect: U(keys,
  * why), with spaces between keys; a block includes all keys in it. An agent warns at the
  * start if one is set. If `why` is empty, there is no warning: the program always does
- * what the key requests, or the key concerns nothing in it.
+ * what the key requests, or the key does not apply to this program.
  *
  * tests/keys compares this list with the code. It fails if a key is read but listed here,
  * or neither read nor listed. */

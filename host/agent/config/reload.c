@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reloads the configuration for SIGHUP and /v1/agent/reload. Changes that can take effect
- * at run time are applied. The log names those that need a restart. */
+ * at run time are applied. Changes that need a restart are logged. */
 #include "agent/audit/audit.h"
 #include "agent/modules.h"
 
@@ -126,7 +126,8 @@ config_make_reloaded(const struct nm_agent_config *old,
     c->acl = NM_SHALLOW(a, nm_agent_acl, old->acl);
     c->acl->replication_token = from->acl->replication_token;
     if (nm_streq(from->tls->cert_from, old->tls->cert_from)) {
-        /* secure_load() uses these files already; renewals must read them, too */
+        /* secure_load() already uses the new TLS files; certificate renewal must read the
+         * same files */
         c->tls = NM_SHALLOW(a, nm_agent_tls, old->tls);
         c->tls->ca_file = from->tls->ca_file;
         c->tls->cert_file = from->tls->cert_file;
@@ -166,7 +167,7 @@ static void reload_apply(struct agent *ag, const struct nm_agent_config *cfg)
 int agent_reload(struct agent *ag, struct nm_error *reterr)
 {
     struct nm_arena *a = nm_arena_new();
-    /* a copy, so that the keys of the new files do not replace the old ones */
+    /* use a copy, because config_load() overwrites the list of keys that the files set */
     struct agent_flags flags = ag->flags;
     nomad_strings later = { 0 };
     struct nm_agent_config *cfg;
@@ -197,7 +198,7 @@ int agent_reload(struct agent *ag, struct nm_error *reterr)
         }
         nm_log_reopen();
         reload_apply(ag, cfg);
-        /* Settings of plugins must be valid as long as the agent, because they can be
+        /* Plugin settings must stay valid for the agent's lifetime, because they can be
          * shown later. */
         nm_arena_keep(ag->arena, a);
         n = plugin_settings_make(cfg, ag->arena, &settings);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Derives the settings of an agent from its configuration, after checking it (check.c).
- * Keys that Nomad accepts in several places are first moved to one place, so that only
- * this file knows the others. */
+ * Keys that Nomad accepts in several places are first moved to one place, so that no
+ * other file has to know the alternative places. */
 #include "agent/modules.h"
 
 #include <arpa/inet.h>
@@ -409,7 +409,8 @@ int settings_resolve_local(struct nm_agent_config *cfg, bool dev, struct nm_aren
     if (r == 0)
         r = address_get_advertised("RPC", cfg->advertise->rpc, ad->rpc, cfg->ports->rpc,
                                    dev ||
-                                       /* servers do not call this address of a client */
+                                       /* servers never connect to a client's RPC address
+                                        */
                                        !cfg->server->enabled,
                                    a, &s->rpc_advertise, e);
     if (r == 0 && cfg->server->enabled)

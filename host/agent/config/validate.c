@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements `nomad config validate`: the checks of a start, without the start. Unknown
- * keys are errors here, but only warnings for an agent. */
+/* Implements `nomad config validate`: runs the startup checks without starting an agent.
+ * Unknown keys are errors here, but only warnings for an agent. */
 #include "agent/agent.h"
 #include "agent/internal.h"
 #include "agent/modules.h"
@@ -31,8 +31,8 @@ static const char *diag_get_quoted(const struct hcl_diag *d, int n, struct nm_ar
     return "";
 }
 
-/* Returns the block of an unknown key in Nomad's order, the inner one first:
- * "reserved.client ". */
+/* Returns the path of the block that contains an unknown key, innermost block first as in
+ * Nomad: "reserved.client ". */
 static const char *diag_get_block(const struct hcl_diag *d, struct nm_arena *a)
 {
     const char *path = strstr(nm_s(d->detail), " is not known in \"")
@@ -45,8 +45,8 @@ static const char *diag_get_block(const struct hcl_diag *d, struct nm_arena *a)
                    : "";
 }
 
-/* Returns an error message for all unknown keys in the block of diagnostic i, if it is
- * the first one of the block; else NULL. */
+/* Returns one error message for all unknown keys in the block of diagnostic i. Returns
+ * NULL unless i is the first diagnostic of that block. */
 static const char *diag_format_unknown_keys(const struct hcl_diags *all, size_t i,
                                             struct nm_arena *a)
 {

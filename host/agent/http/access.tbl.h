@@ -4,7 +4,7 @@
  * other routes, the row of the method defines the right. */
 A(jobs_parse, PARSE_JOB)
 A(exec_route, NONE)                /* the token can be in the first message; the node checks it */
-A(fs_cat, NONE)                    /* the node checks the rights, as for the other files */
+A(fs_cat, NONE) /* the node checks the rights, as for the other file routes */
 A(fs_readat, NONE)
 A(fs_stream, NONE)
 A(fs_logs, NONE)

@@ -4,8 +4,8 @@
  *
  * A command in a task whose driver does not isolate files can change the node, so it also
  * needs `alloc-node-exec`. The node decides this, because it knows the driver. The
- * servers know raw_exec by its name and always require the right for it
- * (endpoints/access/rpc_acl_whoami.c).
+ * servers recognize only raw_exec, by its name, and always require `alloc-node-exec` for
+ * it (endpoints/access/rpc_acl_whoami.c).
  *
  *   ACL.Allows -> yes, no
  *              -> "can't find method": original Nomad servers; the rules are read here:
@@ -146,7 +146,7 @@ static const char *request_get_alloc_id(const struct rpc_method *m, const void *
     return "";
 }
 
-/* Returns the need of a request (acl/needs.tbl.h). */
+/* Returns the right that a request requires, as a name of acl/needs.tbl.h. */
 static const char *request_get_need(const struct agent *ag, const struct rpc_method *m,
                                     const void *req)
 {
@@ -160,10 +160,10 @@ static const char *request_get_need(const struct agent *ag, const struct rpc_met
 
 /* Asks the servers whether the caller has the right to call this method.
  *
- * For an allocation of this node the question names its namespace instead of its ID.
- * Servers allow every request about an ID that they do not know, so that the answer is
- * "Unknown allocation".  The node can still have an allocation that the servers have
- * lost, for example after a snapshot was restored. */
+ * For an allocation of this node, the call to the servers names the allocation's
+ * namespace instead of its ID. Servers allow every request about an unknown ID, so that
+ * the caller receives "Unknown allocation". The node can still have an allocation that
+ * the servers have lost, for example after a snapshot was restored. */
 static void node_access_check(const struct rpc_method *m, const void *req,
                               rpc_guard_cb *go, void *go_arg, void *arg)
 {

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Bodies of requests: JSON into the object that the route's row names.
+/* Decodes the JSON body of a request into the object that the route's row names.
  *
- * A body of more than NM_DECODE_LOOP_MAX bytes is decoded by a worker thread, and so is
- * what follows from the length of a job: the defaults of the client library. */
+ * A body of more than NM_DECODE_LOOP_MAX bytes is decoded by a worker thread. That thread
+ * also applies the client library's defaults to a job, because this work grows with the
+ * size of the job. */
 #include "agent/http/route.h"
 #include "base/request_limits.h"
 #include "model/model.h"
@@ -57,7 +58,7 @@ static void type_error_write(const struct nomad_schema *s, const char *what, boo
         nm_buf_puts(out, what);
     else if (t && !strcmp(type, s->name))
         nm_buf_printf(out, "%.*s%s", (int)(type - what), what, t->whole);
-    else /* with the package that it is of: the client library's or the server's */
+    else /* add the Go package: "api" (client library) or "structs" (server) */
         nm_buf_printf(out, "%.*s%s%s", (int)(type - what), what,
                       parsed ? "api." : "structs.", type);
 }
@@ -102,7 +103,7 @@ struct decoding {
     const struct nomad_schema *schema;
     void *obj;
     enum nm_json_format format;
-    const char *before; /* stands before the reason of a refusal */
+    const char *before; /* prefix of the error message if the body is rejected */
     const char *body;
     size_t body_n;
     struct nm_error error;
@@ -148,8 +149,9 @@ static void decoding_on_disconnect(void *arg)
     ((struct decoding *)arg)->disconnected = true;
 }
 
-/* Finds the object that the row names: ".", "?.", "Field", "Field+", each with "|words".
- * false: there is no body, and none is needed. */
+/* Finds the object into which the body is decoded, from the row's `body` column: ".",
+ * "?.", "Field" or "Field+", each optionally followed by "|words". Returns false if there
+ * is no body and none is needed. */
 static bool decoding_find_object(struct decoding *d)
 {
     struct route_call *c = d->c;

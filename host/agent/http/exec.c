@@ -8,13 +8,13 @@
  *
  * If the stream or the socket ends, it closes the other one.
  *
- * The command starts only after the audit log has its user. Frames that arrive before are
- * kept. */
+ * The command starts only after the audit log has recorded the user. Frames that arrive
+ * earlier are buffered. */
 #include "agent/audit/audit.h"
 #include "agent/http/route.h"
 #include "store/store.h"
 
-#define EARLY_MAX (1u << 20) /* bytes of frames that are kept */
+#define EARLY_MAX (1u << 20) /* limit of buffered early frames, in bytes */
 
 struct early_frame {
     struct early_frame *next;
@@ -24,7 +24,7 @@ struct early_frame {
 
 struct session {
     struct agent *ag;
-    struct audit_record *record;            /* NULL: the audit log omits it */
+    struct audit_record *record;            /* NULL if the session is not audited */
     struct early_frame *early, **early_end; /* early_end NULL: frames are not kept */
     size_t early_bytes;
     struct nm_arena *arena;
@@ -270,7 +270,8 @@ static void session_refuse(struct session *s, int code, const char *fmt, ...)
     http_socket_close(s->socket, code, text);
 }
 
-/* Checks that the allocation belongs to the action's job, which only servers know. */
+/* Checks that the allocation belongs to the action's job. Only servers have the data for
+ * this check. */
 static bool session_check_action(struct session *s)
 {
     const struct nm_alloc_exec_request *q = s->req;

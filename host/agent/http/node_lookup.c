@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds the node of a request: servers forward methods of nodes to it
- * (rpc_set_node_lookup). Error messages are Nomad's, which differ between methods. */
+/* Finds the node that a request is about, so that servers can forward the RPC to that
+ * node (rpc_set_node_lookup). Error messages are Nomad's, which differ between methods.
+ */
 #include "agent/internal.h"
 #include "model/model.h"
 #include "store/store.h"

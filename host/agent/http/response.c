@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Writes the response of a method as JSON: all of it, or the part that the route's row
- * names. A worker thread encodes long answers; their objects do not change and are kept
- * until then. */
+ * names. A worker thread encodes long answers; the objects of the response are immutable,
+ * and stay referenced until the thread is done. */
 #include "agent/http/route.h"
 #include "model/model.h"
 
@@ -95,7 +95,7 @@ static bool answer_write(const struct route_row *row, const struct rpc_method *m
 }
 
 /* ---- long answers ------------------------------------------------------------------ */
-#define MANY 200 /* rows from which on a worker thread encodes the answer */
+#define MANY 200 /* with this many rows or more, a worker thread encodes the answer */
 
 /* Returns the number of rows in the lists of an object and of its blocks. */
 static size_t object_count_rows(const struct nomad_schema *s, const void *obj, int depth)
@@ -118,7 +118,7 @@ static size_t object_count_rows(const struct nomad_schema *s, const void *obj, i
 struct answer_text {
     const struct route_row *row;
     const struct rpc_method *method;
-    const void *resp; /* a reference */
+    const void *resp; /* counted reference */
 };
 
 static void text_put(struct nm_buf *out, void *arg)
@@ -136,13 +136,14 @@ static void text_over(void *arg)
     free(t);
 }
 
-/* Returns the address of data that other requests probably get too, or NULL. Sets *ret_n
- * to the number of its rows.
+/* Returns the address of response data that other requests probably return too, so that
+ * they can share its JSON text; or NULL. Sets *ret_n to the number of its rows.
  *
  * Blocking queries that wait for the same list get the same memory (endpoints/query.c).
  * Jobs, evaluations and deployments are returned as they are stored, unless they come
- * from another process. Sharing the text of such an object costs more than it saves if
- * only one request reads it, so it is shared from the second request in a row. */
+ * from another process. Sharing the text of a stored object costs more than it saves if
+ * only one request reads it, so sharing starts with the second consecutive request for
+ * the same object. */
 static const void *answer_get_shared(const struct route_call *c, const void *resp,
                                      uint32_t *ret_n)
 {

@@ -91,8 +91,8 @@ const char *route_token(struct http_request *r)
     return "";
 }
 
-/* Returns true for every region if this agent is only a client, because only servers know
- * the regions. */
+/* Returns whether the region exists. An agent that is only a client returns true for
+ * every region, because only servers have the list of regions. */
 bool route_region_known(const struct agent *ag, const char *region)
 {
     const char *one[1];
@@ -122,7 +122,8 @@ static bool request_get_region(struct agent *ag, struct http_request *r, const c
     return false;
 }
 
-/* Refuses an option. Lists of variables have a longer message. */
+/* Answers that a query option is invalid. Routes that list variables use a longer
+ * message. */
 static bool request_refuse_option(struct http_request *r, const char *text)
 {
     const struct route_row *row = http_route_data(r);
@@ -225,8 +226,8 @@ static void *object_find_options(const struct nomad_schema *s, void *obj,
     return NULL;
 }
 
-/* Returns the address of a field such as "Fields.Meta", and creates the blocks of its
- * path. */
+/* Returns the address of a request field such as "Fields.Meta", and allocates the missing
+ * structs on the path to it. */
 static void *request_find_field(const struct route_call *c, const char *path, size_t len,
                                 int *ret_kind)
 {
@@ -272,7 +273,8 @@ static bool request_refuse_argument(struct route_call *c, const char *name, cons
         v, k[0], k[1], v);
 }
 
-/* Sets the arguments of the row, for example "purge:b=Purge meta:b=Fields.Meta". */
+/* Sets request fields from query parameters, as the row's `arguments` column specifies,
+ * for example "purge:b=Purge meta:b=Fields.Meta". */
 static bool request_set_arguments(struct route_call *c)
 {
     const char *p = c->row->args;
@@ -592,7 +594,8 @@ static void route_serve_preflight(struct http_request *r, void *arg)
     http_reply(r, 204, NULL, NULL, 0);
 }
 
-/* Refuses a method. The answer has CORS headers, like all answers of these routes. */
+/* Rejects an HTTP method that a CORS route does not support. The answer has CORS headers,
+ * like all answers of these routes. */
 static void route_refuse_method(struct http_request *r, void *arg)
 {
     (void)arg;
@@ -618,7 +621,7 @@ void routes_register(struct agent *ag)
                             route_serve_request, ag, row);
         }
     }
-    /* after the other routes with the same pattern */
+    /* Register these fallbacks after the other routes with the same pattern. */
     for (size_t i = 0; i < NM_COUNT(rows); i++)
         if (rows[i].flags & ROUTE_CORS)
             http_route_with(ag->http, NULL, rows[i].pattern, route_refuse_method, ag,

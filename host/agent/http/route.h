@@ -6,9 +6,11 @@
 #include "agent/internal.h"
 
 struct route_call;
-/* Called before the method. Returns false after answering the request. */
+/* Called before the RPC method. Returns false if it has answered the HTTP request itself.
+ */
 typedef bool route_prepare(struct route_call *c);
-/* Called before the answer is written. Returns true after answering the request. */
+/* Called before the answer is written. Returns true if it has answered the HTTP request
+ * itself. */
 typedef bool route_finish(struct route_call *c, void *resp);
 typedef void route_handler(struct agent *ag, struct http_request *r);
 
@@ -49,20 +51,22 @@ struct route_call {
  */
 bool route_refuse(struct route_call *c, int status, const char *fmt, ...) NM_PRINTF(3, 4);
 const char *route_token(struct http_request *r); /* "" if there is none */
-/* Read the options that every request has: region, namespace, token, and those of reads.
- * Return false after answering the request. */
+/* These functions parse the options common to all requests: region, namespace and token,
+ * and for reads the query options. On failure they answer the request and return false.
+ */
 bool route_query_options(struct agent *ag, struct http_request *r,
                          struct nm_query_options *q);
 bool route_write_options(struct agent *ag, struct http_request *r,
                          struct nm_write_options *w);
 bool route_region_known(const struct agent *ag, const char *region);
-/* Only checks the options, for routes without a method. */
+/* Checks the options without returning them, for routes that call no RPC method. */
 bool route_check_options(struct agent *ag, struct http_request *r);
-/* Reads a long body only for callers that have any right (http/http.h, admit). The
- * required right often depends on the body. */
+/* Lets the HTTP server read a long body only if the caller has at least one right
+ * (http/http.h, admit). The exact right is not checked here, because it often depends on
+ * the body. */
 void route_admit(struct http_request *r, void *arg);
-/* Decodes the body as the row says, for a long one on a worker thread, then calls `go`.
- * If the body is invalid, the request is answered instead. */
+/* Decodes the body as the route's row specifies, then calls `go`. A long body is decoded
+ * on a worker thread. If the body is invalid, the request is answered instead. */
 typedef void route_go(struct route_call *c);
 void route_body(struct route_call *c, route_go *go);
 /* Decodes the body of a request that is always short. Returns false after answering the
@@ -74,7 +78,8 @@ bool route_decode(struct http_request *r, const struct nomad_schema *s, void *ob
 void route_refuse_body(struct http_request *r, const struct nomad_schema *s,
                        enum nm_json_format format, const char *before, int status,
                        const struct nm_error *e);
-/* Returns the ID by which worker threads are shared fairly (net/lane.h). */
+/* Returns the request's tenant ID, derived from its token and peer. Worker threads are
+ * shared fairly between tenants (net/lane.h). */
 uint64_t route_tenant(struct http_request *r);
 /* Parses a boolean like Go's strconv.ParseBool. Returns -EINVAL if it is invalid. */
 int route_bool(const char *s, bool *ret);
@@ -101,8 +106,8 @@ struct rpc_pending *route_call_method(struct agent *ag, enum rpc_method_id id,
 /* Completes a submitted job as Nomad's client library does, with the region and namespace
  * of the request. */
 void route_job(struct route_call *c, struct nm_job *j, struct nm_write_options *w);
-/* Does the first part of that for the job in a request's body, if there is one. Can run
- * on any thread. */
+/* Does the first part of route_job() for the job in the request's body, if there is one.
+ * Can run on any thread. */
 void route_job_complete(struct route_call *c);
 
 #define PREPARE(name) bool name(struct route_call *c)
@@ -121,11 +126,11 @@ FINISH(finish_acl_first);
 FINISH(finish_self);
 FINISH(finish_own_policies);
 FINISH(finish_oidc);
-/* Asks the servers whether the caller has a right, then calls `go`. If not, the request
- * is answered with an error. */
+/* Asks the servers whether the caller has a right, then calls `go`. If the caller lacks
+ * the right, answers the request with an error instead. */
 void route_ask(struct agent *ag, struct http_request *r, const char *need,
                void (*go)(struct agent *ag, struct http_request *r));
-/* right that a row with a handler requires */
+/* Returns the right that a row with a handler requires. */
 const char *route_need(const struct route_row *row);
 /* routes_agent.c */
 HANDLER(agent_self);

@@ -94,7 +94,7 @@ R(PUT, "/v1/deployment/promote/:DeploymentID", deployment_promote, 0, "", ".", N
 R(PUT, "/v1/deployment/allocation-health/:DeploymentID", deployment_set_alloc_health, 0, "", ".", NULL, NULL, prepare_deployment, NULL)
 R(PUT, "/v1/deployment/unblock/:DeploymentID", deployment_unblock, 0, "", ".", NULL, NULL, prepare_deployment, NULL)
 
-/* what runs on a node */
+/* allocations on a node */
 R(ALL, "/v1/client/allocation/:AllocID/stats", allocations_stats, NOMETA | CORS, "task:s=Task", NULL, "Stats", NULL, NULL, NULL)
 R(ALL, "/v1/client/allocation/:AllocID/checks", allocations_checks, NOMETA | CORS, "", NULL, "Results", NULL, NULL, NULL)
 R(ALL, "/v1/client/allocation/:AllocID/restart", allocations_restart, NOMETA | CORS, "", NULL, NULL, NULL, prepare_restart, NULL)
@@ -255,7 +255,7 @@ R(PUT, "/v1/recommendations/apply", recommendation_apply, 0, "", ".", NULL, NULL
 R(PUT, "/v1/recommendation", recommendation_upsert, 0, "", "Recommendation", "Recommendation", NULL, NULL, NULL)
 R(GET, "/v1/recommendation/:RecommendationID", recommendation_get, 0, "", NULL, "Recommendation", "Recommendation not found", NULL, NULL)
 
-/* access control; while it is off all of them say so */
+/* access control; if it is disabled, all these routes report that */
 R(GET, "/v1/acl/policies", acl_policy_list, 0, "", NULL, "Policies", NULL, NULL, NULL)
 R(GET, "/v1/acl/policy/self", acl_policy_self, 0, "", NULL, "Policies", NULL, NULL, finish_own_policies)
 R(GET, "/v1/acl/policy/:_ID", acl_policy_get, 0, "", NULL, "Policy", "ACL policy not found", prepare_acl_item, NULL)

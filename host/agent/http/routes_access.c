@@ -41,7 +41,8 @@ static const char *object_get_text(const struct nomad_schema *s, const void *obj
     return "";
 }
 
-/* Sets the object from the path, or checks that the object in the body is the same. */
+/* Copies the ID in the URL path into the request or, if the body contains an object,
+ * checks that the object has this ID. */
 bool prepare_acl_item(struct route_call *c)
 {
     const struct item *x = acl_item_find(c->row->pattern);

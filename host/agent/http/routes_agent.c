@@ -84,7 +84,8 @@ static void self_write_stat(const char *name, const char *value, void *arg)
     nm_buf_putc(out, ',');
 }
 
-/* Writes version numbers that never change, for tools that read them. */
+/* Writes the "raft" statistics, including constant version numbers for tools that read
+ * them. */
 static void self_write_raft(struct agent *ag, struct nm_buf *out)
 {
     nm_buf_puts(out, "\"raft\":{");

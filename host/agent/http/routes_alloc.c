@@ -65,8 +65,8 @@ bool finish_alloc(struct route_call *c, void *resp)
 
     (void)c;
     if (s->alloc && s->alloc->allocated_resources) {
-        /* in the response's memory: it refers to the request's, which must not refer back
-         */
+        /* Allocate in the response's arena. It keeps the request's arena alive, so the
+         * request's arena must not refer back to it. */
         s->alloc = NM_SHALLOW(nm_arena_of(resp), nm_alloc, s->alloc);
         s->alloc->allocated_resources =
             resources_add_lifecycles(nm_arena_of(resp), s->alloc->allocated_resources);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Routes with which clients of Nomad ask which features a cluster has, and how large it
- * is. All features are always available, and the agent sends no report anywhere. */
+/* Routes with which Nomad's API clients query the features and the size of a cluster. All
+ * features are always available, and the agent sends no report anywhere. */
 #include "agent/http/route.h"
 
 /* ---- features ---------------------------------------------------------------------- */
@@ -26,8 +26,8 @@ static const char *const features[] = {
 #define ALWAYS "\"1970-01-01T00:00:00Z\""
 #define NEVER "\"9999-12-31T23:59:59Z\""
 
-/* Also answers the upload of a license, which changes nothing: scripts that were written
- * for Nomad continue. */
+/* Also accepts the upload of a license and ignores it, so that scripts written for Nomad
+ * keep working. */
 void features_route(struct agent *ag, struct http_request *r)
 {
     struct nm_buf out = { 0 };

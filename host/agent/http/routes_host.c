@@ -21,7 +21,8 @@ static bool debug_check_allowed(struct agent *ag, struct http_request *r)
     return ok;
 }
 
-/* Gets the agent that the request names. Returns false after answering the request. */
+/* Reads the target agent from ?node_id and ?server_id. If both are set, answers the
+ * request with the error `both` and returns false. */
 static bool request_get_target(struct http_request *r, const char *both,
                                const char **ret_node, const char **ret_server)
 {

@@ -13,7 +13,7 @@ static void job_set_region_and_namespace(struct route_call *c, struct nm_job *j,
 
     if (region && *region)
         j->region = region;
-    /* "global" is the default of clients */
+    /* API clients send "global" by default */
     else if (!*j->region || !strcmp(j->region, "global"))
         j->region = c->ag->set.region;
     if (ns && *ns)
@@ -152,8 +152,9 @@ bool prepare_validate(struct route_call *c)
 
     if (!q->job)
         return route_refuse(c, 400, "Job must be specified");
-    /* The region and namespace of the request do not apply: an empty region is an error
-     * of the job, an empty namespace one of the request. */
+    /* The region and namespace of the request do not replace those of the job. An empty
+     * region is reported as a validation error of the job; an empty namespace fails the
+     * request. */
     job_complete(c, q->job);
     q->opt.namespace = q->job->namespace;
     if (!*q->job->namespace)
@@ -213,7 +214,8 @@ bool prepare_payload(struct route_call *c)
     return true;
 }
 
-/* Checks the job ID for revert and stable. */
+/* Checks that the job ID in the body equals the ID in the path, for the routes revert and
+ * stable. */
 bool prepare_revert(struct route_call *c)
 {
     const char *id = c->row->rpc == RPC_job_revert
@@ -249,8 +251,8 @@ bool prepare_submission(struct route_call *c)
     return true;
 }
 
-/* Sets the presence of the version, which makes the method add the tag. A missing version
- * means 0. */
+/* Marks the request's version field as set, which makes the method add the tag. A missing
+ * version means 0. */
 bool prepare_tag(struct route_call *c)
 {
     NM_SET(nm_job_tag_request, (struct nm_job_tag_request *)c->req, version);
@@ -268,7 +270,7 @@ bool finish_job(struct route_call *c, void *resp)
     if (s->job && s->job->payload.n &&
         nm_snappy_decode(&b, s->job->payload.p, s->job->payload.n, 1 << 20) == 0) {
         s->job =
-            /* in the response's memory, see finish_alloc() */
+            /* in the response's arena, see finish_alloc() */
             NM_SHALLOW(nm_arena_of(resp), nm_job, s->job);
         s->job->payload.p = nm_arena_mem(nm_arena_of(resp), b.p, b.n);
         s->job->payload.n = (uint32_t)b.n;
@@ -326,15 +328,15 @@ bool finish_actions(struct route_call *c, void *resp)
 }
 
 /* ---- /v1/jobs/parse ---------------------------------------------------------------- */
-/* A short text can take long to evaluate, and much memory.  Both stay with a thread that
- * serves nothing else; the arena ends there, too. */
+/* A request to parse a job file. Even a short file can need much time and memory to
+ * evaluate. Therefore a dedicated thread evaluates it, and also frees the arena. */
 struct parsing {
     struct nm_work work;
     struct http_request *r;
     const char *body;
     size_t body_n;
     struct nm_arena *arena; /* memory of the evaluation */
-    struct nm_error error;  /* error of the body */
+    struct nm_error error;  /* error from decoding the body */
     int status;
     struct nm_buf answer;
     bool disconnected; /* the client has closed the connection */

@@ -64,7 +64,8 @@ bool prepare_restart(struct route_call *c)
     return true;
 }
 
-/* The API has other names for the states than the protocol. */
+/* Translates the state names of the HTTP API ("pause") to those of the RPC
+ * ("force_pause"). */
 bool prepare_pause(struct route_call *c)
 {
     static const char *const names[][2] = { { "pause", "force_pause" },

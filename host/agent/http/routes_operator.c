@@ -38,7 +38,8 @@ bool prepare_quota_delete(struct route_call *c)
     return true;
 }
 
-/* The name in the path is the default for the one in the body. */
+/* Uses the policy name in the path if the body has none, and rejects a body with another
+ * name. */
 bool prepare_sentinel(struct route_call *c)
 {
     struct nm_sentinel_policy_upsert_request *q = c->req;
@@ -279,7 +280,8 @@ static bool value_get_bool(const struct nm_value *v, const char *key)
     return b && b->type == NM_BOOL && b->b;
 }
 
-/* Durations are text here, as the client library sends them. */
+/* Decodes the autopilot configuration, in which the client library sends durations as
+ * text. */
 bool prepare_autopilot(struct route_call *c)
 {
     struct nm_autopilot_set_config_request *q = c->req;

@@ -2,10 +2,10 @@
 /* GET /v1/acl/allows?need=SCALE_JOB&need=SUBMIT_JOB ->
  * {"SCALE_JOB":false,"SUBMIT_JOB":true}
  *
- * Says which rights the caller has, so that the web page offers only what will succeed.
- * The names are those of acl/needs.tbl.h.  They are checked in the namespace of the
- * request, or in that of the allocation ?alloc_id and its ?task.  For variables, ?prefix
- * is the path.  The servers decide (ACL.Allows). */
+ * Reports which rights the caller has, so that the web page offers only actions that will
+ * succeed. The names are those of acl/needs.tbl.h. They are checked in the namespace of
+ * the request, or in that of the allocation ?alloc_id and its ?task. For variables,
+ * ?prefix is the path. The servers decide (ACL.Allows). */
 #include "acl/acl.h"
 #include "agent/http/route.h"
 

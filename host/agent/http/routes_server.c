@@ -55,7 +55,8 @@ static void join_on_joined(const struct nm_error *e, void *arg)
     join_next(j);
 }
 
-/* The exchange ends by itself, and the request must live until then. */
+/* Only records the disconnect: the gossip exchange runs to its end, and the request must
+ * stay allocated until then. */
 static void join_on_disconnect(void *arg)
 {
     ((struct join *)arg)->disconnected = true;
@@ -98,7 +99,8 @@ static void join_next(struct join *j)
         j->address = address_add_gossip_port(j, v);
         if (strcmp(j->address, set->serf_advertise) &&
             strcmp(j->address, set->serf_addr)) {
-            /* Only an operator can add hosts to an unprotected cluster. */
+            /* A caller without agent:write (j->warning) must not add hosts to an
+             * unprotected cluster. */
             gossip_join(j->ag->gossip, j->address,
                         j->warning ? GOSSIP_REJOIN : GOSSIP_JOIN, join_on_joined, j);
             return;
@@ -125,8 +127,8 @@ static void join_on_rights(const struct nm_error *e, void *resp, void *arg)
     join_next(j);
 }
 
-/* Joins servers.  A caller without the right agent:write receives a warning and is
- * served, as in Nomad 2.0.5: the key of the gossip keeps other servers out. */
+/* Joins servers. A caller without the right agent:write receives a warning and is served,
+ * as in Nomad 2.0.5: the gossip key keeps other servers out. */
 void agent_join(struct agent *ag, struct http_request *r)
 {
     struct join *j = NM_GET(http_arena(r), struct join);
@@ -179,9 +181,9 @@ void agent_force_leave(struct agent *ag, struct http_request *r)
 }
 
 /* ---- schedulers -------------------------------------------------------------------- */
-/* Sets the schedulers that the API shows. Nomad has workers, of which the leader pauses
- * most. Here one scheduler on the loop does all the work, so the last one is shown as
- * active and the others as paused. */
+/* Sets the schedulers that the API shows. Nomad has several scheduler workers, and its
+ * leader pauses most of them. Here one scheduler on the loop does all the work, so the
+ * last worker is shown as active and the others as paused. */
 void schedulers_init(struct agent *ag)
 {
     static const char *const all[] = { "service", "batch", "system", "sysbatch",

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Requests without a method: unknown paths and wrong HTTP methods. */
+/* Handlers for requests that match no RPC method: unknown paths and wrong HTTP methods.
+ */
 #include "agent/http/route.h"
 
 void not_a_resource(struct agent *ag, struct http_request *r)
@@ -20,7 +21,7 @@ void var_method(struct agent *ag, struct http_request *r)
     http_reply_text(r, 400, "Invalid method");
 }
 
-/* The name is checked before the method. */
+/* Reports the missing namespace name, whatever the HTTP method is. */
 void no_namespace(struct agent *ag, struct http_request *r)
 {
     (void)ag;

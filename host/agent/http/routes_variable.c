@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Routes of variables. Their answers differ from others: errors contain their status
- * ("RPC Error:: 400,..."), and a conflict is the other variable as JSON with the content
- * type text. */
+ * ("RPC Error:: 400,..."), and a conflict returns the conflicting variable as JSON, but
+ * with the content type of plain text. */
 #include "agent/http/route.h"
 
 bool prepare_var(struct route_call *c)

@@ -59,7 +59,8 @@ void csi_plugins(struct agent *ag, struct http_request *r)
         route_serve(ag, r, &list);
 }
 
-/* Answers a GET of a path that is a verb as if no volume has this name. */
+/* Answers GET /v1/volume/host/create and .../register with "volume not found", as if the
+ * last word were a volume ID. */
 void no_volume(struct agent *ag, struct http_request *r)
 {
     struct nm_query_meta m = { .known_leader = true, .next_token = "", .index = 1 };

@@ -2,7 +2,7 @@
 /* Serves the web page with the settings of the configuration's block "ui".
  *
  *   /ui/assets/<version>/app.js   a file; browsers can cache it forever
- *   /ui/<anything else>           a document, which finds out itself what to show */
+ *   /ui/<anything else>           the HTML page, whose script selects the view */
 #include "agent/http/route.h"
 #include "ui/ui.h"
 
@@ -13,8 +13,9 @@ void ui_redirect(struct agent *ag, struct http_request *r)
     http_redirect(r, "/ui/");
 }
 
-/* Returns a directive of the configuration, or the default. The default is stricter than
- * Nomad's: this page needs no other host and no inline styles. */
+/* Returns a Content-Security-Policy directive from the configuration, or the default. The
+ * default is stricter than Nomad's: this page needs no other host and no inline styles.
+ */
 static const char *csp_get_directive(struct agent *ag, struct nm_arena *a,
                                      const char *key, const nomad_strings *l,
                                      const char *ours)

@@ -14,10 +14,11 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define TRIM_PAD (1u << 20) /* free bytes that the end of the heap keeps */
+#define TRIM_PAD (1u << 20) /* free bytes that a trim leaves at the top of the heap */
 #define CENSUS_ROWS 1024u   /* rows that are counted in one loop iteration */
-/* mallinfo2() visits each free piece of the heap. For so many of them, the next call is
- * one interval later, up to HEAP_SKIP_MAX intervals. */
+/* mallinfo2() is slow because it visits each free chunk of the heap. For every
+ * HEAP_PIECES chunks, the next call is delayed by one interval, up to HEAP_SKIP_MAX
+ * intervals. */
 #define HEAP_PIECES 5000u
 #define HEAP_SKIP_MAX 60u
 
@@ -25,7 +26,7 @@
  * and in several loop iterations if there are many. */
 struct census {
     struct agent *ag;
-    uint64_t index; /* of the table when the last count began */
+    uint64_t index; /* index of the node table when the last count began */
     struct store_iter it;
     struct nm_timer more; /* armed while `it` is in use */
     double counting, result;
@@ -68,7 +69,7 @@ static void group_measure(struct nm_env *env, struct nm_arena *a,
         env_measure(env, NM_M_JOB_SUMMARY, v[i].name, labels.v, (double)v[i].value);
 }
 
-/* Returns the part of a child's ID that follows the ID of its parent, or NULL. */
+/* Returns the part of a child job's ID that follows its parent's ID, or NULL. */
 static const char *child_find_infix(const char *job_id)
 {
     const char *infix = strstr(job_id, "/dispatch-");
@@ -87,7 +88,8 @@ bool summaries_measure(struct nm_env *env, struct store_iter it, bool without_di
     while ((s = store_next(&it)) != NULL) {
         const char *infix = without_dispatched ? child_find_infix(s->job_id) : NULL;
 
-        /* A queue can have a million children. Their IDs precede "<parent>/dispatch.". */
+        /* Skip the child jobs with one seek, because a parent can have a million of them.
+         * Their IDs sort before "<parent>/dispatch.". */
         if (infix) {
             it = first;
             store_iter_seek(&it, nm_arena_printf(a, "%s.%.*s.", s->namespace,
@@ -174,7 +176,8 @@ static void census_continue(void *arg)
     env_timer(c->ag->env, &c->more, 0, census_continue, c);
 }
 
-/* Returns the latest result. That of a large table is from an earlier interval. */
+/* Starts a new count if the node table has changed, and returns the last complete count.
+ * For a large table, that count is from an earlier interval. */
 static double census_update(struct census *c)
 {
     const struct store *s = server_store(c->ag->server);
@@ -197,7 +200,7 @@ static void census_stop(struct census *c)
 }
 
 /* Measures the summaries that have changed since the last call. Gauges keep their values,
- * so the others are measured only once in each interval of the metrics. */
+ * so unchanged summaries are measured only once in each interval of the metrics. */
 static void summaries_measure_changed(struct agent *ag, const struct store *s)
 {
     struct collector *c = ag->collector;
@@ -252,8 +255,8 @@ static size_t dir_count_entries(const char *path)
     return n > 2 ? n - 2 : 0; /* "." and ".." */
 }
 
-/* Returns the number of open files. Since Linux 6.2 it is the size of the folder; reading
- * the folder takes 2 microseconds for each connection. */
+/* Returns the number of open files. Since Linux 6.2, stat() reports it as the size of
+ * /proc/self/fd. Listing that folder instead takes 2 microseconds for each connection. */
 static size_t process_count_files(void)
 {
     struct stat st;

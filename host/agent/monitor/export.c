@@ -17,7 +17,7 @@ struct export
     struct rpc_stream *st; /* NULL if the caller has disconnected */
     int fd;                /* log file, or -1 */
     struct nm_buf journal; /* text of the journal */
-    bool plain, asking;    /* the launcher has not answered yet */
+    bool plain, asking;    /* `asking`: the launcher has not answered yet */
 };
 
 static void export_free(struct export *x)

@@ -112,7 +112,7 @@ static void disks_add(struct nm_arena *a, nm_dict *to, const char *where)
     nm_dict_put(a, to, nm_arena_str(a, where), d);
 }
 
-/* Adds the root, and every other device at its first mount point. */
+/* Adds the root file system, and every other device at its first mount point. */
 static void host_get_disks(struct nm_arena *a, nm_dict *to)
 {
     _cleanup_(nm_map_freep) struct nm_map *seen = nm_map_new();

@@ -28,7 +28,7 @@ struct entry {
     double value, total;   /* value of a gauge; total of a counter since the start */
     uint64_t count, times; /* number of records in this interval, and since the start */
     double sum, sum2, min, max;
-    double *samples; /* up to RESERVOIR values of a sample */
+    double *samples; /* up to RESERVOIR values of a metric of type SAMPLE */
     int64_t set_at;
 };
 
@@ -381,7 +381,7 @@ static void entry_write_json(struct nm_buf *out, const struct entry *e, double s
         json_write_number(out, "Stddev", entry_get_stddev(e));
         json_write_number(out, "Sum", e->sum);
     }
-    out->n--; /* the last comma */
+    out->n--; /* remove the last comma */
     nm_buf_putc(out, '}');
 }
 

@@ -6,8 +6,8 @@
 
 #include <unistd.h>
 
-/* Where distributions keep the authorities in one file. The libraries know only the path
- * of the distribution that they were built for. */
+/* Paths of the CA bundle in each distribution. A TLS library has only one built-in path,
+ * that of the distribution for which it was built. */
 static const char *const paths[] = {
     "/etc/ssl/certs/ca-certificates.crt", /* Debian, Ubuntu, Arch, Alpine */
     "/etc/pki/tls/certs/ca-bundle.crt",   /* Fedora, RHEL */

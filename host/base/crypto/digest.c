@@ -23,7 +23,7 @@ static const EVP_MD *digest_get_md(enum nm_digest d)
     case NM_SHA512:
         return EVP_sha512();
     case NM_BLAKE2B_256:
-        return NULL; /* not from OpenSSL */
+        return NULL; /* implemented in blake2b.c, not by OpenSSL */
     }
     return NULL;
 }
@@ -154,7 +154,8 @@ static inline int base64_decode_digit(char c, bool url)
     unsigned upper = (unsigned)c - 'A', lower = (unsigned)c - 'a',
              number = (unsigned)c - '0';
 
-    /* At most one product is not 0. Branches would be mispredicted for most digits. */
+    /* Computed without branches, which would be mispredicted for most digits. At most one
+     * of the products is not 0. */
     return (int)((upper < 26) * (upper + 1) + (lower < 26) * (lower + 27) +
                  (number < 10) * (number + 53)) +
            (c == digits[62]) * 63 + (c == digits[63]) * 64 - 1;
@@ -293,7 +294,7 @@ uint64_t nm_hash64(const void *p, size_t n, uint64_t seed)
         uint64_t v = 0;
         __uint128_t m;
 
-        if (remaining >= 8) /* A constant length needs no call. */
+        if (remaining >= 8) /* The compiler inlines a memcpy() of constant length. */
             memcpy(&v, b, 8);
         for (size_t i = 0; remaining < 8 && i < remaining; i++)
             v |= (uint64_t)b[i] << 8 * i;

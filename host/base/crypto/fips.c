@@ -10,7 +10,7 @@
 #define NM_FIPS 0
 #endif
 
-/* They stay loaded until the process ends. */
+/* These providers stay loaded until the process exits. */
 static OSSL_PROVIDER *fips_provider, *default_provider;
 
 static void fips_unload_providers(void)
@@ -27,7 +27,8 @@ int nm_fips_init(struct nm_error *reterr)
         return nm_fail(reterr, -EINVAL, "NOMAD_FIPS must be 1 or 0, not '%s'", request);
     if (!NM_FIPS && !nm_streq(request, "1"))
         return 0;
-    /* The configuration has the checksum with which the provider tests itself. */
+    /* Load OpenSSL's configuration: it contains the checksum for the FIPS provider's
+     * self-test. */
     OPENSSL_init_crypto(OPENSSL_INIT_LOAD_CONFIG, NULL);
     fips_provider = OSSL_PROVIDER_load(NULL, "fips");
     if (!fips_provider)
@@ -37,8 +38,8 @@ int nm_fips_init(struct nm_error *reterr)
             "(%s). Install the provider, run 'openssl fipsinstall', and include "
             "its output in the configuration of OpenSSL",
             nm_s(ERR_reason_error_string(ERR_peek_error())));
-    /* This provider reads and writes keys, and has MD5 for the functions of job files.
-     * The property below excludes its other algorithms. */
+    /* The default provider is needed to read and write keys, and for the MD5 function of
+     * job files. The "fips" property, enabled below, excludes its other algorithms. */
     default_provider = OSSL_PROVIDER_load(NULL, "default");
     if (!default_provider || EVP_default_properties_enable_fips(NULL, 1) != 1)
         return nm_fail(reterr, -EIO, "OpenSSL cannot be switched to FIPS mode");

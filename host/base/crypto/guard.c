@@ -35,7 +35,7 @@ void nm_guard_set_core_limit(bool guarded)
 }
 
 #if defined(NM_SANITIZED)
-/* LeakSanitizer traces the process while it exits. */
+/* Allows tracing again, because LeakSanitizer traces the process while it exits. */
 static void guard_allow_trace(void)
 {
     prctl(PR_SET_DUMPABLE, 1);

@@ -76,7 +76,8 @@ void nm_hmac_sha256(const void *key, size_t key_n, const void *p, size_t n,
 {
     unsigned len = 32;
 
-    /* A FIPS provider can reject short keys, which only functions of templates pass. */
+    /* A FIPS provider can reject short keys; then fall back to the default provider. Only
+     * template functions pass such keys. */
     if (!HMAC(EVP_sha256(), key, (int)key_n, p, n, out, &len) &&
         !EVP_Q_mac(NULL, "HMAC", "provider=default,-fips", "SHA256", NULL,
                    key_n ? key : "", key_n, p, n, out, 32, NULL))

@@ -21,7 +21,8 @@ struct nm_metric_row {
 const struct nm_metric_row *nm_metric_row(enum nm_metric m);
 
 /* Reports a value. `part` replaces the "*" in the metric's name, or is NULL. `labels` is
- * a list name, value, ..., NULL, or NULL. Arguments are used during the call only. */
+ * a NULL-terminated list of alternating names and values, or NULL. Arguments are used
+ * during the call only. */
 static inline void env_measure(struct nm_env *e, enum nm_metric m, const char *part,
                                const char *const *labels, double value)
 {

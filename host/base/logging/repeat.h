@@ -32,7 +32,7 @@ static inline bool nm_repeat_pass(struct nm_repeat *r, int64_t now, uint64_t *re
     return true;
 }
 
-/* Last arguments of such a log line: the number of omitted lines, if any. */
+/* The last arguments for a rate-limited log line: the number of omitted lines, if any. */
 #define NM_REPEATED(hidden) (hidden) ? "left_out" : NULL, LOG_INT(hidden)
 
 #endif

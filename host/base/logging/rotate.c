@@ -63,7 +63,8 @@ static void rotate_remove_old(struct nm_rotate *r)
     char name[NAME_MAX + 1];
     int64_t low, high;
 
-    /* One file per iteration; there can be many after files_max was lowered. */
+    /* Delete one file in each round of this loop. There can be many after files_max was
+     * lowered. */
     for (int i = 0; i < 4096 && rotate_find_range(r, &low, &high); i++) {
         if (low > r->index - r->files_max)
             return;

@@ -45,7 +45,8 @@ struct kept {
 
 struct nm_arena {
     atomic_uint refs;
-    uint32_t pieces; /* cost of freeing the arena: chunks and holds */
+    /* cost of freeing the arena, from its chunks and holds (struct hold) */
+    uint32_t pieces;
     struct chunk *head;
     struct hold *holds;
     /* hash sets of held arenas (KEPT_PARTS of them), or NULL while there are few */
@@ -68,8 +69,9 @@ void *nm_alloc(size_t size)
 
     if (size > CACHED_MAX)
         return heap_check(calloc(1, size));
-    /* Before version 2.41, calloc() of glibc does not use the cache of the thread. The
-     * compiler would turn malloc() and memset() into calloc() again. */
+    /* Before glibc 2.41, calloc() does not use the per-thread cache, so call malloc().
+     * Zero with explicit_bzero(), because the compiler would turn malloc() and memset()
+     * back into calloc(). */
     p = heap_check(malloc(size ? size : 1));
     explicit_bzero(p, size);
     return p;
@@ -104,7 +106,7 @@ void *nm_realloc(void *p, size_t n, size_t size)
 
 /* ---- deferred freeing -------------------------------------------------------------- */
 #define PIECES 250u /* pieces that are freed in one loop iteration */
-#define MANY 500u   /* arenas with more pieces are queued */
+#define MANY 500u   /* arenas with more pieces are queued and freed in parts */
 
 /* Arenas of this thread that are no longer used but not freed yet. `settles` is set when
  * the thread has called nm_heap_settle(): it then frees large arenas in parts. */
@@ -114,8 +116,8 @@ static _Thread_local struct {
     size_t n, cap;
 } gone;
 
-/* Returns the cost of freeing a chunk in pieces: large ones take longer, because the
- * system takes back each page. */
+/* Returns the cost of freeing a chunk, counted in pieces (see PIECES). Large chunks cost
+ * more, because the kernel reclaims each page. */
 static uint32_t chunk_free_cost(const struct chunk *c)
 {
     return (uint32_t)NM_MIN(NM_MAX(c->size / CHUNK_MAX, (size_t)1), (size_t)MANY);
@@ -123,7 +125,8 @@ static uint32_t chunk_free_cost(const struct chunk *c)
 
 static bool arena_free_part(struct nm_arena *a, size_t *left)
 {
-    for (; a->holds && *left; --*left) { /* before the chunks, which contain them */
+    /* first, because the holds are stored in the chunks */
+    for (; a->holds && *left; --*left) {
         struct hold *h = a->holds;
 
         a->holds = h->next;
@@ -166,7 +169,7 @@ bool nm_heap_settle(void)
             arena_queue_free(a);
     }
     p = malloc(
-        /* This size is larger than malloc's sorted bins: malloc must sort all freed
+        /* This size is too large for malloc's small bins, so malloc must sort all freed
          * pieces now. */
         1500);
     free(p);
@@ -216,7 +219,7 @@ size_t nm_arena_get_used(const struct nm_arena *a)
     size_t used = 0;
 
     for (const struct chunk *c = a->head; c; c = c->next)
-        used += c->used + ALIGN; /* the objects of a chunk can need another padding */
+        used += c->used + ALIGN; /* merged chunks can need more padding */
     return used;
 }
 
@@ -303,7 +306,8 @@ static void *arena_take(struct nm_arena *a, size_t size, size_t align)
         heap_check(NULL);
     at = c ? chunk_next_position(c, align) : 0;
     if (!c || at > c->size || c->size - at < size) {
-        /* A few short texts follow the object that an arena begins with. */
+        /* The first chunk has extra space, because a few short strings usually follow the
+         * first object. */
         cap = c                     ? NM_MIN(c->size * 2, chunk_max)
               : need <= CHUNK_FIRST ? CHUNK_FIRST
                                     : need + NM_MIN(need, 2 * CHUNK_FIRST);
@@ -351,10 +355,10 @@ static struct hold *arena_add_hold(struct nm_arena *a)
     return h;
 }
 
-/* The arenas that an arena holds. A few are searched in the list of holds. An arena with
- * many (for example the response to a list request) has hash sets of them, which are
- * allocated in the arena too. There are KEPT_PARTS sets, so that growing one of them is
- * quick. */
+/* Returns the hash set for `other`. An arena records which arenas it keeps alive. While
+ * there are few, it searches its list of holds. With many (for example in the response to
+ * a list request), it uses hash sets, which are allocated in the arena too. There are
+ * KEPT_PARTS sets, so that growing one of them is quick. */
 static struct kept *kept_get_set(struct kept *k, const struct nm_arena *other,
                                  uint64_t *ret_hash)
 {
@@ -362,7 +366,7 @@ static struct kept *kept_get_set(struct kept *k, const struct nm_arena *other,
     return &k[*ret_hash / (UINT64_MAX / KEPT_PARTS + 1)];
 }
 
-/* Returns the slot of `arena` in the set, or the free slot for it. */
+/* Returns the slot of `other` in the set, or the free slot for it. */
 static struct nm_arena **kept_find_slot(const struct kept *k,
                                         const struct nm_arena *other, uint64_t hash)
 {

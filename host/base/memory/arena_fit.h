@@ -8,7 +8,8 @@
 
 /* Creates an arena whose first chunk has `size` bytes. It grows like any other. */
 struct nm_arena *nm_arena_new_sized(size_t size);
-/* Returns a size of the first chunk that suffices for the objects of this arena. */
+/* Returns a size for nm_arena_new_sized() with which all objects of this arena fit into
+ * the first chunk. */
 size_t nm_arena_get_used(const struct nm_arena *a);
 
 #endif

@@ -10,7 +10,8 @@
 uint64_t nm_hash_text(const char *s, size_t n);
 
 /* Maps strings to positions, for example in a list. Initialize it with zeros. It does not
- * copy the strings. Up to 8 strings are searched one by one, more are hashed. */
+ * copy the strings. With up to 8 strings it searches linearly; with more it uses a hash
+ * table. */
 #define NM_NOWHERE UINT32_MAX
 struct nm_places {
     uint32_t n, slots;

@@ -10,7 +10,8 @@
 #include "base/memory/hash.h"
 
 #define PLACES_FIRST 8u
-#define MOVED_BY_PUT 4u /* chains; 1 would suffice to finish before `now` is full */
+/* chains moved per insertion; 1 would suffice to finish before `now` is full */
+#define MOVED_BY_PUT 4u
 
 struct entry {
     struct entry *chain;

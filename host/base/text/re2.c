@@ -16,10 +16,10 @@ enum { REPEAT_MAX = 1000, DEPTH_MAX = 1000 };
 struct reader {
     const char *whole, *s;
     struct nm_buf *out;
-    /* the error, and the part of the pattern that it quotes (n bytes) */
+    /* `fault` is the error message; it quotes n bytes of the pattern, starting at `at` */
     const char *fault, *at;
     size_t n;
-    bool operand;         /* an expression that can be repeated precedes */
+    bool operand;         /* the preceding expression can be repeated */
     const char *repeated; /* start of the previous repetition operator, or NULL */
     int depth;
     long times[DEPTH_MAX + 1]; /* highest repeat count inside each open group */
@@ -152,7 +152,7 @@ static int re2_read_perl_class(struct reader *r, bool in_class)
     return 1;
 }
 
-/* Reads "[:alpha:]" inside a class. Returns like re2_read_perl_class(). */
+/* Reads "[:alpha:]" inside a class. The return value is as for re2_read_perl_class(). */
 static int re2_read_posix_class(struct reader *r)
 {
     static const char names[] = " alnum alpha ascii blank cntrl digit graph lower print "
@@ -418,7 +418,7 @@ bool nm_re2_to_pcre2(const char *pattern, struct nm_buf *out, struct nm_error *r
 
         r->repeated = NULL;
         ok = re2_read_piece(r, before);
-        if (ok && out->n == written) /* PCRE2 reads it in the same way */
+        if (ok && out->n == written) /* nothing was rewritten: copy the piece unchanged */
             nm_buf_put(out, from, (size_t)(r->s - from));
     }
     if (ok && r->depth)

@@ -222,7 +222,7 @@ static bool time_skip_char(const char **s, char c)
     return true;
 }
 
-/* Go also accepts one digit: "8:17" for "08:17". */
+/* Parses the hour. Like Go, also accepts one digit: "8:17" for "08:17". */
 static bool time_parse_hour(const char **s, int *ret)
 {
     bool one = isdigit((unsigned char)**s) && (*s)[1] == ':';

@@ -94,7 +94,8 @@ int cli_acl_bootstrap(struct cli *c)
     return 1;
 }
 
-/* Returns null if the option is not set: the API distinguishes null from []. */
+/* Returns the option's values as a JSON array, or null if the option is not set: the API
+ * distinguishes null from []. */
 static json_t *option_to_json_list(struct cli *c, const char *option)
 {
     const char *const *v;
@@ -122,8 +123,8 @@ static json_t *role_links(struct cli *c)
     return links;
 }
 
-/* Reads an existing token: its accessor and the file with its secret ID. Returns 0 or an
- * exit code. */
+/* Adds the IDs that the user chose to `body`: the accessor from -accessor, and the secret
+ * ID from the file in the first argument. Returns 0 or an exit code. */
 static int token_read_given(struct cli *c, json_t *body)
 {
     const char *accessor = nm_s(cli_value(c, "accessor"));

@@ -307,8 +307,8 @@ static void print_config(struct cli *c, const json_t *conf)
 {
     static const struct {
         const char *label, *key;
-        /* l list, s string, b boolean, m map, d duration; upper case: part of the
-         * assertion */
+        /* l list, s string, b boolean, m map, d duration; upper case: a member of the
+         * client assertion */
         char kind;
     } rows[] = { { "JWT Validation Public Keys", "JWTValidationPubKeys", 'l' },
                  { "JWKS URL", "JWKSURL", 's' },
@@ -338,7 +338,7 @@ static void print_config(struct cli *c, const json_t *conf)
     char time[40];
 
     puts("\nAuth Method Config\n");
-    /* no table, because keys contain line ends */
+    /* printed without a table, because the key values contain newlines */
     for (size_t i = 0; i < NM_COUNT(rows); i++) {
         const json_t *from = rows[i].kind < 'a' ? assertion : conf;
         char kind = (char)(rows[i].kind | 32);

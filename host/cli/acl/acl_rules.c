@@ -5,7 +5,8 @@
 
 #include "hcl/hcl.h"
 
-/* Blocks and their allowed members; blocks with a label have them one level deeper. */
+/* The blocks of a policy and their allowed members. In a block with a label, the members
+ * are nested below the label. */
 static const struct block {
     const char *name, *within; /* within: parent block, "" for the file */
     bool named;

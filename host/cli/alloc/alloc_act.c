@@ -2,7 +2,7 @@
 /* Commands alloc restart, alloc signal, alloc stop and alloc pause. */
 #include "cli/cli_internal.h"
 
-/* Checks that the task exists, or reports the existing ones. */
+/* Checks that the task exists. If it does not, reports the tasks that exist. */
 int cli_check_task(struct cli *c, const json_t *a, const char *doing, const char *task)
 {
     const json_t *tasks = json_member(json_member(a, "AllocatedResources"), "Tasks");
@@ -27,7 +27,8 @@ static const char *task_option(struct cli *c)
     return t ? t : c->args_n > 1 ? c->args[1] : NULL;
 }
 
-/* Requests a replacement, because an allocation that has ended never runs again. */
+/* Asks the servers to replace a failed allocation, because a terminal allocation cannot
+ * be restarted. */
 static int alloc_replace_failed(struct cli *c, const char *id)
 {
     json_t *answer = NULL;

@@ -241,7 +241,8 @@ static void session_forward_input(struct session *s)
         if (wslay_event_recv(s->ws) < 0) {
             s->closed = true;
         } else if (wslay_event_send(s->ws) < 0) {
-            /* the reason for a closed connection can be in the received data */
+            /* sending failed: read once more, because the peer may have sent the reason
+             */
             wslay_event_recv(s->ws);
             s->closed = true;
         }

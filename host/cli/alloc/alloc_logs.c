@@ -1,15 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Commands alloc logs and alloc fs: print files and logs of an allocation completely,
- * from the end, or continuously. Both read the frames of the fs routes, which are JSON
- * objects with base64 in Data. */
+/* Commands alloc logs and alloc fs: print a file or log of an allocation, either all of
+ * it or its tail, and optionally follow it. Both read the frames of the fs routes, which
+ * are JSON objects with base64 in Data. */
 #include "cli/cli_internal.h"
 
 #include <unistd.h>
 
 #define WINDOW_MAX (64 << 20) /* limit for the search for the last lines, in bytes */
 
-/* Prints the last child job of a periodic or parameterized job, which has no allocations
- * of its own. */
+/* Prints the ID of the latest child job of a periodic or parameterized job, because the
+ * parent job has no allocations of its own. */
 static void hint_last_run(struct cli *c, const char *job)
 {
     json_t *list = NULL, *j;
@@ -71,7 +71,8 @@ int cli_find_alloc_of_job(struct cli *c, const char *job, const char *group,
     return 1;
 }
 
-/* Finds the allocation of the first argument, or with -job one of the job's. */
+/* Finds the allocation that the first argument names. With -job, the argument names a
+ * job, and one of its allocations is selected. */
 int cli_select_alloc(struct cli *c, json_t **ret)
 {
     const char *id, *ns, *found;
@@ -87,8 +88,8 @@ int cli_select_alloc(struct cli *c, json_t **ret)
     return r ? r : cli_find_alloc(c, found, ret);
 }
 
-/* Selects the task of an option or argument, or the only one. Returns NULL if none is
- * selected. */
+/* Selects the task that -task or `arg` names, or else the only task. Returns NULL if no
+ * task is selected. */
 const char *cli_select_task(struct cli *c, const json_t *a, const char *arg)
 {
     const char *expected = cli_value(c, "task"), **names;
@@ -128,7 +129,8 @@ static void frame_write(struct cli_frames *f)
     nm_buf_clear(&f->text);
 }
 
-/* Splits objects, which have no separator, by counting braces outside of strings. */
+/* Splits the received stream into JSON objects. They have no separator, so this function
+ * counts braces outside of strings. */
 bool cli_frames_receive(const char *p, size_t n, void *arg)
 {
     struct cli_frames *f = arg;
@@ -171,8 +173,8 @@ static int tail_options(struct cli *c, struct tail *t)
     return 0;
 }
 
-/* Returns the size of the last lines of a text in *ret. Returns false if there are fewer
- * lines. */
+/* Sets *ret to the size in bytes of the last `lines` lines of the text. Returns false if
+ * the text has fewer lines. */
 static bool bytes_of_lines(const char *text, size_t n, int64_t lines, size_t *ret)
 {
     size_t from = n;
@@ -188,8 +190,8 @@ static bool bytes_of_lines(const char *text, size_t n, int64_t lines, size_t *re
 }
 
 /* Returns the parameters "&origin=..&offset=.." for the start of the output, or NULL if
- * the text cannot be read. To count lines, it reads a window at the end that grows until
- * it contains them. */
+ * the text cannot be read. To count lines, this function reads a window at the end of the
+ * file, and enlarges it until it contains enough lines. */
 static const char *tail_get_start(struct cli *c, const struct tail *t, const char *route)
 {
     int64_t offset = t->bytes;
@@ -224,7 +226,7 @@ static const char *tail_get_start(struct cli *c, const struct tail *t, const cha
 struct followed {
     struct cli *c;
     const char *alloc;
-    int quiet; /* seconds since its end */
+    int quiet; /* seconds without data since the allocation ended */
 };
 
 static bool still_runs(void *arg)
@@ -315,8 +317,8 @@ static void hint_no_logs(struct cli *c, const char *id, const char *task)
     json_decref(a);
 }
 
-/* Prints the command for the other stream if this one is empty, because many programs
- * write to stderr. */
+/* If this log stream is empty, prints the command that shows the other stream, because
+ * many programs write to stderr. */
 static void hint_other_stream(struct cli *c, const char *id, const char *task, bool err)
 {
     int64_t written[2];

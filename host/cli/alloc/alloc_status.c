@@ -11,7 +11,8 @@ static void many_allocs(struct cli *c, json_t *list)
     cli_print_allocs(c, list, cli_flag(c, "verbose"));
 }
 
-/* Finds the only allocation with a prefix and requests all of its data. */
+/* Finds the only allocation whose ID begins with `id`, and fetches the full allocation.
+ */
 int cli_find_alloc(struct cli *c, const char *id, json_t **ret)
 {
     json_t *stub = NULL;
@@ -201,7 +202,8 @@ static void task_print_resources(struct cli *c, const json_t *a, const char *nam
 {
     const json_t *r =
         json_member(json_member(json_member(a, "AllocatedResources"), "Tasks"), name);
-    /* Statistics do not contain tasks that do not run: they use nothing. */
+    /* Tasks that are not running are missing from the statistics; they use no resources.
+     */
     const json_t *usage =
         json_member(json_member(json_member(stats, "Tasks"), name), "ResourceUsage");
     bool measured = json_member(stats, "ResourceUsage") != NULL;

@@ -18,8 +18,8 @@
 #define JOIN_SECONDS 30L
 
 /* ---- first machine ----------------------------------------------------------------- */
-/* Returns the address from which this machine reaches others. It only reads the route and
- * sends nothing. */
+/* Returns the address from which this machine reaches others. This function only looks up
+ * the route and sends nothing. */
 static const char *machine_get_address(struct cli *c)
 {
     struct sockaddr_in to = { .sin_family = AF_INET, .sin_port = htons(9) };
@@ -229,7 +229,7 @@ int cli_cluster_create(struct cli *c)
     if (r)
         return r;
     k.state = state_create(c, region, address, &d, valid / NM_SECOND);
-    d.servers--; /* this server manages the cluster now instead of the first machine */
+    d.servers--; /* this machine is one of the servers, so one less must join */
     r = authority_create(&k);
     if (r == 0)
         r = cluster_admit_machine(&k, "server", cluster_host_name(c), address, &settings);
@@ -396,7 +396,8 @@ int cli_cluster_join(struct cli *c)
     if (r == 0)
         printf("This machine (%s) is a %s of the cluster.\n",
                json_text(settings, "Address"), json_text(settings, "Role"));
-    /* An agent that joins at its first start has no function to start another one. */
+    /* If this runs inside an agent that joins at its first start, hooks->agent is NULL
+     * and the instruction to start the agent is omitted. */
     if (r == 0 && !cli_flag(c, "start") && c->hooks->agent)
         printf("Start its agent:\n\n    systemctl enable --now nomad   or: nomad agent "
                "-config %s\n",

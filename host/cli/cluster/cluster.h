@@ -12,9 +12,10 @@
  * Cert, Key. A server also receives Expect, Encrypt, Token, Issuer and IssuerKey. With a
  * join secret, the machine creates the key itself, and Expect and Token are missing,
  * because the cluster already runs. The first machine stores the shared settings in
- * tls/state.json, next to the certificate authority, with the members Names, the address
- * of each server, and Aliases, further names in the certificates of servers. Another
- * server reads them from its own files after it has received the authority's key. */
+ * tls/state.json, next to the certificate authority, with the members Names (the address
+ * of each server) and Aliases (further names in the certificates of servers). Another
+ * server rebuilds the shared settings from its own files after it has received the
+ * authority's key. */
 #ifndef CLI_CLUSTER_H
 #define CLI_CLUSTER_H
 
@@ -35,8 +36,9 @@ struct cluster {
 };
 
 /* ---- files; functions return 0 or an exit code ------------------------------------- */
-/* Finds the folders of the options and creates missing ones. Fails if the machine already
- * belongs to a cluster, unless `member` is set. */
+/* Finds the configuration and data folders that the options name, and creates them if
+ * they are missing. Fails if the machine already belongs to a cluster, unless `member` is
+ * set. */
 int cluster_open(struct cluster *k, struct cli *c, bool member);
 int cluster_save(const struct cluster *k, const char *name, const char *text, int mode);
 int cluster_load(const struct cluster *k, const char *name, struct nm_buf *ret);
@@ -46,13 +48,14 @@ int cluster_write_machine(const struct cluster *k, const json_t *settings);
  * a server. */
 int cluster_admit_machine(const struct cluster *k, const char *role, const char *name,
                           const char *address, json_t **ret);
-/* Returns the address of another server with this name, or NULL. Machines that were
- * copied from one image have the same name, by which servers distinguish each other. */
+/* Returns the address of another server with this name, or NULL. Servers need unique
+ * names, but machines that were copied from one image have the same name. */
 const char *cluster_find_same_name(const struct cluster *k, const char *name,
                                    const char *address);
 /* Reads k->state on a server that has the authority's key. The caller frees it. */
 int cluster_load_state(struct cluster *k);
-/* Adds a server to those that machines join. An IPv6 address has brackets. */
+/* Adds a server to the list of servers that machines join. An IPv6 address must be in
+ * brackets. */
 void cluster_add_server(const struct cluster *k, const char *host);
 /* returns the name that this machine's agent will use */
 const char *cluster_host_name(struct cli *c);

@@ -107,7 +107,8 @@ static json_t *server_block(const json_t *settings)
                      json_member(settings, "Servers"), "retry_interval", "3s");
 }
 
-/* Join secrets are tokens that can be valid for longer than the default limit, a day. */
+/* Maximum lifetime of ACL tokens. It is raised because join secrets are tokens, and can
+ * be valid for longer than the default limit of one day. */
 #define TOKEN_LIFETIME_MAX "8760h"
 
 /* Writes the agent's configuration. Agents require certificates from each other;
@@ -169,8 +170,8 @@ static int write_token(const struct cluster *k, const char *token)
     return r;
 }
 
-/* Writes a file in the data folder as its owner, because the agent's user could have
- * created links there. */
+/* Writes the token file in the data folder with the user ID of the folder's owner,
+ * because the agent's user could have created links there. */
 static int save_token(const struct cluster *k, const char *token)
 {
     int status = 0;
@@ -226,7 +227,8 @@ int cluster_write_machine(const struct cluster *k, const json_t *settings)
 /* ---- first machine ----------------------------------------------------------------- */
 #define ALIASES_MAX 32
 
-/* Adds the additional names of servers to a certificate that has two of each kind. */
+/* Adds the servers' aliases to a certificate that already has two DNS names and two IP
+ * addresses. */
 static void certificate_add_aliases(const struct cluster *k, struct cert_leaf *leaf,
                                     const char **dns, const char **ips)
 {
@@ -313,9 +315,9 @@ static int issuer_create(const struct cluster *k)
     return r;
 }
 
-/* Adds the key with which servers renew certificates. All of them have it, because the
- * machine with the authority can be gone by then. It belongs to an intermediate
- * authority, so the root key is not copied. */
+/* Adds the issuer key, with which servers renew certificates. Every server receives it,
+ * because the machine with the root authority may no longer exist when a renewal is due.
+ * The key belongs to an intermediate authority, so the root key is not copied. */
 static int issuer_add(const struct cluster *k, json_t *settings)
 {
     struct nm_buf cert = { 0 }, key = { 0 };
@@ -335,8 +337,8 @@ static int issuer_add(const struct cluster *k, json_t *settings)
     return r;
 }
 
-/* Records a new server, which later machines join, and the first machine when it
- * restarts. */
+/* Records a new server in the shared settings and in this machine's configuration. Later
+ * machines join that server, and so does the first machine when it restarts. */
 static int server_record(const struct cluster *k, const char *name, const char *address)
 {
     const char *host =

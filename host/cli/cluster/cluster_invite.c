@@ -5,11 +5,12 @@
  *   TOKEN = <pin>-<secret>@<address>          the client verifies the server's key with
  * the pin POST /join {"Secret", "Role", "Name"}  -> the data for the machine (cluster.h)
  *
- * It is a separate process and no route of the agent. So the authority's key is never in
- * the memory of a permanent server, and the agent can require certificates from all
- * clients. A request without the secret costs only a comparison, and 128 bits cannot be
- * guessed. Each place is given once. The certificate contains the address that the
- * machine connects from, so no machine can get a certificate for another one. */
+ * This server is a separate process, not a route of the agent. So the authority's key is
+ * never in the memory of a permanent server, and the agent can require certificates from
+ * all clients. A request without the secret costs only a comparison, and 128 bits cannot
+ * be guessed. Each expected machine can join only once. The certificate contains the
+ * address that the machine connects from, so no machine can get a certificate for another
+ * one. */
 #include "base/crypto/entropy.h"
 #include "net/net.h"
 #include "cli/cluster/cluster.h"
@@ -30,8 +31,8 @@ struct invite_server {
     bool timed_out;
 };
 
-/* Ends the loop when all connections are closed. They close some loop iterations after
- * their last response, without an event. */
+/* Stops the event loop when all connections are closed. Connections close some loop
+ * iterations after their last response, and no event reports that. */
 static void invite_on_close(void *arg)
 {
     struct invite_server *d = arg;

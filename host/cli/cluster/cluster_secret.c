@@ -5,8 +5,9 @@
  *
  * The token is an ACL token that can only join machines of one role: it has a lifetime,
  * is listed and deleted like other tokens, and the audit log names it. The machine sends
- * it only after the server has proved with a certificate of the authority in the secret
- * that it is a server of the region. The other side is agent/cluster/admit_machine.c. */
+ * the token only after the server has proved that it is a server of the region. The proof
+ * is a certificate signed by the CA in the secret. The other side is
+ * agent/cluster/admit_machine.c. */
 #include "cli/cluster/cluster.h"
 #include "net/net.h"
 
@@ -69,7 +70,8 @@ static json_t *servers_get(struct cli *c)
     return list;
 }
 
-/* Creates the policy of the role if it is missing, and a token with it. */
+/* Creates the ACL policy for the role if it is missing, and then a token with this
+ * policy. */
 static int token_create(struct cli *c, const char *role, json_t **ret)
 {
     const char *policy = nm_arena_printf(c->arena, POLICY, role);
@@ -344,8 +346,8 @@ static const char *server_split(struct nm_arena *a, const char *server, const ch
     return nm_arena_strn(a, server, colon ? (size_t)(colon - server) : strlen(server));
 }
 
-/* Asks one server. Returns false with the reason in c->err if another one can be asked.
- */
+/* Sends the join request to one server. On failure, returns false with the reason in
+ * c->err. */
 static bool server_ask(const struct cluster *k, const json_t *secret, const char *server,
                        struct nm_buf *public_key, struct nm_buf *answer)
 {

@@ -29,7 +29,8 @@ static int load_json(const struct cluster *k, const char *name, json_t **ret)
     return r;
 }
 
-/* Returns the content of this machine's first certificate. */
+/* Returns the fields of the certificate that this machine received when it joined
+ * (tls/agent.pem). */
 static struct cert_info certificate_read(const struct cluster *k)
 {
     struct nm_buf pem = { 0 };
@@ -41,7 +42,8 @@ static struct cert_info certificate_read(const struct cluster *k)
     return of;
 }
 
-/* Adds the names after the first two, which belong to this machine. */
+/* Adds the names in `names` to the list. Skips the first two, which are this machine's
+ * own. */
 static void aliases_add(json_t *list, const char *names)
 {
     for (int i = 0; *names; i++) {
@@ -53,8 +55,9 @@ static void aliases_add(json_t *list, const char *names)
     }
 }
 
-/* Returns the secret of the first token, or "". It is validated, because shells read the
- * file that it is written to, and the agent owns the folder. */
+/* Returns the secret of the ACL bootstrap token, or "". The text must be a UUID, because
+ * it comes from a folder that the agent can write to, and is copied to a file that shells
+ * read. */
 static const char *first_token(const struct cluster *k)
 {
     const char *path =
@@ -135,8 +138,9 @@ void cluster_add_server(const struct cluster *k, const char *host)
     json_array_append_new(servers, json_string(host));
 }
 
-/* Updates the settings: gossip keys can be changed while the cluster runs (the first one
- * is in use), and servers can have joined through another machine. */
+/* Updates the settings from the agent's files. Gossip keys can change while the cluster
+ * runs (the first key is the active one), and servers may have joined through another
+ * machine. */
 static void state_update(const struct cluster *k)
 {
     json_t *keys = agent_list_read(k, "serf.keyring"),

@@ -73,8 +73,8 @@ void cli_hint_not_scaled(struct cli *c, const char *job)
 }
 
 /* ---- failed deployments ------------------------------------------------------------ */
-/* Returns true if the deployment of the job's current version has failed. Then failed
- * allocations are not replaced, whatever the reschedule block says, as in Nomad. */
+/* Returns true if the deployment of the job's current version has failed. As in Nomad,
+ * failed allocations are then not replaced, regardless of the reschedule block. */
 static bool deployment_is_final(const json_t *job, const json_t *deployment)
 {
     return !json_bool(job, "Stop") &&
@@ -85,8 +85,8 @@ static bool deployment_is_final(const json_t *job, const json_t *deployment)
 
 void cli_hint_dead(struct cli *c, const json_t *job, const json_t *deployment)
 {
-    /* "pending" is a reschedule that was planned before the deployment failed, and has no
-     * effect. */
+    /* The job can be "pending" because of a reschedule that was planned before the
+     * deployment failed. That reschedule has no effect, so the hint is printed too. */
     if (!strcmp(json_text(job, "Status"), "running") ||
         !deployment_is_final(job, deployment) || !cli_hints_enabled(c))
         return;
@@ -162,8 +162,8 @@ void cli_hint_no_answer(struct cli *c)
               stderr);
 }
 
-/* Returns the command for jobs that corresponds to the running one for allocations ("job
- * stop" for "alloc stop"), or NULL. */
+/* Returns the job command that corresponds to the running alloc command ("job stop" for
+ * "alloc stop"), or NULL. */
 static const char *job_command_find(struct cli *c)
 {
     const char *path =
@@ -241,8 +241,8 @@ void cli_hint_not_dispatched(struct cli *c, const char *job)
 /* ---- volumes ----------------------------------------------------------------------- */
 #define NODES_ASKED 20
 
-/* Reads which volume plugins a node has. Returns true if it has this one, whose name is
- * in quotes. */
+/* Returns true if the node has the host volume plugin `wanted`, whose name is given in
+ * quotes. Adds the names of the node's other plugins to *there. */
 static bool has_plugin(struct cli *c, const json_t *node, const char *wanted,
                        const char **there, const char **missing)
 {

@@ -10,7 +10,7 @@
 
 /* ---- jobs -------------------------------------------------------------------------- */
 
-/* Prints the job with the same name in another namespace, or else the one with the most
+/* Prints a job with the same name in another namespace, or else the job with the most
  * similar name. */
 static bool hint_similar_job(struct cli *c, const json_t *jobs, const char *given)
 {
@@ -219,8 +219,8 @@ struct place {
     nomad_strings ports;
 };
 
-/* Adds the ports of a group's or task's networks. Other tasks use the form "task_label".
- */
+/* Adds the ports of a group's or task's networks. If `task` is set, also adds each port
+ * as "<task>_<label>", the form that other tasks use. */
 static void place_add_ports(struct place *p, const json_t *networks, const char *task)
 {
     static const char *const kinds[] = { "DynamicPorts", "ReservedPorts" };

@@ -13,8 +13,8 @@
     "single-node-reader-only single-node-writer single-node-single-writer "              \
     "single-node-multi-writer"
 
-/* Members of the API with a few allowed values. in: the member that contains it, if the
- * name alone is ambiguous; "host" are the capabilities of a host volume. */
+/* Members of the API that allow only a few values. `in` is the parent member, if the name
+ * alone is ambiguous; "host" stands for the capabilities of a host volume. */
 static const struct {
     const char *in, *api, *written, *words;
 } choices[] = {

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Explains why a job does not run, in addition to the output of Nomad's commands: the
- * last problem of its tasks, and the node with the least missing capacity. These hints
- * are printed to stderr, so that scripts are not affected. */
+ * last problem of its tasks, and the node that lacks the least capacity. These hints are
+ * printed to stderr, so that scripts are not affected. */
 #include "cli/cli_internal.h"
 
 #include "base/clock.h"
@@ -193,8 +193,8 @@ static void hint_nearest_node(struct cli *c, const json_t *job, const json_t *gr
     fputs(".\n", cli_hint_stream(c));
 }
 
-/* Prints a driver that no suitable node has, the error that nodes report, and the drivers
- * that they have. */
+/* Prints a hint about a driver that no suitable node has: the error that the nodes report
+ * for it, and the drivers that they do have. */
 static void hint_driver(struct cli *c, const json_t *job, const char *driver,
                         const json_t *nodes)
 {
@@ -299,7 +299,7 @@ static void add_reasons(struct cli *c, struct reasons *all, char *said, const ch
     static const char arrow[] = "\n==> ";
 
     for (char *next; said; said = next) {
-        next = *said ? strstr(said + 1, arrow) : NULL; /* there can be no hints */
+        next = *said ? strstr(said + 1, arrow) : NULL; /* the text can be empty */
         if (next)
             *next = '\0';
         if (*said)

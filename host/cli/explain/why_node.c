@@ -92,8 +92,8 @@ static const char *value_on(struct cli *c, const json_t *node, const char *targe
     return *value ? nm_arena_str(c->arena, value) : NULL;
 }
 
-/* Returns the number of services that are registered in Consul, or -1 if one of them
- * requires it. */
+/* Returns the number of services whose provider is Consul, or -1 if a service has a
+ * connect block and therefore requires Consul. */
 static int services_count_consul(const json_t *services)
 {
     json_t *s;
@@ -189,8 +189,8 @@ static void names_add_secret_stores(struct cli *c, const json_t *node, nomad_str
     }
 }
 
-/* Prints the available secret plugins. A secret block requires the attribute that nodes
- * have for its plugin. */
+/* Prints the available secret plugins. A secret block adds a constraint on the node
+ * attribute of its plugin. */
 static void hint_secret_stores(struct cli *c, const json_t *job, const char *target,
                                const json_t *nodes)
 {
@@ -286,7 +286,8 @@ static bool group_needs_mesh(const json_t *group)
     return false;
 }
 
-/* All services of a group have the same provider. */
+/* Returns true if the group's services use the provider "nomad". Checks only the first
+ * service, because all services of a group have the same provider. */
 static bool group_uses_own_catalog(const json_t *group)
 {
     return nm_streq(
@@ -294,8 +295,9 @@ static bool group_uses_own_catalog(const json_t *group)
         "nomad");
 }
 
-/* The servers add a proxy task to such a group. A message about its constraints alone
- * would mislead, because they are not in the job file. */
+/* The servers add a proxy task to a group that uses the service mesh. A message about
+ * only the constraints of that task would mislead, because they are not in the job file.
+ */
 bool cli_hint_mesh(struct cli *c, const json_t *job, const json_t *group)
 {
     json_t *able = NULL, *n;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Explains port conflicts. Two allocations of a node can have the same port at different
- * addresses, as in Nomad. A program that listens at all addresses, or at another one than
- * its own, then fails. This file finds the other allocation. */
+ * addresses, as in Nomad. A program then fails if it listens on all addresses, or on an
+ * address that was not assigned to it. This file finds the other allocation. */
 #include "cli/cli_internal.h"
 
 #define SHOWN 4 /* limit of printed addresses of a job */
@@ -108,7 +108,7 @@ void cli_hint_ports(struct cli *c, const json_t *metric, const json_t *allocs)
     }
 }
 
-/* maximum number of printed addresses */
+/* Prints at most SHOWN addresses of the job's running allocations. */
 void cli_print_addresses(struct cli *c, const char *job)
 {
     const char *filter = nm_arena_printf(c->arena,

@@ -65,8 +65,8 @@ void cli_hint_region(struct cli *c)
     c->region = own;
 }
 
-/* Lists contain only the objects that the token can read, without a message about others.
- */
+/* A list silently omits the objects that the token cannot read, so an empty list can be
+ * misleading. */
 void cli_hint_empty(struct cli *c)
 {
     json_t *self = NULL;
@@ -83,8 +83,8 @@ void cli_hint_empty(struct cli *c)
     json_decref(self);
 }
 
-/* Returns the command that lists the objects of the running one: "job status" for "job
- * stop", "acl token list" for "acl token create"; or "". */
+/* Returns the command that lists the objects on which the running command acts: "job
+ * status" for "job stop", "acl token list" for "acl token create"; or "". */
 static const char *shown_by(struct cli *c)
 {
     static const char *const words[] = { "status", "list" };
@@ -115,7 +115,8 @@ void cli_hint_unsure(struct cli *c, const char *look)
             *look ? ": nomad " : "", look);
 }
 
-/* Size of an error message without the text that forwarding agents add. */
+/* An error message of at least this length counts as truncated. The margin is for the
+ * text that forwarding agents add. */
 #define WHOLE (sizeof((struct nm_error *)0)->what - 8)
 
 /* Prints a hint if the error message was truncated: a job can have thousands of errors.

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Explains why volumes of a storage plugin cannot be used. The servers know how many
- * instances are healthy, and the nodes know the errors of the others. */
+/* Explains why volumes of a storage plugin cannot be used. The servers report how many
+ * instances of the plugin are healthy, and the nodes report the errors of the unhealthy
+ * instances. */
 #include "cli/cli_internal.h"
 
 #define MOST 3 /* limit of printed nodes */

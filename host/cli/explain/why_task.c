@@ -40,8 +40,8 @@ static void check_signal(struct cli *c, const json_t *task, const char *written,
 }
 
 /* ---- users ------------------------------------------------------------------------- */
-/* Warns about a user without quotes (user = nobody), which is a reference that nodes do
- * not know. */
+/* Warns about a user name without quotes (user = nobody). HCL treats it as a variable
+ * reference, which nodes cannot resolve. */
 static void check_user(struct cli *c, const json_t *task)
 {
     const char *user = json_text(task, "User"), *p = user + 2;
@@ -108,7 +108,7 @@ void cli_check_drivers(struct cli *c, const json_t *job)
 #define LINES 3
 #define WIDE 160
 
-/* Returns the last lines of a log, each after a line end, with escaped control
+/* Returns the last lines of a log, each preceded by a newline, with escaped control
  * characters. */
 static const char *last_lines(struct cli *c, const char *alloc, const char *task,
                               const char *type)

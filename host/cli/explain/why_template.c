@@ -111,7 +111,8 @@ static const char *next_missing(struct cli *c, const char *text, struct missing 
     return end;
 }
 
-/* Returns a policy name for this path, so that no existing policy is overwritten. */
+/* Returns a policy name that is derived from the path, so that the suggested command
+ * overwrites no existing policy. */
 static const char *policy_name(struct cli *c, const char *path)
 {
     char *name = nm_arena_printf(c->arena, "read-%.100s", path);

@@ -85,7 +85,7 @@ const char *compose_expand(struct import *im, const char *text,
         text++;
         end = *text == '{' ? brace_find_end(text + 1) : NULL;
         n = name_length(text + (end != NULL));
-        if (*text == '$' || !n) { /* a dollar sign; together with a brace it is quoted */
+        if (*text == '$' || !n) { /* a literal "$"; a following "{" is added with it */
             text += *text == '$';
             n = *text == '{';
             expansion_add(im, &x, "${", 1 + n);

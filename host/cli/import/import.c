@@ -170,7 +170,7 @@ const char *import_add_secret(struct import *im, const char *task, const char *n
 
     for (uint32_t i = 0; *value && i < im->secrets.n; i++)
         if (nm_streq(im->secrets.v[i], value))
-            return im->secrets.k[i]; /* the same password in a database and its client */
+            return im->secrets.k[i]; /* a database and its client share one password */
     for (char *p = item; *p; p++) {
         if (*p >= 'A' && *p <= 'Z')
             *p = (char)(*p - 'A' + 'a');
@@ -183,7 +183,7 @@ const char *import_add_secret(struct import *im, const char *task, const char *n
     return item;
 }
 
-/* Returns a template that reads an item of the job's variable. */
+/* Returns a template that reads an item of the job's Nomad variable. */
 static const char *secret_template(struct import *im, const char *item)
 {
     return nm_arena_printf(
@@ -201,7 +201,8 @@ void import_set_secret_env(struct import *im, struct import_task *t, const char 
         f = import_add_file(im, t, "secrets/env", "");
         f->is_env = true;
     }
-    /* as JSON, because a plain value ends at "#" and loses its quotes */
+    /* The value is rendered as JSON, because a plain value is cut at "#" and loses its
+     * quotes. */
     f->data = nm_arena_printf(im->a,
                               "%s%s={{ with nomadVar \"nomad/jobs/%s\" }}{{ .%s | toJSON "
                               "}}{{ end }}\n",
@@ -393,7 +394,8 @@ static int file_write(struct import *im, const char *name, mode_t mode,
                            : nm_arena_printf(im->a, "%s/%s", im->folder, name);
     int how = cli_flag(im->c, "force") ? O_TRUNC : O_EXCL,
         fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC | how, mode);
-    /* a replaced file keeps its mode, with which others could read the secrets */
+    /* An existing file keeps its old mode, which could let other users read the secrets.
+     */
     bool safe = fd >= 0 && (mode & 077 || fchmod(fd, mode) == 0),
          whole = safe && write(fd, text->p, text->n) == (ssize_t)text->n;
     int r = 0;
@@ -489,7 +491,7 @@ static int results_write(struct import *im)
     return r;
 }
 
-/* Prints the commands that run the job, in their order. */
+/* Prints the commands that the user must enter to run the job, in order. */
 static void next_steps_print(struct import *im)
 {
     const char *folder =

@@ -12,7 +12,7 @@
  *
  * Both formats let containers find each other by name. All containers whose ports differ
  * therefore become tasks of one group: they share a network, in which each name means
- * 127.0.0.1. Whatever needs a decision of the user becomes a comment in the job file.
+ * 127.0.0.1. Each decision that the user must make becomes a comment in the job file.
  *
  * Texts in these structs are HCL expressions ("\"nginx:${var.TAG}\""), made by
  * import_quote(). Memory belongs to the command's arena. */
@@ -34,7 +34,7 @@ struct import_mount {
 struct import_file {
     const char *destination; /* relative path, not quoted */
     const char *data;        /* expression */
-    bool has_braces;         /* the content contains "{{", which is no template */
+    bool has_braces;         /* data contains a literal "{{", not a template action */
     bool is_env;             /* its lines become environment variables */
     struct import_file *next;
 };
@@ -51,7 +51,8 @@ struct import_port {
     const struct import_task *task;
     const char *check_path; /* path of a HTTP check, or NULL: a TCP check */
     nm_list ingress;        /* struct import_ingress */
-    bool is_published;      /* reachable from outside; others only avoid conflicts */
+    /* true: reachable from outside; false: listed only to detect port conflicts */
+    bool is_published;
     struct import_port *next;
 };
 
@@ -63,13 +64,13 @@ struct import_task {
     nomad_strings entrypoint, command;      /* expressions */
     nomad_map env;                          /* name -> expression */
     nomad_map config;                       /* other settings of the container */
-    nomad_strings tags;                     /* of its services, expressions */
+    nomad_strings tags;                     /* tags of the task's services; expressions */
     nomad_strings blocks;                   /* blocks of `config`, as text */
     struct import_file *files;
     struct import_mount *mounts;
     int64_t memory_mb, cpu_mhz, kill_timeout_s; /* 0: default */
     enum import_hook hook;
-    bool runs_once;      /* it is not restarted when it ends */
+    bool runs_once;      /* the task is not restarted when it exits */
     nomad_strings notes; /* decisions for the user, one sentence each */
     struct import_task *next;
 };
@@ -93,11 +94,11 @@ struct import_job {
 struct import {
     struct cli *c;
     struct nm_arena *a;
-    const char *folder;  /* of the imported file; "." for the current one */
-    const char *name;    /* of the project, a valid name of a job */
+    const char *folder;  /* folder of the imported file; "." for the current folder */
+    const char *name;    /* name of the project; a valid job name */
     nomad_map dotenv;    /* variables of .env, for Compose */
     nomad_map variables; /* variables of the job file: name -> default expression or "" */
-    nomad_map secrets;   /* items of the cluster's variable: name -> value, not quoted */
+    nomad_map secrets; /* items of the job's Nomad variable: name -> value, not quoted */
     nomad_strings volumes; /* names of volumes that must exist */
     nomad_strings hosts;   /* names that mean 127.0.0.1, or NAME:ADDRESS */
     nomad_strings notes;   /* decisions that concern the whole file */
@@ -119,19 +120,19 @@ void import_add_note(struct import *im, nomad_strings *to, const char *fmt, ...)
     __attribute__((format(printf, 3, 4)));
 /* Returns true if the name or the value of a setting shows that it is a secret. */
 bool import_is_secret(const char *name, const char *value);
-/* Stores a secret as an item of the job's variable, and returns the item's name. */
+/* Stores a secret as an item of the job's Nomad variable, and returns the item's name. */
 const char *import_add_secret(struct import *im, const char *task, const char *name,
                               const char *value);
-/* Sets an environment variable. Secrets come from the cluster's variable. `expression` is
- * the quoted value. */
+/* Sets an environment variable. The task reads a secret value from the job's Nomad
+ * variable. `expression` is the quoted value. */
 void import_set_env(struct import *im, struct import_task *t, const char *name,
                     const char *value, const char *expression);
-/* Sets an environment variable to an item of the cluster's variable. */
+/* Sets an environment variable to an item of the job's Nomad variable. */
 void import_set_secret_env(struct import *im, struct import_task *t, const char *name,
                            const char *item);
 /* Adds the lines of a file such as .env to a map. Returns 0 or -errno. */
 int import_read_env_file(struct import *im, const char *path, nomad_map *to);
-/* Mounts a file whose content is an item of the cluster's variable. */
+/* Mounts a file whose content is an item of the job's Nomad variable. */
 void import_add_secret_file(struct import *im, struct import_task *t, const char *name,
                             const char *item, const char *target);
 /* Splits a command line into words by the rules of a shell. */
@@ -140,8 +141,8 @@ nomad_strings import_split_words(struct import *im, const char *line);
 int64_t import_parse_mb(const char *text);
 /* Returns the seconds of "1m30s" or "10"; 0: invalid. */
 int64_t import_parse_seconds(const char *text);
-/* Returns the group that shares the names of all containers, or a new one if one of the
- * ports is in use there. */
+/* Returns the first group in which none of `ports` is in use, or else creates a group. A
+ * group with the host's network is never shared. */
 struct import_group *import_find_group(struct import *im, struct import_job *j,
                                        const char *name, bool host_network,
                                        const struct import_port *ports);
@@ -164,8 +165,9 @@ void import_mount_text(struct import *im, struct import_task *t, const char *tex
                        const char *target);
 
 /* ---- import_ingress.c, and what it needs of import_kubernetes.c -------------------- */
-/* Return the member at a path such as "spec.template.spec": as it is or NULL, as text or
- * "", and as a list that can be empty. */
+/* These functions return the member at a path such as "spec.template.spec". If it is
+ * missing, object_get() returns NULL, object_text() "", and object_list() an empty list.
+ */
 const struct nm_value *object_get(const struct nm_value *v, const char *path);
 const char *object_text(struct import *im, const struct nm_value *v, const char *path);
 const struct nm_value *object_list(const struct nm_value *v, const char *path);
@@ -174,15 +176,17 @@ const struct nm_value *object_list(const struct nm_value *v, const char *path);
 struct import_route {
     const char *ingress, *service, *port; /* names; the port can be a number */
     const char *host, *path;              /* an empty host means any */
-    const char *block;                    /* as text; NULL if no block can express it */
+    /* the ingress block as text; NULL if no block can express the route */
+    const char *block;
     const char *guard; /* NULL, or an annotation that restricts the access */
     bool is_used;
     struct import_route *next;
 };
-/* Returns the text of a block. Host and path must be valid; an empty host means any. */
+/* Returns the text of an ingress block. Host and path must be valid; an empty host means
+ * any. */
 const char *import_format_ingress(struct import *im, const char *host, const char *path,
                                   bool has_tls);
-/* Adds a block to a port, unless the port has it already. */
+/* Adds an ingress block to a port, unless the port already has this block. */
 void import_add_ingress(struct import *im, struct import_port *to, const char *text,
                         const char *obstacle);
 /* Returns the path without the slash or wildcard at its end, which a prefix implies. */
@@ -198,8 +202,8 @@ void import_apply_routes(struct import *im, struct import_route *routes,
 void import_finish_routes(struct import *im, const struct import_route *routes);
 
 /* ---- import_traefik.c -------------------------------------------------------------- */
-/* Converts the routers in the labels of a container, whose names must be in lowercase.
- * Publishes the ports to which they lead, and adds those that are missing. */
+/* Converts the Traefik routers in the labels of a container. The label names must be in
+ * lowercase. Publishes the routers' target ports, and adds missing ones to *ports. */
 void import_traefik_labels(struct import *im, struct import_task *t,
                            const nomad_map *labels, struct import_port **ports);
 

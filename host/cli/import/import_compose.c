@@ -13,8 +13,8 @@ struct compose_service {
     struct import_task *t;
     struct import_port *ports;
     const char *context;    /* folder from which the image is built, or NULL */
-    const char *check_path; /* of the health check, or NULL */
-    nomad_map labels;       /* those for Traefik, with names in lowercase */
+    const char *check_path; /* HTTP path of the health check, or NULL */
+    nomad_map labels;       /* labels for Traefik, with names in lowercase */
     int64_t replicas;
     bool host_network;
 };
@@ -99,7 +99,7 @@ static void service_add_env(struct compose_service *s, const char *name,
 {
     const char *expression;
 
-    /* without a value, Compose takes it from the environment of the command */
+    /* If a variable has no value, Compose reads the value from its own environment. */
     value = compose_expand(
         s->im, value ? value : nm_arena_printf(s->im->a, "${%s}", name), &expression);
     import_set_env(s->im, s->t, name, value, expression);
@@ -266,7 +266,7 @@ static void service_set_healthcheck(struct compose_service *s, const struct nm_v
 }
 
 /* ---- volumes, secrets, configurations ---------------------------------------------- */
-/* Returns true if a relative path is the folder or below it. */
+/* Returns true if the relative `path` is `folder` or is inside it. */
 static bool source_is_in(const char *path, const char *folder)
 {
     size_t n =
@@ -286,9 +286,9 @@ static void service_mount(struct compose_service *s, const char *source,
                           *volume = volumes ? nm_value_get(volumes, source) : NULL;
 
     if (!*source)
-        return; /* an anonymous volume: the folder of the container */
+        return; /* an anonymous volume: the data stays in the container */
     if (s->context && source_is_in(source, s->context))
-        return; /* for development: the image contains these files */
+        return; /* sources mounted for development; the image already contains them */
     if (strchr("./~", *source)) {
         import_mount_path(s->im, s->t, source, target, read_only);
         return;
@@ -350,7 +350,8 @@ static void service_set_tmpfs(struct compose_service *s, const struct nm_value *
     items_each(s, v, service_add_tmpfs);
 }
 
-/* Returns the name and the target of an entry of `secrets` or `configs`. */
+/* Returns the name of an entry of `secrets` or `configs`. *ret_target is its path in the
+ * container. */
 static const char *entry_read(struct compose_service *s, const struct nm_value *v,
                               const char *folder, const char **ret_target)
 {
@@ -470,7 +471,8 @@ static void service_set_image(struct compose_service *s, const struct nm_value *
     s->t->image = value_expression(s, v);
 }
 
-/* An image that is built here needs a tag, because nodes download "latest" anew. */
+/* Converts the setting `build`. The locally built image needs an explicit tag, because
+ * nodes always pull an image with the tag "latest". */
 static void service_set_build(struct compose_service *s, const struct nm_value *v)
 {
     const char *context = v->type == NM_MAP ? nm_value_get_str(v, "context", ".")
@@ -651,7 +653,8 @@ static const struct {
     { "volumes", service_set_volumes },
 };
 
-/* Settings without a counterpart that needs a decision. */
+/* Returns true for Compose settings that need no equivalent in the job and no decision of
+ * the user. */
 static bool setting_is_unneeded(const char *name)
 {
     static const char *const names[] = { "depends_on",  "links",      "logging",
@@ -685,7 +688,8 @@ static void service_convert_settings(struct compose_service *s, const struct nm_
     }
 }
 
-/* Returns when the service starts, compared with those that depend on it. */
+/* Returns when the service `name` must run, relative to the services that depend on it.
+ */
 static enum import_hook service_get_hook(const struct nm_value *services,
                                          const char *name)
 {

@@ -67,7 +67,7 @@ void import_add_ingress(struct import *im, struct import_port *to, const char *t
 }
 
 /* Returns the name of an annotation that can restrict the access, or NULL. Each ingress
- * controller has its own names, so this looks for parts of them. */
+ * controller has its own names, so this function searches for substrings. */
 static const char *ingress_find_guard(const struct nm_value *ingress)
 {
     static const char *const parts[] = {
@@ -121,7 +121,8 @@ static void route_add(struct import *im, const struct nm_value *ingress, const c
         import_format_ingress(im, host, path, ingress_has_tls(im, ingress, host));
 }
 
-/* Returns true if a route leaves no request for a default backend. */
+/* Returns true if a route matches every host and path, so that no request reaches a
+ * default backend. */
 static bool routes_match_all(const struct import_route *r)
 {
     while (r && (*r->host || !nm_streq(r->path, "/")))
@@ -147,7 +148,7 @@ void import_read_ingress(struct import *im, const struct nm_value *ingress,
         fallback = object_get(ingress, "spec.backend");
     if (fallback && !routes_match_all(*routes))
         route_add(im, ingress, "", NULL, fallback, routes);
-    /* An annotation can restrict the access, so none is dropped silently. */
+    /* An annotation can restrict access, so each dropped annotation gets a note. */
     for (size_t i = 0; annotations && annotations->type == NM_MAP && i < annotations->n;
          i++)
         import_add_note(im, &im->notes,
@@ -155,8 +156,9 @@ void import_read_ingress(struct import *im, const struct nm_value *ingress,
                         annotations->k[i], object_text(im, ingress, "metadata.name"));
 }
 
-/* Returns why a route must not be published, or NULL. Without a protected route, its
- * requests would reach the same Service through an open route with a shorter path. */
+/* Returns why the route `open` must not be published, or NULL. A route with restricted
+ * access is not published, so its requests would reach the same Service through `open` if
+ * the path of `open` is a prefix of its path. */
 static const char *route_find_obstacle(struct import *im, const struct import_route *all,
                                        const struct import_route *open)
 {

@@ -5,7 +5,8 @@
  * Reference: the API reference of Kubernetes (apps/v1, batch/v1, core/v1). */
 #include "cli/import/import.h"
 
-#define GRACE_MAX 300 /* seconds; a longer time would exceed the deadline of updates */
+/* seconds; a longer grace period would exceed the deadline of updates */
+#define GRACE_MAX 300
 
 struct manifests {
     struct import *im;
@@ -17,7 +18,7 @@ struct manifests {
 /* A pod while it is converted. */
 struct pod {
     struct manifests *m;
-    const struct nm_value *workload; /* the object that creates it */
+    const struct nm_value *workload; /* the object that creates the pod */
     const struct nm_value *spec;
     const char *name;
 };
@@ -85,7 +86,8 @@ static const char *secret_get(const struct manifests *m, const struct nm_value *
     return text;
 }
 
-/* Adds a key of a Secret to the job's variable, and returns the name of the item. */
+/* Adds a key of a Secret to the job's Nomad variable, and returns the name of the item.
+ */
 static const char *secret_add(const struct manifests *m, struct import_task *t,
                               const char *name, const char *key)
 {
@@ -260,7 +262,8 @@ static void mount_convert(struct pod *p, struct import_task *t, const struct nm_
     else if (*secret)
         data_each(manifests_find(p->m, "Secret", secret), p, t, secret, target,
                   mount_secret_key);
-    else if (*claim || !volume) /* without a volume: a volumeClaimTemplate */
+    /* a mount that matches no volume refers to a volumeClaimTemplate */
+    else if (*claim || !volume)
         import_mount_volume(
             im, t, *claim ? claim : nm_arena_printf(im->a, "%s-%s", name, p->name),
             target, read_only);
@@ -356,7 +359,8 @@ static struct import_port *container_convert_ports(struct pod *p, struct import_
 
 /* ---- containers -------------------------------------------------------------------- */
 
-/* Returns the words as expressions. "$(NAME)" is a variable of the container. */
+/* Converts a list of arguments to HCL expressions. "$(NAME)", which refers to an
+ * environment variable of the container, becomes "${NAME}". */
 static nomad_strings words_convert(struct import *im, const struct nm_value *list)
 {
     nomad_strings ret = { 0 };
@@ -507,7 +511,8 @@ static struct import_group *pod_convert(struct pod *p, struct import_job *j)
 /* ---- workloads --------------------------------------------------------------------- */
 static const struct workload {
     const char *kind, *pod; /* path of the pod's specification */
-    const char *type;       /* of the job; NULL: service, in the job of all services */
+    /* job type; NULL: the workload joins the one job that contains all services */
+    const char *type;
 } workloads[] = {
     { "Deployment", "spec.template.spec", NULL },
     { "StatefulSet", "spec.template.spec", NULL },
@@ -576,7 +581,8 @@ static void workload_convert(struct manifests *m, const struct workload *w,
             name, (long long)replicas);
 }
 
-/* Objects that need no counterpart, or that other objects use. */
+/* Returns true for kinds that need no equivalent in the job, or that are converted with
+ * the objects that use them. */
 static bool kind_is_used(const char *kind)
 {
     static const char *const kinds[] = { "Service",   "ConfigMap",

@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Files and folders of this machine that containers mount. A cluster's node does not have
  * them: small text files therefore become part of the job, which reads them with file()
- * when it is registered. For everything else the node needs the path. */
+ * when it is registered. All other paths must exist on the node. */
 #include <sys/stat.h>
 
 #include "cli/import/import.h"
 #include "hcl/hcl.h"
 
-#define TEXT_MAX (64u << 10) /* size of a file that becomes part of the job */
-#define FILES_MAX 20         /* number of files in a folder that become part of the job */
+#define TEXT_MAX (64u << 10) /* maximum size of a file that becomes part of the job */
+#define FILES_MAX 20 /* maximum number of files of a folder that become part of the job */
 
 struct import_mount *import_add_mount(struct import *im, struct import_task *t,
                                       const char *source, const char *target,
@@ -36,8 +36,8 @@ struct import_file *import_add_file(struct import *im, struct import_task *t,
     return *at = f;
 }
 
-/* Returns a relative path without "./" and "../", below which the task stores the file.
- */
+/* Returns the path, relative to the task's folder, of the file that is mounted at
+ * `target`. */
 static const char *path_in_task(struct import *im, const char *target)
 {
     return nm_arena_printf(im->a, "local%s%s", *target == '/' ? "" : "/", target);
@@ -63,12 +63,12 @@ static const char *file_expression(struct import *im, const char *path)
     if (stat(path, &st) == 0 && !st.st_size)
         return "\"\\n\""; /* a template must not be empty */
     if (!strncmp(path, im->folder, n) && path[n] == '/')
-        path += n + 1; /* file() begins at the folder of the job file */
+        path += n + 1; /* file() resolves paths from the folder of the job file */
     return nm_arena_printf(im->a, "file(%s)", import_quote(im, path));
 }
 
 /* Lists the files of a folder with its subfolders. Returns false if there are too many,
- * or if one of them is no small text. */
+ * or if one of them is not a small text file. */
 static bool folder_list_texts(struct import *im, const char *folder, const char *prefix,
                               nomad_strings *ret)
 {

@@ -18,7 +18,7 @@ struct rule {
     nomad_strings hosts, paths;
 };
 
-/* Skips the token and returns true if the rest begins with it. */
+/* If the remaining text begins with `token`, skips the token and returns true. */
 static bool rule_accept(struct rule *r, const char *token)
 {
     r->at += strspn(r->at, " \t\n");
@@ -87,7 +87,8 @@ struct container {
     struct import_port **ports;
 };
 
-/* `router` is the common beginning of the router's labels. Returns "" if it has none. */
+/* Returns the value of the label "<router>.<setting>", or "" if it is missing. `router`
+ * is the common prefix of the router's labels. */
 static const char *router_get(const struct container *c, const char *router,
                               const char *setting)
 {
@@ -140,7 +141,8 @@ static struct import_port *container_publish_port(struct container *c, int64_t i
     return *at;
 }
 
-/* Returns true if the router has become blocks. Otherwise adds a note. */
+/* Converts a router to ingress blocks and returns true. If that is impossible, adds a
+ * note and returns false. */
 static bool router_convert(struct container *c, const char *router)
 {
     struct rule r = { .im = c->im, .at = router_get(c, router, "rule") };

@@ -58,7 +58,7 @@ static void write_mounts(struct import *im, struct nm_buf *b, const struct impor
     for (const struct import_mount *m = t->mounts; m; m = m->next) {
         const char *target = import_quote(im, m->target);
 
-        if (!m->volume) /* joins two texts in quotes */
+        if (!m->volume) /* joins the quoted source and target into one string */
             nm_strings_push(im->a, &volumes,
                             nm_arena_printf(im->a, "%.*s:%.*s%s\"",
                                             (int)strlen(m->source) - 1, m->source,
@@ -97,7 +97,7 @@ static void write_files(struct import *im, struct nm_buf *b, const struct import
                     import_quote(im, f->destination));
         if (f->is_env)
             write_attribute(b, "env", "true");
-        if (f->has_braces) /* "{{" belongs to the text */
+        if (f->has_braces) /* the literal "{{" must not start a template action */
             nm_buf_puts(b, "left_delimiter = \"[[[\"\nright_delimiter = \"]]]\"\n");
         write_attribute(b, "data", f->is_env ? import_quote(im, f->data) : f->data);
         nm_buf_puts(b, "}\n");
@@ -126,7 +126,8 @@ static void write_env(struct import *im, struct nm_buf *b, const struct import_t
     nm_buf_puts(b, "}\n");
 }
 
-/* Returns false if all tasks that need the others are in another group. */
+/* Returns true if the group has a main task. It has none if all tasks that depend on its
+ * tasks are in another group. */
 static bool group_has_main_task(const struct import_group *g)
 {
     const struct import_task *t = g->tasks;
@@ -188,7 +189,8 @@ static bool port_has_ingress(const struct import_group *g, const struct import_p
     return false;
 }
 
-/* An ingress cannot lead to a static port, so its service gets a second, dynamic one. */
+/* Returns the suffix for the port label of a service. An ingress cannot route to a static
+ * port, so the service gets a second, dynamic port. */
 static const char *port_get_service_suffix(const struct import_group *g,
                                            const struct import_port *p)
 {
@@ -321,7 +323,7 @@ static void write_variables(struct import *im, struct nm_buf *b)
 static void write_hosts(struct import *im, struct nm_buf *b)
 {
     if (im->hosts.n < 2)
-        return; /* nothing else uses the name */
+        return; /* a single container needs no host names */
     nm_buf_puts(b, "locals {\n# The containers share a network, in which they find each "
                    "other by these names.\nhosts = [\n");
     for (uint32_t i = 0; i < im->hosts.n; i++) {
@@ -330,7 +332,7 @@ static void write_hosts(struct import *im, struct nm_buf *b)
         while (!nm_streq(im->hosts.v[k], im->hosts.v[i]))
             k++;
         if (k < i)
-            continue; /* the name of a service and of its container */
+            continue; /* duplicate: a service and its container can share a name */
         nm_buf_printf(b, "%s,\n",
                       import_quote(im, strchr(im->hosts.v[i], ':')
                                            ? im->hosts.v[i]

@@ -97,7 +97,7 @@ static void diff_put_object(struct out *o, const json_t *d, size_t indent, size_
     nm_buf_printf(o->b, "\n%*s}", (int)(indent + own + pad), "");
 }
 
-/* Prints fields, then objects, with a line break between two of them. */
+/* Prints fields, then objects, separated by line breaks. */
 static void diff_put_block(struct out *o, const json_t *fields, const json_t *objects,
                            size_t indent, size_t name, size_t mark, int depth)
 {

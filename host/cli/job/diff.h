@@ -7,7 +7,7 @@
 
 #include "base/base.h"
 
-/* diff: the member Diff of a plan or of the route for versions. */
+/* `diff` is the member Diff in the API's response for a plan or for job versions. */
 void cli_diff_text(const json_t *diff, bool color, bool verbose, struct nm_buf *out);
 
 #endif

@@ -15,7 +15,7 @@ static void group_add_rows(struct cli *c, struct cli_table *t, const json_t *g)
         reason = nm_arena_printf(c->arena, "%lld wait because of max_running",
                                  (long long)json_int(g, "Unstarted"));
     else if (n && !strcmp(json_text(g, "State"), "waiting"))
-        reason = ""; /* the branches have it */
+        reason = ""; /* the rows of the dependencies show the reason */
     cli_row(t, "%s|%s|%s", json_text(g, "Name"), json_text(g, "State"),
             *reason ? reason : "-");
     json_array_foreach(list, i, d)
@@ -84,8 +84,8 @@ void cli_print_order(struct cli *c, const json_t *order)
     }
 }
 
-/* Returns true if a job, a group, or the block of a parent job has a setting that the
- * order explains. */
+/* Returns true if a job, a group, or the block of a parent job has a setting that affects
+ * the start order. */
 static bool block_has_order(const json_t *b)
 {
     return json_array_size(json_member(b, "DependsOn")) || json_int(b, "MaxRunning") ||

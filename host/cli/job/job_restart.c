@@ -2,9 +2,9 @@
 /* Command job restart: restarts the allocations of a job in batches, in place or by
  * replacing them. Failed allocations are always replaced.
  *
- * After each batch it waits (-batch-wait) or asks for confirmation. An error ends the
- * command (-on-error=fail), leads to a question (ask), or is reported at the end (-yes).
- */
+ * After each batch it waits (-batch-wait) or asks for confirmation. After an error, the
+ * command exits (-on-error=fail), asks the user (ask), or reports the error at the end
+ * (-yes). */
 #include "cli/cli_internal.h"
 
 #include <math.h>
@@ -76,8 +76,8 @@ static void alloc_restart_in_place(struct restart *r, const json_t *a)
 }
 
 /* ---- by replacement ---------------------------------------------------------------- */
-/* Reads an allocation until done() returns true. Returns its member key in the arena, or
- * NULL if it takes too long or a request failed. */
+/* Polls an allocation until done() returns true for its member `key`. Returns the value
+ * of this member in the arena, or NULL after a timeout or a failed request. */
 static const char *alloc_wait_for(struct cli *c, const char *id, const char *key,
                                   bool (*done)(const char *value))
 {
@@ -268,7 +268,7 @@ static int restart_all(struct restart *r, const char *job, json_t *list)
     bool refused;
 
     cli_print_event(r->c, "==> ", "Restarting %zu allocation%s", n, n == 1 ? "" : "s");
-    /* A replacement of failed work takes nothing away from a deployment. */
+    /* Replacing only failed allocations cannot disturb a deployment, so it is allowed. */
     refused = !allocs_have_all_failed(list) && job_is_deploying(r, job);
     for (size_t i = refused ? n : 0; i < n; i = to) {
         to = NM_MIN(i + batch, n);
@@ -296,8 +296,8 @@ static int restart_all(struct restart *r, const char *job, json_t *list)
                     nm_buf_cstr(&r->errors));
 }
 
-/* Checks the options that do not depend on the job. *percent: the batch size is a
- * percentage. */
+/* Checks the options that do not depend on the job. Sets *percent to true if the batch
+ * size is a percentage. */
 static int options_check(struct cli *c, struct restart *r, bool *percent)
 {
     static const char *const whole[] = { "all-tasks", "reschedule" };
@@ -367,7 +367,8 @@ static bool alloc_is_selected(const struct restart *r, const json_t *a)
 }
 
 /* Returns the allocations to restart. If some have failed, the user wants to repeat the
- * failed work: completed allocations, and batch work of older versions, are left out. */
+ * failed work: completed allocations, and failed allocations of older versions of a batch
+ * job, are omitted. */
 static json_t *allocs_select(const struct restart *r, const json_t *job, json_t *list)
 {
     bool batch = !strcmp(json_text(job, "Type"), "batch"), any_failed = false;

@@ -28,7 +28,8 @@ static bool is_parameterized(const json_t *job)
     return json_is_object(json_member(job, "ParameterizedJob"));
 }
 
-/* Uses region and namespace of the job, which override options and environment. */
+/* Sends later requests to the job's region and namespace, which override options and
+ * environment. */
 static void job_set_target(struct cli *c, const json_t *job)
 {
     if (*json_text(job, "Region"))
@@ -140,7 +141,7 @@ static int after_register(struct cli *c, const json_t *job, const json_t *answer
     return r;
 }
 
-/* Prints the request of `job run -json`. */
+/* Prints the request as JSON, for `job run -output`. */
 static void print_job(json_t *job)
 {
     json_t *out = json_pack("{s:O}", "Job", job);
@@ -183,8 +184,8 @@ int cli_job_run(struct cli *c)
         cli_web_set_link(c, "View this job",
                          cli_web_job_path(c, json_text(job, "ID"), c->ns));
         if (!cli_flag(c, "detach"))
-            /* printed before the monitor starts, because the web page can be used instead
-             */
+            /* Print the link before the monitor starts, because the user can watch the
+             * web page instead. */
             cli_web_print_hint(c);
         r = after_register(c, job, answer);
         cli_hint_still_dead(c, json_text(job, "ID"));
@@ -241,7 +242,8 @@ static void dry_run(const json_t *plan)
     }
 }
 
-/* Formats the variables of this command as options for the next one. */
+/* Formats this command's -var and -var-file options for the command that is suggested
+ * next. */
 static const char *options_format_variables(struct cli *c)
 {
     static const char *const names[] = { "var", "var-file" };
@@ -354,8 +356,8 @@ static int plan_one(struct cli *c, json_t *job)
     return r;
 }
 
-/* Returns whether other regions can replace the selected region, and it does not respond.
- */
+/* Returns true if the job has a multiregion failover and the selected region does not
+ * respond. */
 static bool region_is_replaced(struct cli *c, const json_t *job)
 {
     json_t *leader = NULL;
@@ -401,7 +403,8 @@ int cli_job_plan(struct cli *c)
     return worst < 0 ? 255 : worst;
 }
 
-/* Validates a job without an agent, except for its drivers. */
+/* Validates a job locally, without an agent. The drivers' configuration is not checked.
+ */
 static int validate_here(struct cli *c, json_t *job)
 {
     _cleanup_free_ char *text = json_dumps(job, JSON_COMPACT);
@@ -466,8 +469,8 @@ int cli_job_validate(struct cli *c)
 }
 
 /* ---- stop -------------------------------------------------------------------------- */
-/* Prints that the job was stopped. The command returns the exit code of the deployment
- * that was canceled by the stop, as Nomad's does, which could look like a failure. */
+/* Prints a hint that the job was stopped. As in Nomad, the command returns the exit code
+ * of the deployment that the stop canceled, which could look like a failure. */
 static void hint_stopped(struct cli *c, const char *id)
 {
     json_t *job = NULL;
@@ -535,7 +538,7 @@ static int stop_one(struct cli *c, const char *arg)
         return r;
     c->ns = ns;
     if (cli_get(c, &job, "/v1/job/%s", cli_esc(c, id)) <
-        0) /* a complete name that was not looked up */
+        0) /* fails if a complete job ID was accepted without a lookup */
         return cli_fail("Error querying job \"%s\": %s", id, c->err.what);
     before = json_bool(job, "Stop");
     has_queue = json_int(json_member(job, "Periodic"), "MaxRunning") ||

@@ -2,8 +2,8 @@
 /* Commands job scale and job scaling-events. */
 #include "cli/cli_internal.h"
 
-/* Finds the group of the arguments, or the only one. Returns 0 with *group in the arena,
- * or an exit code. */
+/* Finds the task group named *group. If *group is NULL and the job has exactly one group,
+ * selects that group. Returns 0 with *group in the arena, or an exit code. */
 static int scaled_group(struct cli *c, const char *id, const char **group)
 {
     json_t *job = NULL, *g;

@@ -9,7 +9,7 @@
 
 static const char *job_type_text(struct cli *c, const json_t *job)
 {
-    /* The member is a boolean in lists, and the block in a complete job. */
+    /* The member is a boolean in a list of jobs, and an object in a complete job. */
     bool periodic =
         json_bool(job, "Periodic") || json_is_object(json_member(job, "Periodic"));
     bool parameterized = json_bool(job, "ParameterizedJob") ||
@@ -50,7 +50,7 @@ void cli_print_jobs(struct cli *c, json_t *jobs)
 }
 
 /* Prints which jobs have no running allocation. Nomad reports service and system jobs as
- * running from their registration on. */
+ * running as soon as they are registered. */
 static void hint_pending_jobs(struct cli *c, const json_t *jobs)
 {
     const char *names = "", *first = NULL, *group;
@@ -66,7 +66,7 @@ static void hint_pending_jobs(struct cli *c, const json_t *jobs)
                             g) queued += json_int(g, "Queued");
         if (!queued || json_bool(j, "Stop") || !strcmp(json_text(j, "Status"), "dead"))
             continue;
-        if (!first) /* like the option of this command */
+        if (!first) /* add -namespace if this command lists all namespaces */
             first =
                 nm_arena_printf(c->arena, "%s%s%s%s", all ? "-namespace " : "",
                                 all ? cli_shell_quote(c, json_text(j, "Namespace")) : "",
@@ -113,7 +113,8 @@ static int list_jobs(struct cli *c)
     if (cli_get(c, &jobs, "/v1/jobs") < 0)
         return cli_fail("Error querying jobs: %s", c->err.what);
     sort_jobs(c, jobs);
-    /* "job list" is an alias that Nomad does not have; its output is the API's list. */
+    /* "job list" is an alias that Nomad does not have. With -json or -t it prints the
+     * API's list unchanged. */
     if (c->alias && !strcmp(c->alias->path, "job list")
             ? cli_print_formatted(c, jobs, &r)
             : json_array_size(jobs) && cli_print_job_json(c, jobs, &r)) {
@@ -284,8 +285,8 @@ static void evals_print_delayed(struct cli *c, const json_t *allocs)
     }
 }
 
-/* Prints how many allocations run here instead of some in unreachable regions, with the
- * reason, which their description contains. */
+/* Prints how many allocations run in this region as failover for unreachable regions,
+ * with the reason from their DesiredDescription. */
 static void job_print_failover(struct cli *c, const json_t *allocs)
 {
     json_t *counts = json_object(), *a, *n;

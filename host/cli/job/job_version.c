@@ -37,7 +37,8 @@ static void print_version(struct cli *c, json_t *v, const json_t *diff)
     }
 }
 
-/* Handles -json and -t. With -version it prints this version or null, otherwise all. */
+/* Handles -json and -t. With -version, prints that version, or null if it does not exist.
+ * Otherwise prints all versions. */
 static bool history_formatted(struct cli *c, json_t *versions, const uint64_t *want,
                               int *ret)
 {

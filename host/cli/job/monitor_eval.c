@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Monitors an evaluation until its end, and then its deployment.
+/* Monitors an evaluation until it completes, and then its deployment.
  *
  * Each change is one line. Headers begin with "==> ", details with four spaces, both with
  * the time. Exit codes: 0 placed, 2 finished with placement failures, 1 failed. */
@@ -68,7 +68,8 @@ static bool eval_is_ended(const char *status)
            !strcmp(status, "canceled") || !strcmp(status, "cancelled");
 }
 
-/* Prints why allocations were not placed. The job is requested for its resources. */
+/* Prints why allocations were not placed. Fetches the job to read the resources that it
+ * requests. */
 static void hint_placement(struct cli *c, const json_t *eval)
 {
     json_t *job = NULL;
@@ -226,7 +227,8 @@ static void deployment_print_state(struct cli *c, const char *id, const json_t *
     json_decref(allocs);
 }
 
-/* Prints the state. On a terminal it replaces the previous output of *lines lines. */
+/* Prints the state of a deployment. On a terminal, overwrites the *lines lines that the
+ * previous call printed. */
 static void show_deployment(struct cli *c, const char *id, const json_t *d, int *lines)
 {
     _cleanup_free_ char *text = NULL;
@@ -255,8 +257,8 @@ static bool deployment_can_revert(const json_t *d)
     return false;
 }
 
-/* Returns the deployment that reverts a failed one, or NULL if none starts within
- * seconds: there can be no older stable version. */
+/* Returns the ID of the deployment that reverts a failed one, or NULL if none starts
+ * within a few seconds, for example because the job has no older stable version. */
 static const char *rollback_find(struct cli *c, const json_t *failed)
 {
     const char *job = cli_esc(c, json_text(failed, "JobID")), *id = NULL;
@@ -274,8 +276,8 @@ static const char *rollback_find(struct cli *c, const json_t *failed)
     return id;
 }
 
-/* Prints that the monitor can be interrupted, because a failed allocation does not end
- * the deployment. */
+/* Prints a hint that the user can interrupt the monitor, because the deployment continues
+ * after an allocation has failed. */
 static void hint_still_running(struct cli *c, const char *status, bool *logged)
 {
     if (*logged || strcmp(status, "running") || !cli_hints_enabled(c) ||

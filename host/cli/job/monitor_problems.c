@@ -3,8 +3,8 @@
  * during `job run` and `deployment status -monitor`. */
 #include "cli/cli_internal.h"
 
-/* Events that contain a reason; others are consequences. UNHEALTHY is printed only if
- * there is no other reason. */
+/* Types of task events that state the reason of a failure; other events are only
+ * consequences. UNHEALTHY is printed only if there is no other reason. */
 #define UNHEALTHY "Alloc Unhealthy"
 static const char *const telling[] = {
     "Driver Failure",           "Setup Failure", "Failed Validation",
@@ -18,9 +18,9 @@ static bool event_is_failure(const json_t *end)
            strcmp(nm_s(json_text(json_member(end, "Details"), "exit_code")), "0");
 }
 
-/* Returns true if the event explains a failure. over: the task was started again, so only
- * the event of its end is relevant. again: the task should not end, not even
- * successfully. */
+/* Returns true if the event explains a failure. If `over` is true, the task has been
+ * restarted since, so only a "Terminated" event counts. If `again` is true, the task must
+ * keep running, so even a successful exit is a failure. */
 static bool event_is_reason(const json_t *event, bool over, bool again)
 {
     const char *type = json_text(event, "Type");
@@ -91,8 +91,8 @@ const char *cli_find_failing_check(struct cli *c, const json_t *alloc,
     return text;
 }
 
-/* Prints the reason of a task. known: the same reason was already printed with details
- * for another allocation. */
+/* Prints why a task failed. If `known` is true, omits the details, because they were
+ * already printed for another allocation. */
 static void reason_print(struct cli *c, const json_t *alloc, const char *task,
                          const json_t *event, bool known)
 {
@@ -119,8 +119,8 @@ static void reason_print(struct cli *c, const json_t *alloc, const char *task,
         cli_print_event(c, "    ", "%s", cli_find_task_output(c, alloc, task));
 }
 
-/* Returns the event that requested the end of the task at k, or NULL if it ended by
- * itself. */
+/* Returns the event that requested the termination recorded at index k of `events`, or
+ * NULL if the task exited by itself. */
 static const json_t *task_find_stop_request(const json_t *events, size_t k)
 {
     while (k-- > 0) {
@@ -160,8 +160,8 @@ const json_t *cli_find_reason(const json_t *events)
     return unhealthy;
 }
 
-/* Returns true if the task is unhealthy only because it waits for another one to start or
- * end. */
+/* Returns true if the task is unhealthy only because it waits for another task to start
+ * or exit. */
 static bool task_is_only_waiting(const json_t *state, const json_t *reason)
 {
     return !strcmp(json_text(reason, "Type"), UNHEALTHY) &&

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Command node drain: moves the allocations of a node to others, and monitors them.
  *
- * It watches the node, whose drain ends, and its allocations. The blocking query for the
- * allocations determines when both are checked. */
+ * The command watches the node, to detect the end of the drain, and the node's
+ * allocations. The blocking query for the allocations determines when both are checked.
+ */
 #include "cli/cli_internal.h"
 
 #include "base/clock.h"
@@ -10,7 +11,7 @@
 struct watch {
     struct cli *c;
     const char *node;
-    /* over: the drain has ended; gone: all allocations have stopped */
+    /* over: the drain has ended; deleted: all allocations have stopped */
     bool ignore_system, over, deleted;
     struct nm_map *seen; /* maps allocation ID to its last state */
 };

@@ -83,7 +83,8 @@ int cli_node_pool_list(struct cli *c)
     return r;
 }
 
-/* Finds the only pool with a prefix. Returns 0 or an exit code. */
+/* Finds the node pool whose name or unique prefix is the first argument. Returns 0 or an
+ * exit code. */
 static int node_pool_find(struct cli *c, json_t **ret)
 {
     const char *name = c->args[0];

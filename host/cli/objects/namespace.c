@@ -57,7 +57,8 @@ int cli_namespace_list(struct cli *c)
     return r;
 }
 
-/* Finds the only namespace with a prefix. Returns 0 or an exit code. */
+/* Finds the namespace whose name or unique prefix is the first argument. Returns 0 or an
+ * exit code. */
 static int namespace_find(struct cli *c, json_t **ret)
 {
     const char *name = c->args[0];

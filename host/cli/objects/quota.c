@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Commands quota delete, inspect, list and status. Also prints quotas for other commands:
- * that of a namespace, or one that a job exceeds. */
+ * the quota of a namespace, or a quota that a job exceeds. */
 #include "cli/cli_internal.h"
 
 #include <inttypes.h>
@@ -38,7 +38,8 @@ int cli_quota_list(struct cli *c)
     return r;
 }
 
-/* Finds the only quota with a prefix. Returns 0 or an exit code. */
+/* Finds the quota whose name or unique prefix is the first argument. Returns 0 or an exit
+ * code. */
 static int quota_find(struct cli *c, json_t **ret)
 {
     const char *name = c->args[0];
@@ -261,7 +262,8 @@ static void print_storage(struct cli *c, json_t *const *v, size_t n, const json_
     nm_buf_done(&t.rows);
 }
 
-/* Prints limits and usage. whole: also prints the other attributes. */
+/* Prints limits and usage. If `whole` is true, also prints the limits of node pools and
+ * devices. */
 static int print_usage(struct cli *c, const json_t *quota, bool whole)
 {
     json_t *usages = json_object(), *failures = json_object(), *why;

@@ -54,8 +54,8 @@ static int spec_read_number(struct cli *c, json_t *o, const char *const name[2],
     return 0;
 }
 
-/* Reads the n numbers of a block; `also` lists its other members. The result has the
- * names of the API. */
+/* Reads the n numeric members `names` of a block; `also` lists its other allowed members.
+ * *ret uses the member names of the API. */
 static int read_block(struct cli *c, const char *where, const json_t *in,
                       const char *const (*names)[2], size_t n, bool bytes,
                       const char *also, json_t **ret)

@@ -97,7 +97,8 @@ static void print_registrations(struct cli *c, const json_t *list)
     cli_table_print(&t, "");
 }
 
-/* Returns the only service name with a prefix, or NULL after an error message. */
+/* Returns the service name that `prefix` matches unambiguously, or NULL after an error
+ * message. */
 static const char *service_find(struct cli *c, const char *prefix)
 {
     json_t *list = NULL, *ns, *s;
@@ -220,8 +221,8 @@ int cli_scaling_policy_list(struct cli *c)
     return r;
 }
 
-/* Finds the only policy with a prefix and requests all of its data. Returns 0 or an exit
- * code. */
+/* Fetches the scaling policy whose ID begins with `id`. The prefix must be unique.
+ * Returns 0 or an exit code. */
 static int find_policy(struct cli *c, const char *id, json_t **ret)
 {
     json_t *list = NULL, *hits, *p;

@@ -10,8 +10,8 @@
 #include "model/model.h"
 #include "net/net.h"
 
-/* Replaces lists with one block by the block, because the parser returns blocks as lists
- * of maps. */
+/* Replaces each list that contains a single block with that block, because the parser
+ * returns blocks as lists of maps. */
 static void unwrap_blocks(json_t *spec)
 {
     const char *name;

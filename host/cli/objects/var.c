@@ -170,7 +170,7 @@ int cli_var_get(struct cli *c)
     if (!item)
         r = variable_print(c, v, out);
     else if (json_is_string(json_member(json_member(v, "Items"),
-                                        item))) /* a file contains only the value */
+                                        item))) /* a newline only on a terminal */
         fprintf(cli_content(stdout), "%s%s", json_text(json_member(v, "Items"), item),
                 isatty(STDOUT_FILENO) ? "\n" : "");
     else
@@ -454,7 +454,7 @@ int cli_var_put(struct cli *c)
         v = json_pack("{s:s}", "Path", cli_var_name(c, c->args[0]));
     if (!v)
         return cli_fail("Failed to parse variable data: %s", c->err.what);
-    json_object_del(v, "Lock"); /* belongs to var lock */
+    json_object_del(v, "Lock"); /* only the command var lock uses this member */
     if (!index && !cli_flag(c, "force"))
         index = nm_arena_printf(c->arena, "%lld", (long long)json_int(v, "ModifyIndex"));
     if (cli_flag(c, "force"))

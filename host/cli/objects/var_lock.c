@@ -23,7 +23,7 @@
 struct lock {
     struct cli *c;
     const char *path, *id;
-    /* end of the lock if it is not renewed; monotonic clock, ns */
+    /* held_until: when the lock expires unless it is renewed; monotonic clock, ns */
     int64_t ttl, held_until;
     int64_t tries; /* remaining attempts after errors */
     bool lost;
@@ -103,8 +103,8 @@ static int lock_acquire(struct lock *l, json_t *body)
     return 0;
 }
 
-/* Renews the lock. Errors are ignored while the lock is valid, but a rejection is final.
- */
+/* Renews the lock. Errors are ignored until the lock expires, but if a server rejects the
+ * renewal, the lock is lost. */
 static void lock_renew(struct lock *l)
 {
     int64_t now = nm_mono_ns();
@@ -172,8 +172,8 @@ static int command_start(char **argv, const sigset_t *mask, pid_t *ret)
     return r;
 }
 
-/* Waits for the end of the command and renews the lock meanwhile. Returns the wait
- * status. */
+/* Waits until the command exits, and renews the lock meanwhile. Returns the wait status.
+ */
 static int command_wait(struct lock *l, pid_t pid)
 {
     const sigset_t set = signals_get_handled();
@@ -233,8 +233,8 @@ static int lock_run_command(struct lock *l, char **argv, const char *text)
 
 /* ---- main function ----------------------------------------------------------------- */
 /* Reads the variable to lock: a path, a path with a specification, or a specification
- * that contains its path. *ret_from is the index of the command. Returns NULL with
- * c->err. */
+ * that contains its path. *ret_from is the index of the command in c->args. On failure,
+ * returns NULL and sets c->err. */
 static json_t *variable_parse(struct lock *l, int *ret_from)
 {
     struct cli *c = l->c;

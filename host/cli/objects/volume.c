@@ -48,7 +48,8 @@ static void print_csi(struct cli *c, json_t *list)
     cli_table_print(&t, "");
 }
 
-/* Prints one of the two lists with a heading. Returns 0 or an exit code. */
+/* Prints the list of host volumes, or of CSI volumes, with a heading. Returns 0 or an
+ * exit code. */
 static int volumes_print_list(struct cli *c, bool host)
 {
     static const char *const names[][2] = { { "node", "node_id" },
@@ -97,9 +98,9 @@ static const char *volume_format_missing(struct cli *c, const char *doing)
                            doing, c->args[0]);
 }
 
-/* Finds the only volume with a prefix; *ret is its list entry. Returns 0, NOWHERE if
- * there is none, or an exit code after an error message. The warning `held` is printed
- * only if several volumes match. */
+/* Finds the volume whose unique ID prefix is the first argument; *ret is its list entry.
+ * Returns 0, NOWHERE if there is none, or an exit code after an error message. The
+ * warning `held` is printed only if several volumes match. */
 static int volume_search(struct cli *c, bool host, const char *doing, const char *held,
                          json_t **ret)
 {
@@ -130,7 +131,7 @@ static int volume_search(struct cli *c, bool host, const char *doing, const char
     return r;
 }
 
-/* Does the same, and also reports that there is none. */
+/* Like volume_search(), but also prints an error if no volume matches. */
 static int volume_find(struct cli *c, bool host, const char *doing, json_t **ret)
 {
     int r = volume_search(c, host, doing, NULL, ret);
@@ -209,8 +210,8 @@ static int volume_print(struct cli *c, bool host, const char *doing, const char 
     return r;
 }
 
-/* Searches the host volumes, then the CSI volumes. Reports an error only if neither has
- * it. */
+/* Searches the host volumes, then the CSI volumes. Reports an error only if neither list
+ * contains the volume. */
 static int show_any(struct cli *c)
 {
     static const char host[] = "Error listing host volumes",
@@ -250,8 +251,9 @@ int cli_volume_status(struct cli *c)
 }
 
 /* ---- changes ----------------------------------------------------------------------- */
-/* Prints where the volume is. The default of -type is "csi", as in Nomad, so host volumes
- * and volumes of other namespaces are not found. */
+/* Prints the delete command with the type and namespace of a volume that was not found.
+ * The default of -type is "csi", as in Nomad, so the command misses host volumes. It also
+ * misses volumes of other namespaces. */
 static void hint_volume_place(struct cli *c)
 {
     const char *type = cli_given(c, "type") ? cli_value(c, "type") : "host", *ns = c->ns,

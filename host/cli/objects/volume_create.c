@@ -6,7 +6,8 @@
 #include "base/clock.h"
 
 /* ---- the specification ------------------------------------------------------------- */
-/* Reads a size. from: name in the file; to: name in the API. */
+/* Reads a size from the member `from` of the file, and stores it in the member `to` of
+ * the API object `v`. */
 static int volume_set_size(struct cli *c, const json_t *spec, json_t *v, const char *from,
                            const char *to)
 {
@@ -103,7 +104,7 @@ static json_t *host_volume(struct cli *c, const json_t *spec)
     return v;
 }
 
-/* Returns a block, which can be a list with one element. */
+/* Returns the block `name`. If the member is a list, returns its first element. */
 static json_t *spec_get_block(const json_t *of, const char *name)
 {
     json_t *v = json_member(of, name);

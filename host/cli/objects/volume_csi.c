@@ -161,8 +161,8 @@ struct ability {
     const char *member, *name; /* sorted by name */
 };
 
-/* Prints the capabilities of the first instance, because all instances have the same
- * version. */
+/* Prints the capabilities of the plugin's first instance, because all instances have the
+ * same version. */
 static void print_abilities(const char *title, const json_t *infos, const char *part,
                             const struct ability *v, size_t n)
 {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Command operator debug: collects data for the search of a fault in a folder or archive.
+/* Command operator debug: collects diagnostic data in a folder or archive.
  *
  *   cluster/            members, nodes, namespaces, this agent, events
  *   server/<name>/      log, host and profiles of each selected server
@@ -106,8 +106,8 @@ static void debug_write_error(struct debug *d, const char *name, const char *wha
     json_decref(e);
 }
 
-/* Saves the response of a GET request. lines: writes an array as one object in each line.
- */
+/* Saves the response of a GET request. If `lines` is true, writes an array with one
+ * object per line. */
 static bool debug_fetch(struct debug *d, struct cli *who, const char *name, bool lines,
                         const char *path)
 {
@@ -157,10 +157,11 @@ static void debug_stream(struct debug *d, const char *name, const char *path)
     fflush(stdout);
     pid = fork();
     if (pid == 0) {
-        prctl(PR_SET_PDEATHSIG, SIGTERM); /* ends with its parent, even if that crashes */
+        /* the child exits with its parent, even after a crash */
+        prctl(PR_SET_PDEATHSIG, SIGTERM);
         signal(SIGTERM, SIG_DFL);
-        signal(SIGINT, SIG_IGN); /* the parent stops it */
-        d->c->curl = NULL;       /* needs its own connection */
+        signal(SIGINT, SIG_IGN); /* the parent stops the child */
+        d->c->curl = NULL;       /* the child needs its own connection */
         if (cli_stream(d->c, on_stream, &fd, "%s", path) < 0)
             dprintf(fd, "monitor: %s\n", d->c->err.what);
         _exit(0);

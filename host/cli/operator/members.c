@@ -46,7 +46,7 @@ static void sort_members(struct cli *c, json_t *members)
         json_array_append_new(members, all[i]);
 }
 
-/* Adds a tag to the leader, which scripts search for. */
+/* Adds the tag "Leader" to the leader's member entry. Scripts search for this tag. */
 static void mark_leader(struct cli *c, json_t *members, const char *leader)
 {
     json_t *m;

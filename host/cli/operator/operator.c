@@ -296,7 +296,8 @@ int cli_operator_raft_list_peers(struct cli *c)
     return 0;
 }
 
-/* Prints a hint if the removed server runs, because the leader adds it again. */
+/* Prints a hint if the removed server is still running, because the leader will add it
+ * again. */
 static void hint_peer_alive(struct cli *c, const char *id)
 {
     json_t *answer = NULL, *m;

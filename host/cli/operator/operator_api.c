@@ -7,7 +7,7 @@
 #include <sys/stat.h>
 
 #define STDIN_MAX (64u << 20)
-/* A pipe that is silent for so long may belong to a caller that never writes to it. */
+/* If stdin is a pipe without data for this long, the caller may never write to it. */
 #define STDIN_SILENT_MS 1000
 
 /* Returns true if stdin can have a request body, which is not the case for a terminal,
@@ -21,7 +21,8 @@ static bool input_is_expected(const char *method)
 }
 
 /* Reads the request body. Programs often start a command with a pipe that they neither
- * write nor close: the command then waits, as in Nomad, but says for what. */
+ * write nor close: the command then waits, as in Nomad, but prints that it waits for
+ * stdin. */
 static int input_read(struct cli *c, struct nm_buf *ret)
 {
     struct pollfd input = { .fd = 0, .events = POLLIN };
@@ -35,7 +36,8 @@ static int input_read(struct cli *c, struct nm_buf *ret)
     return r < 0 ? cli_fail("Error reading stdin: %s", cli_errno(r)) : 0;
 }
 
-/* Returns the path of the argument, which can be a whole URL, with the filter. */
+/* Returns the request path from the argument, which can be a whole URL, and appends
+ * -filter as a query parameter. */
 static const char *api_path_get(struct cli *c)
 {
     const char *path = c->args[0], *filter = cli_value(c, "filter");

@@ -128,8 +128,8 @@ int cli_operator_gossip_keyring_list(struct cli *c)
     return 0;
 }
 
-/* Prints the errors of the servers. The response to a change contains only their number,
- * the list of keys has the reasons. */
+/* Prints the errors of the servers. The response to a key change contains only the number
+ * of errors, so the reasons are read from the list of keys. */
 static void keyring_print_errors(struct cli *c, const char *op)
 {
     json_t *answer = NULL;
@@ -203,7 +203,7 @@ static const char *snapshot_name(struct cli *c)
 
 static int write_new(const char *path, const struct nm_buf *b)
 {
-    /* the archive contains keys */
+    /* mode 0600, because the archive contains keys */
     int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     FILE *f = fd < 0 ? NULL : fdopen(fd, "w");
     size_t n;
@@ -221,7 +221,8 @@ static int write_new(const char *path, const struct nm_buf *b)
     return 0;
 }
 
-/* Writes an archive without keys, which are never written to disk. */
+/* Writes a redacted archive. The keys are removed in memory, so they never reach the
+ * disk. */
 static int write_redacted(struct cli *c, const struct nm_buf *archive)
 {
     const struct cli_at_rest_options o = { .archive = archive };

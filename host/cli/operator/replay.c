@@ -10,7 +10,7 @@ struct replay {
     const char *job;     /* the only job that is shown, or NULL */
     const json_t *state; /* the state at the last replayed index */
     json_t *allocs;      /* ID -> allocation, of the state and of earlier entries */
-    bool job_is_known;   /* an entry has mentioned this job */
+    bool job_is_known;   /* a log entry has mentioned `job` */
     long long index;     /* index of the current entry */
 };
 
@@ -45,7 +45,8 @@ static const char *node_get_name(struct replay *r, const char *id)
     return cli_id(r->c, id);
 }
 
-/* Adds a row for each allocation of a list whose items contain only changed members. */
+/* Adds a row for each stopped allocation in `list`. The items contain only changed
+ * members, so job and name are read from r->allocs. */
 static void replay_add_stops(struct replay *r, const json_t *list, const char *verb)
 {
     const json_t *change;

@@ -137,8 +137,9 @@ int cli_server_join(struct cli *c)
     return r;
 }
 
-/* Prints a hint if no server has this name, or if the server runs and therefore stays.
- * The agent accepts any name, as Nomad's does, because scripts depend on it. */
+/* Prints a hint if no server has this name, or if the server is still running and
+ * therefore remains a member. The agent accepts any name, as Nomad's does, because
+ * scripts depend on it. */
 static void hint_server_name(struct cli *c, const char *name)
 {
     json_t *answer = NULL, *m;
@@ -237,7 +238,8 @@ void cli_print_node_names(struct cli *c, json_t *list)
     cli_table_print(&t, "");
 }
 
-/* Returns the full ID of -node-id, or "" if it is not set. Returns 0 or an exit code. */
+/* Sets *ret to the full ID of -node-id, or "" if it is not set. Returns 0 or an exit
+ * code. */
 static int node_find_id(struct cli *c, const char **ret)
 {
     const char *id = cli_value(c, "node-id");

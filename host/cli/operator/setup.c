@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Commands setup consul and setup vault: configure these services so that they accept the
- * identities of Nomad's tasks. Each object is a row that describes how it is found,
- * created and deleted. Existing objects are not changed. */
+ * identities of Nomad's tasks. A table row for each object in Consul or Vault describes
+ * how to find, create and delete it. Existing objects are not changed. */
 #include "cli/cli_internal.h"
 
 #define JWKS_PATH "/.well-known/jwks.json"
@@ -12,8 +12,8 @@
 struct setup_object {
     const char *title; /* name in the output: "Consul auth method" */
     const char *get_path,
-        /* path of a GET request, and text that its response contains if the object exists
-         * (NULL: any) */
+        /* get_path: path of a GET request. marker: text that the response contains if the
+         * object exists (NULL: any response). */
         *marker;
     const char *method, *make; /* method and path of the request that creates it */
     const char *verb;          /* "create" or "enable" */
@@ -56,7 +56,8 @@ static const char *body_format(const struct setup *s, const char *body)
     return text;
 }
 
-/* Sends a request to the service. Returns 0, or a negative code with other.err. */
+/* Sends a request to Consul or Vault. Returns 0, or a negative code with the error in
+ * s->service.err. */
 static int service_request(struct setup *s, const char *method, const char *path,
                            const char *body, struct nm_buf *ret)
 {
@@ -261,8 +262,8 @@ static int check_vault(struct cli *c)
 }
 
 /* Returns a policy with which tasks can read the secret with the name of their job, and
- * those below it. In policy templates, Vault identifies the auth mount by its accessor.
- */
+ * the secrets below that path. In policy templates, Vault identifies the auth mount by
+ * its accessor. */
 static const char *policy_text(struct setup *s, const char *kv)
 {
     static const char rules[] =

@@ -2,8 +2,9 @@
 /* Command operator snapshot agent: stores snapshots at intervals, from any machine that
  * reaches the API.
  *
- * The command remembers nothing: the name of the newest stored snapshot says when the
- * next one is due. Several copies of it therefore share one schedule without a lock. */
+ * The command keeps no state: it computes when the next snapshot is due from the name of
+ * the newest stored snapshot. Several instances of the command therefore share one
+ * schedule without a lock. */
 #include <signal.h>
 #include <time.h>
 #include <unistd.h>
@@ -44,7 +45,8 @@ static const struct {
     { "azure_blob_storage", "endpoint", "azure-blob-endpoint" },
 };
 
-/* Returns true for settings of Nomad's command about its log and its lock in Consul. */
+/* Returns true for settings that only Nomad's snapshot agent needs: its logging, and its
+ * service and lock in Consul. */
 static bool key_is_unnecessary(const char *block, const char *key)
 {
     return nm_streq(block, "consul") || nm_streq(block, "log") ||
@@ -78,7 +80,8 @@ static int config_apply_key(struct cli *c, const char *block, const char *key,
             cli_set_option(c, keys[i].option, text);
         return 0;
     }
-    if (nm_empty(text) || json_is_false(v)) /* requests nothing */
+    /* an unsupported setting is harmless if it is empty or false */
+    if (nm_empty(text) || json_is_false(v))
         return 0;
     return cli_fail("Error in %s: %s.%s is not supported. Remove it; 'nomad operator "
                     "snapshot agent -help' lists the settings",
@@ -177,7 +180,8 @@ int cli_snapshot_agent_read_settings(struct cli *c,
 }
 
 /* ---- snapshots --------------------------------------------------------------------- */
-/* Delays signals meanwhile: an exit would leave a temporary copy of the snapshot. */
+/* Accesses the snapshot storage with SIGINT and SIGTERM blocked, because an exit during
+ * the access would leave a temporary copy of the snapshot. */
 static int storage_access(struct cli *c, struct cli_snapshot_access *s)
 {
     sigset_t stop, before;
@@ -211,7 +215,7 @@ static int snapshot_store(struct cli *c, struct cli_snapshot_access *s)
 
     if (r >= 0 && c->status != 200)
         r = cli_set_response_error(c, &raw.answer);
-    /* A damaged archive must not replace the good ones. */
+    /* Verify the archive first: a damaged snapshot must not replace intact ones. */
     if (r >= 0)
         r = c->hooks->at_rest(CLI_SNAPSHOT_INSPECT, &check, &summary, &c->err);
     if (r >= 0) {
@@ -254,7 +258,7 @@ static int snapshots_store_forever(struct cli *c, struct cli_snapshot_access *s,
     for (;;) {
         int64_t pause_ns;
 
-        c->arena = nm_arena_new(); /* the memory of a round must not add up */
+        c->arena = nm_arena_new(); /* one arena per round, so that memory does not grow */
         pause_ns = snapshot_store_if_due(c, s, interval_ns);
         nm_arena_free(c->arena);
         c->arena = settings;

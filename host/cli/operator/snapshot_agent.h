@@ -9,7 +9,7 @@ struct nm_agent_snapshot_storage;
 
 struct cli_snapshot_agent_settings {
     const struct nm_agent_snapshot_storage *storage; /* in the arena of the command */
-    int64_t interval_ns;                             /* 0: one snapshot */
+    int64_t interval_ns;                             /* 0: store one snapshot and exit */
     int64_t retain, failures_max;                    /* 0: no limit */
 };
 

@@ -19,7 +19,8 @@ static int file_check_absent(const char *what, const char *path)
                                    : 0;
 }
 
-/* Returns -days, or dflt. Returns 0 after an error message. */
+/* Returns the value of -days, or `dflt` if it is not set. Returns 0 after an error
+ * message. */
 static int option_get_days(struct cli *c, int dflt)
 {
     int64_t n = 0;
@@ -73,8 +74,8 @@ static int authority_get_subject(struct cli *c, struct cert_subject *w)
     return 0;
 }
 
-/* Returns the domains that the authority can sign for. Returns an exit code if the
- * options contradict each other. */
+/* Stores in `ret` the domains that the certificate authority can sign for. Returns 0, or
+ * an exit code if the options contradict each other. */
 static int authority_get_domains(struct cli *c, const char *domain, const char **ret,
                                  size_t *ret_n)
 {
@@ -153,8 +154,9 @@ static const struct kind *certificate_get_kind(struct cli *c)
     return found;
 }
 
-/* Returns the names that agents verify: <kind>.<region>.<domain>, and the same with the
- * domain "nomad", which is verified for servers whatever the domain is. */
+/* Stores in `ret` the names that agents verify, and returns their number. These include
+ * <kind>.<region>.<domain>, and the same name with the domain "nomad", which is verified
+ * for servers regardless of the configured domain. */
 static size_t certificate_names(struct cli *c, const struct kind *k, const char *region,
                                 const char *domain, const char **ret)
 {

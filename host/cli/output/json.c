@@ -153,7 +153,7 @@ static json_t *object_convert(const struct nomad_schema *s, const json_t *v)
     json_t *r;
 
     if (!text || nm_json_decode(s, o, text, strlen(text), NM_JSON_HTTP, a, NM_UNREAD) < 0)
-        return json_deep_copy(v); /* it does not match the type: return it unchanged */
+        return json_deep_copy(v); /* v does not match the schema: copy it unchanged */
     nm_json_encode(s, o, NM_JSON_CLIENT, &out);
     r = json_loadb((const char *)out.p, out.n, JSON_ALLOW_NUL, NULL);
     nm_buf_done(&out);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What the commands print for people: text of the cluster cannot control the terminal.
+/* Filters the human-readable output of commands, so that text from the cluster cannot
+ * control the terminal.
  *
  *   printf -> stdout, stderr (a filter) -> the real stream
  *   content (logs, files, JSON) ------------> the real stream: cli_content(stdout)
@@ -9,15 +10,15 @@
  * keys of the operator's terminal, or hide lines.  The filter prints control characters
  * as \x1b, and characters that reverse the direction of text as \u202e.
  *
- * [S1] A sequence of our own follows a byte of zero (CLI_OWN).  Text of the cluster has
- *      none: it arrives as C strings. */
+ * [S1] This program marks its own escape sequences with a preceding NUL byte (CLI_OWN).
+ *      Text from the cluster cannot contain NUL, because it arrives as C strings. */
 #include "cli/cli_internal.h"
 
 #include <unistd.h>
 
 struct screen {
     FILE *to;
-    bool own;     /* inside an own sequence, which passes unchanged */
+    bool own;     /* inside an escape sequence of this program, which is not filtered */
     char part[4]; /* an incomplete character */
     size_t part_n;
 };

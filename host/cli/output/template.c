@@ -2,8 +2,8 @@
 /* Implements -t: prints a response with a Go template of the user.
  *
  * Templates access the fields of API objects. An unknown field of a struct is an error,
- * and a missing key of a map is no value. JSON does not distinguish them: objects are
- * treated as structs, except the members listed in maps[]. */
+ * but a missing key of a map only yields no value. JSON does not distinguish structs from
+ * maps: objects are treated as structs, except the members listed in maps[]. */
 #include "cli/output/template.h"
 
 #include "base/clock.h"
@@ -118,7 +118,7 @@ static const struct gt_value *template_value_from_object(struct nm_arena *a,
     {
         char *k = nm_arena_str(a, key);
 
-        if (self && *k >= 'a' && *k <= 'z') /* this type has other names in JSON */
+        if (self && *k >= 'a' && *k <= 'z') /* Go's field names are capitalized */
             *k = (char)(*k - 32);
         gt_map_put(a, m, k,
                    template_value_from_json(

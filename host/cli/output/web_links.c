@@ -7,7 +7,8 @@
 #include <spawn.h>
 #include <unistd.h>
 
-/* Opens a URL without waiting, because the started program can be the browser itself. */
+/* Opens a URL in the browser. Does not wait for xdg-open to exit, because that process
+ * can be the browser itself. */
 int cli_open_url(const char *url)
 {
     char *argv[] = { (char[]){ "xdg-open" }, (char *)(uintptr_t)url, NULL };
@@ -33,7 +34,9 @@ bool cli_hints_disabled(void)
     return !strcmp(env, "0") || !strcasecmp(env, "false") || !strcasecmp(env, "f");
 }
 
-/* Keeps the result of the last request, because the hints explain that one. */
+/* Returns true unless the environment or the agent's configuration disables hints.
+ * Preserves the error and status of the previous request in `c`, because the hints
+ * explain that request. */
 static bool hints_are_wanted(struct cli *c)
 {
     const struct nm_error error = c->err;
@@ -44,7 +47,8 @@ static bool hints_are_wanted(struct cli *c)
 
     if (cli_hints_disabled())
         return false;
-    (void)cli_get(c, &self, "/v1/agent/self"); /* most tokens are denied */
+    /* this request is denied for most tokens */
+    (void)cli_get(c, &self, "/v1/agent/self");
     c->err = error;
     c->err_region = error_region;
     c->status = status;

@@ -7,7 +7,7 @@
 #include "cli/top/tty.h"
 
 #define TURN_MS 250
-/* limit of the wait for usage data before a list is printed */
+/* Maximum time to wait for usage data before the plain list is printed. */
 #define PLAIN_NS (10 * NM_SECOND)
 
 struct screen {
@@ -342,7 +342,7 @@ static int screen_print(struct screen *s)
     return 0;
 }
 
-/* Applies the options. Returns an exit code. */
+/* Applies the options. Returns 0 or an exit code. */
 static int top_read_options(struct cli *c, struct top *t)
 {
     static const char *const views[] = { "allocations", "jobs", "nodes" };

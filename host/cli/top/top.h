@@ -28,7 +28,7 @@ struct top_row {
     struct top_use use;
     int64_t since; /* Unix time in ns */
     uint32_t running, waiting, restarts;
-    uint64_t list_number; /* number of the last list that contained it */
+    uint64_t list_number; /* number of the last list response that contained this row */
     int64_t requested_ns; /* time of the last request for its usage, monotonic ns */
     bool asking;
     /* only for allocations */
@@ -56,10 +56,12 @@ struct top {
     size_t n;
     uint64_t lists, sums;    /* how often lists were read, and jobs were summed up */
     uint64_t blocked;        /* evaluations that wait for capacity */
-    int64_t listed, counted; /* monotonic times of both */
+    /* when the lists and the counters were last requested; monotonic */
+    int64_t listed, counted;
     uint64_t index;
     bool loading, watching,
-        /* a list is being read; the event stream is open; the event stream is allowed */
+        /* loading: a list is being read. watching: the event stream is open. events: the
+         * token may read the event stream. */
         events;
     struct nm_buf line; /* incomplete line of the event stream */
     char error[512];
@@ -91,7 +93,8 @@ struct top {
 /* ---- top_data.c -------------------------------------------------------------------- */
 void top_start(struct top *t);
 void top_stop(struct top *t);
-/* Sends due requests: lists, and the usage of rows, first of the visible ones. */
+/* Sends the requests that are due: for lists, and for the resource usage of rows, visible
+ * rows first. */
 void top_send_requests(struct top *t, int64_t now, size_t seen);
 /* Returns true if the usage of all rows of the view is known. */
 bool top_is_complete(const struct top *t);
@@ -99,16 +102,19 @@ bool top_is_complete(const struct top *t);
 void top_sort(struct top *t);
 /* returns the names of the sort orders, terminated with NULL */
 const char *const *top_sort_orders(enum top_view v);
-/* Adds the failed allocations of a job to the list; NULL: none. */
+/* Selects the job whose failed allocations are added to the list. If `job` is NULL, no
+ * job is selected. */
 void top_open_job(struct top *t, const char *ns, const char *job);
-/* Requests one allocation completely, and the log of a task; "": none. */
+/* top_open_alloc() fetches the details of an allocation; "" closes it. top_open_log()
+ * follows the log of a task; `type` NULL stops following. */
 void top_open_alloc(struct top *t, const char *alloc);
 void top_open_log(struct top *t, const char *task, const char *type);
 
 /* ---- top_action.c ------------------------------------------------------------------ */
 /* Asks the user to confirm an action on the opened allocation. */
 void top_action_ask(struct top *t, enum top_action action);
-/* Carries out the action that was asked for, or cancels it. */
+/* Executes the action of top_action_ask() if `confirmed` is true, and otherwise cancels
+ * it. */
 void top_action_answer(struct top *t, bool confirmed);
 /* Runs a shell in a task of the opened allocation, and returns when it has ended. The
  * terminal must be in its normal mode. */

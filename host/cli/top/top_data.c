@@ -53,7 +53,7 @@ static void row_remove(struct top *t, enum top_view v, const char *id)
 
     if (!r)
         return;
-    for (size_t i = 0; i < t->n; i++) /* rows on the screen may refer to it */
+    for (size_t i = 0; i < t->n; i++) /* also remove the row from the sorted view */
         if (t->sorted[i] == r)
             memmove(&t->sorted[i], &t->sorted[i + 1], (--t->n - i) * sizeof *t->sorted);
     free((char *)(uintptr_t)r->id);
@@ -278,8 +278,8 @@ static void on_count(struct cli *c, int r, const json_t *answer, void *arg)
         t->blocked = (uint64_t)json_int(answer, "Count");
 }
 
-/* Reads which jobs need more allocations than are running: they are not placed, or have
- * failed and are retried. */
+/* Reads which jobs need more allocations than are running: the missing allocations are
+ * not placed yet, or have failed and are retried. */
 static void on_ailing(struct cli *c, int r, const json_t *answer, void *arg)
 {
     struct top *t = arg;
@@ -485,7 +485,7 @@ static void sum_up(struct top *t)
     }
     for (struct nm_map_iter i = { 0 }; nm_map_next(t->rows[TOP_ALLOCS], &i);) {
         const struct top_row *a = i.val;
-        /* equal texts have the same address */
+        /* The strings are interned, so comparing their addresses is sufficient. */
         if (!job || a->job != name || a->ns != job->ns) {
             snprintf(key, sizeof key, "%s/%s", a->ns, a->job);
             job = job_row(t, key, a->ns, a->job);

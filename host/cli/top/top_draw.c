@@ -80,10 +80,10 @@ enum cell {
 struct column {
     const char *title;
     enum cell cell;
-    /* width in characters; negative: aligned to the right; + SHARE: a share of the
-     * remaining width */
+    /* Width in characters. A negative width aligns the text to the right. If SHARE is
+     * added, the column gets a share of the remaining width. */
     int width;
-    int from; /* minimum width of the terminal */
+    int from; /* the column is omitted on terminals narrower than this */
 };
 #define SHARE 1000
 
@@ -327,7 +327,8 @@ size_t top_list_rows(int rows)
     return (size_t)NM_MAX(1, rows - ABOVE - BELOW);
 }
 
-/* Draws an empty list. The opened job can be one that no node accepts. */
+/* Draws the message for an empty list, with a hint if the selected job has no
+ * allocations, for example because no node accepts it. */
 static void empty_list_draw(const struct top *t, struct nm_buf *out)
 {
     for (struct nm_map_iter i = { 0 }; nm_map_next(t->rows[TOP_JOBS], &i);) {

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements tty.h. Signal handlers set a flag and wake the main loop through a pipe.
- * Those for signals that stop or end the program restore the terminal first. */
+/* Implements tty.h. Signal handlers set a flag and wake the main loop through a pipe. The
+ * handlers of signals that suspend or terminate the program restore the terminal first.
+ */
 #include "cli/top/tty.h"
 
 #include <fcntl.h>

@@ -18,15 +18,15 @@ enum tty_key {
 };
 
 /* Starts the full screen. Returns -errno if stdin or stdout is not a terminal. Only one
- * can be open. */
+ * screen can be open at a time. */
 int tty_open(void);
 void tty_close(void);
 /* Returns two descriptors for poll(), which are readable after a key or a signal. */
 void tty_fds(int ret[2]);
-/* Returns the size. The result is true if it has changed or the screen must be redrawn.
- */
+/* Stores the size of the terminal in *ret_cols and *ret_rows. Returns true if the size
+ * has changed or the screen must be redrawn. */
 bool tty_size(int *ret_cols, int *ret_rows);
-/* Returns true if a signal has requested the end. */
+/* Returns true if a signal has requested the program to exit. */
 bool tty_is_ending(void);
 uint32_t tty_key(void); /* returns the next key, or TTY_NONE */
 /* Draws all lines of the screen, which can contain color sequences. */

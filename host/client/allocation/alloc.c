@@ -394,8 +394,8 @@ void alloc_start_shutdown_delay(struct allocrun *a, int64_t extra_ns)
     allocrun_save(a);
 }
 
-/* Starts the tasks' phase. After a restart of the agent, the timers continue from their
- * saved times. */
+/* Ends PRERUN and enters RUNNING, or STOPPING if the allocation must already stop. After
+ * a restart of the agent, the timers continue from their saved times. */
 static void alloc_enter_running(struct allocrun *a)
 {
     int64_t now = env_now(a->c->env);
@@ -508,7 +508,8 @@ void allocrun_update(struct allocrun *a, const struct nm_alloc *alloc)
     if (nm_streq(copy->client_status, "unknown"))
         alloc_report_reconnected(a);
     if (alloc_is_stopped_by_servers(a)) {
-        /* otherwise alloc_process_changes stops it after the downloads */
+        /* While its successor prefetches, the allocation keeps running;
+         * alloc_process_changes stops it after the downloads. */
         if (a->phase != ALLOC_RUNNING || !alloc_awaits_prefetch(a))
             allocrun_stop(a);
     } else if (a->phase == ALLOC_RUNNING) {
@@ -662,7 +663,7 @@ void allocrun_restore(struct allocrun *a)
 {
     a->restored = true;
     a->is_mounting = a->has_own_disk;
-    if (a->is_mounting) /* the machine may have restarted */
+    if (a->is_mounting) /* a restart of the machine unmounts the disk */
         alloc_limit_mount(a, alloc_on_disk_restored);
     for (size_t i = 0; i < a->tasks_n; i++)
         taskrun_restore(a->tasks[i]);
@@ -752,7 +753,8 @@ void client_restore(struct client *c)
     c->node.desc = fingerprint_node(c);
     log_places_load(c);
     statedb_list(c->db, ".alloc", alloc_restore_file, c);
-    /* Allocations without a started task come last: they look for their predecessors. */
+    /* Start allocations without a started task last, because they look up their
+     * predecessors, which must be loaded by then. */
     for (struct nm_map_iter i = { 0 }; nm_map_next(c->allocs, &i);)
         if (((struct allocrun *)i.val)->phase == ALLOC_NEW)
             allocrun_start(i.val);

@@ -5,7 +5,7 @@
  *       alloc/     shared by its tasks: logs/ tmp/ data/ 0777
  *       <task>/    0777: local/ 0777, secrets/ and private/ in memory, tmp/ 01777
  *
- * The folders belong to the user nobody, as which tasks run that name no user, so that
+ * Tasks that set no user run as the user nobody. The folders belong to this user, so that
  * `tar -C local` and `chmod` work there. A folder that becomes the root of a task belongs
  * to root.
  *
@@ -108,7 +108,8 @@ static void folders_add_task(struct folders *f, const struct allocrun *a,
     int64_t secrets = t->ingress_plugin ? ingress_get_secrets_size(t)
                       : t->resources    ? t->resources->secrets_mb << 20
                                         : 0;
-    /* A proxy follows changes of its files, so other accounts must not replace them. */
+    /* A proxy reloads its files when they change, so other users must not be able to
+     * replace them. */
     unsigned mode = nm_has_prefix(t->kind, "connect-proxy:") &&
                             nm_task_find_certificate(t, NM_MESH_IDENTITY)
                         ? 0755

@@ -215,7 +215,7 @@ void alloc_disk_cancel(struct allocrun *a)
         return;
     d->cancelled = true;
     if (d->fetch)
-        plugin_fetch_cancel(d->fetch); /* disk_on_fetched continues */
+        plugin_fetch_cancel(d->fetch); /* disk_on_fetched does the remaining work */
     if (!d->call)
         return;
     rpc_call_cancel(d->call);

@@ -7,8 +7,8 @@
  * passed for the same time. Unhealthy: a task has failed, a main task has ended, or
  * healthy_deadline has passed.
  *
- * Each deployment gets one decision. Times before the deployment do not count, also if
- * the task has run since then. */
+ * Each deployment gets one decision. The time that a task ran before the deployment began
+ * does not count. */
 #include "client/services/services.h"
 
 #define RECOVERY_TIME (30 * NM_SECOND)
@@ -17,7 +17,8 @@ struct alloc_health {
     struct allocrun *a;
     int64_t min_ns, deadline_ns;
     bool checks;
-    int64_t since_ns; /* wall clock, since when everything is healthy; 0: it is not */
+    /* wall clock time since which everything is healthy; 0: not healthy now */
+    int64_t since_ns;
     struct nm_timer healthy, deadline;
 };
 
@@ -123,7 +124,8 @@ static bool alloc_has_paused_task(const struct allocrun *a)
     return false;
 }
 
-/* The services of a paused task are not registered. */
+/* Returns true if the services and their checks are healthy, or need not be. They are
+ * ignored while a task is paused, because its services are not registered. */
 static bool alloc_health_services_pass(const struct alloc_health *h, int64_t *ret_since)
 {
     const char *reason;
@@ -213,9 +215,9 @@ void alloc_health_start(struct allocrun *a)
     a->health = h;
     begun = alloc_health_start_time(a);
     if (deadline > 0) {
-        /* The deadline counts from the start of the allocation, not of this agent. After
-         * a restart of the agent, tasks and checks get at least RECOVERY_TIME to be
-         * recovered. */
+        /* The deadline counts from the start of the allocation, not from the start of
+         * this agent. After a restart of the agent, tasks and checks get at least
+         * RECOVERY_TIME to be recovered. */
         int64_t remaining = begun + deadline - env_now(a->c->env);
 
         env_timer(a->c->env, &h->deadline,

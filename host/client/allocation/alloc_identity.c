@@ -57,7 +57,8 @@ static void alloc_identity_renew(void *arg)
 {
     struct allocrun *a = arg;
 
-    /* Wait for tasks that are being recovered, because they could not be notified. */
+    /* Postpone the renewal while a task is being recovered, because such a task cannot be
+     * notified of new tokens. */
     for (size_t i = 0; i < a->tasks_n; i++)
         if (a->tasks[i]->st == TASK_RECOVERING) {
             env_timer(a->c->env, &a->renew, NM_SECOND, alloc_identity_renew, a);
@@ -82,7 +83,8 @@ static void alloc_identity_on_signed(const struct nm_error *e, void *resp, void 
     struct sign *s = arg;
     struct allocrun *a = s->a;
     void (*done)(struct allocrun * a) = s->done;
-    /* An older agent saved no tokens, but its tasks have received them. */
+    /* Do not signal or restart tasks if no tokens are known: an older agent saved none,
+     * but its tasks have received them. */
     bool quiet = !a->tokens_arena || s->more;
     bool changed = s->version != a->alloc->alloc_modify_index;
     int64_t wait = RENEW_RETRY;

@@ -7,22 +7,22 @@
 #include "client/client_internal.h"
 
 /* Interval of the measurements, because no event reports that a folder grows. A folder
- * with many files is measured less often, so that this takes a small share of the time.
- */
+ * with many files is measured less often, so that measuring takes only a small share of
+ * the time. */
 #define MEASURE_INTERVAL_NS (10 * NM_SECOND)
 #define MEASURE_PAUSE_FACTOR 20
-#define FULL_PERCENT 95 /* of a file system of its own */
+#define FULL_PERCENT 95 /* usage at which a dedicated file system counts as full */
 
 struct disk_usage {
     struct nm_timer timer;
     int64_t began_ns;   /* monotonic start of the last measurement */
     int64_t used_bytes; /* -1: not measured yet */
-    bool is_over;       /* the tasks have an event about the current excess */
+    bool is_over;       /* the tasks have received an event about exceeding the limit */
 };
 
 static void alloc_limit_measure(void *arg);
 
-/* Returns 0 if the group requests no limit. */
+/* Returns the disk limit of the group in bytes, or 0 if it requests no limit. */
 static int64_t alloc_limit_bytes(const struct allocrun *a)
 {
     const struct nm_ephemeral_disk *d = a->tg->ephemeral_disk;
@@ -44,7 +44,8 @@ static void alloc_limit_on_mounted(const struct launcher_answer *r, void *arg)
     struct allocrun *a = arg;
     _cleanup_free_ char *text = NULL;
 
-    /* If the file system existed before, the tasks must not start without its data. */
+    /* If the file system existed before, a failed mount is an error: the tasks must not
+     * start without its data. */
     if (r->code == 0 || a->has_own_disk || a->detached) {
         a->has_own_disk |= r->code == 0;
         alloc_request_end(a, r->code, r->error);

@@ -55,13 +55,13 @@ struct move {
     char *what;
 };
 
-/* The tasks must not start with a part of their data, so a failed copy fails them. */
+/* A failed copy fails the tasks, because they must not start with incomplete data. */
 static void alloc_migrate_on_copied(const struct launcher_answer *r, void *arg)
 {
     alloc_request_end(arg, r->code == -ENOENT ? 0 : r->code, r->error);
 }
 
-/* A folder that cannot be moved is logged; the tasks start without its data. */
+/* If a folder cannot be moved, logs a warning; the tasks start without its data. */
 static void alloc_migrate_on_moved(const struct launcher_answer *r, void *arg)
 {
     struct move *m = arg;

@@ -4,7 +4,7 @@
  * agent restarts. The mode of the network decides what it contains:
  *
  *   none      only the interface lo
- *   bridge    an interface eth0 behind the node's address; ports of the node lead to it
+ *   bridge    an interface eth0 behind the node's address; node ports are forwarded
  *   cni/NAME  what the CNI programs of the operator create (cni.c)
  *   host      there is no namespace
  *
@@ -194,7 +194,8 @@ static void alloc_network_on_restored(const struct launcher_answer *r, void *arg
         log_warn(CLIENT_LOG, "the network of an allocation cannot be restored",
                  "alloc_id", a->id, "reason", r->error, NULL);
     alloc_network_parse_addresses(a, r);
-    /* The machine has restarted: the CNI programs must forget the old namespace. */
+    /* The namespace was created again because the machine has restarted. The CNI programs
+     * must first delete their state for the old namespace. */
     if (r->code == 0 && cni_is(alloc_network_config(a)->mode) &&
         memmem(r->data, r->n, "made", 4))
         cni_disconnect(a->c, a->id, alloc_network_connect_cni, a);

@@ -38,7 +38,7 @@ static bool task_is_sidecar(const struct taskrun *t)
 
 struct look {
     bool prestart_done, main_started, main_dead; /* true for every task of this kind */
-    /* without poststop tasks; workers: without sidecars, too */
+    /* These flags ignore poststop tasks; workers_alive also ignores sidecars. */
     bool others_alive, workers_alive, leader_alive;
     bool has_sidecar_alive;
     const struct taskrun *failed, *leader_dead;
@@ -110,7 +110,7 @@ static struct nm_task_event *task_new_killing_event(const struct taskrun *t)
 
     task_event_kill_timeout(
         e, NM_MIN(t->task->kill_timeout.ns, t->a->c->o.max_kill_timeout_ns));
-    if (t->a->description_owned) /* the allocation ends for a reason of its own */
+    if (t->a->description_owned) /* the allocation has a specific reason for stopping */
         e->kill_reason = nm_arena_str(nm_arena_of(e), t->a->description_owned);
     return e;
 }
@@ -163,7 +163,8 @@ static void alloc_order_report_leader_dead(struct allocrun *a)
     a->leader_death_reported = true;
 }
 
-/* Stops the allocation if the end of one of its tasks must end the others. */
+/* Stops the allocation if one of its tasks has failed or exited in a way that must stop
+ * the other tasks. */
 static void alloc_order_end_siblings(struct allocrun *a, const struct look *l)
 {
     if (!l->others_alive)
@@ -179,8 +180,8 @@ static void alloc_order_end_siblings(struct allocrun *a, const struct look *l)
     a->ending = true;
 }
 
-/* Reports wait while this is true: as soon as the servers see a failed allocation, its
- * replacement may use the same ports and volumes. */
+/* Status reports are delayed while this function returns true: as soon as the servers see
+ * a failed allocation, its replacement may use the same ports and volumes. */
 bool alloc_is_ending_siblings(const struct allocrun *a)
 {
     return a->ending && a->phase == ALLOC_RUNNING && task_summary_of(a).others_alive;

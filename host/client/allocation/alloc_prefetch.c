@@ -74,8 +74,8 @@ static void download_start_artifacts(struct download *d,
 {
     struct allocrun *a = d->t->a;
 
-    /* The files must not fill the disk of a running task, and cannot be moved to another
-     * file system. */
+    /* Skip artifacts if either group has a disk limit: the files must not fill the disk
+     * of a running task, and cannot be moved to another file system. */
     if (!d->t->task->artifacts.n || group_enforces_disk(a->tg) ||
         group_enforces_disk(predecessor->tg))
         return;
@@ -110,7 +110,8 @@ void alloc_prefetch_start(struct allocrun *a, const struct allocrun *predecessor
     if (!nm_group_prefetches(a->tg) || a->prefetch || a->ending || predecessor->ending ||
         predecessor->phase != ALLOC_RUNNING)
         return;
-    /* By default only an update waits, and not the stop that an operator requests. */
+    /* Unless the job sets prefetch explicitly, prefetching delays only a job update, not
+     * a stop that an operator requests. */
     if (!a->tg->update->prefetch &&
         a->alloc->job->version == predecessor->alloc->job->version)
         return;

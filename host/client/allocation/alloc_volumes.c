@@ -8,8 +8,8 @@
  *
  * The servers limit the number of users of a volume, and attach it to this node. The
  * plugin mounts it.
- * [V1] The state file says that a volume may be mounted before the plugin receives the
- * request. So an agent that starts after a crash can unmount it.
+ * [V1] Before the plugin receives a mount request, the state file records that the volume
+ * may be mounted. So an agent that starts after a crash can unmount it.
  * [V2] Requests to servers and plugins can be repeated. */
 #include <sys/stat.h>
 
@@ -444,7 +444,7 @@ static void alloc_volumes_start(struct alloc_volumes *all)
             continue;
         free(nm_take(&v->why));
         volume_enter_state(v, VOL_CLAIM);
-        /* so that callbacks run after the caller has returned */
+        /* Defer the step, so that callbacks run only after the caller has returned. */
         volume_schedule_step(v, 0);
     }
 }
@@ -669,8 +669,8 @@ void alloc_volumes_save(const struct allocrun *a, struct nm_arena *to, struct nm
         nm_value_put(to, m, "Volumes", all);
 }
 
-/* Returns true if /proc/self/mountinfo lists the path. Spaces and the like are octal
- * numbers in this file. */
+/* Returns true if /proc/self/mountinfo lists the path. That file writes spaces and other
+ * special characters as octal escapes. */
 static bool path_is_mounted(const char *path)
 {
     _cleanup_(nm_buf_done) struct nm_buf want = { 0 };

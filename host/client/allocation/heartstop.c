@@ -6,8 +6,9 @@
  * servers place it again. */
 #include "client/client_internal.h"
 
-/* Interval for comparing the time without servers with the limits of all allocations.
- * Time passes without an event. */
+/* Interval for comparing the time since the last contact with the servers against the
+ * limit of each allocation. Polling is needed because no event reports that a limit has
+ * passed. */
 #define CHECK_INTERVAL NM_SECOND
 
 static int64_t heartstop_limit(const struct allocrun *a)
@@ -45,7 +46,7 @@ static void heartstop_check(void *arg)
 
 void heartstop_start(struct client *c)
 {
-    /* the time before the restart does not count */
+    /* The time before the restart of the agent does not count as disconnected. */
     c->node.contact_ns = env_mono(c->env);
     env_timer(c->env, &c->heartstop, CHECK_INTERVAL, heartstop_check, c);
 }

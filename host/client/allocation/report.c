@@ -47,7 +47,7 @@ static void report_on_answer(const struct nm_error *e, void *resp, void *arg)
         report_schedule(c);
     }
     nm_arena_free(s->arena);
-    gc_schedule(c); /* reported allocations may now be collected */
+    gc_schedule(c); /* reported allocations may now be garbage collected */
     client_leave_continue(c);
     client_unref(c);
 }
@@ -111,8 +111,8 @@ static void report_send(void *arg)
     nm_unref(rq);
 }
 
-/* Returns the time for the next urgent report. Each one uses URGENT_INTERVAL of the rate
- * limit; up to URGENT_BURST are saved up in quiet times. */
+/* Returns the earliest time for the next urgent report. The rate limit is a token bucket:
+ * it gains one report per URGENT_INTERVAL, and holds up to URGENT_BURST. */
 static int64_t report_next_urgent_time(struct report *r, int64_t now)
 {
     r->rate_until_ns =

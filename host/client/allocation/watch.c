@@ -57,15 +57,16 @@ static void watch_destroy_missing(struct client *c, const nm_int_map *have)
     }
 }
 
-/* Remembers an allocation that was collected here, so that it is fetched again only if a
- * server changes it. */
+/* Remembers an allocation that was garbage collected on this node, so that it is fetched
+ * again only if a server changes it. */
 void watch_finished(struct client *c, const struct nm_alloc *a)
 {
     if (c->watch.finished)
         nm_map_put(c->watch.finished, a->id, (void *)(uintptr_t)a->alloc_modify_index);
 }
 
-/* Returns true if the allocation has ended. Its folder may already be collected. */
+/* Returns true if the allocation has ended. Its folder may already be garbage collected.
+ */
 static bool alloc_is_finished(const struct nm_alloc *a)
 {
     return nm_streq(a->client_status, "complete") ||
@@ -83,8 +84,9 @@ static void watch_apply_alloc(struct client *c, const struct nm_alloc *alloc)
 
     if (a && c->watch.older && !alloc_should_run(a->alloc) && alloc_should_run(alloc) &&
         !alloc_is_finished(alloc)) {
-        /* It was stopped after the snapshot was saved. Remove it without a report, which
-         * would say that it has ended by itself, and start it again. */
+        /* The allocation was stopped after the restored snapshot was saved. Remove it and
+         * start it again. Send no report, because the servers would conclude that it
+         * ended by itself. */
         a->forgotten = a->listed_again = true;
         allocrun_destroy(a);
         return;
@@ -164,7 +166,8 @@ static bool watch_must_fetch(struct client *c, const char *id, uint64_t index)
     uint64_t ours = a ? a->alloc->alloc_modify_index
                       : (uint64_t)(uintptr_t)nm_map_get(c->watch.finished, id);
 
-    /* in the list again after a restore: it starts again after its removal */
+    /* The servers list the allocation again after a snapshot restore. It starts again
+     * when its removal is complete. */
     if (a && a->forgotten) {
         a->listed_again = true;
         return false;
@@ -173,7 +176,8 @@ static bool watch_must_fetch(struct client *c, const char *id, uint64_t index)
     return index != ours;
 }
 
-/* Adds the changed allocations that the client has, or those that it does not have. */
+/* Adds the listed allocations that must be fetched to to_fetch: if `known` is true, only
+ * allocations that the client already has, and otherwise only new ones. */
 static void watch_add_wanted(struct client *c, const nm_int_map *listed, bool known)
 {
     struct watch *w = &c->watch;
@@ -234,7 +238,8 @@ static void watch_on_list_received(const struct nm_error *e, void *resp, void *a
         nm_map_set(w->tokens_arena, &w->tokens, r->migrate_tokens.k[i],
                    r->migrate_tokens.v[i]);
     watch_destroy_missing(c, &r->allocs);
-    /* New allocations come first: one that prefetches postpones the stop of another. */
+    /* Fetch new allocations first: if a new allocation prefetches, it postpones the stop
+     * of its predecessor. */
     watch_add_wanted(c, &r->allocs, false);
     watch_add_wanted(c, &r->allocs, true);
     if (w->to_fetch.n) {
@@ -279,7 +284,8 @@ void watch_restart(struct client *c)
 
 void watch_start(struct client *c)
 {
-    if (c->stopping) /* a node that changes while it leaves registers once more */
+    /* possible, because a node that changes while it leaves registers again */
+    if (c->stopping)
         return;
     if (!c->watch.finished)
         c->watch.finished = nm_map_new();

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Postpones the shutdown_delay of an instance until no proxy sends it new requests.
+/* Postpones the shutdown_delay of a service instance until no proxy sends it new
+ * requests.
  *
- * The timer of the delay first runs for DRAIN_MAX_NS longer than the job says, and is set
- * again when the servers answer. So the allocation also stops if they never answer, or if
- * the agent restarts meanwhile. */
+ * The timer is first set to the job's shutdown_delay plus DRAIN_MAX_NS. It is set again,
+ * without this addition, when the servers confirm the drain. So the allocation also stops
+ * if they never answer, or if the agent restarts meanwhile. */
 #include "base/backoff.h"
 #include "client/ingress/ingress.h"
 
@@ -16,8 +17,9 @@ struct ingress_drain {
     struct rpc_pending *pending;
     struct nm_timer retry, deadline;
     unsigned failures;
-    uint64_t index;   /* that the proxies must load; 0: not known yet */
-    int64_t outdated; /* number of proxies in the last answer; 0: there was none */
+    uint64_t index;   /* routes index that the proxies must load; 0: not known yet */
+    /* proxies with outdated routes in the last answer; 0: no answer yet */
+    int64_t outdated;
 };
 
 static void drain_send_request(void *arg);
@@ -60,7 +62,8 @@ static void drain_on_answer(const struct nm_error *e, void *resp, void *arg)
     struct allocrun *a = d->a;
 
     d->pending = NULL;
-    /* The servers refuse the call if they have deleted the allocation. */
+    /* An error from the servers also ends the wait: they refuse the call if they have
+     * deleted the allocation. */
     if (e ? !rpc_error_is_unanswered(e) : r->drained) {
         ingress_drain_cancel(a);
         alloc_start_shutdown_delay(a, 0);

@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Keeps the clients of a proxy waiting while its task is replaced or restarted.
+/* Makes new TCP connections to a proxy wait while its task is replaced or restarted.
  *
  *   old proxy:  verify and hold each port ─► settle ─► stop
  *   new proxy:  start ─► load files ─► release
  *
- * During the hold, the firewall drops the first packet of each new connection. Clients
- * repeat this packet (RFC 6298, section 5), so they reach the new proxy some seconds
- * later, with their own address. Without the hold, the node would refuse them.
+ * During the hold, the firewall drops the first packet of each new connection. TCP
+ * clients retransmit this packet (RFC 6298, section 5), so they reach the new proxy some
+ * seconds later, with their own source address. Without the hold, the node would refuse
+ * the connections.
  *
  * The hold has no state in the agent. Each proxy releases its ports when it is ready or
  * ends without a successor, and the kernel ends a hold that no proxy releases. */
@@ -67,7 +68,7 @@ static void handover_end(void *arg)
     env_timer_cancel(h->t->a->c->env, &h->timer);
     h->has_ended = true;
     if (h->t->st == TASK_STOPPING)
-        taskrun_event(h->t, TASK_EV_TIMER); /* repeats the stop */
+        taskrun_event(h->t, TASK_EV_TIMER); /* retries the stop of the task */
 }
 
 static void handover_fail(struct handover *h, const char *reason)
@@ -119,7 +120,8 @@ static void handover_hold_port(void *arg)
                        HOLD_MAX_NS, handover_on_held, h);
 }
 
-/* A job must not be able to hold a port at which another program listens. */
+/* Verifies that this proxy listens on the port before the port is held. A job must not be
+ * able to block a port on which another program listens. */
 static void handover_verify_port(struct handover *h)
 {
     struct marker_query q = { .id = h->t->a->id,

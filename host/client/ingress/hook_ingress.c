@@ -6,9 +6,9 @@
  *      └► mesh/certificate.c ──────► secrets/ingress/certificates.yml ─┘
  *
  * The proxy watches this folder, and has neither a token nor a connection to the agent.
- * While the agent or the servers are away, it continues with the last files. There are
- * two files, so that routes never wait for a certificate, and certificates get only a
- * part of the folder, so that they never take the space of the routes.
+ * While the agent or the servers are unavailable, the proxy continues with the last
+ * files. There are two files, so that routes never wait for a certificate. Certificates
+ * may use only a part of the folder's space, so that the routes always fit.
  *
  * The next query reports the index of the routes that the proxy has loaded (marker.c).
  * Instances that stop wait for this report (drain.c). */
@@ -18,15 +18,16 @@
 #include "client/services/services.h"
 #include "net/net.h"
 
-/* Changes within this time after an answer arrive together with the next one. */
+/* Pause between an answer and the next query, so that one answer contains all changes of
+ * this interval. */
 #define ROUTES_COALESCE_NS (100 * NM_MILLISECOND)
 /* Certificates that are signed within this time are written together. */
 #define CERTIFICATES_COALESCE_NS (100 * NM_MILLISECOND)
 /* The next query waits this long for the proxy to load the last answer. */
 #define LOAD_WAIT_NS (5 * NM_SECOND)
 #define OUTDATED_AFTER_NS (30 * NM_SECOND)
-/* A new proxy that has its routes gets this time for its certificates. Then connections
- * reach it nevertheless. */
+/* After a new proxy has loaded its routes, it gets this long to load its certificates.
+ * Then its ports are released even without them. */
 #define CERTIFICATES_WAIT_NS (10 * NM_SECOND)
 #define DEFAULT_CERTIFICATE_S (10LL * 365 * 24 * 3600)
 #define REWRITE_MIN_NS (250 * NM_MILLISECOND)
@@ -41,7 +42,7 @@ struct ingress_file {
     struct ingress *ingress;
     const char *name;   /* below secrets/ */
     struct nm_buf text; /* the content that is written, or will be, without `marker` */
-    char marker[NM_UUID_LEN + 1]; /* differs in each version */
+    char marker[NM_UUID_LEN + 1]; /* a new UUID for each version of the file */
     bool is_written, is_loaded;
     struct marker_watch *loading;
     bool is_known; /* this run of the agent has set `text` */
@@ -52,9 +53,9 @@ struct ingress_file {
 struct ingress {
     struct taskrun *t;
     struct mesh_call watch;
-    uint64_t index;                 /* of the last answer */
-    uint64_t loaded_index;          /* of the last answer that the proxy has loaded */
-    struct nm_timer outdated_timer; /* runs while these two differ */
+    uint64_t index;                 /* index of the last answer of Ingress.View */
+    uint64_t loaded_index; /* index of the last answer that the proxy has loaded */
+    struct nm_timer outdated_timer; /* runs while loaded_index differs from index */
     bool is_outdated;
     struct nm_buf routes_head;         /* the beginning of each file of routes */
     struct certificate **certificates; /* sorted by host */
@@ -62,13 +63,13 @@ struct ingress {
     struct certificate_pool pool;
     struct ingress_file routes_file, certificates_file;
     struct mesh_call collect; /* its timer writes the certificates */
-    bool is_collecting;       /* this timer runs */
+    bool is_collecting;       /* the timer of `collect` is running */
     bool lacks_space;         /* the last file omits certificates */
-    bool has_routes;          /* the file exists */
-    bool hook;                /* the start of the task waits */
+    bool has_routes;          /* the routes file exists */
+    bool hook;                /* the task's start waits for this hook */
 
-    struct handover *handover;       /* to the next proxy */
-    bool must_release;               /* the previous proxy can have held the ports */
+    struct handover *handover;       /* handover to the next proxy */
+    bool must_release;               /* the previous proxy may have held the ports */
     struct nm_timer release_timer;   /* CERTIFICATES_WAIT_NS */
     char *acme_host;                 /* one host with tls = "acme", or NULL */
     struct marker_watch *acme_watch; /* waits for the certificate of this host */
@@ -128,8 +129,9 @@ bool alloc_has_outdated_proxy(const struct allocrun *a)
     return false;
 }
 
-/* Reports the last answer as loaded if the proxy has its routes. A proxy that does not
- * run sends no requests, and will start with the file. */
+/* Reports the last answer as loaded if the proxy has its routes. If the proxy is not
+ * running, a written file counts as loaded: the proxy forwards no requests, and will
+ * start with this file. */
 static void ingress_update_loaded_index(struct ingress *in)
 {
     const struct ingress_file *f = &in->routes_file;
@@ -179,8 +181,9 @@ static void ingress_continue_release(struct ingress *in)
                   ingress_release_ports, in);
     if (!in->certificates_file.is_loaded || in->acme_watch)
         return;
-    /* Traefik reads these certificates from its volume after the files. Without a volume
-     * it must request them, which the hold prevents. */
+    /* Traefik loads ACME certificates from its volume after it has loaded the files, so
+     * wait for one. Without a volume Traefik must request them, which is impossible while
+     * the ports are held. */
     if (in->acme_host && in->t->task->volume_mounts.n)
         in->acme_watch = marker_watch_new(in->t, &acme, ingress_release_ports, in);
     else
@@ -197,7 +200,7 @@ static void ingress_file_on_loaded(void *arg)
     ingress_continue_release(f->ingress);
 }
 
-/* Forgets that the proxy has the file, and waits until it has loaded it. */
+/* Marks the file as not loaded, and waits until the proxy has loaded it. */
 static void ingress_file_await_load(struct ingress_file *f)
 {
     struct marker_query q = { .id = f->marker, .port_label = "http" };
@@ -254,7 +257,7 @@ static void ingress_file_on_written(void *arg, const struct nm_error *e)
         ingress_set_outdated(in, true);
     ingress_update_loaded_index(in);
     in->has_routes |= !e;
-    if (!e) /* otherwise the start waits for the next attempt */
+    if (!e) /* after an error, the task's start waits for the next write attempt */
         ingress_end_hook(in, NULL);
 }
 
@@ -296,7 +299,7 @@ static void ingress_file_write(void *arg)
     f->writing = secret_files_write(f->ingress->t, &files, ingress_file_on_written, f);
 }
 
-/* Takes the text, and writes it if it has changed. */
+/* Takes ownership of `text`, and writes the file if its content has changed. */
 static void ingress_file_set(struct ingress_file *f, struct nm_buf *text)
 {
     if (f->is_known && nm_streq(nm_buf_cstr(&f->text), nm_buf_cstr(text))) {
@@ -311,8 +314,8 @@ static void ingress_file_set(struct ingress_file *f, struct nm_buf *text)
 }
 
 /* ---- certificates ------------------------------------------------------------------ */
-/* Writes nothing until all are signed: after a restart of the agent, only the file has
- * the certificates that the proxy uses. */
+/* Writes certificates.yml, but only when all certificates are signed. After a restart of
+ * the agent, the certificates that the proxy uses exist only in the old file. */
 static void ingress_write_certificates(void *arg)
 {
     struct ingress *in = arg;
@@ -418,7 +421,8 @@ static void ingress_on_routes(const struct nm_error *e, void *resp, void *arg)
     ingress_update_certificates(in, &r->routes);
 }
 
-/* Asks the leader, because a server that lags would bring back stopped instances. */
+/* Sends the blocking query for the routes to the leader, because a lagging server could
+ * return instances that have already stopped. */
 static void ingress_watch(void *arg)
 {
     _cleanup_unref_ struct nm_ingress_view_request *rq = NM_MAKE(nm_ingress_view_request);
@@ -444,7 +448,7 @@ static void ingress_init_routes_head(struct ingress *in)
     if (cert_make_ca(&subject, NULL, 0, DEFAULT_CERTIFICATE_S,
                      env_now(in->t->a->c->env) / NM_SECOND, &certificate, &key,
                      NM_UNREAD) < 0)
-        nm_buf_clear(&certificate); /* then the proxy is only slower */
+        nm_buf_clear(&certificate); /* without it, the proxy is only slower */
     traefik_write_default_certificate(&in->routes_head, nm_buf_cstr(&certificate),
                                       nm_buf_cstr(&key));
     nm_buf_done(&certificate);
@@ -473,7 +477,7 @@ void hook_ingress_start(struct taskrun *t)
 {
     struct ingress *in = ingress_get(t);
 
-    if (in) { /* the previous process has ended */
+    if (in) { /* the task restarts: its previous process has exited */
         ingress_cancel_release(in);
         handover_free(nm_take(&in->handover));
     }
@@ -528,7 +532,7 @@ void hook_ingress_stop(struct taskrun *t)
 {
     struct ingress *in = nm_take(&t->hook_data[HOOK_ingress]);
 
-    /* This includes a successor that has never started. */
+    /* Release the ports even if this task is a successor that never started. */
     if (t->task->ingress_plugin && !t->a->detached)
         handover_release_ports(t);
     if (!in)

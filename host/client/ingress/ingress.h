@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The part of a client in an ingress (docs/guide/27-ingress.md):
+/* The client's side of the ingress (docs/guide/27-ingress.md):
  *
  *   registration.c ..... adds routes and health to the registrations of services
  *   hook_ingress.c ..... follows routes and certificates for a task with ingress_plugin
@@ -21,7 +21,8 @@ int64_t alloc_get_ingress_port(const struct allocrun *a, const char *label);
 /* ---- hook_ingress.c ---------------------------------------------------------------- */
 /* Returns the size of the folder secrets/ of a proxy, in bytes. */
 int64_t ingress_get_secrets_size(const struct nm_task *t);
-/* Returns true if the allocation has a proxy that does not load its newest routes. */
+/* Returns true if the allocation has a proxy that has not loaded its newest routes in
+ * time. */
 bool alloc_has_outdated_proxy(const struct allocrun *a);
 
 /* ---- traefik_config.c -----------------------------------------------------------------
@@ -30,8 +31,9 @@ bool alloc_has_outdated_proxy(const struct allocrun *a);
  *   routes.yml ......... default certificate, routes, markers
  *   certificates.yml ... certificates, end of the certificates, marker */
 #define TRAEFIK_MARKER_STATUS 418 /* the answer of the service noop@internal */
-/* Begins the file of the routes. Without this certificate, Traefik creates an RSA key for
- * each change of a file. No client gets it. Omits it if `chain` is empty. */
+/* Begins the routes file with a default certificate, which is omitted if `chain` is
+ * empty. Without it, Traefik generates an RSA key after each change of a file. The
+ * certificate is never sent to a client. */
 void traefik_write_default_certificate(struct nm_buf *out, const char *chain,
                                        const char *key);
 /* Appends the routes (struct nm_ingress_route), in the order of Ingress.View. Requests
@@ -40,20 +42,22 @@ void traefik_write_routes(struct nm_buf *out, const nm_list *routes, int64_t htt
 /* Appends one certificate to a file that contains nothing else. */
 void traefik_write_certificate(struct nm_buf *out, const char *chain, const char *key);
 void traefik_end_certificates(struct nm_buf *out);
-/* Appends a route at both ports that answers requests for the marker with this ID. */
+/* Appends a route on the HTTP and HTTPS ports that answers requests for the marker with
+ * this ID. */
 void traefik_write_marker(struct nm_buf *out, const char *id);
 
 /* ---- marker.c ---------------------------------------------------------------------- */
 struct marker_query {
     const char *id; /* a UUID */
     const char *port_label;
-    /* If set, the query uses TLS with this name, and accepts each HTTP answer. */
+    /* If set, the query uses TLS with this server name, and any HTTP response counts as
+     * success. */
     const char *server_name;
     bool only_loopback;
 };
 const char *marker_make_host(struct nm_arena *a, const char *id);
-/* Sends requests to the proxy until it knows the marker. Then calls `seen`, which must
- * free the watch. */
+/* Sends requests to the proxy until it answers for the marker, which shows that it has
+ * loaded the file. Then calls `seen`, which must free the watch. */
 struct marker_watch *marker_watch_new(struct taskrun *t, const struct marker_query *q,
                                       void (*seen)(void *arg), void *arg);
 void marker_watch_free(struct marker_watch *w); /* ignores NULL */
@@ -63,8 +67,8 @@ void marker_watch_free(struct marker_watch *w); /* ignores NULL */
  * that this can take, in nanoseconds, or 0. */
 int64_t ingress_drain_start(struct allocrun *a);
 void ingress_drain_cancel(struct allocrun *a);
-/* Sets the end of the group's shutdown_delay, counted from `extra_ns` after now.
- * (allocation/alloc.c) */
+/* Sets the timer of the group's shutdown_delay to expire after `extra_ns` plus this
+ * delay. (allocation/alloc.c) */
 void alloc_start_shutdown_delay(struct allocrun *a, int64_t extra_ns);
 
 /* ---- handover.c -------------------------------------------------------------------- */
@@ -73,7 +77,7 @@ void alloc_start_shutdown_delay(struct allocrun *a, int64_t extra_ns);
 struct handover *handover_new(struct taskrun *t);
 bool handover_is_running(const struct handover *h); /* false for NULL */
 void handover_free(struct handover *h);             /* ignores NULL; the hold remains */
-/* Ends the hold of the proxy's ports, except those that it leaves to a successor. */
+/* Releases the held ports of the proxy, except ports that stay held for a successor. */
 void handover_release_ports(struct taskrun *t);
 
 #endif

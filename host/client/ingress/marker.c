@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds out whether a proxy has loaded a file. Each version of a file has a route for a
- * host name of its own, the marker, which the proxy answers with a fixed status. Traefik
- * has no event for a loaded configuration, so the client repeats the request.
+/* Finds out whether a proxy has loaded a file. Each version of a file contains a route
+ * for a unique host name, the marker. The proxy answers requests for this name with a
+ * fixed status. Traefik has no event for a loaded configuration, so the client repeats
+ * the request.
  *
- * The client asks at two addresses together. Only the loopback address works while the
- * ports are held (handover.c), and only the address of the port works if the proxy does
- * not listen at all addresses of the node. */
+ * The client sends requests to two addresses in parallel. Only the loopback address works
+ * while the ports are held (handover.c), and only the address of the port works if the
+ * proxy does not listen at all addresses of the node. */
 #include "base/backoff.h"
 #include "client/ingress/ingress.h"
 #include "client/services/services.h"
@@ -13,7 +14,8 @@
 
 #define PAUSE_MIN_NS (20 * NM_MILLISECOND)
 #define PAUSE_MAX_NS (200 * NM_MILLISECOND)
-/* After this number of requests, the proxy is probably stuck, and is asked rarely. */
+/* After this number of requests, the proxy is probably stuck, and is polled less often.
+ */
 #define QUICK_REQUESTS_MAX 300
 #define SLOW_PAUSE_NS (5 * NM_SECOND)
 #define REQUEST_TIMEOUT_NS (5 * NM_SECOND)
@@ -99,7 +101,8 @@ struct marker_watch *marker_watch_new(struct taskrun *t, const struct marker_que
     struct marker_watch *w = NM_GET(a, struct marker_watch);
 
     *w = (struct marker_watch){ .c = t->a->c, .arena = a, .seen = seen, .arg = arg };
-    if (!port) /* the servers refuse such a job; this watch never ends */
+    /* the servers reject jobs without this port; the watch would never complete */
+    if (!port)
         return w;
     w->request = marker_request_new(a, q);
     w->port = port->value;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Describes the part that a service of a group has in an ingress: it is a backend with
+/* Describes the role of a group's service in an ingress: the service is a backend with
  * routes, or a port of a proxy. */
 #include "client/ingress/ingress.h"
 #include "client/services/services.h"
@@ -16,7 +16,7 @@ int64_t alloc_get_ingress_port(const struct allocrun *a, const char *label)
     return public_port ? public_port : port->value;
 }
 
-/* Returns NULL if the service has no part in an ingress. */
+/* Returns the role of the service in an ingress, or NULL if it has none. */
 static const char *registration_get_role(const struct registration *r)
 {
     const char *label = r->service->port_label;

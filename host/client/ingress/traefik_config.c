@@ -7,8 +7,9 @@
  * a meaning in any of the three formats. */
 #include "client/ingress/ingress.h"
 
-#define ATTEMPTS 3 /* Traefik repeats only requests that no instance has received */
-#define MARKER_PRIORITY 10000 /* that of a route is the length of its path */
+#define ATTEMPTS 3 /* Traefik retries only requests that no instance has received */
+/* the priority of a normal route is the length of its path */
+#define MARKER_PRIORITY 10000
 
 struct sections {
     struct nm_buf routers, middlewares, services;
@@ -172,7 +173,8 @@ void traefik_write_marker(struct nm_buf *out, const char *id)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *a = nm_arena_new();
 
-    /* The highest priority: a job can know the ID of the allocation. */
+    /* The marker needs the highest priority, because a job can learn the allocation ID
+     * and define a route for the same host name. */
     nm_buf_printf(out,
                   "    marker-%s:\n      entryPoints: [http, https]\n"
                   "      rule: \"Host(`%s`)\"\n      priority: %d\n"

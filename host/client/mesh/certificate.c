@@ -10,7 +10,8 @@
 
 #define RETRY_MIN (250 * NM_MILLISECOND)
 #define RETRY_MAX (10 * NM_SECOND)
-#define FAILURES_NOT_REPORTED 4 /* an election takes less time than these retries */
+/* a leader election takes less time than this many retries */
+#define FAILURES_NOT_REPORTED 4
 /* Renewals happen between these percentages of the lifetime, so that tasks that started
  * together do not restart together. */
 #define RENEW_FROM_PERCENT 50
@@ -72,7 +73,8 @@ void certificate_pool_init(struct certificate_pool *pool)
     nm_list_init(&pool->queue);
 }
 
-/* Returns false if the certificate must wait. It is then requested again in its turn. */
+/* Takes one of the pool's POOL_SIGNING_MAX signing slots. Returns false if none is free:
+ * the certificate is then queued, and requested later. */
 static bool certificate_take_turn(struct certificate *c)
 {
     if (!c->pool || c->has_turn)
@@ -127,7 +129,8 @@ static void certificate_leave_pool(struct certificate *c)
     pool->watcher = NULL;
     if (nm_list_empty(&pool->members))
         return;
-    /* Later, because the caller may be freeing all members. */
+    /* The new watcher starts its query from a timer, because the caller may be freeing
+     * all members. */
     pool->watcher = NM_CONTAINER(pool->members.next, struct certificate, member);
     pool->watcher->index = c->index;
     env_timer(c->t->a->c->env, &pool->watcher->watch.timer, 0, certificate_watch,
@@ -224,7 +227,8 @@ static void certificate_apply_roots(struct certificate *c,
                                     const struct nm_trust_bundle *bundle)
 {
     if (!bundle_has_root(bundle, c->root_id)) {
-        /* The new roots come with the new certificate. */
+        /* The signing root is no longer trusted. Request a new certificate; the answer
+         * also contains the new roots. */
         mesh_call_cancel(c->t, &c->sign);
         certificate_request(c);
     } else if (!c->bundle || !nm_equal(&nm_trust_bundle_schema, c->bundle, bundle)) {
@@ -260,7 +264,8 @@ static void certificate_on_roots(const struct nm_error *e, void *resp, void *arg
     }
 }
 
-/* Asks the leader, because a server that lags would bring back revoked roots. */
+/* Sends the blocking query for the roots to the leader, because a lagging server could
+ * return roots that are already revoked. */
 static void certificate_watch(void *arg)
 {
     _cleanup_unref_ struct nm_generic_request *rq = NM_MAKE(nm_generic_request);

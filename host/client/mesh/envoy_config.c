@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Translates the configuration of a proxy into files that Envoy watches (its xDS API with
  * path_config_source). Certificates, clusters and listeners have files of their own,
- * because a change of the first two keeps open connections.
+ * because Envoy keeps connections open if only certificates or clusters change.
  *
  * Envoy checks its rules only when a connection begins, but it closes the connections of
  * a filter chain that changes. So each source that an intention allows by name has a
@@ -109,7 +109,8 @@ static const char *envoy_tcp_proxy(struct render *r, const struct nm_proxy_liste
 }
 
 /* ---- clusters ---------------------------------------------------------------------- */
-/* Envoy rejects all clusters if one address is invalid, and any node can register one. */
+/* Returns true if the address of the endpoint is valid. Envoy rejects all clusters if one
+ * address is invalid, and any node can register an invalid address. */
 static bool endpoint_is_valid(struct render *r, const struct nm_mesh_endpoint *e)
 {
     const char *ip = nm_s(e->address);
@@ -165,7 +166,8 @@ static bool rule_covers(const struct nm_proxy_rule *rule, const char *identity)
                                               : nm_streq(identity, rule->identity);
 }
 
-/* Returns true if the rule allows sources that no earlier rule decides about. */
+/* Returns true if the rule at index `at` is an allow rule, and no earlier rule covers its
+ * sources. */
 static bool rule_is_effective_allow(const nm_list *rules, uint32_t at)
 {
     const struct nm_proxy_rule *rule = rules->v[at];
@@ -183,8 +185,9 @@ static void regex_add_char(struct nm_buf *out, char c)
     nm_buf_putc(out, c);
 }
 
-/* Writes an expression for the place at which a text differs from all of `denied`. These
- * n > 0 IDs are sorted, and have their first `depth` bytes in common. */
+/* Appends a regular expression that matches a text from byte `depth` up to where it
+ * differs from every ID in `denied`. These n > 0 IDs are sorted, and have their first
+ * `depth` bytes in common. */
 static void regex_add_difference(struct nm_buf *out, const char *const *denied, size_t n,
                                  size_t depth)
 {
@@ -312,8 +315,8 @@ void envoy_config_render(const struct nm_proxy_config *config, const char *folde
                         json_quote(&r, config->chain), json_quote(&r, config->key)));
     nm_map_add(a, ret, "envoy_clusters.json", resources_render(&r, cluster_render));
     nm_map_add(a, ret, "envoy_listeners.json", resources_render(&r, listener_render));
-    /* The socket answers only the question whether Envoy is ready: its administration
-     * would let every task of the group read and change the proxy. */
+    /* The socket serves only Envoy's readiness check. The full admin interface would let
+     * every task of the group read and change the proxy's configuration. */
     nm_map_add(
         a, ret, ENVOY_FILE,
         nm_arena_printf(

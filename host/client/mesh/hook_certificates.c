@@ -6,7 +6,7 @@
  *
  * The task starts when all files exist. After a renewal, change_mode applies when all new
  * files are written. The time of the next renewal is saved with the task, so a restart of
- * the agent neither signals nor restarts it. */
+ * the agent neither signals nor restarts the task. */
 #include "client/mesh/mesh.h"
 
 #define RENEWED "Certificate was renewed"
@@ -22,7 +22,7 @@ struct provided {
 
 struct certificates {
     struct taskrun *t;
-    bool hook; /* the start of the task waits */
+    bool hook; /* the task's start waits for this hook */
     size_t n;
     struct provided v[];
 };
@@ -145,7 +145,7 @@ void hook_certificates_start(struct taskrun *t)
 {
     struct certificates *all = t->hook_data[HOOK_certificates];
 
-    if (!all) /* otherwise the task restarts, and keeps its certificates */
+    if (!all) /* if `all` exists, the task is restarting and keeps its certificates */
         all = t->hook_data[HOOK_certificates] = certificates_new(t, false);
     if (!all) {
         taskrun_hook_end(t, NULL);

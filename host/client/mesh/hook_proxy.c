@@ -6,13 +6,14 @@
  *   ports and upstreams (the job) ──────────┘
  *
  * The proxy watches these files and has no connection to the agent. While the agent or
- * the servers are away, it continues with the last files. Files are written only when all
- * three parts are known. hook_mesh.c lets the other tasks wait until the proxy is ready.
- */
+ * the servers are unavailable, the proxy continues with the last files. Files are written
+ * only when all three parts are known. hook_mesh.c lets the other tasks wait until the
+ * proxy is ready. */
 #include "client/mesh/mesh.h"
 #include "client/services/services.h"
 
-/* Changes within this time after an answer arrive together with the next one. */
+/* Pause between an answer and the next query, so that one answer contains all changes of
+ * this interval. */
 #define VIEW_COALESCE_NS (100 * NM_MILLISECOND)
 
 struct own_proxy {
@@ -23,7 +24,7 @@ struct own_proxy {
     struct mesh_call watch, rewrite;
     struct secret_files *writing;
     bool has_files;
-    bool hook; /* the start of the task waits */
+    bool hook; /* the task's start waits for this hook */
 };
 
 static void proxy_watch(void *arg);
@@ -217,14 +218,15 @@ static void proxy_on_view(const struct nm_error *e, void *resp, void *arg)
     env_timer(p->t->a->c->env, &p->watch.timer, VIEW_COALESCE_NS, proxy_watch, p);
     old = p->view;
     p->view = NM_COPY(NULL, nm_mesh_view_response, resp);
-    if (old) /* only the other members count as a change */
+    if (old) /* ignore the query metadata in the comparison below */
         nm_object_assign(&nm_query_meta_schema, &old->meta, &p->view->meta,
                          nm_arena_of(old));
     if (!old || !nm_equal(&nm_mesh_view_response_schema, old, p->view))
         proxy_write(p);
 }
 
-/* Asks the leader, because a server that lags would allow what is denied already. */
+/* Sends the blocking query Mesh.View to the leader, because a lagging server could allow
+ * connections that are already denied. */
 static void proxy_watch(void *arg)
 {
     _cleanup_unref_ struct nm_mesh_view_request *rq = NM_MAKE(nm_mesh_view_request);

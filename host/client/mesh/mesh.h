@@ -22,18 +22,20 @@ struct mesh_call {
     unsigned failures;
 };
 void mesh_call_cancel(struct taskrun *t, struct mesh_call *k);
-/* Calls send(arg) after a pause. If the failures last, the task gets one event with
+/* Calls send(arg) after a pause. If the call keeps failing, the task gets one event with
  * `what` and the reason. */
 void mesh_call_retry(struct taskrun *t, struct mesh_call *k, const char *what,
                      const struct nm_error *e, void (*send)(void *arg), void *arg);
 
 /* ---- one certificate (certificate.c) ----------------------------------------------- */
-/* The certificates of one ingress proxy. There can be thousands, and the client's session
- * has few streams. So they share one query for the roots, and are signed in turns. */
+/* The certificates of one ingress proxy. There can be thousands, but the client's RPC
+ * session has few streams. So the certificates share one query for the roots, and only a
+ * limited number are signed at a time. */
 struct certificate_pool {
     struct nm_list members, queue;
     unsigned signing;            /* members with `has_turn` */
-    struct certificate *watcher; /* the member that has the query, or NULL */
+    /* the member that runs the query for the roots, or NULL */
+    struct certificate *watcher;
 };
 void certificate_pool_init(struct certificate_pool *pool);
 
@@ -46,7 +48,7 @@ struct certificate {
     void *arg;
     struct nm_buf key, chain; /* PEM; empty until this agent has got a certificate */
     struct nm_trust_bundle *bundle; /* own reference; NULL before the first answer */
-    char *root_id;                  /* the root that has signed */
+    char *root_id;                  /* ID of the root that signed the certificate */
     int64_t renew_ns;               /* wall clock */
     /* used by certificate.c */
     struct nm_buf next_key, next_public_key;
@@ -89,18 +91,19 @@ const char *program_find(struct nm_arena *a, const char *name);
  * NULL. Tasks of exec see only some folders of the node. (mesh_node.c) */
 bool driver_can_run_program(const struct client *c, const char *driver,
                             const char *program);
-/* Gives a proxy the driver and the program of this node, or those of `running`, its
- * version that runs already. (mesh_node.c) */
+/* Sets the driver and the program of a proxy task to this node's choice. If `running` is
+ * not NULL, copies them from that running version of the task instead. (mesh_node.c) */
 void task_adapt_own_proxy(const struct client *c, struct nm_task *t,
                           const struct nm_task *running);
 /* Returns true if the proxy task runs Envoy, not nomad-proxy. (mesh_node.c) */
 bool proxy_is_envoy(const struct nm_task *t);
-/* Returns the name that the proxy of a service sends in TLS handshakes. It proves
- * nothing: Envoy uses it to sort connections by their source. (envoy_config.c) */
+/* Returns the name that the proxy of a service sends in TLS handshakes. The name
+ * authenticates nothing: Envoy only uses it to classify connections by their source.
+ * (envoy_config.c) */
 const char *proxy_server_name(struct nm_arena *a, const char *identity);
 /* Returns a regular expression for the IDs that the wildcard rule at this position
- * matches and no earlier rule denies. RE2 has no negation, so it spells out the
- * differences. */
+ * matches and no earlier rule denies. RE2 has no negation, so the expression lists each
+ * way in which an ID can differ from the denied IDs. */
 const char *envoy_wildcard_regex(const nm_list *rules, uint32_t at, struct nm_arena *a);
 /* Adds the files with which Envoy behaves like nomad-proxy. `folder` is secrets/ as the
  * task sees it. */

@@ -4,8 +4,8 @@
  * connect.proxy_driver and connect.proxy_command replace these choices, and
  * connect.use_envoy = "false" ignores Envoy.
  *
- * Only an operator can select raw_exec: the proxy uses folders that the other tasks of
- * its job can change, so that they could misuse its access to the node. */
+ * Only an operator can select raw_exec: the other tasks of the job can change folders
+ * that the proxy uses, and could thus misuse the proxy's access to the node. */
 #include "client/mesh/mesh.h"
 
 #define OWN_PROGRAM "nomad-proxy"
@@ -51,8 +51,8 @@ bool proxy_is_envoy(const struct nm_task *t)
 void task_adapt_own_proxy(const struct client *c, struct nm_task *t,
                           const struct nm_task *running)
 {
-    /* A changed listener closes its connections after the drain time: so an intention
-     * that denies them takes effect. */
+    /* When a listener changes, Envoy closes its connections after the drain time. This is
+     * how a deny intention takes effect on open connections. */
     static const char *const envoy_args[] = {
         "-c",
         ("${NOMAD_SECRETS_DIR}/" ENVOY_FILE),
@@ -70,7 +70,8 @@ void task_adapt_own_proxy(const struct client *c, struct nm_task *t,
     struct nm_arena *a = nm_arena_of(t);
     struct nm_value *args = nm_value_list(a);
 
-    /* With a user, other accounts of the node cannot read or replace its files. */
+    /* If the task has a user, other users of the node cannot read or replace its files.
+     */
     if (nm_empty(t->user))
         t->user = "nobody";
     if (running) {

@@ -6,7 +6,7 @@
 struct secret_files {
     struct taskrun *t;
     size_t pending;
-    struct nm_error err;     /* the first one */
+    struct nm_error err;     /* the first error */
     secret_files_done *done; /* NULL: canceled */
     void *arg;
 };
@@ -36,8 +36,8 @@ struct secret_files *secret_files_write(struct taskrun *t, const nomad_map *file
     *f = (struct secret_files){ .t = t, .pending = files->n, .done = done, .arg = arg };
     for (uint32_t i = 0; i < files->n; i++) {
         taskrun_request_begin(t);
-        /* The modes are those of tokens: the driver chooses the user if the job does not.
-         */
+        /* If the job sets no user, the driver chooses one, so all users must be able to
+         * read the file. Token files have the same modes. */
         launcher_write(t->a->c->launcher,
                        taskrun_dir(t, a, nm_arena_printf(a, "secrets/%s", files->k[i])),
                        files->v[i], strlen(files->v[i]),

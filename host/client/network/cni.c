@@ -197,8 +197,8 @@ static void cni_save(struct session *s)
     statedb_put(s->c->db, name, b.p, b.n);
 }
 
-/* Sets the addresses from "10.1.2.3/24", one of each family. Begins with the last ones,
- * which have precedence. */
+/* Sets one address of each family from the CNI result, where they have the form
+ * "10.1.2.3/24". Begins with the last addresses, which have precedence. */
 static void cni_set_addresses(struct session *s)
 {
     const struct nm_value *ips = s->result ? nm_value_get(s->result, "ips") : NULL;

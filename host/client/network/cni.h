@@ -16,7 +16,8 @@ void cni_configs(const char *folder, const char *path, struct nm_arena *a,
                  void (*fn)(const struct cni_config *f, void *arg), void *arg);
 /* Returns the path of a program in client.cni_path, or NULL. */
 const char *cni_program(const char *path, const char *type, struct nm_arena *a);
-/* Checks the folder at intervals, and registers the node again after a change. */
+/* Watches the folders of networks and CNI plugins, and registers the node again after a
+ * change. Polls if a folder cannot be watched. */
 void cni_watch(struct client *c);
 void cni_watch_stop(struct client *c);
 

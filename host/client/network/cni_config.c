@@ -14,7 +14,7 @@
 
 #define CONFIG_MAX 65536
 #define COLLECT_TIME (200 * NM_MILLISECOND) /* between a change and the next check */
-/* if the system has no more watches for folders */
+/* polling interval, used if the system cannot watch any more folders */
 #define CHECK_INTERVAL (5 * NM_SECOND)
 
 /* ---- one file ---------------------------------------------------------------------- */
@@ -182,8 +182,9 @@ static struct net_folder *cni_watch_path(struct client *c, char *path)
     return w;
 }
 
-/* Watches the folder of networks and those of the plugins, anew after each change,
- * because they can be created or replaced. Returns false if one cannot be watched. */
+/* Watches the folders of networks and of plugins. The watches are recreated after each
+ * change, because folders can be created or replaced. Returns false if a folder cannot be
+ * watched. */
 static bool cni_watch_folders(struct client *c)
 {
     _cleanup_free_ char *all = nm_asprintf("%s:%s", c->o.cni_config_dir, c->o.cni_path);

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Forwards bytes in both directions, without a look at them:
+/* Forwards bytes in both directions, without inspecting them:
  *
  *     task -- unix socket --> pair.ends[NEAR] <-> pair.ends[FAR] -- network --> address
  *
  * A side that sends faster than the other one receives is paused.
  * [I1] A pair is freed when both of its connections have closed, which can be after its
- * relay. */
+ * relay was freed. */
 #include "client/network/relay.h"
 
 #include "net/net.h"

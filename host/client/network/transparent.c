@@ -78,8 +78,8 @@ static const char *sidecar_get_port_label(const struct nm_service *s, struct nm_
     return nm_empty(label) ? nm_arena_printf(a, "connect-proxy-%s", s->name) : label;
 }
 
-/* Returns the number of a port inside the network. Other texts than labels are numbers.
- */
+/* Returns the number that the port `label` has inside the group's network, as text. If no
+ * port has this label, `label` is a number and is returned unchanged. */
 static const char *port_format_inside(const struct allocrun *alloc, const char *label,
                                       struct nm_arena *a)
 {
@@ -104,7 +104,8 @@ static const char *consul_get_attribute(const struct client *c,
     return c->node.desc ? nm_s(nm_map_value(&c->node.desc->attributes, key)) : "";
 }
 
-/* Returns the service if its tasks use Consul's name server, or NULL. */
+/* Returns the group's service with a transparent proxy if the tasks use Consul's name
+ * server, or NULL. */
 static const struct nm_service *group_find_dns_user(const struct nm_task_group *tg)
 {
     const struct nm_service *s = group_find_transparent(tg);

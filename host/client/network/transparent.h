@@ -11,12 +11,12 @@
 const char *transparent_get_uid(const struct client *c, const struct nm_task_group *tg);
 /* Returns the port on which the proxy receives outgoing connections, or 0. */
 int64_t transparent_get_outbound_port(const struct allocrun *alloc);
-/* Returns the address of the name server for the tasks in `a`, or NULL for the usual one.
- */
+/* Returns the address of the tasks' name server in arena `a`, or NULL if they use the
+ * default name server. */
 const char *transparent_get_name_server(const struct allocrun *alloc, struct nm_arena *a);
 /* Checks that the tasks could reach the name server of Consul, if they need it. */
 int transparent_check(const struct allocrun *alloc, struct nm_error *reterr);
-/* Returns launcher_network.redirects in `a`, or NULL. */
+/* Returns the rules for launcher_network.redirects in arena `a`, or NULL. */
 const char *const *transparent_make_rules(const struct allocrun *alloc,
                                           struct nm_arena *a);
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Prints the saved state of a client that does not run as JSON: its allocations as the
- * servers sent them, and the state of their tasks. */
+/* Prints the saved state of a stopped client as JSON: its allocations as the servers sent
+ * them, and the state of their tasks. */
 #include "client/client_internal.h"
 
 struct dump {

@@ -50,7 +50,8 @@ void cores_share_unreserved(struct client *c)
     if (boxes.n || c->containers_have_cores)
         launcher_reserve_cores(c->launcher, tenv_cores(a, &boxes), NULL, NULL);
     c->containers_have_cores = boxes.n;
-    /* "" if no core is reserved, or if all are: a task needs at least one */
+    /* "" if no core is reserved, or if all cores are reserved, because a task needs at
+     * least one core. */
     shared = left.n == all->n ? "" : tenv_cores(a, &left);
     if (nm_streq(shared, nm_s(c->cores_shared)))
         return;

@@ -6,7 +6,7 @@
  *   3. The client waits until the tasks have ended: the servers stop system jobs only at
  *      the end of the drain.
  *
- * The client continues to run meanwhile, because it stops the tasks. If the deadline
+ * The client continues to run meanwhile, because it must stop the tasks. If the deadline
  * passes, the agent stops anyway. The node stays ineligible, as after every drain. */
 #include "client/client_internal.h"
 

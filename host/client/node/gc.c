@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Removes the folders of finished allocations (docs/internals/client.md, "Folders") while
  * the disk or its inodes are too full, or more allocations are kept than gc_max_allocs.
- * The oldest one goes first; the newest failure of each task group goes last, because its
- * logs say why the group does not run. The servers are not asked: their state keeps the
- * allocations that they still know. A retained disk is never removed here. */
+ * The oldest allocation is removed first. The newest failed allocation of each task group
+ * is removed last, because its logs show why the group does not run. The servers are not
+ * involved: the allocations remain in their state. A retained disk is never removed here.
+ */
 #include <sys/statvfs.h>
 
 #include "client/client_internal.h"

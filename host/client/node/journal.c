@@ -101,7 +101,7 @@ int journal_sync_folder(struct nm_env *env)
     return r;
 }
 
-/* Creates a file with a head. Returns its descriptor. */
+/* Creates a journal file and writes its file header. Returns its descriptor. */
 static int journal_create(struct nm_env *env, const char *name)
 {
     int fd = env->fs.open(env, name, O_RDWR | O_CREAT | O_TRUNC, 0600), r;
@@ -119,7 +119,7 @@ static int journal_create(struct nm_env *env, const char *name)
 
 /* ---- reading ----------------------------------------------------------------------- */
 
-/* Calls fn for each record. Returns the end of the last one. */
+/* Calls fn for each record. Returns the offset at which the last record ends. */
 static uint64_t journal_scan(const uint8_t *p, size_t size, journal_record_fn *fn,
                              void *arg, bool *ret_damaged)
 {
@@ -171,13 +171,15 @@ int journal_open(struct journal *j, struct nm_env *env, journal_record_fn *fn, v
         r = -NM_ECORRUPT;
     if (r == 0) {
         j->size = journal_scan(p, (size_t)size, fn, arg, ret_damaged);
-        /* An incomplete record at the end must not be behind later ones. */
+        /* Truncate an incomplete record at the end, so that no new record is appended
+         * after it. */
         j->spoiled =
             j->size < (uint64_t)size && env->fs.truncate(env, j->fd, j->size) < 0;
         return 0;
     }
     journal_close(j);
-    /* a file without a head was not completed by its first write */
+    /* A file shorter than its header is left over from an interrupted first write, and is
+     * not corrupt. */
     if (size >= FILE_HEAD)
         env->fs.rename(env, FILE_NAME, FILE_NAME ".bad");
     return size >= 0 && size < FILE_HEAD ? 0 : r;

@@ -1,14 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The file `journal` with the saved state of the client (statedb.c): records that are
- * only appended. The last record with a name is valid, and an empty one deletes the name.
+ * only appended. For each name, the last record holds the current value; a record with an
+ * empty value deletes the name.
  *
  *     file:    "NMCJ" | version u32 | records
  *     record:  "NMCR" | length of the body u32 | crc32c u32 | body
  *     body:    length of the name u8 | name | value
  *
- * Numbers are little endian. The checksum is that of the length and the body. After a
- * crash, the end of the file can be incomplete; it is cut off. If a record before the end
- * is damaged, reading continues with the next one.
+ * Numbers are little endian. The checksum covers the length and the body. After a crash,
+ * the end of the file can be incomplete; it is cut off. If a record before the end is
+ * damaged, reading continues with the next one.
  *
  * These functions block. They run on a worker thread, or while the client starts. */
 #ifndef CLIENT_JOURNAL_H
@@ -21,15 +22,16 @@ struct journal {
     struct nm_env *env;
     int fd;        /* -1: there is no file yet */
     uint64_t size; /* position of the next record */
-    /* A failed write may have left records behind the last one, or lost some: the next
-     * write must be journal_rewrite(). */
+    /* A failed write may have left extra records after the last valid record, or lost
+     * records: the next write must be journal_rewrite(). */
     bool spoiled;
     /* The folder was synced after the file got its name. An agent that was killed may
-     * have created or renamed the file without that, so this is false at the start. */
+     * have created or renamed the file without syncing the folder, so this flag is false
+     * at the start. */
     bool name_is_durable;
 };
 
-/* The position of a record, with its head. */
+/* The position and size of a record, including its header. */
 struct journal_place {
     uint64_t at;
     uint32_t n;
@@ -42,13 +44,13 @@ uint32_t journal_record_encode(struct nm_buf *to, const char *name, const void *
 typedef void journal_record_fn(const char *name, struct journal_place at,
                                bool is_deletion, void *arg);
 /* Opens the file and calls fn for each record. Returns 0, also if there is no file. Sets
- * *ret_damaged if a record before the end was damaged. -NM_ECORRUPT: the file is no
- * journal, or one of a newer version; it is renamed to journal.bad. */
+ * *ret_damaged if a record before the end was damaged. -NM_ECORRUPT: the file is not a
+ * journal, or has a newer format version; it is renamed to journal.bad. */
 int journal_open(struct journal *j, struct nm_env *env, journal_record_fn *fn, void *arg,
                  bool *ret_damaged);
 void journal_close(struct journal *j);
-/* Appends encoded records. They survive the end of the process. journal_sync() makes them
- * durable. */
+/* Appends encoded records. They then survive a crash of the process, but survive a crash
+ * of the machine only after journal_sync(). */
 int journal_append(struct journal *j, const void *p, size_t n);
 int journal_sync(struct journal *j);
 /* Appends the value of a record to `ret`. Returns -NM_ECORRUPT if it is damaged. */

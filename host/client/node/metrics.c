@@ -48,7 +48,8 @@ static bool strings_have(const nomad_strings *l, const char *s)
     return false;
 }
 
-/* Adds labels for the metadata of task, group and job. The innermost value wins. */
+/* Adds labels for the metadata of task, group and job. The task's value overrides the
+ * group's, which overrides the job's. */
 static void metrics_add_metadata_labels(struct nm_labels *l, struct nm_arena *a,
                                         const struct taskrun *t)
 {

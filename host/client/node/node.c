@@ -7,12 +7,14 @@
  *                 |  error: wait  |   `-- dirty ----+  (drivers or metadata changed)
  *                 `---------------'<-- "node not found"
  *
- * A new node registers a second time after SECOND_REGISTER_DELAY: with its identity, as
- * in Nomad, and with changes of the first seconds.
+ * A new node registers a second time after SECOND_REGISTER_DELAY. As in Nomad, this
+ * registration carries the node's identity. It also reports what changed in the first
+ * seconds.
  *
  * One call is in progress at a time.
- * [I1] Calls carry the identity, a JWT of the servers. It is empty before the first
- * answer. If an earlier run has registered the node, the node's secret replaces it. */
+ * [I1] Calls carry the node's identity, a JWT that the servers issue. The identity is
+ * empty before their first answer. In that case, if an earlier run has registered the
+ * node, calls carry the node's secret instead. */
 #include "base/backoff.h"
 #include "client/client_internal.h"
 #include "rpc/rpc.h"
@@ -21,12 +23,12 @@
 /* collects several changes for one registration */
 #define REGISTER_DELAY (500 * NM_MILLISECOND)
 #define SECOND_REGISTER_DELAY (3 * NM_SECOND) /* after the first registration */
-/* for storage plugins that are being recovered */
+/* Maximum wait for storage plugins that are being recovered. */
 #define STORAGE_TIMEOUT (5 * NM_SECOND)
 #define RETRY_MIN NM_SECOND
 #define RETRY_MAX (30 * NM_SECOND)
 #define TTL_DEFAULT (10 * NM_SECOND)
-/* heartbeats after the node was out of contact */
+/* Number of heartbeats sent at EARLY_INTERVAL after the node was out of contact. */
 #define EARLY_HEARTBEATS 5
 #define EARLY_INTERVAL NM_SECOND
 
@@ -233,8 +235,9 @@ static void node_apply_answer(struct client *c, const struct nm_node_update_resp
     struct node *n = &c->node;
     bool news = false;
 
-    /* The servers have treated the node as disconnected. It is ready again with the first
-     * heartbeat after it has reported its allocations. */
+    /* After this long without contact, the servers regard the node as disconnected. It
+     * becomes ready with the first heartbeat after it has reported its allocations, so
+     * send the next heartbeats early. */
     if (n->ready && env_mono(c->env) - n->contact_ns > n->ttl_ns * 3 / 2)
         n->early_heartbeats = EARLY_HEARTBEATS;
     n->failures = 0;
@@ -426,7 +429,8 @@ static void node_on_plugins_timeout(void *arg)
 }
 
 /* Delays the first registration until the storage plugins of the last run are recovered.
- * Without them, the servers would regard their volumes as lost for a moment. */
+ * If the node registered without these plugins, the servers would briefly regard the
+ * plugins' volumes as lost. */
 static void node_wait_for_storage(void *arg)
 {
     struct client *c = arg;

@@ -7,8 +7,9 @@
  *   Google  the preemption of a spot instance
  *
  * The watch starts when the metadata service has described the machine
- * (fingerprint_cloud.c), so it sends no request on other machines. It asks at intervals,
- * as the clouds advise, because two of the three services cannot wait for a change.
+ * (fingerprint_cloud.c), so it sends no request on other machines. The watch polls, as
+ * the cloud providers advise, because two of the three services offer no blocking
+ * request.
  *
  * Sources: the clouds' documentation of "Scheduled Events", "Spot Instance interruption
  * notices" and "Preemptible VM instances". */
@@ -19,9 +20,10 @@
 #define POLL_INTERVAL (5 * NM_SECOND)
 #define ANSWER_WAIT (4 * NM_SECOND)
 #define RETRY_DELAY NM_SECOND
-/* Notice that the clouds give at least. It counts if the answer has no time. */
+/* The minimum notice period of the clouds. It is assumed if a notice contains no time. */
 #define SHORTEST_NOTICE (30 * NM_SECOND)
-/* The drain ends earlier than the machine, so that tasks have time to stop. */
+/* The drain's deadline is this long before the removal of the machine, so that tasks have
+ * time to stop. */
 #define STOP_MARGIN (10 * NM_SECOND)
 #define TOKEN_HEADER "X-aws-ec2-metadata-token"
 
@@ -38,8 +40,8 @@ struct removal_watch {
 };
 
 /* ---- answers of the clouds --------------------------------------------------------- */
-/* Converts Unix time to nanoseconds. Times outside of the range become the next valid
- * one. The result is never 0, which means "no notice". */
+/* Converts Unix time to nanoseconds. Times outside of the valid range are clamped. The
+ * result is never 0, which means "no notice". */
 static int64_t removal_time(int64_t seconds)
 {
     return NM_MAX(1, NM_MIN(seconds, INT64_MAX / NM_SECOND)) * NM_SECOND;
@@ -112,7 +114,8 @@ static int64_t notice_read_gce(const struct removal_watch *w, const char *body, 
     return n >= 4 && !strncmp(body, "TRUE", 4) ? now + SHORTEST_NOTICE : 0;
 }
 
-/* Writes the header with a session token of AWS, or "" if the answer is no token. */
+/* Writes the HTTP header with an AWS session token to `ret`, or "" if `body` is not a
+ * token. */
 static void token_header_write(char *ret, size_t size, const char *body, size_t n)
 {
     *ret = '\0';

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Remembers the servers that a node can use.
  *
- * Every answer to the node contains all servers. The list is saved, because the one
- * server in the configuration may be down after a restart. Configured servers are still
- * tried first. If the configuration changes, the saved list is ignored, because the node
- * may belong to another cluster now. */
+ * Every answer to the node lists all servers. The list is saved, because the
+ * configuration may name only one server, which may be down when the agent restarts.
+ * Configured servers are still tried first. If the configuration changes, the saved list
+ * is ignored, because the node may belong to another cluster now. */
 #include "client/client_internal.h"
 
 #define SERVERS_FILE "servers"

@@ -7,8 +7,8 @@
  *                             previous one
  *
  * A value survives a crash of the agent when it is written, and a crash of the machine
- * when it is synced. That happens at once if someone waits for it (statedb_sync), and
- * otherwise after SYNC_DELAY.
+ * when it is synced. The sync happens at once if a caller waits for it (statedb_sync),
+ * and otherwise after SYNC_DELAY.
  *
  * [I1] One write is in progress on a worker thread. Names that are saved meanwhile wait
  * in a map, with their newest version. The loop reads the index, and changes it only
@@ -16,9 +16,9 @@
  * sync is written together with everything that was saved before it, and its callback
  * follows. [I4] If a write fails, its data waits for a retry, because a full disk may get
  * free space. [I5] Names are written in the order in which they were last saved. [I6]
- * Earlier versions kept one file for each name. Their values are saved again, and the
- * files are deleted before the callback of the first sync. So if there is such a file, it
- * has the valid version. */
+ * Earlier releases kept one file for each name. Their values are saved again, and the
+ * files are deleted before the callback of the first sync. So if one of these files still
+ * exists, it holds the valid version. */
 #include <endian.h>
 #include <fcntl.h>
 
@@ -29,7 +29,7 @@
 #define OLD_HEAD 12
 #define RETRY (5 * NM_SECOND)
 #define SYNC_DELAY NM_SECOND
-/* The journal is written anew when most of it is outdated. */
+/* The journal is rewritten when most of its records are outdated. */
 #define GARBAGE_MIN (4u << 20)
 #define GARBAGE_FACTOR 3
 
@@ -59,7 +59,7 @@ struct write {
     struct put *puts;
     struct sync *syncs; /* [I3] */
     bool must_sync;
-    /* if the journal is written anew: the places of all names, in this order */
+    /* if the journal is rewritten: all names, and their places in the same order */
     char **names;
     struct journal_place *places;
     size_t places_n;
@@ -217,7 +217,8 @@ static void statedb_use_places(struct statedb *db, struct write *w)
     free(w->places);
 }
 
-/* Updates the index, or lets the values of a failed write wait again [I4]. */
+/* Updates the index after a successful write. After a failed write, queues its values
+ * again [I4]. */
 static void statedb_use_puts(struct statedb *db, struct write *w)
 {
     for (struct put *p = w->puts, *next; p; p = next) {
@@ -323,7 +324,7 @@ static void statedb_start_write(void *arg)
     if ((nm_map_count(db->waiting) == 0 && !(is_wanted && db->is_unsynced)) ||
         db->give_up) {
         db->give_up = false;
-        if (db->flushes) { /* the client ends */
+        if (db->flushes) { /* the client is stopping */
             env_timer_cancel(db->env, &db->retry);
             env_timer_cancel(db->env, &db->sync_timer);
         }
@@ -342,8 +343,8 @@ static void statedb_start_write(void *arg)
     db->env->work(db->env, &db->work);
 }
 
-/* Schedules a write in the next loop iteration, so that it contains everything that this
- * one saves. */
+/* Schedules a write for the next loop iteration, so that the write contains everything
+ * that is saved in the current iteration. */
 static void statedb_schedule_write(struct statedb *db)
 {
     if (db->busy || db->scheduled ||
@@ -459,7 +460,7 @@ void statedb_list(struct statedb *db, const char *suffix,
 
 /* ---- start ------------------------------------------------------------------------- */
 
-/* Reads at most as many bytes as a file of an earlier version can have. */
+/* Reads a state file of an earlier release, up to the maximum size of that format. */
 static void old_file_read(struct nm_env *env, const char *name, struct nm_buf *ret)
 {
     int fd = env->fs.open(env, name, O_RDONLY, 0);
@@ -476,8 +477,8 @@ static void old_file_read(struct nm_env *env, const char *name, struct nm_buf *r
         env->fs.close(env, fd);
 }
 
-/* Removes the head from a file of an earlier version:
- * "NMC1" | length u32 | crc32c u32 | value. */
+/* Removes the header from a state file of an earlier release: "NMC1" | length u32 |
+ * crc32c u32 | value. */
 static int old_file_decode(struct nm_buf *b)
 {
     uint32_t head[3];
@@ -502,7 +503,7 @@ static void old_file_import(const char *name, void *arg)
     if (!db->old_files)
         db->old_files = nm_map_new();
     if (nm_has_suffix(name, ".tmp")) {
-        nm_map_put(db->old_files, name, db); /* an incomplete version */
+        nm_map_put(db->old_files, name, db); /* an incomplete file: only delete it */
     } else if (old_file_decode(&b) == 0) {
         nm_map_put(db->old_files, name, db);
         statedb_add_waiting(db, name, b.p, b.n);
@@ -544,7 +545,7 @@ void statedb_free(struct statedb *db)
     env_timer_cancel(db->env, &db->retry);
     env_timer_cancel(db->env, &db->sync_timer);
     db->is_closed = true;
-    if (db->scheduled) /* statedb_start_write() will be called, and frees it */
+    if (db->scheduled) /* the scheduled statedb_start_write() frees db */
         return;
     for (struct nm_map_iter i = { 0 }; nm_map_next(db->waiting, &i);)
         put_free(i.val);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The table of RPC methods (mode CLIENT) and streams that a node serves. The server, or
- * the HTTP part of this agent, has authorized the caller before. */
+ * the HTTP part of this agent, has already authorized the caller. */
 #include "client/serve/serve.h"
 
 static const struct {

@@ -18,7 +18,7 @@ int serve_open(struct allocrun *a, const char *path, int flags, const char *verb
                struct nm_error *e);
 /* Returns true if a file that was written with `size` bytes does not exist any more, or
  * is empty: files in memory do not survive a restart of the machine, and files on disk
- * may lose their content with the power. */
+ * may lose their content in a power failure. */
 bool serve_file_is_lost(struct allocrun *a, const char *path, size_t size);
 /* Returns an error if an open file is in a task's folder secrets/ or private/. Checks the
  * descriptor; path is only for the error. */
@@ -27,7 +27,7 @@ void serve_fs_list(struct rpc_call *call, void *arg);
 void serve_fs_stat(struct rpc_call *call, void *arg);
 void serve_fs_stream(struct rpc_stream *st, void *arg);
 void serve_fs_logs(struct rpc_stream *st, void *arg);
-/* Lists the numbers of the rotated files of a task's log, sorted. The prefix is such as
+/* Lists the numbers of the rotated files of a task's log, sorted. The prefix has the form
  * "web.stdout.". If there are more than fit into the array, some are missing. */
 struct log_files {
     int64_t v[256];

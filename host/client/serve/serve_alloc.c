@@ -66,7 +66,7 @@ void serve_alloc_signal(struct rpc_call *call, void *arg)
     s->call = call;
     s->a = allocrun_ref(a);
     s->one = !nm_empty(rq->task);
-    s->waiting = 1; /* for this function, until all signals are sent */
+    s->waiting = 1; /* one count for this function, held until all signals are sent */
     for (size_t i = 0; i < a->tasks_n; i++) {
         struct signal_one *o;
 

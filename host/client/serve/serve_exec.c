@@ -6,9 +6,10 @@
  *        {"exited":true,"result":{"exit_code":3}}     (0: "result":{})
  *
  * If the program cannot be started, or the task does not run, the stream ends with an
- * error. Without a terminal, a process of this node ends only when its input has ended,
- * too: the last frames wait until the caller closes the input, or sends more of it
- * (measured on Nomad 2.0.5). Commands in containers end by themselves. */
+ * error. If the command runs as a process of this node and has no terminal, the stream
+ * ends only when the input has also ended: the last frames wait until the caller closes
+ * the input, or sends more of it (measured on Nomad 2.0.5). For commands in containers,
+ * the stream does not wait for the input. */
 #include "client/serve/serve.h"
 
 struct exec {
@@ -18,7 +19,7 @@ struct exec {
     struct driver_exec *x;
     bool tty;
     bool input_counts; /* the stream ends only when the input has ended */
-    bool ended;        /* the program has ended, and the end of the input is awaited */
+    bool ended; /* the program has exited; the stream waits for the end of the input */
     int64_t code;
 };
 

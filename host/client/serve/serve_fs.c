@@ -6,8 +6,8 @@
  * cannot lead out of it.
  *
  * The folders secrets/ and private/ of a task can be listed under their own path, as in
- * Nomad. Their files are never read, and no link leads into them. Both rules check the
- * opened file, because one file can have many names. */
+ * Nomad. Their files are never read, and no link leads into them. Both rules are checked
+ * on the opened file, not on its path, because one file can have many names. */
 #include <dirent.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -29,7 +29,8 @@ static const char *path_relative(const char *path)
     return *path ? path : ".";
 }
 
-/* Returns true if the text of a path leads to a parent of its start. */
+/* Returns true if ".." components take the path above its starting folder. Checks only
+ * the text, not the file system. */
 static bool path_leaves_start(const char *path)
 {
     int depth = 0;
@@ -87,7 +88,7 @@ static int fs_open_below(struct allocrun *a, const char *path, int flags,
     return fd < 0 ? -errno : (int)fd;
 }
 
-/* Opens a file again that is open with O_PATH. Returns the descriptor or -errno, which is
+/* Reopens an O_PATH descriptor with `flags`. Returns the descriptor or -errno, which is
  * -ENOTSUP for devices and pipes. A task with CAP_MKNOD can create a device file for a
  * disk of the node, and opening a device can have effects of its own. */
 static int file_reopen(int fd, int flags)
@@ -197,8 +198,8 @@ int serve_check_secret(struct allocrun *a, int fd, const char *path, struct nm_e
     return file_is_secret(a, fd) ? fs_refuse_secret(path, e) : 0;
 }
 
-/* Opens a file or folder to describe or list it. Refuses a link that leads to secrets;
- * under their own path, their names and sizes are shown. */
+/* Opens a file or folder to describe or list it. Rejects a link that leads to secrets. If
+ * secrets are accessed by their real path, their names and sizes are shown. */
 static int fs_open_to_describe(struct allocrun *a, const char *path, int flags,
                                const char *verb, struct nm_error *e)
 {
@@ -280,8 +281,8 @@ static const struct {
     { ".xml", "text/xml; charset=utf-8" },
 };
 
-/* Returns the type by the file's name, or by whether its first bytes are text. fd is -1
- * if the file cannot be read. */
+/* Returns the content type of a file, based on its name, or else on whether its first
+ * bytes are text. fd is -1 if the file cannot be read. */
 static const char *file_content_type(const char *name, int fd)
 {
     uint8_t buf[SNIFF];

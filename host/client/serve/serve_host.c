@@ -223,8 +223,8 @@ static void meta_reply(struct client *c, struct rpc_call *call)
     rpc_reply(call);
 }
 
-/* Sets a key, or removes it if value is NULL. The removal is stored if the configuration
- * contains the key. */
+/* Sets a key of the dynamic metadata, or removes it if `value` is NULL. If the configured
+ * metadata (`fixed`) contains the key, the removal is stored as a NULL value. */
 static void meta_set(struct client *c, const nomad_map *fixed, const char *key,
                      const char *value)
 {

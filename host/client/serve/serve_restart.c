@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Restarts tasks of an allocation at the request of a user. The answer is sent when the
- * tasks run again, so that the user's next command finds them. */
+ * tasks run again, so that the user's next command finds them running. */
 #include "client/serve/serve.h"
 
 struct restarted {

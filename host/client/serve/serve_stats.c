@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Returns the resource usage of an allocation's tasks. A percentage needs two samples. If
- * the last sample of a task is too old, two new ones are taken with a short pause. */
+ * the last sample of a task is too old, two new samples are taken, with a short pause
+ * between them. */
 #include "client/serve/serve.h"
 
 #define SAMPLE_AGE_MIN (200 * NM_MILLISECOND)
@@ -122,8 +123,9 @@ static void usage_set_empty_pids(struct nm_arena *a, const struct taskrun *t,
         u->pids.k = nm_arena_get_n(a, 1, sizeof(char *));
 }
 
-/* Returns zero usage for a task that has ended. The reported kinds of values are those of
- * its last sample, or of a plain process if it has none. */
+/* Returns zero usage for a task that has ended. The result lists the same kinds of values
+ * as the task's last sample. Without a sample, it lists the kinds that a plain process
+ * has. */
 static struct nm_task_resource_usage *usage_of_ended_task(struct client *c,
                                                           struct nm_arena *a,
                                                           const struct taskrun *t,

@@ -4,8 +4,8 @@
  * unmounts and expands its volumes.
  *
  * If the plugin is missing or unhealthy, the error makes the servers try another node. If
- * a volume is in use, it makes them wait. rpc/remote_error.h contains the texts by which
- * they recognize both. */
+ * a volume is in use, the error makes the servers wait. rpc/remote_error.h contains the
+ * texts by which the servers recognize both errors. */
 #include "client/serve/serve.h"
 #include "client/volumes/storage.h"
 #include "rpc/rpc.h"
@@ -208,7 +208,7 @@ void serve_csi_expand(struct rpc_call *call, void *arg)
         v.bytes_min = rq->capacity_range->required_bytes;
         v.bytes_max = rq->capacity_range->limit_bytes;
     }
-    if (how) { /* this request contains the plugins' own numbers */
+    if (how) { /* this request has numeric access types and modes */
         use = volume_new_use(call->arena, how->access_type == 1 ? "block-device" : "", "",
                              how->mount_volume, NULL);
         use->access = how->access_mode;

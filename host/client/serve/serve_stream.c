@@ -18,7 +18,7 @@
 
 #define CHUNK 65536
 /* Interval for reading new text of a file that is followed. Heartbeats need a timer
- * anyway, and file systems of containers and networks do not report all changes. */
+ * anyway, and container and network file systems do not report all changes. */
 #define READ_INTERVAL (200 * NM_MILLISECOND)
 #define HEARTBEAT_INTERVAL (1 * NM_SECOND)
 #define LOG_INDEX_MAX 1000000

@@ -2,27 +2,27 @@
 /* Keeps services registered in an external catalog, through a plugin of kind discovery
  * (nomad/discovery.h).
  *
- * This file stores what must be registered (struct wish), and sends the differences to
- * the plugin:
+ * This file stores the desired registration of each service (a "wish", struct wish), and
+ * sends the differences to the plugin:
  *
  *     list the catalog -> compare -> apply the changes -.
  *        ^                                              |
  *        `--- at intervals; after a failure, later -----'
  *
  * One call is in progress at a time.
- * [I1] A service is dirty if the catalog has it in another form, or if its state there
- * is unknown.
- * [I2] The version distinguishes answers about an older wish from those about the
- * current one. */
+ * [I1] A service is dirty if its entry in the catalog differs from its wish, or if its
+ * state there is unknown.
+ * [I2] The version of a wish distinguishes the plugin's answers about an older wish from
+ * its answers about the current wish. */
 #include "base/backoff.h"
 #include "client/services/catalogue.h"
 #include "client/services/login.h"
 
 #define RETRY_MAX (2 * NM_SECOND)
-/* for catalogs where a list is expensive */
+/* Maximum retry delay for catalogs in which listing services is expensive. */
 #define RETRY_MAX_EXPENSIVE (30 * NM_SECOND)
-/* Interval for comparing the services in a catalog with those of this node: other
- * programs can change the catalog, and not every catalog reports it. */
+/* Interval for comparing the services in a catalog with the services of this node: other
+ * programs can change the catalog, and not every catalog reports changes. */
 #define LIST_INTERVAL (30 * NM_SECOND)
 #define LIST_INTERVAL_EXPENSIVE (5 * NM_MINUTE)
 #define LIST_INTERVAL_CHECKS (10 * NM_SECOND) /* the catalog runs some checks itself */
@@ -49,7 +49,7 @@ static void catalogue_remove_wish(struct catalogue *k, const char *id)
 void catalogue_schedule_run(struct catalogue *k)
 {
     if (!k->busy && !k->stopped &&
-        !k->failures) /* otherwise the answer, or the retry timer, leads there */
+        !k->failures) /* otherwise a later callback runs it */
         env_timer(k->c->env, &k->timer, 0, catalogue_run, k);
 }
 
@@ -79,7 +79,8 @@ static void catalogue_on_login(struct login *l, const struct nm_error *e, void *
                   "reason", e->what, NULL);
     if (e && w && w->r)
         service_refused(w->r, e->what);
-    /* the service was registered with other credentials, or without any */
+    /* After a new login, register the service again: it was registered with another
+     * credential, or without one. */
     if (!e && w && login_is_fresh(l))
         w->dirty = w->must_register = true;
     if (!e)
@@ -127,7 +128,8 @@ void catalogue_register(struct registration *r)
     catalogue_start_login(r);
     w = wish_new(r->outside, a, catalogue_service(r, a));
     w->r = r;
-    /* register it again, because a list does not contain all of its settings */
+    /* Register the service again after a job change, because the catalog's list does not
+     * contain all settings, so a comparison could miss the change. */
     w->must_register = r->s->job_changed && !r->registered;
     if (!r->since)
         r->since = w->version;
@@ -256,7 +258,8 @@ static void catalogue_on_failure(struct catalogue *k, int code, const char *reas
                                      seldom ? RETRY_MAX_EXPENSIVE : RETRY_MAX);
 
     k->failures++;
-    k->list_ns = 0; /* list it first when it is back, because its data may be lost */
+    /* list the catalog first when it is back, because it may have lost its data */
+    k->list_ns = 0;
     env_timer(k->c->env, &k->timer, pause, catalogue_run, k);
     catalogue_set_unavailable(k, code, reason);
 }
@@ -285,7 +288,8 @@ bool catalogue_is_missing(const struct registration *r)
     return !r->registered && !(w && !wish_must_exist(r->outside, w));
 }
 
-/* Marks the service as registered, after an answer about this version or a newer one. */
+/* Marks the service as registered, unless the answer concerns a `version` from before its
+ * current registration was first requested. */
 static void wish_set_registered(struct wish *w, uint64_t version)
 {
     struct registration *r = w->r;
@@ -356,7 +360,8 @@ static void catalogue_on_applied(const struct nm_error *e, const int *codes,
         client_leave_continue(k->c);
 }
 
-/* Returns false if there is nothing to change. */
+/* Sends the pending changes to the plugin. Returns false if there is nothing to change.
+ */
 static bool catalogue_apply_changes(struct catalogue *k)
 {
     struct nm_arena *a = nm_arena_new();
@@ -377,8 +382,8 @@ static bool catalogue_apply_changes(struct catalogue *k)
         nm_strings_push(a, &k->ids, nm_arena_str(a, w->s->id));
         k->versions[to] = w->version;
         k->registers[to] = wish_must_exist(k, w);
-        /* A service that is removed because it does not pass keeps its credential, and
-         * returns later. */
+        /* A service that is removed only because its checks fail keeps its credential,
+         * because it will be registered again later. */
         v[to++] = (struct catalogue_change){
             .remove = !wish_must_exist(k, w),
             .service = w->s,
@@ -429,8 +434,8 @@ static bool service_is_same(const struct nomad_service *registered,
     return registered->checks.n == want->checks.n;
 }
 
-/* Copies the results of checks that the catalog runs. Critical without output means that
- * the check has not run yet. */
+/* Copies the results of checks that the catalog runs. The status critical without output
+ * means that the check has not run yet. */
 static void registration_update_checks(struct registration *r,
                                        const struct nomad_service *registered)
 {
@@ -496,8 +501,9 @@ static struct wish *wish_new_from_catalogue(struct catalogue *k,
     return wish_new(k, a, s);
 }
 
-/* Handles a service that an earlier run has left. If its job now uses another provider,
- * the service stays until it is found there. */
+/* Handles a service that an earlier run of the agent left in the catalog. If its job now
+ * uses another provider, the service stays until it is found in that provider's catalog.
+ */
 static void catalogue_handle_orphan(struct catalogue *k,
                                     const struct nomad_service *registered)
 {
@@ -559,7 +565,7 @@ static void catalogue_compare(struct catalogue *k, const struct catalogue_found 
         if (w->seen)
             continue;
         w->registered = false;
-        /* catalogue_on_applied deletes the wish */
+        /* A wish to remove stays dirty, so that catalogue_on_applied deletes it. */
         w->dirty = wish_must_exist(k, w) || w->remove;
         if (w->from_earlier_run && !w->remove)
             catalogue_remove_wish(k, i.key);

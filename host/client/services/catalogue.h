@@ -30,13 +30,14 @@ struct catalogue {
     nomad_map attrs;
     bool healthy, busy, stopped;
     bool health_known; /* the plugin has reported its health: `healthy` is valid */
-    /* it has answered once; the node offers it, also while it is unavailable */
+    /* the catalog has answered once; the node advertises it, even while it is unavailable
+     */
     bool known;
-    bool has_unclaimed;   /* it contains services that may be wanted soon */
+    bool has_unclaimed;   /* the catalog has services that an allocation may soon claim */
     bool unavailable;     /* it was reported as unavailable */
-    bool refuses;         /* because it refuses requests */
+    bool refuses;         /* it is unavailable because it refuses requests */
     bool attrs_are_saved; /* attrs are those of an earlier run */
-    bool was_known;       /* known, in the earlier run */
+    bool was_known;       /* the value of `known` in the earlier run */
     struct nm_timer timer;
     int64_t list_ns; /* monotonic time of the last list */
     uint64_t version;
@@ -44,7 +45,7 @@ struct catalogue {
     struct nm_arena *batch; /* the changes that are being applied */
     nomad_strings ids;
     uint64_t *versions;
-    bool *registers; /* registered; false: removed */
+    bool *registers; /* for each change: true registers, false removes */
 };
 
 /* Converts a service to the form for plugins, in arena `a`. (catalogue_service.c) */

@@ -129,7 +129,7 @@ static void probe_send_request(struct probe *p)
     nm_buf_printf(&b, "%s %s HTTP/1.1\r\n", p->method, nm_buf_cstr(&path));
     for (uint32_t i = 0; i < s->header.n; i++) {
         if (p->hops && nm_strcaseeq(s->header.k[i], "host"))
-            continue; /* it was for the first host */
+            continue; /* the job's Host header does not apply after a redirect */
         for (uint32_t k = 0; k < s->header.v[i].n; k++)
             nm_buf_printf(&b, "%s: %s\r\n", s->header.k[i], s->header.v[i].v[k]);
         host |= nm_strcaseeq(s->header.k[i], "host");
@@ -277,7 +277,7 @@ static void probe_parse_answer(struct probe *p, bool closed)
         return;
     }
     v = http_get_header(text, body, "location");
-    /* otherwise this is the answer */
+    /* A response that is not a redirect to follow is the final answer. */
     if (v && *v != '\r' && probe_is_redirected(p, code)) {
         probe_follow_redirect(p, code, v);
         return;

@@ -2,9 +2,9 @@
 /* Runs checks of type script: a command inside the task. Exit code 0 means passing, 1
  * means warning.
  *
- * When a driver lets go of a task, it does not report the end of its commands. So each
- * command has a timer of its own, and stays on the client's list until it is answered or
- * the client ends. */
+ * When a driver releases a task, it does not report the exit of commands that still run
+ * in the task. So each command has a timer of its own, and stays on the client's list
+ * until it is answered or the client stops. */
 #include "client/services/services.h"
 
 #define OUTPUT_MAX 3072

@@ -4,8 +4,8 @@
  *
  * Results are kept for the API, for the health of the allocation, and for check_restart:
  * after `limit` consecutive failures, the task is restarted. Failures during `grace` do
- * not count. Grace begins when the task starts, because a task that still waits cannot
- * answer. */
+ * not count. The grace period begins when the task starts, because a task that has not
+ * started cannot answer. */
 #include "client/serve/serve.h"
 #include "client/services/services.h"
 #include "model/model.h"
@@ -192,7 +192,7 @@ static void check_run(void *arg)
                                    k->catalogue_warns, 0, nm_s(k->catalogue_output) };
         if (k->catalogue_status != CHECK_PENDING)
             check_set_result(&r, k);
-        return; /* pending: check_set_catalogue_result runs it again */
+        return; /* if pending, check_set_catalogue_result runs the check again */
     }
     if (check_type_features(k->spec->type) & CHECK_RUNS_COMMAND) {
         script_start(k, check_task(k));
@@ -231,8 +231,8 @@ static void check_save(struct check *k, void *arg)
     nm_value_put(s->to, s->all, k->id, m);
 }
 
-/* Loads the saved result if the task has run since then. After a restart of the task, the
- * check starts again. */
+/* Loads the result that the last run of the agent saved, unless the task has restarted or
+ * the job has changed since. In these cases the check starts without a result. */
 static void check_load(struct check *k)
 {
     struct services *s = k->r->s;

@@ -14,7 +14,8 @@
 #define RENEW_MIN NM_SECOND
 #define FAILURES_NOT_REPORTED 2 /* one or two failures are not reported as an event */
 #define RETRY_MAX (10 * NM_SECOND)
-/* retry interval, because the rules there may be corrected */
+/* Retry interval after a refused login, because an operator may correct the catalog's
+ * rules. */
 #define REFUSED_RETRY_DELAY (30 * NM_SECOND)
 
 struct login {

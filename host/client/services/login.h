@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Logs a workload in to a service catalog (Consul): exchanges a signed identity for a
- * credential. The credential is saved in the memory of a task, so that the next run of
- * the agent can use it. */
+ * credential. The credential is stored with the saved secrets of a task (its
+ * store_memory), so that the next run of the agent can use it. */
 #ifndef CLIENT_LOGIN_H
 #define CLIENT_LOGIN_H
 
@@ -11,15 +11,16 @@ struct login;
 /* The strings are copied. */
 struct login_to {
     struct plugin *p;
-    /* the task whose memory stores the credential; must outlive the login */
+    /* the task whose store_memory holds the credential; must outlive the login */
     struct taskrun *keeper;
-    const char *key; /* key of the credential in this memory */
+    const char *key; /* key of the credential in that store_memory */
     const char *cluster, *ns;
     const char *workload, *identity; /* as for alloc_token */
     bool service;
 };
-/* Called when there is a new credential, or with an error if the login was refused; it is
- * retried later. Never called before the function that starts a login has returned. */
+/* Called when there is a new credential, or with an error if the login was refused; a
+ * refused login is retried later. Never called before the function that starts a login
+ * has returned. */
 typedef void login_cb(struct login *l, const struct nm_error *e, void *arg);
 struct login *login_new(const struct login_to *to, login_cb *cb, void *arg);
 /* Returns false if the credential was saved by an earlier run. */
@@ -27,7 +28,7 @@ bool login_is_fresh(const struct login *l);
 const char *login_key(const struct login *l);
 /* Returns NULL if there is no valid credential. */
 const char *login_credential(const struct login *l);
-void login_restart(struct login *l); /* the credential is not valid any more */
+void login_restart(struct login *l); /* call when the credential is no longer valid */
 /* Frees the login because the agent stops. The credential stays valid for the next run.
  */
 void login_free(struct login *l);

@@ -6,7 +6,8 @@
  *   alloc    the address of the group's network, and the port inside it
  *   auto     "driver" if the driver requests it, otherwise "host"
  *
- * A port is a label. Without such a label, it can be a number.
+ * The port of a service is a port label. If no port has this label, it can be a port
+ * number.
  *
  * A task that runs on another machine (NOMAD_RUNS_ELSEWHERE) uses neither the node's
  * address nor its ports. Services of its group, and checks, use the task's address, which
@@ -21,8 +22,7 @@ bool service_task_is_elsewhere(const struct taskrun *t)
     return driver && plugin_driver_flags(driver) & NOMAD_RUNS_ELSEWHERE;
 }
 
-/* Returns false for a task that has ended, and for one that starts after the others have
- * ended. */
+/* Returns false for a dead task and for a poststop task. */
 static bool task_can_serve(const struct taskrun *t)
 {
     const struct nm_task_lifecycle_config *l = t->task->lifecycle;

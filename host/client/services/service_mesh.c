@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Describes the part of a service in a service mesh for plugins (nomad/discovery.h,
+/* Describes the role of a service in a service mesh for plugins (nomad/discovery.h,
  * nomad_service.mesh). */
 #include "client/network/transparent.h"
 #include "client/services/services.h"
@@ -33,7 +33,8 @@ static struct nm_value *connect_to_value(const struct nm_consul_connect *c,
     struct nm_value *v = NULL;
 
     nm_json_encode(&nm_consul_connect_schema, c, NM_JSON_HTTP, &b);
-    nm_value_from_json(a, (char *)b.p, b.n, &v, NM_UNREAD); /* our own text is valid */
+    /* this JSON was generated here, so it is valid */
+    nm_value_from_json(a, (char *)b.p, b.n, &v, NM_UNREAD);
     assert(v && v->type == NM_MAP);
     return v;
 }

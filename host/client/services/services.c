@@ -245,8 +245,8 @@ void alloc_services_update_proxies(struct allocrun *a)
     }
     if (!changed)
         return;
-    /* Two calls could overtake each other. The end of the running one leads here again.
-     */
+    /* Send no second call while one is in progress, because the two could be reordered.
+     * This function is called again when the running call completes. */
     NM_LIST_EACH(i, &a->c->service_calls)
     {
         const struct service_call *k = NM_CONTAINER(i, struct service_call, link);
@@ -358,7 +358,8 @@ static void task_add_service_event(struct taskrun *t, const char *text)
     taskrun_message(t, "Service", text);
 }
 
-/* Adds an event to the tasks. They run without the service, as in Nomad. */
+/* Logs that a service cannot be registered, and adds an event to its tasks. As in Nomad,
+ * the tasks run without the service. */
 static void service_report_invalid(struct allocrun *a, struct taskrun *t,
                                    const char *name, const char *reason)
 {
@@ -451,7 +452,8 @@ static void services_begin(struct services *s)
     services_register(s);
 }
 
-/* If `keep` is true, does not remove the registrations, because the agent stops. */
+/* Stops and frees the services. If `keep` is true, their registrations are not removed,
+ * for example because the agent stops. */
 static void services_end(struct services *s, bool keep)
 {
     if (!s)
@@ -520,10 +522,10 @@ static bool services_are_same(const struct services *a, const struct services *b
     return true;
 }
 
-/* Replaces the services after a change of the job. Unchanged services stay.
- * Changed ones with the same ID are registered again, or move to another catalog. Others
- * are removed:
- * immediately if `at_once` is true, because nothing runs at their address. */
+/* Replaces the services after a change of the job. Unchanged services stay. Changed
+ * services with the same ID are registered again, or move to another catalog. All other
+ * old services are removed after the new ones are registered, or immediately if `at_once`
+ * is true, because nothing runs at their address. */
 static struct services *services_replace(struct services *old, struct services *fresh,
                                          bool at_once)
 {
@@ -588,8 +590,8 @@ void hook_services_start(struct taskrun *t)
     taskrun_hook_end(t, NULL); /* services are registered when the task runs */
 }
 
-/* Updates services of the group that lead to a task on another machine. Its address
- * changes with each start. */
+/* Updates the group's services that point to a task on another machine. The address of
+ * such a task changes with each start. */
 static void task_update_location(struct taskrun *t, bool is_located)
 {
     struct allocrun *a = t->a;

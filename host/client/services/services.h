@@ -43,7 +43,7 @@ struct registration {
     int64_t port;
     struct check *checks;
     size_t checks_n;
-    uint64_t since;             /* version of its first wish in the catalog */
+    uint64_t since; /* version of the first wish for this registration in the catalog */
     bool registered;            /* registered in its current form */
     bool offers_proxy;          /* its last registration contains its proxy */
     const char *ingress_health; /* in its last registration, or NULL */
@@ -92,7 +92,7 @@ struct catalogue_call *catalogue_find_service(const struct registration *r,
  * check_set_catalogue_result(). */
 bool catalogue_runs_check(const struct check *k);
 
-/* Returns the service's part in the mesh in the form for plugins, or NULL. `v` is the
+/* Returns the service's mesh settings in the form for plugins, or NULL. `v` is the
  * service of the job, before its variables were replaced. (service_mesh.c) */
 const char *service_mesh(const struct services *s, const struct nm_service *v,
                          const struct tenv *e, struct nm_arena *a);
@@ -101,14 +101,15 @@ const char *service_mesh(const struct services *s, const struct nm_service *v,
 struct nm_mesh_endpoint *service_get_proxy_endpoint(struct allocrun *alloc,
                                                     const struct nm_service *s,
                                                     struct nm_arena *a);
-/* Returns the registration of a group's service by the name that the job has, or NULL. */
+/* Returns the registration of a group's service by its name in the job, before
+ * interpolation, or NULL. */
 const struct registration *alloc_service(const struct allocrun *a, const char *job_name);
 
 /* Returns true if the task of a group's service runs, or any main task if it names none.
  * (services.c) */
 bool registration_has_running_task(const struct registration *r);
-/* Returns the health that an ingress needs to know, or NULL if the service has no part in
- * one. (ingress/registration.c) */
+/* Returns the health of the service for the ingress, or NULL if the service has no role
+ * in an ingress. (ingress/registration.c) */
 const char *registration_get_ingress_health(const struct registration *r);
 /* Adds r->ingress_health and the ingress settings of the service to `to`. */
 void registration_encode_ingress(struct nm_service_registration *to, struct nm_arena *a,
@@ -135,9 +136,10 @@ void service_move(const struct registration *r);
 void service_leave(const struct registration *r);
 /* Returns the service with this ID in the current version of the job, or NULL. */
 const struct registration *service_find_wanted(const struct allocrun *a, const char *id);
-/* Ends the moves of services that have ended: removes them from the old catalog. */
+/* Completes the moves of services that have stopped, by removing them from the old
+ * catalog. */
 void service_moves_finish(struct allocrun *a);
-/* the agent stops; services stay in both catalogs */
+/* Frees all moves when the agent stops. The services stay in both catalogs. */
 void service_moves_free(struct client *c);
 
 /* Finds the address of service v, or of one of its checks. `mode` is the address_mode in
@@ -149,7 +151,7 @@ int service_address(const struct services *s, const struct nm_service *v,
 /* Returns the port of the group with this label, or NULL. */
 const struct nm_allocated_port_mapping *alloc_find_port(const struct allocrun *a,
                                                         const char *label);
-/* Returns true if the task, or the one of the service, runs on another machine. */
+/* Return true if the task, or the task of the service, runs on another machine. */
 bool service_task_is_elsewhere(const struct taskrun *t);
 bool service_is_elsewhere(const struct services *s, const struct nm_service *v);
 

@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Moves services to another catalog, when the job changes their provider. A service stays
- * in the old catalog until it can be found in the new one, so that a client always finds
- * it in one of them.
+ * in the old catalog until it can be found in the new one, so that its consumers always
+ * find it in one of the two.
  *
- * The test for this is a query, as other clients make it. The state of the local agent is
- * not sufficient: Consul's agent can know a service before Consul's servers do.
+ * To test this, the client queries the new catalog as a consumer would. The state of the
+ * local agent is not sufficient: Consul's agent can know a service before Consul's
+ * servers do.
  *
  * A service that the job does not contain any more, for example because it was renamed,
  * is removed in the same way: after the current services of the job are registered.
@@ -14,13 +15,13 @@
  * permitted), the old registration is removed after FOUND_TIMEOUT. */
 #include "client/services/services.h"
 
-/* Interval for searching the service in its new catalog, which does not report that
- * other clients can find it. */
+/* Polling interval for the service in its new catalog, because the catalog does not
+ * report when consumers can find the service. */
 #define CHECK_INTERVAL (250 * NM_MILLISECOND)
 /* minimum time in the new catalog, because other servers may receive the service later */
 #define FOUND_TIME_MIN NM_SECOND
 #define FOUND_TIMEOUT (5 * NM_MINUTE)
-/* interval for a service that has not been found for long */
+/* Polling interval for a service that is still not found after a long time. */
 #define CHECK_INTERVAL_MAX (5 * NM_SECOND)
 
 struct moving {
@@ -108,8 +109,8 @@ const struct registration *service_find_wanted(const struct allocrun *a, const c
     return r;
 }
 
-/* Returns true if all checks pass, according to this node. Used for the servers, and for
- * catalogs without queries. */
+/* Returns true if all checks pass, according to this node. This replaces the query for
+ * the provider "nomad", and for catalogs that support no queries. */
 static bool registration_passes(const struct registration *r)
 {
     for (size_t i = 0; i < r->checks_n; i++) {
@@ -215,7 +216,8 @@ static void moving_check(void *arg)
         env_timer(m->s.a->c->env, &m->timer, CHECK_INTERVAL, moving_check, m);
     else if (!now)
         moving_finish(m);
-    else if (now->outside == m->old.outside) /* it has moved back */
+    /* the service has moved back to its old catalog */
+    else if (now->outside == m->old.outside)
         moving_free(m);
     else if (now->outside && registration_exists(now))
         m->question = catalogue_find_service(now, moving_on_answer, m);

@@ -32,13 +32,13 @@
 #define LINES_MAX 5000
 #define BYTES_MAX (256u << 10)
 #define LINE_MAX_BYTES (32u << 10)
-#define FILES_PER_READ 4 /* completed files that one read may finish */
+#define FILES_PER_READ 4 /* maximum number of completed log files in one read */
 #define PLACES "logs"
 #define SINKS_META "log_sinks" /* metadata of a task: names of plugins, or "none" */
 
 #define MARKS 32
-/* Reads without new text, after which an incomplete last line is sent: it may be a
- * prompt. */
+/* Number of reads without new text after which an incomplete last line is sent, because
+ * it may be a prompt. */
 #define QUIET_READS 12
 
 struct place {
@@ -64,8 +64,9 @@ struct log_sink {
     unsigned idle;  /* consecutive reads without new text */
     uint32_t lines; /* limit for the next batch; lower after a batch was too large */
     bool full;      /* the batch in progress does not contain all new text */
-    bool refusing;  /* the log says that the plugin refuses lines */
-    char *why;      /* why the plugin accepts nothing, as it was logged; NULL: it does */
+    bool refusing;  /* the agent has logged that the plugin refuses lines */
+    /* the logged reason why the plugin accepts no lines; NULL: it accepts them */
+    char *why;
 };
 
 static const char *const streams[] = {
@@ -253,8 +254,8 @@ static bool batch_add_line(void *arg, size_t at, size_t n, bool partial)
     return true;
 }
 
-/* Moves the position to the next file after one that is complete, or that does not exist
- * any more (gone). */
+/* Advances *p to the next log file, because the current file is read completely or, if
+ * `gone` is true, was not found. Returns false if *p cannot advance. */
 static bool log_sink_next_file(const struct log_sink *s, const char *prefix,
                                struct place *p, bool gone)
 {
@@ -495,8 +496,8 @@ static bool task_declines_sink(const struct taskrun *t, const char *name)
     return list && !option_list_has(list, name, strlen(name));
 }
 
-/* Warns about unknown plugin names when the task starts, because they would be noticed
- * much later. */
+/* Warns about unknown plugin names when the task starts, because the user would otherwise
+ * notice the mistake much later. */
 static void task_check_sink_names(const struct taskrun *t)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *a = nm_arena_new();

@@ -14,8 +14,9 @@ void task_logs_stop(struct taskrun *t); /* saved positions are kept */
 void alloc_logs_warn_lost(const struct allocrun *a);
 /* Continues all logs after a plugin has started. */
 void log_sinks_resume(struct client *c);
-/* Loads the saved positions before allocations are restored. log_places_forget() frees
- * them afterwards; log_places_done() saves the current ones. */
+/* log_places_load() loads the saved read positions before allocations are restored, and
+ * log_places_forget() frees them afterwards. log_places_done() saves the current
+ * positions. */
 void log_places_load(struct client *c);
 void log_places_forget(struct client *c);
 void log_places_done(struct client *c);

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements the restart policy. An interval begins with the tracker, and again with the
- * first end of the task after the interval is over. Every end counts, also a successful
- * one, except restarts that a user requested.
+/* Implements the restart policy. The first interval begins when the tracker is created.
+ * The next one begins with the first exit of the task after the interval has expired.
+ * Every exit counts as an attempt, even a successful one, except for restarts that a user
+ * requested.
  *
  * If the result of a task is unknown, a service restarts. A batch task does not, because
  * its work may be complete, and for example a payment must not be made twice. Nomad
@@ -66,8 +67,9 @@ static enum restart_verdict restart_decide_exhausted(const struct restart_tracke
     return RESTART_NEVER;
 }
 
-/* The policy applies to programs that end. An interrupted program did not end, so it
- * restarts at once, whatever the policy allows, and the interruption does not count. */
+/* Decides about an interrupted task. The restart policy applies only to programs that
+ * exit. An interrupted program restarts immediately, whatever the policy allows, and the
+ * interruption does not count as an attempt. */
 static enum restart_verdict restart_decide_interrupted(struct restart_tracker *r,
                                                        int64_t now_ns, struct nm_rng *rng,
                                                        int64_t *ret_delay_ns,

@@ -8,9 +8,9 @@
 #include "model/model.h"
 
 enum restart_end {
-    RESTART_EXIT,    /* the program ended; `success` is its result */
-    RESTART_UNKNOWN, /* the program ended with an unknown result */
-    /* the machine or the supervisor ended; the program has no result */
+    RESTART_EXIT,    /* the program exited; `success` is its result */
+    RESTART_UNKNOWN, /* the program exited with an unknown result */
+    /* the machine went down or the supervisor died; the program has no result */
     RESTART_INTERRUPTED,
     RESTART_START_ERROR, /* the start failed, and a retry would fail, too */
     RESTART_START_RETRY, /* the start failed, and a retry may succeed */
@@ -31,7 +31,7 @@ struct restart_tracker {
     bool mode_delay;        /* after `attempts`, wait for the end of the interval */
     bool on_success;        /* exit code 0 leads to a restart, too */
     int64_t since_ns;       /* start of the interval */
-    int64_t count;          /* ends of the task in the interval */
+    int64_t count;          /* exits of the task in the current interval */
     int64_t interrupted_ns; /* time of the last interruption; 0: none */
 };
 

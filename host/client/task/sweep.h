@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Removes supervisors (executor/control.h) that belong to no task: their allocation is
- * unknown, or their task is dead or has another driver ID. This also ends their programs.
- * What the servers regard as ended must not continue to run. */
+ * unknown, or their task is dead or has another driver ID. This also kills their
+ * programs: a task that the servers regard as terminated must not continue to run. */
 #ifndef NM_CLIENT_SWEEP_H
 #define NM_CLIENT_SWEEP_H
 
@@ -10,7 +10,7 @@
 /* Runs now, and then every gc_interval. */
 void client_sweep(struct client *c);
 void client_sweep_stop(struct client *c);
-/* Ends everything that was started with this driver ID, without using the driver. Then
+/* Kills everything that was started with this driver ID, without using the driver. Then
  * calls fn(arg), never before this function has returned. */
 void client_sweep_task(struct client *c, const char *driver_id, void (*fn)(void *arg),
                        void *arg);

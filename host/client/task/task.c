@@ -70,7 +70,7 @@ void taskrun_free(struct taskrun *t)
         return;
     env_timer_cancel(t->a->c->env, &t->timer);
     task_logs_stop(t);
-    hook_artifacts_stop(t); /* a prefetch can end after its task */
+    hook_artifacts_stop(t); /* a prefetch can outlive its task */
     for (size_t i = 0; i < t->events_n; i++)
         nm_unref(t->events[i]);
     if (t->handle)
@@ -165,7 +165,8 @@ static void task_save_int(struct nm_arena *a, struct nm_value *m, const char *ke
     nm_value_put(a, m, key, nm_value_int(a, v));
 }
 
-/* Members that decide what happens after the end of the task. */
+/* The flags of struct taskrun that are saved, because they decide what happens after the
+ * task exits. */
 static const struct {
     const char *key;
     size_t at;
@@ -222,7 +223,7 @@ static void task_load_end(struct taskrun *t, const struct nm_value *m)
 }
 
 /* Saves the task as a MessagePack map. The driver's state and the task's state are
- * strings in it. */
+ * encoded as strings in this map. */
 void taskrun_save(struct taskrun *t)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *a = nm_arena_new();

@@ -5,13 +5,16 @@
 
 #include "base/env.h"
 
-/* The index of a change that is no entry of the servers' log. It is newer than all. */
+/* The index for a change that does not come from an entry of the servers' log. It counts
+ * as newer than all other indexes. */
 #define CHANGE_INDEX_UNKNOWN ((uint64_t)INT64_MAX)
 
 struct task_changes {
-    bool wants_rollout; /* the servers do not know of changed data yet */
-    bool is_restored;   /* each of these changes has restored the data of the start */
-    uint64_t index;     /* the index of the newest of these changes */
+    /* the data has changed, and the servers have not confirmed the report yet */
+    bool wants_rollout;
+    /* each unreported change has restored the data with which the task started */
+    bool is_restored;
+    uint64_t index;     /* log index of the newest unreported change */
     struct rpc_pending *rollout_call; /* the request for a rollout, or NULL */
     struct nm_timer rollout_retry;
     char *digests; /* of watched artifacts and secrets (task_rollout.c); can be NULL */

@@ -161,7 +161,8 @@ static const char *task_event_show_signaling(struct nm_task_event *e)
                            e->task_signal, e->task_signal_reason);
 }
 
-/* The text of an event comes from a function, or from a member with a default. */
+/* The display text of each event type. It comes from the function `show`, or from a
+ * member of the event, with `otherwise` as the default. */
 static const struct {
     const char *type;
     const char *(*show)(struct nm_task_event *e);

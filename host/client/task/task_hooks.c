@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Runs the hooks of hooks.tbl.h before a task starts, one after another. A hook calls
  * taskrun_hook_end() once, from its start function or later. task_hooks_run_next handles
- * both without recursion. */
+ * both cases without recursion. */
 #include "client/task/hooks/hooks.h"
 #include "client/template/template_hook.h"
 

@@ -8,8 +8,8 @@
 #include "client/template/template_hook.h"
 
 /* Variables of the agent's environment that tasks do not receive, unless the option
- * env.denylist replaces this list. The first ones are Nomad's list; the others contain
- * secrets for this project's plugins and command line. */
+ * env.denylist replaces this list. The list begins with Nomad's entries; the other
+ * variables contain secrets for this project's plugins and command line. */
 #define DENIED_ENV                                                                       \
     "CONSUL_TOKEN,CONSUL_HTTP_TOKEN,CONSUL_HTTP_TOKEN_FILE,NOMAD_TOKEN,VAULT_TOKEN,"     \
     "CONSUL_LICENSE,CONSUL_LICENSE_PATH,NOMAD_LICENSE,NOMAD_LICENSE_PATH,VAULT_LICENSE," \
@@ -17,8 +17,8 @@
     "AWS_METADATA_URL,GOOGLE_APPLICATION_CREDENTIALS,GOOGLE_OAUTH_ACCESS_TOKEN,"         \
     "AZURE_CLIENT_SECRET,GITHUB_TOKEN,NOMAD_HTTP_AUTH,CONSUL_HTTP_AUTH"
 
-/* Variables that no task receives: those that let the agent join the cluster, and those
- * of systemd. */
+/* Variables that no task receives: the agent's credentials for joining the cluster, and
+ * the variables of systemd. */
 #define OWN_ENV                                                                          \
     "NOMAD_CLIENT_INTRO_TOKEN,NOTIFY_SOCKET,INVOCATION_ID,JOURNAL_STREAM,LISTEN_FDS,"    \
     "LISTEN_PID,LISTEN_FDNAMES"

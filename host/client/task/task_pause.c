@@ -8,7 +8,8 @@
 #include "client/task/task_run.h"
 #include "rules/rules.h"
 
-/* The clock of the node can be set while a task waits for a time of day. */
+/* Interval for checking the schedule again, because the node's clock can be changed while
+ * a task waits for a time of day. */
 #define CLOCK_CHECK_INTERVAL (10 * NM_MINUTE)
 
 static const char *const override_names[] = {
@@ -17,8 +18,8 @@ static const char *const override_names[] = {
     [TASK_FORCE_PAUSE] = "force_pause",
 };
 
-/* Returns whether the task may run now, and in *ret_wait_ns how long this is valid
- * (0: until the override changes). */
+/* Returns whether the task may run now. *ret_wait_ns is the time for which this result is
+ * valid (0: until the override changes). */
 static bool task_may_run(const struct taskrun *t, int64_t *ret_wait_ns)
 {
     const struct nm_task_schedule *s = t->task->schedule;
@@ -102,12 +103,12 @@ bool task_pause_after_end(struct taskrun *t)
     if (!t->pausing || t->killing)
         return false;
     if (task_may_run(t, &wait))
-        wait = 1; /* it was resumed while it ended: do_resume starts it */
+        wait = 1; /* The task was resumed while it was stopping: do_resume() starts it. */
     task_wait_paused(t, wait);
     return true;
 }
 
-/* RUNNING: the end of the scheduled time, or a changed override. */
+/* Handles the end of the scheduled time, or a changed override, in the state RUNNING. */
 void do_check_pause(struct taskrun *t)
 {
     int64_t wait;
@@ -124,7 +125,7 @@ void do_check_pause(struct taskrun *t)
         task_set_timer(t, wait);
 }
 
-/* PAUSED: the begin of the scheduled time, or a changed override. */
+/* Handles the start of the scheduled time, or a changed override, in the state PAUSED. */
 void do_resume(struct taskrun *t)
 {
     int64_t wait;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Recovers the tasks that an earlier run of the agent started.
  *
- * [I5] If a task cannot be recovered, parts of it may still run. They are ended before
+ * [I5] If a task cannot be recovered, parts of it may still run. They are killed before
  * the task starts again. If its driver is missing, the client waits for the driver first.
  */
 #include "client/task/sweep.h"
@@ -158,8 +158,8 @@ static void task_on_supervisors_removed(void *arg)
     taskrun_request_end(t);
 }
 
-/* Handles a task that cannot be recovered. Ends what may remain of it [I5]. Then it waits
- * until the servers confirm that it must run. */
+/* Handles a task that cannot be recovered. Kills any remains of the task [I5]. The task
+ * then waits until the servers confirm that it must run. */
 void do_lost(struct taskrun *t)
 {
     struct nm_task_event *e;

@@ -70,7 +70,8 @@ void task_rollout_request(struct taskrun *t, const char *kind, bool is_restored,
                     is_restored ? "The data is again that with which the task has started"
                                 : "The data has changed. The task keeps the previous "
                                   "data until a deployment replaces the allocation");
-    task_rollout_stop(t); /* the servers may have answered before this change */
+    /* Cancel a request in progress: its answer may not cover this change. */
+    task_rollout_stop(t);
     task_rollout_send(t);
 }
 

@@ -10,10 +10,10 @@
  * [I1] handle is NULL except from STARTING to CLEANING.
  * [I2] Each call to the driver holds a reference to the allocation until it is answered.
  * [I3] Only taskrun_revive() resets killing.
- * [I4] The state file is written before the driver is called: the ID of a task before
- * its start (begun), and its end before the driver removes it (ended). So an agent that
- * starts after a crash finds the one task that may exist, or knows that there is none,
- * and never repeats a task that has run. */
+ * [I4] The state file is written before the driver is called: the task's ID is saved
+ * before the start (begun), and its exit is saved before the driver removes the task
+ * (ended). So an agent that starts after a crash finds the one task that may exist, or
+ * knows that there is none, and never repeats a task that has run. */
 #include "base/backoff.h"
 #include "client/task/hooks/hooks.h"
 #include "client/task/log_sinks.h"
@@ -76,7 +76,7 @@ static void task_finish(struct taskrun *t)
     metrics_count_end(t);
 }
 
-/* Marks a task as killed that was not running. The event "Killing" was already added. */
+/* Marks a task that was not running as killed. The event "Killing" was already added. */
 void task_finish_killed(struct taskrun *t)
 {
     t->killed = true;
@@ -103,8 +103,8 @@ void do_begin_now(struct taskrun *t)
     do_begin(t);
 }
 
-/* After a restart of the agent, no task starts before the servers have sent their list.
- */
+/* After a restart of the agent, no task starts before the servers have sent their list of
+ * allocations. */
 void do_begin_again(struct taskrun *t)
 {
     if (t->a->is_mounting || (t->a->restored && !task_client(t)->watch.contacted))
@@ -432,7 +432,8 @@ static void task_on_start_canceled(const struct nm_error *e, void *arg)
 }
 
 /* Cancels a start that is in progress. If the driver completes the start anyway, it stops
- * the task afterwards. The usual stop follows, and has nothing to do. */
+ * the task afterwards. The client then sends the usual stop request, which has no effect.
+ */
 void do_give_up(struct taskrun *t)
 {
     nomad_duration timeout = { task_kill_timeout(t) };
@@ -537,7 +538,8 @@ void do_kill(struct taskrun *t)
 void task_stop_for_restart(struct taskrun *t)
 {
     task_hooks_prekill(t);
-    if (t->restart_counts) /* the checks fail: no client needs the delay */
+    /* failed checks cause this restart: no client needs the delay */
+    if (t->restart_counts)
         do_stop(t);
     else
         task_stop_after_delay(t);
@@ -597,8 +599,8 @@ static void task_fail_for_good(struct taskrun *t, const char *reason)
 }
 
 /* Reads the file in which a batch task leaves a result for the groups that depend on it.
- * If the file exists and cannot be passed on, the task fails: they would start without
- * their input. */
+ * If the file exists and cannot be passed on, the task fails: these groups would
+ * otherwise start without their input. */
 static void task_read_result(struct taskrun *t)
 {
     _cleanup_free_ char *path = nm_asprintf("%s/" RESULT_FILE, t->task->name);

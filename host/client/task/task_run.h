@@ -48,10 +48,11 @@ void task_stop_for_restart(struct taskrun *t);
 bool task_pause_before_start(struct taskrun *t);
 bool task_pause_after_end(struct taskrun *t);
 
-/* Waits for the servers' list before a task starts that could not be recovered.
- * (task_recover.c) */
+/* Makes a task that could not be recovered wait for the servers' list of allocations
+ * before it starts. (task_recover.c) */
 void task_wait_for_servers(struct taskrun *t);
-/* Sets the state after the saved one was read: dead, recovering, or waiting. */
+/* Sets the state of a task after its saved state was loaded: dead, recovering, or waiting
+ * to start. */
 void task_resume(struct taskrun *t);
 /* Runs the first hook that is not done, then the others. (task_hooks.c) */
 void task_hooks_run(struct taskrun *t);
@@ -62,11 +63,13 @@ void task_hooks_running(struct taskrun *t);
 void task_hooks_prekill(struct taskrun *t);
 void task_hooks_stop(struct taskrun *t);
 /* Requests a rollout. `kind` names the block in the task event, such as "Secret".
- * is_restored: the data is again that with which the task has started. index: the entry
- * of the servers' log that has changed the data, or 0. (task_rollout.c) */
+ * is_restored: the data has changed back to the values with which the task started.
+ * index: the entry of the servers' log that has changed the data, or 0. (task_rollout.c)
+ */
 void task_rollout_request(struct taskrun *t, const char *kind, bool is_restored,
                           uint64_t index);
-/* Sends the request if the task needs one, also for an earlier run of the agent. */
+/* Sends the rollout request if the task needs one, even if an earlier run of the agent
+ * detected the change. */
 void task_rollout_send(struct taskrun *t);
 void task_rollout_stop(struct taskrun *t);
 /* Digests of watched data, by the position of its block. taskrun_save() stores them. */
@@ -83,7 +86,8 @@ void task_digest_set(struct taskrun *t, enum task_digest kind, uint32_t index,
 /* Fills in the options for the driver, in arena `a`. (task_options.c) */
 int task_driver_options(struct taskrun *t, struct nm_arena *a,
                         struct driver_task_options *ret, struct nm_error *reterr);
-/* Does the same for a download before the hooks of the task have run. */
+/* Like task_driver_options(), but for a download before the hooks of the task have run.
+ */
 int task_prefetch_options(struct taskrun *t, struct nm_arena *a,
                           struct driver_task_options *ret, struct nm_error *reterr);
 

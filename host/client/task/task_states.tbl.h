@@ -13,9 +13,10 @@
  *   CLEANING    the program has ended, and the driver removes what belongs to it
  *   BACKOFF     the delay of the restart policy, before the next start
  *   PAUSED      the task must not run at this time (task_pause.c)
- *   DEAD        the task has ended for good
+ *   DEAD        the task has terminated and will not restart
  *
- * ignore: the event has no effect. odd: the event is impossible in this state; it is logged. */
+ * ignore: the event has no effect. odd: the event is impossible in this state; it is logged.
+ */
 /*            GO      HOOKS_OK HOOKS_BAD  STARTED    START_BAD   EXITED      CLEANED TIMER      KILL         RESTART    LOST  */
 S(WAITING,    begin,  odd,     odd,       odd,       odd,        odd,        odd,    odd,       never_ran,   ignore,    odd)
 S(PRESTART,   ignore, start,   hooks_bad, odd,       odd,        odd,        odd,    odd,       stop_hooks,  ignore,    odd)

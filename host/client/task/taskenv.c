@@ -35,8 +35,8 @@ const struct nm_task_group *tenv_group(const struct nm_alloc *a)
 nomad_map tenv_meta(const struct nm_job *j, const struct nm_task_group *tg,
                     const struct nm_task *t, struct nm_arena *a)
 {
-    /* From task to job. If keys differ only in case, the value of the outermost wins for
-     * NOMAD_META_B. */
+    /* Merge from the task to the job. If keys differ only in case (b, B), the outermost
+     * level provides the value of NOMAD_META_B. */
     const nomad_map *from[] = { t ? &t->meta : NULL, tg ? &tg->meta : NULL, &j->meta };
     nomad_map m = { 0 };
 
@@ -292,9 +292,9 @@ static void tenv_add_upstreams(struct build *b)
 #define PROXY_ADMIN_PORT 19000
 #define PROXY_READY_PORT 19100
 
-/* Groups with a network of their own use the addresses that Nomad uses. In the network of
- * the node, each allocation gets a loopback address of its own, because several proxies
- * use the same ports there. */
+/* Returns the address of a proxy's interface. A group with its own network uses `own`,
+ * the same address as in Nomad. In the node's network, each allocation gets its own
+ * loopback address, because several proxies use the same ports there. */
 static const char *proxy_address(const struct nm_alloc *alloc, const char *own,
                                  size_t port, struct nm_arena *a)
 {
@@ -410,7 +410,7 @@ static struct entry *entry_next_used(struct entry *e, struct entry *all, uint32_
 }
 
 /* Sets the variables of m. An entry is set after the entries that it refers to. In a
- * circle of references, and where an entry refers to its own name, the name means the
+ * cycle of references, and where an entry refers to its own name, the name means the
  * variable that was set before. The function is not recursive, because a job can have
  * thousands of entries in one chain. */
 static void tenv_add_replaced(struct build *b, const nomad_map *m)
@@ -479,7 +479,8 @@ static nomad_map tenv_clean_names(struct nm_arena *a, const nomad_map *m)
     return to;
 }
 
-/* The node's metadata for the image of a proxy leaves its version to the service mesh. */
+/* Replaces ${NOMAD_envoy_version} in the node metadata that names the image of a proxy.
+ * The service mesh chooses this version. */
 static const char *tenv_replace_proxy_version(const struct tenv_input *in,
                                               struct nm_arena *a, const char *meta)
 {

@@ -7,7 +7,7 @@
 #include "base/base.h"
 #include "model/model.h"
 
-/* total size of the values of all ${...} in a task */
+/* limit for the total size of the values of all ${...} in a task, in bytes */
 #define TENV_REFERENCES_MAX (16u << 20)
 
 struct tenv_input {
@@ -36,7 +36,7 @@ struct tenv {
     nomad_map env;   /* the variables of the task */
     nomad_map attrs; /* "node.class", "attr.kernel.name", "meta.x" */
     nomad_map device_env;
-    nomad_map client; /* env with the folders of the host */
+    nomad_map client; /* like env, but with the host's paths for the folders */
     const char *host_alloc_dir, *host_task_root;
     bool secrets_known;
     size_t *references_left; /* bytes that further values may use; 0: the limit was
@@ -47,11 +47,11 @@ struct tenv *tenv_build(const struct tenv_input *in, struct nm_arena *a);
 /* Returns s with every known ${name} replaced. Unknown ones stay. */
 const char *tenv_replace(const struct tenv *e, struct nm_arena *a, const char *s);
 /* Returns an error if a reference was not replaced because all values together were too
- * long. Each entry can contain the previous one twice: forty short lines could fill any
- * memory. */
+ * long. The limit is needed because each variable can refer to the previous one twice, so
+ * that forty short lines could exhaust the memory. */
 int tenv_check_size(const struct tenv *e, struct nm_error *reterr);
 /* Returns an error if s contains a ${secret.name.key} that does not exist. Otherwise the
- * task would use the text itself as its secret. */
+ * task would use the unreplaced reference as its secret. */
 int tenv_check_secrets(const struct tenv *e, struct nm_arena *a, const char *s,
                        struct nm_error *reterr);
 /* Returns an error that names the missing secret and the existing ones. */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sends requests to Consul. With HTTP/1.0 the end of the connection is the end of the
- * answer, so that lengths can be ignored.
+/* Sends requests to Consul. They use HTTP/1.0, where the response ends when the
+ * connection closes, so that no lengths have to be parsed.
  *
  *     consul_get -> connected -> data ... -> closed -> callback, once
  *                          \ timeout or cancel: close the connection, then free */
@@ -243,8 +243,8 @@ static const struct client_consul *consul_find_cluster(const struct client *c,
     return NULL;
 }
 
-/* Rejects a request that could contain a second one, which would use the agent's token.
- */
+/* Fails a request whose path or token contains a space or a control character. Such text
+ * could inject a second request, which would use the agent's token. */
 static void consul_refuse_malformed(void *arg)
 {
     struct consul_get *g = arg;
@@ -322,7 +322,7 @@ void consul_get_cancel(struct consul_get *g)
 {
     g->fn = NULL;
     if (g->conn) {
-        net_close(g->conn); /* consul_on_closed frees */
+        net_close(g->conn); /* consul_on_closed() frees g */
         return;
     }
     if (g->dial)

@@ -30,8 +30,8 @@ struct store_watch {
     char *revision, *lease, *old_lease;
     int64_t first_ns; /* duration of the lease when it was new */
     bool renewable;
-    bool revoke_refused; /* the log says that previous leases cannot be revoked */
-    bool unavailable;    /* an event says that the plugin does not answer */
+    bool revoke_refused; /* the agent has logged that previous leases cannot be revoked */
+    bool unavailable;    /* an event has reported that the plugin does not answer */
     unsigned failures;
 };
 
@@ -58,8 +58,8 @@ static bool path_names_store(const struct taskrun *t, const char *path, const ch
            (!t->task->vault || !strchr(colon, '/'));
 }
 
-/* Returns the plugin that a path names, and the path in it; NULL and the error if there
- * is none. */
+/* Returns the plugin that `path` names, and sets *ret_path to the path within that
+ * plugin. Returns NULL and sets the error if there is no such plugin. */
 static struct plugin *store_find(const struct taskrun *t, const char *path,
                                  const char **ret_path, struct nm_error *reterr)
 {
@@ -140,7 +140,8 @@ static void store_on_revoked(const struct nm_error *e, const struct secret_answe
 {
     (void)r;
     (void)arg;
-    /* A lease that may not be revoked ends with the task's token, or by itself. */
+    /* Ignore -EACCES: a lease that the task is not allowed to revoke ends with the task's
+     * token, or expires. */
     if (e && e->code != -ECANCELED && e->code != -EACCES)
         log_warn(CLIENT_LOG, "a lease of a secret was not revoked", "reason", e->what,
                  NULL);
@@ -155,7 +156,8 @@ static void store_revoke_lease(struct store_watch *w, char *lease_take)
         nm_empty(lease_take) ? NULL : store_watch_plugin(w, a, &path, &rest, NM_UNREAD);
     struct secret_session session;
 
-    /* If the task has no token any more, it has ended, and its leases with the token. */
+    /* If the task has no token any more, the task has terminated, and its leases were
+     * revoked with the token. */
     if (p && store_session(w->t, p, &session, NM_UNREAD) == 0)
         plugin_secret_revoke(p, &session, lease_take, store_on_revoked, NULL);
     free(lease_take);
@@ -181,8 +183,9 @@ static void store_save_member(struct store_watch *w, const char *name, struct nm
 
 static void store_revoke_old_lease(void *arg);
 
-/* Retries until the plugin has answered, also after a restart of the agent, because the
- * previous password is valid until then. */
+/* Handles the result of revoking the previous lease. Retries until the plugin has
+ * answered, even after a restart of the agent, because the previous password stays valid
+ * until then. */
 static void store_on_old_lease_revoked(const struct nm_error *e,
                                        const struct secret_answer *r, void *arg)
 {
@@ -252,7 +255,7 @@ static void store_on_failure(struct store_watch *w, const struct nm_error *e)
     int64_t pause = nm_backoff_pause(w->failures++, RETRY_MIN, RETRY_MAX);
 
     string_replace(&w->revision,
-                   NULL); /* makes the next answer complete, which confirms the value */
+                   NULL); /* the next answer then includes and confirms the value */
     if (w->failures >= UNHEALTHY_FAILURES && error_is_temporary(e))
         store_report_health(w, e);
 
@@ -280,7 +283,8 @@ static void store_schedule_next(struct store_watch *w, const struct secret_answe
     store_schedule(w, ns / 20 * 17, store_request_value);
 }
 
-/* Saves a value with a lease, because another request would return another password. */
+/* Saves a leased value for the next run of the agent, because a new request would return
+ * a different password. */
 static void store_save_value(struct store_watch *w, const struct secret_answer *r,
                              const struct nm_value *v)
 {
@@ -298,7 +302,7 @@ static void store_save_value(struct store_watch *w, const struct secret_answer *
     store_memory_set(w->t, w->key, m);
 }
 
-/* Saves the new end of a renewed lease. */
+/* Saves the new expiration time of a renewed lease. */
 static void store_save_expiration(struct store_watch *w, int64_t lease_ns)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *a = nm_arena_new();

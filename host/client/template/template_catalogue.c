@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Lets the function "service" read from catalogs other than Consul. Its argument is
- * "tag.name". If the node has a discovery plugin with this name, such as "kubernetes",
- * the tag is the name of a service in that catalog. */
+/* Lets the function "service" read from catalogs other than Consul. The argument of
+ * "service" is "tag.name". If `name` is a discovery plugin of the node, such as
+ * "kubernetes", then `tag` is the name of a service in that catalog. */
 #include "client/template/template_catalogue.h"
 
 #include "base/text/url.h"

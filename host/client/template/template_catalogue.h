@@ -5,9 +5,9 @@
 
 #include "plugin/plugin.h"
 
-/* Returns the discovery plugin for a request to Consul's API that `service "TAG.NAME"`
- * created, and in *ret the query for it, with strings in arena `a`. Returns NULL if the
- * request is for Consul. */
+/* Checks whether `path`, a request to Consul's API from `service "TAG.NAME"`, names a
+ * discovery plugin. If so, returns the plugin and sets *ret to the query for it, with
+ * strings in arena `a`. Returns NULL if the request is for Consul. */
 struct plugin *template_catalogue(struct plugins *all, const char *path,
                                   struct nm_arena *a, struct nomad_query *ret);
 /* Returns the found services in the format of Consul's API. */

@@ -63,7 +63,8 @@ static void url_add_parameter(struct nm_buf *b, const char *k, const char *v)
     nm_url_put_part(b, v);
 }
 
-/* Adds the parameters of a question to the URL. Returns false if one is not supported. */
+/* Adds the parameters of `q` to the URL. Returns false if a parameter is not supported.
+ */
 static bool question_add_parameters(struct gt_call *c, struct nm_buf *b, const char *who,
                                     const struct question *q)
 {
@@ -89,7 +90,7 @@ static bool question_add_parameters(struct gt_call *c, struct nm_buf *b, const c
     return true;
 }
 
-/* Returns the answer to a path, or NULL while there is none. */
+/* Returns Consul's answer for an API path, or NULL if it has not arrived yet. */
 static const struct nm_value *consul_request_path(struct gt_call *c, struct nm_buf *path)
 {
     const struct nm_value *v = tmpl_request(c, TMPL_CONSUL, nm_buf_cstr(path));
@@ -139,8 +140,8 @@ static const struct gt_value *kv_decode_value(struct nm_arena *a,
     return s;
 }
 
-/* Requests a key. Returns false if the question is invalid. *ret is NULL until there is
- * an answer. */
+/* Requests a key. Returns false if the function's argument is invalid. *ret is NULL until
+ * there is an answer. */
 static bool kv_request(struct gt_call *c, const char *who, const char *extra,
                        const struct nm_value **ret)
 {

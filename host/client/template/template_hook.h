@@ -62,8 +62,8 @@ void template_watch_end(struct templates *s);
 void template_watch_stop(struct templates *s);
 const struct nm_value *template_watch_get(struct templates *s, enum tmpl_kind kind,
                                           const char *key);
-/* Computes digests of the data and the text of a rendering, and remembers which ones the
- * program knows. (template_versions.c) */
+/* These functions compute digests of the data and the text of a rendering, and record
+ * which version the task's program has read. (template_versions.c) */
 void template_add_input(struct templates *s, const char *what, const void *p, size_t n);
 void template_mark_begin(struct templates *s);
 void template_mark_end(struct templates *s, struct template_file *f,
@@ -73,16 +73,17 @@ void template_mark_known(struct taskrun *t); /* the program has read the current
 /* Records the current version of one file, so that its change is handled only once. */
 void template_mark_handled(struct templates *s, const struct template_file *f);
 
-/* Returns true if changes of the file replace the allocation, and the task has already
- * started with it. A change of the data of such a file is not written. */
+/* Returns true if the file is pinned: its changes replace the allocation, and the task
+ * has already started with this file. A pinned file is not rewritten when its data
+ * changes. */
 bool template_is_pinned(const struct templates *s, const struct template_file *f);
 
 /* Returns the mounts of the task, and those for templates that are written outside the
  * task's own folders. (template_mounts.c) */
 nm_list template_mounts(struct taskrun *t, const struct tenv *e, struct nm_arena *a);
 
-/* Adds an event, once, if a template wrote "<no value>" and its text does not contain it.
- */
+/* Adds an event, once, if a template wrote "<no value>" although its source does not
+ * contain this text. */
 void template_report_no_value(struct templates *s, struct template_file *f,
                               const struct nm_buf *out);
 /* Adds an event that lists missing data if the task still waits for it after TELL_WAIT.

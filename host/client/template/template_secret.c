@@ -8,9 +8,8 @@ static const struct gt_type secret_type = { .name = "*dependency.Secret",
 static const struct gt_type cert_type = { .name = "dependency.PemEncoded",
                                           .kind = GT_STRUCT };
 
-/* Returns the answer to a request (client/template/secret_store.h), or NULL while there
- * is none.
- */
+/* Returns the answer to a request (client/template/secret_store.h), or NULL if it has not
+ * arrived yet. */
 static const struct nm_value *secret_request(struct gt_call *c, char verb)
 {
     _cleanup_(nm_buf_done) struct nm_buf b = { 0 };
@@ -22,8 +21,8 @@ static const struct nm_value *secret_request(struct gt_call *c, char verb)
     return tmpl_request(c, TMPL_SECRET, nm_buf_cstr(&b));
 }
 
-/* Checks the arguments: a path, then "key=value" pairs. A path alone is read; with pairs,
- * it is written. */
+/* Checks the arguments: a path, then "key=value" pairs. A path alone means a read; a path
+ * with pairs means a write. */
 static bool secret_check_arguments(struct gt_call *c, const char *who)
 {
     if (!c->n)
@@ -40,7 +39,7 @@ static bool secret_check_arguments(struct gt_call *c, const char *who)
 
 /* Returns the members of a secret. Version 2 of Vault's KV store has them in `data`,
  * beside `metadata`. A template for version 1 would find nothing there, and write "<no
- * value>", so it gets them in both places. */
+ * value>", so such a template gets the members both at the top level and in `data`. */
 static const struct nm_value *secret_get_members(struct gt_call *c,
                                                  const struct nm_value *data)
 {

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Remembers which version of its templates a program knows, also after a restart of the
- * agent.
+/* Records which version of its templates a task's program has read. The record survives a
+ * restart of the agent.
  *
  * Each rendering has two digests: one of its data (variables, services, files,
- * environment), and one of its text. A program knows the version that existed when it was
- * started, restarted or signaled. After a restart, the agent applies change_mode only if
- * both digests differ. So a template that contains the current time does not cause a
- * restart of the task. */
+ * environment), and one of its text. A program is assumed to have read the version that
+ * existed when it was started, restarted or signaled. After a restart, the agent applies
+ * change_mode only if both digests differ. So a template that contains the current time
+ * does not cause a restart of the task. */
 #include "client/template/template_hook.h"
 
 void template_add_input(struct templates *s, const char *what, const void *p, size_t n)
@@ -78,7 +78,8 @@ void template_mark_known(struct taskrun *t)
 
         if (template_is_pinned(s, &s->files[i]) &&
             strlen(t->templates_known) == s->n * MARK) {
-            /* only template_mark_handled() changes it */
+            /* Keep the digests of a pinned file: only template_mark_handled() changes
+             * them. */
             nm_buf_put(&b, t->templates_known + i * MARK, MARK);
             continue;
         }

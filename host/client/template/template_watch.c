@@ -17,7 +17,7 @@
 #define POLL (10 * NM_SECOND)
 #define MISSING_REPORT_DELAY (3 * NM_SECOND)
 #define MISSING_NAMES_MAX                                                                \
-    3 /* names in an event; for others it contains only their number */
+    3 /* names that an event lists; the rest is only counted */
 
 struct template_dep {
     struct templates *s;
@@ -154,8 +154,8 @@ template_value_of_services(struct nm_arena *a,
     return v;
 }
 
-/* Returns the value of an answer, or NULL if it does not exist yet, and the index of the
- * answer. */
+/* Returns the value in an answer, or NULL if the object does not exist yet. Sets
+ * *ret_index to the index of the answer. */
 static struct nm_value *dep_decode_answer(const struct template_dep *d, const void *resp,
                                           struct nm_arena *a, uint64_t *ret_index)
 {
@@ -290,7 +290,8 @@ static void dep_on_consul_answer(const struct consul_answer *r, const struct nm_
     }
     d->failures = 0;
     waited = r->index && r->index != d->index;
-    d->index = r->index < d->index ? 0 : r->index; /* a lower index starts again from 0 */
+    /* if the index went backwards, restart from 0 */
+    d->index = r->index < d->index ? 0 : r->index;
     if (waited)
         dep_request(d);
     else
@@ -395,8 +396,8 @@ static void dep_request_service(struct template_dep *d)
     nm_unref(rq);
 }
 
-/* Requests "backend.kubernetes" from the discovery plugin "kubernetes". Returns false if
- * there is none. */
+/* Requests a service such as "backend.kubernetes" from the discovery plugin "kubernetes".
+ * Returns false if the node has no such plugin. */
 static bool dep_request_catalogue(struct template_dep *d)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *a = nm_arena_new();
@@ -630,8 +631,8 @@ void template_schedule_missing_report(struct templates *s)
                   templates_report_missing, s);
 }
 
-/* In Go's templates a missing member is not an error, so the task would start with this
- * text. */
+/* In Go's templates a missing member is not an error. Without this event, the task would
+ * silently start with "<no value>" in its file. */
 void template_report_no_value(struct templates *s, struct template_file *f,
                               const struct nm_buf *out)
 {

@@ -18,8 +18,7 @@
 #define RUN_TIME NM_MINUTE
 #define PATH "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
-/* Returns the JSON object in the output of a program, which also contains its error
- * output. */
+/* Returns the JSON object in a program's output, in which stdout and stderr are mixed. */
 static struct nm_value *plugin_parse_output(const struct launcher_answer *r,
                                             struct nm_arena *a)
 {
@@ -158,8 +157,8 @@ struct probe {
     char *name;
 };
 
-/* Stores the reason as an attribute of the node, so that it is reported to users who
- * request a volume. */
+/* Stores the reason why a plugin is unusable as a node attribute, so that it is reported
+ * to users who request a volume. */
 static void volume_plugin_set_unusable(struct client *c, const char *name,
                                        const char *reason)
 {

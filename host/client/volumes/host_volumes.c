@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Manages host volumes that are created while the node runs.
  *
- * The servers request a folder in host_volumes_dir (plugin "mkdir"), a volume of a
- * program (host_volume_plugins.c), or register an existing folder. A volume becomes ready
- * when the node registers with it. The volumes are saved in the file "host_volumes". */
+ * The servers request a folder in host_volumes_dir (plugin "mkdir"), request a volume
+ * from a plugin program (host_volume_plugins.c), or register an existing folder. A volume
+ * becomes ready when the node's registration includes the volume. The volumes are saved
+ * in the file "host_volumes". */
 #include <sys/stat.h>
 
 #include "base/logging/log.h"
@@ -16,10 +17,10 @@
 struct volume {
     struct nm_client_host_volume_config v; /* owns its strings */
     bool made; /* created by the client, which also deletes its folder */
-    bool lost; /* its program could not create it again */
+    bool lost; /* the plugin program failed to create the volume again */
     int64_t bytes;
     struct nm_client_host_volume_request
-        *rq; /* for volumes of programs; own reference, or NULL */
+        *rq; /* counted reference to the request for a plugin program, or NULL */
 };
 
 static void volume_free(struct volume *v)
@@ -106,8 +107,8 @@ static struct work *work_new(struct client *c, struct rpc_call *call, const char
 static void host_volume_on_recreated(const struct nm_error *e, const char *path,
                                      int64_t bytes, void *arg);
 
-/* Runs the program again, because its volume may be gone after a restart of the machine.
- */
+/* Loads the saved request of a volume and runs the plugin program's "create" again,
+ * because the volume may be gone after a restart of the machine. */
 static void host_volume_load_request(struct client *c, struct volume *v,
                                      const struct nm_value *m)
 {
@@ -209,8 +210,8 @@ void host_volumes_add_to_node(struct client *c, struct nm_node *n)
     }
 }
 
-/* Checks the folders at start. Otherwise an error would appear when the first task uses
- * the volume. */
+/* Checks the folders of the host volumes when the agent starts. Otherwise an error would
+ * appear only when the first task uses the volume. */
 int client_check_volumes(const nm_list *volumes, struct nm_error *reterr)
 {
     struct stat st;
@@ -390,7 +391,7 @@ void serve_host_volume_create(struct rpc_call *call, void *arg)
         serve_fail(call, 500, "no such plugin: \"%s\"", nm_s(rq->plugin_id));
         return;
     }
-    if (!folder) { /* for an existing volume, this changes it */
+    if (!folder) { /* for an existing volume, "create" updates it */
         if (nm_map_get(c->volumes, rq->id) || host_volume_check_new(c, call))
             volume_plugin_run(c, "create", rq, host_volume_on_program_created,
                               work_new(c, call, ""));

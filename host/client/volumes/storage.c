@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Manages the storage plugins of this node and their health.
  *
- * Each plugin is probed every PROBE_INTERVAL_NS, more often while it is unhealthy. If its
- * task has ended, the node still reports it, as unhealthy, because its volumes wait for
- * it. */
+ * Each plugin is probed every PROBE_INTERVAL_NS, more often while it is unhealthy. If a
+ * plugin's task has terminated, the node still reports the plugin, as unhealthy, because
+ * volumes depend on the plugin's return. */
 #include "client/volumes/storage.h"
 
 #include <unistd.h>
@@ -11,10 +11,11 @@
 /* Interval for probing the health of a storage plugin. The CSI protocol has no event for
  * it. */
 #define PROBE_INTERVAL_NS (30 * NM_SECOND)
-/* after the start of the plugin */
+/* interval while a plugin that has just started is not healthy yet */
 #define PROBE_START_INTERVAL_NS (500 * NM_MILLISECOND)
 #define PROBE_OFTEN_NS NM_MINUTE
-#define PROBE_UNHEALTHY_INTERVAL_NS (5 * NM_SECOND) /* if the start takes long */
+/* if it is still unhealthy after PROBE_OFTEN_NS */
+#define PROBE_UNHEALTHY_INTERVAL_NS (5 * NM_SECOND)
 
 /* ---- health ------------------------------------------------------------------------ */
 static void storage_probe(void *arg);
@@ -298,8 +299,8 @@ static struct nm_csi_node_info *storage_new_node_info(struct nm_arena *a,
     return to;
 }
 
-/* Returns true if the node reports this plugin: of several with one ID, only the one that
- * is used. */
+/* Returns true if the node reports this plugin. If several plugins have the same ID, it
+ * reports only the plugin in use. */
 static bool storage_is_reported(struct client *c, const struct storage *s, uint64_t part)
 {
     const struct storage *asked = storage_find(c, s->o.id, part);
@@ -348,7 +349,8 @@ int64_t volume_parse_access(const char *mode)
     return NOMAD_ACCESS_ANY;
 }
 
-/* Uses a digest of the ID, which can be long and contain slashes. */
+/* The path contains a digest of external_id, because the ID can be long and contain
+ * slashes. */
 const char *volume_mount_subpath(struct nm_arena *a, const char *external_id,
                                  bool read_only, const char *attachment,
                                  const char *access)

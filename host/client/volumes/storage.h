@@ -17,7 +17,7 @@
 
 struct storage_options {
     const char *id;       /* the plugin_id of its volumes */
-    const char *plugin;   /* the plugin of kind storage that talks to it */
+    const char *plugin;   /* name of the plugin of kind storage that handles the calls */
     const char *alloc_id; /* the task's allocation; "": `plugin` manages volumes itself */
     const char *address;  /* path of the plugin's socket, or "" */
     /* folder for mounts: on this node, and as the plugin sees it */
@@ -46,10 +46,11 @@ const char *storage_base(const struct client *c, struct nm_arena *a);
 struct storage *storage_add(struct client *c, const struct storage_options *o);
 /* Probes the plugin now, and often for a while, because its state may have changed. */
 void storage_schedule_probe(struct storage *s);
-/* Reports the plugin as unhealthy until another one replaces it. `changed` is not called.
- */
+/* Reports the plugin as unhealthy until another plugin replaces it. `changed` is not
+ * called. */
 void storage_remove(struct storage *s);
-/* Returns the plugin with this part, preferably a healthy one, or NULL. */
+/* Returns the plugin with this ID that implements `part` (NOMAD_CONTROLLER or
+ * NOMAD_NODE), preferably a healthy one, or NULL. */
 struct storage *storage_find(struct client *c, const char *id, uint64_t part);
 /* Returns the plugin process, or NULL and the error. */
 struct plugin *storage_plugin(const struct storage *s, struct nm_error *reterr);
@@ -61,8 +62,8 @@ int64_t volume_parse_access(const char *mode);
 const char *volume_mount_subpath(struct nm_arena *a, const char *external_id,
                                  bool read_only, const char *attachment,
                                  const char *access);
-/* Merges the options of the volume with those of its user, which have precedence. Both
- * may be NULL. */
+/* Merges the mount options of the volume with the options of the request that uses it,
+ * which have precedence. Both may be NULL. */
 struct nomad_volume_use *volume_new_use(struct nm_arena *a, const char *attachment,
                                         const char *access,
                                         const struct nm_csi_mount_options *of,

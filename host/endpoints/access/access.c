@@ -8,9 +8,9 @@
  * If access control is disabled, tokens are ignored and every caller has full access.
  *
  *   [K1] The rights of a set of policies are computed once and cached until a policy
- *        changes. A call that uses them keeps them alive.
- *   [K2] The identity of a workload ends with its allocation, even if the token is valid
- *        for longer. */
+ *        changes. A call that uses these rights holds a reference to them.
+ *   [K2] The identity of a workload becomes invalid when its allocation terminates, even
+ *        if the token has not expired. */
 
 #include "acl/acl.h"
 #include "endpoints/internal.h"
@@ -218,7 +218,8 @@ static int who_resolve_secret(struct server *s, const char *secret, struct nm_ar
     return 0;
 }
 
-/* Returns the time after two thirds of the lifetime of a token, or 0 if it has no end. */
+/* Returns the time at which two thirds of a token's lifetime have passed, or 0 if the
+ * token never expires. */
 static int64_t claims_get_renewal_time(const struct nm_value *claims)
 {
     int64_t iat = nm_value_get_int(claims, "iat", 0);
@@ -230,7 +231,8 @@ static int64_t claims_get_renewal_time(const struct nm_value *claims)
 static int who_resolve_jwt(struct server *s, const char *token, struct nm_arena *a,
                            struct srv_who *ret, struct nm_error *e)
 {
-    /* Each node has a blocking query, which must not keep its claims. */
+    /* Use a temporary arena: each node has a blocking query open, which would otherwise
+     * keep the claims in memory. */
     _cleanup_(nm_arena_freep) struct nm_arena *claims_arena = nm_arena_new();
     struct nm_value *claims;
     const char *node;

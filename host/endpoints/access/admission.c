@@ -8,7 +8,7 @@
  *   another server        decoded: that server has checked the token
  *   a method of nodes     the token must be a node's, except for the first registration
  *   a method for anyone   decoded
- *   any other method      the token must have some right; the leader knows the newest */
+ *   any other method      the token must have some right; the leader checks new tokens */
 #include "acl/acl.h"
 #include "endpoints/internal.h"
 #include "rpc/rpc.h"

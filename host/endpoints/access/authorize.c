@@ -51,9 +51,10 @@ static const char *row_get_namespace(const struct nomad_schema *s, const void *r
     return NULL;
 }
 
-/* Returns whether a workload can read this variable without a policy. It can read the
- * variables for all jobs, for its job, its group and its task, at exactly these paths. A
- * policy rule for exactly that path replaces this right, and can therefore deny it. */
+/* Returns whether a workload can read this variable without a policy. It can read exactly
+ * four paths: the path shared by all jobs, and the paths of its job, its group and its
+ * task. A policy rule for exactly that path replaces this right, and can therefore deny
+ * it. */
 static bool workload_owns_variable(const struct srv_who *caller, const char *ns,
                                    const char *path, int cap)
 {
@@ -198,8 +199,9 @@ static bool call_may_use_named(const struct srv_call *c, const struct rpc_named 
     switch (named->kind) {
     case RPC_NAMED_REQUEST_NS:
         return here;
-    case RPC_NAMED_SAME_NS: /* call_check_same_namespace() compares the two */
-        return here && !nm_streq(srv_ns(c), "*"); /* an object is in one namespace */
+    case RPC_NAMED_SAME_NS: /* call_check_same_namespace() compares the namespaces */
+        /* an object cannot be in the namespace "*" */
+        return here && !nm_streq(srv_ns(c), "*");
     case RPC_NAMED_SOURCE_NS:
     case RPC_NAMED_ROWS:
     case RPC_NAMED_UNREAD:
@@ -238,7 +240,8 @@ static bool is_request_namespace(const char *text, void *arg)
 }
 
 /* Checks that an object which the method looks up in the request's namespace does not
- * name another one. This holds for every caller, also with a management token. */
+ * name a different namespace. This holds for every caller, also with a management token.
+ */
 static int call_check_same_namespace(const struct srv_call *c, struct nm_error *e)
 {
     const struct rpc_method *m = c->rpc->method;
@@ -454,8 +457,8 @@ static bool node_owns_named(const char *id, void *arg)
 }
 
 /* Returns whether each service belongs to an allocation that the node runs, with the job
- * and namespace of that allocation. Otherwise a node could answer for services of others.
- */
+ * and namespace of that allocation. Otherwise a node could register itself for the
+ * services of other jobs. */
 static bool node_owns_services(const struct srv_call *c, const struct nm_node *n)
 {
     const struct nm_service_registration_upsert_request *in = c->req;
@@ -491,8 +494,8 @@ static int node_authorize_call(struct srv_call *c, struct nm_error *e)
     c->caller.acl = acl_management;
     if (c->caller.node)
         return node_authorize_request(c, c->caller.node, e);
-    /* The first registration has no identity yet, and a late one an expired identity.
-     * rpc_node.c checks both. */
+    /* At its first registration, a node has no identity yet; after a long absence, its
+     * identity has expired. rpc_node.c checks both cases. */
     return c->rpc->method->id == RPC_node_register ? 0 : srv_denied(e);
 }
 

@@ -190,7 +190,8 @@ static bool attribute_exists(const char *name)
 
 #define ATTRIBUTE_MAX 128
 
-/* Copies the first attribute that does not exist. */
+/* Copies `name` to the buffer in `arg` if it is the first unknown attribute. Always
+ * returns "". */
 static const char *attribute_check(const void *arg, const char *name)
 {
     char *const *unknown = arg;

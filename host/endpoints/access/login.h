@@ -21,8 +21,8 @@ struct sign_in {
     void *pending; /* current HTTP request */
     sign_in_next *next;
     void (*unheard)(struct sign_in *s, const char *reason);
-    /* the authorization that the login redeems; this and the following members are for
-     * OIDC only */
+    /* the authorization URL that the login redeems; this and the following members are
+     * for OIDC only */
     struct opened *opened;
     const struct nm_value *provider; /* the provider's discovery document */
     const char *access;    /* access token for the provider's user information */
@@ -31,19 +31,21 @@ struct sign_in {
 };
 
 struct sign_in *sign_in_new(struct srv_call *c, const struct nm_acl_auth_method *m);
-/* End a login: without an answer to the caller, or with an error. */
+/* These functions terminate a login. sign_in_free() does not answer the caller;
+ * sign_in_fail() answers with an error. */
 void sign_in_free(struct sign_in *s);
 void sign_in_fail(struct sign_in *s, int http, const char *text);
 /* Sends an HTTP request. `next` gets the response, as text and decoded (NULL if it is not
  * JSON); `unheard` gets the reason if there is no response. */
 void sign_in_fetch(struct sign_in *s, const struct nm_fetch *f, sign_in_next *next,
                    void (*unheard)(struct sign_in *s, const char *reason));
-/* Ends a login with a new token for these claims, or with an error if no binding rule
- * matches. */
+/* Completes a login with a new token for these claims, or with an error if no binding
+ * rule matches. */
 void sign_in_finish(struct sign_in *s, const struct nm_value *claims);
 
-/* Joins PEM certificates of authorities into one text in *ret; NULL if the list is empty,
- * which means the machine's authorities. Returns false if an entry is no certificate. */
+/* Joins PEM certificates of CAs into one text in *ret. If the list is empty, *ret is
+ * NULL, which selects the system's CAs. Returns false if an entry is not a certificate.
+ */
 bool sign_in_join_certificates(struct nm_arena *a, const nomad_strings *pems,
                                const char **ret);
 const char *sign_in_discovery_url(struct nm_arena *a, const char *issuer);

@@ -129,8 +129,8 @@ static const char *assertion_get_key(const struct nm_acl_auth_method_config *cfg
     return e->code ? NULL : key;
 }
 
-/* Adds the header that identifies the key to the provider: the key ID, or the digest of a
- * certificate. */
+/* Adds the JWT header field that identifies the key to the provider: the key ID, or the
+ * digest of a certificate. */
 static int assertion_add_key_id(struct nm_value *head,
                                 const struct nm_oidc_client_assertion_key *k,
                                 struct nm_arena *a, struct nm_error *e)
@@ -258,7 +258,7 @@ static void assertion_on_signed(void *arg, char **tokens, size_t n)
     struct waiting *w = arg;
     bool exists = false;
 
-    /* The server can have stopped meanwhile, which ends the login. */
+    /* The server may have stopped meanwhile, which frees the login. */
     if (server_endpoints(w->server))
         NM_LIST_EACH(it, &srv_methods(w->server)->sign_ins)
     exists = exists || NM_CONTAINER(it, struct sign_in, node) == w->s;

@@ -8,8 +8,8 @@
  *
  * The policies of the cluster (rpc_sentinel.c) are evaluated in the same step.
  *
- * The leader asks once for each call, and only for requests from outside, never for its
- * own work. */
+ * The leader consults the policy once for each call, and only for requests from outside,
+ * never for its own work. */
 #include "acl/acl.h"
 #include "endpoints/access/sentinel.h"
 #include "endpoints/job/job.h"

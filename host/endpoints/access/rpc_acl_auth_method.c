@@ -57,7 +57,7 @@ void srv_hide_secrets(struct nm_acl_auth_method_config *cfg)
         x->private_key->pem_key = "redacted";
 }
 
-/* Returns the method as the API shows it: without its secrets. */
+/* Returns the authentication method as the API shows it: without its secrets. */
 static struct nm_acl_auth_method *auth_method_view(struct srv_call *c,
                                                    const struct nm_acl_auth_method *m)
 {

@@ -226,7 +226,7 @@ struct login {
     const struct nm_acl_claims *claims;
 };
 
-/* Returns "" for an unknown name. */
+/* Returns the value of a variable of the login, or "" if the name is unknown. */
 static const char *login_get_variable(const void *arg, const char *name)
 {
     const struct login *l = arg;
@@ -313,8 +313,9 @@ static void login_on_token_created(struct srv_call *c, uint64_t index,
     srv_reply(c);
 }
 
-/* Returns a message with the position and name of a variable in the text that the claims
- * do not define, like Nomad's; or NULL. */
+/* Checks that the claims define every variable in the text. Returns NULL if they do;
+ * otherwise a message like Nomad's, with the position and name of an undefined variable.
+ */
 static const char *login_find_unknown_variable(struct nm_arena *a, const char *text,
                                                const struct nm_acl_claims *claims)
 {

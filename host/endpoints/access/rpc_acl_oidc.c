@@ -8,9 +8,9 @@
  *                     provider's keys -> fetch further user information
  *                     -> an ACL token (rpc_acl_login.c)
  *
- * Between the two requests, the leader stores the parameters of the URL by the client's
- * nonce. The second request removes them, whether it succeeds or not. After a change of
- * the leader, users have to start again. */
+ * Between the two requests, the leader stores the parameters of the URL, with the
+ * client's nonce as the key. The second request removes them, whether it succeeds or not.
+ * After a change of the leader, users have to start again. */
 #include "base/text/strings.h"
 #include "endpoints/access/oidc_assertion.h"
 #include "base/text/url.h"
@@ -183,7 +183,8 @@ oidc_check_request(struct srv_call *c, const char *what, const char *name,
 
 /* ---- the authorization URL --------------------------------------------------------- */
 /* Returns the part behind the port of a loopback URL such as "http://127.0.0.1:4649/x",
- * or NULL for other URLs. Programs use any free port there (RFC 8252, section 7.3). */
+ * or NULL for other URLs. Local programs may use any free port in such a URL (RFC 8252,
+ * section 7.3). */
 static const char *loopback_url_skip_port(const char *url, size_t *ret_host)
 {
     static const char *const local[] = { "http://127.0.0.1", "http://localhost",
@@ -249,7 +250,7 @@ static char *oidc_make_auth_url(struct sign_in *s, const char *nonce,
     return nm_buf_steal(&b);
 }
 
-/* Frees the URLs whose users did not return in time. */
+/* Frees the authorization URLs that expired before their users completed the login. */
 static void oidc_free_expired_urls(struct srv_call *c, struct nm_map *all)
 {
     nomad_strings old = { 0 };

@@ -126,8 +126,8 @@ static void acl_token_get(struct srv_call *c)
     srv_read(c, &r->meta, acl_token_watch, acl_token_run_get);
 }
 
-/* Returns the token that has a secret. Expired tokens are returned, too: the callers
- * check tokens themselves. */
+/* Returns the token with the requested secret ID. Expired tokens are returned, too: the
+ * callers check tokens themselves. */
 static int acl_token_run_resolve(struct srv_call *c, struct nm_error *e)
 {
     const struct nm_resolve_acl_token_request *in = c->req;
@@ -251,7 +251,7 @@ static int acl_token_link_roles(struct srv_call *c, struct nm_acl_token *t,
 }
 
 /* Returns true if the token may be created with the IDs in the request. Operators use
- * this to move tokens from another cluster. */
+ * this feature to import tokens from another cluster. */
 static bool acl_token_is_imported(const struct srv_call *c, const struct nm_acl_token *t)
 {
     return nm_is_uuid(t->accessor_id) && nm_is_uuid(t->secret_id) &&
@@ -272,7 +272,8 @@ static void acl_token_keep_fixed(struct srv_call *c, struct nm_acl_token *t,
         nm_strings_push(c->a, invalid, "cannot toggle global mode");
     if (ttl != nm_duration_text_ns(old->expiration_ttl))
         nm_strings_push(c->a, invalid, "cannot update expiration TTL");
-    /* A TTL without a time would count from now, and thus change the time. */
+    /* A TTL without an expiration time would count from now, and so change the expiration
+     * time. */
     if (has ? nm_time_to_ns(t->expiration_time) != nm_time_to_ns(old->expiration_time)
             : ttl != 0)
         nm_strings_push(c->a, invalid, "cannot update expiration time");

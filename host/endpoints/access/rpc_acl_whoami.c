@@ -205,7 +205,7 @@ static void acl_allows_reply(struct srv_call *c)
     struct nm_error e = { 0 };
     struct srv_who caller;
 
-    /* The caller asked about the holder of the token, so it gets the reason why the token
+    /* The caller is checking the token for its holder, so return the reason why the token
      * is invalid. */
     if (c->caller.anonymous && !nm_empty(c->q->auth_token) &&
         srv_resolve_token(c->s, c->q->auth_token, c->a, &caller, &e) < 0) {

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Methods Authority.*: certificates of tasks (server/state/authority.h). The first
- * request of a node creates the authority, so a cluster that uses none stores none. */
+ * request of a node creates the certificate authority, so a cluster that uses no
+ * certificates stores no authority. */
 #include "endpoints/internal.h"
 
 bool srv_check_mesh_support(struct srv_call *c)
@@ -103,7 +104,8 @@ static void certificate_sign(struct srv_call *c)
         srv_fail(c, &e);
 }
 
-/* The authority exists now, whether this entry or that of another call has created it. */
+/* Signs the certificate. The authority exists now, whether this call's log entry or
+ * another call's has created it. */
 static void authority_on_created(struct srv_call *c, uint64_t index,
                                  const struct fsm_result *res)
 {

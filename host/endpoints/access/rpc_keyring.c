@@ -11,7 +11,8 @@
 #include "base/logging/log.h"
 #include "endpoints/internal.h"
 
-/* longest interval; a prepublished key can be due at any time */
+/* longest interval between checks, because a prepublished key can become due at any time
+ */
 #define CHECK_INTERVAL_MAX NM_MINUTE
 
 struct keywatch {
@@ -103,7 +104,8 @@ static void keywatch_move_authority(struct server *s)
                   "reason", e.what, NULL);
 }
 
-/* Counts the variables and the authority of tasks, if they are encrypted with the key. */
+/* Returns the number of objects that are encrypted with the key: variables, and the
+ * certificate authority of tasks. */
 static size_t root_key_count_secrets(struct server *s, const char *key_id)
 {
     struct store_iter it = store_variables(server_store(s), NULL, NULL);
@@ -148,8 +150,8 @@ static bool root_key_is_used(struct server *s, const char *key_id)
            root_key_encrypts_kept_value(s, key_id);
 }
 
-/* Encrypts the variables of a rekeying key with the active one. When none is left, sets
- * the key to inactive. */
+/* Encrypts the variables of a rekeying key with the active key. When no variable is left,
+ * marks the old key as inactive. */
 static void root_key_replace(struct server *s, const struct nm_wrapped_root_keys *key)
 {
     struct store_iter it = store_variables(server_store(s), NULL, NULL);

@@ -11,7 +11,7 @@
  *               hard-mandatory   an error */
 #include "endpoints/access/sentinel.h"
 
-#define POLICY_MAX (1 << 20) /* bytes of a text */
+#define POLICY_MAX (1 << 20) /* bytes in the text of a policy */
 #define POLICIES_MAX 100     /* each one is evaluated for each job */
 
 /* ---- reads ------------------------------------------------------------------------- */
@@ -287,7 +287,8 @@ static void input_add_job(struct srv_call *c, struct nm_buf *b)
     nm_buf_printf(b, ",\"job_exists\":%s", old ? "true" : "false");
 }
 
-/* The servers choose a node later if the request names none; `node` is null then. */
+/* Adds a host volume to the input of the policies. If the request names no node, `node`
+ * is null, because the servers choose the node later. */
 static void input_add_host_volume(struct srv_call *c, struct nm_buf *b)
 {
     const struct nm_host_volume_create_request *in = c->req;
@@ -358,7 +359,8 @@ static char *failure_format(struct nm_arena *a, const char *name, const char *fa
                            failure + first);
 }
 
-/* Jobs get their warnings when they are admitted. */
+/* Adds the warnings to the response for a host volume. Jobs get their warnings when they
+ * are admitted. */
 static void call_set_volume_warnings(struct srv_call *c)
 {
     struct nm_host_volume_create_response *created = c->resp;

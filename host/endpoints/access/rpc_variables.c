@@ -118,9 +118,9 @@ static int variable_decrypt_items(struct srv_call *c,
                : 0;
 }
 
-/* Returns the lock only for management tokens: whoever knows its ID can write to the
- * variable and release the lock. The holder gets the ID when it acquires and renews the
- * lock. */
+/* Returns the lock only for management tokens: any caller with the lock's ID can write to
+ * the variable and release the lock. The holder gets the ID when it acquires and renews
+ * the lock. */
 static struct nm_variable_lock *variable_view_lock(struct srv_call *c,
                                                    const struct nm_variable_encrypted *v)
 {
@@ -177,7 +177,8 @@ static void variable_add_to_list(struct srv_page *p, const void *row)
     nm_list_push(p->c->a, &r->data, variable_make_metadata(p->c, row));
 }
 
-/* The index cannot select a prefix over all namespaces. */
+/* Filters rows by path prefix, because the store's index cannot select a prefix across
+ * all namespaces. */
 static bool variable_has_prefix(struct srv_page *p, const void *row)
 {
     return nm_has_prefix(((const struct nm_variable_encrypted *)row)->path,
@@ -245,7 +246,8 @@ variable_for_caller(struct srv_call *c, const struct nm_variable_encrypted *v)
     struct nm_variable_encrypted *earlier;
 
     if (!kept) {
-        /* Only an answer with a previous value has had a greater index. */
+        /* The caller's index can exceed modify_index only if it has received a previous
+         * value. Answer with the index of the kept variables then. */
         if (c->q->min_query_index > v->modify_index)
             srv_set_index_of_table(c, STORE_KEPT_VARIABLES);
         return v;
@@ -254,7 +256,8 @@ variable_for_caller(struct srv_call *c, const struct nm_variable_encrypted *v)
     earlier->data = kept->data;
     earlier->key_id = kept->key_id;
     earlier->modify_time = kept->modify_time;
-    /* A check-and-set with this index fails: the caller has not seen the value. */
+    /* Make a check-and-set with this index fail, because the caller has not seen the
+     * current value. */
     earlier->modify_index = v->create_index;
     srv_set_index(c, NM_MAX(v->modify_index, kept->rejected_index));
     return earlier;

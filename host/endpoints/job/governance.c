@@ -52,7 +52,8 @@ static void governance_check_drivers(struct srv_call *c, const struct nm_namespa
     governance_add_error(c, "task driver", &invalid, ns, errors);
 }
 
-/* Groups without a network block are not checked. */
+/* Checks the network modes of the job against its namespace. Groups without a network
+ * block are not checked. */
 static void governance_check_network_modes(struct srv_call *c,
                                            const struct nm_namespace *ns,
                                            const struct nm_job *j, nomad_strings *errors)
@@ -88,8 +89,8 @@ static bool patterns_match(const nomad_strings *patterns, const char *s)
 
 static bool namespace_choice_allows(const struct namespace_choice *c, const char *name)
 {
-    /* An empty list allows only the default. Some clients send both lists empty, which
-     * allows everything. */
+    /* An empty `allowed` list permits only the default. Some clients send both lists
+     * empty, which permits everything. */
     if (c->allowed.n || (c->allowed.v && !c->denied.v))
         return nm_streq(name, nm_empty(c->default_) ? "default" : c->default_) ||
                patterns_match(&c->allowed, name);

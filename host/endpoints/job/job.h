@@ -37,9 +37,9 @@ struct namespace_choice {
  * allow. */
 void job_check_governance(struct srv_call *c, const struct nm_namespace *ns,
                           const struct nm_job *j, nomad_strings *errors);
-/* Sets the default clusters of a namespace where the job names none. Clients write
- * "default" for a missing name, so that this name means the default of the namespace,
- * too. An empty name changes nothing. */
+/* Sets the default clusters of a namespace where the job names none. Clients send
+ * "default" for a missing name, so this name is replaced, too. An empty `vault` or
+ * `consul` argument changes nothing. */
 void job_set_default_clusters(struct nm_job *j, const char *vault, const char *consul);
 /* Returns whether jobs and volumes of the namespace can use this node pool. */
 bool namespace_allows_pool(const struct nm_namespace *ns, const char *pool);
@@ -50,7 +50,7 @@ bool namespace_allows_pool(const struct nm_namespace *ns, const char *pool);
 struct job_checked {
     struct nm_job *job;
     nomad_strings warnings, errors;
-    struct nm_error e; /* if it has a code, the job could not be completed */
+    struct nm_error e; /* set if the job could not be completed */
 };
 /* Returns true if checking or encoding the job takes longer than a loop iteration should:
  * it has many groups and tasks, or much text. */
@@ -60,7 +60,7 @@ bool job_is_large(const struct nm_job *j);
  * changed. `ret` must live as long as the call; the results are in the call's memory. */
 bool job_validate_start(struct srv_call *c, const struct nm_job *in,
                         struct job_checked *ret, void (*done)(struct srv_call *c));
-/* Does the same for the job as it runs in this region. Check the result with
+/* Like job_validate_start(), for the job as it runs in this region. Check the result with
  * job_set_admission_error(). */
 bool job_admit_start(struct srv_call *c, const struct nm_job *in, struct job_checked *ret,
                      void (*done)(struct srv_call *c));
@@ -78,7 +78,7 @@ bool job_write_gateways(struct srv_call *c, const struct nm_job *j,
 /* Combines all error messages into one error with Nomad's text. Returns 0, or
  * got->e.code. */
 int job_set_admission_error(struct srv_call *c, struct job_checked *got);
-/* Checks that the stored job (NULL: none) can be updated to this one. */
+/* Checks that the stored job (NULL: none) can be updated to `j`. */
 int job_check_update(const struct nm_job *old, const struct nm_job *j,
                      struct nm_error *e);
 /* Sets the IDs of scaling policies. Policies that exist in the stored job (NULL: none)
@@ -118,8 +118,8 @@ void job_keep_template_versions(struct nm_job *j, const struct nm_job *old);
 void job_roll_out_templates(struct srv_call *c);
 
 /* ---- job_deregister.c -------------------------------------------------------------- */
-/* Stops or purges the job. If it has many allocations, they are changed before, in
- * several log entries. */
+/* Stops or purges the job. If it has many allocations, several log entries change them
+ * first. */
 void job_deregister_in_parts(struct srv_call *c, const struct nm_job *j,
                              struct nm_job_deregister_request *req,
                              void (*done)(struct srv_call *c, uint64_t index,
@@ -127,16 +127,17 @@ void job_deregister_in_parts(struct srv_call *c, const struct nm_job *j,
 
 /* ---- job_order.c ------------------------------------------------------------------- */
 /* Adds an error message if the dependencies of the job form a cycle with those of stored
- * jobs, or if a server of the region does not know its settings. */
+ * jobs, or if a server of the region does not support the job's settings. */
 void job_check_order(struct srv_call *c, const struct nm_job *j, nomad_strings *errors);
-/* The combinations of host name, path and service that proxies serve for a namespace. */
+/* Limit for the routes (combinations of host name, path and service) that proxies serve
+ * for one namespace. */
 #define INGRESS_NAMESPACE_ROUTES_MAX 1000
 /* job_ingress.c: adds errors for hosts of other namespaces and for too many routes, and
  * warnings for settings that contradict those of other services. */
 void job_check_ingress(struct srv_call *c, const struct nm_job *j, nomad_strings *errors,
                        nomad_strings *warnings);
-/* Removes the names of nodes from an order (NULL: none) if the caller may not read them.
- */
+/* Removes the names of nodes from a start order (NULL: none) if the caller may not read
+ * them. */
 void job_order_hide_nodes(struct srv_call *c, struct nm_job_order *order);
 
 /* ---- methods that rpc_job_version.c registers -------------------------------------- */

@@ -151,8 +151,8 @@ static const char *attribute_get_catalog(const char *attribute, struct nm_arena 
     return NULL;
 }
 
-/* Returns the service catalogs that any node has; nothing if the job needs none, because
- * this reads all nodes. */
+/* Returns the service catalogs that are available on at least one node. Returns an empty
+ * list if the job needs no catalog, to avoid reading all nodes. */
 static nomad_strings nodes_get_catalogs(struct srv_call *c, const struct nm_job *j)
 {
     _cleanup_(nm_map_freep) struct nm_map *seen = nm_map_new();
@@ -173,7 +173,8 @@ static nomad_strings nodes_get_catalogs(struct srv_call *c, const struct nm_job 
 /* ---- steps of the admission -------------------------------------------------------- */
 
 /* The state of an admission. The first and the last step need only the job, so that a
- * worker thread can run them for a large one. The step between them reads the state. */
+ * worker thread can run them for a large one. The step between them reads the state
+ * store. */
 struct check {
     struct nm_arena *a; /* memory of all results */
     const struct nm_job *in;
@@ -270,7 +271,7 @@ static const struct nm_job *job_copy_for_region(struct srv_call *c,
 
 struct admission {
     struct nm_work work;
-    struct srv_call *c; /* contains this struct in its memory `a` */
+    struct srv_call *c; /* this struct is allocated in the call's arena `a` */
     struct nm_arena *a;
     struct check k; /* its arena belongs to the worker thread */
     struct job_checked *ret;
@@ -325,7 +326,7 @@ static void admission_finish(struct admission *m)
 
     nm_arena_keep(a, m->k.a);
     nm_arena_unref(m->k.a);
-    if (!c->answered) { /* false if the server has stopped meanwhile */
+    if (!c->answered) { /* already answered if the server has stopped meanwhile */
         check_set_result(c, &m->k, m->ret);
         m->done(c);
     }
@@ -389,7 +390,7 @@ bool job_validate_start(struct srv_call *c, const struct nm_job *in,
 
 struct comparison {
     struct nm_work work;
-    struct srv_call *c; /* contains this struct in its memory `a` */
+    struct srv_call *c; /* this struct is allocated in the call's arena `a` */
     struct nm_arena *a;
     const struct nm_job *old, *j;
     bool same, *ret;
@@ -408,7 +409,7 @@ static void comparison_on_done(void *arg)
     struct comparison *x = arg;
     struct nm_arena *a = x->a; /* x is allocated in it */
 
-    if (!x->c->answered) { /* false if the server has stopped meanwhile */
+    if (!x->c->answered) { /* already answered if the server has stopped meanwhile */
         *x->ret = x->same;
         x->done(x->c);
     }
@@ -548,8 +549,8 @@ static void scaling_policy_set_defaults(struct srv_call *c, const struct nm_job 
     }
 }
 
-/* Returns the ID of the task's policy of this type in the previous version of its group,
- * or a new one. */
+/* Returns the ID that the task's scaling policy of this type had in `was`, the previous
+ * version of its group. Returns a new ID if there was no such policy. */
 static const char *task_get_policy_id(struct srv_call *c, const struct nm_task_group *was,
                                       const char *task, const char *type)
 {
@@ -567,8 +568,9 @@ static const char *task_get_policy_id(struct srv_call *c, const struct nm_task_g
     return srv_new_uuid(c);
 }
 
-/* Only the first policy of a type is an object: a task has one amount of CPU and one of
- * memory. */
+/* Sets the IDs of a task's scaling policies. Only the first policy of each type gets an
+ * ID and becomes an object, because a task has only one CPU value and one memory value.
+ */
 static void task_set_policy_ids(struct srv_call *c, const struct nm_job *j,
                                 const struct nm_task_group *g,
                                 const struct nm_task_group *was, const struct nm_task *t)
@@ -588,7 +590,7 @@ static void task_set_policy_ids(struct srv_call *c, const struct nm_job *j,
     }
 }
 
-/* Policies of groups and tasks are objects whose IDs stay the same in all versions. */
+/* Scaling policies of groups and tasks keep their IDs in all versions of the job. */
 void job_set_scaling_policy_ids(struct srv_call *c, struct nm_job *j,
                                 const struct nm_job *old)
 {

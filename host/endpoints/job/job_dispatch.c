@@ -90,7 +90,7 @@ static const struct nm_job *dispatch_find_earlier(struct srv_call *c,
         return NULL;
     it = store_scan(srv_store(c), STORE_JOBS_BY_TOKEN, 2, c->w->idempotency_token,
                     parent->namespace, parent->id);
-    j = store_next(&it); /* the ID of the parent is matched as a prefix */
+    j = store_next(&it); /* the scan matches the parent's ID only as a prefix */
     return j && nm_streq(j->parent_id, parent->id) ? j : NULL;
 }
 

@@ -1,13 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Compares the ingress blocks of a job with its namespace, and with the jobs that have
- * routes there. These checks only inform the user early: owners, conflicts and limits are
- * decided each time routes are listed (server/state/ingress.c, node/rpc_ingress.c). */
+/* Compares the ingress blocks of a job with its namespace, and with the other jobs that
+ * have routes in this namespace. These checks only inform the user early: owners,
+ * conflicts and limits are decided each time routes are listed (server/state/ingress.c,
+ * node/rpc_ingress.c). */
 #include "endpoints/job/job.h"
 #include "rules/rules.h"
 
-/* Each check reads all namespaces on the event loop. */
+/* Limit for the hosts of one job, because the check of each host reads all namespaces on
+ * the event loop. */
 #define HOSTS_CHECKED_MAX 256
-#define WARNINGS_MAX 8 /* about conflicts, for one job */
+#define WARNINGS_MAX 8 /* warnings about conflicts, for one job */
 
 /* ---- owners of host names ---------------------------------------------------------- */
 static int service_check_hosts(struct srv_call *c, const char *ns,
@@ -147,8 +149,9 @@ static void conflicts_check_hosts(struct conflicts *x, const char *job,
     }
 }
 
-/* Compares the job with each other job that has routes now. Returns their number of
- * routes. This reads registrations, because a namespace can have very many jobs. */
+/* Compares the job with each other job that has routes now. Returns the total number of
+ * their routes. This function reads service registrations instead of jobs, because a
+ * namespace can have very many jobs. */
 static size_t conflicts_check_jobs(struct conflicts *x, const struct store *store,
                                    const struct nm_job *j)
 {

@@ -144,7 +144,8 @@ static void order_on_scheduled(struct fiber_task *t)
     nm_arena_unref(a);
 }
 
-/* Returns the job of the request. Otherwise fails the call and returns NULL. */
+/* Returns the job with this ID. If it does not exist, or if `moves` is true and the job
+ * cannot be rebalanced, fails the call and returns NULL. */
 static const struct nm_job *order_find_job(struct srv_call *c, const char *id, bool moves)
 {
     const struct nm_job *j = store_job(srv_store(c), srv_ns(c), id);

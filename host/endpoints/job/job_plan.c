@@ -117,7 +117,7 @@ static void job_diff_annotate(struct nm_arena *a, struct nm_job_diff *d,
 
 /* ---- Plan -------------------------------------------------------------------------- */
 
-/* Returns the job as it would be stored. If nothing changes, this is the stored one. */
+/* Returns the job as it would be stored. If nothing changes, returns the stored job. */
 static const struct nm_job *plan_make_registered_job(struct nm_job *j,
                                                      const struct nm_job *old, bool same)
 {
@@ -165,11 +165,11 @@ static void plan_add_preempted_allocs(struct srv_call *c, const struct nm_plan *
 struct planning {
     struct nm_work work;
     struct fiber_task task;
-    struct srv_call *c; /* contains this struct in its memory `a` */
+    struct srv_call *c; /* this struct is allocated in the call's arena `a` */
     struct nm_arena *a, *worker_arena;
-    const struct nm_job *old, *planned; /* the job as it would be stored */
+    const struct nm_job *old, *planned; /* planned: the job as it would be stored */
     struct nm_job *j;
-    bool same, diffs; /* the caller requests the differences */
+    bool same, diffs; /* diffs: the caller requests the differences */
     struct nm_job_diff *diff;
     struct sched_output out;
     struct nm_error e;

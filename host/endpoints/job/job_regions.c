@@ -33,8 +33,8 @@ static nomad_strings job_get_other_regions(struct srv_call *c, const struct nm_j
     return others;
 }
 
-/* Removes the regions that are unreachable and whose allocations of the job run in the
- * other regions: they get the new version when they are back. */
+/* Removes from `regions` each unreachable region for which the job has failed over to the
+ * other regions. Such a region gets the new version when it is reachable again. */
 static void regions_remove_replaced(struct srv_call *c, const struct nm_job *j,
                                     nomad_strings *regions)
 {
@@ -177,7 +177,7 @@ rollout_decode_request(struct srv_call *c, const struct nm_rollout *r, struct nm
     return req;
 }
 
-/* Registers a job for the region that received it from the caller. */
+/* Registers a job here on behalf of the region that received it from the caller. */
 static void rollout_register(struct srv_call *c)
 {
     const struct nm_rollout *r =
@@ -232,7 +232,7 @@ static void multiregion_on_stopped(struct srv_call *c, const struct srv_region *
     if (invalid.n)
         x->errors = nm_multierror(c->a, &invalid);
     if (invalid.n &&
-        in->purge) /* keep the job, so that the caller can repeat the request */
+        in->purge) /* do not purge, so that the caller can repeat the request */
         job_stop_fail_if_incomplete(c);
     else
         x->go(c);

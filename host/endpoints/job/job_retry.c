@@ -56,8 +56,8 @@ static void retry_add_alloc(struct srv_call *c, struct retry *r,
     t = NM_NEW(c->a, nm_desired_transition);
     t->force_reschedule = true;
     NM_SET(nm_desired_transition, t, force_reschedule);
-    /* A sysbatch job repeats failed work only with both flags. Without a start order it
-     * behaves as in Nomad. */
+    /* A sysbatch job reruns failed allocations only if both force_reschedule and
+     * reschedule are set. A job without a start order behaves as in Nomad. */
     if (nm_streq(r->j->type, "sysbatch") && nm_job_has_order(r->j)) {
         t->reschedule = true;
         NM_SET(nm_desired_transition, t, reschedule);

@@ -56,8 +56,9 @@ static bool report_is_late(struct srv_call *c, const struct nm_alloc *a)
     return false;
 }
 
-/* Returns false if the allocation has ended, or if a deployment will replace it anyway. A
- * deployment with unhealthy allocations may never get that far. */
+/* Returns false if the allocation has terminated, or if a deployment will replace it
+ * anyway. A deployment with unhealthy allocations does not count, because it may never
+ * reach this allocation. */
 static bool alloc_needs_rollout(struct srv_call *c, const struct nm_alloc *a,
                                 const struct nm_job *j)
 {
@@ -69,7 +70,8 @@ static bool alloc_needs_rollout(struct srv_call *c, const struct nm_alloc *a,
     if (!own || !now || j->stop || sched_alloc_terminal(a) ||
         a->job->create_index != j->create_index || !nm_group_rolls_out(now))
         return false;
-    /* After a revert, the allocations that were not replaced see their own data again. */
+    /* After a revert, the allocations that were not replaced report that their original
+     * data is restored. This needs no rollout. */
     if (own->template_version == now->template_version)
         return !((const struct nm_template_rollout_request *)c->req)->restored;
     d = store_latest_deployment(srv_store(c), j->namespace, j->id);
@@ -118,7 +120,8 @@ void job_roll_out_templates(struct srv_call *c)
     const struct nm_alloc *a = store_alloc(srv_store(c), nm_s(in->alloc_id));
     const struct nm_job *j;
 
-    /* The request names the job, because the call has waited for its lock. */
+    /* The call has locked the job that the request names, so the allocation must belong
+     * to this job. */
     if (!a || !nm_streq(a->namespace, srv_ns(c)) || !nm_streq(a->job_id, in->job_id)) {
         srv_fail_http(c, 404, "allocation not found");
         return;

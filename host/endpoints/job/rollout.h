@@ -6,8 +6,8 @@
 #include "endpoints/job/job.h"
 
 /* ---- job_regions.c ----------------------------------------------------------------- */
-/* Returns true if the job does not run in this region, and forwards the call to one of
- * its regions. */
+/* If the job does not run in this region, forwards the call to one of the job's regions
+ * and returns true. */
 bool job_forward_to_its_region(struct srv_call *c, const struct nm_job *j);
 /* Registers a job in all of its regions. The call is answered when all regions have
  * registered it. */
@@ -21,14 +21,14 @@ struct nm_job_register_request *job_get_multiregion_request(struct srv_call *c,
 void job_stop_in_other_regions(struct srv_call *c, const struct nm_job *j,
                                void (*go)(struct srv_call *c));
 
-/* Returns true after failing the call because a region did not stop the job. */
+/* If a region did not stop the job, fails the call and returns true. */
 bool job_stop_fail_if_incomplete(struct srv_call *c);
 void job_regions_init(struct server *s);
 void rpc_rollout_init(struct server *s);
 
 /* ---- rpc_job.c --------------------------------------------------------------------- */
-/* Registers a job only in this region. `r` is the rollout to which this belongs, or NULL.
- */
+/* Registers a job only in this region. `r` is the rollout to which this registration
+ * belongs, or NULL. */
 void job_register_in_region(struct srv_call *c, const struct nm_job_register_request *in,
                             const struct nm_rollout *r);
 /* The result of a registration that is only previewed. `done` is called exactly once,
@@ -36,7 +36,7 @@ void job_register_in_region(struct srv_call *c, const struct nm_job_register_req
 struct job_trial {
     uint64_t version;
     bool changes;
-    struct nm_error e; /* if it has a code, the job would be refused */
+    struct nm_error e; /* set if the job would be refused */
     /* Used by rpc_job.c. */
     const struct nm_job_register_request *in;
     struct job_checked result;

@@ -5,10 +5,10 @@
  *   Register  admit the job and compare it with the stored one
  *             changed:   one log entry with the job and its evaluation
  *             unchanged: one log entry with the evaluation, which also reschedules
- *                        allocations that were given up
+ *                        failed allocations with no attempts left
  *
- * Periodic and parameterized jobs have no evaluations, only the jobs created from them.
- */
+ * Periodic and parameterized jobs have no evaluations; only the jobs created from them
+ * do. */
 #include "base/memory/hash.h"
 #include "endpoints/job/rollout.h"
 #include "rules/rules.h"
@@ -148,9 +148,9 @@ static void job_keep_scaled_values(struct srv_call *c,
     nm_places_done(&had);
 }
 
-/* Evaluates an unchanged job and reschedules allocations that were given up: users
- * register a job again to make it run. (Nomad only evaluates it, so that it stays dead.)
- */
+/* Evaluates an unchanged job, and reschedules failed allocations that would not be
+ * rescheduled automatically: users register a job again to make it run. (Nomad only
+ * evaluates the job, so that it stays dead.) */
 static void registration_evaluate_unchanged(struct srv_call *c, const struct nm_job *old)
 {
     struct registration *g = c->state;
@@ -176,7 +176,7 @@ static int job_prepare_update(struct srv_call *c,
         return r;
     job_keep_scaled_values(c, in, j, old);
     r = nm_job_check_count(j, server_get_options(c->s)->admission,
-                           /* check again: the counts can be those of the stored job */
+                           /* check again: the counts may now come from the stored job */
                            e);
     if (r < 0)
         return r;

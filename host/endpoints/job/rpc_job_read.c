@@ -7,8 +7,8 @@ static nm_list list_new_empty(struct srv_call *c)
     return (nm_list){ 0, NM_GET_N(c->a, 1, void *) };
 }
 
-/* Watches a job. If it does not exist, any change of a job triggers another run, because
- * it can be created. */
+/* Watches a job. If the job does not exist, watches all jobs, so that the query notices
+ * its creation. */
 static void job_watch_by_id(struct srv_call *c, struct store_watch *w, const char *id)
 {
     if (store_job(srv_store(c), srv_ns(c), id))
@@ -93,8 +93,8 @@ static bool job_is_listed(struct srv_page *p, const void *row)
 }
 
 /* The row to which the filter applies: a job with its summary and its latest deployment.
- * With these, a client finds the jobs that need attention without reading all jobs.
- * Nomad's filter has only the members of the job. */
+ * With these members, a client finds the jobs that need attention without reading all
+ * jobs. Nomad's filter has only the members of the job. */
 struct job_row {
     struct nm_job job;
     const struct nm_job_summary *summary;
@@ -358,7 +358,7 @@ static int job_run_services(struct srv_call *c, struct nm_error *e)
     (void)e;
     r->services = (nm_list){ 0 }; /* null instead of a list: the job does not exist */
     if (!store_job(srv_store(c), srv_ns(c), in->job_id)) {
-        c->timed_out = true; /* do not block until it is created */
+        c->timed_out = true; /* answer now instead of waiting for the job to be created */
         return 0;
     }
     r->services = list_new_empty(c);

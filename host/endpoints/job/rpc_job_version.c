@@ -46,8 +46,8 @@ static int job_versions_get_base(struct srv_call *c,
     return 0;
 }
 
-/* The differences between versions. A worker thread computes them, because a job with
- * thousands of groups would block the event loop for seconds. */
+/* The differences between versions. A worker thread computes the differences, because a
+ * job with thousands of groups would block the event loop for seconds. */
 struct version_diffs {
     struct nm_work work;
     struct srv_call *call;         /* allocated in `arena` */
@@ -82,7 +82,7 @@ static void version_diffs_reply(void *arg)
 
     nm_arena_keep(a, d->worker_arena);
     nm_arena_unref(d->worker_arena);
-    if (!c->answered) { /* false if the server has stopped meanwhile */
+    if (!c->answered) { /* already answered if the server has stopped meanwhile */
         ((struct nm_job_get_versions_response *)c->resp)->diffs = d->diffs;
         srv_reply(c);
     }

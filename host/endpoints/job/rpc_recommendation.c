@@ -2,7 +2,7 @@
 /* Methods Recommendation.*: proposals for the CPU and the memory of tasks.
  *
  * The leader (server/scaling/task_size.c) or an autoscaler creates them. A task has at
- * most one for each resource, which a newer one replaces.
+ * most one recommendation for each resource; a newer one replaces it.
  *
  *   apply -> one registration for each job, with the rights and the policies that apply
  * to the caller -> the recommendations are deleted */
@@ -243,7 +243,8 @@ static bool apply_was_handled(const struct applying *w, const char *id)
     return nm_strings_has(&w->done, id);
 }
 
-/* Changes a copy of the job by all recommendations of the request that belong to it. */
+/* Returns a copy of the job with all of the request's recommendations for this job
+ * applied. */
 static struct nm_job *apply_make_job(struct applying *w, const struct nm_job *old)
 {
     const struct nm_recommendation_apply_request *in = w->c->req;
@@ -288,7 +289,8 @@ static void apply_next_job(struct applying *w)
     }
     req = NM_MAKE(nm_job_register_request);
     w->job = req->job = NM_COPY(nm_arena_of(req), nm_job, apply_make_job(w, old));
-    nm_arena_keep(w->c->a, nm_arena_of(req)); /* the response names the job */
+    /* the response points to strings of this job */
+    nm_arena_keep(w->c->a, nm_arena_of(req));
     req->enforce_index = true;
     req->job_modify_index = old->job_modify_index;
     req->policy_override = in->policy_override;

@@ -276,8 +276,8 @@ static int alloc_run_get_many(struct srv_call *c, struct nm_error *e)
     return 0;
 }
 
-/* Returns true if neither the task nor another system gets the token: its client uses it
- * for requests to the servers. */
+/* Returns true if neither the task nor another system gets the token: the task's client
+ * uses the token for requests to the servers. */
 static bool identity_is_for_servers_only(const struct nm_workload_identity *id)
 {
     return !id->env && !id->file && nm_empty(id->filepath) && id->audience.n <= 1 &&
@@ -508,7 +508,8 @@ static void signing_watch(struct srv_call *c, struct store_watch *w)
     store_watch_table(w, STORE_ALLOCS);
 }
 
-/* Blocks until the table is as new as the node's, because this server can lag behind. */
+/* Blocks until this server's table of allocations is as new as the node's index, because
+ * this server can lag behind. */
 static int signing_run(struct srv_call *c, struct nm_error *e)
 {
     const struct nm_alloc_identities_request *in = c->req;
@@ -674,7 +675,8 @@ static int alloc_run_services(struct srv_call *c, struct nm_error *e)
     /* null instead of a list: the allocation does not exist */
     r->services = (nm_list){ 0 };
     if (!a || !srv_ns_is_listed(c, a->namespace)) {
-        c->timed_out = true; /* do not block until it is created */
+        /* answer now instead of waiting for the allocation to be created */
+        c->timed_out = true;
         return 0;
     }
     r->services.v = NM_GET_N(c->a, 1, void *);

@@ -4,7 +4,8 @@
 #include "acl/acl.h"
 #include "endpoints/job/job.h"
 
-/* A proxy lists each instance once for each of its routes. */
+/* Limit for the endpoints of one namespace. A proxy lists each instance once for each
+ * route of that instance. */
 #define NAMESPACE_ENDPOINTS_MAX 32000
 #define INGRESS_OVER_LIMIT "over limit" /* a status; proxies do not get such a route */
 
@@ -41,8 +42,8 @@ static int claim_compare(const void *left, const void *right)
 }
 
 /* Returns the routes of the namespaces that `wanted` accepts. Each namespace gets a
- * bounded part of a shared proxy. Older jobs have precedence, so that a new job cannot
- * displace their routes. */
+ * limited share of a shared proxy's routes. Older jobs have precedence, so that a new job
+ * cannot displace their routes. */
 static nm_list routes_list_limited(struct server *s, struct nm_arena *a,
                                    ingress_namespace_filter *wanted, void *arg)
 {
@@ -95,7 +96,8 @@ static bool namespace_has_outdated_proxy(struct server *s, const char *ns)
     return false;
 }
 
-/* Changes the status of routes that one of their proxies possibly does not have. */
+/* Sets the status "proxy outdated" on ready routes if one of their proxies may not have
+ * loaded them. */
 static void routes_mark_outdated(struct srv_call *c, const nm_list *routes)
 {
     _cleanup_(nm_map_freep) struct nm_map *checked = nm_map_new();
@@ -139,12 +141,13 @@ static void routes_list(struct srv_call *c)
 }
 
 /* ---- View: the routes that one proxy serves ---------------------------------------- */
-/* The routes of proxies, kept until an instance or a namespace changes. So many proxies
- * cause the work of one, and other services cause none. */
+/* The cached routes for proxies, valid until an instance or a namespace changes. With the
+ * cache, many proxies cost no more than one, and changes of other services cost nothing.
+ */
 struct ingress_views {
     struct store_watch watch;
     uint64_t index;              /* of the routes; 0: they have changed */
-    struct nm_arena *arena;      /* answers keep it */
+    struct nm_arena *arena;      /* answers hold references to it */
     struct nm_map *by_namespace; /* namespace of the proxies -> nm_list of routes */
 };
 
@@ -221,7 +224,8 @@ static int routes_run_view(struct srv_call *c, struct nm_error *e)
     if (!alloc || fsm_alloc_is_client_terminal(alloc) ||
         !ingress_find_proxy_task(alloc, in->task))
         return nm_fail_http(e, 404, "the allocation has ended, or has no such proxy");
-    /* Only in the first run: a query that the proxy has replaced can still wait. */
+    /* Record the index only in the first run: an old query that the proxy has since
+     * replaced may still be blocked here, and would record an outdated index. */
     if (!c->state)
         rpc_ingress_set_loaded_index(c->s, alloc->id, in->loaded_index);
     c->state = c;

@@ -7,7 +7,7 @@
 #include "endpoints/internal.h"
 #include "rules/rules.h"
 
-/* The client repeats its call after this time, and so finds a new leader. */
+/* Longest wait of a call. The client then repeats the call, and so finds a new leader. */
 #define WAIT_MAX_NS (5 * NM_SECOND)
 /* Reports of proxies within this time cause one check of all calls. */
 #define CHECK_COALESCE_NS (20 * NM_MILLISECOND)
@@ -17,12 +17,13 @@ struct ingress_drains {
     struct server *s;
     struct nm_map *loaded; /* allocation ID of a proxy -> uint64_t, its index */
     size_t proxies_n;      /* entries of `loaded` */
-    size_t sweep_at;       /* number of entries at which ended proxies are removed */
-    struct nm_list calls;  /* struct srv_call, by `paused` */
+    size_t sweep_at;       /* number of entries at which terminated proxies are removed */
+    struct nm_list calls;  /* waiting calls: struct srv_call, linked by `paused` */
     struct nm_timer check;
 };
 
-/* The proxies of a namespace, as one check of the waiting calls finds them. */
+/* The route indexes that the proxies of a namespace have loaded, collected for one check
+ * of the waiting calls. */
 struct proxy_indexes {
     size_t n;
     uint64_t *v, lowest;
@@ -74,7 +75,8 @@ static void drain_on_services_changed(struct store_watch *w, uint64_t index, voi
     drains_schedule_check(arg);
 }
 
-/* Returns true if the allocation has no routes, and all proxies have loaded this. */
+/* Returns true if no route leads to the allocation any more, and all proxies have loaded
+ * routes without it. */
 static bool drain_is_complete(struct srv_call *c, const struct proxy_indexes *proxies)
 {
     const struct nm_ingress_drain_request *in = c->req;
@@ -146,7 +148,7 @@ static void drain_begin(struct srv_call *c)
     drains_schedule_check(d);
 }
 
-/* Removes the entries of proxies that have ended, or all entries. */
+/* Removes the entries of proxies that have terminated, or all entries. */
 static void drains_remove_proxies(struct ingress_drains *d, bool all)
 {
     for (struct nm_map_iter i = { 0 }; nm_map_next(d->loaded, &i);) {

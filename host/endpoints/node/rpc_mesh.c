@@ -2,12 +2,13 @@
 /* Methods Intention.* and Mesh.View: which services of the cluster's own mesh can connect
  * to which, and where their proxies are (docs/OWN_MESH.md).
  *
- * An intention belongs to the namespace of its destination. Without one, a service
- * accepts the services of its own namespace and no others. */
+ * An intention belongs to the namespace of its destination. Without an intention, a
+ * service accepts the services of its own namespace and no others. */
 #include "endpoints/internal.h"
 #include "rules/rules.h"
 
-/* In one namespace. The limit also bounds the regular expressions that Envoy compiles. */
+/* Limit for the intentions in one namespace. It also bounds the regular expressions that
+ * Envoy compiles. */
 #define INTENTIONS_MAX 500
 #define DESCRIPTION_MAX 256
 
@@ -16,7 +17,8 @@ static bool is_wildcard(const char *name)
     return nm_streq(name, "*");
 }
 
-/* Returns 0 for one source, 1 for all of a namespace, and 2 for all of the cluster. */
+/* Returns 0 if the source is one service, 1 if it is all services of a namespace, and 2
+ * if it is all services of the cluster. */
 static int intention_get_breadth(const struct nm_intention *x)
 {
     return is_wildcard(x->source) + is_wildcard(x->source_namespace);
@@ -29,8 +31,9 @@ static bool intention_matches(const struct nm_intention *x, const char *ns,
            (is_wildcard(x->source) || nm_streq(x->source, source));
 }
 
-/* Lists the intentions of a service in the order in which they decide: those that name
- * it, those for all services of its namespace, and the default, which has no index. */
+/* Lists the intentions of a service in order of precedence: intentions that name the
+ * service, intentions for all services of its namespace, and the default, which has no
+ * index. */
 static void intentions_list_ordered(struct srv_call *c, const char *ns,
                                     const char *service, nm_list *ret)
 {

@@ -68,8 +68,9 @@ static void response_add_server(struct srv_call *c, struct nm_node_update_respon
     nm_list_push(c->a, &r->servers, info);
 }
 
-/* Returns whether the server is in this cluster's Raft configuration. Gossip also knows
- * servers of other clusters, which would tell the node to stop its allocations. */
+/* Returns whether the server is in this cluster's Raft configuration. Gossip can also
+ * contain servers of other clusters, which would tell the node to stop its allocations.
+ */
 static bool server_is_in_cluster(const struct server *s, uint64_t id)
 {
     struct consensus_server in[CONSENSUS_SERVERS_MAX];
@@ -206,8 +207,8 @@ static int node_validate(const struct nm_node *n, struct nm_error *e)
     return 0;
 }
 
-/* Returns whether a token of an operator permits this new node. Tokens can be limited to
- * a node name and a node pool (rpc_keyring.c). */
+/* Returns whether the claims belong to an introduction token that permits this new node.
+ * An operator can limit such a token to a node name and a node pool (rpc_keyring.c). */
 static bool claims_introduce_node(const struct nm_value *claims, const struct nm_node *n)
 {
     const char *sub = nm_value_get_str(claims, "sub", NULL),
@@ -236,9 +237,9 @@ static int node_check_introduction(struct srv_call *c, const struct nm_node *n,
                : 0;
 }
 
-/* Checks the token of a registration: it is empty the first time and later the node's
- * own. An expired identity is accepted, so that a node can return after a long time.
- * *ret_sign is true if the node needs a new identity. */
+/* Checks the token of a registration: it is empty for the first registration, and later
+ * must belong to the node. An expired identity is accepted, so that a node can return
+ * after a long time. *ret_sign is true if the node needs a new identity. */
 static int node_check_identity(struct srv_call *c, const struct nm_node *n,
                                bool *ret_sign, struct nm_error *e)
 {
@@ -347,10 +348,9 @@ static bool node_has_live_allocs(const struct store *s, const char *node_id)
     return false;
 }
 
-/* Returns the new status for a requested one (docs/internals/servers.md, "Missed
- * heartbeats"). A node that was disconnected stays initializing until it has reported its
- * allocations.
- */
+/* Returns the status that the node gets when `expected` is requested
+ * (docs/internals/servers.md, "Missed heartbeats"). A node that was disconnected stays
+ * initializing until it has reported its allocations. */
 static const char *node_get_next_status(const struct store *s, const struct nm_node *n,
                                         const char *expected)
 {
@@ -365,7 +365,8 @@ static const char *node_get_next_status(const struct store *s, const struct nm_n
     return expected;
 }
 
-/* Returns true if the node has used its secret, or an identity that is old. */
+/* Returns true if the node has authenticated with its secret ID, or with an identity that
+ * is due for renewal. */
 static bool node_identity_needs_renewal(struct srv_call *c)
 {
     return nm_is_uuid(c->w->auth_token) ||

@@ -20,7 +20,8 @@ static void client_allocs_watch(struct srv_call *c, struct store_watch *w)
     const struct nm_node_specific_request *in = c->req;
 
     store_watch_key(w, STORE_ALLOCS_BY_NODE, in->node_id, NULL);
-    /* A node that is purged learns it at once and registers again. */
+    /* Watch the node, too, so that a purged node notices immediately and registers again.
+     */
     store_watch_key(w, STORE_BY_NODES, in->node_id, NULL);
 }
 
@@ -76,7 +77,8 @@ static int client_allocs_run(struct srv_call *c, struct nm_error *e)
     r->migrate_tokens.k = r->migrate_tokens.v = NM_GET_N(c->a, 1, const char *);
     r->allocs.v = NM_GET_N(c->a, count, int64_t);
     while ((a = store_next(&it)) != NULL) {
-        /* Not nm_int_map_put(), which looks for each ID among those before it. */
+        /* Do not use nm_int_map_put(): it would search all earlier entries for each ID.
+         */
         r->allocs.k[r->allocs.n] = nm_arena_str(c->a, a->id);
         r->allocs.v[r->allocs.n++] = (int64_t)a->alloc_modify_index;
         client_allocs_add_migrate_token(c, a, &r->migrate_tokens);
@@ -154,8 +156,8 @@ static void update_batch_on_applied(void *arg, const struct nm_error *e, uint64_
     update_batch_free(b);
 }
 
-/* Drops health reports for an older deployment, from clients that do not know the new one
- * yet. */
+/* Drops health reports for an older deployment, from clients that have not received the
+ * new deployment yet. */
 static void update_batch_drop_old_health(const struct update_batch *b)
 {
     for (uint32_t i = 0; i < b->req->alloc.n; i++) {
@@ -181,7 +183,8 @@ static void update_batch_send(void *arg)
                               update_batch_on_applied, b);
 }
 
-/* Sends the open batch, if there is one, as soon as the rules above allow. */
+/* Sends the open batch, if there is one, as soon as the rules at the top of this file
+ * allow. */
 static void update_batch_schedule(struct server *s)
 {
     struct methods *m = srv_methods(s);
@@ -309,8 +312,8 @@ static void node_update_alloc_continue(void *arg)
         env_timer(server_env(c->s), &c->timer, 0, node_update_alloc_continue, c);
         return;
     }
-    /* Earlier reports of this call precede these in the log, so it is answered with this
-     * batch. */
+    /* Answer the call when this batch is applied. The call's reports in earlier batches
+     * precede this batch in the log, so they are applied by then. */
     if (b->n == b->cap) {
         b->cap = b->cap ? b->cap * 2 : 8;
         b->calls = nm_realloc(b->calls, b->cap, sizeof(struct srv_call *));

@@ -91,7 +91,7 @@ static void service_add_to_list(struct srv_page *p, const void *row)
 }
 
 /* Rendezvous hashing: callers with the same key get the same instances, and when an
- * instance is removed, only its callers change. */
+ * instance is removed, only the callers that had this instance get another one. */
 struct chosen {
     uint64_t weight;
     void *row;

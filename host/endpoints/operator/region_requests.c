@@ -63,7 +63,7 @@ static void regions_on_timeout(void *arg)
     regions_on_finished(r);
 }
 
-/* Returns a copy of the request that names this region. */
+/* Returns a copy of the request with its region set to `region`. */
 static const void *request_copy_for_region(struct srv_call *c,
                                            const struct nomad_schema *s, const void *req,
                                            const char *region)

@@ -7,8 +7,8 @@
  *                                   -> changed and deleted rows -> log of this region
  *                                   -> repeat until nothing differs
  *
- *   [P1] Only the index to wait for is remembered: a new or reconnected leader compares
- *        and continues.
+ *   [P1] The only saved progress is the index to wait for: a new or reconnected leader
+ *        compares the rows again and continues from there.
  *   [P2] An answer has at most SLICE rows, with a pause between two requests, so that a
  *        new region does not slow down the others.
  *   [P3] Local tokens belong to their region: they are neither sent nor deleted.
@@ -512,7 +512,8 @@ bool replicate_forward_call(struct srv_call *c)
     bool shared = false;
 
     if (server_is_authoritative(c->s) ||
-        /* prevents a loop between two regions that name each other */
+        /* Do not forward a call from another region: two regions that name each other as
+         * authoritative would loop. */
         *c->rpc->peer.region ||
         (!server_get_options(c->s)->acl_enabled &&
          nm_has_prefix(c->rpc->method->name, "ACL.")))

@@ -77,8 +77,8 @@ static void namespace_set_hash(struct nm_arena *a, struct nm_namespace *n)
     digest_add_map(d, a, &n->required_extra_claims);
     digest_add_map(d, a, &n->optional_extra_claims);
     if (n->ingress_configuration) {
-        /* With separators, because regions replicate a change only if the hash differs.
-         */
+        /* Add separators, so that different lists get different hashes: regions replicate
+         * a change only if the hash differs. */
         for (uint32_t i = 0; i < n->ingress_configuration->hosts.n; i++) {
             digest_add_text(d, n->ingress_configuration->hosts.v[i]);
             digest_add_text(d, ",");
@@ -174,7 +174,7 @@ static void namespace_get(struct srv_call *c)
 
 /* ---- namespaces: writes ------------------------------------------------------------ */
 
-/* Returns the name of another namespace with the same pattern, or NULL. */
+/* Returns the name of another namespace with the same ingress host pattern, or NULL. */
 static const char *ingress_pattern_find_user(const struct store *s, const char *ns,
                                              const char *pattern)
 {
@@ -359,8 +359,8 @@ static void region_get_uses(struct srv_call *c)
     srv_reply(c);
 }
 
-/* The reasons against a deletion: one line for each use, with the regions that have it.
- */
+/* The reasons why a deletion is refused: one line for each use of the object, with the
+ * regions in which this use occurs. */
 struct complaint {
     const struct nm_region_use_request *req;
     nomad_strings uses, regions; /* parallel arrays */
@@ -385,8 +385,8 @@ static void complaint_add_uses(struct srv_call *c, struct complaint *x,
     }
 }
 
-/* Returns true after failing the call because a namespace has a quota. Its deletion would
- * silently remove the limit. */
+/* If one of the namespaces has a quota, fails the call and returns true. Deleting the
+ * namespace would silently remove the limit. */
 static bool namespaces_check_no_quota(struct srv_call *c, const nomad_strings *names)
 {
     for (uint32_t i = 0; i < names->n; i++) {

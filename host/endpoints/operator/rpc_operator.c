@@ -204,7 +204,8 @@ static void autopilot_config_set(struct srv_call *c)
         srv_fail_http(c, 400, "missing autopilot configuration");
 }
 
-/* shorter gaps are normal: servers answer ten times a second */
+/* Lower bound of the contact threshold. Shorter gaps are normal: servers answer ten times
+ * a second. */
 #define CONTACT_MIN NM_SECOND
 
 /* Returns whether a server has answered recently. Raft notices the death of a server some
@@ -213,7 +214,7 @@ static bool raft_server_has_contact(struct srv_call *c, int64_t silence)
 {
     const struct nm_autopilot_config *cfg = store_autopilot_config(srv_store(c));
 
-    if (silence == INT64_MAX) /* no answer since this server leads */
+    if (silence == INT64_MAX) /* no answer since this server became leader */
         silence = server_now(c->s) - server_leader_since(c->s);
     return silence <= NM_MAX(cfg->last_contact_threshold.ns, CONTACT_MIN);
 }

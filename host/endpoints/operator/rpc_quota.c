@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Methods Quota.*: limits for the total resources of several namespaces, and their usage.
  *
- * A quota has one limit for each region. In its own region, each of these enforces it:
- * the scheduler, writes of variables (fsm), and writes of host volumes.
+ * A quota has one limit for each region. The limit of a region is enforced in that region
+ * by the scheduler, by writes of variables (fsm), and by writes of host volumes.
  *
- * A caller can read a quota with the right to read quotas, or with any right in one of
- * its namespaces. The usage is not part of the state: the store counts it
+ * A caller can read a quota with the right to read quotas, or with any right in a
+ * namespace that uses the quota. The usage is not part of the state: the store counts it
  * (store/usage.h). */
 #include "acl/acl.h"
 #include "endpoints/internal.h"
@@ -271,7 +271,7 @@ static void quota_usage_list(struct srv_call *c)
 }
 
 /* ---- writes ------------------------------------------------------------------------ */
-/* Sets the count of devices without one to 1, as in a job. */
+/* Sets the count to 1 for devices that have no count, as in a job. */
 static void devices_set_default_count(const nm_list *devices)
 {
     for (uint32_t i = 0; i < devices->n; i++) {

@@ -37,8 +37,8 @@ static const struct context {
     { "quotas", STORE_QUOTAS, BY_NAME, false },
 };
 
-/* Returns false for quotas if none exists, so that answers are the same as in clusters
- * without quotas. */
+/* Returns whether a search context is offered. The context of quotas is hidden if no
+ * quota exists, so that answers are the same as in clusters without quotas. */
 static bool context_is_known(const struct srv_call *c, const struct context *x)
 {
     return x->table != STORE_QUOTAS || store_count(srv_store(c), STORE_QUOTAS) > 0;
@@ -155,8 +155,8 @@ static const char *row_get_id(const struct context *x, const void *row,
     }
 }
 
-/* Returns the right that the objects of a context require, or NULL if the caller's rules
- * for each object decide. */
+/* Returns the right that the objects of a context require, or NULL if the caller's rights
+ * are checked for each object separately. */
 static const struct acl_need *context_get_need(const struct context *x)
 {
     static const struct {

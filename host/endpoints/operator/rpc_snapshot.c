@@ -71,7 +71,8 @@ static void snapshot_join_parts(struct server_snapshot *j)
 
 static void snapshot_free(struct server_snapshot *j)
 {
-    if (j->timer.armed) /* if no timer is armed, the server may have been freed */
+    /* check first: without an armed timer, the server may already be freed */
+    if (j->timer.armed)
         env_timer_cancel(server_env(j->s), &j->timer);
     nm_list_del(&j->node);
     fsm_snapshot_end(j->snap);
@@ -191,7 +192,7 @@ static void snapshot_abandon(struct server_snapshot *j)
     j->cb = NULL;
     if (waiting || j->snap) {
         snapshot_free(j);
-    } else { /* a worker thread or the log still uses it, and its callback frees it */
+    } else { /* in use by a worker thread or the log; their callback frees it */
         nm_list_del(&j->node);
         nm_list_init(&j->node);
     }
@@ -268,8 +269,8 @@ static void snapshot_propose_entry(struct server_snapshot *j,
     nm_unref(req);
 }
 
-/* Proposes a window of padding entries, or one slice in each loop iteration, so that none
- * copies much. */
+/* Proposes up to WINDOW padding entries, or one slice of the state. Only one slice is
+ * proposed in each loop iteration, so that no iteration copies much data. */
 static void snapshot_restore_continue(void *arg)
 {
     struct server_snapshot *j = arg;
@@ -379,7 +380,7 @@ void rpc_snapshot_init(struct server *s)
 }
 
 /* Abandons all snapshots; their calls have already failed. A snapshot in use by a worker
- * thread is freed when that is done. */
+ * thread is freed when the thread has finished. */
 void rpc_snapshot_free(struct server *s)
 {
     NM_LIST_EACH_SAFE(it, &srv_methods(s)->snapshots)

@@ -35,8 +35,8 @@ static void missing_add(struct missing *m, const struct nm_alloc_metric *why)
     }
 }
 
-/* Adds the missing resources to each combination of datacenter, node class and node pool
- * that the scheduler considered. */
+/* Adds the resources that a blocked evaluation lacks to each combination of datacenter,
+ * node class and node pool that the scheduler considered. */
 static void missing_add_by_place(struct nm_map *places, struct nm_arena *a,
                                  const struct nm_alloc_metric *why)
 {

@@ -23,7 +23,9 @@ static void csi_claim_on_attached(void *arg, const struct nm_error *e, const voi
     struct srv_call *c = arg;
     struct nm_csi_volume_claim_response *r = c->resp;
 
-    if (e) { /* the volume is still attached to another node; the client retries */
+    /* One cause is a volume that is still attached to another node; the client then
+     * retries. */
+    if (e) {
         srv_fail_http(
             c, 0, "controller publish: %s%s",
             rpc_error_reason(e) == RPC_WHY_VOLUME_TAKEN ? RPC_SAYS_ASK_ANOTHER ": " : "",

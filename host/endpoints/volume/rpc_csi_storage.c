@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Methods CSIPlugin.*, and requests that the storage answers through a plugin: the list
- * of all its volumes, registered or not, and snapshots, which are not part of the state.
- */
+/* Methods CSIPlugin.*, and requests that a plugin passes to the storage system. These
+ * requests list all volumes of the storage, registered or not, or manage snapshots, which
+ * are not part of the state. */
 #include "acl/acl.h"
 #include "endpoints/internal.h"
 

@@ -159,8 +159,8 @@ static const struct nm_csi_plugin *volume_work_get_plugin(const struct work *w)
     return store_csi_plugin(srv_store(w->c), w->v->plugin_id);
 }
 
-/* Handles the error of a volume. A registration fails with the first error; a creation
- * continues and reports all errors together. */
+/* Handles the error for one volume of the request. A registration fails with the first
+ * error; a creation continues and reports all errors together. */
 static void volume_work_add_error(struct work *w, const char *text)
 {
     if (!w->create) {

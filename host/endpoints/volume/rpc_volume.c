@@ -6,7 +6,8 @@
  *   delete    if it is unused, the node deletes the folder -> log entry
  *
  * A volume is "pending" until its node reports it (fsm, node registration). The node
- * stores its volumes on disk, so it is the source of truth and the log follows it. */
+ * stores its volumes on disk, so it is the source of truth and the log entry is written
+ * after the node has acted. */
 #include "endpoints/job/job.h"
 #include "store/store.h"
 
@@ -14,8 +15,8 @@
 
 #include "sched/sched.h"
 
-/* A request to a node. [R1] It is allocated separately, because the server can end its
- * call first. */
+/* A request to a node. [R1] It is allocated outside the call's memory, because the server
+ * can free the call before the node answers. */
 struct flight {
     struct nm_list node;
     struct srv_call *c;
@@ -353,8 +354,8 @@ static void node_request_on_response(const struct nm_error *e, void *resp, void 
     next(e, resp, c);
 }
 
-/* Sends a request about the volume to its node, and calls next(error, response, c). The
- * volume becomes the state of the call. */
+/* Sends a request about the volume to its node, and calls next(error, response, c).
+ * Stores the volume in c->state. */
 static void host_volume_call_node(struct srv_call *c, struct nm_host_volume *v,
                                   enum rpc_method_id id, rpc_local_cb *next)
 {

@@ -81,7 +81,7 @@ int cgroup_mkdir(const char *mount, const char *path)
     return mkdir(full, 0755) < 0 && errno != EEXIST ? -errno : 0;
 }
 
-/* Returns true if the name is that of a single folder. */
+/* Returns true if the name is safe to use as a single path component. */
 static bool cgroup_name_is_safe(const char *name)
 {
     return *name && *name != '.' && !strchr(name, '/') && strlen(name) < 200;
@@ -144,9 +144,9 @@ static void process_clear_realtime(int64_t pid)
         (void)sched_setscheduler((pid_t)pid, SCHED_OTHER, &(struct sched_param){ 0 });
 }
 
-/* Writes a pid, or 0 for the calling process, to the file of each folder that lists the
- * members of the group. The group of CG_CPU is the last one, because a process that
- * enters the others would be slowed down by it on a busy machine. */
+/* Writes a pid, or 0 for the calling process, to the member list `file` in each folder of
+ * the group. CG_CPU comes last: on a busy machine, its limit would slow the process down
+ * while it enters the other hierarchies. */
 static int cgroup_add_member(const struct cgroup *g, const char *file, int64_t pid,
                              struct nm_error *reterr)
 {
@@ -175,8 +175,8 @@ bool cgroup_can_enter(const struct cgroup *g)
     return g->version == 1;
 }
 
-/* The kernel takes no global lock if a thread moves itself: cgroup_procs_write_start()
- * in kernel/cgroup/cgroup.c. */
+/* This is fast because the kernel takes no global lock if a thread moves itself: see
+ * cgroup_procs_write_start() in kernel/cgroup/cgroup.c. */
 int cgroup_enter(const struct cgroup *g, struct nm_error *reterr)
 {
     return cgroup_add_member(g, "tasks", 0, reterr);
@@ -203,8 +203,8 @@ static bool process_is_in_cgroup(int pid, const char *folder)
     return false;
 }
 
-/* Kills a process by descriptor and checks it again: its pid may have been reused since
- * the list was read. */
+/* Kills a process through a pidfd, after checking that it is still in the group: its pid
+ * may have been reused since the list was read. */
 static void cgroup_kill_process(int pid, const char *folder)
 {
     _cleanup_close_ int fd = (int)syscall(SYS_pidfd_open, pid, 0);
@@ -317,9 +317,10 @@ int64_t cgroup_count_ooms(const struct cgroup *g)
 
     if (!g->created)
         return 0;
-    if (g->version == 2 && g->path[0]) /* includes the groups inside it */
+    if (g->version == 2 && g->path[0]) /* the counter includes nested groups */
         n = cgroup_read_value(g->path[0], "memory.events", "oom_kill");
-    else if (g->version == 1 && g->path[CG_MEMORY]) /* each group counts only its own */
+    /* each group counts only its own OOM kills */
+    else if (g->version == 1 && g->path[CG_MEMORY])
         n = cgroup_each_nested(g->path[CG_MEMORY], 0, cgroup_count_folder_ooms);
     return n < 0 ? 0 : n;
 }

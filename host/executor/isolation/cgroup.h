@@ -27,7 +27,8 @@ struct cgroup {
     int version; /* version of control groups; 0: no group */
     bool created;
     char *path[CG_CONTROLLERS]; /* folders, or NULL; version 2 uses only the first */
-    char *cores; /* set if processors are reserved: the folder of cores.c */
+    /* set if processors are reserved: the parent folder that cores.c scans */
+    char *cores;
     char *share; /* version 1, without reserved processors: the shared cpuset */
 };
 
@@ -50,7 +51,8 @@ int cgroup_kill(const struct cgroup *g);
 /* Returns the number of processes that the kernel has killed because the group exceeded
  * its memory limit. */
 int64_t cgroup_count_ooms(const struct cgroup *g);
-/* Fills the known members of *st. Returns false if none is known. */
+/* Fills the members of *st that the group can measure. Returns false if it measures none.
+ */
 bool cgroup_read_stats(const struct cgroup *g, struct nomad_stats *st);
 /* Returns the folder of the group in the hierarchy of one controller, or NULL. *ret_name
  * is the hierarchy's name below CGROUP_MOUNT, "" in version 2. */
@@ -62,9 +64,9 @@ const char *cgroup_get_folder(const struct cgroup *g, int controller,
 int cgroup_remove(const struct cgroup *g);
 void cgroup_done(struct cgroup *g);
 /* Reserves processors for containers, which are not in our groups: tasks that share
- * processors do not use them. *g represents the reservation; initialize it with zeros
- * before the first call. cpus "" ends the reservation, and so does the end of the process
- * `owner`. */
+ * processors then avoid the reserved ones. *g represents the reservation; initialize it
+ * with zeros before the first call. The reservation is released if `cpus` is "", or when
+ * the process `owner` exits. */
 int cores_reserve_for_containers(const char *mount, int64_t owner, const char *cpus,
                                  struct cgroup *g);
 
@@ -82,7 +84,7 @@ const char *cgroup_v1_name(int controller);
 void cgroup_v1_read_stats(const struct cgroup *g, struct nomad_stats *st);
 void cgroup_v2_read_stats(const struct cgroup *g, struct nomad_stats *st);
 /* cgroup_devices.c: returns true if the task has devices that it may only read or only
- * write. The others enforce that. */
+ * write. The next two functions enforce this restriction. */
 bool cgroup_restricts_devices(const struct exec_spec *s);
 int cgroup_v1_restrict_devices(const struct exec_spec *s, const char *folder);
 int cgroup_v2_restrict_devices(const struct exec_spec *s, const char *folder);
@@ -94,8 +96,8 @@ int cgroup_write_int(const char *folder, const char *file, int64_t v);
 /* Reads a value from a file with lines "key value", or from a file with a single number
  * (key NULL). Returns -1 if it is unknown. */
 int64_t cgroup_read_value(const char *folder, const char *file, const char *key);
-/* The same in two steps, for several values of one file. cgroup_read_file() returns
- * `text`, "" on failure. */
+/* Like cgroup_read_value() in two steps, for several values of one file.
+ * cgroup_read_file() returns `text`, "" on failure. */
 #define CGROUP_TEXT 8192
 const char *cgroup_read_file(const char *folder, const char *file,
                              char text[CGROUP_TEXT]);

@@ -2,9 +2,9 @@
 /* Restricts devices that a task may only read or only write.
  *
  * The /dev of the task determines which devices it sees, and it cannot create others
- * (root.c); the permission "m" is therefore always satisfied. For the other two, version
- * 1 has a controller. In version 2 a BPF program (bpf(2)) decides whenever a device is
- * opened. */
+ * (root.c); the permission "m" is therefore always satisfied. For the permissions "r" and
+ * "w", version 1 of control groups has a controller. In version 2 a BPF program (bpf(2))
+ * decides whenever a device is opened. */
 #include <fcntl.h>
 #include <linux/bpf.h>
 #include <sys/stat.h>
@@ -76,8 +76,8 @@ int cgroup_v1_restrict_devices(const struct exec_spec *s, const char *folder)
       (int16_t)offsetof(struct bpf_cgroup_dev_ctx, member), 0)
 #define UNLESS(reg, v, over) I(BPF_JMP | BPF_JNE | BPF_K, reg, 0, over, (int32_t)(v))
 
-/* Writes the program. Its argument in r1 is a struct bpf_cgroup_dev_ctx; it returns 1 in
- * r0 if the device may be opened. */
+/* Writes the BPF program. Its argument in r1 is a struct bpf_cgroup_dev_ctx; it returns 1
+ * in r0 if the device may be opened. */
 static size_t devices_write_bpf(const struct refusal *r, size_t n, struct bpf_insn *p)
 {
     struct bpf_insn *at = p;

@@ -58,9 +58,9 @@ static int cgroup_v1_use_given(const struct exec_spec *s, const char *mount,
     return 0;
 }
 
-/* Sets the processors and memory nodes of a cpuset. It accepts no process without them,
- * and each level inherits them from its parent. cpuset NULL: all of the parent's, unless
- * the group already has some. */
+/* Sets the processors and memory nodes of a cpuset group, which accepts no process
+ * without them. Each level inherits them from its parent. If `cpuset` is NULL, the group
+ * gets all processors of its parent, unless it already has some. */
 static int cgroup_v1_fill_cpuset(const char *mount, const char *parent, const char *own,
                                  const char *cpuset)
 {
@@ -152,8 +152,8 @@ static int cgroup_v1_set_limits(const struct exec_spec *s, const struct cgroup *
                     : 0;
 }
 
-/* Determines how the task shares processors: reserved processors change those of all
- * others; tasks without them are in one common group. */
+/* Determines how the task shares processors. Reserved processors are taken away from all
+ * other tasks. Tasks without reserved processors run in one common cpuset. */
 static void cgroup_v1_share_cpus(const struct exec_spec *s, const char *mount,
                                  const char *parent, struct cgroup *g)
 {

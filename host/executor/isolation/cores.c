@@ -3,7 +3,7 @@
  *
  *     version 1: cpuset/<parent>/share     all tasks without reserved processors
  *                cpuset/<parent>/<name>    a task with reserved processors
- *                cpuset/<parent>/reserve/  those of a Nomad agent on the same machine
+ *                cpuset/<parent>/reserve/  reserved by a Nomad agent on this machine
  *     version 2: <parent>/share.slice, <parent>/reserve.slice/<name>.scope
  *
  * Whenever a group with reserved processors is created or removed, the processors of the
@@ -22,7 +22,7 @@
 
 #define CPUS_MAX 8192
 #define ELSEWHERE "elsewhere-"
-#define SETTLED 60 /* seconds after which a new group must have a process */
+#define SETTLED 60 /* seconds after which a group without a process counts as unused */
 
 struct cpus {
     uint8_t has[CPUS_MAX];

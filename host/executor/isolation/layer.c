@@ -33,9 +33,9 @@ static int layer_set_option(int fs, const char *key, const char *value)
     return fsconfig(fs, FSCONFIG_SET_STRING, key, value, 0) < 0 ? -errno : 0;
 }
 
-/* Creates a folder below `home`, or finds it; the kernel keeps the path inside. Returns
- * its descriptor and the path of the descriptor, because the name could be replaced at
- * any time. */
+/* Creates or opens the folder store/name; the kernel ensures that the path stays below
+ * `home`. Returns its descriptor, and writes the descriptor's path in /proc to ret_path,
+ * because the name could be replaced at any time. */
 static int layer_create_store(int home, const char *store, const char *name,
                               char ret_path[32])
 {
@@ -46,8 +46,8 @@ static int layer_create_store(int home, const char *store, const char *name,
     return fd;
 }
 
-/* Gives the upper folder the owner and mode of the original, because the task sees it in
- * its place. */
+/* Gives the upper folder the owner and mode of the original, because the task sees the
+ * upper folder in place of the original. */
 static int layer_copy_owner_and_mode(const char *from, const char *upper)
 {
     struct stat st;

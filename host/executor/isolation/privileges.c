@@ -92,8 +92,8 @@ void child_set_rlimits(const struct child *c)
                        text);
         if (setrlimit((__rlimit_resource_t)limits[k].resource, &r) == 0)
             continue;
-        /* Above the hard limit, without CAP_SYS_RESOURCE: use the highest possible value.
-         */
+        /* The value exceeds the hard limit, and the process lacks CAP_SYS_RESOURCE: use
+         * the highest possible value. */
         if (errno != EPERM ||
             getrlimit((__rlimit_resource_t)limits[k].resource, &now) < 0)
             child_fail(c, errno, "cannot set resource limit %s: %s", m->k[i],
@@ -181,7 +181,8 @@ void child_become_user(const struct child *c)
 
     if (s->flags & NOMAD_NO_NEW_PRIVS && prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) < 0)
         child_fail(c, errno, "cannot forbid new privileges: %s", strerror(errno));
-    /* While it is still permitted. The filter allows the following calls. */
+    /* Install the filter while the process still has the privilege to do so. The filter
+     * allows the system calls that follow. */
     child_install_filter(c);
     if (drop && s->ids_set && s->uid != 0)
         prctl(PR_SET_KEEPCAPS, 1, 0, 0, 0);
@@ -192,7 +193,8 @@ void child_become_user(const struct child *c)
     if (caps_set(caps) < 0)
         child_fail(c, errno, "cannot set capabilities: %s", strerror(errno));
     prctl(PR_SET_KEEPCAPS, 0, 0, 0, 0);
-    /* Otherwise an ordinary user would lose them at exec. */
+    /* Make the capabilities ambient. Otherwise a user other than root would lose them at
+     * exec. */
     for (unsigned i = 0; geteuid() != 0 && i < 64; i++)
         if (caps >> i & 1)
             prctl(PR_CAP_AMBIENT, PR_CAP_AMBIENT_RAISE, i, 0, 0);

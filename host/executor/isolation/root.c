@@ -141,7 +141,8 @@ static bool chroot_path_is_below(const char *path, const char *folder)
     return !strncmp(path, folder, n) && path[n] == '/' && path[n + 1];
 }
 
-/* Returns true if `from` lacks the mount point for `target`, which is below `to`. */
+/* Returns true if the mount point `target` is missing in the host folder `from`, which
+ * the task sees at `to`. `target` is below `to`. */
 static bool mount_point_is_missing(const char *from, const char *to, const char *target)
 {
     char path[PATH_MAX];
@@ -180,8 +181,8 @@ static bool path_is_mount_target(const struct root *r, const char *to)
 static void chroot_map_entry(const struct root *r, const char *from, const char *to,
                              int depth);
 
-/* Copies the owner and mode of a folder: files in a protected folder may be readable by
- * everyone. */
+/* Copies the owner and mode of the folder `from`. The files in it may be readable by
+ * everyone, and protected only by the folder's mode. */
 static int chroot_copy_owner_and_mode(int here, const char *from)
 {
     char self[40];
@@ -250,8 +251,8 @@ static bool chroot_map_writable(const struct root *r, const char *from, const ch
     struct stat st;
     int tree;
 
-    /* Overlays are stored in a folder of the agent's user. If the agent is not root, it
-     * gets none, and its tasks see the node's folders read-only. */
+    /* Overlays are stored in a folder of the agent's user. If the agent is not root, no
+     * overlay is used, and tasks see the node's folders read-only. */
     if (home < 0 || r->c->spec->no_links || stat(from, &st) < 0)
         return false;
     if (S_ISREG(st.st_mode))
@@ -386,8 +387,8 @@ static int dev_mount(const struct root *r, unsigned attributes)
 }
 
 /* Mounts /dev twice. Programs may create sockets, links and folders there, but no working
- * devices: the visible file system has the option nodev. The device nodes are in another
- * one below it. */
+ * devices: the visible file system has the option nodev. The device nodes are in a second
+ * file system, which is mounted underneath. */
 static int dev_mount_with_nodes(const struct root *r)
 {
     const unsigned plain = MOUNT_ATTR_NOSUID | MOUNT_ATTR_NOEXEC;

@@ -86,7 +86,8 @@ static int variable_lock(struct fsm_tx *tx, const struct nm_var_apply_state_requ
         v->data.n = old->data.n;
         v->data.p = nm_arena_mem(nm_arena_of(v), old->data.p, old->data.n);
         v->key_id = nm_arena_str(nm_arena_of(v), old->key_id);
-        v->modify_time = old->modify_time; /* it identifies the value in reverts */
+        /* a revert identifies the value by this time */
+        v->modify_time = old->modify_time;
     }
     variable_put(tx, v, old);
     return 0;
@@ -106,7 +107,7 @@ static int variable_unlock(struct fsm_tx *tx, const struct nm_variable_encrypted
         return 0;
     }
     v = NM_COPY(NULL, nm_variable_encrypted, old);
-    v->lock = NULL; /* modify_time stays: it is that of the last change of the items */
+    v->lock = NULL; /* keep modify_time: it is the time of the last change of the items */
     variable_put(tx, v, old);
     return 0;
 }

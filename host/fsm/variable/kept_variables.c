@@ -6,8 +6,9 @@
  *    a rollout is reverted    --> the current values are marked as rejected
  *
  * [K1] A revert never writes a variable: other jobs may use the new value, and the
- * submitter of a job may not have the right. Instead, the tasks of this job read the kept
- * value for as long as the variable has the rejected one (store_variable_substitute).
+ * submitter of a job may not have write access. Instead, the tasks of this job read the
+ * kept value for as long as the variable has the rejected one
+ * (store_variable_substitute).
  *
  * [K2] A kept value does not outlast its variable or its job.
  *
@@ -15,15 +16,17 @@
  * item that only another block reads. The nodes do not report which variable has changed,
  * so a value counts as harmless if the job is still stable SETTLE_NS after its write.
  *
- * [K4] A job gets no value that was overwritten before it had the right to read it. The
- * state machine does not evaluate policies. Instead, each kept value was the current one
- * at some time after the last change of the job's policies, and each read is checked. */
+ * [K4] A job never receives a value that was overwritten before the job had read access
+ * to the variable. The state machine does not evaluate policies. Instead, each kept value
+ * was the current one at some time after the last change of the job's policies, and each
+ * read is checked. */
 #include "base/text/strings.h"
 #include "fsm/internal.h"
 #include "rules/rules.h"
 
 #define SETTLE_NS NM_MINUTE /* [K3] */
-/* Quotas do not count the copies, and each server makes them in one loop iteration. */
+/* Limit for the kept values of one job. It is needed because quotas do not count these
+ * copies, and each server makes them in one loop iteration. */
 #define JOB_BYTES_MAX (1u << 20)
 
 static struct store_iter kept_scan_job(struct fsm_tx *tx, const struct nm_job *j)
@@ -45,8 +48,9 @@ static bool kept_has_space(struct fsm_tx *tx, const struct nm_variable_encrypted
     return bytes <= JOB_BYTES_MAX;
 }
 
-/* Stores the value of `v` for a job. `old` is the row whose rejection stays, or NULL.
- * Without space, the job keeps no value of this variable. */
+/* Stores the value of `v` as the kept value for a job. If `old` is not NULL, its
+ * rejection mark is copied. If the value would exceed JOB_BYTES_MAX, the job keeps no
+ * value of this variable. */
 static void kept_put(struct fsm_tx *tx, const struct nm_variable_encrypted *v,
                      const char *job_id, const struct nm_kept_variable *old)
 {
@@ -117,7 +121,7 @@ void kept_variables_on_revert(struct fsm_tx *tx, const struct nm_job *stable)
     const struct nm_kept_variable *old;
 
     if (!failed || job_last_rollout(failed) == job_last_rollout(stable))
-        return; /* only the job has changed */
+        return; /* the failed version changed only the job, not its data */
     while ((old = store_next(&it)) != NULL) {
         const struct nm_variable_encrypted *v =
             store_variable(tx->s, old->namespace, old->path);
@@ -162,7 +166,8 @@ void kept_variables_before_write(struct fsm_tx *tx, const struct nm_variable_enc
     }
 }
 
-/* Follows a full rotation of the keys, which encrypts the same value again. */
+/* Updates the kept copies of `v` when a full key rotation encrypts the same value with a
+ * new key. */
 void kept_variables_on_write(struct fsm_tx *tx, const struct nm_variable_encrypted *v)
 {
     struct store_iter it =
@@ -174,8 +179,9 @@ void kept_variables_on_write(struct fsm_tx *tx, const struct nm_variable_encrypt
             kept_put(tx, v, k->job_id, k);
 }
 
-/* Returns true for the path of the job, or of a group or task that it can have. Tasks
- * read these paths unless a policy has a rule for exactly the path. */
+/* Returns true if the variable has the path of its job, or the path of a possible group
+ * or task of that job. Tasks can read these paths unless a policy has a rule for exactly
+ * the path. */
 static bool kept_has_own_path(struct fsm_tx *tx, const struct nm_kept_variable *k)
 {
     const char *own = nm_arena_printf(tx->a, "nomad/jobs/%s", k->job_id), *rest;

@@ -10,8 +10,8 @@
 #include "model/model.h"
 
 /* Returns the field with the HCL name `key` (n bytes) and stores its index, or returns
- * NULL. The field of a label has no key; the key "*" finds the field for all other keys.
- */
+ * NULL. The field that stores a block's label has no key. The key "*" finds the field
+ * that receives all other keys. */
 const struct nomad_field *agent_field_find(const struct nomad_schema *s, const char *key,
                                            size_t n, uint32_t *ret_i);
 /* Returns the field that stores the label of a block, or NULL. */
@@ -19,8 +19,8 @@ const struct nomad_field *agent_field_label(const struct nomad_schema *s);
 /* Returns the object of this name from a list of blocks. Creates it if it is absent. */
 void *agent_object_get(const struct nomad_field *f, nm_list *l, const char *name,
                        struct nm_arena *a);
-/* Stores the text of a duration in the field that the API shows beside it, if there is
- * one (KeepAliveIntervalHCL). */
+/* Stores the source text of duration field `f` in the companion field that the API shows,
+ * such as KeepAliveIntervalHCL, if the schema has such a field. */
 void agent_duration_keep_text(const struct nomad_schema *s, void *obj,
                               const struct nomad_field *f, const char *text,
                               struct nm_arena *a);
@@ -32,7 +32,7 @@ int agent_parse(struct hcl_run *r, const char *text, size_t n, const char *file,
 int cfg_parse_nodes(const char *text, size_t n, const char *file, struct nm_arena *a,
                     struct hcl_node **ret, struct nm_error *reterr);
 /* Applies nodes to a configuration. Invalid values are errors; unknown keys are warnings,
- * and errors in server_join. */
+ * except in server_join, where they are errors. */
 void agent_config_apply(struct hcl_run *r, const struct hcl_node *root,
                         struct nm_agent_config *cfg);
 

@@ -175,8 +175,8 @@ static void config_create_blocks(const struct nomad_schema *s, void *obj,
             *(void **)((char *)obj + s->fields[i].offset) = nm_new_(s->fields[i].sub, a);
 }
 
-/* Clears the texts that belong to durations of a block: the API shows no text for the
- * defaults of this block. */
+/* Clears the source texts of durations (the fields named *HCL) in a block and its nested
+ * blocks. The API shows no text for the default durations of this block. */
 static void config_clear_duration_texts(const struct nomad_schema *s, void *obj)
 {
     for (uint32_t i = 0; obj && i < s->n; i++) {

@@ -44,8 +44,8 @@ static int parse_fail(struct parse *s, const char *what)
     return hcl_error(s->r, range, "Invalid configuration", "%s", what);
 }
 
-/* Reports an error at the end of the text. The column is `further` (and the length of a
- * preceding word) to the right, as in the messages of Nomad's parser. */
+/* Reports an error at the cursor. At the end of the text, moves the column `further` to
+ * the right, and one more if a word precedes it, as in the messages of Nomad's parser. */
 static int parse_fail_at_end(struct parse *s, int further, const char *what)
 {
     bool word = s->p > s->text &&

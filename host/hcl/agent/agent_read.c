@@ -224,7 +224,8 @@ struct keyring_label {
     const char *provider;
 };
 
-/* Applies a keyring block. Its provider and its attribute "name" identify it together. */
+/* Applies a keyring block. The pair of provider and attribute "name" identifies the
+ * block. */
 static void config_read_keyring(struct hcl_run *r, const struct hcl_node *map, void *arg)
 {
     const struct keyring_label *label = arg;
@@ -293,9 +294,9 @@ static void config_read_any(struct hcl_run *r, const struct hcl_node *n,
     *p = nm_value_copy(r->a, v);
 }
 
-/* Returns true if a value is ignored: the zero value of a plain key must not reset what
- * another file has set. Keys that are true by default are excepted, because they could
- * not be switched off otherwise. */
+/* Returns true if a value is ignored: the zero value (false, 0, "") of a field that is
+ * not a pointer (NM_C_PTR) must not reset what another file has set. Keys that are true
+ * by default are excepted, because they could not be switched off otherwise. */
 static bool value_is_ignored(const struct nomad_schema *s, uint32_t i,
                              const struct hcl_node *n)
 {

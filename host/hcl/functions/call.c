@@ -139,7 +139,8 @@ static const struct hcl_func *function_find(const char *name)
 
 /* ---- arguments --------------------------------------------------------------------- */
 struct args {
-    /* number of arguments before "..."; the others are elements of the last one */
+    /* number of arguments before the one with "..."; the remaining entries of v are its
+     * elements */
     size_t written;
     struct hcl_val **v;
     const struct hcl_expr **e;
@@ -184,7 +185,8 @@ static bool args_expand_last(struct hcl_run *r, struct args *a, const struct hcl
     return true;
 }
 
-/* Collects the arguments. Only the last one is evaluated here, if it has "...". */
+/* Collects the argument expressions. Evaluates none of them, except a last argument that
+ * is followed by "...". */
 static bool args_collect(struct hcl_run *r, const struct hcl_expr *e,
                          const struct hcl_scope *s, struct args *a)
 {

@@ -48,9 +48,9 @@ static bool call_get_random(struct hcl_call *c, void *p, size_t n)
     return true;
 }
 
-/* The work doubles with each step of the cost. It is counted as evaluation steps, so that
- * a file cannot occupy the caller: NM_HCL_STEPS_MAX permits one hash of cost 13, or
- * sixteen of cost 10. */
+/* The work of bcrypt doubles each time the cost increases by 1. The work is counted as
+ * evaluation steps, so that a file cannot keep the caller busy for long: NM_HCL_STEPS_MAX
+ * permits one hash of cost 13, or fifteen of cost 10. */
 enum { BCRYPT_COST = 10, BCRYPT_MIN = 4, BCRYPT_MAX = 13, BCRYPT_STEPS = 256 };
 
 struct hcl_val *hcl_fn_bcrypt(struct hcl_call *c)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Functions that read files, through struct hcl_io. They are rejected if allow_fs is
- * false, as on a server that parses a client's file. Relative names start at the folder
- * of the job file. */
+ * false, as on a server that parses a client's file. Relative paths are resolved against
+ * the folder of the job file. */
 #include "hcl/functions/call.h"
 
 #define STR(i) (c->v[i]->s)
@@ -276,7 +276,7 @@ static void fileset_add(struct walk *w, const char *name)
 }
 
 /* Adds the files below dir that match the pattern. prefix is the path of dir relative to
- * the first folder. */
+ * the folder at which the walk started. */
 static void fileset_walk(struct walk *w, const char *dir, const char *prefix,
                          const char *pattern, int depth)
 {

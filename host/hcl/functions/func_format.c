@@ -187,8 +187,8 @@ static bool format_integer(struct formatting *f, const struct verb *v,
     return true;
 }
 
-/* Writes the shortest form of a number. Numbers below 10^-4 and from 10^6 have an
- * exponent. */
+/* Writes the shortest form of a number. Uses an exponent if the magnitude is below 10^-4
+ * or at least 10^6. */
 static void format_shortest(struct formatting *f, const struct verb *v,
                             const struct hcl_val *n)
 {

@@ -112,13 +112,13 @@ struct hcl_val *hcl_fn_log(struct hcl_call *c)
     double below = number_log(base), above = number_log(x);
 
     if (below == 0 && above != 0 &&
-        !isnan(above)) /* the sign of this zero must not matter */
+        !isnan(above)) /* the result must not depend on the sign of the zero */
         return number_from_double(c, above > 0 ? INFINITY : -INFINITY);
     return number_from_double(c, above / below);
 }
 
 /* Computes x to the power of y like Go's math package, so that the last bit is the same:
- * by squaring, with mantissa and exponent apart. */
+ * by repeated squaring, with mantissa and exponent computed separately. */
 static double number_pow(double x, double y)
 {
     double whole, frac = modf(fabs(y), &whole), result = 1;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* yamldecode and yamlencode, on the events of libyaml.
+/* yamldecode and yamlencode, built on the event API of libyaml.
  *
  * Plain scalars have the same meaning as in Nomad: all words of YAML 1.1 for true and
  * false, decimal integers also with a leading zero, 0x and 0o, .inf, "~", and times. An
@@ -118,7 +118,7 @@ struct reader {
 };
 
 /* Reports an error with its position. Nomad's YAML library counts lines from 0 and omits
- * the position in the first line; so do these messages. */
+ * the position for errors in the first line. This function does the same. */
 static void yaml_report_at(struct reader *d, size_t line, size_t column, const char *what)
 {
     if (!d->c->why && !line)
@@ -272,8 +272,9 @@ static void members_add(struct reader *d, struct members *m, const char *k,
     m->v[m->n++] = v;
 }
 
-/* Adds the members of the mapping, or of the sequence of mappings, after "<<". Of equal
- * keys, the last one in the text wins, merged or not. */
+/* Adds the members of the mapping, or of the sequence of mappings, after "<<". If a key
+ * occurs more than once, its last occurrence in the text wins, whether or not it comes
+ * from a merge. */
 static bool members_merge(struct reader *d, struct members *into, const struct hcl_val *v,
                           yaml_mark_t at, bool in_sequence)
 {

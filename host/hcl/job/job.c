@@ -4,7 +4,7 @@
  *   text --hcl_parse--> body --top-level blocks--> variables, locals, the job block
  *        --inputs, validation--> scope { var, local } --hcl_read_object--> struct nm_job
  *
- * Parsing ends after a stage whose errors would cause misleading errors in the next one.
+ * Parsing stops after a stage whose errors would cause misleading errors in the next one.
  */
 #include "hcl/job/job.h"
 #include "hcl/job/vars.h"
@@ -45,8 +45,8 @@ static void job_file_add_block(struct hcl_run *r, struct file *f, struct hcl_blo
     }
 }
 
-/* Errors inside of the blocks do not end the parsing, so that more errors can be
- * reported. */
+/* Reads the top-level blocks. Errors inside of the blocks do not stop the parsing, so
+ * that more errors can be reported. */
 static int job_file_read_blocks(struct hcl_run *r, const struct hcl_body *body,
                                 struct file *f)
 {

@@ -3,8 +3,8 @@
  * that Nomad's parser (not its canonicalization) fills in, and blocks that are stored
  * elsewhere.
  *
- * Also accepts, with a warning, the forms that only our users' documents have
- * (docs/JOB.md). */
+ * Also accepts, with a warning, syntax forms that Nomad does not have, but that our
+ * users' documents contain (docs/JOB.md). */
 #include "hcl/decode.h"
 #include "hcl/job/job.h"
 
@@ -251,7 +251,7 @@ static void scaling_set_type(struct hcl_decoder *d, void *obj,
 }
 
 /* Reports scaling blocks without "max". Nomad checks this after it has read the rest of
- * the group, so the hook of the group does it. */
+ * the group, so this check runs in the hook of the group. */
 static void group_check_scaling_max(struct hcl_decoder *d, const struct hcl_content *c)
 {
     static const struct hcl_want max = { .name = "max" };
@@ -384,8 +384,9 @@ static void group_apply_vault(struct hcl_decoder *d, struct nm_task_group *g,
     }
 }
 
-/* Adds the secrets of a job to each task. Secrets of a group are given only to tasks that
- * have none; a task with secrets gets its own list twice, as in Nomad 2.0.5. */
+/* Adds `secrets`, which belong to the job or (of_group) to the group, to each task of the
+ * group. Secrets of a group are added only to tasks that have none. A task that has
+ * secrets gets a second copy of its own list instead, as in Nomad 2.0.5. */
 static void group_apply_secrets(struct hcl_decoder *d, struct nm_task_group *g,
                                 const nm_list *secrets, bool of_group)
 {

@@ -129,8 +129,8 @@ static const struct hcl_want rule_want[] = {
     { .name = "error_message", .required = true },
 };
 
-/* Reads a validation block. An error in one part does not prevent the check of the other.
- */
+/* Reads a validation block. An error in the condition or in the message does not prevent
+ * the check of the other attribute. */
 static struct hcl_var_rule rule_read(struct hcl_run *r, const char *name,
                                      const struct hcl_block *b)
 {
@@ -374,7 +374,7 @@ static struct local *locals_collect(struct hcl_run *r, struct hcl_body **blocks,
     return v;
 }
 
-/* Adds the locals to which e refers to me->needs. */
+/* Adds each local that expression e refers to as a dependency in me->needs. */
 static void local_find_dependencies(struct locals *l, struct local *me,
                                     const struct hcl_expr *e)
 {
@@ -429,7 +429,7 @@ static void local_eval(struct locals *l, struct local *me)
     struct hcl_val *v, *known;
 
     for (size_t k = 0; k < me->n_needs; k++)
-        /* the error was reported for that local */
+        /* the error was already reported for the dependency */
         if (l->v[me->needs[k]].state == LOCAL_FAILED) {
             me->state = LOCAL_FAILED;
             return;
@@ -452,9 +452,8 @@ static void locals_schedule(struct locals *l, size_t i)
     l->todo[l->n_todo++] = i;
 }
 
-/* Evaluates local i after the locals that it needs. In a circular reference, the local
- * that refers back to one in evaluation does not find it, which is reported as an error.
- */
+/* Evaluates local i after the locals that it depends on. In a cycle, one local refers to
+ * a local that has no value yet. That lookup fails and is reported as an error. */
 static void local_eval_with_dependencies(struct locals *l, size_t i)
 {
     locals_schedule(l, i);

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The syntax tree: expressions, attributes, blocks and bodies. Private to the hcl module.
  *
- * Everything is allocated in the arena of a struct hcl_run, which also counts what one
- * call uses. The native syntax and JSON share the tree: a native body lists its
- * attributes and blocks; members of a JSON body become attributes or blocks only when the
- * caller says which it expects (hcl_body_content). Callers without a schema use
- * hcl_nodes_parse().
+ * Everything is allocated in the arena of a struct hcl_run, which also counts the
+ * resources that one call of the module uses. The native syntax and JSON share the tree:
+ * a native body lists its attributes and blocks; members of a JSON body become attributes
+ * or blocks only when the caller lists the attributes and blocks that it expects
+ * (hcl_body_content). Callers without a schema use hcl_nodes_parse().
  *
  * Written by scan.c (bytes to tokens), parse_*.c (tokens to this tree) and json.c. */
 #ifndef HCL_AST_H
@@ -24,13 +24,13 @@ struct hcl_run {
     struct hcl_diags *diags;
     const struct hcl_job_input *in; /* NULL: no files, no random bytes */
     struct hcl_source source;       /* file that is being parsed */
-    size_t nodes, steps, bytes;     /* used so far, of NM_HCL_*_MAX */
+    size_t nodes, steps, bytes;     /* amounts used so far; the limits are NM_HCL_*_MAX */
     /* size of the arena at the start of the evaluation, plus 1; 0: not started */
     size_t arena_start;
     int depth;
     bool stopped;      /* a limit was reached and reported */
     bool literal_refs; /* an undefined name is the text "${name}", not an error */
-    bool quoted_refs;  /* ... but only inside of quotes */
+    bool quoted_refs;  /* like literal_refs, but only inside of quotes */
     /* permit several items on one line, "a { b { c = 1, d = 2 } }", as in HCL 1 */
     bool one_line;
     int templates; /* number of templates around the expression that is being evaluated */
@@ -50,7 +50,8 @@ void hcl_diag_add(struct hcl_diags *d, enum hcl_severity sev,
 bool hcl_spend_node(struct hcl_run *r, struct hcl_range range);
 bool hcl_spend_step(struct hcl_run *r, struct hcl_range range);
 bool hcl_spend_bytes(struct hcl_run *r, size_t n, struct hcl_range range);
-/* A position in the list of diagnostics. hcl_diags_truncate() removes all after it. */
+/* A position in the list of diagnostics. hcl_diags_truncate() removes all diagnostics
+ * after this position. */
 struct hcl_mark {
     size_t n, errors;
 };
@@ -155,7 +156,7 @@ struct hcl_attr {
     const char *name;
     struct hcl_range range, name_range;
     struct hcl_expr *expr; /* value in native syntax */
-    /* value in JSON; hcl_attr_expr() returns the expression for both */
+    /* value in JSON syntax; hcl_attr_expr() returns the expression for either syntax */
     const struct hcl_json *json;
 };
 struct hcl_body;

@@ -306,7 +306,8 @@ static const struct hcl_want dynamic_self = {
     .name = "dynamic", .block = true, .labels = 1, .label_name = "type"
 };
 
-/* Adds an expected block. Unexpected blocks are reported later, after all others. */
+/* Adds block b to the content if the caller expects it. Unexpected blocks are reported
+ * later, after all other blocks were read. */
 static void content_read_block(struct content *c, struct hcl_block *b)
 {
     const struct hcl_want *w = content_find_want(c, b->type, true);
@@ -346,8 +347,8 @@ static void json_read_block(struct content *c, const char *type, struct hcl_rang
                             const struct hcl_json *j, const struct hcl_want *w,
                             const char **labels, struct hcl_range *ranges, unsigned n);
 
-/* Reads a JSON block whose next label is the name of a member of j, or of the objects in
- * the list j. */
+/* Reads one level of labels of a JSON block. j is an object or a list of objects; the
+ * name of each member of these objects is label number n of a block. */
 static void json_read_labeled_blocks(struct content *c, const char *type,
                                      struct hcl_range range, const struct hcl_json *j,
                                      const struct hcl_want *w, const char **labels,

@@ -203,8 +203,8 @@ static void json_skip_token(struct reader *d)
         json_advance(d, NM_MAX(strcspn(d->s, " \t\r\n{}[]:,\""), 1));
 }
 
-/* Skips the brackets that are open at an unexpected token. HCL reports the position after
- * them. */
+/* Skips to the end of the brackets that are open at an unexpected token, because HCL
+ * reports the position after the closing brackets. */
 static void json_skip_open_brackets(struct reader *d)
 {
     int open = 0;

@@ -10,7 +10,7 @@
 #include "hcl/syntax/parse.h"
 
 #define LABELS_MAX 16
-/* number of attributes in a body from which they are indexed by name */
+/* the attributes of a body are indexed by name once it has this many */
 #define INDEX_FROM 32
 
 struct adding {
@@ -103,8 +103,8 @@ void hcl_syntax_error(struct hcl_parser *p, struct hcl_range range, const char *
     hcl_error(p->r, range, summary, "%s", detail);
 }
 
-/* Returns true if another item can follow on the same line (HCL 1). Reads the comma
- * between two items, but not a "}" that closes the body. */
+/* Returns true if the current item can end without a newline, as HCL 1 permits. Consumes
+ * the comma between two items, but not a "}" that closes the body. */
 static bool item_ends_in_line(struct hcl_parser *p)
 {
     enum hcl_tok_type t = hcl_tok_peek(p)->type;

@@ -409,7 +409,7 @@ static struct hcl_expr *expr_new_literal(struct hcl_parser *p, const struct hcl_
 
     e->val = v;
     if (t->type == HCL_T_IDENT)
-        /* the word can turn out to be the key of an object */
+        /* keep the text, because the word can turn out to be the key of an object */
         e->name = hcl_tok_text(p, t);
     return e;
 }
@@ -629,7 +629,8 @@ struct hcl_range hcl_start_range(const struct hcl_expr *e)
     }
 }
 
-/* Literals are included: true and null are valid words where a key is expected. */
+/* Also returns the name of a literal, because true and null are valid words where a key
+ * is expected. */
 const char *hcl_expr_keyword(const struct hcl_expr *e)
 {
     return e->kind == HCL_E_ROOT || e->kind == HCL_E_LITERAL ? e->name : NULL;

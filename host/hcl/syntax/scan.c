@@ -366,8 +366,8 @@ static void scan_normal(struct scan *c)
 }
 
 /* ---- invalid characters ------------------------------------------------------------ */
-/* How often each character was found: only the first quote of a pair is reported, and
- * others only a few times. */
+/* Counts how often each kind of invalid character was found. Only the first quote of a
+ * pair is reported, and other characters only a few times. */
 struct met {
     int operators, quotes, ticks, semicolons;
 };

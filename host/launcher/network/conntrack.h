@@ -5,9 +5,9 @@
 
 #include "launcher/network/firewall.h"
 
-/* Deletes the entries for UDP to these ports of the node. A UDP flow has no end: without
- * this, a sender that continues to send would always reach the previous target of the
- * port. */
+/* Deletes the entries for UDP to these ports of the node. A UDP flow is never closed:
+ * without this deletion, a sender that continues to send would always reach the previous
+ * target of the port. */
 void conntrack_forget(const struct port_map *p, size_t n);
 
 #endif

@@ -118,7 +118,8 @@ static int firewall_start_program(const char *const *argv, const struct nm_buf *
     return code;
 }
 
-/* The first line of the output is the reason for a failure. */
+/* Waits for the program. If it fails, the first line of its output is the error message.
+ */
 int firewall_wait(struct firewall_work *w, struct nm_error *reterr)
 {
     char words[512] = "";
@@ -304,8 +305,8 @@ int firewall_repair(const char *bridge, const struct nm_ip *net)
 {
     char chain[40];
 
-    /* This chain contains the ports of other networks; creating it again would empty it.
-     */
+    /* Keep the PORTS chain if it exists: it contains the ports of other networks, and
+     * creating it again would empty it. */
     snprintf(chain, sizeof chain, "NMD-%s-PORTS", bridge);
     return firewall_create_rules(
         bridge, net,
@@ -360,7 +361,7 @@ void firewall_remove_bridge(const char *bridge, const struct nm_ip *net)
     if (firewall_load_rules(six, &b, NM_UNREAD) < 0)
         iptables_remove_hooks(bridge, six);
     (void)firewall_run_iptables(six, "filter", "-X",
-                                ADMIN); /* fails while the operator has rules in it */
+                                ADMIN); /* fails while the chain has operator rules */
 }
 
 /* ---- ports ------------------------------------------------------------------------- */
@@ -386,8 +387,8 @@ static void firewall_put_port(struct nm_buf *b, const char *bridge,
         nm_buf_printf(b, " : %s . %d }\n", inside, p->to);
 }
 
-/* Adds a command that fails if the rules were deleted: without them tasks could reach
- * 127.0.0.1 of the node. */
+/* Adds a command that fails if the protective rules of the bridge were deleted: without
+ * them tasks could reach 127.0.0.1 of the node. */
 static void firewall_put_guard(struct nm_buf *b, const char *bridge)
 {
     nm_buf_printf(b,
@@ -438,6 +439,6 @@ void firewall_remove_ports(const char *bridge, const struct port_map *p, size_t 
 {
     if (firewall_try_remove_ports(bridge, p, n) == 0)
         return;
-    for (size_t i = 0; i < n; i++) /* one of them was missing */
+    for (size_t i = 0; i < n; i++) /* a rule was missing: remove them one by one */
         (void)firewall_try_remove_ports(bridge, &p[i], 1);
 }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Firewall rules that forward ports of the node to networks of task groups and let these
- * networks out. Uses iptables or, if only that is installed, nftables. The functions
- * block: call them in a child process of the launcher. */
+/* Firewall rules that forward ports of the node to networks of task groups and allow
+ * outgoing traffic from these networks. Uses iptables or, if only that is installed,
+ * nftables. The functions block: call them in a child process of the launcher. */
 #ifndef NM_LAUNCHER_FIREWALL_H
 #define NM_LAUNCHER_FIREWALL_H
 
@@ -16,7 +16,8 @@ struct port_map {
 const char *firewall_unsupported_reason(void);
 /* Returns "iptables", "nft", or NULL if neither is installed. */
 const char *firewall_find_tool(void);
-/* Adds rules in the syntax of that tool to the network namespace of this process. */
+/* Adds rules in the syntax of the tool that firewall_find_tool() returns to the network
+ * namespace of this process. */
 int firewall_load_rules(bool six, const struct nm_buf *text, struct nm_error *reterr);
 /* Creates the rules of a new bridge. Packets from `net` (given by any address in it)
  * leave the node with the node's address. */
@@ -34,9 +35,9 @@ struct firewall_work {
     int result;
 };
 /* Starts to add rules for TCP and UDP for these ports, which belong to one bridge and one
- * address family (`six`: IPv6). Call firewall_wait() for the result in any case. Fails,
- * also without ports, if the rule that protects the node from the bridge was deleted:
- * call firewall_repair() then. */
+ * address family (`six`: IPv6). Always call firewall_wait() for the result. Fails, even
+ * if n is 0, if the rule that protects the node from the bridge was deleted: call
+ * firewall_repair() then. */
 int firewall_add_ports(const char *bridge, bool six, const struct port_map *p, size_t n,
                        struct firewall_work *ret, struct nm_error *reterr);
 int firewall_wait(struct firewall_work *w, struct nm_error *reterr);

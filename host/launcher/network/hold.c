@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The operation HOLD: drops the first packet of new TCP connections to a port of the
- * node (launcher_hold_port in launcher.h). Each rule contains its own end, so that the
- * port also works again if the agent does not return. */
+/* The operation HOLD: drops the first packet of new TCP connections to a port of the node
+ * (launcher_hold_port in launcher.h). Each rule contains its expiry time, so that the
+ * port works again even if the agent does not return. */
 #include "launcher/network/hold.h"
 
 #include <time.h>
@@ -74,7 +74,7 @@ int op_hold(struct launcher_state *l, const struct op_request *a, struct nm_erro
     if (a->f.v[0] <= 0 || a->f.v[0] > PORT_MAX || h.seconds < 0 ||
         h.seconds > SECONDS_MAX)
         return nm_fail(e, -EINVAL, "the port or the duration of a hold is not valid");
-    if (reason) /* then there is no hold to release, either */
+    if (reason) /* no firewall support, so no hold to release */
         return h.seconds ? nm_fail(e, -ENOTSUP, "%s", reason) : 0;
     if (l->policy && h.seconds && ports_check_unused(l, &port, 1, e) < 0)
         return nm_fail(e, -EACCES,

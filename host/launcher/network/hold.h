@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Firewall rules that let new connections to a port wait. */
+/* Firewall rules that delay new connections to a port. */
 #ifndef NM_LAUNCHER_HOLD_H
 #define NM_LAUNCHER_HOLD_H
 

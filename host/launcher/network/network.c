@@ -174,7 +174,8 @@ static int lease_path(char path[256], const char *bridge, const struct nm_ip *ip
 }
 
 /* Locks a bridge for the whole machine. The locked file also stores the last assigned
- * address. It can be deleted together with the bridge while we wait. */
+ * address. Another process can delete the file, together with the bridge, while this
+ * function waits for the lock. */
 static int bridge_lock(const char *bridge, struct nm_error *e)
 {
     struct stat st = { 0 };
@@ -242,7 +243,7 @@ static int lease_address(struct plan *p, int six, int last_fd, struct nm_error *
     for (uint64_t i = 1; i <= NM_MIN(size, (uint64_t)1 << 20); i++) {
         uint64_t at = (last[six] + i) % size;
 
-        /* the network itself, the bridge, and the broadcast address */
+        /* skip the addresses of the network itself, the bridge, and broadcast */
         if (at < 2 || at == size - 1)
             continue;
         ip.addr = nm_ip_first(net) + at;
@@ -546,9 +547,10 @@ static int network_connect(struct launcher_state *l, struct plan *p, int fd,
                     : code;
 }
 
-/* Makes the kernel forget UDP senders that used these ports before: it would still send
- * their packets to the previous target. This reads the whole connection tracking table,
- * which takes 20 ms, so it runs with low priority. */
+/* Deletes the connection tracking entries of UDP senders that used these ports before:
+ * otherwise the kernel would still send their packets to the previous target. This reads
+ * the whole connection tracking table, which takes 20 ms, so it runs with low priority.
+ */
 static void ports_forget_senders(const struct plan *p)
 {
     (void)setpriority(PRIO_PROCESS, 0, 19);
@@ -595,8 +597,8 @@ static int record_write(struct launcher_state *l, const char *const *v, size_t n
     return 0;
 }
 
-/* Reads the request that was recorded for a name. Returns 1 if it was completed, 0 if
- * perhaps not, or -ENOENT. */
+/* Reads the request that was recorded for a name. Returns 1 if the request was completed,
+ * 0 if it may be incomplete, or -ENOENT. */
 static int record_read(struct launcher_state *l, const char *name, struct nm_arena *a,
                        struct plan *p)
 {
@@ -629,7 +631,7 @@ bool network_is_recorded(const struct launcher_state *l, const char *name)
 }
 
 /* ---- operations -------------------------------------------------------------------- */
-/* Removes a network. *old is the recorded request. */
+/* Removes a network, and stores its recorded request in *old. */
 static int network_undo(struct launcher_state *l, const char *name, struct nm_arena *a,
                         struct plan *old)
 {
@@ -639,7 +641,7 @@ static int network_undo(struct launcher_state *l, const char *name, struct nm_ar
     if (known < 0)
         *old = (struct plan){ 0 };
     if (known == -ENOENT && l->policy)
-        return 0; /* it may belong to someone else */
+        return 0; /* without a record, the network may belong to someone else */
     if (known >= 0 && *old->bridge)
         network_disconnect(l, old);
     netns_remove(name);
@@ -722,7 +724,8 @@ static int network_check_policy(const struct launcher_state *l,
     char path[256];
     int code = 0;
 
-    /* Otherwise the agent could record a name now that an operator uses later. */
+    /* Accept only allocation IDs as names. Otherwise the agent could record a name now
+     * that an operator uses later for another namespace. */
     if (!nm_is_uuid(p->name))
         return nm_fail(e, -EACCES, "'%s' is not the network of an allocation", p->name);
     for (size_t i = V_NET; i <= V_NET6 && i < a->f.strings_n && code == 0; i++)
@@ -790,8 +793,8 @@ int op_netns_remove(struct launcher_state *l, const struct op_request *a,
         return nm_fail(e, code, "cannot remove the network namespace '%s': %s", a->v[0],
                        nm_code_text(code));
     job_send_answer(l, 0, "");
-    /* Another network may use the ports already: packets that arrived in between were
-     * sent here. */
+    /* Another network may already use the ports. Delete the connection tracking entries
+     * that still direct UDP packets to the removed network. */
     ports_forget_senders(&old);
     return 0;
 }

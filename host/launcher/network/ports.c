@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Finds ports of the node that a service of another user listens on: forwarding rules
- * would redirect its clients to a task, and a hold would let them wait. */
+ * would redirect its clients to a task, and a hold would delay them. */
 #include <limits.h>
 #include <unistd.h>
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Creates the rules of transparent proxies (redirect.h). They exist only in the network
- * namespace of the group, and end with it.
+ * namespace of the group, and are deleted with the namespace.
  *
  * Connections to loopback addresses are never redirected: tasks reach each other and
  * their upstreams there, and the proxy reaches its service. */
@@ -11,7 +11,7 @@
 static const struct {
     const char *name;
     bool has_ip;
-    unsigned min, max; /* of the number; max 0: the rule has none */
+    unsigned min, max; /* range of the number; max 0: the rule has no number */
 } kinds[REDIRECT_KINDS] = {
     [REDIRECT_DNS] = { "dns", true, 1, 65535 },
     [REDIRECT_SKIP_USER] = { "skip-user", false, 0, UINT32_MAX - 1 },

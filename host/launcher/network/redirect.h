@@ -11,11 +11,11 @@
 
 enum redirect_kind {
     REDIRECT_DNS,       /* queries go to `ip` and port `number` */
-    REDIRECT_SKIP_USER, /* connections of user `number` go to their destination */
-    REDIRECT_SKIP_NET,  /* so do connections to the network `ip` */
-    REDIRECT_SKIP_OUT,  /* and connections to port `number` */
+    REDIRECT_SKIP_USER, /* connections of user `number` are not redirected */
+    REDIRECT_SKIP_NET,  /* connections to the network `ip` are not redirected */
+    REDIRECT_SKIP_OUT,  /* outgoing connections to port `number` are not redirected */
     REDIRECT_OUT,       /* other outgoing connections go to port `number` */
-    REDIRECT_SKIP_IN,   /* incoming connections to port `number` reach it */
+    REDIRECT_SKIP_IN,   /* incoming connections to port `number` are not redirected */
     REDIRECT_IN,        /* other incoming connections go to port `number` */
     REDIRECT_KINDS      /* the rules apply in this order */
 };

@@ -65,7 +65,7 @@ static void rtnl_add_int(struct request *r, uint16_t type, int v)
     rtnl_add_attr(r, type, &v, sizeof v);
 }
 
-/* Ends a nested attribute: everything that was added since belongs to it. */
+/* Ends a nested attribute: everything that was added after `a` becomes its content. */
 static void rtnl_end_nested(struct request *r, struct rtattr *a)
 {
     a->rta_len = (uint16_t)((uint8_t *)r + r->h.nlmsg_len - (uint8_t *)a);
@@ -142,8 +142,9 @@ int rtnl_pin_mac(int fd, const char *name)
     if (link_has_fixed_mac(name))
         return 0;
     snprintf(q.ifr_name, sizeof q.ifr_name, "%s", name);
-    /* Set the current address explicitly: a new bridge has a random one, and other hosts
-     * know that of an existing bridge. */
+    /* Pin the current address by setting it explicitly. Do not choose another: a new
+     * bridge already has a random address, and other hosts have cached the address of an
+     * existing bridge. */
     return ioctl(fd, SIOCGIFHWADDR, &q) < 0 || ioctl(fd, SIOCSIFHWADDR, &q) < 0 ? -errno
                                                                                 : 0;
 }

@@ -17,7 +17,7 @@
 #ifndef NM_MODEL_COMPACT_H
 #define NM_MODEL_COMPACT_H
 
-#define COMPACT_MARK 0xc1       /* begins no msgpack value */
+#define COMPACT_MARK 0xc1       /* no msgpack value begins with this byte */
 #define COMPACT_OBJECT_TAG 0xdc /* array 16 */
 #define COMPACT_KEY_TAG 0xcd    /* uint 16 */
 #define COMPACT_REFERENCE_TAG                                                            \
@@ -26,11 +26,12 @@
 #define COMPACT_REFERENCE_TYPE 1u
 #define COMPACT_REFERENCE_BYTES 4
 
-/* Bytes of the largest message. Larger objects use Nomad's format, whose size tells how
- * much work they cause. Offsets must fit into 16 bits. */
+/* Maximum size of a compact message, in bytes. Larger objects use Nomad's format, in
+ * which the size reflects the work that they cause. Offsets must fit into 16 bits. */
 #define COMPACT_MESSAGE_MAX (32u << 10)
-/* Bytes of the shortest value, and of the longest string, that references can name. The
- * second limit bounds the size of a copy of the decoded object. */
+/* A reference can point only to a value of at least COMPACT_REFERRED_MIN bytes, and to a
+ * string of at most COMPACT_REFERRED_STRING_MAX bytes. The second limit bounds the size
+ * of a copy of the decoded object. */
 #define COMPACT_REFERRED_MIN 8u
 #define COMPACT_REFERRED_STRING_MAX 256u
 

@@ -325,7 +325,8 @@ const struct nomad_field *nm_find_row(const struct nomad_schema **s, void **obj,
             }
             continue;
         }
-        /* Rows of a plugin can have one name for HCL and JSON. */
+        /* If a row of a plugin's schema has no API name, its HCL name is used in JSON
+         * too. */
         const char *name = f->api || nm_columns(*s) ? f->api : f->name;
         if (name && !strncasecmp(name, key, n) && strlen(name) == n) {
             *ret_i = i;
@@ -379,7 +380,7 @@ static int json_check_width(struct json_in *j, const struct nomad_schema *s,
                             const struct nomad_field *f, int bits, const void *p)
 {
     bool is_signed = f->kind == NOMAD_INT;
-    /* 0 or -1: a signed value fits. */
+    /* A signed value fits if `top` is 0 or -1. */
     int64_t v = *(const int64_t *)p, top = v >> (bits - 1);
 
     if (is_signed ? top == 0 || top == -1 : bits == 64 || !((uint64_t)v >> bits))
@@ -417,7 +418,7 @@ static int json_decode_object_member(struct json_in *j, void *arg, const char *k
     if (r < 0) {
         nm_error_prepend(j->e, f->api);
         return s == o->s ? r
-                         /* Go also names the embedded object. */
+                         /* Go's error message also names the embedded object. */
                          : nm_error_prepend(j->e, s->name);
     }
     if (nm_columns(s))

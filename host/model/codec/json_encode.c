@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Encodes an object as JSON text directly from its members, without an intermediate tree.
  *
- * An object has two main formats. NM_JSON_HTTP is that of Nomad's server: declared order
- * (or sorted, SORT_HTTP), values, no members that are only for RPC. NM_JSON_CLIENT is
- * that of its client library for a parsed job: sorted members, null for members that were
- * not given. */
+ * An object has two main formats. NM_JSON_HTTP is the format of Nomad's server: declared
+ * order (or sorted, SORT_HTTP), values, no members that are only for RPC. NM_JSON_CLIENT
+ * is the format of Nomad's client library for a parsed job: sorted members, null for
+ * members that were not given. */
 #include "base/text/decimal.h"
 #include "model/walk.h"
 

@@ -12,7 +12,8 @@ void json_skip_space(struct json_in *j)
         j->p++;
 }
 
-/* Formats a byte as Go does: as the character with this number. */
+/* Fails with "invalid character" for the byte at j->p. As in Go, the message shows the
+ * byte as the Unicode character with the same number. */
 static int json_fail_byte(struct json_in *j, const char *where)
 {
     unsigned char c = (unsigned char)*j->p;

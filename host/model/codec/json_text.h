@@ -19,7 +19,8 @@ struct json_in {
     bool whole;              /* nothing may follow the value */
     /* Errors about strings with a zero byte, which no member can contain. */
     nomad_strings nulls;
-    /* Such a string is the ID or the name of a job: status 500, as in Nomad. */
+    /* True if the ID or the name of a job contains a zero byte. The error then has status
+     * 500, as in Nomad. */
     bool null_in_name;
 };
 

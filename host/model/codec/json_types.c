@@ -27,7 +27,7 @@ static const char *go_int_name(const struct nomad_schema *s, const struct nomad_
 const char *nm_go_list_name(struct nm_arena *a, const struct nomad_field *f)
 {
     static const char *const plain[] = { "Port",
-                                         "ServiceCheck" }; /* all others are pointers */
+                                         "ServiceCheck" }; /* other lists hold pointers */
     bool pointers = true;
 
     for (size_t i = 0; i < NM_COUNT(plain); i++)

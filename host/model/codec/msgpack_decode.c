@@ -10,9 +10,11 @@
 #include "model/codec/msgpack_reader.h"
 #include "model/layout.h"
 
-/* How many bytes of Nomad's format a byte of the compact format can stand for. */
+/* Maximum number of bytes in Nomad's format that one byte of the compact format can
+ * represent. */
 #define COMPACT_EXPANSION_MAX 64u
-/* Two values that references can name begin at least this many bytes apart. */
+/* Minimum distance in bytes between the starts of two values that references can point
+ * to. */
 #define REFERRED_SPACING 4u
 
 static int msgpack_decode_object(struct msgpack_reader *m, const struct nomad_schema *s,
@@ -56,7 +58,8 @@ static const char *msgpack_read_string(struct msgpack_reader *m,
     return s;
 }
 
-/* Decodes a value that a reference names. It is in a member that this version ignores. */
+/* Decodes the target of a reference if the target was skipped earlier, because it is in a
+ * member that this version ignores. */
 static int referred_decode(struct msgpack_reader m, const struct nomad_schema *s)
 {
     const uint8_t *at = m.p;
@@ -418,8 +421,8 @@ static int msgpack_decode_member(struct msgpack_reader *m, const struct nomad_sc
 
 /* Returns the row with exactly this name, from row `from` on, or s->n. Encoders keep the
  * order of the rows, so a key usually belongs to the next row. The rows of embedded
- * objects can have the names of other rows, so objects with them are not searched here.
- */
+ * objects can have the names of other rows, so this function returns s->n for a schema
+ * with embedded objects. */
 static uint32_t schema_find_next_row(const struct nomad_schema *s, uint32_t from,
                                      const char *key, size_t n)
 {

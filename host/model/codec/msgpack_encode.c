@@ -142,7 +142,7 @@ void nm_msgpack_put_value(struct nm_buf *out, const struct nm_value *v)
 }
 
 /* ---- objects ----------------------------------------------------------------------- */
-#define REPEAT_MIN 1024 /* bytes */
+#define REPEAT_MIN 1024 /* minimum bytes of a block whose encoding is reused */
 #define SEEN_BITS 8
 
 /* State of a compact message. */
@@ -301,7 +301,8 @@ static void msgpack_encode_map(struct msgpack_writer *w, const struct nomad_fiel
     }
 }
 
-/* Encodes a block, or copies its bytes if it is the last large one. */
+/* Encodes a block. If it is the same object as the last large block, copies the bytes of
+ * that block instead. */
 static void msgpack_encode_block(struct msgpack_writer *w, const struct nomad_schema *s,
                                  const void *obj)
 {
@@ -499,7 +500,8 @@ static void compact_encode_object(struct msgpack_writer *w, const struct nomad_s
 }
 
 /* Writes the same bytes as object_count_members() and msgpack_encode_members(), for an
- * object without embedded ones. The layout shows that most members are never omitted. */
+ * object without embedded objects. Members whose flags show that they are never omitted
+ * need no further check. */
 static void msgpack_encode_flat_object(struct msgpack_writer *w,
                                        const struct nomad_schema *s, const void *obj)
 {

@@ -12,9 +12,9 @@ struct msgpack_reader {
     struct nm_error *e;
     int depth;
     size_t size, memory_max; /* size of the message; limit for the arena */
-    bool cut;                /* the message is shorter than it claims */
+    bool cut;                /* the message is truncated */
     /* For a compact message: its first byte, and the decoded values that references can
-     * name, by their offset (msgpack_decode.c). NULL in other messages. */
+     * point to, by their offset (msgpack_decode.c). NULL in other messages. */
     const uint8_t *start;
     struct referred *referred;
 };
@@ -30,14 +30,15 @@ struct msgpack_head {
     };
     uint32_t n;        /* bytes or elements */
     const uint8_t *at; /* first byte of the head */
-    const char *text;  /* the string that a reference names, or NULL */
+    const char *text;  /* the string that a reference points to, or NULL */
 };
 
 struct msgpack_reader msgpack_reader_new(const void *p, size_t n, struct nm_arena *a,
                                          struct nm_error *e);
 /* Checks that the arena can grow by this many bytes. */
 int msgpack_check_memory(struct msgpack_reader *m, size_t more);
-/* Reads the head of an element, and checks that the message has room for its length. */
+/* Reads the head of an element, and checks that the rest of the message is long enough
+ * for the length that the head declares. */
 int msgpack_read_next(struct msgpack_reader *m, struct msgpack_head *h);
 int msgpack_skip_value(struct msgpack_reader *m);
 int msgpack_decode_value(struct msgpack_reader *m, struct nm_value **ret);

@@ -17,8 +17,9 @@
 #define TEXT_SHARED_MAX 80 /* bytes; longer texts rarely occur twice */
 
 /* ---- numbers ----------------------------------------------------------------------- */
-/* Times of events are large and close to each other: the lowest bit marks the distance to
- * the last large number. */
+/* Writes an integer. Times of events are large and close to each other, so an integer can
+ * be written as its difference from the last large integer. The lowest bit is set for
+ * this form. */
 static void pack_put_int(struct nm_pool *p, int64_t v)
 {
     uint64_t plain = zigzag_encode(v),
@@ -43,7 +44,8 @@ static void pack_put_float(struct nm_pool *p, double v)
 
     memcpy(&bits, &v, sizeof bits);
     turned = __builtin_bswap64(bits);
-    /* For example a score and the norm of scores. */
+    /* A float often repeats the previous one, for example a score and the norm of scores.
+     */
     if (turned && turned == p->last_float) {
         buf_put_varint(&p->body, FLOAT_AGAIN);
         return;
@@ -79,8 +81,8 @@ static bool uuid_parse(const char *s, uint8_t out[16])
     return true;
 }
 
-/* Splits "web.api[7]": returns the length of "web.api" and the number, or 0 for other
- * texts. */
+/* Splits a text such as "web.api[7]": returns the length of "web.api" and stores the
+ * number in *ret. Returns 0 for texts of another form. */
 static size_t text_split_number(const char *s, size_t n, uint32_t *ret)
 {
     size_t at = n - 1, digits;
@@ -123,7 +125,8 @@ static void pack_put_text(struct nm_pool *p, const char *s)
     uint8_t id[16];
     uint32_t number;
 
-    /* The pool has the IDs of nodes and evaluations that other objects refer to. */
+    /* If other objects refer to this ID of a node or an evaluation, it is already in the
+     * pool. */
     if (n == NM_UUID_LEN && (t = pool_find(p, s)) != NULL) {
         buf_put_varint(&p->body, TEXT_SHARED + pack_add_shared(p, t, false));
     } else if (n == NM_UUID_LEN && uuid_parse(s, id)) {

@@ -34,9 +34,9 @@ void nm_unpack(const struct nm_pool *p, const struct nomad_schema *s,
 
 /* ---- packed objects in a file ------------------------------------------------------
  * The texts of the objects are numbered in the order of their first use. The writer must
- * write the contents of `texts` before the object that needs them, and then clear it.
- * Another version of this program can have other rows; therefore a description of the
- * object (nm_pack_shape) comes first. */
+ * write the contents of `texts` before the object that needs them, and then clear it. In
+ * another version of this program, the schema can have other rows; therefore a
+ * description of the object (nm_pack_shape) comes first. */
 struct nm_pack_saver {
     struct nm_pool *pool;
     uint32_t mark, n;

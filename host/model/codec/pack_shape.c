@@ -73,8 +73,9 @@ static char *text_next_line(char **text)
     return s;
 }
 
-/* Matches the nested object of a row with that of the same row in this version. If the
- * rows of two objects disagree about it, the second row is treated as unknown. */
+/* Assigns to the nested shape of a row the nested schema of the same row in this version.
+ * If an earlier row has assigned a different schema to that shape, this row is treated as
+ * unknown. */
 static void shape_match_nested(struct shape *all, const struct shape *x,
                                struct shape_row *row)
 {

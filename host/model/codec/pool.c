@@ -78,7 +78,7 @@ static void pool_grow_slots(struct nm_pool *p)
     free(was);
 }
 
-/* IDs of released texts form a list within text[]. */
+/* Returns an unused ID. The IDs of released texts form a free list within text[]. */
 static uint32_t pool_new_id(struct nm_pool *p)
 {
     uint32_t id = p->free_id;
@@ -122,8 +122,9 @@ struct pool_text *pool_text_ref(struct nm_pool *p, const char *s)
     return t;
 }
 
-/* Moves the following entries that belong before a gap into it (Knuth, The Art of
- * Computer Programming, volume 3, 6.4, algorithm R). */
+/* Closes the gap that a deletion leaves in the hash table, by moving later entries of the
+ * probe sequence back (Knuth, The Art of Computer Programming, volume 3, 6.4, algorithm
+ * R). */
 static void pool_close_gap(struct nm_pool *p, uint32_t hole)
 {
     for (uint32_t i = (hole + 1) & p->mask; p->slot[i]; i = (i + 1) & p->mask) {

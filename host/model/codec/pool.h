@@ -8,8 +8,10 @@
 
 struct pool_text {
     uint32_t refs, id, hash;
-    uint32_t mark, at; /* object that is being packed, and the number of the text in it */
-    uint32_t saved, saved_at; /* the same for the file that is being written */
+    /* number of the last packed object that uses this text; position of the text in that
+     * object's list */
+    uint32_t mark, at;
+    uint32_t saved, saved_at; /* like mark and at, for the file that is being written */
     char s[];
 };
 
@@ -27,7 +29,7 @@ struct nm_pool {
     struct nm_buf body, head;
 };
 
-/* NULL: not in the pool. */
+/* Returns the pool's entry for s, or NULL if s is not in the pool. */
 struct pool_text *pool_find(const struct nm_pool *p, const char *s);
 struct pool_text *pool_text_ref(struct nm_pool *p, const char *s);
 void pool_text_unref(struct nm_pool *p, struct pool_text *t);
@@ -49,7 +51,9 @@ void shapes_free(struct shape *s);
 /* ---- the packed format (described in pack.c) --------------------------------------- */
 enum { TEXT_PLAIN, TEXT_UUID, TEXT_NUMBERED, TEXT_SHARED };
 enum { FLOAT_AGAIN = 1, FLOAT_ODD };
-#define INT_ODD 3 /* escape: a distance of -1 is written as a plain number */
+/* Escape code for an integer that is too large for the usual form. The code would mean a
+ * difference of -1, so that difference is never used. */
+#define INT_ODD 3
 
 #define UINT_MAX_BYTES 10
 static inline size_t varint_write(uint8_t p[UINT_MAX_BYTES], uint64_t v)
@@ -148,8 +152,8 @@ static inline const uint8_t *unpack_bytes(struct unpacker *u, uint64_t n)
     return p;
 }
 
-/* Reads the number of the following elements. Each takes at least one byte, which limits
- * it. */
+/* Reads the number of the following elements. Each element takes at least one byte, so
+ * the number cannot exceed the remaining bytes. */
 static inline uint32_t unpack_count(struct unpacker *u)
 {
     uint64_t n = unpack_uint(u);

@@ -130,7 +130,8 @@ static bool filter_skip_space(struct parser *p)
     return p->at > from;
 }
 
-/* quoted: the literal as a Go string, for the list of expected texts. */
+/* Consumes the literal `s` if the input continues with it. quoted: the literal as a Go
+ * string, for the list of expected texts. */
 static bool filter_accept(struct parser *p, const char *s, const char *quoted)
 {
     size_t n = strlen(s);
@@ -319,7 +320,7 @@ static char *filter_parse_number(struct parser *p)
 }
 
 /* ---- selectors --------------------------------------------------------------------- */
-/* ["name"] */
+/* Parses an index of the form ["name"]. */
 static char *filter_parse_index(struct parser *p)
 {
     size_t from = p->at;
@@ -471,7 +472,8 @@ static bool filter_accept_word(struct parser *p, const char *w)
     return true;
 }
 
-/* Space, word, space, word, ...; with tail also a space at the end. */
+/* Consumes the words of `w`, each preceded by white space. If `tail` is true, white space
+ * must also follow the last word. */
 static bool filter_accept_words(struct parser *p, const struct words *w, bool tail)
 {
     size_t from = p->at;
@@ -693,7 +695,7 @@ static char *filter_parse_bound_name(struct parser *p)
     return filter_parse_name(p);
 }
 
-/* name | name, name: one of the two can be _ */
+/* Parses the names after "as": "name" or "name, name". One of two names can be "_". */
 static bool filter_parse_names(struct parser *p, struct filter_node *n)
 {
     size_t before;
@@ -766,7 +768,7 @@ int nm_filter_parse(const char *text, struct nm_arena *a, struct nm_filter **ret
     struct filter_node *root;
     int r = 0;
 
-    if (p.n > NM_HTTP_URL_MAX) /* every row is compared with the whole filter */
+    if (p.n > NM_HTTP_URL_MAX) /* limit the cost: the filter runs for every row */
         return nm_fail(reterr, -EINVAL,
                        "the filter has %zu bytes, at most %u are allowed", p.n,
                        NM_HTTP_URL_MAX);

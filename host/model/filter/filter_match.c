@@ -32,7 +32,7 @@ struct ref {
     enum kind kind;
     bool pointer;   /* can be nil: "is nil" is allowed */
     bool wide;      /* int64 instead of int in Go */
-    uint16_t field; /* kind of the row that p belongs to; 0: see any */
+    uint16_t field; /* kind of the row that p belongs to; 0: the value is in `any` */
     const struct nomad_schema *s;
     const void *p;
     const struct nm_value *any;
@@ -400,7 +400,7 @@ static int selector_find(struct evaluation *m, const struct filter_selector *sel
 /* ---- operators --------------------------------------------------------------------- */
 
 /* Compares a value with text. Returns 0, a negative code, or FILTER_SYNTAX if the text
- * cannot be of this kind; m->e is set in that case too. */
+ * cannot be parsed as the value's kind; m->e is set in that case too. */
 static int ref_equals(struct evaluation *m, const struct ref *r, const char *raw,
                       const char *none, bool *ret)
 {
@@ -752,7 +752,9 @@ int nm_filter_match(const struct nm_filter *f, const struct nomad_schema *s,
     nm_arena_unref(m.a);
     if (rc < 0)
         return rc;
-    *m.e = before; /* a list of several kinds can leave an error there */
+    /* Restore the error: a comparison with a list of mixed kinds can set it although the
+     * evaluation succeeds. */
+    *m.e = before;
     *ret_match = match;
     return 0;
 }

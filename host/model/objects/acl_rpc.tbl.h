@@ -221,8 +221,8 @@ F(nm_acl_oidc_complete_auth_request, STRING, redirect_uri, "RedirectURI", NULL, 
 E(nm_acl_oidc_complete_auth_request, opt, nm_write_options)
 END(nm_acl_oidc_complete_auth_request)
 
-/* Not in Nomad: asks whether the caller meets a need of acl/needs.tbl.h for an allocation
- * or a namespace. */
+/* Not in Nomad: asks whether the caller has a permission (a "need" of acl/needs.tbl.h)
+ * for an allocation or a namespace. */
 OBJECT(nm_acl_allows_request, "ACLAllowsRequest", 0)
 F(nm_acl_allows_request, STRING, need, "Need", NULL, 0, "")
 F(nm_acl_allows_request, STRING, alloc_id, "AllocID", NULL, 0, "")

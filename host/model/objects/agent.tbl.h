@@ -5,8 +5,8 @@
  *
  * A name in angle brackets is the label of the block. The name "*" stands for every key
  * that no other row names. SECRET values are shown as "<redacted>". RPC_ONLY rows are
- * keys that Nomad does not have; they are not shown. HTTP_ONLY rows are only shown. PTR:
- * an absent value differs from zero.
+ * keys that Nomad does not have; they are not shown. HTTP_ONLY rows are only shown, and
+ * files cannot set them. PTR: an absent value differs from zero.
  *
  *   OBJECT(object, "Go name", flags)
  *   F(object, kind, member, "API name", "HCL name" or NULL, flags, description)

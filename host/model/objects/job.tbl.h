@@ -628,7 +628,8 @@ F(nm_task_group, DURATION, max_run_duration, "MaxRunDuration", "max_run_duration
 F(nm_task_group, DURATION, stop_after_client_disconnect, "StopAfterClientDisconnect", "stop_after_client_disconnect", PTR, "has no effect (deprecated): use disconnect")
 F(nm_task_group, DURATION, max_client_disconnect, "MaxClientDisconnect", "max_client_disconnect", PTR, "has no effect (deprecated): use disconnect")
 F(nm_task_group, BOOL, prevent_reschedule_on_lost, "PreventRescheduleOnLost", "prevent_reschedule_on_lost", 0, "has no effect (deprecated): use disconnect")
-/* The job version that a changed template with change_mode "rollout" has created last. */
+/* The most recent job version that was created because a template with change_mode
+ * "rollout" changed. */
 F(nm_task_group, UINT, template_version, "TemplateVersion", NULL, ADDED | SERVER | REPLACE, "")
 S(nm_task_group, LIST, depends_on, "DependsOn", "depends_on", nm_dependency, ADDED, "groups and jobs for which the start of the group waits; Nomad does not have this block")
 S(nm_task_group, BLOCK, schedule, "Schedule", "schedule", nm_schedule, ADDED, "times in which the group runs; Nomad does not have this block")
@@ -645,8 +646,8 @@ END(nm_multiregion)
 OBJECT(nm_multiregion_failover, "MultiregionFailover", 0)
 F(nm_multiregion_failover, DURATION, after, "After", "after", 0, "time without contact to a region after which the others run its allocations")
 F(nm_multiregion_failover, DURATION, back_after, "BackAfter", "back_after", 0, "time that the region must be reachable again before the others stop these allocations")
-/* The count of each group in the job file: 0 means that of the region. The count of the
- * stored group is that of its own region. */
+/* The count of each group as written in the job file; 0 means that the region's count
+ * applies. The stored group itself has the count for the region that stores it. */
 F(nm_multiregion_failover, INTS, counts, "Counts", NULL, RPC_ONLY | SERVER | UNSEEN, "")
 END(nm_multiregion_failover)
 

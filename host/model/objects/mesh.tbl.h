@@ -15,7 +15,8 @@ F(nm_authority_root, INT, create_time, "CreateTime", NULL, 0, "")
 F(nm_authority_root, INT, trusted_until, "TrustedUntil", NULL, 0, "0 for the root that signs")
 END(nm_authority_root)
 
-/* The stored authority. As a log entry, it replaces the one that has its ModifyIndex. */
+/* The stored certificate authority. As a log entry, it replaces the stored authority only
+ * if both have the same ModifyIndex. */
 OBJECT(nm_authority, "Authority", 0)
 F(nm_authority, STRING, trust_domain, "TrustDomain", NULL, 0, "")
 S(nm_authority, LIST, roots, "Roots", NULL, nm_authority_root, 0, "newest first; the first one signs")
@@ -46,7 +47,8 @@ S(nm_authority_rotate_response, BLOCK, bundle, "Bundle", NULL, nm_trust_bundle, 
 E(nm_authority_rotate_response, meta, nm_write_meta)
 END(nm_authority_rotate_response)
 
-/* The servers take the names of a certificate from the job, or verify Host. */
+/* Requests a certificate for a task. The servers derive the names in the certificate from
+ * the job or, if Host is set, verify that host name. */
 OBJECT(nm_certificate_request, "CertificateRequest", 0)
 F(nm_certificate_request, STRING, alloc_id, "AllocID", NULL, 0, "")
 F(nm_certificate_request, STRING, task, "Task", NULL, 0, "")
@@ -125,7 +127,7 @@ S(nm_mesh_view_response, LIST, upstreams, "Upstreams", NULL, nm_mesh_upstream, 0
 E(nm_mesh_view_response, meta, nm_query_meta)
 END(nm_mesh_view_response)
 
-/* The file that the client writes for nomad-proxy. */
+/* The objects of the configuration file that the client writes for nomad-proxy. */
 OBJECT(nm_proxy_rule, "ProxyRule", 0)
 F(nm_proxy_rule, STRING, identity, "Identity", NULL, 0, "a SPIFFE ID; if it ends with a slash, all that begin with it")
 F(nm_proxy_rule, BOOL, allow, "Allow", NULL, 0, "")

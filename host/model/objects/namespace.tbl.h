@@ -54,7 +54,7 @@ F(nm_namespace_consul_configuration, STRINGS, allowed, "Allowed", NULL, 0, "")
 F(nm_namespace_consul_configuration, STRINGS, denied, "Denied", NULL, 0, "")
 END(nm_namespace_consul_configuration)
 
-/* Policies that decide about jobs and volumes (endpoints/access/rpc_sentinel.c). */
+/* Policies that accept or reject jobs and volumes (endpoints/access/rpc_sentinel.c). */
 OBJECT(nm_sentinel_policy, "SentinelPolicy", 0)
 F(nm_sentinel_policy, STRING, name, "Name", NULL, 0, "")
 F(nm_sentinel_policy, STRING, description, "Description", NULL, 0, "")
@@ -76,8 +76,8 @@ F(nm_sentinel_policy_list_stub, UINT, create_index, "CreateIndex", NULL, 0, "")
 F(nm_sentinel_policy_list_stub, UINT, modify_index, "ModifyIndex", NULL, 0, "")
 END(nm_sentinel_policy_list_stub)
 
-/* Limits for the sum of all namespaces that refer to the quota. 0: no limit; negative:
- * nothing is allowed. */
+/* Limits for the combined usage of all namespaces that refer to the quota. 0: no limit;
+ * negative: nothing is allowed. */
 OBJECT(nm_quota_spec, "QuotaSpec", 0)
 F(nm_quota_spec, STRING, name, "Name", NULL, 0, "")
 F(nm_quota_spec, STRING, description, "Description", NULL, 0, "")

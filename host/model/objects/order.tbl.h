@@ -46,8 +46,8 @@ S(nm_job_order, BLOCK, queue, "Queue", NULL, nm_queue_status, 0, "not stored")
 F(nm_job_order, UINT, modify_index, "ModifyIndex", NULL, 0, "")
 END(nm_job_order)
 
-/* A child of a job with max_running. One of WaitsIn and RunsIn is "namespace/parent", and
- * the other one is empty. */
+/* A child of a job with max_running. Either WaitsIn (the child is queued) or RunsIn (it
+ * has left the queue) is "namespace/parent"; the other field is empty. */
 OBJECT(nm_queued_job, "QueuedJob", 0)
 F(nm_queued_job, STRING, namespace, "Namespace", NULL, 0, "")
 F(nm_queued_job, STRING, job_id, "JobID", NULL, 0, "")
@@ -57,7 +57,7 @@ F(nm_queued_job, UINT, priority, "Priority", NULL, 0, "")
 F(nm_queued_job, UINT, create_index, "CreateIndex", NULL, 0, "")
 END(nm_queued_job)
 
-/* The command of the log. All jobs are in the namespace of the request. */
+/* A Raft log command. All jobs that it names are in the namespace of the request. */
 OBJECT(nm_job_order_update_request, "JobOrderUpdateRequest", 0)
 S(nm_job_order_update_request, BLOCK, order, "Order", NULL, nm_job_order, 0, "")
 F(nm_job_order_update_request, STRINGS, admitted, "Admitted", NULL, 0, "child jobs that leave their queue")

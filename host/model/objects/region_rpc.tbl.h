@@ -12,15 +12,15 @@ F(nm_rollout, BYTES, origin, "Origin", NULL, 0, "")
 F(nm_rollout, UINT, modify_index, "ModifyIndex", NULL, 0, "")
 END(nm_rollout)
 
-/* The command of the log. Between regions it is sent without the request, which each
- * region creates. */
+/* The Raft log command that registers a rollout. Between regions it is sent without the
+ * member Request, because each region creates its own. */
 OBJECT(nm_rollout_register_request, "RolloutRegisterRequest", 0)
 S(nm_rollout_register_request, BLOCK, rollout, "Rollout", NULL, nm_rollout, 0, "")
 S(nm_rollout_register_request, BLOCK, request, "Request", NULL, nm_job_register_request, 0, "")
 E(nm_rollout_register_request, opt, nm_write_options)
 END(nm_rollout_register_request)
 
-/* Tells whether the job can be registered in this region, and which version it would
+/* Reports whether the job can be registered in this region, and which version it would
  * have. */
 OBJECT(nm_rollout_prepare_response, "RolloutPrepareResponse", 0)
 F(nm_rollout_prepare_response, UINT, version, "Version", NULL, 0, "")
@@ -46,8 +46,9 @@ F(nm_rollout_status_response, UINT, newest_version, "NewestVersion", NULL, 0, ""
 E(nm_rollout_status_response, meta, nm_query_meta)
 END(nm_rollout_status_response)
 
-/* The contact of this region to another one, if it was lost: Unix time in nanoseconds.
- * Back: the region is reachable again since then; 0: it is not. */
+/* Records that this region has lost contact with another region. Times are Unix time in
+ * nanoseconds. Back is the time since which the region is reachable again; 0: it is still
+ * unreachable. */
 OBJECT(nm_region_outage, "RegionOutage", 0)
 F(nm_region_outage, STRING, region, "Region", NULL, 0, "")
 F(nm_region_outage, INT, since, "Since", NULL, 0, "")
@@ -55,7 +56,8 @@ F(nm_region_outage, INT, back, "Back", NULL, 0, "")
 F(nm_region_outage, UINT, modify_index, "ModifyIndex", NULL, 0, "")
 END(nm_region_outage)
 
-/* The regions whose allocations of a job the other regions run. */
+/* The failover state of a job: lists the regions whose allocations the other regions have
+ * taken over. */
 OBJECT(nm_job_failover, "JobFailover", 0)
 F(nm_job_failover, STRING, namespace, "Namespace", NULL, 0, "")
 F(nm_job_failover, STRING, job_id, "JobID", NULL, 0, "")
@@ -63,8 +65,8 @@ F(nm_job_failover, STRINGS, regions, "Regions", NULL, 0, "")
 F(nm_job_failover, UINT, modify_index, "ModifyIndex", NULL, 0, "")
 END(nm_job_failover)
 
-/* The command of the log. An outage without Since and a failover without regions are
- * deleted. */
+/* A Raft log command. It deletes an outage that has no Since, and a failover that lists
+ * no regions. */
 OBJECT(nm_region_failover_request, "RegionFailoverRequest", 0)
 S(nm_region_failover_request, LIST, outages, "Outages", NULL, nm_region_outage, 0, "")
 S(nm_region_failover_request, LIST, failovers, "Failovers", NULL, nm_job_failover, 0, "")

@@ -1350,7 +1350,7 @@ F(nm_alloc_pause_request, STRING, schedule_state, "ScheduleState", NULL, 0, "")
 E(nm_alloc_pause_request, opt, nm_query_options)
 END(nm_alloc_pause_request)
 
-/* Body of a route. The Go type has no name. */
+/* Body of the HTTP request that pauses a task. The Go type has no name. */
 OBJECT(nm_alloc_pause_body, "struct { Task string; ScheduleState string }", 0)
 F(nm_alloc_pause_body, STRING, task, "Task", NULL, 0, "")
 F(nm_alloc_pause_body, STRING, schedule_state, "ScheduleState", NULL, 0, "")
@@ -1373,7 +1373,7 @@ F(nm_alloc_restart_request, BOOL, all_tasks, "AllTasks", NULL, 0, "")
 E(nm_alloc_restart_request, opt, nm_query_options)
 END(nm_alloc_restart_request)
 
-/* Body of a route. The Go type has no name. */
+/* Body of the HTTP request that restarts tasks. The Go type has no name. */
 OBJECT(nm_alloc_restart_body, "struct { TaskName string; AllTasks bool }", 0)
 F(nm_alloc_restart_body, STRING, task_name, "TaskName", NULL, 0, "")
 F(nm_alloc_restart_body, BOOL, all_tasks, "AllTasks", NULL, 0, "")
@@ -1570,7 +1570,7 @@ S(nm_variables_list_response, LIST, data, "Data", NULL, nm_variable_metadata, 0,
 E(nm_variables_list_response, meta, nm_query_meta)
 END(nm_variables_list_response)
 
-/* A row of the list as filters see it. */
+/* A row of the list of variables, as filter expressions see it. */
 OBJECT(nm_variable_row, "VariableEncrypted", 0)
 S(nm_variable_row, BLOCK, variable_metadata, "VariableMetadata", NULL, nm_variable_metadata, 0, "")
 END(nm_variable_row)
@@ -1689,7 +1689,7 @@ S(nm_operator_health_reply, LIST, servers, "Servers", NULL, nm_server_health, 0,
 F(nm_operator_health_reply, STRINGS, voters, "Voters", NULL, 0, "")
 END(nm_operator_health_reply)
 
-/* A piece of a saved state that is being restored; a command of the log. */
+/* A Raft log command that carries one piece of a saved state that is being restored. */
 OBJECT(nm_state_restore, "StateRestore", 0)
 F(nm_state_restore, UINT, number, "Number", NULL, 0, "From 1.")
 F(nm_state_restore, BYTES, data, "Data", NULL, 0, "")
@@ -1730,7 +1730,7 @@ S(nm_host_volume_get_response, BLOCK, volume, "Volume", NULL, nm_host_volume, 0,
 E(nm_host_volume_get_response, meta, nm_query_meta)
 END(nm_host_volume_get_response)
 
-/* Also a command of the log. */
+/* This request is also a Raft log command. */
 OBJECT(nm_host_volume_create_request, "HostVolumeCreateRequest", 0)
 S(nm_host_volume_create_request, BLOCK, volume, "Volume", NULL, nm_host_volume, 0, "")
 F(nm_host_volume_create_request, BOOL, policy_override, "PolicyOverride", NULL, 0, "")

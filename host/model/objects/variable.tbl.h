@@ -34,8 +34,8 @@ F(nm_variable_metadata, UINT, modify_index, "ModifyIndex", NULL, 0, "")
 F(nm_variable_metadata, INT, modify_time, "ModifyTime", NULL, 0, "")
 END(nm_variable_metadata)
 
-/* The value of a variable with which a job was stable last (kept_variables.c). A value
- * is identified by its ModifyTime, which a new key or a lock does not change. */
+/* The value that a variable had when a job was last stable (kept_variables.c). A value is
+ * identified by its ModifyTime, which a new encryption key or a lock does not change. */
 OBJECT(nm_kept_variable, "KeptVariable", 0)
 F(nm_kept_variable, STRING, namespace, "Namespace", NULL, 0, "")
 F(nm_kept_variable, STRING, path, "Path", NULL, 0, "")

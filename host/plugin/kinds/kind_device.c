@@ -96,7 +96,8 @@ struct filling {
     nm_list *list;
 };
 
-/* Copies an object of the plugin, which may have fewer members than ours. */
+/* Copies an object that the plugin provides. The plugin's struct may have fewer members
+ * than the host's. */
 static void device_copy_object(struct filling *w, nm_list *l,
                                const struct nomad_schema *s, const void *given)
 {

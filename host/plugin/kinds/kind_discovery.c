@@ -8,7 +8,7 @@
 #include "plugin/internal.h"
 #include "plugin/worker/worker.h"
 
-#define CATALOGUE_NS (60 * NM_SECOND) /* nomad/discovery.h */
+#define CATALOGUE_NS (60 * NM_SECOND) /* deadline stated in nomad/discovery.h */
 
 /* ---- the agent --------------------------------------------------------------------- */
 struct applying {
@@ -71,7 +71,8 @@ struct catalogue_call {
     void *arg;
 };
 
-/* Sets the members that a message does not contain. */
+/* Sets the `size` members of a service and its parts, which a message does not contain.
+ */
 static void service_set_sizes(struct nomad_service *s, struct nm_arena *a)
 {
     s->size = sizeof *s;
@@ -245,7 +246,8 @@ static void catalogue_set_result(void *ref, uint32_t i, int code, const char *re
     nm_list_push(w->a, &w->m.v, r);
 }
 
-/* Fails the job if the plugin can only find agents. Returns true if it did so. */
+/* Answers the plugin call with -ENOTSUP if the plugin cannot register services. Returns
+ * true if it did so. */
 static bool discovery_has_no_catalogue(struct job *j)
 {
     if (j->w->ops.discovery.apply)

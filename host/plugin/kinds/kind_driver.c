@@ -52,7 +52,7 @@ void wtask_unref(struct wtask *t)
     pthread_mutex_lock(&w->lock);
     last = --t->refs == 0;
     for (at = &w->tasks; last && *at; at = &(*at)->next)
-        if (*at == t) { /* releases the table's reference at the end of the worker */
+        if (*at == t) { /* still in the table only when the worker is exiting */
             *at = t->next;
             break;
         }
@@ -123,8 +123,8 @@ static void task_set_options(struct wtask *t, const struct pw_task *m)
 }
 
 /* ---- the saved state --------------------------------------------------------------- */
-/* A state of version 0 is stored as it is. Other versions have a prefix: a byte with
- * which no message begins, and the version. */
+/* A state of version 0 is stored without a prefix. Other versions begin with the byte
+ * STATE_MARK, which never starts a MessagePack value, followed by the version. */
 #define STATE_MARK 0xc1
 
 void wtask_encode_state(const struct wtask *t, struct nm_buf *out)
@@ -177,9 +177,9 @@ static void task_set_state_defaults(struct wtask *t)
         t->t.state = nm_new_(s, t->arena);
 }
 
-/* Adds defaults for members that a saved state does not have. A state that cannot be
- * read, or is of a newer driver, does not lose the task: the driver searches for it by
- * its ID, like for a task whose start was interrupted. */
+/* Decodes a saved state, and adds defaults for missing members. If the state is
+ * unreadable or comes from a newer driver, the task is not lost: the driver searches for
+ * the task by its ID, as after an interrupted start. */
 static void task_decode_state(struct wtask *t, const struct pw_task *m)
 {
     const struct nomad_driver *d = &t->w->ops.driver;
@@ -304,8 +304,8 @@ static void job_call_prefetch(struct job *j)
         job_send_result(j, r, NULL, NULL);
 }
 
-/* The driver does not know yet whether the task runs: the next recover starts from the
- * beginning. */
+/* Forgets a task when the driver does not know yet whether it runs, so that the next
+ * recover call starts from the beginning. */
 static void driver_retry_recover(struct wtask *t)
 {
     if (t->w->ops.driver.forget)
@@ -384,7 +384,7 @@ static void job_call_destroy(struct job *j)
     struct wtask *t = j->task;
     struct worker *w = j->w;
 
-    pthread_mutex_lock(&w->lock); /* the reader has canceled the execs */
+    pthread_mutex_lock(&w->lock); /* the reader thread has canceled the execs */
     while (t->execs)
         pthread_cond_wait(&w->exec_ended, &w->lock);
     pthread_mutex_unlock(&w->lock);

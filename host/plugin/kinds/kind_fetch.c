@@ -70,8 +70,8 @@ struct plugin_fetch *plugin_fetch(struct plugin *p, const struct nomad_fetch_req
     return f;
 }
 
-/* Cancels a fetch. The fetcher notices that at its next progress report; one without
- * progress is ended. */
+/* Cancels a fetch. The fetcher notices the cancellation at its next progress report. If
+ * it does not respond in time, its worker is restarted. */
 void plugin_fetch_cancel(struct plugin_fetch *f)
 {
     if (f->cancelled)

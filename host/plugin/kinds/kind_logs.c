@@ -3,7 +3,7 @@
 #include "plugin/internal.h"
 #include "plugin/worker/worker.h"
 
-#define SHIP_NS (60 * NM_SECOND) /* nomad/logs.h */
+#define SHIP_NS (60 * NM_SECOND) /* deadline stated in nomad/logs.h */
 
 /* ---- the agent --------------------------------------------------------------------- */
 struct logs_call {
@@ -90,7 +90,8 @@ static void logs_add_refusal(void *ref, uint32_t i, const char *reason)
         s->m.why = nm_arena_str(s->a, nm_s(reason));
 }
 
-/* Unpacks the lines, and ends each text with a NUL byte, as the header promises. */
+/* Unpacks the log lines, and appends a NUL byte to each text, as include/nomad/logs.h
+ * requires. */
 static uint32_t logs_unpack_lines(struct nm_arena *a, const nm_list *from,
                                   struct nomad_log_line *to)
 {

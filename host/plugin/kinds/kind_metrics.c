@@ -92,8 +92,8 @@ void plugins_push(struct plugins *all, const struct nomad_metrics_set *set)
     }
 }
 
-/* Warns when the worker of a plugin uses MEMORY_LARGE, and again each time that this has
- * doubled: the plugin probably leaks memory. */
+/* Warns when the memory use of a plugin's worker reaches MEMORY_LARGE, and again each
+ * time that the use has doubled: the plugin probably leaks memory. */
 static void plugin_check_memory(struct plugin *p)
 {
     unsigned long long pages = 0;

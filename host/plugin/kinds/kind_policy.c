@@ -3,7 +3,7 @@
 #include "plugin/internal.h"
 #include "plugin/worker/worker.h"
 
-#define DECIDE_NS (5 * NM_SECOND) /* nomad/policy.h */
+#define DECIDE_NS (5 * NM_SECOND) /* deadline stated in nomad/policy.h */
 
 /* ---- the agent --------------------------------------------------------------------- */
 struct policy_call {
@@ -29,7 +29,8 @@ static void policy_on_response(const struct nm_error *e, const uint8_t *body, si
     free(c);
 }
 
-/* Returns true also if the plugin was not loaded yet. */
+/* Returns true if the plugin checks this operation, and also if the plugin was not loaded
+ * yet. */
 bool plugin_policy_wants(const struct plugin *p, const char *operation)
 {
     const nomad_strings *l = p->desc ? &p->desc->schemes : NULL;

@@ -6,7 +6,7 @@
 #include "plugin/internal.h"
 #include "plugin/worker/worker.h"
 
-#define ASK_NS (30 * NM_SECOND) /* nomad/scaling.h */
+#define ASK_NS (30 * NM_SECOND) /* deadline stated in nomad/scaling.h */
 #define SCALE_NS (30 * NM_MINUTE)
 #define SAMPLES_MAX 11000 /* the most that Prometheus returns */
 

@@ -7,7 +7,7 @@
 #include "plugin/internal.h"
 #include "plugin/worker/worker.h"
 
-#define ASK_NS (60 * NM_SECOND) /* nomad/secrets.h */
+#define ASK_NS (60 * NM_SECOND) /* deadline stated in nomad/secrets.h */
 
 /* ---- the agent --------------------------------------------------------------------- */
 struct secret_call {

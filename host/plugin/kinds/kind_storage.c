@@ -5,7 +5,7 @@
 #include "plugin/kinds/volume_mount.h"
 #include "plugin/worker/worker.h"
 
-#define STEP_NS (10 * NM_MINUTE) /* nomad/storage.h */
+#define STEP_NS (10 * NM_MINUTE) /* deadline stated in nomad/storage.h */
 
 /* ---- the agent --------------------------------------------------------------------- */
 struct volume_call {
@@ -97,7 +97,8 @@ struct answering {
     struct pw_volume_answer m;
 };
 
-/* Copies an object of the plugin, which may have fewer members than ours. */
+/* Copies an object that the plugin provides. The plugin's struct may have fewer members
+ * than the host's. */
 static void *storage_copy_object(struct answering *w, const struct nomad_schema *s,
                                  const void *given)
 {
@@ -146,7 +147,7 @@ static void storage_set_next(void *ref, const char *page)
     w->m.next = nm_arena_str(w->a, nm_s(page));
 }
 
-/* Sets the sizes, which a message does not contain. */
+/* Sets the `size` members, which a message does not contain. */
 static void storage_set_sizes(struct nomad_volume *v)
 {
     v->size = sizeof *v;

@@ -4,9 +4,10 @@
  *     <root>/staging/<tail>            staged: once for all who use it the same way
  *     <root>/per-alloc/<user>/<tail>   published: what the tasks of one user see
  *
- * The folders are the only record of who uses what: a user's folder is there from before
- * it is published until it is unpublished.  So whoever comes after a worker or an agent
- * that was killed knows as much as they did. */
+ * <user> is the ID of an allocation. The folders are the only record of which allocation
+ * uses which volume: an allocation's folder is created before the volume is published,
+ * and exists until it is unpublished. So no information is lost if the worker or the
+ * agent is killed. */
 #include "plugin/kinds/volume_mount.h"
 
 #include <dirent.h>
@@ -118,7 +119,8 @@ static bool dir_is_mounted(const char *path)
     return st.stx_attributes & STATX_ATTR_MOUNT_ROOT;
 }
 
-/* Removes empty directories from the path up to the root. */
+/* Removes the directory `path` and its parents below the root, as long as they are empty.
+ */
 static void dir_remove_if_empty(struct volume_work *x, const char *path)
 {
     char *copy = (char *)(uintptr_t)nm_arena_str(x->a, path);
@@ -182,7 +184,7 @@ int volume_unmount(struct volume_work *x)
     int r = x->ops->unpublish(x->in, x->m->v, x->out);
 
     if (r < 0 && access(to, F_OK) == 0)
-        return r; /* otherwise the path does not exist */
+        return r; /* the error is ignored if the target path does not exist */
     if (dir_is_mounted(to))
         return reason_set(
             -EBUSY, nm_arena_printf(x->a, "the storage plugin did not unmount '%s'", to));

@@ -20,7 +20,8 @@ void volume_unlock(const char *id);
 
 /* Sets staging and target path, as the plugin sees them. */
 void volume_places(struct volume_work *x);
-/* Return 0, or a negative code and set the reason of the call. */
+/* These functions return 0. On failure they return a negative code and set the error text
+ * of the current plugin call. */
 int volume_mount(struct volume_work *x);
 int volume_unmount(struct volume_work *x);
 

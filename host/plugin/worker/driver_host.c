@@ -56,7 +56,8 @@ static void service_output(struct nomad_task *task, int stream, const void *p, s
     pthread_mutex_lock(&t->log_lock);
     r = task_get_log(t, stream);
     if (r)
-        /* a full disk is temporary, and the task must not wait for it */
+        /* errors are ignored: a full disk is temporary, and the task must not wait for it
+         */
         nm_rotate_write(r, p, n);
     pthread_mutex_unlock(&t->log_lock);
 }

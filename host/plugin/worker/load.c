@@ -156,8 +156,8 @@ static bool bytes_are_elf(const uint8_t *p, size_t n)
 }
 
 /* ---- programs ---------------------------------------------------------------------- */
-/* Returns true for a program or a script, which uses Nomad's plugin protocol. The start
- * of the file shows the difference to a shared object. */
+/* Returns true if the file is an executable or a script, which is assumed to use Nomad's
+ * plugin protocol. The first bytes of the file distinguish it from a shared object. */
 static bool file_is_program(int fd, const struct stat *st)
 {
     uint8_t p[4096];

@@ -22,18 +22,19 @@ struct plugin_image {
     char kind[32], name[64], version[64];
     int abi_major, abi_minor;
     char digest[65]; /* SHA-256 in hexadecimal; "" for a program */
-    /* a program with Nomad's plugin protocol: `fd` is the bridge, `name` that of the file
-     */
+    /* true for a program that uses Nomad's plugin protocol: `fd` is then the bridge, and
+     * `name` is the program's file name */
     bool foreign;
 };
 
 /* Checks the owner and mode of a directory of plugins. `dir` is an open descriptor. */
 int plugin_dir_check(int dir, const char *path, struct nm_error *reterr);
-/* Copies and seals a file, computes its digest and reads its note. For a program it does
- * this with the bridge. Returns -ENOEXEC if the file is no plugin. */
+/* Copies and seals a file, computes its digest and reads its ELF note. If the file is a
+ * program, the function processes the bridge instead. Returns -ENOEXEC if the file is no
+ * plugin. */
 int plugin_image_open(int dir, const char *file, struct plugin_image *ret,
                       struct nm_error *reterr);
-/* Finds and parses the note in these bytes. */
+/* Finds and parses the plugin's ELF note in these bytes. */
 int plugin_note_parse(const void *p, size_t n, struct plugin_image *ret,
                       struct nm_error *reterr);
 /* Checks whether this version supports a plugin's ABI. The error explains what to do. */

@@ -15,9 +15,9 @@
 
 #define OOM_SCORE "500"
 
-/* Lets the kernel end this process before the agent and tasks if the node runs out of
- * memory: the agent starts another worker. Plugins made for Nomad start tasks as their
- * children, which would inherit the score, so this is not used for them. */
+/* Raises the OOM score, so that the kernel kills this process before the agent and tasks
+ * if the node runs out of memory: the agent starts another worker. Not used for plugins
+ * made for Nomad: they start tasks as child processes, which would inherit the score. */
 static void oom_score_raise(void)
 {
     int fd = open("/proc/self/oom_score_adj", O_WRONLY | O_CLOEXEC);
@@ -31,7 +31,7 @@ static void oom_score_raise(void)
 int main(int argc, char **argv)
 {
     struct nomad_guest guest = { .size = sizeof guest };
-    /* inherited by the programs that a plugin starts */
+    /* core dump limit, which the programs that a plugin starts inherit */
     const struct rlimit core = { 1, 1 };
     struct nm_error e = { 0 };
 

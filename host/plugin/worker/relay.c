@@ -60,7 +60,8 @@ static bool relay_send(struct tls_relay *r)
                 r->up.ended ? 0 : recv(r->out, r->up.p, sizeof r->up.p, MSG_DONTWAIT);
             if (n < 0)
                 return errno == EAGAIN || errno == EINTR;
-            /* TLS has no half-closed state: data from the connection is still copied */
+            /* TLS has no half-close, so the socket's end of input is not forwarded. Data
+             * from the connection is still copied. */
             if (n == 0) {
                 r->up.ended = true;
                 return true;
@@ -87,11 +88,11 @@ static void *relay_run(void *arg)
                                          (r->in.n ? POLLOUT : 0)),
                                  0 } };
         if (r->in.n)
-            f[0].events &= ~POLLIN; /* the reader of the socket is slower */
+            f[0].events &= ~POLLIN; /* wait until the socket's reader catches up */
         if (poll(f, 2, -1) < 0 && errno != EINTR)
             break;
         if (f[1].revents &
-            (POLLHUP | POLLERR)) { /* closed: sends the data that was written before */
+            (POLLHUP | POLLERR)) { /* socket closed: send its remaining data */
             relay_send(r);
             break;
         }

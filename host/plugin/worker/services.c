@@ -81,8 +81,8 @@ struct worker *worker_of(const void *ref)
 void services_limit_rate(struct worker *w)
 {
     static const int64_t step = NM_SECOND / LINES_PER_S;
-    /* monotonic: time up to which the lines are accounted for, and time of the last
-     * warning */
+    /* Monotonic times. Each line advances `paid`, and the thread sleeps while `paid` is
+     * in the future. `told` is when the thread was last delayed. */
     static _Thread_local int64_t paid, told;
     int64_t now = nm_mono_ns(), ahead;
     struct pw_line m = { .task = "",

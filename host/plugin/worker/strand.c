@@ -12,7 +12,7 @@ struct strand {
     struct nm_list jobs;
     struct strands *all;
     bool busy; /* ready or running */
-    bool dead; /* freed by its owner; freed in memory when it is idle */
+    bool dead; /* released by its owner; its memory is freed when it is idle */
 };
 
 struct strands {
@@ -21,7 +21,8 @@ struct strands {
     struct nm_list ready;
     size_t ready_n, threads, idle;
     bool ending, has_last;
-    pthread_t last; /* the thread that ended last; each thread joins the one before */
+    /* the thread that exited last; each exiting thread joins the previous one */
+    pthread_t last;
 };
 
 struct strands *strands_new(void)

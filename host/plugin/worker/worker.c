@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The life of a worker: loads the plugin, describes it to the agent, reads messages, and
- * ends. */
+/* The life cycle of a worker: loads the plugin, describes it to the agent, reads
+ * messages, and exits. */
 #include "plugin/worker/worker.h"
 
 #include <sys/socket.h>
@@ -19,7 +19,7 @@ static void worker_write(struct worker *w, const struct nm_buf *b)
         if (n < 0 && errno == EINTR)
             continue;
         if (n <= 0)
-            break; /* the agent is gone, which the reader notices, too */
+            break; /* the agent is gone; the reader thread notices this, too */
         done += (size_t)n;
     }
     pthread_mutex_unlock(&w->out_lock);
@@ -45,7 +45,7 @@ void worker_send(struct worker *w, enum pw_type type, uint64_t id,
 void worker_send_bytes(struct worker *w, enum pw_type type, uint64_t id, int first,
                        const void *p, size_t n)
 {
-    const char *from = n ? p : ""; /* the end of an output */
+    const char *from = n ? p : ""; /* n == 0 marks the end of the output */
     struct nm_buf b = { 0 };
     size_t done = 0;
 
@@ -225,9 +225,10 @@ static void worker_read_messages(struct worker *w)
         }
         had = in.n;
         nm_buf_drop(&in, at);
-        nm_wipe(in.p + in.n, had - in.n); /* it may have contained secrets */
+        /* the processed bytes may have contained secrets */
+        nm_wipe(in.p + in.n, had - in.n);
         if (k < 0)
-            break; /* the agent does not use this protocol */
+            break; /* the agent has sent an invalid frame */
     }
     nm_buf_done(&in);
 }

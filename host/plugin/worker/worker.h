@@ -69,7 +69,8 @@ struct wtask {
 struct agent_call {
     struct agent_call *next;
     uint64_t id;
-    pthread_cond_t answered; /* each caller has its own, so that no other wakes up */
+    /* one for each call, so that a response wakes only its own caller */
+    pthread_cond_t answered;
     bool done;
     int code;
     char *what;
@@ -91,7 +92,7 @@ struct job {
     void *m;          /* the decoded message */
 };
 
-/* The strand that runs a message. */
+/* Selects the strand on which a message is handled. */
 enum place {
     ON_MAIN,
     ON_COLLECT,
@@ -165,7 +166,8 @@ struct worker {
     struct strand *main, *collect, *metrics;
 
     pthread_mutex_t lock;
-    pthread_cond_t exec_ended; /* an exec of a task, which is destroyed after the last */
+    /* signaled when an exec ends; destroying a task waits for its last exec */
+    pthread_cond_t exec_ended;
     struct wtask *tasks;
     struct stream *streams; /* execs and fetches of the agent */
     struct stream *runs;    /* exec_runs of the plugin */
@@ -189,8 +191,9 @@ int worker_run(int fd, int image, const char *name, const struct nomad_guest *gu
 
 /* worker_calls.c */
 void worker_dispatch(struct worker *w, const struct pw_header *h, const uint8_t *body);
-/* Ends a job: sends its result or, if r < 0, the reason of the call. job_send_error()
- * sends an error with its place. */
+/* Answers a plugin call: sends its result or, if r < 0, the error text that this thread
+ * has stored for the call. job_send_error() sends `e`, including its location (e->where).
+ */
 void job_send_result(struct job *j, int r, const struct nomad_schema *s, const void *m);
 void job_send_error(struct job *j, const struct nm_error *e);
 /* Calls the plugin's fingerprint function and sends the result. */
@@ -219,12 +222,13 @@ void worker_send(struct worker *w, enum pw_type type, uint64_t id,
 void worker_send_bytes(struct worker *w, enum pw_type type, uint64_t id, int first,
                        const void *p, size_t n);
 /* Calls the agent and waits for the response, which is decoded into *ret (arena `a`) if
- * `reply` is set. The reason of an error becomes the reason of the current call. */
+ * `reply` is set. If the agent returns an error, its text becomes the error text of the
+ * current plugin call. */
 int worker_call_agent(struct worker *w, enum pw_type type, const struct nomad_schema *s,
                       const void *obj, const struct nomad_schema *reply,
                       struct nm_arena *a, void *ret);
 
-/* services.c: each thread stores the reason of its current call. */
+/* services.c: each thread stores the reason (error text) of its current plugin call. */
 void services_fill(struct nomad_host *h);
 /* Delays a thread that sends too many messages to the agent. */
 void services_limit_rate(struct worker *w);
@@ -264,8 +268,9 @@ int service_http(const void *ref, const struct nomad_http_request *rq,
                  struct nomad_http_response *rs);
 void service_http_free(struct nomad_http_response *rs);
 
-/* Return the worker of a host service's `ref`. Both an instance and a task are members of
- * a struct that leads to their worker. */
+/* These functions return the worker that an instance, a task, or a host service's `ref`
+ * belongs to. Instances and tasks are both embedded in structs that point to their
+ * worker. */
 struct worker *worker_of_instance(const struct nomad_instance *in);
 struct worker *worker_of_task(const struct nomad_task *t);
 struct worker *worker_of(const void *ref);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Calls to the plugin: each request of the agent becomes a job on a strand. The reader
- * creates the job, the strand runs it, and the job sends exactly one response. */
+/* Calls to the plugin: each request of the agent becomes a struct job on a strand. The
+ * reader thread creates the job, the strand runs it, and the job sends exactly one
+ * response. */
 #include "base/clock.h"
 #include "plugin/worker/worker.h"
 
@@ -108,7 +109,7 @@ void job_fingerprint(struct job *j,
                                     fingerprint_set_health };
     int r = fn(&j->w->instance, &fp);
 
-    if (k.m.health < 0) /* no health was set: it depends on the attributes */
+    if (k.m.health < 0) /* the plugin set no health: derive it from the attributes */
         fingerprint_set_health(&k, k.m.attrs.n ? NOMAD_HEALTHY : NOMAD_UNDETECTED,
                                k.m.attrs.n ? "Healthy" : "");
     if (k.m.health == NOMAD_UNDETECTED && !*k.m.description)
@@ -174,8 +175,8 @@ static struct strand *job_choose_strand(struct job *j, const struct route *r,
     return j->task->strand;
 }
 
-/* Tells the task that it is no longer wanted, so that a long start ends. A destroy also
- * cancels its execs. */
+/* Marks the task as unwanted when a stop or destroy arrives, so that a slow start is
+ * aborted. A destroy also cancels the task's execs. */
 static void task_set_unwanted(struct worker *w, const struct route *r, struct wtask *t)
 {
     if (r->type != PW_STOP && r->type != PW_DESTROY)
@@ -204,8 +205,8 @@ static void job_add_stream(struct job *j, const struct route *r)
     pthread_mutex_unlock(&j->w->lock);
 }
 
-/* Returns the monotonic deadline of a request: what the agent waits, minus the time for
- * the response. */
+/* Returns the monotonic deadline of a request: the agent's timeout, minus a margin for
+ * sending the response. */
 static int64_t request_get_deadline(const struct pw_header *h)
 {
     int64_t ns = h->limit * PW_TICK;
@@ -282,7 +283,7 @@ static void worker_handle_stream(struct worker *w, const struct pw_header *h,
     pthread_mutex_lock(&w->lock);
     s = stream_find(h->type == PW_OUTPUT ? w->runs : w->streams, h->id);
     if (!s)
-        ; /* it has ended meanwhile */
+        ; /* the stream has already ended */
     else if (h->type == PW_OUTPUT && h->length)
         stream_add_output(s, body[0], body + 1, h->length - 1);
     else if (h->type == PW_INPUT)

@@ -26,7 +26,7 @@ struct http_call {
     size_t max;
     int64_t progress_at; /* monotonic time of the last progress, for the idle timeout */
     curl_off_t received;
-    int stop; /* reason why this file has ended the call, or 0 */
+    int stop; /* reason why code in this file aborted the transfer, or 0 */
 };
 
 /* Memory of a response: its arena and its body. */
@@ -130,7 +130,8 @@ static long timeout_to_ms(int64_t ns, int64_t dflt)
                   (ns > 0 && ns < NM_MILLISECOND));
 }
 
-/* Uses server_name for the certificate, and connects to the host of the URL. */
+/* Verifies the certificate against server_name, but still connects to the host of the
+ * URL. */
 static void http_set_server_name(struct http_call *c, struct curl_slist **headers)
 {
     CURLU *u = curl_url();
@@ -207,7 +208,7 @@ static void http_set_body(struct http_call *c, struct curl_slist **headers)
         curl_easy_setopt(c->h, CURLOPT_POST, 1L);
         curl_easy_setopt(c->h, CURLOPT_POSTFIELDSIZE_LARGE, (curl_off_t)rq->body_n);
         curl_easy_setopt(c->h, CURLOPT_POSTFIELDS, rq->body ? rq->body : "");
-        if (!typed) /* curl would send the type of a form */
+        if (!typed) /* otherwise curl would send the Content-Type of a form */
             *headers = curl_slist_append(*headers, "Content-Type:");
     }
     if (!strcmp(rq->method, "HEAD"))
@@ -219,7 +220,7 @@ static void http_set_body(struct http_call *c, struct curl_slist **headers)
 
 static void http_set_response_options(struct http_call *c)
 {
-    /* some servers reject requests without one */
+    /* some servers reject requests without a User-Agent */
     curl_easy_setopt(c->h, CURLOPT_USERAGENT, "nomad/" NM_COMPAT_VERSION);
     curl_easy_setopt(c->h, CURLOPT_HEADERFUNCTION, http_on_header);
     curl_easy_setopt(c->h, CURLOPT_HEADERDATA, c);
@@ -238,8 +239,8 @@ static void http_set_response_options(struct http_call *c)
     }
 }
 
-/* Returns the code of a failed connection. -EACCES shows that the program behind a unix
- * socket runs, but the caller may not use it. */
+/* Returns the error code for a failed connection attempt. -EACCES means that the program
+ * behind a unix socket runs, but the caller has no permission to connect. */
 static int http_get_connect_error(const struct http_call *c)
 {
     long code = 0;
@@ -248,7 +249,8 @@ static int http_get_connect_error(const struct http_call *c)
     return c->rq->unix_socket && code == EACCES ? -EACCES : -ECONNREFUSED;
 }
 
-/* Sets the reason of the call from curl's error, and returns its code. */
+/* Sets the error text of the plugin call from curl's error, and returns the matching
+ * error code. */
 static int http_fail(struct http_call *c, CURLcode r, const char *text)
 {
     const char *where = c->rq->unix_socket ? c->rq->unix_socket : c->rq->url;
@@ -389,13 +391,13 @@ again:
     }
     nm_buf_drop(in, (size_t)(end - (const char *)in->p));
     if (status / 100 == 1 && status != 101)
-        goto again; /* 1xx: another head follows */
+        goto again; /* 1xx: another status line and headers follow */
     c->rs->status = status;
     return 0;
 }
 
-/* Returns the socket to the caller. For TLS it gets a plain socket, and a relay keeps the
- * connection. */
+/* Stores the upgraded socket in the response. For TLS, the caller gets an unencrypted
+ * socket, and a relay (relay.h) takes over the TLS connection. */
 static int upgrade_return_socket(struct http_call *c, int fd)
 {
     if (strncmp(c->rq->url, "https:", 6) != 0) {
@@ -451,7 +453,7 @@ static int upgrade_perform(struct http_call *c)
     if (!nm_empty(c->rq->server_name))
         http_set_server_name(c, &headers);
     curl_slist_free_all(headers); /* upgrade_write_request() writes the host of the URL */
-    /* the timeout is only for the head, see below */
+    /* the timeout applies only to the status line and headers, see below */
     curl_easy_setopt(c->h, CURLOPT_TIMEOUT_MS, 0L);
     /* HTTP/2 has no upgrade */
     curl_easy_setopt(c->h, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
@@ -475,9 +477,9 @@ static int upgrade_perform(struct http_call *c)
 
 /* ---- the service ------------------------------------------------------------------- */
 
-/* Rejects a request line or header that a server would read as more than one. A plugin
- * may have put text of a job into it, and the request contains the plugin's credentials.
- */
+/* Rejects a request line or header that a server would read as several lines. A plugin
+ * may have inserted text from a job specification, and the request contains the plugin's
+ * credentials. */
 static int http_check_request(const struct nomad_http_request *rq)
 {
     if (!rq->url)
@@ -518,9 +520,9 @@ void service_http_free(struct nomad_http_response *rs)
     rs->headers = (nomad_map){ 0 };
 }
 
-/* Limits the timeout to the deadline of the current call. The agent ends a plugin that
- * answers too late, and a slow peer must not cause that. Returns false if no time is
- * left. */
+/* Limits the timeout to the deadline of the current call. The agent restarts a plugin
+ * that answers too late, and a slow HTTP server must not cause a restart. Returns false
+ * if no time is left. */
 static bool http_limit_timeout(struct nomad_http_request *rq)
 {
     int64_t remaining = thread_get_deadline() - nm_mono_ns();

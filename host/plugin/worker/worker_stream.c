@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Buffers between a plugin that blocks and the reader, which must not block. */
+/* Buffers between a plugin that blocks and the reader thread, which must not block. */
 #include "plugin/worker/worker.h"
 
 #include <poll.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
 
-/* bytes that were not read; a stream with more is canceled */
+/* limit of unread bytes; a stream that exceeds it is canceled */
 #define BACKLOG_MAX (64u << 20)
 
 struct stream *stream_new(struct worker *w, uint64_t id)
@@ -48,7 +48,7 @@ static void stream_update_event_fd(struct stream *s)
         k = write(s->event_fd, &v, sizeof v);
     else
         k = read(s->event_fd, &v, sizeof v);
-    (void)k; /* it already has that state */
+    (void)k; /* a failure means that event_fd already has the wanted state */
     pthread_cond_broadcast(&s->more);
 }
 
@@ -175,7 +175,7 @@ static bool exec_run_forward_input(struct stream *s)
         worker_send(s->w, PW_RESIZE, s->id, &pw_size_schema,
                     &(struct pw_size){ rows, cols });
     if (!io->read || poll(&again, 1, 0) <= 0)
-        return true; /* only the size has changed */
+        return true; /* only the terminal size has changed */
     n = io->read(io->ref, buf, sizeof buf);
     if (n < 0)
         worker_send(s->w, PW_CANCEL, s->id, NULL, NULL);
@@ -184,8 +184,8 @@ static bool exec_run_forward_input(struct stream *s)
     return n >= 0;
 }
 
-/* Writes the received output: pieces of one byte for the stream, four for the length,
- * then the data. Returns true at the end. */
+/* Writes the received output. Each buffered piece consists of one byte for the stream,
+ * four bytes for the length, and the data. Returns true at the end of the output. */
 static bool exec_run_forward_output(struct stream *s)
 {
     struct nm_buf got = { 0 };

@@ -3,9 +3,9 @@
  * running tasks of a group.
  *
  * The rows of model/objects/job.tbl.h say which fields replace running tasks when they
- * change (REPLACE, PARTS): those that a task reads only when it is created. All other
- * changes reach the running task, or only the scheduler. This file compares the fields by
- * these flags, and handles the cases that a row cannot express:
+ * change (REPLACE, PARTS): the fields that a task reads only when it is created. All
+ * other changes are applied to the running task, or affect only the scheduler. This file
+ * compares the fields by these flags, and handles the cases that a row cannot express:
  *
  *   meta                     a task sees its own, else its group's, else its job's
  *   services                 only those of the service mesh, each with the service of the
@@ -79,8 +79,9 @@ static bool block_change_is_destructive(const struct nomad_schema *s, const void
     return replaces;
 }
 
-/* The default cluster and partition of Consul have a name in a block that exists, and
- * none in a block that is missing. */
+/* Compares two consul blocks. If one is missing, only the namespaces are compared: an
+ * existing block names the default cluster and partition, and a missing block does not.
+ */
 static bool consul_change_is_destructive(const struct nm_consul *a,
                                          const struct nm_consul *b, const char **ret_why)
 {
@@ -122,7 +123,8 @@ static bool field_change_is_destructive(const struct nomad_field *f, uint32_t fl
     return block_change_is_destructive(f->sub, x, y, ret_why);
 }
 
-/* Returns whether a function below compares the field, instead of its flags. */
+/* Returns true if a dedicated function below compares the field, so that the field's
+ * flags do not decide. */
 static bool field_has_own_comparison(const struct nomad_schema *s, uint32_t i)
 {
     return (s == &nm_task_schema && i == nm_task_F_meta) ||
@@ -166,7 +168,8 @@ static bool object_change_is_destructive(const struct nomad_schema *s, const voi
 
 /* ---- services of the mesh ---------------------------------------------------------- */
 
-/* Of several services with the same name, the first one counts. */
+/* Compares each mesh service of `a` with the service of the same name in `b`. If `b` has
+ * several, the first one is used. */
 static bool mesh_change_is_destructive(const nm_list *a, const nm_list *b,
                                        const char **ret_why)
 {
@@ -188,9 +191,9 @@ static bool mesh_change_is_destructive(const nm_list *a, const nm_list *b,
 }
 
 /* ---- tasks and groups -------------------------------------------------------------- */
-/* The metadata that a task inherits: it sees its own, else that of its group, else that
- * of its job. The last two are compared once per group: where they differ, a task differs
- * unless it has its own. */
+/* The metadata that a task inherits. For each key, a task sees its own value, else its
+ * group's, else its job's. The inherited values are compared once per group: if a key
+ * differs there, it differs for every task that does not set the key itself. */
 struct inherited_meta {
     const nomad_map *group, *job;
     struct nm_places in_group, in_job;
@@ -342,8 +345,8 @@ bool nm_group_is_destructive(const struct nm_job *old, const struct nm_job *new_
 }
 
 /* ---- versions ---------------------------------------------------------------------- */
-/* Clears what the server writes into a scaling policy, except its indexes: as in Nomad, a
- * policy with other indexes makes a new version. */
+/* Clears the fields that the server sets in a scaling policy, except the indexes: as in
+ * Nomad, a policy with different indexes creates a new job version. */
 static void scaling_policy_clear_server_fields(struct nm_scaling_policy *p)
 {
     if (!p)

@@ -30,7 +30,8 @@ static struct nm_object_diff *diff_volume(struct differ *d,
     return o;
 }
 
-/* Compares volumes by name: the old ones come first, then the new ones. */
+/* Compares volumes by name. The result lists the volumes of the old job first, then the
+ * added volumes. */
 static void diff_volumes(struct differ *d, const nm_dict *old, const nm_dict *now,
                          nm_list *out)
 {
@@ -260,8 +261,9 @@ static struct nm_object_diff *diff_ui(struct differ *d,
     return o;
 }
 
-/* Returns an object whenever there is a multiregion block, changed or not. Like Nomad, it
- * contains no changes of the regions and their order, only those of the failover. */
+/* Returns an object whenever there is a multiregion block, changed or not. As in Nomad,
+ * the object omits changes of the regions and their order. It contains only changes of
+ * the failover block. */
 static struct nm_object_diff *diff_multiregion(struct differ *d,
                                                const struct nm_multiregion *old,
                                                const struct nm_multiregion *now)

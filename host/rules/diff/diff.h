@@ -2,8 +2,8 @@
 /* Functions for comparing jobs.
  *
  * An object is compared as a flat list of its simple fields ("Meta[a]" for a member of a
- * map); objects below it have a difference of their own. With `contextual`, unchanged
- * fields are listed, too, with type "None". */
+ * map); each nested object gets a diff of its own. With `contextual`, unchanged fields
+ * are listed, too, with type "None". */
 #ifndef NM_RULES_DIFF_H
 #define NM_RULES_DIFF_H
 
@@ -28,13 +28,13 @@ void diff_fields(struct differ *d, const nomad_map *old, const nomad_map *now,
                  bool contextual, nm_list *out);
 struct nm_object_diff *diff_new(struct differ *d, const char *name, const void *old,
                                 const void *now);
-/* Compares objects that have simple fields only: the type of the result follows from the
- * fields. Returns NULL if there is no difference. */
+/* Compares objects that have simple fields only: the diff type of the result is derived
+ * from the changes of the fields. Returns NULL if there is no difference. */
 struct nm_object_diff *diff_simple(struct differ *d, const struct nomad_schema *s,
                                    const void *old, const void *now, diff_filter without,
                                    const char *name);
-/* Compares objects with other objects below them, which the caller adds. Returns NULL if
- * they are equal. */
+/* Compares objects that contain nested objects. The caller adds the diffs of the nested
+ * objects. Returns NULL if the two objects are equal. */
 struct nm_object_diff *diff_object(struct differ *d, const struct nomad_schema *s,
                                    const void *old, const void *now, diff_filter without,
                                    const char *name);
@@ -53,9 +53,9 @@ void diff_push(struct differ *d, nm_list *out,
 bool diff_differs(const struct nomad_schema *s, const void *a, const void *b);
 const char *diff_type(const void *old, const void *now); /* for two objects that differ */
 
-/* Pairs the members of two lists by name: each old one with its new one, then the new
- * ones without an old one. Of several members with the same name the last one counts.
- * Returns the number of pairs. */
+/* Pairs the members of two lists by name: first each old member with its new counterpart,
+ * then the new members that have no old counterpart. If several members have the same
+ * name, the last one is used. Returns the number of pairs. */
 struct diff_pair {
     const void *old, *now; /* NULL: none */
 };
@@ -70,9 +70,10 @@ void diff_placed(struct differ *d, const nm_list *old, const nm_list *now, diff_
 void diff_named(struct differ *d, const nm_list *old, const nm_list *now,
                 size_t name_offset, diff_fn fn, nm_list *out);
 
-/* Compares lists whose members can change their names, too (diff_match.c). Two texts
- * (signs) of a member are compared, each with its weight; an equal position adds 1.
- * Members with less than `least` points are different ones. */
+/* Compares lists whose members can be renamed (diff_match.c). An old and a new member are
+ * scored by two identifying strings (`signs`): each equal string adds its weight, and an
+ * equal position adds 1. Members that score less than `least` are treated as unrelated.
+ */
 struct diff_likeness {
     void (*signs)(struct differ *d, const void *obj, const char *ret[2]);
     diff_fn fn;

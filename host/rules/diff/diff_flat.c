@@ -231,7 +231,8 @@ struct nm_object_diff *diff_object(struct differ *d, const struct nomad_schema *
     return o;
 }
 
-/* Returns the type that follows from the fields, or NULL if none has changed. */
+/* Returns the diff type that the changes of the fields imply, or NULL if no field has
+ * changed. */
 static const char *fields_diff_type(const nm_list *fields)
 {
     bool added = false, deleted = false;

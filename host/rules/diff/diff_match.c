@@ -1,17 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Matches the members of two lists if they have no permanent name. Two texts (signs) and
- * the position of a member are compared, each with a weight. The unmatched member with
- * the highest score wins; of equal ones, the first.
+/* Matches the members of two lists if they have no permanent name. Two identifying
+ * strings (signs) and the position of a member are compared, each with a weight. The
+ * unmatched member with the highest score wins; if scores are equal, the first member
+ * wins.
  *
  * Not all members are compared with each other: the best one is either at the same
- * position, or it is the first unmatched one with both signs, with the first sign, or
- * with the second sign. */
+ * position, or it is the first unmatched member in which both signs, the first sign, or
+ * the second sign are equal. */
 #include "rules/diff/diff.h"
 
 /* The members of the new list, linked by equal signs. */
 struct chain {
     struct nm_places heads;
-    /* next: by position; first and last: by the head of the chain */
+    /* `next` is indexed by a member's position; `first` and `last` by the position of the
+     * chain's head */
     uint32_t *next, *last, *first;
 };
 

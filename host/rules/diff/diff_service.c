@@ -122,7 +122,8 @@ static void diff_push_if_changed(struct differ *d, struct nm_object_diff *to,
         diff_push(d, &to->objects, list);
 }
 
-/* Nomad lists this object even if both jobs have none. */
+/* Compares transparent proxy blocks. Nomad lists this object even if neither job has the
+ * block. */
 static struct nm_object_diff *
 diff_transparent(struct differ *d, const struct nm_consul_transparent_proxy *old,
                  const struct nm_consul_transparent_proxy *now)

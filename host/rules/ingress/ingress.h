@@ -1,19 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Host names and paths of ingress blocks (docs/guide/27-ingress.md).
  *
- * A text that passes these checks has no character with a meaning in the configuration of
- * a proxy. Servers check jobs when they are submitted, and registrations again before
- * they become routes, because nodes send them. */
+ * A string that passes these checks contains no character that is special in a proxy's
+ * configuration. Servers check jobs at submission. They also check service registrations
+ * before creating routes from them, because registrations come from nodes. */
 #ifndef NM_RULES_INGRESS_H
 #define NM_RULES_INGRESS_H
 
 #include "model/model.h"
 
-/* Combinations of host name and path in all ingress blocks of a service. */
+/* Maximum number of combinations of host name and path in all ingress blocks of a
+ * service. */
 #define NM_INGRESS_ROUTES_MAX 64
-#define NM_INGRESS_ATTRIBUTE "ingress.version" /* of nodes that know these blocks */
-/* The role of a registration with ingress blocks. The ports of a proxy have their labels,
- * "http" and "https", as roles. */
+/* Attribute of nodes that support ingress blocks. */
+#define NM_INGRESS_ATTRIBUTE "ingress.version"
+/* The role of a service registration with ingress blocks. The registration of a proxy's
+ * port has the port label, "http" or "https", as its role. */
 #define NM_INGRESS_BACKEND "backend"
 /* The health of a proxy that runs, but does not load the newest routes. */
 #define NM_INGRESS_OUTDATED "outdated"
@@ -25,16 +27,18 @@ const char *nm_ingress_tls_name(enum nm_ingress_tls tls);
 
 /* Returns true for a lowercase host name of RFC 1123, which includes IPv4 addresses. */
 bool nm_ingress_host_is_valid(const char *host);
-/* Returns true for "/", and for segments of unreserved characters of RFC 3986. */
+/* Returns true for "/", and for a path whose segments consist of unreserved characters of
+ * RFC 3986. */
 bool nm_ingress_path_is_valid(const char *path);
-/* Returns true if the host name is the domain, or is below it. */
+/* Returns true if `host` is `domain` or one of its subdomains. */
 bool nm_ingress_host_is_in(const char *host, const char *domain);
 /* Returns true for a host name, and for "*." followed by one. */
 bool nm_ingress_pattern_is_valid(const char *pattern);
-/* Returns 0 if the pattern does not match, and larger numbers for more specific ones. */
+/* Returns 0 if the pattern does not match `host`. Otherwise returns a number that is
+ * larger for a more specific pattern. */
 size_t nm_ingress_pattern_match(const char *pattern, const char *host);
 
-/* Returns the paths of a block, or its default. */
+/* Returns the paths of an ingress block, or the default if it lists none. */
 nomad_strings nm_ingress_get_paths(const struct nm_ingress *rule);
 /* Returns NULL if the blocks (struct nm_ingress) of a service are valid. Otherwise
  * returns the reason and the remedy, in arena `a`. */

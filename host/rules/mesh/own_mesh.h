@@ -23,15 +23,17 @@ bool nm_service_is_in_own_mesh(const struct nm_service *s);
 /* Returns the service in the cluster's own mesh whose proxy the task is, or NULL. */
 const struct nm_service *nm_task_find_mesh_service(const struct nm_task_group *tg,
                                                    const struct nm_task *t);
-/* Returns true for such a proxy as the servers add it. Its node replaces driver and
- * command by those of its attributes. */
+/* Returns true if the task is an own-mesh proxy with the driver and command that the
+ * servers set. The node replaces both by the values of its attributes. */
 bool nm_task_is_own_proxy(const struct nm_task *t);
-/* Returns the label of the port on which the proxy of the service accepts others. */
+/* Returns the label of the port on which the service's proxy accepts incoming
+ * connections. */
 const char *nm_service_get_proxy_port(struct nm_arena *a, const struct nm_service *s);
 /* Returns the identity of this name if it provides a certificate, or NULL. */
 const struct nm_workload_identity *nm_task_find_certificate(const struct nm_task *t,
                                                             const char *name);
-/* Adds the services (struct nm_service) whose names a certificate of the task has. */
+/* Appends to *ret the services (struct nm_service) whose names appear in the task's
+ * certificates. */
 void nm_task_list_certified_services(const struct nm_task_group *tg,
                                      const struct nm_task *t, struct nm_arena *a,
                                      nm_list *ret);

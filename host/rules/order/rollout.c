@@ -47,7 +47,7 @@ static void paths_add(nomad_strings *paths, struct nm_arena *a, const char *path
 
 /* The variables that some templates and secret blocks read. */
 struct variable_reads {
-    nomad_strings paths; /* the paths that are written out */
+    nomad_strings paths; /* literal paths */
     bool has_computed;   /* further paths are known only on the node */
 };
 
@@ -69,7 +69,8 @@ static void reads_add_template(struct variable_reads *reads, const char *text,
     }
 }
 
-/* Adds the blocks of a task with change_mode "rollout", or else its other blocks. */
+/* Adds the variables that a task's template and secret blocks read. If `rollout` is true,
+ * only blocks with change_mode "rollout" count; otherwise only the other blocks. */
 static void reads_add_task(struct variable_reads *reads, const struct nm_task *t,
                            bool rollout, struct nm_arena *a)
 {
@@ -108,8 +109,9 @@ static nomad_strings job_other_variables(const struct nm_job *j, struct nm_arena
     return reads.paths;
 }
 
-/* A computed path is most often one that the task can read without a policy. This
- * function adds these paths, except those that the job names for other purposes. */
+/* Guesses the paths that are computed on the node. Most often, a task reads the paths
+ * under nomad/jobs that need no ACL policy. Adds those paths, unless they are in
+ * `others`, which the job reads for other purposes. */
 static void reads_guess_computed(struct variable_reads *reads, const char *job,
                                  const char *group, const char *task,
                                  const nomad_strings *others, struct nm_arena *a)

@@ -28,7 +28,8 @@ static char *text_vprintf(struct nm_arena *a, const char *fmt, va_list ap)
     return s;
 }
 
-/* Returns true if the list takes another entry. The first one too many ends the list. */
+/* Returns true if the list has space for another entry. When the list reaches its limit,
+ * appends a last entry that says that more errors exist. */
 static bool faults_have_space(struct faults *f)
 {
     if (f->v.n == FAULTS_MAX)
@@ -40,7 +41,7 @@ void faults_add(struct faults *f, const char *fmt, ...)
 {
     va_list ap;
 
-    assert(f->a); /* a list for a part of the job uses the same arena */
+    assert(f->a); /* a nested list must be given the same arena */
     if (!faults_have_space(f))
         return;
     va_start(ap, fmt);
@@ -294,9 +295,9 @@ static size_t task_rule_count(const struct nm_task *t)
     return n;
 }
 
-/* Returns false if a group has too many placement rules. The scheduler evaluates all of
- * them for every class of nodes. The other checks are skipped then, because each of them
- * takes time as well. */
+/* Returns false if a group has too many placement rules. The limit exists because the
+ * scheduler evaluates every rule for every node class. If it is exceeded, the other
+ * checks are skipped, because they would be slow, too. */
 static bool rule_counts_validate(const struct nm_job *j, struct faults *f)
 {
     size_t of_job = rule_count(&j->constraints, &j->affinities, &j->spreads);

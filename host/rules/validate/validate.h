@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Collects what is wrong with a job in a list of sentences. A list can become one
- * sentence of another list. */
+/* Collects the errors of a job in a list of messages. A whole list can be nested in
+ * another list as one message. */
 #ifndef NM_RULES_VALIDATE_H
 #define NM_RULES_VALIDATE_H
 
@@ -19,8 +19,8 @@ static inline bool faults_are_full(const struct faults *f)
 {
     return f->v.n > FAULTS_MAX;
 }
-/* Add the entries of `inner`, if any, as one sentence with the text "N errors occurred",
- * or after the given beginning. */
+/* If `inner` is not empty, these functions add it to `f` as one nested message, "N errors
+ * occurred". The second function puts a formatted prefix before that message. */
 void faults_add_list(struct faults *f, const struct faults *inner);
 void faults_add_list_with_prefix(struct faults *f, const struct faults *inner,
                                  const char *fmt, ...) NM_PRINTF(3, 4);
@@ -101,7 +101,7 @@ void job_consul_validate(const struct nm_job *j, struct faults *f);
 void job_schedules_validate(const struct nm_job *j, struct faults *f);
 void multiregion_validate(const struct nm_job *j, struct faults *f); /* regions.c */
 /* region_failover.c. failover_count_elsewhere() returns the number of allocations in all
- * other regions, which this region can have to run; 0 without failover. */
+ * other regions, which this region may need to take over; 0 without failover. */
 void failover_validate(const struct nm_job *j, struct faults *f);
 int64_t failover_count_elsewhere(const struct nm_job *j);
 void job_add_warnings(const struct nm_job *j, struct faults *f);

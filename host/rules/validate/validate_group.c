@@ -28,7 +28,7 @@ static void static_port_validate(struct seen *s, const struct nm_port *p,
 
     assert(p->value); /* with 0 the node chooses the port */
     if (other) {
-        if (!p->ignore_collision) /* the setting of the first port is ignored */
+        if (!p->ignore_collision) /* only the later port's ignore_collision counts */
             faults_add(s->f, "Static port %lld already reserved by %s",
                        (long long)p->value, other);
         return;

@@ -11,7 +11,7 @@ static bool service_uses_alloc_address(const struct nm_service *s)
     return ONE_OF(nm_s(s->address_mode), "alloc", "alloc_ipv6");
 }
 
-/* Returns true if the service leads to a port of its own allocation. Otherwise a job
+/* Returns true if the service points to a port of its own allocation. Otherwise a job
  * could publish any address that the proxy reaches, such as a cloud's metadata service.
  */
 static bool service_has_own_port(const struct nm_service *s)
@@ -43,8 +43,8 @@ static bool networks_have_static_port(const nm_list *networks, const char *label
     return false;
 }
 
-/* A job chooses the number of a static port, and its tasks need not listen there. So it
- * could publish any program of the node. */
+/* Returns true if the label names a static port. The job chooses that number and its
+ * tasks need not listen there, so the job could publish any program of the node. */
 static bool group_has_static_port(const struct nm_task_group *tg, const char *label)
 {
     for (uint32_t i = 0; i < tg->tasks.n; i++) {

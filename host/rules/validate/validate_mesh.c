@@ -165,7 +165,7 @@ static const char *service_find_fault(struct nm_arena *a, const struct nm_task_g
 
     if (!c)
         return NULL;
-    assert(connected > 0); /* `s` is one of them */
+    assert(connected > 0); /* `s` itself has a connect block */
     if (c->sidecar_service) {
         const char *invalid = nm_mesh_network_fault(a, tg, "connect sidecar", false);
         const struct nm_consul_transparent_proxy *t =

@@ -10,7 +10,7 @@
 #define FIVE_SECONDS ((nomad_duration){ 5 * NM_SECOND })
 #define FIFTEEN_SECONDS ((nomad_duration){ 15 * NM_SECOND })
 
-/* Multiplies with overflow, like Go. */
+/* Multiplies and wraps around on overflow, like Go. */
 static int64_t duration_multiply(int64_t n, nomad_duration d)
 {
     return (int64_t)((uint64_t)n * (uint64_t)d.ns);
@@ -37,8 +37,8 @@ void restart_policy_validate(const struct nm_restart_policy *r, struct faults *f
 
 /* ---- reschedule -------------------------------------------------------------------- */
 /* These functions return how many of the attempts begin within the interval, and store in
- * *need how long all attempts take. A growing delay reaches its limit in less than a
- * hundred steps; the rest is a product. */
+ * *need how long all attempts take. A growing delay reaches max_delay in less than a
+ * hundred steps; the remaining attempts are computed by multiplication. */
 static int64_t attempts_with_constant_delay(const struct nm_reschedule_policy *r,
                                             double *need)
 {

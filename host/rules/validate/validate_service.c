@@ -357,7 +357,8 @@ void group_scripts_validate(const struct nm_task_group *tg, struct faults *f)
     }
 }
 
-/* Services with the same registration id, and the providers that the group uses. */
+/* Tracks services with duplicate registration IDs, and the providers that the group uses.
+ */
 struct unique {
     struct nm_map *ids, *providers;
     struct nm_buf duplicates;
@@ -407,8 +408,8 @@ void group_services_validate(const struct scope *in, struct faults *f)
     nm_map_free(u.providers);
 }
 
-/* Checks that identities of services have a name. The admission has named those for
- * Consul. */
+/* Checks that identities of services have a name. Admission has already named the
+ * identities of Consul services. */
 static void service_identities_validate(const nm_list *services, const char *owner,
                                         struct faults *f)
 {
@@ -443,8 +444,8 @@ static bool port_is_number(const char *s, int64_t *ret)
 /* Names and ports of the services of a task that were checked so far. */
 struct heard {
     nm_dict ports;          /* port label -> names of the services that use it */
-    struct nm_places asked; /* port labels with service names */
-    struct nm_places names; /* service names with port labels */
+    struct nm_places asked; /* set of (port label, service name) pairs */
+    struct nm_places names; /* set of (service name, port label) pairs */
 };
 
 static void heard_add_port(struct nm_arena *a, struct heard *h, const char *label,

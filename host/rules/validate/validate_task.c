@@ -19,8 +19,8 @@ static bool action_name_is_valid(const char *s)
     return chars >= 1 && chars <= NAME_MAX_LEN;
 }
 
-/* Returns true if a relative path leaves the folder of the allocation when it starts
- * `depth` folders below. */
+/* Returns true if a relative path escapes from the allocation directory. The path starts
+ * `depth` levels below that directory. */
 static bool path_escapes(const char *path, int depth)
 {
     assert(depth >= 0);
@@ -386,7 +386,7 @@ static void csi_plugin_validate(const struct nm_task_csi_plugin_config *c,
                    c->stage_publish_base_dir, c->mount_dir);
 }
 
-/* maximum number of services in one sentence; Nomad lists all */
+/* maximum number of services that one error message lists; Nomad lists all */
 enum { NAMES_LISTED_MAX = 100 };
 
 static void proxy_task_validate(const struct scope *in, const struct nm_task *t,
@@ -536,7 +536,7 @@ static void task_name_validate(const struct nm_task *t, struct faults *f)
         faults_add(f, "Missing task name");
     if (strpbrk(t->name, "/\\"))
         faults_add(f, "Task name cannot include slashes");
-    /* The name is also that of a folder in the folder of the allocation. */
+    /* The task name also names a subdirectory of the allocation directory. */
     if (ONE_OF(t->name, "alloc", ".", ".."))
         faults_add(f, "Task cannot be named %s", nm_quoted(f->a, t->name));
     if (nm_empty(t->driver))

@@ -23,8 +23,8 @@ static bool task_has_identity(const struct nm_task *t, const char *name)
     return false;
 }
 
-/* Checks the Vault cluster of a task. Only for the default cluster a task needs no
- * identity. */
+/* Checks the Vault cluster of a task. The task needs an identity unless it uses the
+ * default cluster. */
 static void task_vault_validate(const struct nm_task *t, struct nm_places *refused,
                                 struct faults *f)
 {
@@ -149,7 +149,7 @@ void job_schedules_validate(const struct nm_job *j, struct faults *f)
 }
 
 /* ---- warnings ---------------------------------------------------------------------- */
-/* Formats a list within a list, without line ends after it. */
+/* Formats a nested list of messages, without trailing newlines. */
 static const char *list_to_text(struct nm_arena *a, const nomad_strings *l)
 {
     char *s = nm_multierror(a, l);
@@ -194,10 +194,10 @@ static void services_add_warnings(const nm_list *services, struct faults *f)
     }
 }
 
-/* Warns about "${NOMAD_...}" in a template, which writes it unchanged. A program can
- * replace such a text, but nothing does so in the environment, and no task has
- * NOMAD_VAR_* unless its env block defines it: only the command line reads these
- * variables. */
+/* Warns about "${NOMAD_...}" in a template, because rendering leaves this text unchanged.
+ * A program can expand it in a file, but nothing expands it in the environment. Also, no
+ * task has NOMAD_VAR_* unless its env block defines it: only the nomad command reads
+ * these variables. */
 static void template_add_warnings(const struct nm_task *task, uint32_t i,
                                   struct faults *f)
 {
@@ -306,7 +306,8 @@ static void group_add_warnings(const struct nm_task_group *tg, struct faults *f)
 }
 
 /* A service must be deregistered some time before its task stops (shutdown_delay). This
- * function warns about tasks that services of the group name. */
+ * function warns about each task that a group service refers to and that has no
+ * shutdown_delay. */
 static void group_add_task_delay_warnings(const struct nm_task_group *tg,
                                           struct faults *f)
 {

@@ -83,8 +83,8 @@ static bool parse_go_int(const char *s, int64_t *ret)
     return !*end && !errno;
 }
 
-/* Copies `s` without the underscores between digits. Returns false if an underscore
- * stands elsewhere, or if `s` is too long for a number. */
+/* Copies `s` without the underscores between digits. Returns false if an underscore is
+ * anywhere else, or if `s` is too long for a number. */
 static bool number_remove_underscores(const char *s, char *buf, size_t size)
 {
     size_t n = 0;
@@ -169,8 +169,8 @@ static bool check_regexp(const char *text, const char *pattern)
     return match;
 }
 
-/* Returns the next comma-separated item without white space around it, or false at the
- * end. */
+/* Stores the next comma-separated item, without surrounding white space, in *item and *n.
+ * Returns false at the end of the list. */
 static bool list_next_item(const char **p, const char **item, size_t *n)
 {
     const char *s = *p, *e;

@@ -10,7 +10,7 @@ bool sched_operator_is_order(const char *op);
 bool sched_operator_is_equal(const char *op);
 bool sched_operator_is_unequal(const char *op);
 /* Applies version, semver, regexp or set_contains[_all|_any] to two operands that were
- * found. Stores false in *ret_known for any other operator. */
+ * resolved successfully. Stores false in *ret_known for any other operator. */
 bool sched_string_operator(const char *op, const char *l, const char *r, bool *ret_known);
 
 #endif

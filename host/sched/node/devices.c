@@ -178,7 +178,9 @@ static int64_t device_count_healthy(const struct nm_node_device_resource *d)
     return n;
 }
 
-/* `left` has the number of unused instances of each device group of the node. */
+/* Returns true if enough instances are left for the task's device requests, and subtracts
+ * them from `left`. `left` holds the number of unused instances of each device group of
+ * the node. */
 static bool devices_can_serve_task(struct ctx *c, const nm_list *devices, int64_t *left,
                                    const struct nm_task *t)
 {
@@ -269,14 +271,15 @@ static bool device_instance_is_used(struct devices *d,
     return false;
 }
 
-/* Drivers write the domain of a PCI address with 4 or 8 digits. */
+/* Compares without leading zeros, because drivers write the domain of a PCI address with
+ * 4 or 8 digits. */
 static bool pci_address_is_equal(const char *a, const char *b)
 {
     return nm_strcaseeq(a + strspn(a, "0"), b + strspn(b, "0"));
 }
 
-/* Returns whether the instance can be chosen. An instance whose memory node is unknown is
- * near none. */
+/* Returns true if the instance is on the NUMA node d->numa_node, or if none is required.
+ * An instance with an unknown NUMA node matches no required one. */
 static bool device_is_near(const struct devices *d, const struct nm_node_device *in)
 {
     const struct nm_node_processor_resources *p = d->node->node_resources->processors;

@@ -24,7 +24,7 @@ struct devices {
     struct nm_arena *a;
     const struct nm_node *node;
     nomad_strings used; /* "vendor/type/name/id" */
-    int64_t numa_node;  /* only instances of this memory node are chosen; -1: any */
+    int64_t numa_node;  /* only instances on this NUMA node are chosen; -1: any */
 };
 void devices_init(struct devices *d, struct ctx *c, const struct nm_node *node,
                   struct nm_arena *a);
@@ -33,9 +33,10 @@ void devices_add(struct devices *d, const struct nm_allocated_resources *r);
 bool devices_are_distinct(const struct devices *d);
 /* Returns the number of healthy free instances of a device group. */
 uint64_t devices_count_free(struct devices *d, const struct nm_node_device_resource *r);
-/* Chooses instances for one request and marks them as used in `d`. Returns NULL with the
- * reason if that is not possible. *ret_matched is the sum of the affinity weights that
- * are met, *ret_weights the sum of all weights without their sign. */
+/* Chooses instances for one request and marks them as used in `d`. If that is not
+ * possible, returns NULL and stores the reason in *ret_why. *ret_matched is the sum of
+ * the affinity weights that are met, *ret_weights the sum of the absolute values of all
+ * weights. */
 struct nm_allocated_device_resource *
 devices_offer(struct devices *d, const struct nm_requested_device *ask,
               double *ret_matched, double *ret_weights, const char **ret_why);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The constraints distinct_hosts and distinct_property, by which the allocations of a job
- * exclude nodes for its further allocations. */
+/* Implements the constraints distinct_hosts and distinct_property: a job's existing
+ * allocations exclude nodes for its further allocations. */
 #include "sched/node/select.h"
 
 static void distinct_add_constraints(struct selector *s, const nm_list *l, bool whole_job)

@@ -75,8 +75,8 @@ static int class_eligibility(const struct eligibility *e, uint32_t c)
     return answer;
 }
 
-/* Several state classes can belong to one computed class, which is eligible if one of
- * them is. */
+/* Several state classes can belong to one computed class. The computed class is eligible
+ * if any of its state classes is. */
 void eligibility_write_classes(const struct eligibility *e, struct nm_eval *to)
 {
     assert(e->n <= e->v->classes.n); /* no class is removed while an evaluation runs */

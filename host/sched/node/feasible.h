@@ -8,8 +8,9 @@
  * cached).
  *
  * Within an evaluation answers are cached by state class (sched_state_class). The
- * eligibility of computed classes that an evaluation stores outlives it: there a class is
- * ineligible only because of something that is part of the class [F1]. */
+ * evaluation also stores the eligibility of computed classes, and that result outlives
+ * the run. So it marks a class ineligible only for a property that is part of the
+ * computed class [F1]. */
 #ifndef SCHED_FEASIBLE_H
 #define SCHED_FEASIBLE_H
 
@@ -28,7 +29,7 @@ struct group_eligibility {
     bool escaped;
 };
 
-/* The eligibility of node classes that one evaluation has found out. */
+/* The eligibility of node classes, as determined by one evaluation. */
 struct eligibility {
     const struct view *v;
     struct nm_arena *a;
@@ -61,7 +62,8 @@ struct group_request {
     int64_t cores, devices;
     bool oversubscribe;
     bool has_network, has_task_network, has_devices, has_volumes;
-    bool volumes_change;   /* a placement changes where the next one is possible */
+    /* placing one allocation changes which nodes can take the next */
+    bool volumes_change;
     bool quiet;            /* do not cache negative answers */
     bool refusal_can_pass; /* the last refusal does not depend on the class [F1] */
     bool distinct_job, distinct_group;
@@ -74,8 +76,9 @@ struct group_request {
 void group_request_init(struct group_request *k, const struct nm_job *job,
                         const struct nm_task_group *tg, struct eligibility *e,
                         bool oversubscribe, struct nm_arena *a);
-/* Returns NULL if the node is feasible, else the reason in Nomad's words. The first node
- * of a class gets the exact reason, the others only that their class is ineligible. */
+/* Returns NULL if the node is feasible, else the reason in Nomad's words. Only the first
+ * node of a class gets the exact reason. For later nodes, the reason only says that the
+ * class is ineligible. */
 const char *group_request_check_node(struct group_request *k, uint32_t slot);
 /* Returns NULL if the node is feasible, else the exact reason, also for nodes of a class
  * that was checked before. */

@@ -9,9 +9,10 @@
 #include "sched/node/rank.h"
 #include "sched/node/view.h"
 
-#define SHARE_BITS 20 /* precision of free resources in the first sort key */
+#define SHARE_BITS 20 /* bits of precision of the free resources in the first sort key */
 #define ROUNDING 1e-9 /* larger than all rounding errors of a score */
-#define SCAN_MAX 256u /* slots that are read faster than a path of a tree */
+/* up to this many slots, a linear scan is faster than a tree search */
+#define SCAN_MAX 256u
 
 /* ---- groups ------------------------------------------------------------------------ */
 void index_grow(struct node_index *x, uint32_t from, uint32_t to)
@@ -214,8 +215,9 @@ static uint64_t free_share(int64_t remaining, int64_t all)
     return (uint64_t)(fmin(fmax(share, 0), 1) * ((1 << SHARE_BITS) - 1));
 }
 
-/* Combines the size of a node with its free shares. The bits of both shares alternate, so
- * that a subtree contains nodes that are similar in both. */
+/* Computes the first sort key from the size of a node and its free shares of CPU and
+ * memory. The bits of the two shares are interleaved, so that a subtree contains nodes
+ * that are similar in both. */
 static uint64_t resources_order(const int64_t own[INDEX_RESOURCES])
 {
     uint64_t cpu = free_share(own[INDEX_FREE_CPU], own[INDEX_CPU]);
@@ -282,7 +284,8 @@ static bool match_is_better(const struct index_search *s, const struct index_mat
     return slot_position(a->slot, s->from) < slot_position(b->slot, s->from);
 }
 
-/* Returns false if the node is not among the best ones. */
+/* Inserts the node into the sorted matches. Returns false if it is not among the best
+ * s->max nodes. */
 static bool search_add(struct index_search *s, uint32_t slot, double score)
 {
     struct index_match new = { score, slot };
@@ -298,7 +301,8 @@ static bool search_add(struct index_search *s, uint32_t slot, double score)
     return true;
 }
 
-/* Returns false if the node is worse than all that were found. */
+/* Scores the node, if it fits, and adds it to the matches. Returns false if the matches
+ * are full and all rank before this node. */
 static bool search_visit(struct index_search *s, uint32_t slot)
 {
     double score;
@@ -317,8 +321,9 @@ static bool range_has_room(const struct index_search *s, const struct index_memb
            (!s->devices || m->most[INDEX_FREE_DEVICES] >= s->devices);
 }
 
-/* Returns the highest score for stranded devices in this subtree. A placement cannot free
- * more of them than there are, and one without devices frees none. */
+/* Returns an upper bound for the stranded-device score in this subtree. A placement
+ * cannot reduce the stranded devices by more than their number, and a placement without
+ * devices does not reduce them. */
 static double range_stranded_limit(const struct index_search *s,
                                    const struct index_member *m)
 {
@@ -336,7 +341,7 @@ static double range_limit(const struct index_search *s, const struct index_membe
     double cpu, memory, fit;
 
     if (m->least[INDEX_CPU] <= 0 || m->least[INDEX_MEMORY] <= 0)
-        return INFINITY; /* such a node has no fit */
+        return INFINITY; /* the fit of a node without CPU or memory is undefined */
     if (s->spread) {
         cpu =
             (double)(m->most[INDEX_FREE_CPU] - s->need.cpu) / (double)m->least[INDEX_CPU];
@@ -359,7 +364,8 @@ static bool search_can_skip(const struct index_search *s, double limit)
 }
 
 /* Visits the slots from `first` to `last` of a subtree whose members have equal scores.
- * Such members are sorted by slot. Returns false when a node comes too late. */
+ * Such members are sorted by slot. Returns false as soon as a node ranks after all
+ * matches, because later slots cannot rank better. */
 static bool search_equals(struct index_search *s, uint32_t t, uint32_t first,
                           uint32_t last)
 {
@@ -377,8 +383,8 @@ static bool search_equals(struct index_search *s, uint32_t t, uint32_t first,
 
 static void search_tree(struct index_search *s, uint32_t t);
 
-/* Searches both subtrees, the one that promises more first: then the other one can often
- * be skipped. */
+/* Searches both subtrees, starting with the one that has the higher score limit, so that
+ * the other can often be skipped. */
 static void search_children(struct index_search *s, const struct index_member *m)
 {
     uint32_t child[2] = { m->left, m->right };
@@ -412,9 +418,10 @@ static void search_tree(struct index_search *s, uint32_t t)
     }
 }
 
-/* Searches a group without its tree, or returns false. If all members have the score of
- * the last match, only those in the slots before that match can replace it. With many
- * groups of empty nodes, these slots are few. */
+/* Tries to search a group by scanning slots instead of its tree. Returns false if this
+ * shortcut does not apply. If all members have the score of the last match, only those in
+ * the slots before that match can replace it. With many groups of empty nodes, these
+ * slots are few. */
 static bool search_ties(struct index_search *s, uint32_t group)
 {
     const struct node_index *x = &s->v->index;

@@ -3,9 +3,9 @@
  *
  * Nodes form a group if they are alike in everything that constraints can ask for, in the
  * speed of their cores, and in the host volumes of their configuration. In each group the
- * ready nodes are a tree that is sorted by free resources. A member of the tree knows the
- * smallest and largest values below it. From these follows a limit for the scores below
- * it, so a search skips each part that cannot win.
+ * ready nodes are a tree that is sorted by free resources. Each member of the tree stores
+ * the minimum and maximum resources of its subtree. These give an upper bound for the
+ * scores in the subtree, so a search skips each subtree that cannot win.
  *
  *  [N1] Between index_update() and the next change of the view, the trees contain exactly
  *       the nodes that are ready, with their current resources.
@@ -34,7 +34,8 @@ enum {
 /* A node in the tree of its group, by slot. */
 struct index_member {
     int64_t own[INDEX_RESOURCES];
-    int64_t least[INDEX_RESOURCES], most[INDEX_RESOURCES]; /* limits of this subtree */
+    /* minimum and maximum in this subtree */
+    int64_t least[INDEX_RESOURCES], most[INDEX_RESOURCES];
     uint64_t order; /* first sort key: brings nodes with similar resources together */
     uint32_t left, right; /* slot + 1; 0: none */
     uint32_t group;       /* number + 1; 0: not in a tree */
@@ -52,7 +53,7 @@ struct node_index {
     struct index_group *group;
     uint32_t n_groups, cap_groups;
     struct nm_map *by_key; /* the properties of a group as text -> number + 1 */
-    /* slots whose place may be outdated */
+    /* slots whose position in the tree may be outdated */
     uint32_t *changed, n_changed, cap_changed;
     uint8_t *is_changed; /* by slot */
 };
@@ -63,7 +64,8 @@ void index_done(struct node_index *x);
 void index_set_group(struct view *v, uint32_t slot);
 /* Records that the node in this slot has changed. This takes constant time. */
 void index_mark(struct node_index *x, uint32_t slot);
-/* Moves at most `n` changed nodes to their new place. Returns true if none is left. */
+/* Moves at most `n` changed nodes to their new position in the trees. Returns true if
+ * none is left. */
 bool index_update(struct view *v, uint32_t n);
 
 /* ---- searching --------------------------------------------------------------------- */
@@ -72,9 +74,8 @@ struct index_match {
     uint32_t slot;
 };
 
-/* A search for the `max` nodes that come first when all nodes of some groups are sorted
- * by score, and then by slot, beginning with slot `from` and continuing with slot 0 after
- * the last one. */
+/* A search for the best `max` nodes of some groups. Nodes are ordered by score. Ties are
+ * ordered by slot, starting at slot `from` and wrapping around to slot 0. */
 struct index_search {
     const struct view *v;
     const struct rank *rank; /* determines which devices are stranded */
@@ -82,8 +83,9 @@ struct index_search {
     int64_t devices; /* number of device instances that must be free */
     bool spread;     /* empty nodes have the best fit, not full ones */
     uint32_t from;
-    /* Returns the score of a node where the resources are free, or -INFINITY to leave it
-     * out. The score is at most (fit + stranded devices + extra) / parts; see rank.h. */
+    /* Called for each node that has enough free resources. Returns its score, or
+     * -INFINITY to skip the node. The score is at most (fit + stranded devices + extra) /
+     * parts; see rank.h. */
     double (*score)(void *arg, uint32_t slot);
     void *arg;
     double extra, parts;

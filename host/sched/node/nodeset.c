@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The nodes that a job can use: ready, in its node pool and its datacenters. All nodes of
- * a group (index.h) are in the set, or none of them. */
+/* The nodes that a job can use: ready, in its node pool and its datacenters. The set
+ * contains either all ready nodes of an index group (index.h), or none of them. */
 #include "sched/node/select.h"
 
-#define INDEX_PART 64u /* changed nodes that move to their new place at once */
+#define INDEX_PART 64u /* changed nodes that one batch repositions in the index */
 
 /* Brings the index up to date with the view. A plan can have changed thousands of nodes.
  */

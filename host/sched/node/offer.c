@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Assigns ports, devices and cores of the chosen node to a group, and fills the resources
- * that the allocation stores (docs/internals/scheduling.md; recorded ports_assign). */
+ * that the allocation stores (docs/internals/scheduling.md; recorded cases in
+ * tests/unit/sched/ports_assign.tsv). */
 #include "base/text/strings.h"
 #include "sched/node/devices.h"
 #include "sched/node/ports.h"
@@ -125,7 +126,7 @@ static const char *offer_add_task_network(struct offer_state *o, const struct nm
 /* ---- devices and cores ------------------------------------------------------------- */
 
 /* If `numa_node` is not -1, the devices that the numa block of the task names must belong
- * to this memory node. */
+ * to this NUMA node. */
 static const char *offer_add_task_devices(struct offer_state *o, const struct nm_task *t,
                                           struct nm_allocated_task_resources *tr,
                                           int64_t numa_node)
@@ -152,7 +153,7 @@ static const char *offer_add_task_devices(struct offer_state *o, const struct nm
     return NULL;
 }
 
-/* Assigns the cores of `from` with the lowest numbers. Their whole speed counts as
+/* Assigns the lowest-numbered cores of `from`. The full speed of each core counts as
  * used. */
 static const char *offer_add_task_cores(struct offer_state *o, const struct nm_task *t,
                                         struct nm_allocated_task_resources *tr,
@@ -185,7 +186,7 @@ static const char *offer_add_task_cores(struct offer_state *o, const struct nm_t
 /* ---- memory nodes (NUMA) ----------------------------------------------------------- */
 #define NUMA_MAX 256
 
-/* Writes the free cores of a memory node to *ret, and returns their number. */
+/* Writes the free cores of a NUMA node to *ret, and returns their number. */
 static uint32_t numa_get_free_cores(const struct offer_state *o, uint64_t numa_node,
                                     struct cores *ret)
 {
@@ -205,8 +206,8 @@ static uint32_t numa_get_free_cores(const struct offer_state *o, uint64_t numa_n
     return n;
 }
 
-/* Returns the memory node with the fewest free cores that has enough of them, so that
- * larger tasks find room later. Returns -1 if none is left. `tried` are excluded. */
+/* Returns the NUMA node with the fewest free cores that still has enough, so that larger
+ * tasks fit later. Skips the NUMA nodes marked in `tried`. Returns -1 if none is left. */
 static int64_t numa_choose_node(const struct offer_state *o, const bool *tried,
                                 uint32_t cores, struct cores *ret)
 {
@@ -237,7 +238,8 @@ static bool task_has_numa(const struct nm_task *t)
            (t->resources->cores > 0 || numa->devices.n);
 }
 
-/* Assigns cores and devices of one memory node. Changes nothing if there is none. */
+/* Assigns cores and devices from a single NUMA node. Changes nothing if no NUMA node has
+ * enough. */
 static bool offer_add_from_numa_node(struct offer_state *o, const struct nm_task *t,
                                      struct nm_allocated_task_resources *tr)
 {
@@ -291,7 +293,9 @@ static const char *offer_add_task(struct offer_state *o, const struct nm_task *t
             tr->memory->memory_max_mb = t->resources->memory_max_mb;
     }
     nm_dict_put(o->a, &o->out->tasks, t->name, tr);
-    if (t->lifecycle) /* The log would restore a nil lifecycle as one without a hook. */
+    /* Omit a nil lifecycle: the Raft log would decode it as a lifecycle without a hook.
+     */
+    if (t->lifecycle)
         nm_dict_put(o->a, &o->out->task_lifecycles, t->name,
                     NM_COPY(o->a, nm_task_lifecycle_config, t->lifecycle));
     reason = offer_add_task_network(o, t, tr);
@@ -367,7 +371,8 @@ bool request_is_plain(const struct group_request *k)
     return !request_needs_ports(k) && !k->has_devices && !k->cores;
 }
 
-/* Assigns resources that are not shared yet. */
+/* Computes a new assignment of resources. If it is the same on every node, saves it in
+ * s->plain_offer for the group's later allocations. */
 static const char *offer_make_new(struct selector *s, uint32_t slot,
                                   struct nm_allocated_resources **ret,
                                   double *ret_dev_matched, double *ret_dev_weights)
@@ -397,7 +402,8 @@ const char *offer_make(struct selector *s, uint32_t slot,
         return "plan exceeds max allocation";
     if (!s->plain_offer)
         return offer_make_new(s, slot, ret, ret_dev_matched, ret_dev_weights);
-    /* Each allocation is stored with all its tasks, although they are shared. */
+    /* Count work for each task: the allocations share these objects in memory, but each
+     * is stored with all its tasks. */
     ctx_count_work(s->c, (uint64_t)s->request.tg->tasks.n * WORK_DECODE);
     reason = view_exhausted_dimension(s->c->v, slot, &s->plain_need);
     if (!reason)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Ports of one node (docs/internals/scheduling.md, "Ports"; recorded port_ranges,
- * ports_assign).
+/* Ports of one node (docs/internals/scheduling.md, "Ports"; recorded cases in
+ * tests/unit/sched/port_ranges.tsv and ports_assign.tsv).
  *
  * The addresses of a host network are tried one after another, so a static port that is
  * used on the first can still be free on the second. A dynamic port is chosen at random,
@@ -239,7 +239,7 @@ void ports_init_from(struct ports *p, const struct ports *base, struct nm_arena 
 {
     *p = *base;
     p->a = a;
-    p->cap = p->n; /* the first range that is added copies the list */
+    p->cap = p->n; /* adding the first range then copies the shared list */
 }
 
 /* Marks a port as used. Returns false on a collision; the reasons are appended to
@@ -406,7 +406,7 @@ static void offer_add_port(struct offer *o, const struct nm_port *want, const ch
 }
 
 /* Returns 1 if the port was assigned on this address, 0 if it is not free there (reason
- * in `e`), or a negative number if no address can help. */
+ * in `e`), or a negative number if the port cannot be assigned on any address. */
 static int offer_try_address(struct offer *o, const struct nm_port *want, const char *ip,
                              bool dynamic, struct nm_error *e)
 {
@@ -433,8 +433,8 @@ static int offer_try_address(struct offer *o, const struct nm_port *want, const 
 }
 
 /* Returns true if ports of this address can be forwarded into the network of the group.
- * Forwarding keeps the address family, so an IPv6 address needs a bridge with IPv6. Real
- * Nomad clients do not report that attribute. */
+ * Forwarding keeps the address family, so an IPv6 address needs a bridge with IPv6.
+ * Nomad's own clients do not report the attribute "nomad.bridge.ipv6". */
 static bool address_reaches_bridge(const struct offer *o, const char *ip)
 {
     const char *six = nm_map_value(&o->p->node->attributes, "nomad.bridge.ipv6");
@@ -562,7 +562,8 @@ struct nm_network_resource *ports_offer_network(struct ports *p,
     return out;
 }
 
-/* Assigns the ports of an old-form task network on one network of the node. */
+/* Assigns the ports of a task-level network block (the legacy form) on one network of the
+ * node. */
 static struct nm_network_resource *
 ports_assign_task_on_network(struct ports *p, const struct nm_network_resource *ask,
                              const struct nm_network_resource *have, struct nm_rng *rng,

@@ -50,8 +50,8 @@ int ports_assign(struct ports *p, const struct nm_network_resource *ask,
 struct nm_network_resource *ports_offer_network(struct ports *p,
                                                 const struct nm_network_resource *ask,
                                                 const nm_list *offer);
-/* Assigns ports for the network of one task (old form). Returns NULL with the reason if
- * that is not possible. */
+/* Assigns ports for a task-level network block (the legacy form). If that is not
+ * possible, returns NULL and stores the reason in *ret_why. */
 struct nm_network_resource *ports_assign_task(struct ports *p,
                                               const struct nm_network_resource *ask,
                                               struct nm_rng *rng, const char **ret_why);

@@ -152,7 +152,8 @@ bool rank_spreads_by_class(const struct rank *r)
 
         if (sched_target_escapes(r->spread[i].attribute))
             return false;
-        /* A target without allocations gets the lowest score of the nodes before it. */
+        /* A target that wants 0 allocations gets the lowest score computed so far, which
+         * depends on the order of the nodes. */
         for (uint32_t k = 0; k < targets->n; k++)
             if (!NM_AT(nm_spread_target, *targets, k)->percent || !r->k->tg->count)
                 return false;
@@ -235,8 +236,8 @@ static bool affinity_escapes_class(const struct nm_affinity *f)
     return sched_target_escapes(f->l_target) || sched_target_escapes(f->r_target);
 }
 
-/* Adds affinities. `of_node` selects those whose result can differ between nodes of one
- * class. */
+/* Adds affinities from the list. If `of_node` is true, adds only those whose result can
+ * differ between nodes of one class; otherwise adds only the others. */
 static void rank_add_affinities(struct rank *r, const nm_list *l, bool of_node)
 {
     for (uint32_t i = 0; i < l->n; i++) {
@@ -307,9 +308,9 @@ double rank_affinity_score(const struct rank *r, uint32_t slot)
 /* ---- stranded devices -------------------------------------------------------------- */
 
 /* A free device is stranded if its node has too little processor time or memory left for
- * a task that uses a device. The score is by how many devices a placement reduces that
- * number: on a trace of 6,212 GPUs, 99.9 % of them are in use when the first task has to
- * wait, and 98.7 % without this score (tests/bench/gpu_packing). */
+ * a task that uses a device. The score measures how much a placement reduces the number
+ * of stranded devices. On a trace of 6,212 GPUs, 99.9 % are in use when the first task
+ * has to wait, compared with 98.7 % without this score (tests/bench/gpu_packing). */
 static void rank_init_devices(struct rank *r)
 {
     const struct res *need = &r->k->need;

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Ranking: computes the scores of a group on a node. The final score is their mean
- * (docs/internals/scheduling.md, "Ranking"; recorded score_components). */
+ * (docs/internals/scheduling.md, "Ranking"; recorded cases in
+ * tests/unit/sched/score_components.tsv). */
 #ifndef SCHED_RANK_H
 #define SCHED_RANK_H
 
@@ -9,12 +10,12 @@
 #include "sched/node/feasible.h"
 #include "sched/node/view.h"
 
-/* Counts by node. It is a small hash table, because an evaluation usually counts
+/* A counter for each node. It is a small hash table, because an evaluation usually counts
  * allocations on few of the nodes. */
 struct tally {
     struct tally_count {
         uint32_t place; /* slot + 1; 0: unused */
-        uint32_t n;     /* can be 0: the slot was counted before */
+        uint32_t n;     /* can be 0: the entry stays when its count drops to 0 */
     } * v;
     uint32_t used, cap; /* cap: 0 or a power of two */
 };
@@ -81,8 +82,8 @@ extern const char *const score_names[SCORE_KINDS];
 
 struct score {
     double v[SCORE_KINDS];
-    /* the score is part of the mean. SCORE_STRANDED is added to the sum but not to the
-     * number of scores: without devices the mean equals Nomad's */
+    /* The score is part of the mean. SCORE_STRANDED is added to the sum but not to the
+     * number of scores, so that without devices the mean equals Nomad's */
     bool has[SCORE_KINDS];
     bool listed[SCORE_KINDS]; /* the score is listed in the metric */
     double final;
@@ -112,11 +113,12 @@ struct rank {
     const struct view *v;
     bool spread_algorithm;
     bool system; /* only the fit is scored */
-    /* affinities that depend on the single node come first */
+    /* affinities that can differ between nodes of one class come first */
     const struct nm_affinity **affinity;
     size_t n_affinities, n_of_node;
     double affinity_sum;
-    /* weights met by the other affinities, by class number; NAN: not computed yet */
+    /* By class number: sum of the matched weights of the affinities that depend only on
+     * the class; NAN: not computed yet. */
     double *of_class;
     uint32_t n_classes;
     struct spread *spread;
@@ -131,8 +133,7 @@ struct rank {
 };
 void rank_init(struct rank *r, struct group_request *k, double *pass_weights,
                bool spread_algorithm, bool system, struct nm_arena *a);
-/* Counts an allocation of the group on the node in `slot` (delta 1), or stops to count it
- * (-1). */
+/* Adds (delta 1) or subtracts (-1) an allocation of the group on the node in `slot`. */
 void rank_count_alloc(struct rank *r, uint32_t slot, int delta);
 /* Computes all scores except those of devices and preemption. The caller then calls
  * score_finish(). */
@@ -152,10 +153,10 @@ double rank_stranded_devices(const struct rank *r, double devices, double cpu,
                              double memory);
 /* Returns the score of the affinities. */
 double rank_affinity_score(const struct rank *r, uint32_t slot);
-/* Returns the sum of the scores of the spreads. The mean of a node leaves out a sum of 0.
- */
+/* Returns the sum of the scores of the spreads. A sum of 0 is not included in the node's
+ * mean score. */
 double rank_spread_score(struct rank *r, uint32_t slot);
-/* Returns true if this sum is the same for all nodes of a class. */
+/* Returns true if rank_spread_score() is the same for all nodes of a class. */
 bool rank_spreads_by_class(const struct rank *r);
 void rank_done(struct rank *r);
 

@@ -27,7 +27,7 @@ static inline void cores_remove(struct cores *c, int64_t i)
         c->w[i / 64] &= ~(UINT64_C(1) << (i % 64));
 }
 
-/* Returns the resources for tasks: total less reserved. */
+/* Returns the resources for tasks: total minus reserved. */
 struct res res_of_node(const struct nm_node *node);
 /* Returns the cores that tasks can reserve. */
 void res_node_cores(const struct nm_node *node, struct cores *ret);

@@ -58,8 +58,8 @@ static void job_allocs_count(struct ctx *c, const char *group, uint32_t slot, in
             distinct_count_alloc(s, slot, delta, false);
 }
 
-/* Counts the stored allocations, without those that this plan stops, and those that it
- * places. */
+/* Counts the job's allocations on each node: the live stored ones that this plan does not
+ * stop, plus those that this plan places. */
 static void job_allocs_load(struct ctx *c, const struct nm_job *job)
 {
     struct store_iter it = store_allocs_by_job(c->st, job->namespace, job->id);
@@ -328,14 +328,14 @@ static void selector_update_all_leaves(struct selector *s)
         scores_compute_all(s);
 }
 
-/* Updates the tree with the changes that the plan has made since. */
+/* Updates the tree with the changes that the plan has made since the last update. */
 static void selector_update_tree(struct selector *s)
 {
     const struct view *v = s->c->v;
     bool outdated = false;
 
     assert(s->dirty_seen <=
-           v->n_dirty); /* [V4] the log is not cut while an evaluation runs */
+           v->n_dirty); /* [V4] the dirty log is not truncated while an evaluation runs */
     if (!s->built || s->request.volumes_change) {
         selector_build_tree(s);
         return;
@@ -432,8 +432,8 @@ static bool scores_are_equal(const struct score *a, const struct score *b)
     return true;
 }
 
-/* Adds a node's score to the metric. Most of the best nodes were among the best of the
- * last choice, too: the metrics share their objects. */
+/* Adds a node's score to the metric. Most top nodes were also top nodes of the previous
+ * choice, so the metrics share these score objects. */
 static void selector_list_score(struct selector *s, struct nm_alloc_metric *m,
                                 struct listed_score *x)
 {
@@ -525,8 +525,8 @@ static bool selector_choose_preferred(struct selector *s, const struct choice_op
     return true;
 }
 
-/* Returns the best leaf of all nodes, or s->n. The shortlist grows until that is certain.
- */
+/* Returns the best leaf of all nodes, or s->n. Grows the shortlist until no node outside
+ * of it can be better. */
 static uint32_t selector_best_leaf(struct selector *s, const struct choice_options *o)
 {
     while (!shortlist_is_sufficient(s)) {
@@ -553,7 +553,8 @@ bool selector_choose(struct selector *s, const struct choice_options *o,
     }
     if (selector_choose_preferred(s, o, ret))
         return true;
-    /* A penalty raises a mean that a spread has made lower than -1. */
+    /* If a spread has pushed a node's mean below -1, a penalty raises that mean, so any
+     * node could win. */
     if (o->n_penalty && s->rank.n_spreads)
         shortlist_replace_by_all(s);
     scores_set_penalties(s, o, true);

@@ -60,11 +60,13 @@ struct selector {
         struct nm_node_score_meta *meta;
     } listed[SCORE_TOP]; /* the best nodes of the last choice */
     /* Members of shortlist.c. */
-    bool by_group;    /* nodes of a group of the index are feasible, or none of them */
+    /* the nodes of an index group are either all feasible or all infeasible */
+    bool by_group;
     uint8_t *usable;  /* by group of the index: its nodes are feasible */
     bool shortlisted; /* the candidates are a shortlist */
     uint32_t wanted;  /* number of nodes that were requested from the index */
-    /* the last of these nodes: nodes outside of the shortlist come after it */
+    /* the worst node that the index returned; all nodes outside of the shortlist rank
+     * after it */
     struct index_match last;
     struct refusal {
         uint32_t slot;
@@ -100,7 +102,7 @@ struct selector *selector_get(struct ctx *c, const struct nm_job *job,
  * yet. */
 bool selector_choose(struct selector *s, const struct choice_options *o,
                      struct choice *ret);
-/* Does the same for one given node. */
+/* Like selector_choose(), but considers only the node in `slot`. */
 bool selector_try_node(struct selector *s, uint32_t slot, const struct choice_options *o,
                        struct choice *ret);
 /* Assigns resources of the node. On success fills `score` and `ret`, except for the
@@ -120,21 +122,22 @@ void ctx_update_index(struct ctx *c);
 
 /* ---- distinct.c -------------------------------------------------------------------- */
 void distinct_init(struct selector *s);
-/* Counts an allocation of the job on a node (delta 1), or stops to count it (-1).
- * own_group: the allocation belongs to the selector's group. */
+/* Adds (delta 1) or subtracts (-1) an allocation of the job on a node. own_group: the
+ * allocation belongs to the selector's group. */
 void distinct_count_alloc(struct selector *s, uint32_t slot, int delta, bool own_group);
 bool distinct_hosts_is_violated(const struct selector *s, uint32_t slot);
 /* Returns the first distinct_property that excludes the node, or NULL. */
 const struct distinct *distinct_find_violated(struct selector *s, uint32_t slot);
-/* Returns why one of both constraints excludes the node, or NULL. */
+/* Returns why distinct_hosts or distinct_property excludes the node, or NULL. */
 const char *distinct_explain(struct selector *s, uint32_t slot);
 /* Returns true if each property has the same value on all nodes of a class. */
 bool distinct_is_by_class(const struct selector *s);
 
 /* ---- the tree of scores ------------------------------------------------------------ */
-/* Makes room for n candidates. The present ones and their scores become invalid. */
+/* Allocates space for n candidates. The current candidates and their scores become
+ * invalid. */
 void selector_reserve(struct selector *s, uint32_t n);
-/* Scores the candidates. Nothing is rejected afterwards. */
+/* Scores the candidates and clears all rejections. */
 void scores_build(struct selector *s);
 void scores_set_leaf(struct selector *s, uint32_t leaf, double v);
 /* Returns the first leaf with the best score, or s->n if no node is left. */
@@ -152,10 +155,12 @@ void shortlist_replace_by_all(struct selector *s);
 /* Returns true if SCORE_TOP candidates are certainly the best of all nodes. */
 bool shortlist_is_sufficient(struct selector *s);
 void shortlist_grow(struct selector *s);
-/* Stores that a candidate was rejected, or forgets it. */
+/* shortlist_refuse() records that a candidate was rejected; shortlist_forget() removes
+ * that record. */
 void shortlist_refuse(struct selector *s, uint32_t slot, const char *reason);
 void shortlist_forget(struct selector *s, uint32_t slot);
-/* Returns true if the node is feasible, although it may not be a candidate. */
+/* Returns true if a shortlist is in use and the node is feasible, so that the shortlist
+ * may be missing it. */
 bool shortlist_lacks(const struct selector *s, uint32_t slot);
 
 /* ---- offer.c: ports, devices, cores on a chosen node ------------------------------- */
@@ -173,8 +178,8 @@ bool request_is_plain(const struct group_request *k);
 /* Adds the score of the devices that offer_make() would assign, if the group has
  * affinities for devices. */
 void offer_add_device_score(struct selector *s, uint32_t slot, struct score *score);
-/* Returns the resources that the group needs on this node: cores count with their speed.
- */
+/* Returns the resources that the group needs on this node: each reserved core counts as
+ * its speed in MHz. */
 struct res selector_node_need(const struct selector *s, uint32_t slot);
 
 #endif

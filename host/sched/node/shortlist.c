@@ -8,7 +8,8 @@
 
 #define WANTED_FIRST 8u /* more than SCORE_TOP, for nodes that refuse the allocation */
 #define WANTED_GROWTH 4u
-#define NODES_MIN 4u /* feasible nodes for each candidate from which a shortlist pays */
+/* a shortlist is worthwhile only with more than this many feasible nodes per candidate */
+#define NODES_MIN 4u
 
 /* Returns true if a host network of the group is an attribute of the node. */
 static bool group_names_attributes(const struct nm_task_group *tg)
@@ -60,7 +61,8 @@ void shortlist_init(struct selector *s)
     const struct group_request *k = &s->request;
     const struct res *need = &k->need;
 
-    /* Otherwise single nodes differ in more than their free resources. */
+    /* Nodes can be checked by index group only if the nodes of a group differ in nothing
+     * relevant except their free resources. */
     s->by_group = !s->c->system && !s->c->in->all_nodes && !k->elig->job_escaped &&
                   k->eg && !k->eg->escaped && k->cores >= 0 && devices_are_by_class(s) &&
                   volumes_are_static(k) && distinct_is_by_class(s) &&
@@ -90,7 +92,8 @@ void shortlist_filter_groups(struct selector *s)
             continue;
         }
         metric_add_filtered(c, s->filtered, node, reason, 1);
-        if (g->n > 1) /* the reason names the class from the second node on */
+        /* for all nodes but the first, the reason is that the class is ineligible */
+        if (g->n > 1)
             metric_add_filtered(c, s->filtered, node,
                                 group_request_check_node(&s->request, slot), g->n - 1);
     }
@@ -136,8 +139,9 @@ static void shortlist_use_all(struct selector *s)
     shortlist_apply_refusals(s);
 }
 
-/* Scores a node without allocations of the job. The others are candidates anyway. The
- * evaluation can pause here, in the middle of a search: the view does not change then. */
+/* Scores a node. Skips nodes with allocations of the job, because they are always
+ * candidates. The evaluation can pause here, in the middle of a search: the view does not
+ * change then. */
 static double shortlist_score_node(void *arg, uint32_t slot)
 {
     struct selector *s = arg;

@@ -10,7 +10,7 @@
 
 #include "base/base.h"
 
-/* Computes the inner members after all scores were written. */
+/* Computes the inner nodes of the tree after all scores were written. */
 static inline void tournament_build(double *tree, uint32_t leaves)
 {
     for (size_t i = leaves - 1; i; i--)

@@ -202,8 +202,8 @@ static bool node_has_device_instance(const struct nm_node_resources *have,
     return false;
 }
 
-/* Returns how many instances the allocation uses that its node does not list any more:
- * they use none of the listed ones. */
+/* Returns how many of the allocation's device instances its node no longer lists. These
+ * instances do not occupy any listed one. */
 static int64_t alloc_count_unlisted_devices(const struct nm_node *node,
                                             const struct store_alloc *r)
 {
@@ -301,7 +301,8 @@ static uint32_t id_hash(const char *id)
     return (uint32_t)nm_hash64(id, strlen(id), 0);
 }
 
-/* Returns the place of the id in the table, or the free place where it belongs. */
+/* Returns the position of the id in the table, or the empty position where it would be
+ * inserted. */
 static uint32_t ids_find_place(const struct view_ids *t, const char *id, uint32_t hash)
 {
     uint32_t mask = t->cap - 1, i = hash & mask;
@@ -343,7 +344,7 @@ static void ids_add(struct view *v, const struct store_alloc *r)
 
     if (t->n >= t->cap / 4 * 3)
         ids_grow(t);
-    assert(t->n < t->cap); /* a free place ends every search */
+    assert(t->n < t->cap); /* an empty position ends every search */
     at = ids_find_place(t, r->id, hash);
     assert(!t->v[at]); /* the caller has removed the old record */
     t->v[at] = r;
@@ -351,7 +352,8 @@ static void ids_add(struct view *v, const struct store_alloc *r)
     v->n_allocs++;
 }
 
-/* Removes a record. The following records move up if they belong before the hole. */
+/* Removes a record. Later records of the probe sequence move into the hole if their hash
+ * position allows it. */
 static void ids_remove(struct view *v, const struct store_alloc *r)
 {
     uint32_t hash = id_hash(r->id);
@@ -404,14 +406,15 @@ static void view_unlink_alloc(struct view *v, const struct store_alloc *r)
     uint32_t i = r->seat_node, at = r->seat_at;
     struct view_node *n = &v->node[i];
 
-    /* the record knows its place in the list of the node */
+    /* the record stores its index in the node's list */
     assert(i < v->n && at < n->n && n->allocs[at] == r);
     view_count_resources(v, r, -1);
     if (v->counted)
         view_count_quota(v, r, -1);
     n->allocs[at] = n->allocs[--n->n];
     store_alloc_seat(n->allocs[at], i, at);
-    /* Instances that the node does not list disappear with their allocation. */
+    /* v->devices includes unlisted instances only while an allocation uses them, so count
+     * again. */
     if (r->devices && n->node && v->devices[i] > node_count_listed_devices(n->node))
         v->devices[i] = node_count_devices(n);
     ids_remove(v, r);
@@ -457,8 +460,9 @@ void view_remove_alloc(struct view *v, const char *id)
     view_unlink_alloc(v, r);
 }
 
-/* Returns true if `now` differs from the view's record in nothing that the sums contain.
- * The node ID of a planned record belongs to a node, which can have been freed. */
+/* Returns true if replacing `was` by `now` changes none of the view's sums. Does not read
+ * was->node_id: in a planned record it points into a node object, which may have been
+ * freed. */
 static bool records_use_the_same(const struct view *v, const struct store_alloc *was,
                                  const struct store_alloc *now)
 {
@@ -520,7 +524,7 @@ void view_hide_allocs(struct view *v, uint32_t slot, const nm_list *records)
         assert(at < n->n && n->allocs[at] == r);
         n->allocs[at] = n->allocs[--n->n];
         store_alloc_seat(n->allocs[at], slot, at);
-        n->allocs[n->n] = r; /* hidden records follow the list */
+        n->allocs[n->n] = r; /* hidden records are kept after the end of the list */
         store_alloc_seat(r, slot, n->n);
         view_count_resources(v, r, -1);
     }

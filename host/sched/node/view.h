@@ -9,7 +9,7 @@
  *  [V3] After view_begin_undo every change of allocations is journaled, so an
  *       evaluation can try its plan on the view, and then undo it completely or keep it.
  *  [V4] A cache by node number must read the dirty log: each change of a node's sums
- *       appends its number. The log is cut when no evaluation is running.
+ *       appends its number. The log is truncated when no evaluation is running.
  *  [V5] devices[i] - used_devices[i] is never less than the number of free instances
  *       of node i: a request that does not fit here cannot be served by any choice.
  *
@@ -27,7 +27,7 @@
 
 #define VIEW_NONE UINT32_MAX
 
-/* Small numbers for texts that repeat: classes, datacenters, pools. */
+/* Maps strings that repeat (classes, datacenters, pools) to small numbers. */
 struct intern {
     struct nm_map *map;
     char **name;
@@ -41,8 +41,8 @@ struct view_node {
     char *id;
     const struct store_alloc **allocs; /* references */
     uint32_t n, cap;
-    /* No job of `allocs` has a lower priority. Preemption raises this limit when it reads
-     * the allocations. */
+    /* A lower bound for the job priorities in `allocs`. Preemption raises the bound when
+     * it reads the allocations. */
     int64_t priority_floor;
     int64_t core_mhz;       /* speed of the first core that tasks can reserve; 0: none */
     struct nm_arena *arena; /* memory of `ports` */
@@ -124,8 +124,9 @@ void view_show_allocs(struct view *v, uint32_t slot, uint32_t n);
  * of them at each call, and returns true when all are undone. */
 void view_begin_undo(struct view *v);
 bool view_undo_some(struct view *v, size_t n);
-/* Keeps the changes and frees `n` members of the journal at each call. Returns true when
- * the journal is empty. No allocation may have been removed. */
+/* Keeps the changes and frees `n` journal entries at each call. Returns true when the
+ * journal is empty. The journaled changes must not include the removal of an allocation.
+ */
 bool view_keep_some(struct view *v, size_t n);
 
 static inline bool view_fits(const struct view *v, uint32_t i, const struct res *r)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds out how far the groups have come that a job depends on, and collects their
+/* Determines the progress of the groups that a job depends on, and collects their
  * results. An evaluation reads the allocations of each job only once. */
 #include "sched/order/order.h"
 #include "sched/reconcile/reschedule.h"
@@ -76,7 +76,7 @@ static void progress_count_alloc(struct ctx *c, struct job_progress *p,
     if (!sched_alloc_terminal(a)) {
         bool running = nm_streq(a->client_status, "running");
 
-        /* Batch work of an earlier version says nothing about this one. */
+        /* Allocations of an earlier version of a batch job do not count as progress. */
         if (p->batch && a->job->version != p->job->version)
             return;
         g->live++;
@@ -92,7 +92,8 @@ static void progress_count_alloc(struct ctx *c, struct job_progress *p,
     }
 }
 
-/* Marks the groups that will not start because of their own order. */
+/* Marks the groups that will not start because their own stored start order state is
+ * "failed" or "expired". */
 static void progress_read_order(struct ctx *c, struct job_progress *p)
 {
     const struct nm_job *j = p->job;

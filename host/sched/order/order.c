@@ -98,7 +98,8 @@ static bool group_passes_schedule(struct decision *d, const struct nm_schedule *
 
     if (!s)
         return true;
-    if (!decision_load_zone(d, s)) { /* running allocations must not stop for this */
+    /* use "waiting": a missing zone must not stop running allocations */
+    if (!decision_load_zone(d, s)) {
         g->state = "waiting";
         g->reason =
             "the leader does not have the time zone of the schedule: install tzdata";
@@ -119,8 +120,8 @@ static bool group_passes_schedule(struct decision *d, const struct nm_schedule *
 }
 
 /* ---- dependencies ------------------------------------------------------------------ */
-/* Applies timeout and on_failure to a dependency that is not met. `since` is the begin of
- * the wait. */
+/* Applies timeout and on_failure to a dependency that is not met. `since` is the time
+ * when the wait began. */
 static void dependency_apply_policy(struct ctx *c, const struct nm_dependency *dep,
                                     int64_t since, struct nm_dependency_status *s)
 {
@@ -153,8 +154,8 @@ static const char *dependency_describe(struct ctx *c,
                            s->condition, s->reason);
 }
 
-/* Lists the dependencies in the group. If `decides` is true, the group becomes waiting or
- * failed unless all of them allow its start. */
+/* Adds the status of each dependency to `g`. If `decides` is true, the group becomes
+ * waiting or failed unless all of them allow its start. */
 static void group_check_dependencies(struct ctx *c, const nm_list *l, bool decides,
                                      struct nm_group_order *g)
 {
@@ -174,8 +175,9 @@ static void group_check_dependencies(struct ctx *c, const nm_list *l, bool decid
 }
 
 /* ---- groups ------------------------------------------------------------------------ */
-/* Sets the state of a group that does not follow from its dependencies. Returns false if
- * they decide. `was` is the stored state, or NULL. */
+/* Decides the state of a group if its dependencies do not matter, for example because it
+ * is queued or already released. Returns false if the dependencies must decide. `was` is
+ * the stored state, or NULL. */
 static bool group_decide_early(struct decision *d, const struct nm_task_group *tg,
                                const struct nm_group_order *was, struct nm_group_order *g)
 {
@@ -189,7 +191,7 @@ static bool group_decide_early(struct decision *d, const struct nm_task_group *t
     }
     if (!c->job->depends_on.n && !c->job->schedule && !tg->depends_on.n && !tg->schedule)
         return true;
-    /* A sysbatch job never ends for good: another node can join. */
+    /* A sysbatch job is never permanently finished, because another node can join. */
     if (nm_streq(c->job->type, "batch") && tg->count && dependency_group_has_ended(c, tg))
         return true;
     if (!group_passes_schedule(d, c->job->schedule, g) ||
@@ -221,7 +223,8 @@ static struct nm_group_order *group_decide(struct decision *d, uint32_t at)
     g->since = was && nm_streq(was->state, "waiting") ? was->since : c->in->now_ns;
     group_check_dependencies(c, &c->job->depends_on, decides, g);
     group_check_dependencies(c, &tg->depends_on, decides, g);
-    /* A failure after another attempt is a new one, which the leader must store. */
+    /* If a retry fails again, that is a new failure: it gets a new `since`, so that the
+     * leader stores it. */
     if (was && nm_streq(was->state, g->state) &&
         (d->failures_stand || !nm_streq(g->state, "failed")))
         g->since = was->since;

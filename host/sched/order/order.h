@@ -9,7 +9,7 @@
  *                     `----------------------------'
  *
  * The decision is a function of the state and the time. The leader stores it
- * (server/order), because two states outlast their reason:
+ * (server/order), because two states persist after their cause is gone:
  *
  * [O1] A released group stays released, whatever happens to its dependencies, until the
  * job is stopped, its schedule ends, or a batch job gets a new version.
@@ -28,7 +28,7 @@ static inline bool order_is_preview(const struct ctx *c)
 
 /* ---- order.c ----------------------------------------------------------------------- */
 /* Sets c->order, with one element for each group of the job in the job's order. It stays
- * NULL if the job is stopped or has no settings for an order. */
+ * NULL if the job is stopped or has no start order settings. */
 void order_decide(struct ctx *c);
 /* Returns the state of a group in an order, or NULL. `order` can be NULL. The group is
  * looked for at position `hint` first. */
@@ -39,7 +39,8 @@ const struct nm_group_order *order_find_group(struct ctx *c,
  * accept NULL, which is a group that nothing delays. */
 bool group_order_is_closed(const struct nm_group_order *g);
 bool group_order_is_released(const struct nm_group_order *g);
-/* Lowers the next time at which the order changes by itself. 0 is ignored. */
+/* Records that the start order changes at `at_ns` without any event. Keeps the earliest
+ * such time. An `at_ns` of 0 is ignored. */
 void order_expect_change(struct ctx *c, int64_t at_ns);
 /* Returns true if the stored order describes this version of the job, and no user has
  * registered or evaluated the job since [O2]. */
@@ -54,8 +55,8 @@ struct nm_dependency_status *dependency_check(struct ctx *c,
 /* Returns true if a group of the evaluated job has an allocation that shows that it was
  * released. */
 bool dependency_group_has_begun(struct ctx *c, const char *group);
-/* Returns true if all allocations of a batch group of the evaluated job have ended for
- * good. */
+/* Returns true if all allocations of a batch group of the evaluated job have terminated
+ * and will not run again. */
 bool dependency_group_has_ended(struct ctx *c, const struct nm_task_group *tg);
 /* Returns the environment variables with the results of the dependencies of a group. */
 nomad_map dependency_get_results(struct ctx *c, const struct nm_task_group *tg);

@@ -9,8 +9,8 @@
  * [R2] An allocation stops only in the plan that places its replacement, and only if
  * enough others are healthy.
  *
- * [R3] The budget is computed from the descriptions of the allocations, so that it
- * outlasts a change of the leader.
+ * [R3] The budget of moves is computed from the descriptions stored in the allocations,
+ * so that it survives a leader change.
  *
  * [R4] No allocation moves to a node on which this version of its group has failed. It
  * would fail there, too, return by rescheduling, and move again. */
@@ -20,7 +20,8 @@
 
 #define MAX_MOVES_DEFAULT 10
 #define INTERVAL_DEFAULT_NS (60 * NM_MINUTE)
-#define TRIES_MAX 1000    /* nodes that one evaluation tries to relieve, in each group */
+/* maximum number of crowded nodes that one evaluation tries per group */
+#define TRIES_MAX 1000
 #define LISTED_MAX 100    /* moves of a group that one evaluation finds */
 #define PENALTIES_MAX 256 /* crowded nodes that a choice avoids */
 #define SCORE_GAIN_MIN 0.05 /* a smaller gain is not worth a restart */
@@ -41,7 +42,8 @@ struct balance {
     struct nm_rebalance rules; /* with defaults; max_moves 0: no budget */
     struct nm_map *nodes;      /* struct node_load by ID */
     int64_t healthy;
-    int64_t placed, stopped; /* by moves within the interval [R3] */
+    /* allocations placed and stopped by moves within the interval [R3] */
+    int64_t placed, stopped;
     int64_t oldest_ns;       /* time of the first of these moves */
 };
 
@@ -191,7 +193,8 @@ static struct node_load *balance_choose_node(struct balance *b,
     return to->count + 2 <= from->count ? to : NULL;
 }
 
-/* Returns what the next move waits for after `moves` others: "budget", "health" or "". */
+/* Returns what blocks the next move after `moves` earlier ones: "budget", "health", or ""
+ * for nothing. */
 static const char *balance_find_obstacle(const struct balance *b, int64_t moves)
 {
     if (b->rules.max_moves && NM_MAX(b->placed, b->stopped) + moves >= b->rules.max_moves)

@@ -54,8 +54,8 @@ const char *names_reserve_next(struct names *x)
     return names_format(x, i);
 }
 
-/* Returns an array that is 1 at the indexes below the count whose allocation has the
- * mark. */
+/* Returns an array with one element for each name index below the count. An element is 1
+ * if an allocation with that index has the mark. */
 static uint8_t *group_mark_indexes(const struct names *x, const struct group *g,
                                    unsigned mark)
 {
@@ -125,8 +125,8 @@ static uint32_t *group_count_indexes(const struct group *g, const struct names *
     return count;
 }
 
-/* Returns true if the allocation can come back. Its name then connects it with its
- * replacement. */
+/* Returns true if the allocation is unknown or its node is disconnected. It can then
+ * reconnect, and its name is what links it to its replacement. */
 static bool alloc_is_silent(const struct group *g, const struct nm_alloc *a)
 {
     const struct nm_node *node = store_node(g->r->c->st, a->node_id);

@@ -41,7 +41,7 @@ bool sched_stop_needs_replacement(const struct nm_alloc *stop)
     static const char *const whys[] = { "", WHY_LOST, WHY_MIGRATING, WHY_UPDATING };
 
     if (stop->deployment_status && stop->deployment_status->canary)
-        return false; /* a canary is replaced by a new canary, not by this stop */
+        return false; /* the scheduler creates a new canary independently of this stop */
     for (size_t i = 0; i < NM_COUNT(whys); i++)
         if (nm_streq(stop->desired_description, whys[i]))
             return nm_streq(stop->desired_status, "stop");
@@ -192,8 +192,9 @@ void reconciler_choose_deployment(struct reconciler *r, const struct nm_deployme
     r->paused = r->regions && other;
     if (other || nm_streq(d->status, "successful") ||
         reconciler_retire_deployment(r, d)) {
-        /* All regions have deployed this version: another deployment of it, for example
-         * of a group that had no allocations, waits for none of them. */
+        /* If the version is unchanged, all regions have already deployed it. A further
+         * deployment of this version, for example for a group that had no allocations,
+         * does not wait for other regions. */
         r->regions = r->regions && other;
         r->old_deployment = d;
         return;

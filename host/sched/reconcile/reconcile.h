@@ -4,8 +4,8 @@
  * the view (docs/internals/scheduling.md; docs/internals/servers.md, "Deployments").
  *
  * Every allocation of a group is a struct group_alloc with a set of marks (RA_*). A
- * "class" of allocations is all that have a certain mark, so differences and unions are
- * computed by setting and clearing bits. */
+ * "class" is the set of all allocations with a certain mark, so differences and unions
+ * are computed by setting and clearing bits. */
 #ifndef SCHED_RECONCILE_H
 #define SCHED_RECONCILE_H
 
@@ -19,7 +19,7 @@ enum {
     RA_RECONNECTING = 1 << 4,
     RA_IGNORE = 1 << 5,
     RA_EXPIRING = 1 << 6,
-    RA_NOW = 1 << 7,    /* is replaced now, because it failed or its node is silent */
+    RA_NOW = 1 << 7, /* is replaced now, because it failed or its node is disconnected */
     RA_LATER = 1 << 8,  /* is rescheduled at .at_ns */
     RA_CANARY = 1 << 9, /* is a canary of the active deployment */
     RA_STOP = 1 << 10,  /* the plan stops it already */
@@ -50,7 +50,8 @@ struct placement {
     const struct nm_alloc *stop;
     bool reschedule, canary, downgrade, lost, has_min;
     bool prev_stopped; /* `prev` is already stopped (see alloc_lacks_replacement()) */
-    bool adds;   /* it adds to the allocations of its group; `prev` only has its disk */
+    /* An additional allocation, not a replacement; `prev` only provides the disk. */
+    bool adds;
     bool forced; /* a user requested it: it is placed even if the deployment has failed */
     uint64_t min_version;
     const char *why; /* DesiredDescription of the new allocation; NULL: none */
@@ -58,8 +59,9 @@ struct placement {
     int64_t more;
 };
 
-/* The number of new allocations that one evaluation lists. A job can request any number:
- * the next evaluation places the others, or they wait with the blocked one. */
+/* The maximum number of new allocations that one evaluation lists individually. A job can
+ * request more: the next evaluation places the rest, or they wait for the blocked
+ * evaluation. */
 #define PLACES_MAX (INT64_C(1) << 16)
 
 enum update_kind { UPDATE_IGNORE, UPDATE_DESTRUCTIVE, UPDATE_INPLACE };
@@ -99,8 +101,9 @@ struct group {
     struct nm_desired_updates *desired;
     struct nm_deployment_state *ds;
     bool existing; /* the deployment already had the group */
-    /* While other regions are unreachable: the group's own count, and the description of
-     * the allocations beyond it. NULL: there are none. */
+    /* Set while other regions are unreachable. `own_count` is the group's count without
+     * failover. `failover` is the description for the allocations beyond that count, or
+     * NULL if there are none. */
     int64_t own_count;
     const char *failover;
     /* What the group waits for (order/order.h), or NULL if the job has no start order. */
@@ -129,8 +132,8 @@ bool task_group_uses_deployments(const struct nm_task_group *tg);
  * that is running. */
 void reconciler_choose_deployment(struct reconciler *r, const struct nm_deployment *d);
 void reconciler_new_deployment(struct reconciler *r);
-/* Returns the state of a group for a deployment, by its update block. It is not added to
- * one. */
+/* Creates the deployment state of a group from its update block. Does not add the state
+ * to a deployment. */
 struct nm_deployment_state *reconciler_new_group_state(struct reconciler *r,
                                                        const struct nm_task_group *tg);
 /* Updates the status of the deployment. `complete` means that nothing is left to do and
@@ -149,13 +152,13 @@ void group_handle_reconnected(struct group *g);
 void group_handle_disconnected(struct group *g);
 void group_delay_lost(struct group *g, bool *ret_any);
 void group_create_followups(struct group *g);
-/* Returns true if the job was stopped after it had this allocation: what the allocation
- * left undone does not matter to the job any more. */
+/* Returns true if the job was stopped in a version after the allocation's. The
+ * allocation's unfinished work then no longer matters to the job. */
 bool job_was_stopped_since(const struct reconciler *r, const struct nm_alloc *a);
 /* Returns the allocations that have the mark. */
 struct group_alloc **group_collect_allocs(struct group *g, unsigned mark, size_t *ret_n);
-/* Creates evaluations for v[i]->at_ns, one for all times within a window, and calls fn
- * for each allocation with its evaluation. */
+/* Creates follow-up evaluations for the times v[i]->at_ns; times within one window share
+ * an evaluation. Calls fn for each allocation with its evaluation. */
 void group_batch_followups(struct group *g, struct group_alloc **v, size_t n,
                            const char *trigger, const char *reason,
                            void (*fn)(struct group *g, struct group_alloc *x,
@@ -165,7 +168,8 @@ void group_batch_followups(struct group *g, struct group_alloc **v, size_t n,
 int64_t
 task_group_lost_after_ns(const struct nm_task_group *tg); /* nanoseconds; 0: at once */
 bool task_group_replaces_lost(const struct nm_task_group *tg);
-/* Returns true if no decision about the allocation was made since it became unknown. */
+/* Returns true if the last entry in the allocation's alloc_states is "unknown", which
+ * means that the scheduler has made no decision about it since. */
 bool alloc_was_unknown(const struct nm_alloc *a);
 int64_t alloc_unknown_since_ns(const struct nm_alloc *a); /* Unix nanoseconds; 0: never */
 /* Marks an unknown allocation RA_NOW if its replacement is due. */
@@ -211,10 +215,10 @@ bool names_reserve(struct names *x, int64_t i);
 /* Returns the free name with the lowest index and marks it as used. */
 const char *names_reserve_next(struct names *x);
 nomad_strings names_reserve_canaries(struct names *x, int64_t n, const struct group *g);
-/* Gives a replacement the lowest free name if another instance has the name of its
- * predecessor, as a promoted canary does in a group that is below its count. The
- * placements of the group begin at r->place[first_place] and r->destroy[first_destroy].
- */
+/* Gives a replacement the lowest free name if another instance already uses its
+ * predecessor's name. This happens with a promoted canary in a group that is below its
+ * count. The placements of the group begin at r->place[first_place] and
+ * r->destroy[first_destroy]. */
 void group_rename_duplicates(struct group *g, const struct names *x, size_t first_place,
                              size_t first_destroy);
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Puts each allocation of a group into a class, by the status of its node, and decides
- * whether one that has ended gets another attempt (docs/internals/scheduling.md,
+ * whether a terminated allocation is rescheduled (docs/internals/scheduling.md,
  * "Reconciliation"). */
 #include "sched/reconcile/reconcile.h"
 #include "sched/reconcile/reschedule.h"
@@ -12,8 +12,8 @@ static bool alloc_has_client_status(const struct nm_alloc *a, const char *client
     return nm_streq(a->client_status, client_status);
 }
 
-/* Returns the class of an allocation whose node is disconnected, or 0 if that does not
- * decide it. */
+/* Returns the class of an allocation whose node is disconnected, or 0 if the
+ * disconnection does not determine the class. */
 static unsigned alloc_class_if_disconnected(const struct nm_alloc *a, bool supports)
 {
     if (!supports) {
@@ -125,8 +125,8 @@ void group_classify_allocs(struct group *g)
 enum { KEEP, DROP, LOOK };
 
 /* Returns what to do about an allocation that may have ended. KEEP: it still counts for
- * its group. DROP: another one is needed. LOOK: its reschedule policy decides. Batch work
- * counts when it is done, and only its program can report that. */
+ * its group. DROP: another one is needed. LOOK: its reschedule policy decides. A
+ * terminated batch allocation counts only if its program completed the work. */
 static int alloc_check_ended(const struct nm_alloc *a, bool batch)
 {
     if (sched_alloc_server_terminal(a)) {
@@ -143,8 +143,8 @@ static int alloc_check_ended(const struct nm_alloc *a, bool batch)
                : LOOK;
 }
 
-/* If the job version of an allocation is not stored any more, the allocation was stopped
- * long ago and counts as one from before the stop of the job, too. */
+/* If the allocation's job version is too old to be stored, and the servers have stopped
+ * the allocation, this function assumes that the job was stopped since. */
 bool job_was_stopped_since(const struct reconciler *r, const struct nm_alloc *a)
 {
     struct store_iter it = store_job_versions(r->c->st, r->job->namespace, r->job->id);
@@ -174,14 +174,16 @@ static unsigned alloc_next_attempt(const struct reconciler *r, const struct nm_a
         return RA_NOW;
     if (!sched_next_reschedule(a, ret_at))
         return 0;
-    /* it was due before and found no node */
+    /* Reschedule now if the attempt is due, or if it was due earlier and found no node.
+     */
     if (mine || sched_last_reschedule_failed(a) ||
         *ret_at - r->c->in->now_ns <= RESCHEDULE_WINDOW_NS)
         return RA_NOW;
     return nm_empty(a->followup_eval_id) ? RA_LATER : 0;
 }
 
-/* Returns true if another allocation does the work of one that has ended. */
+/* Returns true if another allocation has taken over the work of this terminated
+ * allocation. */
 static bool alloc_has_successor(const struct group *g, const struct group_alloc *x)
 {
     if (nm_empty(x->alloc->next_allocation) || !sched_alloc_terminal(x->alloc))

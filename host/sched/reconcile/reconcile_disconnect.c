@@ -9,7 +9,7 @@
  * The replacement of a disconnected allocation is an attempt like that of a failed one:
  * the `reschedule` block of the group says whether there is one, and when. Which copy
  * stays is decided when the client has reported the allocation, not when its node is
- * ready: both messages are on their way at the same time. */
+ * ready: the client sends both messages at the same time, so either can arrive first. */
 #include "sched/reconcile/reconcile.h"
 #include "sched/reconcile/reschedule.h"
 
@@ -70,8 +70,8 @@ int64_t alloc_unknown_since_ns(const struct nm_alloc *a)
 
 /* ---- silent clients ---------------------------------------------------------------- */
 
-/* Returns true if a disconnected allocation gets a replacement while its client is
- * silent, and stores when. The delay begins with the silence. */
+/* Returns true if the allocation is to be replaced while its client is disconnected, and
+ * stores the time in *ret_at_ns. The delay starts at the disconnection. */
 static bool alloc_replacement_time(const struct group *g, const struct group_alloc *x,
                                    int64_t since_ns, int64_t *ret_at_ns)
 {
@@ -98,7 +98,8 @@ void group_replace_unknown(struct group *g, struct group_alloc *x)
     int64_t at;
 
     assert(alloc_has_client_status(x->alloc, "unknown"));
-    /* A client that is back will report the allocation soon. */
+    /* Replace it only while the client is out of contact: a reconnected client will
+     * report the allocation soon. */
     if (silent && alloc_replacement_time(g, x, alloc_unknown_since_ns(x->alloc), &at) &&
         attempt_is_due(g, at))
         x->marks = (x->marks & ~(unsigned)RA_CLASSES) | RA_NOW;
@@ -114,9 +115,9 @@ static void alloc_mark_unknown(struct group *g, struct group_alloc *x, struct nm
     nm_list_push(g->r->c->a, &g->r->disconnect, copy);
 }
 
-/* Sets the time of the follow-up evaluation to that of its latest allocation: the
- * evaluation checks each of them by status and time, and must not run too early for one.
- */
+/* Delays the follow-up evaluation until the latest due time of its allocations. The
+ * evaluation checks the status and time of each allocation, so it must not run too early
+ * for any of them. */
 static void followup_extend_wait(struct group *g, struct group_alloc *x,
                                  struct nm_eval *e)
 {
@@ -124,8 +125,9 @@ static void followup_extend_wait(struct group *g, struct group_alloc *x,
     e->wait_until = nm_time_from_ns(x->at_ns);
 }
 
-/* Marks the allocations of silent clients as unknown. Creates an evaluation for the time
- * when each of them counts as lost, and one for the time when its replacement is due. */
+/* Marks the allocations of disconnected clients as unknown. Creates an evaluation for the
+ * time when each of them counts as lost, and one for the time when its replacement is
+ * due. */
 void group_handle_disconnected(struct group *g)
 {
     size_t n, timed = 0, later = 0;
@@ -157,8 +159,8 @@ void group_handle_disconnected(struct group *g)
                           "created for delayed rescheduling", followup_extend_wait);
 }
 
-/* Marks an allocation as lost whose client stops it only after stop_on_client_after: the
- * follow-up evaluation of that time replaces it. */
+/* Marks an allocation as lost when its client stops it only after stop_on_client_after.
+ * The follow-up evaluation `e`, which runs at that time, replaces the allocation. */
 static void alloc_mark_lost(struct group *g, struct group_alloc *x, struct nm_eval *e)
 {
     reconciler_stop_alloc(g->r, x->alloc, "lost", WHY_LOST, e->id);
@@ -171,7 +173,7 @@ static int64_t alloc_client_stop_time(const struct group *g, const struct nm_all
     const struct nm_task_group *tg = sched_alloc_group(a);
     int64_t from = g->r->c->in->now_ns, kill = 0;
 
-    assert(tg); /* the group has the stop_on_client_after */
+    assert(tg); /* stop_on_client_after is a setting of the group */
     for (uint32_t i = 0; i < a->alloc_states.n; i++) {
         const struct nm_alloc_state *s = NM_AT(nm_alloc_state, a->alloc_states, i);
 
@@ -217,8 +219,8 @@ static double alloc_norm_score(const struct nm_alloc *a)
     return 0;
 }
 
-/* Returns when the leader task started, else when the oldest running task did; 0: none
- * runs. */
+/* Returns the start time of the leader task, or else of the oldest running task. Returns
+ * 0 if no task runs. */
 static int64_t alloc_running_since(const struct nm_alloc *a)
 {
     const struct nm_task_group *tg = sched_alloc_group(a);
@@ -303,8 +305,8 @@ static void group_stop_copy(struct group *g, struct group_alloc *x, const char *
     x->marks = (x->marks & ~(unsigned)RA_CLASSES) | RA_STOP | RA_GONE;
 }
 
-/* Decides between an allocation whose client is back and its replacement. Batch work that
- * was completed stays, whatever strategy the group has. */
+/* Chooses whether to keep a reconnected allocation or its replacement. A batch allocation
+ * that has completed is kept, regardless of the group's strategy. */
 static void alloc_reconcile_reconnected(struct group *g, struct group_alloc *x)
 {
     for (size_t i = 0; i < g->n; i++) {
@@ -333,7 +335,7 @@ void group_handle_reconnected(struct group *g)
         if (alloc_has_client_status(x->alloc, "failed") && group_alloc_is_replaced(g, x))
             group_stop_copy(g, x, "failed", WHY_RESCHEDULED);
         else if (alloc_has_client_status(x->alloc, "failed"))
-            group_keep_reconnected(g, x); /* its next attempt follows the policy */
+            group_keep_reconnected(g, x); /* its reschedule policy applies */
         else if (alloc_must_stop(g, x->alloc))
             group_stop_copy(g, x, "", WHY_NOT_NEEDED);
         else

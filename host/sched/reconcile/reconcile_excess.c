@@ -3,7 +3,7 @@
  *
  * An allocation is kept, which means it counts for its group, if it runs, waits for its
  * next attempt, or is batch work that is done. Two kinds do not count: canaries before
- * their promotion, and allocations of a silent node that have a replacement. */
+ * their promotion, and allocations of a disconnected node that have a replacement. */
 #include "sched/reconcile/reconcile.h"
 
 size_t group_count_live(const struct group *g, unsigned mark)
@@ -53,8 +53,8 @@ int64_t group_count_kept(const struct group *g)
     return n;
 }
 
-/* Returns true if the allocation can be stopped as excess. Allocations of a silent node
- * cannot: their client does not receive the stop. */
+/* Returns true if the allocation can be stopped as excess. Allocations on a disconnected
+ * node cannot, because their client would not receive the stop. */
 static bool group_can_stop_alloc(const struct group *g, const struct group_alloc *x)
 {
     ctx_count_work(g->r->c, WORK_VISIT);

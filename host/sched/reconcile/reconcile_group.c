@@ -21,8 +21,8 @@ static bool strings_have(const nomad_strings *l, const char *s)
     return false;
 }
 
-/* Returns the state of the group in a deployment that has canaries, or NULL.
- * `unpromoted`: only if they are not promoted. */
+/* Returns the state of the group in a deployment that has canaries, or NULL. If
+ * `unpromoted` is true, also returns NULL when the canaries are already promoted. */
 static const struct nm_deployment_state *
 deployment_group_with_canaries(const struct nm_deployment *d, const struct group *g,
                                bool unpromoted)
@@ -197,9 +197,9 @@ static bool alloc_is_forced(const struct nm_alloc *a)
     return a->desired_transition && a->desired_transition->force_reschedule;
 }
 
-/* Returns true if an earlier part of this evaluation's plan stopped the allocation, but
- * the part with its replacement is missing, because another leader had to repeat the
- * evaluation. */
+/* Returns true if an earlier log entry of this evaluation's plan stopped the allocation,
+ * but the entry with its replacement was never written. This happens when a new leader
+ * has to repeat the evaluation. */
 static bool alloc_lacks_replacement(const struct group *g, const struct group_alloc *x)
 {
     const struct reconciler *r = g->r;
@@ -213,7 +213,8 @@ static bool alloc_lacks_replacement(const struct group *g, const struct group_al
 }
 
 /* Returns true if a lost allocation can still be running, because its client stops it
- * only after stop_on_client_after: the follow-up evaluation of that time replaces it. */
+ * only after stop_on_client_after. A follow-up evaluation replaces the allocation at that
+ * time. */
 static bool alloc_waits_for_client_stop(const struct group *g, const struct nm_alloc *a)
 {
     const struct nm_eval *next =
@@ -227,8 +228,8 @@ static bool alloc_waits_for_client_stop(const struct group *g, const struct nm_a
 }
 
 /* Returns true if an earlier evaluation stopped this allocation for a replacement that
- * found no node. The allocation that is placed now replaces it: it gets its disk, and
- * with a sticky disk its node. */
+ * found no node. The allocation that is placed now becomes that replacement. It inherits
+ * the old disk and, if the disk is sticky, prefers the old node. */
 static bool alloc_replacement_is_pending(const struct group *g,
                                          const struct group_alloc *x)
 {
@@ -243,7 +244,8 @@ static bool alloc_replacement_is_pending(const struct group *g,
 }
 
 /* Returns the newest allocation with this name whose disk is retained, or NULL. `*at` is
- * the position in the group at which the search continues, so names must ascend. */
+ * the position in the group at which the search continues, so the caller must pass names
+ * in ascending index order. */
 static const struct nm_alloc *group_find_retained_disk(const struct group *g,
                                                        const char *name, size_t *at)
 {
@@ -271,8 +273,8 @@ struct placement_list {
     int64_t more; /* number of allocations that are counted, not listed */
 };
 
-/* Returns how many of the `wanted` new allocations are listed. It is at least one, which
- * counts the rest. */
+/* Returns how many of the `wanted` new allocations to list individually. At least one is
+ * listed, because its `more` member counts the rest. */
 static int64_t reconciler_limit_placements(const struct reconciler *r, size_t n,
                                            int64_t wanted)
 {
@@ -282,8 +284,8 @@ static int64_t reconciler_limit_placements(const struct reconciler *r, size_t n,
 }
 
 /* Returns how many of the `wanted` new allocations max_running of the group allows, in
- * addition to `replacements`. An allocation that waits for its next attempt keeps its
- * place. */
+ * addition to `replacements`. An allocation that waits for its next attempt still counts
+ * against the limit. */
 static int64_t group_limit_running(struct group *g, size_t replacements, int64_t wanted)
 {
     struct ctx *c = g->r->c;
@@ -400,7 +402,8 @@ static void alloc_stop_failed(struct group *g, const struct nm_alloc *a)
 {
     if (alloc_is_disconnecting(g, a) || nm_streq(a->client_status, "unknown"))
         return;
-    reconciler_stop_alloc(g->r, a, "", "", ""); /* the failure itself is the reason */
+    /* no description: the failure explains the stop */
+    reconciler_stop_alloc(g->r, a, "", "", "");
     g->desired->stop++;
 }
 
@@ -640,7 +643,7 @@ static void group_count_ignored(struct group *g)
         g->desired->ignore += (g->v[i].marks & RA_IGNORE) != 0;
 }
 
-/* Marks unknown allocations as lost whose lost_after has passed. */
+/* Marks unknown allocations as lost if their lost_after has passed. */
 static void group_expire_unknown(struct group *g)
 {
     for (size_t i = 0; i < g->n; i++) {
@@ -715,7 +718,7 @@ bool group_reconcile(struct group *g)
     if (!delayed)
         group_find_placements(g, &names, &places);
     /* A rescheduled allocation can have the name of a live one, which the next evaluation
-     * stops: the total is never more than the count of the group. */
+     * stops. So limit the total to the count of the group. */
     if (!g->existing)
         g->ds->desired_total =
             NM_MIN(g->ds->desired_total + (int64_t)places.n + places.more, g->tg->count);

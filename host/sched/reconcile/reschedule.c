@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Decides whether and when a failed allocation gets another attempt
- * (docs/internals/scheduling.md, "Rescheduling"; recorded reschedule_delay). */
+ * (docs/internals/scheduling.md, "Rescheduling"; recorded cases in
+ * tests/unit/sched/reschedule.tsv). */
 #include "sched/reconcile/reschedule.h"
 
 #include "rules/rules.h"
@@ -24,9 +25,9 @@ bool sched_alloc_terminal(const struct nm_alloc *a)
     return sched_alloc_server_terminal(a) || sched_alloc_client_terminal(a);
 }
 
-/* Returns true if the program of a task ended by itself, and successfully. The events of
- * the task since its last start decide: a program that ends because of a signal can
- * return 0, too. */
+/* Returns true if the task's program exited successfully without being told to stop. The
+ * exit code is not enough, because a signaled program can also return 0. So this function
+ * checks the task's events since its last start. */
 static bool task_has_finished(const struct nm_task_state *s)
 {
     static const char *const interrupts[] = { "Killing", "Killed", "Restart Signaled" };
@@ -46,8 +47,8 @@ static bool task_has_finished(const struct nm_task_state *s)
     return finished;
 }
 
-/* Returns true if the end of this task decides how its group has ended. That is the
- * leader, or each main task if there is no leader. */
+/* Returns true if this task's result determines the result of its group. This applies to
+ * the leader task, or to every main task if there is no leader. */
 static bool task_decides(const struct nm_task_group *tg, const struct nm_task *task)
 {
     for (uint32_t i = 0; i < tg->tasks.n; i++) {
@@ -249,7 +250,8 @@ bool sched_should_reschedule(const struct nm_alloc *a, int64_t failed_at_ns)
 
 #define SYSTEM_DELAY_MIN_NS (30 * NM_SECOND)
 #define SYSTEM_DELAY_MAX_NS (8 * NM_MINUTE)
-#define SYSTEM_STABLE_NS NM_HOUR /* a failure after this time resets the delay */
+/* an allocation that ran this long before it failed resets the delay */
+#define SYSTEM_STABLE_NS NM_HOUR
 
 int64_t sched_system_retry_delay(const struct store *s, const struct nm_alloc *a)
 {
@@ -275,7 +277,8 @@ bool sched_alloc_retains_disk(const struct nm_alloc *a, int64_t now_ns)
     if (retain_ns <= 0 || !sched_alloc_terminal(a) || !nm_empty(a->next_allocation) ||
         (a->deployment_status && a->deployment_status->canary))
         return false;
-    /* The time starts when the client reports the end of the tasks. */
+    /* The retention period starts when the client reports that the tasks have terminated.
+     */
     return !sched_alloc_client_terminal(a) || now_ns - a->modify_time < retain_ns;
 }
 

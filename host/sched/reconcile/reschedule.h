@@ -14,12 +14,13 @@
 
 const struct nm_task_group *sched_alloc_group(const struct nm_alloc *a);
 /* Returns true if the work of an allocation is done. Work that the servers stopped
- * (preemption, a drain, a lost node) is not done, unless its program had ended by itself
- * before the stop reached it. */
+ * (preemption, a drain, a lost node) is not done, unless its program had already exited
+ * by itself when the stop arrived. */
 bool sched_alloc_has_finished(const struct nm_alloc *a);
 /* Returns true if the last attempt found no node ("no placement"). */
 bool sched_last_reschedule_failed(const struct nm_alloc *a);
-/* Stores when this ended allocation can be tried again. Returns false if it never is. */
+/* Stores in *ret_at_ns when this terminated allocation can be rescheduled. Returns false
+ * if it will never be rescheduled. */
 bool sched_next_reschedule(const struct nm_alloc *a, int64_t *ret_at_ns);
 /* Returns the reschedule tracker of the allocation that replaces `prev`. */
 struct nm_reschedule_tracker *sched_tracker_new_attempt(const struct nm_alloc *prev,

@@ -73,7 +73,7 @@ static bool host_volume_has_capability(const struct nm_host_volume *v,
            nm_streq(attach, "file-system");
 }
 
-/* An allocation of a plan has no job. */
+/* An allocation of a plan has no job pointer, so its job is looked up by ID. */
 const struct nm_task_group *alloc_find_group(const struct group_request *k,
                                              const struct store_alloc *a)
 {

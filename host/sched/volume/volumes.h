@@ -8,7 +8,7 @@
 /* Returns NULL if the node has all volumes that the group requests, else the reason in
  * Nomad's words. */
 const char *volumes_check_node(struct group_request *k, const struct nm_node *node);
-/* Does the same for CSI volumes alone (csi.c). */
+/* Like volumes_check_node(), but checks only CSI volumes (csi.c). */
 const char *csi_check_node(struct group_request *k, const struct nm_node *node);
 /* Adds the volumes that a failed placement did not find, as
  * "csi-volume:<namespace>:<id>". */
@@ -18,8 +18,8 @@ void csi_add_missing(struct nm_arena *a, const char *ns, const struct nm_alloc_m
  * theirs is found by its id. */
 const struct nm_task_group *alloc_find_group(const struct group_request *k,
                                              const struct store_alloc *a);
-/* Returns true if a placement of the group changes on which nodes the next one is
- * possible. */
+/* Returns true if placing one allocation of the group changes which nodes can take the
+ * next one. */
 bool group_volumes_change(const struct nm_task_group *tg);
 /* Returns true if the check of a node depends only on the host volumes in its
  * configuration. That includes groups without volumes. */

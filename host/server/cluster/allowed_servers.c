@@ -13,11 +13,11 @@
  *    leader -- ASK, number, host --> voter     at the address that the log has for it
  *    leader <-- YES, number -------- voter
  *
- * [H1] The number is random, and only the voter's address receives it, so no other
- * program can answer.
+ * [H1] The number is a random nonce, and only the voter's address receives it, so no
+ * other program can answer.
  *
  * [H2] A server without a log treats no server as a stranger: it waits until a cluster
- * adds it, or creates one with the servers that expect the same number.
+ * adds it, or creates one with the servers that have the same bootstrap_expect.
  *
  * [H3] A follower that receives nothing from a leader asks the voters, too: the leader
  * can be a server that became a member after the last entry that this follower has. */
@@ -26,7 +26,7 @@
 #include "base/ip.h"
 #include "base/logging/log.h"
 
-#define MARK 'N' /* first byte; a message of the consensus begins with another one */
+#define MARK 'N' /* first byte; consensus messages begin with a different byte */
 #define HEAD 10  /* bytes: MARK, type, number */
 #define HOST_MAX NAMED_HOST_MAX
 /* Interval for repeating the request: gossip messages can be lost. */

@@ -5,10 +5,10 @@
  *      -> the one with the lowest ID asks each of the others for a promise
  *      -> all have answered YES: it writes the first configuration with all of them
  *
- * [F1] A server promises itself to one other server, and writes that to its disk before
- * it answers YES. It gives no other promise until the other server answers that it has
- * created no cluster, or has left for good. So two clusters never have a server in
- * common, whichever servers crash or lose their connection meanwhile.
+ * [F1] A server promises to join the cluster of only one other server, and writes the
+ * promise to disk before it answers YES. It gives no other promise until the other server
+ * answers that it has created no cluster, or has left for good. So two clusters never
+ * have a server in common, whichever servers crash or lose their connection meanwhile.
  *
  * [F2] Only one server writes the first entry, so there are no two different first
  * entries. */
@@ -18,18 +18,18 @@
 #include "server/internal.h"
 
 #define ROUND_NS (3 * NM_SECOND) /* longest time until all have answered YES */
-/* silence of the server that has our promise, after which the log reports it */
+/* Log a warning when the server that holds our promise has not answered for this long. */
 #define SILENCE_WARN_NS (60 * NM_SECOND)
 
 #define MARK 'F'   /* first byte; a message of the consensus begins with 1 */
 #define MESSAGE 10 /* bytes: MARK, type, number */
 /* MAY_I asks for a promise, which YES or NO answers. WHAT_NOW: "You have my promise. Have
  * you created the cluster?" NOTHING: "No, and I will not." The number in WHAT_NOW and
- * NOTHING is that of the question, in the others that of the round. */
+ * NOTHING identifies the question; in the other messages it identifies the round. */
 enum { MAY_I, YES, NO, WHAT_NOW, NOTHING };
 
 struct form {
-    struct server *s; /* NULL: the server has ended, and a write is still running */
+    struct server *s; /* NULL: the server has shut down while a write is still running */
     /* our own round, in which we ask others */
     uint64_t round;
     int64_t until; /* monotonic end of the round */
@@ -37,9 +37,10 @@ struct form {
     bool said_yes[CONSENSUS_SERVERS_MAX];
     size_t asked_n;
     /* our promise [F1] */
-    uint64_t bound;    /* ID of the server that has it; 0: none */
+    uint64_t bound;    /* ID of the server that holds our promise; 0: none */
     int64_t since;     /* monotonic time of the promise */
-    uint64_t question; /* number of the question whose answer ends the promise; 0: none */
+    /* number of our WHAT_NOW question, whose answer releases the promise; 0: none */
+    uint64_t question;
     uint64_t answer;   /* round that is answered when the promise is on the disk */
     struct nm_work work;
     struct nm_env *env;
@@ -137,7 +138,7 @@ static void form_on_promise_written(void *arg)
 static void form_promise_server(struct form *f, uint64_t from, uint64_t round)
 {
     f->answer = round;
-    f->question = 0; /* the answer to an older question must not end this promise */
+    f->question = 0; /* the answer to an older question must not release this promise */
     if (f->writing)
         return;
     if (f->bound == from) {
@@ -154,8 +155,8 @@ static void form_promise_server(struct form *f, uint64_t from, uint64_t round)
     f->env->work(f->env, &f->work);
 }
 
-/* Returns true if we have given no promise. Otherwise asks the server that has it whether
- * it still needs it. */
+/* Returns true if we have given no promise. Otherwise asks the server that holds our
+ * promise whether it still needs the promise. */
 static bool form_check_promise_free(struct form *f)
 {
     const struct member *m = member_by_id(f->s, f->bound);
@@ -254,7 +255,7 @@ static bool form_choose_servers(struct form *f, size_t *ret)
         if (!member_is_up(m) || m->id == s->id || *ret == CONSENSUS_SERVERS_MAX - 1 ||
             nm_map_value(&m->pub.tags, "nonvoter") ||
             nm_streq(nm_map_value(&m->pub.tags, "expect"),
-                     "0")) /* it waits until a leader adds it */
+                     "0")) /* with expect 0, a server waits for a leader to add it */
             continue;
         if (!nm_streq(nm_map_value(&m->pub.tags, "expect"), expect)) {
             if (!f->told_waiting)
@@ -268,7 +269,7 @@ static bool form_choose_servers(struct form *f, size_t *ret)
             return false;
         }
         if (m->id < s->id)
-            return false; /* that server will ask */
+            return false; /* the server with the lower ID asks for the promises */
         f->asked[(*ret)++] = m->id;
     }
     return true;

@@ -8,8 +8,9 @@
  * leader heard from it last. A node that stays silent is marked down, or disconnected if
  * one of its allocations tolerates that.
  *
- * [H1] Time in which this server did not run never counts against a node. A pulse
- * measures it: its delay is added to the time of every node.
+ * [H1] Time in which this server did not run never counts against a node. A periodic
+ * timer, the pulse, measures this time: if the pulse fires late, every node's deadline is
+ * extended by that delay.
  *
  * [H2] After a pause as long as a TTL (a suspended machine, a debugger), nodes may have
  * given up on this server and wait before they try again. So all of them get the failover
@@ -78,8 +79,8 @@ static void heartbeat_start_all_timers(struct heartbeat *h)
             heartbeat_start_timer(h, n->id, s->o.failover_heartbeat_ttl_ns);
 }
 
-/* Adds the delay of the pulse to h->deaf. The first timer that runs after a pause calls
- * this, whichever it is. */
+/* Adds the delay of the pulse to h->deaf. Whichever timer fires first after a pause calls
+ * this function. */
 static void heartbeat_check_pulse(void *arg)
 {
     struct heartbeat *h = arg;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Timers of the clients' heartbeats (heartbeat.c).  On the loop of the leader. */
+/* Timers of the clients' heartbeats (heartbeat.c). All functions run on the leader's loop
+ * thread. */
 #ifndef SERVER_CLUSTER_HEARTBEAT_H
 #define SERVER_CLUSTER_HEARTBEAT_H
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Members of the cluster as the gossip reports them (members.c).  On the loop. */
+/* Members of the cluster as the gossip reports them (members.c). All functions run on the
+ * loop thread. */
 #ifndef SERVER_CLUSTER_MEMBER_H
 #define SERVER_CLUSTER_MEMBER_H
 
@@ -16,12 +17,12 @@ struct member {
     const char *node_id, *rpc_address;
     int64_t since; /* monotonic time of its last change between alive and not alive */
     bool changing, refused;
-    bool outdated;    /* the log reports that its version is too old for the cluster */
-    bool unreachable; /* it was added, and never received the state */
+    bool outdated;    /* already logged that its version is too old for the cluster */
+    bool unreachable; /* the leader added it, but it never received the state */
     /* The member must prove that it is a server (server_confirm_member), and has not done
      * so yet: the other modules do not see it. */
     bool doubted;
-    bool proven, logged; /* logged: the log reports that the proof is missing */
+    bool proven, logged; /* logged: the missing proof was already logged */
     int64_t prove_at, prove_pause;
     /* No operator has named the host of this member of an open cluster
      * (allowed_servers.c): it is only listed. */
@@ -35,8 +36,8 @@ const struct member *member_next(const struct server *s, const struct member *af
 /* Returns the server of this region with this ID, or NULL. */
 const struct member *member_by_id(const struct server *s, uint64_t id);
 
-/* Returns true if the log can contain entries that the member cannot read. `in` has the
- * `n` servers of the cluster. */
+/* Returns true if the Raft log can contain entries that the member cannot read. `in`
+ * lists the `n` servers of the cluster. */
 bool member_is_outdated(const struct server *s, const struct member *m,
                         const struct consensus_server *in, size_t n);
 /* Logs once that the leader does not add the member. */
@@ -48,7 +49,7 @@ bool server_report_if_outdated(const struct server *s);
 bool member_is_up(const struct member *m);
 /* Returns true if the member is this server; another member may claim its ID. */
 bool member_is_self(const struct server *s, const struct member *m);
-/* Returns true if lists for people contain the member. */
+/* Returns true if the member appears in the member lists that users see. */
 bool member_is_listed(const struct server *s, const struct member *m);
 /* Returns the ID in the consensus of the server with this node ID. */
 uint64_t member_id(const char *node_id);

@@ -23,16 +23,17 @@
 #include "base/logging/metric.h"
 #include "server/cluster/vote.h"
 
-/* Interval for comparing the health of servers with the configuration. The time since
- * their last contact is part of it, and passes without an event. */
+/* Interval for comparing the health of servers with the configuration. Health depends on
+ * the time since the last contact, so it can change without an event. */
 #define CHECK_EVERY_NS (1 * NM_SECOND)
 /* longest time between two comparisons; a server that was removed by hand is added
  * again */
 #define RECONCILE_EVERY_NS (60 * NM_SECOND)
-/* how long a failed server keeps its place, because its machine may only sleep */
+/* how long a failed server stays in the configuration, because its machine may only be
+ * suspended */
 #define FAILED_GRACE_NS (25 * NM_SECOND)
 #define CHANGE_RETRY_NS (5 * NM_SECOND) /* time until a failed change is tried again */
-/* after this time the gossip of a new leader knows all live servers */
+/* after this time, a new leader has learned of all live servers through gossip */
 #define UNKNOWN_GRACE_NS (60 * NM_SECOND)
 
 struct members {
@@ -45,15 +46,15 @@ struct members {
     uint64_t expelled;
     /* IDs of servers that had failed or left when the gossip forgot them */
     uint64_t gone[CONSENSUS_SERVERS_MAX];
-    size_t gone_n; /* total number; the array has the last ones */
+    size_t gone_n; /* total ever added; the array is a ring of the latest ones */
     /* Servers that replace a voter, because its machine came back with an empty disk. */
     uint64_t successors[CONSENSUS_SERVERS_MAX];
-    size_t successors_n; /* total number; the array has the last ones */
+    size_t successors_n; /* total ever added; the array is a ring of the latest ones */
     uint64_t term;       /* term of the last check as leader */
     uint64_t autopilot;  /* index of the autopilot configuration at that check */
     int64_t reconcile;   /* monotonic time of the next comparison */
     struct nm_repeat doubts, others, apart; /* limits for log lines of one kind */
-    bool outdated; /* the log reports that the other servers have a newer version */
+    bool outdated; /* already logged that the other servers have a newer version */
 };
 
 /* ---- members ----------------------------------------------------------------------- */
@@ -62,8 +63,8 @@ uint64_t member_id(const char *node_id)
     return nm_hash64(node_id, strlen(node_id), 0) | 1;
 }
 
-/* A member that leaves counts as alive until it has left, because it may not know of it.
- */
+/* A "leaving" member counts as alive until it has left, because it may not know that
+ * another member has marked it as leaving. */
 static bool status_is_alive(const char *status)
 {
     return nm_streq(status, "alive") || nm_streq(status, "leaving");
@@ -421,8 +422,8 @@ static void member_change_role(struct server *s, struct member *m, bool add,
         consensus_remove_server(s->consensus, m->id, member_on_changed, x);
 }
 
-/* Removes a server that the gossip does not know: it ended before this leadership, or its
- * machine came back as a new server. */
+/* Removes a server that the gossip does not know: it stopped before this leadership term,
+ * or its machine came back as a new server. */
 static void members_remove_unknown(struct server *s, const struct consensus_server *who)
 {
     struct change *x = nm_alloc(sizeof *x);
@@ -433,7 +434,7 @@ static void members_remove_unknown(struct server *s, const struct consensus_serv
     consensus_remove_server(s->consensus, who->id, member_on_changed, x);
 }
 
-/* Returns true if another server has this server's address now. */
+/* Returns true if another server now uses the address of `who`. */
 static bool server_address_is_reused(const struct server *s,
                                      const struct consensus_server *who)
 {
@@ -478,9 +479,9 @@ static bool server_is_dead(struct server *s, const struct consensus_server *who)
     return false;
 }
 
-/* Removes dead servers, so that the others can bear the next failure. A server that comes
- * back is added again. Never removes more than a minority at a time, and keeps at least
- * min_quorum voters. */
+/* Removes dead servers, so that the cluster can tolerate the next failure. A server that
+ * comes back is added again. Never removes more than a minority at a time, and keeps at
+ * least min_quorum voters. */
 static void members_remove_dead(struct server *s, const struct consensus_server *in,
                                 size_t n)
 {
@@ -517,11 +518,12 @@ static bool server_is_voter(const struct consensus_server *in, size_t n, uint64_
 }
 
 /* Returns the server of the cluster that had this member's address before: the machine
- * came back with an empty disk, or was replaced. The engine accepts an address once.
- * Returns NULL if the server with this address is still alive: one of the two advertises
- * a wrong address, and the cluster must not lose a voter for that. If it has lost one
- * nevertheless, because that server had failed just then, the new server never receives
- * the state, and gives way when the other one is back. */
+ * came back with an empty disk, or was replaced. The Raft library allows each address
+ * only once in a configuration. Returns NULL if the server with this address is still
+ * alive: one of the two advertises a wrong address, and the cluster must not lose a voter
+ * for that. The old server can still be replaced by mistake if it was down at that
+ * moment. The new server then never receives the state, and the old server replaces it
+ * when it is back. */
 static const struct consensus_server *
 member_find_predecessor(const struct server *s, const struct member *m,
                         const struct consensus_server *in, size_t n)
@@ -538,8 +540,8 @@ member_find_predecessor(const struct server *s, const struct member *m,
     return NULL;
 }
 
-/* Returns true if this server never received the state, and another live one has the same
- * address: this one advertises a wrong address. */
+/* Returns true if the member advertises a wrong address: it never received the state, and
+ * another live member has the same address. */
 static bool member_has_wrong_address(const struct server *s, const struct member *m)
 {
     for (const struct member *o = member_next(s, NULL); o && m->unreachable;
@@ -581,7 +583,8 @@ static bool member_should_vote(const struct server *s, const struct member *who,
         if (m == who)
             at = count;
         all[count++] = (struct vote_server){
-            .id = m->id == s->id ? 0 : m->id, /* 0 for the leader, so that it stays */
+            /* The leader gets the lowest ID, 0, so that it keeps its vote. */
+            .id = m->id == s->id ? 0 : m->id,
             .zone = nm_s(nm_map_value(&m->pub.tags, "ap_zone")),
             .version = nm_s(nm_map_value(&m->pub.tags, "ap_version")),
             .reader = nm_map_value(&m->pub.tags, "nonvoter"),
@@ -596,8 +599,8 @@ static bool member_should_vote(const struct server *s, const struct member *who,
                                                 !cfg->disable_upgrade_migration });
 }
 
-/* Hands the leadership over if this server should not vote. The new leader then removes
- * its vote. */
+/* Transfers leadership if this server should not vote. The new leader then makes this
+ * server a non-voter. */
 static void server_yield_to_newer_version(struct server *s,
                                           const struct consensus_server *in, size_t n)
 {
@@ -627,7 +630,7 @@ static void members_reconcile(struct server *s)
     {
         struct member *m = NM_CONTAINER(i, struct member, item);
         enum consensus_role role =
-            /* a server whose leader was lost while adding it has no state */
+            /* A server has no state yet if the leader was lost while adding it. */
             CONSENSUS_SPARE;
         bool inside = false;
 

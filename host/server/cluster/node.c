@@ -4,7 +4,8 @@
 #include "server/internal.h"
 #include "server/watchers.h"
 
-/* evaluations in one entry, which can be applied in one loop iteration */
+/* maximum evaluations in one log entry, so that it can be applied in one loop iteration
+ */
 #define EVALS_MAX 32
 #define BUSY_MAX 8u /* entries that are proposed and not applied yet */
 #define ROWS_MAX                                                                         \
@@ -147,9 +148,9 @@ static void node_search_continue(void *arg)
 
     for (int n = 0; l->phase != DONE; n++) {
         if (l->e.code)
-            return; /* the last answer ends the search */
+            return; /* the callback of the last pending proposal finishes the search */
         if (l->busy >= BUSY_MAX)
-            return; /* continues when one of them is applied */
+            return; /* continues when a pending proposal is applied */
         if (n >= ROWS_MAX || env_mono(l->s->env) - began >= TURN_NS) {
             env_timer(l->s->env, &l->more, 0, node_search_continue, l);
             return;

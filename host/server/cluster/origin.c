@@ -3,9 +3,9 @@
  * our log by its own.
  *
  * The first entry of a log is written once, by one server (form.c [F2]), so its hash
- * identifies the cluster. Every message of the consensus contains this origin. It is
- * stored on disk, because the first snapshot removes the entry itself. A server without a
- * log adopts the origin of the cluster that adds it.
+ * identifies the cluster. This hash is called the origin, and every consensus message
+ * contains it. The origin is stored on disk, because the first snapshot removes the entry
+ * itself. A server without a log adopts the origin of the cluster that adds it.
  *
  *    message: MARK, origin of the sender (8 bytes, 0: unknown), message of the consensus
  */
@@ -20,7 +20,7 @@
 #define TELL_EVERY NM_MINUTE
 
 struct origin {
-    struct server *s; /* NULL: the server has ended, and a write is still running */
+    struct server *s; /* NULL: the server has shut down while a write is still running */
     struct nm_env *env;
     char *dir;
     uint64_t now, kept;
@@ -78,7 +78,8 @@ static uint64_t origin_get(struct server *s)
     return o->now;
 }
 
-/* Also needed on a server without peers, before the first snapshot removes the entry. */
+/* A server without peers must record the origin, too, before the first snapshot removes
+ * the first log entry. */
 void origin_note(struct server *s)
 {
     origin_get(s);

@@ -1,17 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Recovery of a cluster that has lost most of its servers for good. The operator names
- * the servers that remain in <data_dir>/raft/peers.json, on each of them, and starts
- * them.
+/* Recovery of a cluster that has permanently lost most of its servers. On each remaining
+ * server, the operator lists all remaining servers in <data_dir>/raft/peers.json and then
+ * starts the server.
  *
  *   read peers.json -> apply the whole log -> write the state as a snapshot that names
  *   these servers -> empty the log -> remove peers.json
  *
- * Which of the last entries were committed is unknown, so all of them count. The snapshot
- * has index and term of the last entry: the server with the newest log wins the election,
- * and the others take over its state. No entry is added, because two servers could add
- * different entries under the same index and term.
+ * Which of the last entries were committed is unknown, so all of them are treated as
+ * committed. The snapshot has the index and term of the last entry: the server with the
+ * newest log wins the election, and the others take over its state. No entry is added,
+ * because two servers could add different entries under the same index and term.
  *
- * A crash at any point leaves peers.json in place, and the next start does it again. */
+ * A crash at any point leaves peers.json in place, and the next start repeats the
+ * recovery. */
 #include <fcntl.h>
 
 #include "base/logging/log.h"
@@ -27,7 +28,8 @@ static const char format[] = "the file must contain a list: [{\"id\": \"<node ID
                              "\"address\": \"<IP address>:4647\", \"non_voter\": false}, "
                              "...]";
 
-/* Returns the size, or a negative code; -ENOENT if there is no file. */
+/* Reads peers.json into `text`. Returns its size, or a negative error code; -ENOENT if
+ * the file does not exist. */
 static int64_t peers_read(struct nm_env *env, const char *path, char *text, size_t max)
 {
     int fd = env->fs.open(env, path, O_RDONLY | O_CLOEXEC, 0);
@@ -182,7 +184,7 @@ int recover_from_peers(struct server *s, struct nm_error *reterr)
     wal_close(w);
     if (r >= 0)
         r = s->env->fs.unlink(s->env, path);
-    if (r >= 0) /* a power failure would restore the file otherwise */
+    if (r >= 0) /* otherwise the deleted file could reappear after a power failure */
         r = fs_sync_dir(s->env, folder);
     if (r < 0)
         return nm_fail(reterr, r, "cannot recover from '%s': %s", path,

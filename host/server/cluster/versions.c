@@ -2,8 +2,9 @@
 /* Compares the versions of the log that servers can read (the tag SERVER_SPEAKS).
  *
  * The leader writes only entries that all servers of its cluster can read. So the log can
- * contain everything that the oldest of them knows, and the leader adds no server that is
- * older still: that server would stop at the first entry that it cannot decode. */
+ * contain any entry that the lowest version among them supports. The leader adds no
+ * server with an even lower version: that server would stop at the first entry that it
+ * cannot decode. */
 #include "server/internal.h"
 
 #include "base/logging/log.h"

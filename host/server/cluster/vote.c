@@ -5,7 +5,8 @@
  *    - A reader (non_voting_server) never votes.
  *    - A new or returned server does not vote before the stabilization time is over.
  *    - With upgrade migration: when the servers with the highest version are at least as
- *      many as the other voters, only they vote. Until then no new one of them does.
+ *      many as the other voters, only they vote. Until then, no further server with that
+ *      version becomes a voter.
  *    - With redundancy zones: one server of each zone votes. It is the one that votes
  *      already, or else the one with the lowest ID. If it fails, another one replaces it.
  *    - All others vote. */

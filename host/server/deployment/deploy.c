@@ -33,8 +33,8 @@
 #include "rules/rules.h"
 
 #define BATCH_WAIT (250 * NM_MILLISECOND)
-/* Time after which the lock of a job is tried again. Another caller holds it for about
- * one log entry. */
+/* Delay before the watcher retries to take a job's lock. Another caller holds the lock
+ * for about the time that one log entry takes. */
 #define TURN_WAIT (20 * NM_MILLISECOND)
 #define FORGET_MAX 128 /* deployments removed in one loop iteration */
 
@@ -93,8 +93,8 @@ struct nm_deployment_status_update *deploy_status(struct server *s, struct nm_ar
     return u;
 }
 
-/* A version that an operator stopped is no version to return to, although it was stable.
- */
+/* Returns the newest stable job version to roll back to. Skips versions that an operator
+ * stopped, even if they were stable. */
 static const struct nm_job *job_find_latest_stable(const struct server *s,
                                                    const struct nm_deployment *d)
 {
@@ -296,7 +296,7 @@ static int64_t deployment_get_deadline(const struct watched *x,
 }
 
 /* Returns true if a group has too few healthy allocations. Healthy canaries can wait for
- * their promotion without a limit. */
+ * their promotion without a time limit. */
 static bool deployment_lacks_progress(const struct watched *x,
                                       const struct nm_deployment *d, bool *ret_rollback)
 {
@@ -356,8 +356,8 @@ static void watched_on_batch_timer(void *arg)
     watched_start_survey(arg, PUSH);
 }
 
-/* Returns true if an allocation has failed that the scheduler would replace after the
- * deployment. */
+/* Returns true if the deployment has a failed allocation that the scheduler would replace
+ * once the deployment is over. */
 static bool deployment_has_unreplaced_alloc(struct server *s,
                                             const struct nm_deployment *d)
 {
@@ -434,7 +434,8 @@ static void watched_start_survey(struct watched *x, enum why why)
 
     if (!x->w->enabled)
         return;
-    /* another timer of the same loop iteration can cause this, too [D1] */
+    /* A proposal or survey can be running here, for example if another timer of the same
+     * loop iteration started it [D1]. */
     if (x->busy || x->survey.running) {
         x->pending = true;
         if (why == DEADLINE)
@@ -490,8 +491,8 @@ static void watched_remove_all(struct deploy *w)
         watched_remove(i.val);
 }
 
-/* Removes deployments in batches, because there can be tens of thousands, and a server
- * that has lost the leadership must take part in the election. */
+/* Stops watching deployments in batches. There can be tens of thousands, and a server
+ * that has lost the leadership must stay responsive for the election. */
 static void watched_remove_some(void *arg)
 {
     struct deploy *w = arg;

@@ -14,15 +14,15 @@ struct nm_deployment_status_update *deploy_status(struct server *s, struct nm_ar
                                                   const struct nm_deployment *d,
                                                   const char *status, const char *desc);
 /* Returns a copy of the job version to roll back to, in arena `a`. Returns NULL if there
- * is none, or if it equals the current version. Extends *desc by an explanation.
- * `tell_none` adds one also if there is no stable version. */
+ * is none, or if it equals the current version. Appends an explanation to *desc. If there
+ * is no stable version, appends one only if `tell_none` is true. */
 struct nm_job *deploy_rollback(struct server *s, struct nm_arena *a,
                                const struct nm_deployment *d, bool tell_none,
                                const char **desc);
 
 /* Changes the status of a deployment, for a step that other regions allow or force.
- * Returns false if the deployment is being changed, or another caller decides on its job;
- * then the caller tries again. */
+ * Returns false if the deployment is being changed, or another caller holds the lock of
+ * its job; then the caller tries again. */
 enum deploy_step { DEPLOY_RUNS, DEPLOY_SUCCEEDS, DEPLOY_FAILS };
 bool deploy_move(struct server *s, const char *id, enum deploy_step to,
                  const char *reason);

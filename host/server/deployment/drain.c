@@ -3,10 +3,11 @@
  * away, as many at a time as their groups allow, until the node is empty or the deadline
  * has passed.
  *
- *    drain set --> DRAINING: service groups, max_parallel at a time; batch allocations
- * can finish until the deadline, and start again elsewhere after it only system
- * allocations are left --> they must move, drain complete deadline --> all must move,
- * drain complete
+ *    drain set --> DRAINING --> drain complete
+ * While a node is DRAINING, allocations of service groups move max_parallel at a time.
+ * Batch allocations can finish until the deadline; after it they restart elsewhere. When
+ * only system allocations are left, or at the deadline, all remaining allocations must
+ * move and the drain is complete.
  *
  * Runs on the leader only. It remembers only which nodes drain. Each pass computes the
  * next moves from the state, so a new leader continues where the old one stopped. Changes
@@ -14,7 +15,8 @@
  *
  * [D1] A pass starts only after all proposals of the previous one are applied.
  *
- * [D2] In the log, a drain is complete after the transitions that it waited for.
+ * [D2] The log entry that completes a drain comes after the entries that mark its
+ * allocations for migration (desired transitions).
  *
  * [D3] A pass takes as many loop iterations as it needs, because a node or a job can have
  * tens of thousands of allocations. A change of the state during a pass starts another
@@ -25,7 +27,8 @@
 #include "base/memory/hash.h"
 
 #define LOOK_DELAY (100 * NM_MILLISECOND)
-/* transitions in one entry, which can be applied in one loop iteration */
+/* maximum desired transitions in one log entry, so that it can be applied in one loop
+ * iteration */
 #define TRANSITIONS_MAX 32
 #define BUSY_MAX 8u /* entries that are proposed and not applied yet */
 #define TURN_NS (NM_MILLISECOND / 2)
@@ -157,8 +160,8 @@ static bool alloc_has_health(const struct nm_alloc *a)
            NM_HAS(nm_alloc_deployment_status, a->deployment_status, healthy);
 }
 
-/* Counts an allocation of a service. Each group can lose as many allocations as leave
- * count - max_parallel healthy ones. */
+/* Counts an allocation of a service job in its group's tally. Allocations of a group can
+ * move as long as count - max_parallel healthy ones remain. */
 static void group_count_alloc(struct drain_pass *l, const struct store_alloc *r)
 {
     uint32_t at = nm_places_get(&l->groups, r->task_group);
@@ -220,7 +223,7 @@ static void job_start_visit(struct drain_pass *l, const struct store_alloc *r)
         return;
     if (l->step == SOME_GO) {
         if (!j || j->stop || !nm_streq(j->type, "service"))
-            return; /* a stopped job ends by itself; batch allocations can finish */
+            return; /* stopped jobs need no move; batch allocations may finish */
         nm_arena_keep(l->a, nm_arena_of(j));
         l->j = j;
         l->tally = NM_GET_N(l->a, j->task_groups.n + 1, struct tally);

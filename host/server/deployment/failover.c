@@ -9,7 +9,7 @@
  *               outage longer than `after`               -> run the region's allocations
  *               back longer than `back_after`, and the   -> stop them
  *               region has the newest version of the job
- *               and says that all of its own run
+ *               and runs all its allocations
  *
  * [F1] A region decides only from what it observes itself. It adopts its share of the
  *      allocations (rules/region_failover.c), which the scheduler adds to the counts of
@@ -41,9 +41,11 @@ struct contact {
     struct rpc_pending *call;
     struct nm_timer timer; /* the next ping, or the timeout of the current one */
     bool answered;         /* the last ping was answered */
-    uint32_t failures;     /* consecutive ones */
-    int64_t failed_at;     /* Unix time in nanoseconds of the first of them */
-    bool named, used; /* in the current round: a job names it, runs its allocations */
+    uint32_t failures;     /* consecutive failed pings */
+    int64_t failed_at;     /* time of the first failed ping, Unix nanoseconds */
+    /* In the current round: a job names the region (`named`); this region runs
+     * allocations for it (`used`). */
+    bool named, used;
 };
 
 /* A job with failover. */
@@ -52,8 +54,8 @@ struct watched {
     struct nm_list item;
     struct nm_arena *a;
     const char *key, *ns, *job_id;
-    /* The question whether all allocations of a region run there again. `complete` is the
-     * region that has confirmed it, or "". */
+    /* The pending RPC that asks `region` whether it runs all its allocations of the job
+     * again. `complete` is the region that has confirmed this, or "". */
     struct rpc_pending *question;
     const char *region, *complete;
 };
@@ -80,8 +82,8 @@ static bool contact_is_lost(const struct contact *c)
     return c->failures >= PINGS_LOST;
 }
 
-/* Returns true if the state does not agree with the contact yet, or if there is an outage
- * whose consequences depend on the time. */
+/* Returns true if the outage is not yet recorded in the state, or if a recorded outage
+ * needs further checks as time passes. */
 static bool contact_needs_round(const struct contact *c)
 {
     return contact_is_lost(c) || store_region_outage(server_store(c->w->s), c->name);
@@ -116,7 +118,8 @@ static void contact_on_timeout(void *arg)
     contact_finish_ping(c, false);
 }
 
-/* No event reports that a region has become unreachable, so it is asked regularly. */
+/* Pings the region. Polling is needed because no event reports that a region has become
+ * unreachable. */
 static void contact_ping(void *arg)
 {
     struct contact *c = arg;
@@ -225,8 +228,8 @@ static void question_on_answer(const struct nm_error *e, void *resp, void *arg)
     }
 }
 
-/* Returns true if the region has confirmed that it runs its allocations of the job, and
- * asks it otherwise. */
+/* Returns true if the region has confirmed that it runs its allocations of the job.
+ * Otherwise sends the region this question and returns false. */
 static bool region_runs_job(struct watched *x, const char *region)
 {
     struct rpc_caller *to = rpc_region_caller(server_rpc(x->w->s), region);
@@ -382,7 +385,7 @@ static void failover_watch_job(struct failover *w, const struct nm_job *j)
     char *key;
 
     if (!active && !job_is_watched(w->s, j))
-        return; /* most jobs */
+        return; /* the common case: no failover */
     a = nm_arena_new();
     key = nm_arena_printf(a, "%s\n%s", j->namespace, j->id);
     if (nm_map_get(w->jobs, key)) {
@@ -430,8 +433,8 @@ static void failover_on_applied(void *arg, const struct nm_error *e, uint64_t in
     failover_schedule_round(w, e ? RETRY_AFTER : 0);
 }
 
-/* Servers of earlier versions cannot read the log entry: it waits until all are upgraded.
- */
+/* Returns true if all servers can read failover log entries. Earlier versions cannot, so
+ * failover waits until all servers are upgraded. */
 static bool failover_is_supported(struct failover *w)
 {
     bool yes = server_all_speak(w->s, SERVER_SPEAKS_FAILOVER);

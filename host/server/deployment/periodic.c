@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Launches periodic jobs (docs/internals/servers.md, "Periodic jobs"). The periodic job
- * is a template: at each of its times the leader registers a child "parent/periodic-<unix
- * seconds>" with an evaluation.
+ * is a template: at each scheduled time the leader registers a child
+ * "parent/periodic-<unix seconds>" with an evaluation.
  *
  *    job registered --> listed with its next time --time--> launch, next time
  *    stopped, purged, not enabled --> removed from the list
@@ -18,7 +18,7 @@
  * launch times are computed again.
  *
  * [P3] The name of a child contains its launch time in seconds. No two launches get the
- * same one. */
+ * same second. */
 #include <stdio.h>
 
 #include "base/logging/log.h"
@@ -30,7 +30,7 @@
 /* Longest time until the next launch is calculated again: the wall clock can be set, and
  * timers do not follow it. */
 #define LOOK_MAX NM_MINUTE
-#define CATCH_UP_MAX 100 /* launches of one job after an outage */
+#define CATCH_UP_MAX 100 /* maximum catch-up launches of one job after an outage */
 
 struct tracked {
     char *ns, *id;
@@ -90,8 +90,8 @@ struct nm_time periodic_next(const struct nm_job *j, int64_t after_ns)
         return never;
     if (!nm_empty(p->spec))
         best = cron_spec_next(p->spec, z, after);
-    /* A spec without a next time counts as the earliest, until a later spec has one. This
-     * matches Nomad. */
+    /* NM_CRON_NONE (no next time) compares as the earliest time and replaces the best
+     * one, until a later spec has a next time. This matches Nomad. */
     for (uint32_t i = 0; nm_empty(p->spec) && i < p->specs.n; i++) {
         t = cron_spec_next(p->specs.v[i], z, after);
         if (best == NM_CRON_NONE || t < best)
@@ -121,7 +121,7 @@ static bool child_is_running(const struct store *s, const struct nm_job *child)
 
     if (store_job_order(s, child->namespace, child->id) &&
         !nm_streq(child->status, "dead"))
-        return true; /* it can wait for its schedule or a dependency */
+        return true; /* the child may be waiting for its schedule or a dependency */
     while ((e = store_next(&it)) != NULL) {
         if (!eval_is_finished(e))
             return true;
@@ -231,7 +231,7 @@ static void child_launch(struct server *s, const struct nm_job *parent, int64_t 
                            "periodic-job", req->job->id);
     req->opt.namespace = parent->namespace;
     if (!ret_eval_id && nm_job_max_running(parent))
-        req->eval = NULL; /* the child gets one when it leaves the queue */
+        req->eval = NULL; /* the child gets its evaluation when it leaves the queue */
     if (ret_eval_id)
         snprintf(ret_eval_id, NM_UUID_LEN + 1, "%s", req->eval->id);
     server_propose(s, FSM_job_register, &nm_job_register_request_schema, req,
@@ -239,7 +239,8 @@ static void child_launch(struct server *s, const struct nm_job *parent, int64_t 
 }
 
 /* Returns the first unused launch time, in nanoseconds. A second launch within a second
- * gets the next one, so that it does not become a new version of the first child [P3]. */
+ * gets the following second, so that it does not become a new version of the first child
+ * [P3]. */
 static int64_t child_find_free_second(struct server *s, const struct nm_job *parent,
                                       int64_t from_ns)
 {
@@ -318,8 +319,8 @@ static void periodic_launch_all(struct periodic *p, const struct nm_job *j, int6
     for (int n = 0; at && at <= now; n++, at = nm_time_to_ns(periodic_next(j, at))) {
         bool last = n == CATCH_UP_MAX - 1;
 
-        /* The last launch has the current time, so that the next leader skips the rest.
-         */
+        /* The launch that reaches CATCH_UP_MAX uses the current time, so that the next
+         * leader skips the remaining missed launches. */
         child_launch(p->s, j, child_find_free_second(p->s, j, last ? now : at), NULL,
                      NULL, NULL);
         if (last) {

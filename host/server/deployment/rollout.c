@@ -8,14 +8,14 @@
  *    until all regions have the job and our deployment has ended
  *
  * [O1] The log of every region that has the job contains everything that is needed to
- * continue. A new leader, or another region, sends it to regions that lack it. Receiving
- * it twice has no effect.
+ * continue. A new leader, or another region, sends the job to regions that lack it.
+ * Receiving the job twice has no effect.
  *
  * [O2] Each region decides about its own deployment (rules/regions.c). A region that is
  * cut off delays the others, and catches up when it is reachable again.
  *
  * [O3] Two registrations at the same time can get the same version in different regions.
- * The one with the greater ID is registered again under the next version. */
+ * The registration with the greater ID is registered again under the next version. */
 #include "base/backoff.h"
 #include "server/deployment/rollout.h"
 
@@ -38,7 +38,7 @@ struct peer {
     int64_t pause;
     bool accepted;
     char status[STATUS_MAX];
-    char logged[200]; /* last error in the log, to report each only once */
+    char logged[200]; /* last logged error, so that it is logged only once */
 };
 
 struct rollout {
@@ -186,8 +186,9 @@ static void rollout_register_after(struct rollout *x, uint64_t version)
                               req, NULL, NULL);
 }
 
-/* Returns true if the other regions run the allocations of this one, because it is
- * unreachable or was so until recently (failover.c). The others do not wait for it. */
+/* Returns true if other regions run this peer's allocations, because the peer is
+ * unreachable or was until recently (failover.c). The other regions do not wait for this
+ * peer. */
 static bool peer_is_replaced(const struct peer *p)
 {
     const struct rollout *x = p->rollout;
@@ -200,8 +201,8 @@ static bool peer_is_replaced(const struct peer *p)
     return false;
 }
 
-/* Returns true if the job was registered while the region was unreachable: the region can
- * have reached a higher version alone meanwhile. */
+/* Returns true if the job was registered while the region was unreachable: the region may
+ * have reached a higher job version on its own meanwhile. */
 static bool peer_missed_registration(const struct peer *p)
 {
     const struct rollout *x = p->rollout;

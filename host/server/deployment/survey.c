@@ -4,7 +4,9 @@
 #include "server/deployment/survey.h"
 
 #define ROWS 256u                  /* rows visited in one loop iteration */
-#define PAUSE (4 * NM_MILLISECOND) /* for each loop iteration after the first */
+/* Pause before the next survey, per batch of the last one. A survey of only one batch
+ * causes no pause. */
+#define PAUSE (4 * NM_MILLISECOND)
 
 /* ---- state of an allocation -------------------------------------------------------- */
 
@@ -39,8 +41,8 @@ static bool alloc_is_marked(const struct nm_alloc *a)
     return t && (t->reschedule || t->force_reschedule);
 }
 
-/* The scheduler replaces a failed allocation of a running deployment only if it is
- * marked. */
+/* Returns true if the allocation must be marked for rescheduling. During a deployment,
+ * the scheduler replaces a failed allocation only if it has this mark. */
 static bool alloc_needs_mark(const struct nm_alloc *a)
 {
     return (alloc_is_unhealthy(a) || survey_failed(a)) && !alloc_is_marked(a);
@@ -104,7 +106,7 @@ static void survey_visit_alloc(struct survey *v, const struct store_alloc *r)
     const struct nm_alloc *a;
 
     if (!g ||
-        /* it has not reported anything yet */
+        /* no allocation of the group has reported its health yet */
         (!r->is_client_terminal && !survey_told(g) && !v->all))
         return;
     a = store_alloc_open(r);
@@ -112,7 +114,7 @@ static void survey_visit_alloc(struct survey *v, const struct store_alloc *r)
     survey_add_alloc(v, a, g);
 }
 
-/* Returns true after the last allocation. */
+/* Examines the next batch of allocations. Returns true if no more are left. */
 static bool survey_visit_batch(struct survey *v)
 {
     const struct store_alloc *r = NULL;

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Examines all allocations of a deployment. There can be tens of thousands, so it
- * examines a batch in each loop iteration, the first one at once; usually that is all.
- * Changes of the state meanwhile are not included: the caller starts another survey after
- * them.
+ * examines a batch in each loop iteration, the first one at once; usually one batch is
+ * enough. Changes of the state meanwhile are not included: the caller starts another
+ * survey after them.
  *
  * All functions run on the loop of the leader. */
 #ifndef CONTROL_SURVEY_H
@@ -15,7 +15,8 @@
 struct survey {
     /* results, valid until the next survey starts */
     bool eval; /* the scheduler has not seen the health of some allocation yet */
-    /* an unhealthy allocation cannot be replaced; its group has auto_revert */
+    /* fail: an unhealthy allocation cannot be replaced. rollback: its group has
+     * auto_revert. */
     bool fail, rollback;
     bool replace;             /* an allocation can be replaced and is not marked */
     nomad_strings to_replace; /* IDs of all allocations to mark */
@@ -24,7 +25,7 @@ struct survey {
     const struct nm_deployment *d; /* version at the start of the survey */
     struct nm_arena *a;
     struct nm_places groups;
-    int64_t *healthy; /* number for each group */
+    int64_t *healthy; /* number of healthy allocations in each group */
     uint64_t seen;
     struct store_iter it;
     struct nm_timer timer;
@@ -39,11 +40,11 @@ struct survey {
 bool survey_begin(struct survey *v, struct server *s, const struct nm_deployment *d,
                   bool all, void (*done)(void *arg), void *arg);
 void survey_stop(struct survey *v); /* also frees the results */
-/* Returns the number of healthy, live allocations of a group. The counters of the state
- * include lost ones. */
+/* Returns the number of healthy, live allocations of a group. The deployment's stored
+ * counters cannot be used, because they include lost allocations. */
 int64_t survey_healthy(const struct survey *v, const char *group);
-/* Returns how long to wait before the next survey, in nanoseconds. A large deployment so
- * uses at most a fifth of the time. */
+/* Returns how long to wait before the next survey, in nanoseconds. The pause limits
+ * surveys of a large deployment to a fifth of the loop's time. */
 int64_t survey_pause(const struct survey *v);
 
 /* Returns the number of allocations that have ever reported their health. Each allocation

@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Stores evaluations that wait for capacity (blocked.h has the rules [K1] to [K6]).
  *
- * Each evaluation has one record, found by its ID and by its job. Free capacity is only
- * noted in `unblocks` when it appears. A sweep compares it with the waiting evaluations
- * in the order in which they came, SLICE of them in each loop iteration, and unblocks
- * those that may fit now:
+ * Each evaluation has one record, found by its ID and by its job. When capacity becomes
+ * free, it is only recorded in `unblocks`. A later sweep compares these records with the
+ * waiting evaluations in arrival order, SLICE of them in each loop iteration, and
+ * unblocks those that may fit now:
  *
- *    idle --capacity is free--> scheduled --timer--> sweeping --more became free-->
- * scheduled ^                                                 '------nothing more------->
- * idle
+ *    idle --capacity is free--> scheduled --timer--> sweeping --> idle or scheduled
+ * If more capacity became free during a sweep, the next sweep is scheduled. Otherwise the
+ * state returns to idle.
  *
  * Free capacity is remembered for PRUNE_AGE, so that an evaluation that was made from an
  * older state is unblocked at once [K4]. */
@@ -17,7 +17,8 @@
 #define PRUNE_EVERY (5 * NM_MINUTE)
 #define PRUNE_AGE (15 * NM_MINUTE)
 #define SWEEP_EVERY (100 * NM_MILLISECOND) /* shortest time between two sweeps [K6] */
-/* added for each unblocked evaluation: four times the cost of placing one [K6] */
+/* Pause before the next sweep, per unblocked evaluation: four times the cost of placing
+ * one [K6]. */
 #define PER_WOKEN (NM_MILLISECOND * 2 / 5)
 #define SLICE 64u /* evaluations compared in one loop iteration */
 
@@ -44,14 +45,14 @@ struct blocked {
     struct blocked_options o;
     bool enabled;
     struct nm_map *items; /* by evaluation ID */
-    struct nm_list all;   /* in the order in which they came */
+    struct nm_list all;   /* in arrival order */
     /* struct item by namespace and job, and by node for system jobs */
     struct nm_map *jobs;
     struct nm_map *siblings; /* struct nm_list of the items of a namespace and job */
     struct nm_map *unblocks; /* struct unblock by kind and name */
     struct nm_list recent[KINDS];
     uint64_t serial; /* serial number of the latest unblock */
-    uint64_t failed; /* serial number of the last time of [K5] */
+    uint64_t failed; /* serial number of the latest blocked_unblock_failed() [K5] */
     struct nm_timer sweep;
     struct nm_list *sweep_pos; /* where the sweep continues, or NULL */
     uint64_t swept;            /* serial number at the start of the sweep */
@@ -375,7 +376,7 @@ static void blocked_sweep(void *arg)
         struct item *x = NM_CONTAINER(b->sweep_pos, struct item, node);
 
         if (item_can_unblock(b, x)) {
-            item_unblock(b, x); /* also advances b->time_ns */
+            item_unblock(b, x); /* also advances b->sweep_pos */
             b->woken++;
             continue;
         }

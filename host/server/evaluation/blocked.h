@@ -5,18 +5,20 @@
  * Rules (docs/internals/servers.md, "Blocked evaluations")
  *
  * [K1] There is one blocked evaluation for each (namespace, job): the one with the higher
- * max(CreateIndex, SnapshotIndex), and the newcomer if both are equal. The other one is a
- * duplicate, which the leader cancels.
+ * max(CreateIndex, SnapshotIndex), or the later arrival if both are equal. The other one
+ * is a duplicate, which the leader cancels.
  *
  * [K2] "captured": the computed node classes that fit are known. "escaped": the job
  * depends on attributes that are unique to a node, so any change may help. Evaluations of
  * system jobs are stored by node.
  *
  * [K3] A change of a node class unblocks all escaped evaluations, and those captured ones
- * whose table marks the class as eligible or does not contain it. A quota unblocks the
- * evaluations that wait for it; a node its system evaluations; a resource (volume ...)
- * the escaped ones that miss it. An evaluation that failed because of a volume names it
- * in its reasons, and is unblocked with it (Nomad lets it wait for some other change).
+ * whose class eligibility table marks the class as eligible or does not contain it. A
+ * quota change unblocks the evaluations that wait for that quota. A node change unblocks
+ * the node's system evaluations. A change of a resource, such as a volume, unblocks the
+ * escaped evaluations that lack it. An evaluation that failed because of a volume names
+ * it in its reasons, and is unblocked when that volume changes (Nomad lets it wait for
+ * some other change).
  *
  * [K4] Capacity that became free between the snapshot of an evaluation and its blocking
  * is remembered per class, quota and resource, so that no evaluation misses it.
@@ -27,7 +29,7 @@
  * [K6] (not in Nomad) Free capacity is compared with the blocked evaluations in loop
  * iterations of its own, at most every 100 ms, and less often if many are waiting. So a
  * thousand tasks that end together unblock a waiting job once, and retries take at most a
- * quarter of the time.
+ * quarter of the loop's time.
  *
  * All functions run on the loop; the time comes from `env`. */
 #ifndef NM_BLOCKED_H
@@ -50,7 +52,8 @@ struct blocked_options {
 
 struct blocked *blocked_new(struct nm_env *env, const struct blocked_options *o);
 void blocked_free(struct blocked *b);
-/* Disabling removes all evaluations. */
+/* Enables or disables the tracking of blocked evaluations. Disabling removes all
+ * evaluations. */
 void blocked_set_enabled(struct blocked *b, bool on);
 
 void blocked_block(struct blocked *b, const struct nm_eval *eval);
@@ -67,7 +70,7 @@ void blocked_unblock_node(struct blocked *b, const char *node_id, uint64_t index
 void blocked_unblock_volume(struct blocked *b, const char *volume_id, uint64_t index);
 /* Unblocks the evaluations of [K5]. Called by the leader's timer. */
 void blocked_unblock_failed(struct blocked *b);
-/* Returns true while a sweep has unblocked only some of the evaluations that it will. */
+/* Returns true while a sweep is in progress and may still unblock more evaluations. */
 bool blocked_is_sweeping(const struct blocked *b);
 
 /* Moves up to `n` duplicates to `out`. The caller owns the references. */

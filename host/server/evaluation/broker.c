@@ -50,8 +50,9 @@ struct job {
     size_t items;
 };
 
-/* The ready evaluations of one type and namespace [B7]. Without fair share, all of a type
- * are in the lane of the namespace "". A lane exists only while it has items. */
+/* The ready evaluations of one type and namespace [B7]. Without fair share, all
+ * evaluations of a type are in the lane of the namespace "". A lane exists only while it
+ * has items. */
 struct lane {
     char *ns;
     struct item **heap;
@@ -218,7 +219,8 @@ static void item_free(struct item *x)
     free(x);
 }
 
-/* Removes an item from its heap or count, and stops its timer. */
+/* Removes an item from its heap, or from the counter of its current state, and stops its
+ * timer. */
 static void item_remove_from_place(struct item *x)
 {
     struct broker *b = x->b;
@@ -418,8 +420,8 @@ static double lane_get_share(const struct lane *l, const struct broker_usage *al
                   all->memory > 0 ? l->usage.memory / all->memory : 0);
 }
 
-/* Returns a negative number if the head of `a` is next, and 0 if chance decides [B2],
- * [B7]. */
+/* Compares the first evaluations of two lanes. Returns a negative number if that of `a`
+ * goes first, and 0 for a tie, which is broken at random [B2], [B7]. */
 static int lane_compare(const struct lane *a, const struct lane *b,
                         const struct broker_usage *all)
 {

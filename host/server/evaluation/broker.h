@@ -25,8 +25,9 @@
  * is enqueued after an ack and dropped after a nack.
  *
  * [B7] With fair share, each namespace has ready heaps of its own. Among heads of equal
- * priority, that of the namespace with the smallest share is next. A share is the larger
- * one of its parts of the CPU and of the memory that the competing namespaces use.
+ * priority, that of the namespace with the smallest share is next. A namespace's share is
+ * its fraction of the CPU or of the memory that all competing namespaces use, whichever
+ * is larger.
  *
  * All functions run on the loop; the time comes from `env`. */
 #ifndef NM_BROKER_H
@@ -45,10 +46,10 @@ struct broker_usage {
 };
 
 struct broker_options {
-    int64_t nack_timeout_ns;          /* [60 s] */
-    int64_t initial_nack_delay_ns;    /* [1 s] */
-    int64_t subsequent_nack_delay_ns; /* [20 s] */
-    int delivery_limit;               /* [3] */
+    int64_t nack_timeout_ns;          /* default: 60 s */
+    int64_t initial_nack_delay_ns;    /* default: 1 s */
+    int64_t subsequent_nack_delay_ns; /* default: 20 s */
+    int delivery_limit;               /* default: 3 */
     uint64_t seed; /* seed of the random numbers of [B2] and of the tokens */
     /* Reports that an evaluation is ready, at most once in each loop iteration. */
     void (*on_ready)(void *arg);
@@ -82,11 +83,11 @@ const struct nm_eval *broker_dequeue(struct broker *b, const char *const *types,
 
 /* Returns the token of the evaluation's delivery if it is not answered yet, or NULL. */
 const char *broker_outstanding(const struct broker *b, const char *eval_id);
-/* Return 0, -ENOENT if the evaluation is not outstanding, or -EPERM if the token is that
- * of another delivery. */
+/* These functions return 0, -ENOENT if the evaluation is not outstanding, or -EPERM if
+ * the token belongs to another delivery. */
 int broker_ack(struct broker *b, const char *eval_id, const char *token);
 int broker_nack(struct broker *b, const char *eval_id, const char *token);
-/* Stop and restart the timeout of a delivery, while its plan waits to be applied. */
+/* Stops the timeout of a delivery, for example while its plan waits to be applied. */
 int broker_pause(struct broker *b, const char *eval_id, const char *token);
 
 /* Moves up to `n` cancelable evaluations ([B3]) to `out`. The caller owns the references.

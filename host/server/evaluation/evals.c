@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Passes evaluations from the state to the broker or to the blocked ones, and cleans up
- * after both.
+/* Passes evaluations from the state to the broker or to the set of blocked evaluations,
+ * and cancels or fails those that either one gives up.
  *
- *    FACT_EVAL  pending -> broker      blocked -> blocked (under its token, if a worker
+ *    FACT_EVAL  pending -> broker      blocked -> blocked (with its token, if delivered)
  *               complete without failures -> nothing of that job stays blocked
- *    FACT_NODE  ready again, or new -> its class and node are unblocked
- *    FACT_CSI_VOLUME, _PLUGIN  a claim released, a plugin healthy again -> unblocked
- *    FACT_ALLOC_CLIENT  ended, or deleted alive -> class and node of it are unblocked
+ *    FACT_NODE ready again, or new -> its class and node are unblocked FACT_CSI_VOLUME,
+ *    _PLUGIN a claim released, a plugin healthy again -> unblocked FACT_ALLOC_CLIENT
+ *    terminal, or deleted while live -> unblocks class and node
  *
  *    every 5 s   superseded evaluations are marked canceled        (broker [B3])
  *    at once     duplicates of blocked ones are marked canceled    (blocked [K1])
@@ -19,17 +19,18 @@
 
 #include "base/logging/log.h"
 
-/* Interval for canceling duplicates of blocked evaluations. It collects them, so that
- * one entry cancels many. */
+/* Interval for canceling superseded evaluations (broker [B3]). They accumulate meanwhile,
+ * so that one log entry cancels many. */
 #define CANCEL_EVERY (5 * NM_SECOND)
-/* Interval for retrying evaluations that failed too often. Nothing reports that another
- * attempt would succeed. */
+/* Interval for retrying evaluations that were blocked after too many plan attempts. A
+ * timer is needed because no event indicates that another attempt would succeed. */
 #define UNBLOCK_FAILED_EVERY NM_MINUTE
 #define CANCEL_MAX 728u /* evaluations in one entry */
 #define FOLLOWUP_WAIT NM_MINUTE
 #define FOLLOWUP_JITTER (5 * NM_MINUTE)
 #define FOLLOWUP_DOUBLES 6 /* most doublings of the delay */
-/* entries before the start of a leader that are checked for half-written requests */
+/* number of most recent log entries that a new leader checks for jobs whose evaluation
+ * was never written */
 #define RECENT 256
 
 struct evals {
@@ -91,8 +92,8 @@ static bool object_is_same(const struct nomad_schema *s, const void *a, const vo
     return a && b ? nm_equal(s, a, b) : a == b;
 }
 
-/* Compares what a placement depends on, which excludes the time when a plugin was last
- * seen. */
+/* Returns true if the nodes have the same CSI plugins as far as placement is concerned.
+ * Ignores the time when a plugin was last seen. */
 static bool node_has_same_plugins(const struct nm_node *a, const struct nm_node *b)
 {
     if (a->csi_node_plugins.n != b->csi_node_plugins.n)
@@ -163,8 +164,8 @@ static bool alloc_uses_quota(const struct nm_alloc *a)
     return a && !fsm_alloc_is_terminal(a);
 }
 
-/* A quota has free capacity as soon as an allocation is told to stop, its node only after
- * the allocation has ended. */
+/* An allocation frees its quota as soon as the servers stop it, but frees its node's
+ * capacity only after it has terminated. */
 static void evals_on_alloc(struct server *s, uint64_t index, const struct fsm_fact *f)
 {
     const struct nm_alloc *a = f->obj, *old = f->old;
@@ -371,7 +372,7 @@ void evals_schedule_duplicates(struct evals *v)
         env_timer(v->s->env, &v->duplicates, 0, evals_cancel_duplicates, v);
 }
 
-/* Returns how many evaluations in a row were given up, up to this one. */
+/* Returns how many consecutive evaluations, up to this one, were given up. */
 static int eval_count_failed_before(const struct server *s, const struct nm_eval *e)
 {
     int n = 0;
@@ -383,8 +384,9 @@ static int eval_count_failed_before(const struct server *s, const struct nm_eval
     return n;
 }
 
-/* Prepares the follow-up of an evaluation during which leaders were lost: it is delivered
- * only once, and its delay doubles each time. */
+/* Prepares the follow-up of an evaluation whose processing was repeatedly interrupted by
+ * the loss of the leader. The follow-up is delivered only once, and its delay doubles
+ * with each failed predecessor. */
 static void eval_delay_followup(const struct server *s, const struct nm_eval *was,
                                 struct nm_eval *e, struct nm_eval *next,
                                 struct nm_arena *a)
@@ -443,10 +445,10 @@ static bool job_has_evaluation(const struct server *s, const struct nm_job *j)
     return e && e->create_index >= j->job_modify_index;
 }
 
-/* Creates the evaluations that an earlier leader did not write. Scaling a job is two
- * entries, as with Nomad, because clients see the index numbers: the job, then its
- * evaluation. If the leader was lost between them, the second is missing. Only the most
- * recent jobs can be affected. */
+/* Creates the evaluations that an earlier leader did not write. Scaling a job writes two
+ * log entries: the job, then its evaluation. This matches Nomad, because API clients see
+ * the index numbers. If the leader was lost between them, the second is missing. Only the
+ * most recent jobs can be affected. */
 static void evals_add_missing(struct server *s)
 {
     struct store_iter it = store_jobs_by_modify(s->store);

@@ -17,8 +17,8 @@ bool evals_nodes_are_equivalent(const struct nm_node *a, const struct nm_node *b
 struct nm_eval *evals_make(struct server *s, struct nm_arena *a, const char *ns,
                            const char *type, int64_t priority, const char *trigger,
                            const char *job_id);
-/* Most deliveries of one evaluation, by one leader or by several that were lost
- * meanwhile. */
+/* Maximum number of deliveries of one evaluation, including deliveries by earlier
+ * leaders. */
 #define EVAL_DELIVERIES_MAX 3
 
 /* Counters of the planner since the start of the server. */

@@ -3,15 +3,14 @@
  *
  *    run --queue is idle--> running --ended--> done(), in a loop iteration of its own,
  *     |                     ^  |               or nothing if it ended in its first slice
- *     `--> waiting --next---'  `--slice is used up--> continues in the next loop
- * iteration
- */
+ *     `--> waiting --next---'  `--slice is used up--> continues in the next iteration */
 #include "server/evaluation/fiber_queue.h"
 
 #include "base/memory/fiber.h"
 
 #define SLICE 3000u
-/* The first slice is shorter, because the caller works in the same iteration. */
+/* The first slice is shorter, because the caller also uses time in the same loop
+ * iteration. */
 #define FIRST(slice) ((slice) - (slice) / 4)
 
 struct fiber_queue {

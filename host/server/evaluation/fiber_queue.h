@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Runs tasks of the scheduler one after another, a limited amount of work in each loop
  * iteration. A task is a plain function. It runs on a stack of its own (a fiber), and
- * reports regularly how much it has worked (sched_pace).
+ * reports regularly how much work it has done (sched_pace).
  *
  * [D1] A task that ends within its first slice ends before fiber_queue_run() returns.
  *
@@ -30,8 +30,8 @@ struct fiber_task {
 struct fiber_queue *fiber_queue_new(struct nm_env *env, uint32_t slice);
 /* Finishes all tasks first. `d` may be NULL. */
 void fiber_queue_free(struct fiber_queue *d);
-/* Runs a task, or adds it behind the others. Returns true if the task has ended; then
- * done() is not called. */
+/* Runs a task, or queues it if other tasks come first. Returns true if the task has
+ * ended; then done() is not called. */
 bool fiber_queue_run(struct fiber_queue *d, struct fiber_task *t);
 bool fiber_queue_is_idle(const struct fiber_queue *d);
 /* Marks the running task as unwanted and finishes it, because the state is about to be

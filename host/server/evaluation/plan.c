@@ -19,7 +19,7 @@ struct writing {
     const nm_list *evals;
     struct place stopped, preempted, placed;
     nm_list preempted_jobs; /* evaluations for the jobs that lose allocations */
-    int64_t now, each_ns;   /* duration of the decision for each allocation */
+    int64_t now, each_ns;   /* each_ns: duration of the decision, per allocation */
     size_t part;
     bool begun, ended;
     size_t busy;
@@ -103,7 +103,8 @@ static struct nm_alloc *alloc_copy_without_job(const struct writing *w,
     if (!x->create_time)
         x->create_time = w->now;
     x->modify_time = w->now;
-    /* the metrics of older allocations are those of the state */
+    /* Set the time for new allocations only: existing ones share their metrics with the
+     * stored object. */
     if (x->metrics && !x->create_index)
         x->metrics->allocation_time.ns = w->each_ns;
     return x;

@@ -1,17 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Writes a plan as entries of the log.
  *
- * [P1] Up to PLAN_PART allocations are one entry, together with their evaluation and the
- * evaluations it created. A larger plan is several entries, each of which can be applied
- * within one loop iteration. Stopped allocations come first, so that no node has more
- * than it can hold, and the evaluation comes last.
+ * [P1] A plan of up to PLAN_PART allocations is written as one entry, together with its
+ * evaluation and the evaluations it created. A larger plan is split into several entries,
+ * each of which can be applied within one loop iteration. Stopped allocations come first,
+ * so that no node has more than it can hold, and the evaluation comes last.
  *
  * [P2] If the leadership is lost in between, a part of the plan and a pending evaluation
  * remain, and the next leader decides the rest. A stopped allocation that is to be
  * replaced names the evaluation, so that the replacement knows its predecessor: the
  * number of attempts, and the location of its data (sched_output).
  *
- * [P3] The plan of a job that places all or nothing is always one entry.
+ * [P3] The plan of an all-or-nothing job is always one entry.
  *
  * [P4] Entries of other plans can come between the parts. So the stops of a plan free
  * capacity for other plans only if all of them are in its first part (first_stops of

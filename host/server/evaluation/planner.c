@@ -25,17 +25,18 @@
  *
  * [P5] The plan of a large evaluation may not fit the state any more, because the state
  * has changed between the iterations. Then the planner decides the whole evaluation
- * again: a part of a plan would leave stops without their replacements. The last of
- * TRIES_MAX runs without a pause, so that it ends.
+ * again: a part of a plan would leave stops without their replacements. The last of the
+ * TRIES_MAX tries runs without a pause, so that its plan cannot become stale.
  *
- * [P6] An evaluation that is too expensive for that (ATOMIC_MAX) is returned to the
- * broker instead, which delivers it later: no evaluation blocks the loop.
+ * [P6] An evaluation that is too expensive to run without a pause (ATOMIC_MAX) is
+ * returned to the broker instead, which delivers it later: no evaluation blocks the loop.
  *
  * [P7] An evaluation may be the reason why the last leader was lost. So an evaluation
  * that is older than this leadership is started only after its delivery is counted in the
  * log. From its second delivery on, no other evaluation is processed at the same time, so
- * that the count is its own. After EVAL_DELIVERIES_MAX deliveries, the evaluation fails,
- * and a new one follows after a delay.
+ * that a further leader failure is counted only against this evaluation. After
+ * EVAL_DELIVERIES_MAX deliveries, the evaluation fails, and a new one follows after a
+ * delay.
  *
  * [P8] While a restore of the whole state is proposed and not applied yet, the planner
  * proposes nothing: the plan would follow the restore in the log, and place allocations
@@ -43,7 +44,8 @@
  *
  * [P9] Fair share compares what namespaces use in the state. While several of them
  * compete, the planner therefore takes an evaluation only when no plan is in flight. It
- * also lets a sweep of the blocked evaluations end, so that all competitors are known. */
+ * also waits until a sweep of the blocked evaluations has finished, so that all
+ * competitors are known. */
 #include "server/internal.h"
 #include "server/evaluation/fiber_queue.h"
 #include "server/evaluation/plan.h"
@@ -54,8 +56,9 @@
 #define SLICE_NS NM_MILLISECOND
 #define SLICE_MAX 64u /* evaluations in one loop iteration */
 #define INFLIGHT_MAX 256u
-#define TRIES_MAX 4u /* decisions of one evaluation while the state changes */
-/* allocations of a plan that are removed from the plans in flight at once */
+#define TRIES_MAX 4u /* maximum tries for one evaluation whose plans become stale [P5] */
+/* A plan with up to this many allocations is removed from the plans in flight
+ * immediately; a larger one is removed in the fiber queue. */
 #define SETTLE_NOW 64u
 /* Work units (sched_pace) that one evaluation may use without a pause: about 20 ms. */
 #define ATOMIC_MAX 100000u
@@ -71,7 +74,8 @@ struct planner {
     struct work *deciding; /* the evaluation that the scheduler works on, or NULL */
     uint64_t since;        /* index at the start of this leadership */
     uint64_t era;          /* changes with the leadership, and when a state is restored */
-    struct nm_list marked; /* works whose delivery is counted and which can start */
+    /* works that can start: their delivery is counted in the log */
+    struct nm_list marked;
     size_t marking;        /* number of works whose delivery is being counted */
     struct work *suspect;  /* the only work that may run [P7], or NULL */
     struct nm_list works;
@@ -153,8 +157,8 @@ static bool plan_is_small(const struct nm_plan *p)
     return n <= SETTLE_NOW;
 }
 
-/* Removes the work, and its plan from the plans in flight. Later decisions come after
- * that in the fiber queue. */
+/* Removes the work, and removes its plan from the plans in flight. The fiber queue runs
+ * later decisions only after this removal. */
 static void work_close(struct work *w)
 {
     struct planner *p = w->p;
@@ -293,7 +297,8 @@ static void work_propose_result(struct work *w)
     struct sched_output *out = &w->d.out;
     nm_list evals = { 0 };
 
-    /* The metrics of an evaluation that stays blocked are those of the state. */
+    /* Skip an evaluation that stays blocked: it shares its metrics with the stored
+     * object. */
     for (uint32_t i = 0; !out->reblock && i < out->eval->failed_tg_allocs.n; i++) {
         struct nm_alloc_metric *m = out->eval->failed_tg_allocs.v[i];
 
@@ -326,7 +331,7 @@ static void work_run_scheduler(struct fiber_task *t, const struct sched_pace *pa
                               .rng = &s->rng,
                               .config = store_scheduler_config(s->store),
                               .region = s->o.region,
-                              .annotate = true, /* evaluations store the counts */
+                              .annotate = true, /* evaluations store the annotations */
                               .pace = w->d.tries < TRIES_MAX ? pace : NULL,
                               .inflight = true,
                               .first_stops = plan_part(s) };
@@ -537,7 +542,8 @@ static bool planner_take_eval(struct planner *p)
         return false;
     env_measure_since(p->s->env, NM_M_WORKER_DEQUEUE, NULL, NULL, began);
     env_measure_since(p->s->env, NM_M_RPC_TIME, "eval.dequeue", NULL, began);
-    env_measure(p->s->env, NM_M_WORKER_WAIT, NULL, NULL, 0); /* it is on the leader */
+    /* no wait: this is the leader */
+    env_measure(p->s->env, NM_M_WORKER_WAIT, NULL, NULL, 0);
     p->stats.taken++;
     /* The state of the leader contains everything that the broker was given. */
     assert(wait_index <= store_latest_index(p->s->store));
@@ -582,7 +588,7 @@ static bool planner_waits_for_shares(struct planner *p)
         return false;
     if (!blocked_is_sweeping(p->s->blocked))
         return p->inflight && broker_is_contended(p->s->broker);
-    planner_wake(p); /* the sweep continues in each loop iteration */
+    planner_wake(p); /* check again in the next iteration, while the sweep continues */
     return true;
 }
 

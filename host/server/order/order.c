@@ -6,9 +6,9 @@
  *                                           ^                             |
  *                                           `-------- is applied ---------'
  *
- * A check is a dry run of the scheduler, which contains all rules, or a look at the queue
- * of a parent job (queue.c). The watcher remembers only which jobs to check, so a new
- * leader continues where the old one stopped.
+ * A check is a dry run of the scheduler, which contains all rules, or an inspection of
+ * the queue of a parent job (queue.c). The watcher remembers only which jobs to check, so
+ * a new leader continues where the old one stopped.
  *
  * [W1] A job is checked only after the entry of its previous check is applied, so that no
  * decision is made twice.
@@ -26,7 +26,7 @@
 #define COALESCE_NS (50 * NM_MILLISECOND) /* collects the changes for one check */
 #define RETRY_NS NM_SECOND                /* pause after an error, and after a move */
 #define CLOCK_CHECK_NS NM_MINUTE          /* [W2] */
-#define RECENT_EVALS 256 /* evaluations of a job among which open ones are looked for */
+#define RECENT_EVALS 256 /* most evaluations of a job that job_has_open_eval() inspects */
 
 struct watched_job {
     struct order_watcher *w;
@@ -37,11 +37,13 @@ struct watched_job {
     struct nm_list link; /* in order_watcher.due while `queued` is set */
     struct nm_timer timer;
     bool due;    /* something has changed since the last check began */
-    bool queued; /* it waits for its check */
+    bool queued; /* the job waits for its check */
     bool rebalances;
-    struct check *check; /* the check or its entry that is in progress [W1], or NULL */
-    uint64_t job_modify_index; /* of the version that `needs` describes */
-    int64_t moved_at; /* monotonic time of its last evaluation for moves; 0: none */
+    /* check that is running or whose log entry is not applied yet [W1], or NULL */
+    struct check *check;
+    uint64_t job_modify_index; /* index of the job version that `needs` describes */
+    /* monotonic time of the job's last evaluation for rebalancing; 0: none */
+    int64_t moved_at;
 };
 
 struct order_watcher {
@@ -142,7 +144,7 @@ static void watched_remove(struct watched_job *x)
     nm_arena_unref(x->a); /* also frees `x` */
 }
 
-/* Reports a change of a job to its own watch and to the jobs that wait for it. */
+/* Schedules a check of a changed job and of the jobs that wait for it. */
 static void watcher_touch_job(struct order_watcher *w, const char *ns, const char *id)
 {
     _cleanup_free_ char *key = nm_asprintf("%s\n%s", ns, id);
@@ -253,7 +255,8 @@ static struct nm_job_order *order_strip(struct nm_job_order *o)
     return o;
 }
 
-/* Returns the trigger of the evaluation that unchanged states need, or NULL. */
+/* Returns the trigger of the evaluation that the job needs although the states in its
+ * start order have not changed. Returns NULL if it needs no evaluation now. */
 static const char *check_find_trigger(struct check *k)
 {
     struct watched_job *x = k->x;
@@ -271,7 +274,8 @@ static const char *check_find_trigger(struct check *k)
     return SCHED_TRIGGER_REBALANCE;
 }
 
-/* Creates the entry that the result of a dry run needs. Returns NULL if there is none. */
+/* Creates the request that stores the result of a dry run: a changed order, an
+ * evaluation, or both. Returns NULL if there is nothing to store. */
 static struct nm_job_order_update_request *check_make_request(struct check *k)
 {
     const struct nm_job *j = k->job;
@@ -339,7 +343,7 @@ static void check_on_scheduled(struct fiber_task *t)
         return;
     }
     check_finish(k);
-    if (ended) /* its next evaluation adds it again */
+    if (ended) /* the job's next evaluation adds it to the watcher again */
         watched_remove(x);
 }
 
@@ -375,7 +379,8 @@ static void watched_check(struct watched_job *x)
         return;
     }
     check_finish(k);
-    watched_remove(x); /* the next change of a child adds its parent again */
+    /* the next change of a child adds the parent job to the watcher again */
+    watched_remove(x);
 }
 
 static void watcher_run_next(void *arg)
@@ -393,7 +398,8 @@ static void watcher_run_next(void *arg)
 }
 
 /* ---- changes of the state ---------------------------------------------------------- */
-/* Starts to watch a job, or the queue that it belongs to, if it has such settings. */
+/* Starts to watch a job, or the queue that it belongs to, if the job has settings for a
+ * start order, rebalancing or a queue. */
 static void watcher_on_job(void *arg, const void *row)
 {
     struct order_watcher *w = arg;

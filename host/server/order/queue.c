@@ -8,8 +8,8 @@
 
 #include "rules/rules.h"
 
-#define CHANGES_MAX 32u /* children in one entry */
-#define NEXT_MAX 5u     /* waiting children that a description names */
+#define CHANGES_MAX 32u /* most child jobs that one log entry changes */
+#define NEXT_MAX 5u     /* most waiting children that queue_describe() lists */
 
 static struct store_iter queue_scan(const struct store *st, enum store_index_id index,
                                     const char *ns, const char *id, struct nm_arena *a)
@@ -51,7 +51,8 @@ static struct queue_counts queue_count(const struct store *st, const char *ns,
         else if (n.dead.n < CHANGES_MAX)
             nm_strings_push(a, &n.dead, q->job_id);
     }
-    /* The summary also has running children from before the parent had a limit. */
+    /* The job summary also counts running children that started before the parent had
+     * max_running, and so have no row in the queue. */
     n.running = pending + NM_MAX(running, all ? all->running : 0);
     n.queued = all ? NM_MAX(all->pending - pending, 0) : 0;
     return n;
@@ -74,8 +75,8 @@ struct nm_queue_status *queue_describe(const struct store *st,
     return s;
 }
 
-/* Stops the waiting children of a parent that was purged. Without their limit, all of
- * them would start at once. */
+/* Stops the waiting children of a parent that was purged. Without the parent's
+ * max_running, all of them would start at once. */
 static const void *queue_make_stop_request(struct server *s, struct store_iter *it,
                                            struct nm_arena *a)
 {

@@ -22,7 +22,7 @@ struct scaler {
     struct nm_timer timer;
     struct scale_round *round;
     int64_t count; /* count of the group at the start of the round */
-    bool logged;   /* the log has an error of a check */
+    bool logged;   /* the current error of a check was already reported */
     bool limited;  /* job_max_count prevented the last change, and that was reported */
 };
 
@@ -115,8 +115,8 @@ static void scale_change_set_event(struct scale_change *g, const struct scaler *
     NM_SET(nm_scaling_event, ev, eval_id);
 }
 
-/* Reports an error in the log and as an event of the job, because its author cannot see
- * the log. */
+/* Reports an error in the server's log, and as an event of the job, because the job's
+ * author cannot read that log. */
 static void policy_report_error(struct server *s, const struct nm_job *j,
                                 const char *group, const char *reason)
 {
@@ -202,8 +202,8 @@ static int64_t scaler_get_last_change(const struct scaler *sc)
     return last;
 }
 
-/* Returns true during the cooldown, while a deployment is active, and while the operator
- * rejects changes of jobs. */
+/* Returns true during the cooldown, while a deployment is active, and while the cluster
+ * is configured to reject changes of jobs. */
 static bool scaler_must_wait(const struct scaler *sc, const struct nm_job *j)
 {
     const struct server *s = sc->w->s;

@@ -32,8 +32,8 @@ struct scale_vote {
     const char *reason;
     bool given;
 };
-/* Returns the count that keeps most allocations. Within a group of checks, those that
- * want no change are ignored if another one wants a change. Returns `count` if there are
+/* Returns the highest count that the votes request. Within a group of checks, votes for
+ * no change are ignored if another vote requests a change. Returns `count` if there are
  * no votes. */
 int64_t scale_choose(int64_t count, const struct scale_vote *v, uint32_t n,
                      const char **ret_reason);
@@ -49,7 +49,8 @@ struct scale_asker {
     /* Measures the source "nomad-apm", which the servers provide. May call `cb` at once
      * and return NULL. */
     struct usage *(*own)(const char *query, scaler_measured *cb, void *cb_arg, void *arg);
-    /* Reports that a check has no result. `check` is NULL if all have one. */
+    /* Reports that a check has no result, and why. At the end of a round in which all
+     * checks had a result, it is called with `check` NULL. */
     void (*tell)(const char *check, const char *reason, void *arg);
     /* Called once, in a later loop iteration. `failed` is true if a check with on_error =
      * "fail" has failed. */

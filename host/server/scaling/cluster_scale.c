@@ -18,7 +18,7 @@
 #define DRAIN_DEADLINE (15 * NM_MINUTE)
 /* Interval for checking whether nodes are drained, which takes minutes. */
 #define DRAIN_LOOK (2 * NM_SECOND)
-#define AT_ONCE_MAX 100 /* nodes that are drained at the same time */
+#define AT_ONCE_MAX 100 /* most nodes that are drained at the same time */
 
 struct cluster {
     struct cluster_scale *w;

@@ -2,8 +2,8 @@
 /* Evaluates a scaling policy once: the source of each check provides samples, its
  * strategy computes a count from them, and the highest count wins.
  *
- * [A1] A round keeps copies of its data, so the caller can end before it
- * (scale_round_cancel). */
+ * [A1] A round keeps copies of its data, so the caller can be freed before the round
+ * finishes (scale_round_cancel). */
 #include "server/scaling/autoscale.h"
 #include "server/internal.h"
 
@@ -17,7 +17,8 @@ struct scale_round {
     struct server *s;
     struct nm_arena *a;
     const struct server_scaler *scaler;
-    struct scale_asker client; /* `done` is NULL after the round was canceled */
+    /* callbacks of the caller; `done` is NULL after the round was canceled */
+    struct scale_asker client;
     int64_t count;
     uint32_t n, waiting;
     struct scale_vote *votes;
@@ -55,7 +56,7 @@ static void scale_round_end_check(struct scale_round *r)
     if (r->client.done)
         env_timer(server_env(r->s), &r->timer, 0, scale_round_finish, r);
     else
-        scale_round_finish(r); /* at once, because the server may be ending */
+        scale_round_finish(r); /* at once, because the server may be shutting down */
 }
 
 static void check_fail(struct check *k, const char *reason)
@@ -158,14 +159,14 @@ struct scale_round *scale_round_start(struct server *s,
         r->checks[i] = (struct check){ .r = r, .c = &v[i], .i = i };
         check_start(&r->checks[i]);
     }
-    scale_round_end_check(r); /* all results may already be there */
+    scale_round_end_check(r); /* all checks may have finished already */
     return r;
 }
 
 void scale_round_cancel(struct scale_round *r)
 {
     r->client = (struct scale_asker){ 0 };
-    if (!r->waiting) { /* the timer of its end was already set */
+    if (!r->waiting) { /* only the timer that finishes the round is left */
         env_timer_cancel(server_env(r->s), &r->timer);
         scale_round_finish(r);
         return;

@@ -52,7 +52,8 @@ struct server_scaler {
     /* Returns true if a plugin for strategies exists. Otherwise the servers ignore the
      * policies, and an external autoscaler can apply them. */
     bool (*can)(void *arg);
-    /* Each function calls `cb` once, at once or in a later loop iteration. */
+    /* Each function calls `cb` exactly once, either before it returns or in a later loop
+     * iteration. */
     void (*measure)(const struct scaler_question *q, scaler_measured *cb, void *cb_arg,
                     void *arg);
     void (*decide)(const struct scaler_samples *q, scaler_decided *cb, void *cb_arg,

@@ -7,8 +7,9 @@
 #include "server/scaling/task_size.h"
 
 #define GROWTH 1.05
-/* The counts are halved at this number, so that the current load weighs more than that of
- * the past. With one value each minute, this happens after two weeks. */
+/* When the histogram holds this many values, all buckets are halved, so that the current
+ * load weighs more than past load. With one value each minute, this happens after two
+ * weeks. */
 #define COUNTED_MAX 20000
 
 #define CPU_MIN 1     /* MHz */
@@ -23,7 +24,7 @@ static uint32_t bucket_of(double value)
 
 void size_stats_add(struct size_stats *st, double value)
 {
-    if (!(value >= 0)) /* also not a number */
+    if (!(value >= 0)) /* also true for NaN */
         return;
     st->min = st->n ? NM_MIN(st->min, value) : value;
     st->max = st->n ? NM_MAX(st->max, value) : value;

@@ -13,8 +13,9 @@
 #include "server/internal.h"
 
 #define SAMPLES_MIN 5
-#define ALLOCS_MAX 20 /* allocations of a group that are measured */
-/* A recommendation that differs less from the present value is not worth a restart. */
+#define ALLOCS_MAX 20 /* most allocations of a group that are measured */
+/* Smallest relative difference between a recommendation and the current value. A smaller
+ * change is not worth a restart of the task. */
 #define DIFFERENCE_MIN 0.05
 
 /* One resource of one task. */
@@ -138,7 +139,7 @@ static void size_recommend(const struct group_sizes *g, const struct size *z,
         return;
     }
     if (old && !value_differs(r->value, old->value) && old->current == r->current)
-        return; /* the state does not grow with each measurement */
+        return; /* the stored recommendation is still valid: avoid a write */
     id = nm_arena_get(a, NM_UUID_LEN + 1);
     env_uuid(server_env(s), id);
     r->id = old ? old->id : id;

@@ -5,12 +5,12 @@
 
 #include "server/server.h"
 
-/* Measured values of a resource. Values below 1 count as 1. A percentile is exact to 5%,
- * because equal buckets of a logarithmic scale count the values. */
+/* Measured values of a resource. Values below 1 count as 1. A percentile is accurate to
+ * 5%, because the values are counted in a histogram with logarithmic buckets. */
 #define SIZE_BUCKETS 384
 struct size_stats {
     double min, max, sum;
-    uint32_t n; /* all measured values */
+    uint32_t n; /* number of all measured values */
     uint32_t counted, bucket[SIZE_BUCKETS];
 };
 void size_stats_add(struct size_stats *st, double value);
@@ -24,8 +24,8 @@ struct size_policy {
     int64_t min, max;    /* max -1: no limit */
     int64_t interval_ns; /* between two measurements */
 };
-/* Reads a scaling policy of a task. Without a strategy, the CPU follows the percentile 95
- * and the memory the maximum, because a task that needs more memory is terminated. */
+/* Reads a scaling policy of a task. The default strategy is the 95th percentile for CPU.
+ * For memory it is the maximum, because a task that exceeds its memory is terminated. */
 int size_policy_read(const struct nm_scaling_policy *p, struct size_policy *ret,
                      struct nm_error *reterr);
 /* Returns the recommended value. */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads and writes archives of the state. The reader accepts plain files with the three
- * names, in any order, and ignores everything else in the tar file. */
+/* Reads and writes archives of the state. The reader accepts the regular files meta.json,
+ * state.bin and SHA256SUMS, in any order, and ignores everything else in the tar file. */
 #include <zlib.h>
 
 #include "base/tar.h"

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads and writes archives of the state: gzip over tar over meta.json, state.bin and
- * SHA256SUMS, like Nomad's snapshots. The format of state.bin is our own.
+/* Reads and writes archives of the state: a gzip-compressed tar file that contains
+ * meta.json, state.bin and SHA256SUMS, like Nomad's snapshots. The format of state.bin is
+ * our own.
  *
  * The functions can run on any thread. */
 #ifndef SERVER_ARCHIVE_H
@@ -29,13 +30,14 @@ int archive_meta_read(const struct nm_buf *text, struct nm_arena *a,
 /* import.c: converts a state in Nomad's format to ours. */
 bool archive_state_is_nomads(const struct nm_buf *state);
 int import_state(struct nm_buf *state, struct nm_error *reterr);
-/* Helpers for both directions. No allocation is placed in an imported state, and each job
- * that should run gets an evaluation. */
+/* Helpers for import and export. An imported state has no allocations, so each job that
+ * should run gets an evaluation. */
 /* the caller owns the reference */
 struct nm_eval *job_new_import_eval(const struct nm_job *j, uint64_t index);
 bool job_runs_after_import(const struct nm_job *j);
 void job_summary_reset(struct nm_job_summary *j);
-/* keyring.c: encrypts the keys as Nomad does, and removes their ID. */
+/* keyring.c: encrypts the parts of a root key again as Nomad does, without the key's ID
+ * as authenticated data. */
 void keyring_wrap_for_nomad(struct nm_wrapped_root_keys *w);
 /* export.c: writes the state in Nomad's format. */
 void export_state(struct store *s, struct nm_buf *out);

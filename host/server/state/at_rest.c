@@ -7,8 +7,8 @@
  *    archive  state.bin -> store
  *
  * The output contains no secrets, so that it can be shared: the JSON encoder of the HTTP
- * API omits those that nobody may see, and hide_secret_ids() those that only their owner
- * may see. */
+ * API omits the secrets that no user may read, and hide_secret_ids() removes the secrets
+ * that only their owner may read. */
 #include <fcntl.h>
 
 #include "fsm/fsm.h"
@@ -215,8 +215,8 @@ static void dump_command(const struct wal_entry *e, struct nm_buf *out)
     hide_secret_ids(out, from);
 }
 
-/* Writes the list of servers. `own` is the ID of this server; for the others the log has
- * only numbers. */
+/* Writes the list of servers. `own` is the UUID of this server. The other servers are
+ * written with their numeric Raft IDs, because the log does not contain their UUIDs. */
 static void dump_servers(const void *p, size_t n, const char *own, struct nm_buf *out)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *a = nm_arena_new();

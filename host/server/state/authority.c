@@ -4,7 +4,8 @@
  * The state contains the root certificates, and the private key of the newest one,
  * encrypted by the keyring. At a rotation the previous root signs the key of the new one.
  * Certificates of tasks come with these cross certificates, so a peer that has not
- * received the new root yet accepts them, and nodes need no order among them.
+ * received the new root yet accepts them, and nodes can receive the new root in any
+ * order.
  *
  * All names of a certificate come from the stored job. The node sends only a public key,
  * and for an ingress proxy one of the host names that are assigned to it. */
@@ -14,7 +15,8 @@
 
 #define ROOT_SECONDS (INT64_C(20) * 365 * 24 * 3600)
 #define ROOTS_MAX 8
-/* Certificates begin this much in the past, because the clocks of nodes differ. */
+/* The validity of a certificate starts this many seconds in the past, because the clocks
+ * of nodes differ. */
 #define SKEW_SECONDS 60
 
 static struct nm_buf text_as_buf(const char *text)
@@ -98,8 +100,8 @@ static const char *authority_new_uuid(struct server *s, struct nm_arena *a)
     return id;
 }
 
-/* Appends the trusted roots to `next`, and lets the newest of them sign its first root.
- */
+/* Appends the currently trusted roots to `next`, and cross-signs the new root (the first
+ * one of `next`) with the newest of them. */
 static int authority_keep_roots(struct server *s, struct nm_authority *next,
                                 struct nm_error *reterr)
 {
@@ -221,7 +223,8 @@ static void signing_set_names(struct signing *g, const char *domain,
         if (nm_streq(ns, "default"))
             nm_strings_push(a, &names, nm_arena_printf(a, "%s.service.%s", name, domain));
     }
-    /* Some clients take the common name for a host name; one with a space is none. */
+    /* Some TLS clients treat the common name as a host name. The space ensures that it
+     * matches no host. */
     g->leaf.common_name = nm_arena_printf(a, "allocation %s", alloc->id);
     g->leaf.dns = names.v;
     g->leaf.dns_n = names.n;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The certificate authority for tasks (docs/OWN_MESH.md). It has nothing in common with
- * the authority of the agents' TLS, so no agent accepts a certificate of a task. */
+/* The certificate authority for tasks (docs/OWN_MESH.md). It is separate from the
+ * authority for TLS between agents, so no agent accepts a certificate of a task. */
 #ifndef SERVER_AUTHORITY_H
 #define SERVER_AUTHORITY_H
 
@@ -16,7 +16,8 @@ struct nm_trust_bundle *authority_get_bundle(struct server *s, struct nm_arena *
  * stay trusted until their certificates have expired, unless `revoke` is true. */
 int authority_rotate(struct server *s, bool revoke, struct nm_arena *a,
                      struct nm_authority **ret, struct nm_error *reterr);
-/* Creates the same entry with the private key encrypted by the active root key. */
+/* Creates the log entry FSM_authority_set for the current authority, with its private key
+ * encrypted again by the active root key. */
 int authority_encrypt_again(struct server *s, struct nm_arena *a,
                             struct nm_authority **ret, struct nm_error *reterr);
 

@@ -24,7 +24,8 @@ static void export_bytes(struct nm_buf *out, const char *name, const nm_bytes *b
     nm_msgpack_put_str(out, b->n ? (const char *)b->p : "", b->n);
 }
 
-/* Writes bytes that are an object in Nomad's format. */
+/* Writes an encrypted key as Nomad stores it: {Ciphertext: bytes}, or nil if it is empty.
+ */
 static void export_encrypted_key(struct nm_buf *out, const char *name, const nm_bytes *b)
 {
     export_text(out, name);

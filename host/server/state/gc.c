@@ -26,8 +26,9 @@
  * A run visits a few hundred objects in each loop iteration, and an entry has a limited
  * number of IDs, so that other requests are served meanwhile.
  *
- * [G6] A job that another caller decides on stays, and no caller decides on a job that is
- * being deleted: a registration finds the job deleted, instead of being deleted with it.
+ * [G6] A job stays while another caller holds its lock (object_lock.h), and the collector
+ * holds the lock while it deletes the job. So a concurrent registration runs after the
+ * deletion, and is not deleted with the old job.
  *
  * [G7] An allocation stays as long as its disk is retained, unless its job was purged:
  * the client deletes the folder of an allocation that the servers do not know.
@@ -39,11 +40,12 @@
 #include "server/object_lock.h"
 #include "server/watchers.h"
 
-#define IDS_MAX 64 /* IDs in one entry, which can be applied in one loop iteration */
-/* objects visited in one loop iteration, which takes at most TURN_NS */
+/* most IDs in one log entry, so that it can be applied in one loop iteration */
+#define IDS_MAX 64
+/* most objects visited in one loop iteration; TURN_NS limits the time */
 #define LOOK_MAX 512
 #define TURN_NS (NM_MILLISECOND / 2)
-#define BUSY_MAX 16u /* entries that are proposed and not applied yet */
+#define BUSY_MAX 16u /* most entries that are proposed and not applied yet */
 
 struct gc {
     struct server *s;
@@ -54,7 +56,8 @@ struct gc {
     bool pending;        /* another run was requested meanwhile */
 };
 
-/* One run: the position, and the rest of this loop iteration. */
+/* One run of the collector: its position, and its remaining budget in this loop
+ * iteration. */
 struct run {
     int step; /* index in steps[] */
     bool begun;
@@ -377,7 +380,8 @@ static void gc_collect_jobs(struct run *r)
         if (!lock)
             continue;
         gc_add_job(r, &l, j, lock, &rest);
-        /* each job has versions and other objects that are deleted, too */
+        /* A job counts as 16 IDs, because its versions and other objects are deleted with
+         * it. */
         if (l.req->jobs.n >= IDS_MAX / 16)
             gc_propose_jobs(r, &l);
     }
@@ -511,7 +515,7 @@ static void gc_continue_run(void *arg)
     struct run *r = g->run;
 
     if (g->busy >= BUSY_MAX)
-        return; /* continues when one of them is applied */
+        return; /* the run continues when a pending entry is applied */
     r->began = env_mono(g->s->env);
     for (r->remaining = LOOK_MAX; r->remaining > 0;) {
         steps[r->step](r);

@@ -53,7 +53,9 @@ static int owner_check_use(const struct server *s, struct owner owner, const cha
                             "the host \"%s\" is in the domain of the services, so it "
                             "cannot have tls = \"cluster\"; choose another name",
                             host);
-    /* Clients that trust the authority would accept a certificate for any name. */
+    /* With tls = "cluster" the host must be assigned explicitly, or be in "localhost".
+     * Otherwise a job could obtain a certificate for any name, and clients that trust the
+     * authority would accept it. */
     if (is_own && (owner.is_assigned || nm_ingress_host_is_in(host, "localhost")))
         return 0;
     return nm_fail_http(reterr, 403,
@@ -114,9 +116,10 @@ const struct nm_task *ingress_find_proxy_task(const struct nm_alloc *alloc,
 }
 
 /* ---- instances --------------------------------------------------------------------- */
-/* A path gets the instances of the first rank that has any. Canaries are second, so that
- * they take over at once when their promotion stops the old instances. Checks are pending
- * in all instances together after an update in place, which is no outage. */
+/* A path is routed to the instances of the first rank that has any. Canaries are second,
+ * so that they take over at once when their promotion stops the old instances. Instances
+ * with pending checks are third: after an in-place update the checks of all instances are
+ * pending at the same time, and this must not cause an outage. */
 enum rank { RANK_PASSING, RANK_CANARY, RANK_PENDING, RANK_UNUSABLE };
 
 /* One host name and path of one instance. */
@@ -125,7 +128,7 @@ struct entry {
     const struct nm_ingress *rule;
     const struct nm_service_registration *instance;
     enum rank rank;
-    bool is_on_trial; /* a canary beside the instances that it will replace */
+    bool is_on_trial; /* a canary that runs beside the instances that it will replace */
 };
 
 /* Remembers which services and groups of jobs have instances that are no canaries. */
@@ -151,8 +154,9 @@ static const char *registration_make_group_key(struct incumbents *in,
     return registration_make_key(in, r, "group", alloc ? alloc->task_group : r->id);
 }
 
-/* Returns true for a canary whose service has other instances. The routes of its group
- * count too, because the new version can have a new service. */
+/* Returns true for a canary whose service has instances that are not canaries. Instances
+ * of its task group that have routes count too, because the new job version can have a
+ * new service. */
 static bool instance_is_on_trial(struct incumbents *in,
                                  const struct nm_service_registration *r)
 {
@@ -224,7 +228,8 @@ static void entries_add_instance(nm_list *entries, struct nm_arena *a,
     }
 }
 
-/* Entries are sorted by these keys. Entries with equal first keys form a run. */
+/* Entries are sorted by these keys, in this order. A run is a sequence of entries whose
+ * keys are equal up to a given key. */
 enum key { KEY_HOST, KEY_NAMESPACE, KEY_PATH, KEY_JOB, KEY_SERVICE, KEY_ID };
 
 static int entry_compare_keys(const struct entry *x, const struct entry *y, enum key last)
@@ -260,8 +265,9 @@ static nm_list entries_take_run(nm_list *rest, enum key last)
     return run;
 }
 
-/* Returns the entries without the rules of canaries on trial. Such a canary remains as a
- * reserve for the routes that its service has already. */
+/* Returns the entries without the routes that only canaries on trial define. On routes
+ * that its service has already, a canary stays as a fallback, with the rule of the
+ * existing instances. */
 static nm_list entries_drop_trial_rules(nm_list entries, struct nm_arena *a)
 {
     nm_list kept = { 0 }, run;
@@ -320,8 +326,8 @@ static struct site site_describe(const struct server *s, struct nm_arena *a, nm_
     int64_t port;
     int tls = NM_INGRESS_TLS_NONE;
 
-    /* One certificate serves all paths, and no path is offered without the TLS that one
-     * of its instances demands. */
+    /* One certificate serves all paths of the host, so select a TLS mode that satisfies
+     * every instance. */
     for (uint32_t i = 0; i < run.n; i++) {
         int wanted = nm_ingress_tls_parse(((const struct entry *)run.v[i])->rule->tls);
 
@@ -340,7 +346,8 @@ static struct site site_describe(const struct server *s, struct nm_arena *a, nm_
     return site;
 }
 
-/* A proxy treats all requests for a path alike, so the oldest job decides. */
+/* Returns true if the proxy strips the path from requests (strip_path). A proxy treats
+ * all requests for a path alike, so the setting of the oldest job applies. */
 static bool path_is_stripped(const struct server *s, nm_list path)
 {
     uint64_t oldest = UINT64_MAX;
@@ -360,7 +367,8 @@ static bool path_is_stripped(const struct server *s, nm_list path)
     return is_stripped;
 }
 
-/* Returns true if the instance would get other paths than it expects. */
+/* Returns true if the instance's strip_path differs from the setting that applies to its
+ * path, so that it would receive paths that it does not expect. */
 static bool entry_is_in_conflict(const struct entry *e, bool is_stripped)
 {
     return e->rule->strip_path != is_stripped && !nm_streq(e->path, "/");

@@ -25,7 +25,7 @@ const struct nm_task *ingress_find_proxy_task(const struct nm_alloc *alloc,
 struct store_iter ingress_scan_proxies(const struct server *s, const char *ns,
                                        const char *scheme);
 
-#define INGRESS_DENIED "denied" /* the status of a route that no proxy must get */
+#define INGRESS_DENIED "denied" /* status of a route that must not be sent to any proxy */
 typedef bool ingress_namespace_filter(void *arg, const char *ns);
 /* Returns the routes (struct nm_ingress_route) of the namespaces that `wanted` accepts,
  * in arena `a`. Routes with equal host name, namespace and path are neighbors. */

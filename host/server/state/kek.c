@@ -4,9 +4,9 @@
  *   new root key ---> encrypt() ---> log ---> every server: decrypt() ---> memory
  *
  * Each active service encrypts the key, and any of them can decrypt it. A service can be
- * away when a server starts: the server asks one after another until it gets each key.
- * Until then, variables that are encrypted with the key cannot be read, and tokens that
- * it has signed are rejected. */
+ * unreachable when a server starts, so the server tries the services in turn until each
+ * key is decrypted. Until then, variables that are encrypted with the key cannot be read,
+ * and tokens that are signed with it are rejected. */
 #include "base/backoff.h"
 #include "base/crypto/entropy.h"
 #include "base/logging/log.h"
@@ -22,7 +22,7 @@ struct kek {
     char id[NM_UUID_LEN + 1]; /* ID of the root key */
     uint8_t key[KEK_BYTES];
     bool known, asked;
-    uint32_t at; /* index of the wrapped key whose service is asked, or has answered */
+    uint32_t at; /* index of the wrapped key that is being decrypted, or was decrypted */
     int64_t pause_ns;
     struct nm_timer retry;
 };
@@ -30,7 +30,8 @@ struct kek {
 struct keks {
     struct server *s;
     struct kek *first;
-    size_t calls; /* calls to the service in progress; the last one frees a closed list */
+    /* calls to services in progress; after keks_free(), the last one frees this struct */
+    size_t calls;
     bool closed;
 };
 
@@ -91,7 +92,8 @@ static void kek_retry(void *arg)
         kek_request(one, root);
 }
 
-/* Asks the next service of this key at once, and pauses after the last one. */
+/* Tries the next service that can decrypt this key at once. After the last service,
+ * pauses before it starts again. */
 static void kek_try_next(struct kek *one)
 {
     const struct nm_wrapped_root_keys *root = store_root_key(one->all->s->store, one->id);
@@ -202,7 +204,8 @@ static void kek_on_encrypted(const struct nm_error *e, const void *p, size_t n, 
     keks_end_call(k);
 }
 
-/* Lets the next active service encrypt the KEK for the last wrapped key. */
+/* Asks the next active service to encrypt the KEK. The result belongs to the last element
+ * of root->wrapped_keys. */
 static void kek_encrypt(struct protecting *x)
 {
     const struct server_kms *kms = &x->one->all->s->o.kms;
@@ -235,8 +238,9 @@ void keks_protect(struct keks *k, struct nm_wrapped_root_keys *root,
     kek_encrypt(x);
 }
 
-/* A rotation is left to the operator: during a rolling restart, other servers can still
- * lack the block that decrypts a new key. */
+/* Only warns, and leaves the rotation to the operator: during a rolling restart, other
+ * servers can still lack the `keyring` block in their configuration that they need to
+ * decrypt a new key. */
 void keks_warn_unprotected(struct keks *k, const struct nm_wrapped_root_keys *root)
 {
     const nomad_strings *active = &k->s->o.kms.active;
@@ -258,7 +262,7 @@ void keks_warn_unprotected(struct keks *k, const struct nm_wrapped_root_keys *ro
 }
 
 /* ---- the list ---------------------------------------------------------------------- */
-/* Requests the keys before somebody needs them. */
+/* Starts to decrypt the KEKs of new root keys before they are needed. */
 static void keks_on_fact(struct server *s, uint64_t index, const struct fsm_fact *f,
                          void *arg)
 {

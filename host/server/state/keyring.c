@@ -45,7 +45,8 @@ struct keyring {
     struct key *keys;
     bool making;           /* the first key is being created */
     struct nm_timer again; /* creates the first key after a failure */
-    size_t works;          /* running work; the last one frees a closed keyring */
+    /* tasks on worker threads; if the keyring is closed, the last one frees it */
+    size_t works;
     bool closed;
 };
 
@@ -289,7 +290,8 @@ static void new_key_on_applied(void *arg, const struct nm_error *e, uint64_t ind
     new_key_finish(arg, e, index);
 }
 
-/* Encrypts the parts of the new key with a KEK, and the KEK if a service does that. */
+/* Encrypts the parts of the new root key with a key encryption key (KEK). If an external
+ * service is configured, that service encrypts the KEK. */
 static void new_key_encrypt(struct new_key *m, const uint8_t *der, size_t n,
                             keks_done *done)
 {

@@ -2,8 +2,8 @@
 /* Replaces the state: by a snapshot of the consensus (the server starts, or was too far
  * behind), or by the entries of `operator snapshot restore`.
  *
- *    worker   decodes the bytes into objects, in parts, then builds the trees, the
- * indexes and the scheduler's data loop     swaps the new and the old state, wakes the
+ *    Worker:   decodes the bytes into objects, in parts, then builds the trees, the
+ * indexes and the scheduler's data. Loop:     swaps the new and the old state, wakes the
  * blocked queries in batches, lets the consensus continue, and frees the old state in
  * batches
  *
@@ -14,7 +14,7 @@
  * restore starts again.
  *
  * [S3] The leader proposes nothing by itself during a restore, because it would decide on
- * one state and change the other. It still receives heartbeats. */
+ * the old state and change the new one. It still receives heartbeats. */
 #include "server/internal.h"
 #include "server/state/restore.h"
 #include "server/evaluation/fiber_queue.h"
@@ -29,7 +29,7 @@
 #define READ_SHARE 60 /* percent of the work that is done when all bytes are decoded */
 
 struct restoring {
-    struct server *s; /* NULL: the server has ended */
+    struct server *s; /* NULL: the server was freed */
     struct nm_env *env;
     struct nm_list link; /* member of server.replaced */
     struct consensus_saved *from;
@@ -41,7 +41,8 @@ struct restoring {
     struct sched *sched;
     int64_t began;
     struct nm_work work;
-    /* all bytes are decoded; the state is built; a worker uses this struct */
+    /* all: all bytes are decoded; built: the state is built; away: a worker is using this
+     * struct */
     bool all, built, away;
     int result;
     struct nm_error e;
@@ -165,8 +166,8 @@ static void restoring_start_work(struct restoring *r)
     r->env->work(r->env, &r->work);
 }
 
-/* Swaps the states. Waits until a paused evaluation has ended, because it uses the old
- * one. */
+/* Swaps the old and the new state. If an evaluation is paused, waits until it has
+ * finished, because it uses the old state. */
 static void restoring_swap(void *arg)
 {
     struct server *s = arg;

@@ -8,8 +8,9 @@
 
 /* Replaces the state by a snapshot of the consensus that is newer. */
 void restore_snapshot(struct server *s, struct consensus_saved *take);
-/* Replaces the state by the one that was saved in entries (fsm_saved); the current entry
- * is its last one. Calls propose_finish_restore() at the end. */
+/* Replaces the state by the one that earlier log entries have stored in pieces
+ * (fsm_saved); the current entry has the last piece. Calls propose_finish_restore() at
+ * the end. */
 void restore_entries(struct server *s);
 void restore_free(struct server *s);
 

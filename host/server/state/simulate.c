@@ -15,14 +15,16 @@
 #include "sched/sched.h"
 
 /* A job that preempts or is preempted is evaluated again. Preemption needs a higher
- * priority, so this ends; the limit only protects against a damaged state. */
+ * priority, so the chain of preemptions is finite; the limit only protects against a
+ * damaged state. */
 #define EVALUATIONS_PER_JOB_MAX 100
 
 struct simulated_job {
     const char *namespace, *id, *trigger;
     int64_t priority;
     bool queued;
-    bool affected; /* a change concerns the job; otherwise it only waited before */
+    /* a simulated change affects the job; false: it was already waiting before */
+    bool affected;
     unsigned evaluations;
     const struct nm_eval *result; /* the last evaluation, or NULL */
 };
@@ -73,7 +75,7 @@ static const char *simulation_new_id(struct simulation *sim)
     return nm_arena_str(sim->a, id);
 }
 
-/* Queues the evaluation of a job, unless the state does not contain it. */
+/* Queues the evaluation of a job. Does nothing if the state does not contain the job. */
 static void job_enqueue(struct simulation *sim, const char *namespace, const char *id,
                         const char *trigger)
 {
@@ -167,8 +169,8 @@ static int node_drain(struct simulation *sim, const char *name, struct nm_error 
     return r < 0 ? r : simulation_apply(sim, FSM_alloc_desired_transition, migration, e);
 }
 
-/* Registers an empty node that is like `model`. Host volumes contain the data of one
- * machine, so the copy has none. */
+/* Registers a copy of the node `model`, without allocations. The copy has no host
+ * volumes, because they contain the data of one machine. */
 static int node_add_copy(struct simulation *sim, const struct nm_node *model,
                          struct nm_error *e)
 {
@@ -215,7 +217,8 @@ static int nodes_add(struct simulation *sim, const char *change, struct nm_error
     return r;
 }
 
-/* Lets a new version replace all allocations at once, and without canaries. */
+/* Changes the job's update settings so that a new version replaces all allocations at
+ * once, without canaries. */
 static void job_remove_update_steps(struct nm_job *job)
 {
     if (job->update)
@@ -352,7 +355,8 @@ static void report_add_plan(struct simulation *sim,
     }
 }
 
-/* Writes the capacity of the nodes that accept allocations, and its reserved part. */
+/* Writes the capacity of the nodes that accept allocations, and how much of it the
+ * allocations reserve. */
 static void report_write_usage(struct simulation *sim, struct nm_buf *out)
 {
     struct store_iter nodes = store_nodes(sim->store, "");
@@ -415,7 +419,8 @@ static nm_list plan_flatten_allocs(struct nm_arena *a, const nm_dict_list *by_no
     return all;
 }
 
-/* Adds a report of a client for each of these allocations. */
+/* Adds to `request` the status update that a client would send for each of these
+ * allocations. */
 static void clients_add_reports(struct simulation *sim, struct nm_arena *a,
                                 const nm_list *allocs, const char *status,
                                 struct nm_alloc_update_request *request)

@@ -20,9 +20,9 @@ typedef void csi_response_cb(void *arg, const struct nm_error *e, const void *re
 
 /* Sends a request to a controller of the plugin, and to the next one if the first cannot
  * be reached. `req` has the type of the method, contains a nm_csi_controller_query, and
- * lives in an arena of its own, which is kept. With `alone`, no other request with
- * `alone` is sent to this plugin meanwhile, because many plugins do not support parallel
- * changes. `cb` is called once, after this function has returned. */
+ * lives in an arena of its own, to which this function takes a reference. Requests with
+ * `alone` are sent to a plugin one at a time, because many plugins do not support
+ * parallel changes. `cb` is called once, after this function has returned. */
 void csi_ask_controller(struct server *s, const char *plugin, enum rpc_method_id id,
                         void *req, bool alone, csi_response_cb *cb, void *arg);
 void csi_ask_node(struct server *s, const char *node_id, enum rpc_method_id id,
@@ -33,10 +33,10 @@ bool csi_plugin_supports(const struct nm_csi_plugin *p, size_t flag);
 #define CSI_PLUGIN_SUPPORTS(p, what)                                                     \
     csi_plugin_supports(p, offsetof(struct nm_csi_controller_info, supports_##what))
 
-/* Processes a list one item after another, with results that come at once or later.
- * one(arg) processes the next item and calls csi_steps_next() again when it has finished.
- * The function does not recurse, so the length of the list is not limited. `steps` and
- * `arg` live in arena `a`, which is kept meanwhile. */
+/* Processes a list one item after another; an item can finish synchronously or
+ * asynchronously. one(arg) processes the next item and calls csi_steps_next() again when
+ * it has finished. The function does not recurse, so the length of the list is not
+ * limited. `steps` and `arg` live in arena `a`, which is kept alive meanwhile. */
 struct csi_steps {
     bool inside, pending;
 };
@@ -46,8 +46,8 @@ void csi_steps_next(struct csi_steps *steps, struct nm_arena *a, void (*one)(voi
 /* ---- csi_release.c ----------------------------------------------------------------- */
 /* Releases a claim, starting with the step that it has reached: the node detaches the
  * volume, then the controller, then the claim is free. Each step is in the log, so a new
- * leader can continue. If the claim is already being released, `cb` is called at the end
- * of that. */
+ * leader can continue. If the claim is already being released, `cb` is called when that
+ * release finishes. */
 typedef void csi_released_cb(void *arg, const struct nm_error *e);
 void csi_release(struct server *s, const char *ns, const char *volume,
                  const struct nm_csi_volume_claim *c, csi_released_cb *cb, void *arg);
@@ -61,7 +61,7 @@ struct csi {
     struct server *s;
     struct nm_list questions; /* struct csi_request (csi_request.c) */
     struct nm_list releases;  /* struct release (csi_release.c) */
-    struct nm_map *watched;   /* struct watch of volumes to check again, by name */
+    struct nm_map *watched;   /* volumes to check again: struct watch by name */
     bool enabled;             /* this server leads */
 };
 void csi_init(struct server *s);

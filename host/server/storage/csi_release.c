@@ -315,7 +315,7 @@ static void volume_watch_end(struct watch *w)
     if (!w->busy)
         nm_arena_unref(w->a);
     else
-        w->csi = NULL; /* its last release frees the watch */
+        w->csi = NULL; /* the last running release frees the watch */
 }
 
 static void volume_watch_check(void *arg);
@@ -344,7 +344,7 @@ static void volume_watch_on_released(void *arg, const struct nm_error *e)
               volume_watch_check, w);
 }
 
-/* Returns true if the allocation of the claim has ended, as far as the state shows. */
+/* Returns true if the state shows that the allocation of the claim no longer runs. */
 static bool claim_is_unused(const struct store *s, const struct nm_csi_volume_claim *c)
 {
     const struct nm_alloc *a = store_alloc(s, c->allocation_id);
@@ -427,7 +427,8 @@ static void csi_on_alloc(struct csi *c, const struct nm_alloc *al, bool deleted)
     gone = deleted || !n || nm_streq(n->status, "down");
     if (!gone && !fsm_alloc_is_client_terminal(al))
         return;
-    g = sched_group(al->job, al->task_group); /* finds the group with a linear search */
+    /* checked last, because it is a linear search */
+    g = sched_group(al->job, al->task_group);
     if (!g || !g->volumes.n)
         return;
     a = nm_arena_new();
@@ -511,7 +512,8 @@ void csi_init(struct server *s)
     server_on_fact(s, csi_on_fact, c);
 }
 
-/* Removes a release that will not end any more. */
+/* Stops counting a release that will never finish. Frees a detached watch if this was its
+ * last release. */
 static void volume_watch_drop_release(struct watch *w)
 {
     if (--w->busy == 0 && !w->csi)

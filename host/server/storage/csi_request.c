@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Sends requests to the nodes that run a storage plugin.
  *
- * Many plugins do not support parallel changes. So each plugin gets one request at a time
- * that changes something, the oldest first. A plugin that does not answer delays the next
- * request by ANSWER_WAIT at most. */
+ * Many plugins do not support parallel changes. So requests that change something are
+ * sent to a plugin one at a time, the oldest first. A plugin that does not answer delays
+ * the next request by ANSWER_WAIT at most. */
 #include "server/storage/csi.h"
 #include "server/internal.h"
 #include "rpc/rpc.h"
@@ -15,7 +15,7 @@ struct csi_request {
     struct server *s;
     struct nm_arena *a;  /* contains this struct, and keeps the request's arena */
     const char *plugin;  /* NULL: the request is for a node, not for a controller */
-    const char *node_id; /* node that has the request now */
+    const char *node_id; /* node to which the request was last sent */
     enum rpc_method_id id;
     void *req;
     bool alone, under_way;

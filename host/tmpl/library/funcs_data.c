@@ -117,8 +117,8 @@ static void map_done_recursive(struct gt_value *m, int depth)
     gt_map_done(m);
 }
 
-/* Stores "a/b" = v as {a: {b: v}}. `own` marks the maps that this function has created.
- */
+/* Stores "a/b" = v as {a: {b: v}}. The maps that this function creates are marked by
+ * their member `own`. */
 static bool map_explode_key(struct gt_call *c, struct gt_value *m, gtv key, gtv v)
 {
     const char *path = "";
@@ -173,8 +173,8 @@ gtv fn_explode_map(struct gt_call *c)
     return m;
 }
 
-/* Returns dst with the members that only src has. over: members of src replace those of
- * dst, too. */
+/* Returns a copy of dst, extended by the members that only src has. If `over` is true,
+ * members of src also replace members of dst with the same key. */
 static gtv map_merge(struct gt_call *c, gtv dst, gtv src, bool over, int depth)
 {
     struct gt_value *m = gt_value_new(c->a, dst->t);

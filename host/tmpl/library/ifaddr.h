@@ -12,9 +12,9 @@
 /* Returns true if ip is in a network of this RFC. *ret_known, if not NULL, is set to true
  * if the table has networks of this RFC. */
 bool ifaddr_in_rfc(const struct nm_ip *ip, uint64_t rfc, bool *ret_known);
-/* Parses a list of flags such as "up|forwardable". Flags of the interface must all be
- * set; of the flags of the address, one is enough. Returns false and stores the name in
- * *ret_bad if a flag is unknown. */
+/* Parses a list of flags such as "up|forwardable". An address matches if it has all
+ * listed interface flags and at least one of the listed address flags. Returns false and
+ * stores the name in *ret_bad if a flag is unknown. */
 struct ifaddr_flags {
     unsigned iface, address;
     bool by_iface;

@@ -233,7 +233,8 @@ static gtv address_list_filter(struct gt_call *c, const char *what, bool wanted)
     n = selector_read_parts(c, parts);
     if (!n)
         return NULL;
-    /* for types, the outer loop runs over the addresses */
+    /* For a selector by type, the outer loop runs over the addresses; otherwise it runs
+     * over the parts of the selector. */
     for (size_t i = 0; i < n * in->n; i++) {
         bool typed = parts[0].key == BY_TYPE;
         const struct selector *s = &parts[typed ? i % n : i / in->n];
@@ -344,8 +345,9 @@ static int sort_clause_parse(const char *text, int *ret_sign)
     return -1;
 }
 
-/* Sorts by insertion, as Go does with up to a dozen elements: some pairs have no order,
- * so the result depends on the algorithm. */
+/* Sorts by insertion, as Go does with up to a dozen elements. The algorithm must be the
+ * same as in Go: some pairs of addresses have no defined order, so the result depends on
+ * it. */
 static gtv address_list_sort(struct gt_call *c, gtv in, const char *by)
 {
     const struct nm_ifaces *host = c->ctx;
@@ -569,7 +571,7 @@ static gtv fn_math(struct gt_call *c)
 enum { PRIVATE = 1, PUBLIC = 2, FORWARDED = 4, UP = 8 };
 
 /* Returns the addresses of the interfaces whose name matches re (NULL: all), sorted by
- * `key`. */
+ * the keys in `by`. */
 static gtv address_list_select(struct gt_call *c, const struct nm_regex *re,
                                unsigned want, const char *by)
 {

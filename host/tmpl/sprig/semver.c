@@ -129,7 +129,8 @@ static int version_compare(struct nm_arena *a, const struct version *x,
 struct term {
     const char *op;
     struct version v;
-    /* open: a number is omitted; open_minor, open_patch: the second or the third is */
+    /* open: a number is omitted; open_minor: the minor number is omitted; open_patch: the
+     * patch number is omitted */
     bool open, open_minor, open_patch;
 };
 

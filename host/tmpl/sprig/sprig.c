@@ -129,8 +129,8 @@ gtv sp_kind_is(struct gt_call *c)
     return gt_bool(!strcmp(c->arg[0]->s, sp_kind(c->arg[1])));
 }
 
-/* left: number of comparisons before the search stops, because parts of values can be
- * shared many times. */
+/* Compares two values recursively. *left is the remaining number of comparisons. The
+ * limit is needed because parts of values can be shared many times. */
 static bool value_is_equal(gtv a, gtv b, int depth, size_t *left)
 {
     if (a == b)

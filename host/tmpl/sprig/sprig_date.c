@@ -24,7 +24,7 @@ static int64_t time_age_ns(struct gt_call *c, gtv time)
     return gt_call_now(c) - nm_time_to_ns(gt_time_get(time));
 }
 
-/* Returns the largest unit alone: "2h", "16d". */
+/* Formats a duration in its largest unit only: "2h", "16d". */
 gtv sp_duration_round(struct gt_call *c)
 {
     static const struct {

@@ -219,8 +219,8 @@ gtv sp_chunk(struct gt_call *c)
 
 /* ---- dicts ------------------------------------------------------------------------- */
 
-/* Returns a dict for changes. Dicts are the only values that functions change; all users
- * of the dict see the change. */
+/* Casts away the const of a dict, so that the caller can change it. Dicts are the only
+ * values that functions change; all users of the dict see the change. */
 static struct gt_value *dict_for_change(gtv m)
 {
     return (struct gt_value *)(uintptr_t)m;
@@ -366,7 +366,7 @@ gtv sp_dig(struct gt_call *c)
     return v;
 }
 
-/* Merges src into dst itself, as in sprig. */
+/* Merges src into dst in place, as in sprig. */
 static bool dict_merge(struct gt_call *c, struct gt_value *dst, gtv src, bool over,
                        int depth)
 {

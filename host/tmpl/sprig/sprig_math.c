@@ -162,8 +162,9 @@ gtv sp_min(struct gt_call *c)
 
 /* ---- floats ------------------------------------------------------------------------ */
 
-/* Returns the decimal number that v is written as. sprig calculates with these, so that
- * 0.1 + 0.2 is 0.3. A long double is precise enough to find the float for the result. */
+/* Returns v as the decimal number that it is printed as. sprig calculates with decimal
+ * numbers, so that 0.1 + 0.2 is 0.3. A long double is precise enough to round the result
+ * to the right float. */
 static long double float_to_decimal(double v)
 {
     char text[40];
@@ -258,7 +259,8 @@ gtv sp_ceil(struct gt_call *c)
     return gt_float(c->a, ceil(sp_to_float(c->arg[0])));
 }
 
-/* Rounds up from the given fraction; default: 0.5. */
+/* Rounds a number to the given decimal places. Rounds up if the remaining fraction is at
+ * least the third argument (default: 0.5). */
 gtv sp_round(struct gt_call *c)
 {
     double on = c->n > 2 ? sp_to_float(c->arg[2]) : 0.5;

@@ -4,7 +4,8 @@
 #include "tmpl/sprig/sprig.h"
 
 #define BCRYPT_COST 10
-/* steps that a slow hash counts, of NM_TMPL_STEPS_MAX: it takes a tenth of a second */
+/* Steps that one slow hash counts toward NM_TMPL_STEPS_MAX. A hash takes a tenth of a
+ * second. */
 #define SLOW_STEPS 262144
 
 static bool call_get_random(struct gt_call *c, void *p, size_t n)
@@ -141,7 +142,8 @@ static const struct {
     { 'x', "AEIOUaeiouBCDFGHJKLMNPQRSTVWXYZbcdfghjklmnpqrstvwxyz0123456789!@#$%^&*()" },
 };
 
-/* Writes the scope of the algorithm, the length of a text, and the text. */
+/* Replaces the content of `b` by the algorithm's scope string, the length of `text`, and
+ * `text`. */
 static void seed_write_text(struct nm_buf *b, gtv text)
 {
     uint32_t n = (uint32_t)text->len;

@@ -596,7 +596,7 @@ gtv sp_adler32(struct gt_call *c)
     return gt_str(c->a, text);
 }
 
-/* Returns the error message as the result, as sprig does. */
+/* If the input is invalid, returns the error message as the result, as sprig does. */
 gtv sp_b64dec(struct gt_call *c)
 {
     gtv v = fn_base64_decode(c);

@@ -15,7 +15,8 @@
 #include "common/text/xml.h"
 
 #define TRIES 6
-#define RETRY_NS 500000000 /* before the second attempt; doubled for each further one */
+/* delay before the second attempt; doubled for each further one */
+#define RETRY_NS 500000000
 #define METADATA "http://169.254.169.254"
 
 void aws_keys_init(struct aws_keys *k)
@@ -127,7 +128,8 @@ static char *token_file_read(const char *path)
     return text;
 }
 
-/* A workload's token for the keys of its role (Kubernetes service accounts, and ours). */
+/* Exchanges a workload's token (of a Kubernetes service account, or of this orchestrator)
+ * for the keys of its AWS role. Returns false if it obtains no keys. */
 static bool aws_keys_get_workload(struct nomad_instance *in, struct aws_keys *k,
                                   const char *region)
 {
@@ -225,7 +227,7 @@ bool aws_region_find(struct nomad_instance *in, char *ret, size_t size)
     return found;
 }
 
-/* The role of the machine. */
+/* Fetches the keys of the machine's role from the metadata service. */
 static bool aws_keys_get_machine(struct nomad_instance *in, struct aws_keys *k)
 {
     const char *host = machine_metadata_host();
@@ -261,7 +263,7 @@ static int aws_identity_get(struct nomad_instance *in, struct aws_keys *k,
         ret->token = *token ? strdup(token) : NULL;
         return 0;
     }
-    pthread_mutex_lock(&k->lock); /* others wait for the same keys */
+    pthread_mutex_lock(&k->lock); /* other threads wait here for the same keys */
     got = k->until_s - 300 > time(NULL) || aws_keys_get_workload(in, k, region) ||
           aws_keys_get_container(in, k) || aws_keys_get_machine(in, k);
     if (got) {
@@ -300,7 +302,8 @@ static void hmac_update_key(unsigned char key[32], size_t key_n, const char *tex
     memcpy(key, md, 32);
 }
 
-/* "https://host:443" -> "host": as the client will say it. */
+/* Extracts the host as the HTTP client sends it in the Host header, without a default
+ * port: "https://host:443" -> "host". */
 static void url_get_host(const char *base, char *ret, size_t n)
 {
     const char *at = strstr(base, "://"), *port;

@@ -11,9 +11,9 @@
 #include "nomad/plugin.h"
 
 /* Credentials in a plugin's settings. AWS_FIELDS(struct settings, aws) declares the rows.
- * An empty setting is read from the environment variable of Amazon's own libraries.
- * Without keys there, the role of the workload (a token in a file), of the container or
- * of the machine is used. */
+ * An empty setting is read from the environment variable of Amazon's own libraries. If
+ * neither provides keys, the role of the workload (a token in a file), of the container
+ * or of the machine is used. */
 struct aws_identity {
     const char *access_key_id, *secret_access_key, *session_token;
     const char *ca_file;
@@ -44,8 +44,8 @@ struct aws_keys {
 void aws_keys_init(struct aws_keys *k);
 void aws_keys_done(struct aws_keys *k);
 
-/* Writes the region from the environment (AWS_REGION, AWS_DEFAULT_REGION) or from the
- * metadata of the machine. Returns false if it is unknown. */
+/* Stores in `ret` the region from the environment (AWS_REGION, AWS_DEFAULT_REGION) or
+ * from the metadata of the machine. Returns false if it is unknown. */
 bool aws_region_find(struct nomad_instance *in, char *ret, size_t size);
 
 #define AWS_HEADERS 12
@@ -67,7 +67,7 @@ struct aws_request {
     nomad_duration timeout; /* limit for the whole call; 0: none */
 };
 /* Signs a request and sends it. Retries for half a minute while the service is busy.
- * Returns 0 after any response, whatever its status; the caller frees it with
+ * Returns 0 after any response, whatever its status; the caller frees the response with
  * host->http_free. */
 int aws_request_send(struct nomad_instance *in, struct aws_keys *k,
                      const struct aws_identity *who, const struct aws_request *rq,

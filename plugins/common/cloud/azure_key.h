@@ -14,7 +14,8 @@ struct azure_signed {
     const unsigned char *key; /* decoded, key_n bytes */
     size_t key_n;
     const char *path;                /* path of the URL, escaped */
-    const struct azure_parameter *q; /* parameters of the URL; the last has no name */
+    /* parameters of the URL; an entry without a name ends the list */
+    const struct azure_parameter *q;
     nomad_map headers;               /* x-ms-*, sorted */
     size_t body_n;
     const char *type; /* Content-Type; "": none */

@@ -39,7 +39,7 @@ static const char *setting_or_env(const char *given, const char *name,
 
 /* ---- the request ------------------------------------------------------------------- */
 
-/* Text that grows; what it held is wiped. */
+/* A growing text buffer. The old memory is wiped when the buffer is reallocated. */
 struct text {
     char *p;
     size_t n, cap;
@@ -64,7 +64,7 @@ static void text_append(struct text *t, const char *s, size_t n)
     t->p[t->n] = '\0';
 }
 
-/* "&key=value", escaped. */
+/* Appends "&key=value", with the value URL-escaped. */
 static void text_append_param(struct text *t, const char *key, const char *value)
 {
     char *escaped = text_url(value);
@@ -77,7 +77,8 @@ static void text_append_param(struct text *t, const char *key, const char *value
     secret_json_free(escaped);
 }
 
-/* The assertion is read each time: its file is replaced before it ends. */
+/* Reads the assertion from its file. The result is not cached, because the file is
+ * replaced before the assertion expires. */
 static char *assertion_read(struct nomad_instance *in, const char *path)
 {
     char buf[16384];
@@ -105,7 +106,7 @@ static int64_t json_get_number(const json_t *answer, const char *key)
                              : (int64_t)json_integer_value(v);
 }
 
-/* 0 with the answer's JSON. */
+/* Sends a token request. Returns 0 and the JSON response in *ret, or a negative code. */
 static int azure_token_request(struct nomad_instance *in,
                                const struct azure_identity *identity, const char *method,
                                const char *url, const struct text *body, json_t **ret)
@@ -152,7 +153,7 @@ static int azure_token_request(struct nomad_instance *in,
     return r;
 }
 
-/* An application: its secret or assertion against a token. */
+/* Exchanges an application's secret or assertion for an access token. */
 static int azure_token_request_application(struct nomad_instance *in,
                                            const struct azure_identity *identity,
                                            const char *resource, const char *secret,
@@ -221,7 +222,9 @@ static char *bearer_format(const char *token)
     return s ? strcat(strcpy(s, "Bearer "), token) : NULL;
 }
 
-#define AWAY 5 /* seconds: those who wait for the same answer have it, too        */
+/* seconds without requests after a temporary failure, so that waiting threads fail at
+ * once, too */
+#define AWAY 5
 
 static size_t azure_token_find_slot(struct azure_tokens *t,
                                     const struct azure_identity *identity,
@@ -271,7 +274,7 @@ char *azure_token_get(struct nomad_instance *in, struct azure_tokens *t,
     size_t i;
     int r = 0;
 
-    pthread_mutex_lock(&t->lock); /* others wait for the same token */
+    pthread_mutex_lock(&t->lock); /* other threads wait here for the same token */
     i = azure_token_find_slot(t, identity, resource);
     if (!t->v[i].token || now >= t->v[i].renew_s) {
         r = time(NULL) < t->away_until_s
@@ -289,7 +292,8 @@ char *azure_token_get(struct nomad_instance *in, struct azure_tokens *t,
         }
         json_decref(a);
     }
-    if (t->v[i].token && (r == 0 || now < t->v[i].until_s)) /* the old one still holds */
+    /* if the renewal failed, use the old token until it expires */
+    if (t->v[i].token && (r == 0 || now < t->v[i].until_s))
         ret = bearer_format(t->v[i].token);
     pthread_mutex_unlock(&t->lock);
     *ret_code = r;

@@ -63,8 +63,8 @@ void azure_tokens_init(struct azure_tokens *t);
 void azure_tokens_done(struct azure_tokens *t);
 
 /* Returns "Bearer TOKEN" for a resource such as "https://vault.azure.net". The caller
- * wipes and frees it. Returns NULL after nomad_fail, with the code in *ret_code: -EAGAIN
- * if a later call can succeed. */
+ * wipes and frees the result. Returns NULL after nomad_fail, with the code in *ret_code:
+ * -EAGAIN if a later call can succeed. */
 char *azure_token_get(struct nomad_instance *in, struct azure_tokens *t,
                       const struct azure_identity *identity, const char *resource,
                       int *ret_code);

@@ -92,7 +92,7 @@ static char *assertion_make(const json_t *account, const char *scope)
 struct request {
     const char *url, *header, *value; /* header: name of the first header */
     const char *type, *body;          /* body NULL: GET */
-    bool direct;                      /* the metadata service has no proxy */
+    bool direct;                      /* bypass the proxy, for the metadata service */
 };
 
 static int request_perform(struct nomad_instance *in, struct peer *p,

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Requests to Google Cloud for plugins, with access tokens of the machine's service
  * account, or of the key of a service account in a file (RFC 7523). There are few calls,
- * so each gets a token of its own. */
+ * so each call requests a new token. */
 #ifndef PLUGINS_GCP_H
 #define PLUGINS_GCP_H
 
@@ -22,9 +22,9 @@ struct gcp_identity {
     "Host of the metadata service (GCE_METADATA_HOST). Empty: metadata.google.internal."
 #define GCP_CA_DOC "PEM file with trusted authorities. Empty: those of the system."
 
-/* Sends a request with a new access token. `body` NULL: GET, else POST with JSON. Returns
- * 0 and the response in *ret, or a negative code after nomad_fail: -EAGAIN if a later
- * request can succeed. */
+/* Sends a request with a new access token. The method is GET if `body` is NULL, otherwise
+ * POST with a JSON body. Returns 0 and the response in *ret, or a negative code after
+ * nomad_fail: -EAGAIN if a later request can succeed. */
 int gcp_request_send(struct nomad_instance *in, struct peer *p,
                      const struct gcp_identity *who, const char *url, const char *body,
                      json_t **ret);

@@ -1,19 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Watches a running container with two threads: the plugin's waits for its exit, the
- * other one forwards its output.
+/* Watches a running container with two threads: the waiter, which the plugin implements,
+ * waits for its exit, and the logger forwards its output.
  *
- * The output is followed with time stamps. After an interruption of the engine or the
- * agent, the thread requests the output since the last forwarded line. Every few seconds,
- * the task's state stores this time stamp and the size of the task's log files. When the
- * driver recovers the task, bytes beyond that size were forwarded already and are
- * skipped. */
+ * The logger requests the output with time stamps. After an interruption of the engine or
+ * the agent, the thread requests the output since the last forwarded line. Every few
+ * seconds, the task's state stores this time stamp and the size of the task's log files.
+ * When the driver recovers the task, bytes beyond that size were forwarded already and
+ * are skipped. */
 #include <time.h>
 
 #include "common/engine/engine.h"
 #include "common/engine/frames.h"
 
 #define SAVE_S 5
-#define STOP_GRACE_NS 10000000000 /* for the exit after SIGKILL */
+#define STOP_GRACE_NS 10000000000 /* time to wait for the exit after SIGKILL */
 #define FRAME_MAX (1 << 20)
 
 static int64_t box_now_ns(void)
@@ -137,10 +137,13 @@ struct follower {
     struct box *b;
     struct frames frames;
     int stream;
-    char *line; /* a frame, or with a terminal a line, beginning with its time stamp */
+    /* buffer for one frame, or one line if the container has a terminal; begins with a
+     * time stamp */
+    char *line;
     size_t line_n, line_cap;
     int64_t since_s, since_n; /* lines up to this time stamp were forwarded before */
-    int64_t skip[2];          /* bytes after them that were forwarded, too */
+    /* bytes of stdout and stderr after that time stamp that were also forwarded */
+    int64_t skip[2];
     /* number of the last line within its second, for engines whose stamps have no
      * nanoseconds */
     int64_t second, nth;
@@ -153,8 +156,8 @@ static void follower_forward_line(struct follower *f)
     size_t skip = 0, done;
 
     if (text_parse_stamp(f->line, f->line_n, &s, &ns, &skip)) {
-        /* Podman sends whole seconds and repeats all lines of a second, so they are
-         * counted */
+        /* Podman sends whole seconds and repeats all lines of a second, so number the
+         * lines within each second */
         if (ns < 0) {
             f->nth = s == f->second ? f->nth + 1 : 1;
             f->second = s;
@@ -253,7 +256,8 @@ static void *box_follow_output(void *arg)
         int64_t n = b->t->host->driver->output_since(
             b->t, i, i ? b->output->err_mark : b->output->out_mark);
 
-        /* unknown: duplicated output is better than lost output */
+        /* if the amount is unknown, skip nothing: duplicated output is better than lost
+         * output */
         f.skip[i] = n > 0 ? n : 0;
     }
     while (!box_is_closing(b)) {
@@ -288,8 +292,9 @@ static void *box_follow_output(void *arg)
         b->t->host->http_free(&rs);
         if (last)
             break;
-        /* The request ends with the container, or when the engine stops. Docker can end
-         * it before it has stored a last line without a line end: read the rest. */
+        /* The request ends with the container, or when the engine stops. Docker can close
+         * the request before it has stored a last line that has no newline, so request
+         * the output once more. */
         if (r == 0 && box_wait(b, 2000000000)) {
             last = true;
             continue;

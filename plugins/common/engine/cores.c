@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Keeps containers away from processors that are reserved for other tasks
  * (resources.cores). The host reports which processors are shared. New containers start
- * there, and running ones are moved. */
+ * on the shared processors, and running containers are moved to them. */
 #include <fcntl.h>
 #include <unistd.h>
 
 #include "common/engine/engine.h"
 
-/* processors of a container that an earlier process of this plugin has started */
+/* placeholder for the processors of a container that an earlier process of this plugin
+ * started */
 #define UNKNOWN "?"
 
 static struct {

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Container engines with Docker's API: Docker itself, and Podman below /libpod.
+/* Container engines with Docker's API: Docker itself, and Podman with the path prefix
+ * /libpod.
  *
- * Each plugin implements engine_send(), which adds the address of its engine. Paths in
- * these files exist in both APIs.
+ * Each plugin implements engine_send(), which adds the address of its engine. The files
+ * below use only request paths that exist in both APIs.
  *
  *   engine.c    requests
  *   box.c       a running container: one thread waits for its exit, another one forwards
@@ -34,12 +35,13 @@ int engine_send(const void *ref, struct nomad_instance *in, struct nomad_http_re
                 struct nomad_http_response *rs, const char *path);
 
 /* Sends one request; fmt is its path, formatted by text_url_format(). Returns 0 and the
- * status, or a negative code if the engine could not be reached. json is the response, or
- * NULL. With a status of 300 or higher, message is the engine's error text. */
+ * HTTP status in *ret, or a negative code if the engine could not be reached. ret->json
+ * is the response, or NULL. With a status of 300 or higher, ret->message is the engine's
+ * error text. */
 int engine_request(const void *ref, struct nomad_instance *in, const char *method,
                    json_t *body, struct answer *ret, const char *fmt, ...)
     __attribute__((format(printf, 6, 7)));
-/* Sends a request whose other members the caller has set. */
+/* Sends the request `rq` to the path `fmt`. The caller sets the other members of `rq`. */
 int engine_request_raw(const void *ref, struct nomad_instance *in,
                        struct nomad_http_request *rq, struct nomad_http_response *rs,
                        const char *fmt, ...) __attribute__((format(printf, 5, 6)));
@@ -52,9 +54,9 @@ int engine_set_ulimits(struct nomad_task *t, const nomad_map *limits, json_t *o,
 /* Loads an image archive into the engine. *ret is the engine's response, which the caller
  * frees; ret can be NULL. */
 int engine_load_image(struct nomad_task *t, const char *path, json_t **ret);
-/* Returns the port inside the container for a port of the group that has none: the only
- * TCP port that the image exposes. If there is not exactly one, the port has the same
- * number as on the node, and `report` adds an event to the task. */
+/* Returns the container port for a group port that does not specify one (`to`): the only
+ * TCP port that the image exposes. If the image does not expose exactly one, returns the
+ * port number on the node, and adds a task event if `report` is true. */
 int64_t engine_find_exposed_port(struct nomad_task *t, const struct nomad_port *p,
                                  const char *image, bool report);
 /* Converts the source of a mount in a job to a path of the node. Sources outside the
@@ -63,9 +65,9 @@ int engine_resolve_source(struct nomad_task *t, bool enabled, const char *src,
                           const char *dst, char *out, size_t size);
 
 /* ---- running containers ------------------------------------------------------------ */
-/* Position up to which a container's output was forwarded, and the boot in which it was
- * started. It is saved with the task's state: a driver's state has this struct as its
- * member `output`, and OUTPUT_FIELDS among its rows. */
+/* Position up to which a container's output was forwarded, and the boot ID of the machine
+ * when the container was started. This struct is saved with the task's state: a driver's
+ * state has this struct as its member `output`, and OUTPUT_FIELDS among its rows. */
 struct output_place {
     int64_t log_second, log_nano; /* time stamp of the last forwarded line */
     int64_t out_mark, err_mark;   /* size of the task's log files at that time */
@@ -89,13 +91,14 @@ struct output_place {
         OUTPUT_FIELD(T, boot_id, .doc = "The kernel's boot ID when it was started.")
 
 /* ---- the machine (machine.c) ------------------------------------------------------- */
-/* Compares the machine's boot ID with that of the container's start, or sets the latter
- * for a container that has just been started. */
+/* Returns true if the machine's current boot ID differs from output->boot_id. If
+ * output->boot_id is empty (the container has just been started), sets it and returns
+ * false. */
 bool machine_was_restarted(struct output_place *output);
 /* Returns true if systemd is shutting the machine down. */
 bool machine_is_stopping(void);
-/* Records that the machine is shutting down, if it is, so that the next start knows why
- * containers have ended. Called when the plugin ends. */
+/* If the machine is shutting down, records this, so that the next plugin process can tell
+ * why containers exited. Called when the plugin stops. */
 void machine_stop_record(const struct nomad_instance *in);
 /* Removes the record of a shutdown that did not happen. Called when the plugin starts. */
 void machine_stop_forget(const struct nomad_instance *in);
@@ -139,8 +142,9 @@ int box_kill(struct box *b, const char *signal);
 /* Sends the signal, and SIGKILL after the timeout. Returns 0 when the container has
  * exited. */
 int box_stop(struct box *b, int64_t timeout_ns, const char *signal);
-/* Returns true if a restart of the machine ended the container, so that its exit code is
- * not a result. b->exit has the exit, state is the engine's description of it. */
+/* Returns true if a restart of the machine terminated the container, so that its exit
+ * code is not the task's result. b->exit must contain the exit; `state` is the
+ * container's state as the engine reports it. */
 bool box_is_interrupted(const struct box *b, const json_t *state);
 /* Reports the exit in b->exit to the host. error: why the exit status is unknown, or
  * NULL. */

@@ -16,7 +16,8 @@
 
 #define SECOND 1000000000LL
 #define INPUT_MAX (64u << 20)   /* bytes that the command has not read yet */
-#define EXIT_WAIT (10 * SECOND) /* for the exit code, after the end of the output */
+/* time to wait for the exit code after the output has ended */
+#define EXIT_WAIT (10 * SECOND)
 
 struct session {
     struct nomad_task *t;
@@ -25,7 +26,7 @@ struct session {
     int fd;
     int64_t deadline_ns; /* monotonic; 0: none */
     struct frames frames;
-    char *input; /* bytes from input_at to input_n wait for the command */
+    char *input; /* bytes from input_at to input_n are not yet sent to the command */
     size_t input_at, input_n, input_size;
     /* closed: the end of the input was sent to the engine */
     bool input_ended, input_closed;
@@ -101,7 +102,8 @@ static int input_add(struct session *s, const char *p, size_t n)
         return nomad_fail(s->t, -ENOBUFS,
                           "the command does not read its input: %u MiB are waiting",
                           INPUT_MAX >> 20);
-    if (s->input_at >= remaining) { /* else moving would cost more than it frees */
+    /* compact the buffer only if that frees at least as many bytes as it moves */
+    if (s->input_at >= remaining) {
         if (remaining)
             memmove(s->input, s->input + s->input_at, remaining);
         s->input_at = 0;
@@ -258,7 +260,7 @@ static int exec_get_exit_code(struct session *s)
     struct answer a;
     int r;
 
-    /* The connection may close a moment before the engine knows the code. */
+    /* The connection may close a moment before the engine has recorded the exit code. */
     for (;;) {
         r = engine_request(s->t, s->t->instance, "GET", NULL, &a, "/exec/%s/json", s->id);
         if (r == 0 && a.status < 300 && !json_is_true(json_object_get(a.json, "Running")))

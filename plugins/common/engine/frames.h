@@ -10,7 +10,7 @@
 
 struct frames {
     uint8_t head[8];
-    size_t head_n, left; /* bytes of the current frame that have not arrived */
+    size_t head_n, left; /* left: bytes of the current frame that have not arrived */
 };
 
 /* Receives the bytes of a frame as they arrive. last: the frame is complete. A frame can

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Detects restarts and shutdowns of the machine, which end containers without a result.
+/* Detects restarts and shutdowns of the machine, which terminate containers so that their
+ * exit code is not the task's result.
  *
- * The engine reports how a container ended, but not why. The exit is not a result in two
- * cases:
+ * The engine reports how a container ended, but not why. The exit code is not the task's
+ * result in two cases:
  *
  *   - systemd reports that the machine is stopping while the container ends.
  *   - The container was started under another boot ID, and the engine has recorded no end

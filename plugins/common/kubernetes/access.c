@@ -329,7 +329,7 @@ static struct access *access_new(struct nomad_instance *in)
     return NULL;
 }
 
-/* Returns a number that changes with the kubeconfig. */
+/* Returns a number that changes whenever the kubeconfig file changes. */
 static int64_t kubeconfig_stamp(const struct kube_settings *s)
 {
     struct stat st;

@@ -119,10 +119,10 @@ static const char *api_content_type(const char **method)
     return "application/json";
 }
 
-/* Returns true, after a pause, if the request must be sent again. The server has not
- * applied it. With status 429 the server is busy and sends the time to wait. With 409
- * another client has changed the same object at the same time, and a patch can be applied
- * to the new version. */
+/* Sleeps and returns true if the server did not apply the request and it must be sent
+ * again. With status 429 the server is busy and sends the time to wait. With 409 another
+ * client has changed the same object at the same time, and a patch can be applied to the
+ * new version. */
 static bool api_should_retry(const char *method, const struct nomad_http_response *rs,
                              int tries)
 {

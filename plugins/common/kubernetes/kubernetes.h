@@ -32,7 +32,7 @@ struct kube_settings {
 extern const struct nomad_schema kube_settings_schema;
 
 /* Environment variable of a task that reserves GPUs of the cluster (device-kubernetes).
- * It contains resources with their count, and labels with their value. */
+ * It lists Kubernetes resources with their counts, and node labels with their values. */
 #define KUBE_DEVICES "KUBERNETES_DEVICES"
 
 struct access;
@@ -73,8 +73,8 @@ void access_token_free(char *token);
 int kube_request(const void *ref, struct nomad_instance *in, const char *method,
                  json_t *body, struct answer *ret, const char *fmt, ...)
     __attribute__((format(printf, 6, 7)));
-/* Sends a request whose other members the caller has set. This function sets its size,
- * URL and credentials. */
+/* Sends the request `rq` to the path `fmt`. This function sets the size, URL and
+ * credentials in `rq`; the caller sets the other members. */
 int kube_request_raw(const void *ref, struct nomad_instance *in,
                      struct nomad_http_request *rq, struct nomad_http_response *rs,
                      const char *fmt, ...) __attribute__((format(printf, 5, 6)));

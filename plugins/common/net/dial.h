@@ -19,7 +19,7 @@ struct dial {
  * Returns 0, or -EAGAIN after nomad_fail. */
 int dial_open(struct nomad_instance *in, const char *address, int seconds,
               struct dial *ret);
-/* Resolves "host:port" or "[ipv6]:port"; without a host, it is this machine. The caller
+/* Resolves "host:port" or "[ipv6]:port"; an empty host means this machine. The caller
  * frees the list with freeaddrinfo(). Returns NULL with errno. */
 struct addrinfo *dial_resolve(const char *address, int type);
 /* Connects to the first address of "host:port" that answers. Operations on the socket
@@ -27,8 +27,8 @@ struct addrinfo *dial_resolve(const char *address, int type);
 int dial_connect(const char *address, int type, int seconds);
 /* Checks the form of an address. Returns 0, or -EINVAL after nomad_fail. */
 int dial_check(struct nomad_instance *in, const char *address);
-/* Sends all n bytes. Returns 0 or -errno. Detects that the peer has closed a stream
- * before it sends. */
+/* Sends all n bytes. Returns 0 or -errno. On a stream socket, returns -EPIPE without
+ * sending if the peer has closed the connection. */
 int dial_send(struct dial *d, const void *p, size_t n);
 void dial_close(struct dial *d);
 

@@ -16,8 +16,8 @@ struct download {
 /* Creates rq->dest. Returns 0, or a negative code after nomad_fail. */
 int download_open(struct nomad_instance *in, struct download *d,
                   const struct nomad_fetch_request *rq);
-/* For struct nomad_http_request: writes bytes, and ends the request if the allocation no
- * longer exists. `ref` is the struct download. */
+/* Callbacks for struct nomad_http_request: they write the received bytes to the file, and
+ * abort the request if the allocation no longer exists. `ref` is the struct download. */
 int download_write(void *ref, const void *p, size_t n);
 int download_poll(void *ref);
 /* Returns the size of the whole response, or -1 if it is unknown. */

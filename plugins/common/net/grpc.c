@@ -5,7 +5,8 @@
  * trailers.
  *
  * Everything runs on the calling thread, in the loop of call_run(): it sends, then waits
- * until the server, the deadline, a cancellation or the caller's descriptor is ready. */
+ * until the socket or the caller's descriptor is ready, the deadline passes, or the call
+ * is canceled. */
 #include "common/net/dial.h"
 #include "common/net/grpc.h"
 #include "common/text/text.h"
@@ -40,8 +41,8 @@ struct call {
     uint8_t *out;
     size_t out_n, out_at;
     bool out_end;
-    /* may_send: next can be called; send_deferred: not before its descriptor is readable
-     */
+    /* may_send: exchange.next can be called; send_deferred: sending is paused until
+     * exchange.fd is readable */
     bool may_send, send_deferred;
     const uint8_t *wire; /* buffer of nghttp2 that is being written to the socket */
     size_t wire_n;
@@ -61,12 +62,13 @@ static void text_truncate(char *s, size_t size)
 
     if (n + 1 < size)
         return;
-    while (n && ((uint8_t)s[n - 1] & 0xc0) == 0x80) /* not inside a UTF-8 character */
+    /* do not cut inside a UTF-8 character */
+    while (n && ((uint8_t)s[n - 1] & 0xc0) == 0x80)
         n--;
     s[n ? n - 1 : 0] = '\0';
 }
 
-/* Sets the result of the call. Only the first call has an effect: later errors are
+/* Sets the result of the gRPC call, unless it is already set: later errors are
  * consequences of the first one. */
 __attribute__((format(printf, 3, 4))) static void
 call_set_status(struct call *l, int code, const char *fmt, ...)
@@ -241,7 +243,7 @@ static bool call_begin_message(struct call *l)
 }
 
 /* Processes received bytes, which can begin and end anywhere in a message. Returns false
- * if no more are accepted. */
+ * if the call accepts no more data. */
 static bool call_add_data(struct call *l, const uint8_t *p, size_t n)
 {
     while (n) {
@@ -430,7 +432,8 @@ static int64_t call_now_ns(void)
 }
 
 /* Waits until the connection is ready for these events, or until the caller's descriptor
- * asks to send. Returns false if the call has ended. */
+ * (exchange.fd) signals that there is a message to send. Returns false if the call has
+ * ended. */
 static bool call_wait(struct call *l, short events)
 {
     struct pollfd f[3] = { { l->fd, events, 0 },
@@ -484,7 +487,8 @@ static bool call_connect_address(struct call *l, int family, const struct sockad
 }
 
 /* Connects to a unix socket. A path in an allocation can be longer than a socket address,
- * so the parent folder is opened and the path begins with its descriptor. */
+ * so this function opens the parent folder and addresses the socket through the folder's
+ * descriptor. */
 static bool call_connect_unix(struct call *l, const char *path)
 {
     struct sockaddr_un to = { .sun_family = AF_UNIX };

@@ -65,8 +65,9 @@ struct grpc_status {
  * succeed. */
 int grpc_errno(const struct grpc_status *st);
 
-/* Cancels calls from another thread: running calls return at once, later ones fail. It
- * must outlive the calls that refer to it. grpc_cancel_init() returns 0 or -errno. */
+/* Cancels calls from another thread: running calls return at once, later ones fail. This
+ * struct must outlive the calls that refer to it. grpc_cancel_init() returns 0 or -errno.
+ */
 struct grpc_cancel {
     int fd;
 };

@@ -9,11 +9,11 @@
 #include <time.h>
 
 #define ANSWER_MAX (8u << 20)
-#define REST 5       /* seconds, if the service does not say how long */
-#define REST_MAX 120 /* seconds, even if the service asks for more */
+#define REST 5       /* pause in seconds, if the service does not specify one */
+#define REST_MAX 120 /* longest pause in seconds, even if the service asks for more */
 
-/* Stores the time of Retry-After, which is a number of seconds or a date. Many services
- * extend the pause for clients that return earlier. */
+/* Pauses requests to the service until the time in Retry-After, which is a number of
+ * seconds or a date. Many services extend the pause for clients that retry earlier. */
 static void peer_pause(struct peer *p, const struct nomad_http_response *rs)
 {
     const char *after = text_map_get(&rs->headers, "retry-after");

@@ -14,9 +14,9 @@ struct peer {
     _Atomic int64_t quiet_until_s;
 };
 
-/* Sends one request. Returns 0 with the status and the response as JSON, or NULL if it is
- * empty; a plain text error becomes a JSON string. The caller frees *ret. Returns -EAGAIN
- * after nomad_fail if there is no response of this service. */
+/* Sends one request. Returns 0 with the status in *ret_status and the JSON response in
+ * *ret (NULL if the body is empty); a plain text error becomes a JSON string. The caller
+ * frees *ret. Returns -EAGAIN after nomad_fail if the service itself did not respond. */
 int peer_request(struct nomad_instance *in, struct peer *p, const char *who,
                  const struct nomad_http_request *rq, int *ret_status, json_t **ret);
 /* Reports that a response has an unexpected form. Returns -EAGAIN. */

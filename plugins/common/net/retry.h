@@ -13,8 +13,8 @@ static inline bool retry_is_useful(int64_t status)
     return status >= 500 || status == 429;
 }
 
-/* Sleeps before the next attempt. The pause doubles each time. attempt: 0 after the first
- * one. */
+/* Sleeps before the next attempt. The pause doubles each time. `attempt` is 0 for the
+ * pause after the first attempt. */
 static inline void retry_sleep(int64_t first_ns, int attempt)
 {
     int64_t ns = first_ns << attempt;

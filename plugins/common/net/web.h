@@ -34,15 +34,16 @@ struct web {
         WEB_FIELD(T, m, insecure, NOMAD_BOOL,                                            \
                   .doc = "Accept any certificate of the server.")
 
-/* Checks the URL and that the timeout is not longer than the host's. Returns 0, or
- * -EINVAL after nomad_fail. */
+/* Checks the URL, and that the timeout does not exceed most_ns, the limit that the host
+ * imposes. Returns 0, or -EINVAL after nomad_fail. */
 int web_check(struct nomad_instance *in, const struct web *w, const char *name,
               const char *url, int64_t most_ns);
 /* Joins base and path. A "/" at the end of base, or the whole path if base already ends
  * with it, is removed first. */
 void web_url(char *to, size_t size, const char *base, const char *path);
-/* Sends body with POST. Returns the same as peer_request(). A body of NULL means that its
- * allocation failed. scheme is the word before the token; NULL: "Bearer". */
+/* Sends body with POST. Returns the same as peer_request(). A body of NULL means that the
+ * caller could not allocate memory for it. `scheme` is the authorization scheme that
+ * precedes the token; NULL: "Bearer". */
 int web_post(struct nomad_instance *in, struct peer *p, const char *who,
              const struct web *w, const char *scheme, const char *url, const char *type,
              const char *body, size_t n, int *ret_status, json_t **ret);

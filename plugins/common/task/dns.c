@@ -3,7 +3,8 @@
  * the node: a job that sets only search domains keeps the node's servers.
  *
  * The file is in the task's folder, where the task may have placed a link under this
- * name. Therefore the name is removed and created again, and never written through. */
+ * name. Therefore the file is unlinked and created again, so that a write never follows a
+ * link. */
 #include "common/task/dns.h"
 
 #include <errno.h>

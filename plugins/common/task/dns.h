@@ -5,8 +5,9 @@
 
 #include "nomad/driver.h"
 
-/* Writes the file and stores its path (size bytes) for a mount. Returns 1, 0 if the task
- * can use the node's own file, or a negative code after nomad_fail. */
+/* Writes the file and stores its path (size bytes) for a mount. Returns 1 if the file was
+ * written, 0 if the task can use the node's own file, or a negative code after
+ * nomad_fail. */
 int dns_write(struct nomad_task *t, char *path, size_t size);
 
 #endif

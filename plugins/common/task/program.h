@@ -8,8 +8,8 @@
 
 #define PROGRAM_PATH "/usr/local/bin:/usr/bin:/bin" /* used if PATH is not set */
 
-/* Finds an executable in PATH. The path has its links resolved, because a task's root may
- * lack them. */
+/* Finds an executable in PATH. Symbolic links in the result are resolved, because they
+ * may not exist in a task's root folder. */
 bool program_find(const char *name, char path[4096], struct stat *st);
 
 #endif

@@ -59,8 +59,8 @@ static void caps_list_denied(const struct rooted_settings *s,
                                   cap_strip_prefix(c->cap_add.v[i]));
 }
 
-/* Selects the task's capabilities: the allowed part of the default, without cap_drop, and
- * with cap_add. */
+/* Selects the task's capabilities: the default capabilities that the operator allows,
+ * minus cap_drop, plus cap_add. */
 static uint32_t caps_select(const struct rooted_settings *s,
                             const struct rooted_config *c, bool root, const char **out)
 {

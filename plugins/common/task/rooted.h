@@ -8,12 +8,12 @@
  * rare system calls, which differs from Nomad.
  *
  * The user root gets every capability, as jobs written for Nomad expect. denied_host_uids
- * = "0" rejects root, and an allow_caps with less than the default limits its
- * capabilities.
+ * = "0" rejects root, and an allow_caps that lists fewer than the default capabilities
+ * also limits root.
  *
  * A driver's settings and configuration have these structs as their first member, called
- * `rooted`, and the rows of these structs among their own. Its state is rooted_state. Its
- * functions are those below, or call them. */
+ * `rooted`, and the rows of these structs among their own. Its state is rooted_state. The
+ * driver uses the functions below directly, or wraps them. */
 #ifndef ROOTED_H
 #define ROOTED_H
 
@@ -70,7 +70,8 @@ extern const struct nomad_schema rooted_state;
                             "removes all of them.")
 
 int rooted_init(struct nomad_instance *in);
-/* Reports it if this machine cannot run such tasks, and returns false. */
+/* Returns true if this machine can run tasks in their own root folder. Otherwise reports
+ * the reason in `out` and returns false. */
 bool rooted_possible(struct nomad_fingerprint *out);
 int rooted_validate(struct nomad_instance *in, const struct rooted_config *c);
 int rooted_start(struct nomad_task *t, const char *command, const nomad_strings *args);

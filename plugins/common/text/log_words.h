@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Facts about a log line, for plugins of the kind logs. */
+/* Attributes ("facts") of a log line and its task, for plugins of the kind logs. */
 #ifndef PLUGINS_LOG_WORDS_H
 #define PLUGINS_LOG_WORDS_H
 

@@ -41,7 +41,7 @@ json_t *secret_json_parse(const char *text, size_t n)
         return v;
     json_decref(v);
     while (n && (text[n - 1] == '\n' || text[n - 1] == '\r'))
-        n--; /* line ends that editors add */
+        n--; /* remove trailing newlines, which editors add */
     o = json_object();
     json_object_set_new(o, "value", json_stringn(text, n));
     return o;

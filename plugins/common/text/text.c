@@ -56,7 +56,8 @@ char *text_url_whole(const char *s)
 }
 
 /* NOLINTBEGIN(clang-analyzer-valist.Uninitialized): the caller has initialized *ap */
-/* Writes one argument; fmt is behind its "%".  Returns the end of the conversion. */
+/* Writes one argument. fmt points to the character after the "%". Returns the end of the
+ * conversion. */
 static const char *put_argument(FILE *f, const char *fmt, va_list *ap)
 {
     bool escaped = *fmt == '-';

@@ -13,17 +13,17 @@
 /* Escapes text as one part of a URL: a segment of the path, a value of the query.  The
  * caller frees the result. */
 char *text_url(const char *s);
-/* The same, but the characters in `plain` stay. */
+/* Like text_url(), but does not escape the characters in `plain`. */
 char *text_url_except(const char *s, const char *plain);
 /* Escapes a whole path as Go does: "/" and "$&+,:;=@" stay.  The caller frees the
  * result. */
 char *text_url_path(const char *s);
-/* Escapes only blanks and bytes beyond ASCII: the address may have escapes already.  The
- * caller frees the result. */
+/* Escapes only spaces and non-ASCII bytes, because the URL may already contain escapes.
+ * The caller frees the result. */
 char *text_url_whole(const char *s);
-/* Formats an address.  Every %s is escaped as one part, so that no argument can add a
- * parameter or a request; "%-s" inserts text that is escaped already.  Numbers are %d and
- * %u, with l or ll and with a width of zeros.  The caller frees the result. */
+/* Formats a URL. Every %s is escaped as one part, so that no argument can add a parameter
+ * or a request; "%-s" inserts text that is escaped already. Numbers are %d and %u,
+ * optionally with l or ll and a zero-padded width. The caller frees the result. */
 char *text_url_format(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
 char *text_url_vformat(const char *fmt, va_list ap) __attribute__((format(printf, 1, 0)));
 /* The caller frees the results. text_unbase64() returns NULL if the text is invalid, and
@@ -40,7 +40,7 @@ uint64_t text_hash(uint64_t h, const void *p, size_t n);
 int64_t text_parse_time(const char *s);
 /* Parses the time stamp at the start of a line of container output,
  * "2026-11-24T20:00:00.123456789Z rest". Returns Unix seconds, nanoseconds (-1 if it has
- * none), and the length with the following space. */
+ * none), and the length of the time stamp including the space after it. */
 bool text_parse_stamp(const char *p, size_t n, int64_t *ret_s, int64_t *ret_ns,
                       size_t *ret_len);
 

@@ -5,9 +5,9 @@
 
 #include <stddef.h>
 
-/* Calls fn at the end of each element with its name and its direct text, of at most 4
- * KiB. Children are reported before their parent. Returns 0, or -EBADMSG if the text is
- * not valid XML. */
+/* Calls fn at the end of each element with the element's name and its own text (without
+ * that of its children, at most 4 KiB). Children are reported before their parent.
+ * Returns 0, or -EBADMSG if the text is not valid XML. */
 int xml_for_each(const void *p, size_t n,
                  void (*fn)(void *ref, const char *name, const char *text), void *ref);
 /* Copies the text of the first element of this name to ret, or "" if there is none, and

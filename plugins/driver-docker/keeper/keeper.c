@@ -22,7 +22,8 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-/* Adds the address to /etc/hosts, which the group's containers share. */
+/* Adds the addresses of eth0 with the host name to /etc/hosts, which the group's
+ * containers share. */
 static void name_address(void)
 {
     char host[256] = "", ip[64], text[8192] = "";

@@ -129,7 +129,7 @@ void fp_config(struct client *c, struct nm_node *n)
     n->datacenter = nm_arena_str(a, c->o.datacenter);
     n->name = nm_arena_str(a, c->o.name);
     n->node_class = nm_arena_str(a, nm_s(c->o.node_class));
-    /* used only for a new node; for others, the servers keep their value */
+    /* This applies only to a new node; for a known node, the servers keep their value. */
     if (c->o.ineligible)
         n->scheduling_eligibility = "ineligible";
     n->node_pool = nm_arena_str(a, c->o.node_pool);

@@ -2,10 +2,10 @@
 /* Reads the metadata of the cloud that this machine runs in: attributes such as
  * "platform.azure.location" and "unique.platform.aws.instance-id", which jobs use.
  *
- * The firmware contains the name of the cloud. On other machines no request is sent, so
- * that there is no timeout. The environment variables of Nomad's fingerprints
+ * The cloud is detected by its name in the firmware data. Outside of a cloud no request
+ * is sent, which avoids a timeout. The environment variables of Nomad's fingerprints
  * (AZURE_ENV_URL, ...) set another address, and enable the request. The node registers
- * without waiting, and again when the answers have arrived.
+ * without waiting for the metadata, and registers again when the answers have arrived.
  *
  * Sources: documentation of the clouds' metadata services; names as in Nomad's
  * client/fingerprint/env_*.go (v1.6.5). */
@@ -29,7 +29,8 @@ struct cloud {
     /* link_by: name of the unique fact that identifies the machine */
     const char *link, *link_by;
 };
-/* In AWS, each fact needs a request, with a token that is requested first. */
+/* In AWS, each fact needs its own request. These requests need a session token, which is
+ * requested first. */
 #define AWS "aws"
 
 static const struct fact azure[] = {
@@ -103,7 +104,7 @@ struct cloud_probe {
     const struct cloud *cloud;
     struct nm_arena *a;
     const char *base;  /* start of each URL, without the last '/' */
-    const char *token; /* for AWS: a header */
+    const char *token; /* for AWS: the HTTP header with the session token */
     size_t next;       /* for AWS: index of the next fact */
     unsigned tries;
     nomad_map attrs;
@@ -268,7 +269,7 @@ static void cloud_on_token(const struct nm_error *e, int status, const char *bod
     }
     p->token = status == 200
                    ? nm_arena_printf(p->a, "X-aws-ec2-metadata-token: %.*s", (int)n, body)
-                   : ""; /* older versions do not support tokens */
+                   : ""; /* older metadata services have no tokens */
     cloud_request_next(p);
 }
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Probes the processors. The speed of a core is the one that it can sustain: the base
- * frequency. If that is unknown, the maximum, or the current speed in /proc/cpuinfo. */
+/* Probes the processors. The reported speed of a core is its base frequency, which it can
+ * sustain. If that is unknown, the probe uses the maximum frequency, or else the current
+ * speed in /proc/cpuinfo. */
 #include <dirent.h>
 
 #include "client/client_internal.h"
@@ -67,7 +68,8 @@ static struct nm_core *core_probe(struct nm_arena *a, int64_t id,
     return k;
 }
 
-/* Sets the NUMA node of each PCI device. Machines with one node need no such list. */
+/* Sets the NUMA node of each PCI device. Machines with a single NUMA node do not need
+ * this list. */
 static void numa_probe_buses(struct nm_arena *a, struct nm_topology *t)
 {
     DIR *d = opendir(PCI_DIR);

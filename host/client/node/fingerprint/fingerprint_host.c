@@ -56,15 +56,15 @@ static void fp_landlock(struct nm_node *n)
     fp_attr(n, "kernel.landlock", "unavailable");
 }
 
-/* The signals that Nomad's drivers support. Jobs that need another one must not be placed
- * here. */
+/* The signals that Nomad's drivers support. Jobs that need any other signal must not be
+ * placed here. */
 #define SIGNALS                                                                          \
     "SIGABRT,SIGALRM,SIGBUS,SIGCONT,SIGFPE,SIGHUP,SIGILL,SIGINT,SIGIO,SIGIOT,SIGKILL,"   \
     "SIGNULL,SIGPIPE,SIGPROF,SIGQUIT,SIGSEGV,SIGSTOP,SIGSYS,SIGTERM,SIGTRAP,SIGTSTP,"    \
     "SIGTTIN,SIGTTOU,SIGUSR1,SIGUSR2,SIGWINCH,SIGXCPU,SIGXFSZ"
 
-/* Sets the version of the distribution. Some have more details in a file of their own
- * than in os-release: "12.11", "CentOS Linux release 7.9.2009 (Core)". */
+/* Sets the version of the distribution. Some distributions have their own version file,
+ * with more details than os-release: "12.11", "CentOS Linux release 7.9.2009 (Core)". */
 static void fp_os_version(struct nm_node *n, const char *id)
 {
     static const struct {
@@ -127,7 +127,8 @@ void fp_memory(struct client *c, struct nm_node *n)
     n->node_resources->memory->memory_mb = bytes / MIB;
 }
 
-/* Finds the device of a folder: that of the longest mount point that contains it. */
+/* Finds the device that holds `path`: the device of the longest mount point that contains
+ * the path. */
 static void path_find_device(const char *path, char *out, size_t cap)
 {
     _cleanup_(nm_fclosep) FILE *f = fopen("/proc/self/mounts", "re");
@@ -174,5 +175,5 @@ void fp_cgroup(struct client *c, struct nm_node *n)
     (void)c;
     if (v1 || v2)
         fp_attr(n, "os.cgroups.version", v2 ? "2" : "1");
-    n->cgroup_parent = "nomad.slice"; /* the same for both versions, as in Nomad */
+    n->cgroup_parent = "nomad.slice"; /* the same for cgroups v1 and v2, as in Nomad */
 }

@@ -44,8 +44,8 @@ static bool ip_is_in_any(const char *cidrs, const struct nm_ip *ip)
     return false;
 }
 
-/* Returns true if the address belongs to a host network: both its cidr and its interface
- * match, as far as they are set. */
+/* Returns true if the address belongs to a host network: it must match the network's cidr
+ * and its interface, if they are set. */
 static bool host_network_contains(const struct nm_client_host_network_config *h,
                                   const struct nm_iface *f)
 {
@@ -173,9 +173,10 @@ static void node_add_network_mode(struct nm_node *n, const char *mode)
     nm_list_push(a, &n->node_resources->node_networks, nn);
 }
 
-/* Adds the mode "bridge", which the client implements itself. Servers require the CNI
- * programs with which Nomad's clients create their bridge. So the node reports version
- * 1.0 of them, because the client does the same as they do. */
+/* Adds the network mode "bridge", which the client implements itself. For this mode,
+ * servers require the CNI programs with which Nomad's clients create their bridge. The
+ * node therefore reports version 1.0 of these programs, because the client does their
+ * work. */
 void fp_bridge(struct client *c, struct nm_node *n)
 {
     static const char *const programs[] = { "bridge", "firewall", "host-local",
@@ -202,7 +203,7 @@ void fp_bridge(struct client *c, struct nm_node *n)
     for (size_t i = 0; i < NM_COUNT(programs); i++)
         fp_attr(n, nm_arena_printf(nm_arena_of(n), "plugins.cni.version.%s", programs[i]),
                 "1.0.0");
-    /* Jobs with transparent_proxy require this version of Consul's program. */
+    /* Jobs with transparent_proxy require this version of the CNI program consul-cni. */
     fp_attr(n, "plugins.cni.version.consul-cni", "1.4.2");
 }
 

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Downloads of artifacts outside the hook: while the predecessor of the allocation still
  * runs (alloc_prefetch.c), and to find changes of a source (artifact_watch.c). Such a
- * download is staged: it stays in its separate folder until it is placed. */
+ * download is staged: it stays in its separate folder until it is moved to its
+ * destination. */
 #ifndef CLIENT_ARTIFACT_STAGE_H
 #define CLIENT_ARTIFACT_STAGE_H
 
@@ -47,10 +48,11 @@ struct artifacts *artifacts_prefetch(struct taskrun *t, const char *alloc_id,
                                      artifacts_cb *cb, void *arg);
 /* Stages an artifact if it differs from the one that the task has. */
 struct artifacts *artifact_check(struct artifact_slot *slot, artifacts_cb *cb, void *arg);
-/* Places a staged artifact while the task runs. */
+/* Moves a staged artifact to its destination while the task runs. */
 struct artifacts *artifact_replace(struct artifact_slot *slot, artifacts_cb *cb,
                                    void *arg);
-/* Cancels one of these three operations. Its callback is not called. */
+/* Cancels an operation of artifacts_prefetch(), artifact_check() or artifact_replace().
+ * Its callback is not called. */
 void artifacts_abandon(struct artifacts *all);
 
 #endif

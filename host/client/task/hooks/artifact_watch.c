@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Watches the sources of artifacts with refresh = "change", and applies their
- * change_mode. A source cannot report a change, so it is checked at an interval: the
- * artifact is downloaded, and its digest is compared with that of the previous download.
- * If the artifact has a list of checksums, a check downloads only this list.
+ * change_mode. A source cannot report a change, so the client polls it: the artifact is
+ * downloaded, and its digest is compared with that of the previous download. If the
+ * artifact has a list of checksums, a check downloads only this list.
  *
- * A running task never depends on its source: after a failed check it keeps its files,
- * and a restart because of a change uses the download of the check. */
+ * A running task never depends on its source: if a check fails, the task keeps its files.
+ * If a change restarts the task, the restart uses the files that the check downloaded. */
 #include <fcntl.h>
 #include <fts.h>
 #include <sys/stat.h>
@@ -83,7 +83,8 @@ struct artifact_slot *artifact_slot_get(struct taskrun *t, uint32_t index)
         for (; s->n < t->task->artifacts.n; s->n++)
             s->v[s->n] = (struct artifact_slot){ .t = t, .index = s->n };
     }
-    assert(index < s->n); /* other artifacts would replace the allocation */
+    /* An update that changes the number of artifacts replaces the allocation. */
+    assert(index < s->n);
     return &s->v[index];
 }
 
@@ -103,7 +104,8 @@ static const struct nm_task_artifact *slot_spec(const struct artifact_slot *slot
 
 static void slot_check(void *arg);
 
-/* The interval varies by a tenth, so that the tasks of a group are not in step. */
+/* Schedules the next check. The interval varies by a tenth, so that the tasks of a group
+ * do not all check at the same time. */
 static void slot_schedule_check(struct artifact_slot *slot)
 {
     struct client *c = slot->t->a->c;
@@ -115,7 +117,8 @@ static void slot_schedule_check(struct artifact_slot *slot)
     env_timer(c->env, &slot->timer, interval_ns, slot_check, slot);
 }
 
-/* Ends a check or a replacement. Only the first of several failures has an event. */
+/* Finishes a check or a replacement, and schedules the next check. Of consecutive
+ * failures, only the first adds a task event. */
 static void slot_end_run(struct artifact_slot *slot, const struct nm_error *e)
 {
     _cleanup_free_ char *text = NULL;
@@ -202,10 +205,11 @@ static void slot_check(void *arg)
     struct artifact_slot *slot = arg;
 
     if (slot->t->st != TASK_RUNNING)
-        return; /* hook_artifacts_running() continues */
+        return; /* hook_artifacts_running() resumes the checks */
     if (!nm_streq(slot_spec(slot)->refresh, "change"))
         return; /* an update in place has changed the order of the artifacts */
-    nm_arena_free(nm_take(&slot->arena)); /* the check uses the same folder */
+    /* Discard the staged download, because the check overwrites its folder. */
+    nm_arena_free(nm_take(&slot->arena));
     slot->run = artifact_check(slot, slot_on_checked, slot);
 }
 

@@ -12,8 +12,9 @@ struct opening {
     bool hook; /* the hook waits for the socket; false after a restart of the agent */
 };
 
-/* Gives the socket to the task's user, if it has one. The answer is not awaited: the
- * launcher executes requests in order, and the task starts after this one. */
+/* Makes the task's user the owner of the socket, if the task sets a user. The answer is
+ * not awaited: the launcher executes requests in order, and the task starts after this
+ * request. */
 static void api_chown_socket(struct taskrun *t)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *a = nm_arena_new();

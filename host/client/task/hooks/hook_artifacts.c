@@ -246,8 +246,9 @@ static void artifact_unpack(struct artifact *f)
 
 static void artifact_on_dest_created(const struct launcher_answer *r, void *arg);
 
-/* Replaces the folder of the previous download, unless it is one that the client has
- * created (<alloc>/<task>/local, <alloc>/alloc/data): those hold other data, too. */
+/* Removes the previous download's folder, so that the new one can replace it. Fails if
+ * the client created this folder (<alloc>/<task>/local, <alloc>/alloc/data), because it
+ * holds other data, too. */
 static void artifact_replace_tree(struct artifact *f)
 {
     struct nm_error e = { 0 };
@@ -307,9 +308,9 @@ static void artifact_on_dest_created(const struct launcher_answer *r, void *arg)
     launcher_rename(artifact_launcher(f), from, f->dest, artifact_on_moved, f);
 }
 
-/* Returns true if there is nothing to place: in mode "dir", a web server provides only
- * archives. This is not an error. (go-getter asks for the address of a repository then,
- * and Nomad follows none.) */
+/* Returns true if there is nothing to place: the mode is "dir", but the download is
+ * neither a folder nor an archive. This is not an error. (In this case go-getter asks the
+ * web server for the address of a repository, which Nomad does not follow.) */
 static bool artifact_has_no_content(const struct artifact *f)
 {
     return !f->tree && nm_streq(f->spec->getter_mode, "dir") && nm_empty(f->src.archive);
@@ -331,7 +332,7 @@ static void artifact_discard(struct artifact *f)
     launcher_remove(artifact_launcher(f), f->folder, artifact_on_discarded, f);
 }
 
-/* Returns true if a check has found the digest of the artifact that the task has. */
+/* Returns true if this is a check, and `digest` shows that the artifact is unchanged. */
 static bool artifact_is_unchanged(const struct artifact *f, const char *digest)
 {
     return f->all->purpose == FOR_CHECK &&
@@ -546,7 +547,7 @@ static void artifact_set_folder(struct artifact *f, const char *folder)
     f->sums = nm_arena_printf(f->arena, "%s/%s/sums", alloc_dir, folder);
 }
 
-/* Creates the separate folder. The error of its removal does not matter. */
+/* Creates the separate folder. Ignores errors from removing the old folder. */
 static void artifact_on_folder_removed(const struct launcher_answer *r, void *arg)
 {
     _cleanup_free_ char *owner = nm_asprintf("%u:%u", geteuid(), getegid());
@@ -563,7 +564,8 @@ static void artifact_download(struct artifact *f)
     launcher_remove(artifact_launcher(f), f->folder, artifact_on_folder_removed, f);
 }
 
-/* The folder of a predecessor may have been collected since the download. */
+/* Places a staged download. If its move failed, downloads again: the previous
+ * allocation's folder may have been garbage collected meanwhile. */
 static void artifact_on_staged_moved(const struct launcher_answer *r, void *arg)
 {
     struct artifact *f = arg;
@@ -614,7 +616,8 @@ static void artifact_start(struct artifact *f)
     const char *source = tenv_replace(f->env, f->arena, f->spec->getter_source);
     enum purpose purpose = f->all->purpose;
     struct nm_error e = { 0 };
-    /* A predecessor can have several successors, one after the other. */
+    /* A prefetch folder is named after the new allocation, because the previous
+     * allocation can have several successors, one after the other. */
     const char *prefix = purpose == FOR_START      ? "fetch"
                          : purpose == FOR_PREFETCH ? f->t->a->id
                                                    : "refresh";
@@ -651,7 +654,7 @@ static void artifacts_start_next(struct artifacts *all)
         artifacts_finish(all);
 }
 
-/* Prepares an operation that skips all artifacts. artifacts_finish() frees it. */
+/* Creates an operation with no artifact selected yet. artifacts_finish() frees it. */
 static struct artifacts *artifacts_new(struct taskrun *t, enum purpose purpose,
                                        artifacts_cb *cb, void *arg)
 {

@@ -92,8 +92,8 @@ static void consul_on_login(struct login *l, const struct nm_error *e, void *arg
         return;
     }
     if (e || k->writing)
-        /* on an error the task keeps its token; a file that is being written has the new
-         * one */
+        /* After an error, the task keeps its token. No second write starts while the file
+         * is being written. */
         return;
     consul_write_token(k);
 }
@@ -151,7 +151,7 @@ void hook_consul_cancel(struct taskrun *t)
     struct nm_error e = { 0 };
 
     if (!k || !k->hook || k->writing)
-        return; /* a write ends by itself */
+        return; /* a write in progress cannot be canceled */
     t->hook_data[HOOK_consul] = NULL;
     login_end(k->login, NULL);
     free(k);

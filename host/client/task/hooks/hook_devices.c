@@ -2,9 +2,10 @@
 /* Reserves the devices that the servers assigned to a task. The device plugin returns the
  * files, mounts and variables that belong to them.
  *
- * A device may still be in use: the servers reassign it as soon as the other task must
- * end, which can take time. The hook waits for that. The devices of a task are saved with
- * it, so that they stay reserved after a restart of the agent. */
+ * A device may still be in use: the servers reassign it as soon as they decide to stop
+ * its previous task, and stopping can take time. The hook waits until the device is free.
+ * The devices of a task are saved with the task's state, so that they stay reserved after
+ * a restart of the agent. */
 #include "client/task/hooks/hooks.h"
 
 /* Time that the device plugin has to start after a restart of the agent. */
@@ -42,7 +43,7 @@ static const char *device_common_unit(const struct nm_allocated_device_resource 
     return NULL;
 }
 
-/* Returns a device of t that the other task uses, or NULL. */
+/* Returns a device that is assigned to `t` and is in use by the task `by`, or NULL. */
 static const char *device_used_by_task(const struct taskrun *t, const struct taskrun *by)
 {
     const struct nm_allocated_device_resource *mine, *its;
@@ -87,8 +88,8 @@ static void devices_finish(struct grab *g, const struct nm_error *e)
     taskrun_hook_end(t, e);
 }
 
-/* Adds a variable. If two groups of the same vendor use the same one, it lists the
- * devices of both. */
+/* Adds an environment variable. If two device groups of one vendor set the same variable,
+ * their values are joined with a comma. */
 static void devices_add_env(struct taskrun *t, const char *key, const char *value)
 {
     const char *old = nm_map_value(&t->device_env, key);

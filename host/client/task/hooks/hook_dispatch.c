@@ -32,7 +32,8 @@ void hook_dispatch_start(struct taskrun *t)
         taskrun_hook_end(t, &e);
         return;
     }
-    if (hook_file_is_missing(t, rel, b.n)) /* a task may change its payload */
+    /* Do not overwrite an existing file: the task may have changed its payload. */
+    if (hook_file_is_missing(t, rel, b.n))
         hook_write(t, rel, b.p, b.n, 0755, "", dispatch_on_written);
     else
         taskrun_hook_end(t, NULL);

@@ -89,7 +89,8 @@ static void identity_on_signaled(const struct nm_error *e, void *arg)
                  "a task did not receive its "
                  "signal",
                  "task", t->task->name, "reason", e->what, NULL);
-    /* not taskrun_request_end: a driver that is let go does not answer */
+    /* Do not use taskrun_request_end() here: it belongs to requests that keep the client
+     * alive, and a driver that was released never answers. */
     allocrun_unref(t->a);
 }
 

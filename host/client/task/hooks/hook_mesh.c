@@ -29,13 +29,14 @@
 
 struct mesh {
     struct taskrun *t;
-    bool hook; /* the start of the task waits; false after a restart of the agent */
+    /* the start of the task waits for the hook; false after a restart of the agent */
+    bool hook;
     struct catalogue_call *call;
     struct change_wait wait; /* for the service or its credential */
     struct nm_timer timer;   /* retries the request, or asks whether the proxy is ready */
     unsigned failures;
     bool failure_reported;
-    unsigned writing; /* files and sockets that are not complete */
+    unsigned writing; /* number of files and sockets that are still being created */
     struct nm_error err;
     struct nm_arena *arena; /* owns env */
     nomad_map env;
@@ -55,8 +56,9 @@ struct opening {
 static void mesh_request(void *arg);
 
 /* ---- members of the mesh ----------------------------------------------------------- */
-/* Returns the service for which a task is a proxy, a gateway or native: the part of its
- * kind after the colon. Returns NULL for other tasks. */
+/* Returns the name of the mesh service for which the task is a proxy, a gateway or a
+ * native implementation. The name follows the colon in the task's kind. Returns NULL for
+ * other tasks. */
 static const char *task_mesh_service(const struct taskrun *t)
 {
     const char *kind = nm_s(t->task->kind), *colon = strchr(kind, ':');
@@ -177,7 +179,9 @@ static void mesh_use_answer(struct mesh *m, const struct catalogue_found *f)
 {
     size_t sockets = 0;
 
-    m->writing++; /* the end must not come before all parts have begun */
+    /* Count this loop, too, so that `writing` cannot reach 0 before all files and sockets
+     * are requested. */
+    m->writing++;
     for (uint32_t i = 0; i < f->items.n; i++) {
         const char *type = f->items.k[i], *name = strchr(type, ':');
         const char *value = f->items.v[i];
@@ -264,7 +268,9 @@ static void mesh_request(void *arg)
     const struct registration *r = alloc_service(m->t->a, task_mesh_service(m->t));
     nomad_map args;
 
-    if (!r && !m->hook) { /* the services follow after the tasks have been recovered */
+    /* After a restart of the agent, services are registered only after the tasks are
+     * recovered. */
+    if (!r && !m->hook) {
         change_wait(m->t->a->c, &m->wait, mesh_request, m);
         return;
     }
@@ -421,7 +427,7 @@ void hook_mesh_cancel(struct taskrun *t)
     struct nm_error e = { 0 };
 
     if (!m || !m->hook || m->writing)
-        return; /* files and sockets end by themselves */
+        return; /* requests for files and sockets cannot be canceled */
     mesh_free_requests(m);
     m->hook = false;
     nm_fail(&e, -ECANCELED, "the task is being stopped");

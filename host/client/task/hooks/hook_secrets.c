@@ -27,17 +27,19 @@
 
 struct secrets {
     struct taskrun *t;
-    /* memory of this object and the values; passed to the task at the end */
+    /* memory of this struct and of the values; the task takes it over at the end */
     struct nm_arena *arena;
     const struct tenv *env;
     nm_list specs; /* a copy, because the job may be updated meanwhile */
     uint32_t next;
     struct rpc_pending *call;
     struct nm_timer retry;
-    int64_t retry_until_ns; /* monotonic; later errors of the servers fail the start */
+    /* monotonic; after this time, a server error fails the start of the task */
+    int64_t retry_until_ns;
     struct secret_call *asked;
     nomad_map found;            /* "name.key" -> value                            */
-    bool cancelled, running;    /* running: a program, which cannot be canceled */
+    /* running: a provider program runs, and cannot be canceled */
+    bool cancelled, running;
     bool is_watch;              /* the values are read for a watch, not for the hook */
     struct secret_watch *watch; /* NULL after that watch has stopped */
 };
@@ -47,7 +49,8 @@ struct secret_watch {
     struct taskrun *t;
     uint32_t index;          /* of the block in the task */
     struct secrets *read;    /* the read in progress, or NULL */
-    uint64_t variable_index; /* of the last answer of the servers; 0: none or an error */
+    /* index of the servers' last answer; 0: no answer yet, or an error */
+    uint64_t variable_index;
     struct nm_timer timer;
     bool is_failing; /* the last read has failed, which was logged */
 };
@@ -66,8 +69,8 @@ static bool secret_has_key(const struct nm_secret *spec, const char *key)
     return nm_has_prefix(key, spec->name) && key[strlen(spec->name)] == '.';
 }
 
-/* Computes the digest of the values of one block. The ID of the allocation is a part of
- * it, because it is stored on the disk. */
+/* Computes the digest of the values of one block. The allocation ID serves as a salt,
+ * because the digest is stored on disk. */
 static void secrets_digest(const struct secrets *s, const struct nm_secret *spec,
                            char ret[TASK_DIGEST_LEN + 1])
 {
@@ -317,8 +320,8 @@ static void secrets_run_program(struct secrets *s, const char *path)
 }
 
 /* ---- hook -------------------------------------------------------------------------- */
-/* Copies the values of the current block from the previous start of the task, if it is
- * one that keeps them. Returns false if they must be fetched. */
+/* Copies the values of the current block from the previous start of the task, if the
+ * block has change_mode "rollout". Returns false if the values must be fetched. */
 static bool secrets_keep_values(struct secrets *s)
 {
     const struct nm_secret *spec = secrets_current(s);
@@ -359,7 +362,8 @@ static void secrets_fetch_next(struct secrets *s)
         secrets_run_program(s, path);
 }
 
-/* Prepares the reads of `n` blocks of the task. secrets_finish() ends them. */
+/* Prepares to read `n` secret blocks of the task, starting at index `first`.
+ * secrets_finish() completes the operation. */
 static struct secrets *secrets_new(struct taskrun *t, uint32_t first, uint32_t n)
 {
     struct nm_arena *arena = nm_arena_new();

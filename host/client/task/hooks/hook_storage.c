@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Supports tasks that are storage plugins (csi_plugin). Such a task gets a folder for its
- * socket, a folder for mounting volumes, and the node's /dev. When it answers on the
- * socket, the node offers its storage. The names are those that CSI plugins expect: see
- * "csi_plugin" in docs/JOB.md. */
+ * socket, a folder for mounting volumes, and the node's /dev. When the plugin answers on
+ * the socket, the node offers its storage. The names are those that CSI plugins expect:
+ * see "csi_plugin" in docs/JOB.md. */
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -15,7 +15,7 @@
 struct supervised {
     struct taskrun *t;
     struct storage *s;
-    struct nm_timer patience; /* limit for the first answer */
+    struct nm_timer patience; /* timeout for the plugin's first answer */
     bool well;                /* the health that the last event reported */
 };
 
@@ -217,7 +217,7 @@ void hook_storage_running(struct taskrun *t)
               storage_on_health_timeout, x);
 }
 
-/* Probes the plugin at once, because it is ending or has ended. */
+/* Probes the plugin immediately, because its task is stopping or has exited. */
 void hook_storage_prekill(struct taskrun *t)
 {
     struct supervised *x = t->hook_data[HOOK_storage];
@@ -238,7 +238,7 @@ void hook_storage_stop(struct taskrun *t)
         free(x);
     }
     if (!storage_config(t) || t->a->detached)
-        return; /* the task and its socket continue */
+        return; /* no plugin, or only the agent stops: the socket stays in use */
     dir = storage_socket_dir(t, a);
     unlink(nm_arena_printf(a, "%s/csi.sock", dir));
     rmdir(dir); /* fails if the plugin has left files */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Adds the event about the task's folder, which was created with the allocation's folder.
- * Also contains the functions with which hooks write files. */
+/* Adds the task event about the task's folder. The folder itself was already created with
+ * the allocation's folder. Also contains the functions with which hooks write files. */
 #include "client/task/hooks/hooks.h"
 #include "client/serve/serve.h"
 

@@ -3,8 +3,8 @@
  *
  * All templates are rendered and written before the task starts. template_watch.c watches
  * the variables, services and secrets that they read. After a change, the templates are
- * rendered again, and change_mode decides what happens to the task: a restart replaces
- * signals. */
+ * rendered again, and change_mode decides what happens to the task: a restart takes
+ * precedence over signals. */
 #include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -241,7 +241,8 @@ static void template_on_signaled(const struct nm_error *e, void *arg)
                  "a task did not receive its "
                  "signal",
                  "task", t->task->name, "reason", e->what, NULL);
-    /* Do not call taskrun_request_end: a driver that was released does not answer. */
+    /* Do not use taskrun_request_end() here: it belongs to requests that keep the client
+     * alive, and a driver that was released never answers. */
     allocrun_unref(t->a);
 }
 
@@ -552,12 +553,12 @@ static void templates_restart_hook(struct templates *s)
         s->from_scratch = true;
         if (!s->busy)
             templates_render_from_scratch(s);
-        return; /* otherwise at the end of the current round */
+        return; /* if busy, this is done at the end of the current round */
     }
     if (!s->busy && templates_are_rendered(s))
         templates_write_missing(s);
-    /* Otherwise the current round does this, or the next one when the missing data
-     * arrives. */
+    /* Otherwise the current round of rendering writes the missing files, or the next
+     * round does when the missing data arrives. */
 }
 
 /* Returns true if the template has once = true and was written. */
@@ -715,7 +716,7 @@ void hook_template_cancel(struct taskrun *t)
     struct nm_error e = { 0 };
 
     if (!s || s->busy || !s->first)
-        return; /* a write ends by itself */
+        return; /* a write in progress cannot be canceled */
     nm_fail(&e, -ECANCELED, "the task is being stopped");
     templates_end_hook(s, &e);
 }
@@ -730,7 +731,7 @@ void hook_template_stop(struct taskrun *t)
     env_timer_cancel(t->a->c->env, &s->quiet);
     env_timer_cancel(t->a->c->env, &s->splay);
     if (s->writing) {
-        s->stopping = true; /* templates_finish_round frees */
+        s->stopping = true; /* templates_finish_round() frees s */
         return;
     }
     template_free(s);

@@ -27,7 +27,7 @@ struct vault {
     bool renewable;
     bool hook;             /* the start of the task waits for the token */
     bool writing;          /* the token's file is being written */
-    bool failure_reported; /* an event says that Vault does not answer */
+    bool failure_reported; /* a task event has reported that Vault does not answer */
     unsigned failures;
     struct secret_call *call;
     struct nm_timer timer;
@@ -332,7 +332,7 @@ void hook_vault_start(struct taskrun *t)
     v = v ? v : vault_new(t);
     v->hook = true;
     if (v->writing)
-        return; /* a renewed token; vault_on_token_written() ends the hook */
+        return; /* writing a renewed token; vault_on_token_written() ends the hook */
     if (v->token || vault_load(v))
         vault_write_token(v); /* the token is valid; its file may be missing */
     else
@@ -345,7 +345,7 @@ void hook_vault_cancel(struct taskrun *t)
     struct nm_error e = { 0 };
 
     if (!v || !v->hook || v->writing)
-        return; /* a write ends by itself */
+        return; /* a write in progress cannot be canceled */
     v->hook = false;
     t->hook_data[HOOK_vault] = NULL;
     vault_free(v);
@@ -374,7 +374,7 @@ static void vault_on_revoked(const struct nm_error *e, const struct secret_answe
         log_warn(CLIENT_LOG, "a Vault token was not revoked", "reason", e->what, NULL);
 }
 
-/* Revokes the token, which also ends all leases that were obtained with it. */
+/* Revokes the token, which also revokes all leases that were obtained with it. */
 void hook_vault_stop(struct taskrun *t)
 {
     struct vault *v = t->hook_data[HOOK_vault];

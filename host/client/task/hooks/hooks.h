@@ -42,7 +42,7 @@ void hook_mesh_running(struct taskrun *t);
 void hook_mesh_stop(struct taskrun *t);
 /* Adds the variables of a task in a service mesh. */
 void hook_mesh_env(const struct taskrun *t, struct nm_arena *a, nomad_map *ret);
-/* Returns the name of the socket in alloc/tmp on which a proxy says that it is ready. */
+/* Returns the name of the socket in alloc/tmp on which a proxy reports its readiness. */
 const char *ready_socket_name(const struct taskrun *t, struct nm_arena *a);
 /* The functions of these two hooks are in client/mesh. */
 void hook_certificates_cancel(struct taskrun *t);
@@ -55,7 +55,8 @@ void hook_proxy_stop(struct taskrun *t);
 void hook_ingress_cancel(struct taskrun *t); /* in client/ingress */
 void hook_ingress_recovered(struct taskrun *t);
 void hook_ingress_running(struct taskrun *t);
-/* Returns true if a proxy must not be stopped yet. TASK_EV_TIMER follows when it can. */
+/* Returns true if a proxy must not be stopped yet. The task receives TASK_EV_TIMER when
+ * the proxy can be stopped. */
 bool hook_ingress_defers_stop(struct taskrun *t);
 void hook_ingress_stop(struct taskrun *t);
 /* Signals or restarts a running task, as the change_mode of the identity says. `id` can
@@ -72,8 +73,9 @@ void hook_services_stop(struct taskrun *t);
  */
 const char *hook_path(struct taskrun *t, const struct tenv *e, struct nm_arena *a,
                       const char *path, bool join, struct nm_error *reterr);
-/* Returns true if a file must be written before the task starts. rel and size are those
- * of hook_write. */
+/* Returns true if the file does not exist or has lost its content, so that it must be
+ * written before the task starts. `rel` and `size` are the path and size for
+ * hook_write(). */
 bool hook_file_is_missing(const struct taskrun *t, const char *rel, size_t size);
 /* Returns the owner for files with secrets: the task's user and the group root; "" if the
  * task names no user. */

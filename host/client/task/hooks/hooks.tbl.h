@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The hooks that run before a task starts, in this order: H(name, title, once). The title is in
- * events. once: the hook is skipped when the task restarts. The functions are in hook_<name>.c. */
+/* The hooks that run before a task starts, in this order: H(name, title, once). Task
+ * events show the title. once: the hook is skipped when the task restarts. The functions
+ * are in hook_<name>.c. */
 H(validate, "validate", true)
 H(task_dir, "task_dir", true)
 H(identity, "identity", false)
