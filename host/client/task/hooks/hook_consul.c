@@ -10,8 +10,9 @@
 struct consul {
     struct taskrun *t;
     struct login *login;
-    bool hook;    /* the start of the task waits for the token */
-    bool writing; /* the token's file is being written */
+    bool hook;     /* the start of the task waits for the token */
+    bool writing;  /* the token's file is being written */
+    bool is_newer; /* a new token has arrived during that write */
 };
 
 static const char *consul_cluster(const struct taskrun *t)
@@ -45,6 +46,8 @@ void task_consul_refused(struct taskrun *t)
         login_restart(k->login);
 }
 
+static void consul_write_token(struct consul *k);
+
 static void consul_on_token_written(struct taskrun *t, const struct nm_error *e)
 {
     struct consul *k = t->hook_data[HOOK_consul];
@@ -52,6 +55,11 @@ static void consul_on_token_written(struct taskrun *t, const struct nm_error *e)
     if (!k)
         return; /* the task has ended meanwhile */
     k->writing = false;
+    if (k->is_newer) {
+        k->is_newer = false;
+        consul_write_token(k);
+        return;
+    }
     if (k->hook) {
         k->hook = false;
         taskrun_hook_end(t, e);
@@ -91,11 +99,12 @@ static void consul_on_login(struct login *l, const struct nm_error *e, void *arg
         taskrun_hook_end(t, &err);
         return;
     }
-    if (e || k->writing)
-        /* After an error, the task keeps its token. No second write starts while the file
-         * is being written. */
-        return;
-    consul_write_token(k);
+    if (e)
+        return; /* the task keeps its token */
+    if (k->writing)
+        k->is_newer = true;
+    else
+        consul_write_token(k);
 }
 
 static struct consul *consul_new(struct taskrun *t, const char *identity)
