@@ -5,9 +5,9 @@
 #include "agent/memory_trim.h"
 
 #define RELEASE_MIN (16u << 20) /* bytes freed since the last trim */
-#define RELEASE_MAX                                                                      \
-    (512u << 20)        /* bytes: more would stop the loop for too long, about           \
-                         * 0.4 ms for each MiB; the process reuses them */
+/* Bytes. Releasing more would stop the loop for too long (about 0.4 ms for each MiB);
+ * the process reuses them. */
+#define RELEASE_MAX (512u << 20)
 #define QUIET_SHARE 20  /* almost idle: less than 1/20 of one processor           */
 #define QUIET_SAMPLES 5 /* consecutive idle samples before a trim */
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Functions that create the other modules from the settings (modules.c, plugins.c). */
-#ifndef AGENT_ROOMS_H
-#define AGENT_ROOMS_H
+#ifndef AGENT_MODULES_H
+#define AGENT_MODULES_H
 
 #include "agent/internal.h"
 #include "rules/rules.h"

@@ -200,8 +200,6 @@ void cli_print_device_groups(struct cli *c,
 /* Writes a file atomically: it contains either the old or the new content. Returns an
  * exit code. */
 int cli_replace_file(const char *path, const struct nm_buf *text, int mode);
-/* cli_write_example(), declared below, writes a new file with an example, but never
- * overwrites a file. `what` describes the file: "node pool specification". */
 /* volume.c, volume_csi.c, volume_create.c */
 void cli_print_capabilities(const json_t *list);
 void cli_print_csi_volume(struct cli *c, const json_t *v);
@@ -209,6 +207,8 @@ int cli_print_external_volumes(struct cli *c); /* returns an exit code */
 int cli_print_csi_plugin(struct cli *c, const char *id);
 /* Sends a DELETE request with the secrets of the option -secret. */
 int cli_delete_with_secrets(struct cli *c, const char *path);
+/* Writes a new file with an example, but never overwrites a file. `what` describes the
+ * file: "node pool specification". */
 int cli_write_example(const char *path, const char *text, const char *what);
 
 /* ---- agent ------------------------------------------------------------------------- */

@@ -73,8 +73,8 @@ struct node {
     struct nm_node *desc; /* the last registered description; frozen */
     char id[NM_UUID_LEN + 1], secret[NM_UUID_LEN + 1];
     char *identity; /* JWT of the node; NULL before the first registration */
-    /* `known` (below): an earlier run of the agent registered the node */
     unsigned early_heartbeats; /* heartbeats still to send at EARLY_INTERVAL */
+    /* `known` is true if an earlier run of the agent registered the node. */
     bool registered, dirty, ready, known;
     bool started, stopped, renew;
     bool ineligible; /* as in the last answer of the servers */

@@ -7,8 +7,8 @@
  * runs, its caller is authorized. Unless the caller accepts stale data, the method runs
  * only when this server is the leader and is ready; a call waits up to 5 s for that and
  * otherwise fails with "No cluster leader". */
-#ifndef API_INTERNAL_H
-#define API_INTERNAL_H
+#ifndef ENDPOINTS_INTERNAL_H
+#define ENDPOINTS_INTERNAL_H
 
 #include "endpoints/endpoints.h"
 #include "rpc/rpc.h"

@@ -3,8 +3,8 @@
  * sends the answer exactly once.
  *
  *   rpc call -> leader needed? forward it, or wait for one (5 s) -> authorized?
- *            -> another call decides on the same object? wait (call_locks.c) -> the
- * method
+ *            -> another call decides on the same object? wait (call_locks.c)
+ *            -> the method
  *            -> srv_reply / srv_fail, now or later -> rpc_reply / rpc_fail
  *
  * If the caller disconnects, a blocking read ends. A write that was proposed continues,

@@ -2,8 +2,8 @@
 /* Converts a saved state that arrived in pieces as log entries (apply_state_restore in
  * apply.c) into a store.
  *
- *   pieces and keys of the current state --new--> held --read, any thread--> another
- * store
+ *   pieces and keys of the current state
+ *       --new--> held --read, any thread--> another store
  *
  * The held objects are frozen, so another thread can read them without locks. */
 #include "fsm/internal.h"

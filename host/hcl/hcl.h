@@ -101,7 +101,7 @@ struct hcl_job_input {
 /* Parses a job file in native or JSON syntax, of at most NM_HCL_FILE_MAX bytes. The job
  * has only the members that the file sets and the defaults that Nomad's parser adds. The
  * job and all diagnostics are allocated in `a`. Syntax forms that Nomad does not have,
- * but that our users' documents contain (docs/JOB.md), are accepted with a warning.
+ * but that our users' documents contain (docs/GAPS.md), are accepted with a warning.
  * Reference: docs/JOB.md; test cases: tests/unit/hcl/job_*.jsonl. */
 int hcl_job_parse(const char *text, size_t n, const struct hcl_job_input *in,
                   struct nm_arena *a, struct nm_job **ret, struct hcl_diags *diags);
@@ -136,7 +136,7 @@ int hcl1_tree_read(const char *text, size_t n, const char *filename, struct nm_a
  * those of the option -dev). Unknown keys give warnings with a position. Reference:
  * docs/AGENT.md. */
 int hcl_agent_config_load(const nomad_strings *paths, bool dev,
-                          const struct hcl_io *call_io, struct nm_arena *a,
+                          const struct hcl_io *io, struct nm_arena *a,
                           struct nm_agent_config **ret, struct hcl_diags *diags);
 /* Fills file, line and col of an error about the agent's configuration. The path of the
  * key ("client.meta") is e->where, or else the first word of the message. If the message

@@ -180,7 +180,7 @@ struct hcl_content {
  * error with a suggestion ("Did you mean"). dynamic: expands dynamic blocks, which are
  * evaluated in `scope`. */
 int hcl_body_content(struct hcl_run *r, const struct hcl_body *b,
-                     const struct hcl_want *wants_add, size_t n_want, bool dynamic,
+                     const struct hcl_want *want, size_t n_want, bool dynamic,
                      const struct hcl_scope *scope, struct hcl_content *ret);
 /* Like hcl_body_content(), but ignores members that `want` does not list. */
 int hcl_body_partial_content(struct hcl_run *r, const struct hcl_body *b,

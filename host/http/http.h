@@ -189,6 +189,6 @@ struct http_socket *http_upgrade(struct http_request *r,
 size_t http_socket_text(struct http_socket *s, const void *p, size_t n);
 /* Sends a close frame (code 0: none) and closes the connection after it is sent. Then
  * closed() is called. */
-void http_socket_close(struct http_socket *s, int code, const char *status_text);
+void http_socket_close(struct http_socket *s, int code, const char *reason);
 
 #endif

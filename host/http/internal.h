@@ -183,8 +183,7 @@ void answer_pretty(const void *p, size_t n, struct nm_buf *out);
 /* Sends the whole response and ends the request. how: encoding of the body, or NULL. */
 void answer_send(struct http_request *r, int status, const char *type, const void *p,
                  size_t n, const char *how);
-/* ---- async_reply.c
- * ------------------------------------------------------------------------ */
+/* ---- async_reply.c ----------------------------------------------------------------- */
 void texts_init(struct http_server *s);
 void texts_free(struct http_server *s); /* no worker thread may be writing a text */
 

@@ -9,8 +9,11 @@
  *
  * [I1] The headers of a request have a time limit. Otherwise a connection is closed only
  *      if it makes no progress: a timer checks whether enough bytes have moved since its
- *      last check. [I2] conn->current is set from the start of the handler to the end of
- *      the response; parsing is paused meanwhile.
+ *      last check.
+ *
+ * [I2] conn->current is set from the start of the handler to the end of the response;
+ *      parsing is paused meanwhile.
+ *
  * [I3] A connection starts at most one request in each call of conn_on_data(), and none
  *      while the client has not read NET_HIGH bytes of earlier responses. Otherwise one
  *      client with many pipelined requests would block the event loop and fill the

@@ -2,8 +2,8 @@
 /* Websockets on a connection that was upgraded from HTTP: frames of the wslay library
  * over the net module.
  *
- *   request -> 101 -> OPEN -> (close frame sent or received, or connection lost) ->
- * closed
+ *   request -> 101 -> OPEN
+ *           -> (close frame sent or received, or connection lost) -> closed
  *
  * [I1] closed() is called exactly once, from the event loop, after the connection is
  * closed. */

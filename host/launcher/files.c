@@ -200,10 +200,8 @@ int op_listen(struct launcher_state *l, const struct op_request *a, struct nm_er
         return files_fail(e, -ENAMETOOLONG, "listen at", a->v[0]);
     if (unlinkat(dir, name, 0) < 0 && errno != ENOENT)
         return files_fail(e, -errno, "listen at", a->v[0]);
-    mask = umask((mode_t)(~a->f.v[0] &
-                          /* use the umask, not a later chmod(): by then the name could
-                           * refer to another file */
-                          0777));
+    /* use the umask, not a later chmod(): by then the name could refer to another file */
+    mask = umask((mode_t)(~a->f.v[0] & 0777));
     r = bind(fd, (struct sockaddr *)&sa, sizeof sa);
     (void)umask(mask);
     /* Clients see the user who calls listen() (SO_PEERCRED): it must be the agent's, not

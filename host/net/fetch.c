@@ -247,10 +247,9 @@ static void fetch_on_done(uv_async_t *door)
     struct job *j = door->data;
 
     under_way--;
-    fetch_job_leave(j,
-                    /* The thread has sent this wake-up with the lock held and does not
-                     * use the handle any more. */
-                    false);
+    /* The thread has sent this wake-up with the lock held and does not use the handle any
+     * more. */
+    fetch_job_leave(j, false);
     uv_close((uv_handle_t *)door, fetch_on_handle_closed);
     j->done(j->error.code ? &j->error : NULL, (int)j->status, nm_buf_cstr(&j->body),
             j->body.n, j->arg);

@@ -167,9 +167,8 @@ struct driver_task_events {
     void (*event)(const char *message, void *arg); /* a message for the task's events */
     /* Reports the state to store for recovery, as opaque bytes. */
     void (*state)(const void *p, size_t n, void *arg);
-    /* Reports that a task is lost. A task that the next worker has recovered is not
-     * reported. */
-    /* the task was not found after a restart of the worker */
+    /* Reports that the task was not found after a restart of the worker. A task that the
+     * next worker has recovered is not reported. */
     void (*lost)(const char *reason, void *arg);
     void *arg;
 };
@@ -242,10 +241,9 @@ void plugins_push(struct plugins *p, const struct nomad_metrics_set *set);
  * collection. */
 void plugins_measure(const struct plugins *p);
 
-/* ---- secrets
- * --------------------------------------------------------------------------- A plugin of
- * this kind without settings starts with its first call. The data of these calls is never
- * logged, and the agent writes no core dump after it has seen a secret. */
+/* ---- secrets ----------------------------------------------------------------------- */
+/* A plugin of this kind without settings starts with its first call. The data of these
+ * calls is never logged, and the agent writes no core dump after it has seen a secret. */
 struct secret_session {
     const char *cluster, *ns; /* "": use the values of the plugin's settings */
     const char *credential;   /* result of a login; NULL: the agent's own credential */
@@ -293,10 +291,10 @@ void secret_call_cancel(struct secret_call *c); /* `cb` is not called */
 /* Returns true if the plugin reports the health of its provider (ev.fingerprint). */
 bool plugin_secret_tells(const struct plugin *p);
 
-/* ---- service catalogs
- * ------------------------------------------------------------------- The client computes
- * the differences between wanted and registered services (nomad/discovery.h). Objects are
- * those of the header, with their sizes; identities are passed as text. */
+/* ---- service catalogs -------------------------------------------------------------- */
+/* The client computes the differences between wanted and registered services
+ * (nomad/discovery.h). Objects are those of the header, with their sizes; identities are
+ * passed as text. */
 struct catalogue_change {
     bool remove;
     const struct nomad_service *service;

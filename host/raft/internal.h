@@ -66,8 +66,8 @@
  *        in the second phase and increases the term with each timeout: a server that
  *        was removed while it was down would depose the next leader as soon as the
  *        others have none, for example during a transfer. */
-#ifndef NM_CONSENSUS_INTERNAL_H
-#define NM_CONSENSUS_INTERNAL_H
+#ifndef RAFT_INTERNAL_H
+#define RAFT_INTERNAL_H
 
 #include <raft.h>
 

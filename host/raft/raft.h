@@ -17,8 +17,8 @@
  *  [C4] No callback of a submit, barrier, change or snapshot runs inside the call that
  *       requested it. apply, became_leader and lost_leader can run inside
  *       consensus_receive(). */
-#ifndef NM_CONSENSUS_H
-#define NM_CONSENSUS_H
+#ifndef RAFT_RAFT_H
+#define RAFT_RAFT_H
 
 #include "base/base.h"
 #include "base/env.h"

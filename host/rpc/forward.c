@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Forwards requests to nodes: calls and streams that a server receives but a node serves.
  *
- *   call, stream -> s->node_of(request) -> none, or this process: the handler here
- *                                          node has a session:    over that session
- *                                          another server has it: through that
- * (find_node.c) not connected:         NM_ENONODE
+ *   call, stream -> s->node_of(request)
+ *       -> none, or this process:   the handler here
+ *       -> node has a session:      over that session
+ *       -> another server has it:   through that server (find_node.c)
+ *       -> not connected:           NM_ENONODE
  *
  * [I1] A request from a server to a node is handled there: nodes have no node_of.
  * [I2] A request that another server has forwarded to us is not forwarded again. */

@@ -24,7 +24,7 @@
  *               are those of enum rpc_named_kind. REQUEST_NS adds the namespace of the
  *               request, which is the only one that counts without this column
  *   .open       for ACL methods: also available while access control is disabled
- *   .here       about the server that receives it: never forwarded to another region
+ *   .local_only about the server that receives it: never forwarded to another region
  *   .to_node    the method's name when a node is called, if it differs */
 M(status_ping, "Status.Ping", nm_generic_request, nm_empty, LOCAL, NONE, ANY, .local_only = true)
 M(status_leader, "Status.Leader", nm_generic_request, nm_string_response, LOCAL, NONE, ANY)

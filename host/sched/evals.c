@@ -135,9 +135,8 @@ struct nm_eval *eval_copy_updated(struct ctx *c, const char *status,
     struct nm_eval *e = NM_SHALLOW(c->a, nm_eval, c->eval);
 
     e->modify_time = c->in->now_ns;
-    if (nm_streq(status,
-                 /* a blocked evaluation only updates the classes that it waits for */
-                 "blocked")) {
+    /* a blocked evaluation only updates the classes that it waits for */
+    if (nm_streq(status, "blocked")) {
         eval_set_classes(c, e);
         return e;
     }

@@ -10,8 +10,8 @@
  * [T2] Waiters get the lock in the order in which they came.
  *
  * All functions run on the loop of the leader. */
-#ifndef CONTROL_TURN_H
-#define CONTROL_TURN_H
+#ifndef SERVER_OBJECT_LOCK_H
+#define SERVER_OBJECT_LOCK_H
 
 #include "server/server.h"
 
@@ -20,10 +20,8 @@ struct object_lock;
 struct object_lock_waiter {
     struct object_lock *lock; /* the lock that this waiter owns, or NULL */
     struct nm_list node;      /* member of the lock's list while it waits */
-    void (*acquired)(struct object_lock_waiter
-                         /* called when a waiter becomes the owner; never from inside
-                          * object_lock_acquire() */
-                         *w);
+    /* called when a waiter becomes the owner; never from inside object_lock_acquire() */
+    void (*acquired)(struct object_lock_waiter *w);
 };
 
 /* Returns the key of the lock for a job. The caller frees it. */

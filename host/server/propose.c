@@ -14,9 +14,8 @@
 #define CLIENT_WAIT_NS                                                                   \
     (5 * NM_SECOND) /* longest wait of a client while the disk is full */
 #define FULL_DISK_CHECK_NS NM_SECOND
-#define ENTRY_USUAL_BYTES                                                                \
-    2000u /* most entries are encoded without growing the buffer                         \
-           */
+/* most entries are encoded without growing the buffer */
+#define ENTRY_USUAL_BYTES 2000u
 
 struct pending {
     struct server *s;
@@ -374,9 +373,8 @@ static void entry_measure_apply(struct server *s, uint8_t cmd, int64_t began)
 /* ---- large entries --------------------------------------------------------------------
  * A worker decodes a large entry, and the entries after it wait. For the other servers
  * this looks as if the entry had been committed a little later. */
-#define LARGE_ENTRY                                                                      \
-    (128u << 10) /* bytes; decoding this many takes half a millisecond                   \
-                  */
+/* bytes; decoding this many takes half a millisecond */
+#define LARGE_ENTRY (128u << 10)
 
 struct reading {
     struct server *s; /* NULL: the server was freed */

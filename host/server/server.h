@@ -60,8 +60,6 @@ enum server_introduction { SERVER_INTRO_WARN, SERVER_INTRO_NONE, SERVER_INTRO_ST
 /* bootstrap_expect of a server that waits until a cluster adds it */
 #define SERVER_JOINS (-1)
 
-/* The options of a server. server_new() copies them and their strings; they do not change
- * later. Zero or NULL means the default in brackets. */
 /* Encrypts or decrypts 32 bytes with a service outside of the cluster. provider_id names
  * the service and its key, for example "transit.main". done() is called once, in a later
  * loop iteration; p and n are the result. */
@@ -73,6 +71,8 @@ struct server_kms {
                  size_t n, server_kms_done *done, void *done_arg); /* NULL: none */
 };
 
+/* The options of a server. server_new() copies them and their strings; they do not change
+ * later. Zero or NULL means the default in brackets. */
 struct server_options {
     const struct server_methods *methods; /* NULL: the server answers no methods */
     const char *region;                   /* ["global"] */

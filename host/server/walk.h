@@ -6,8 +6,8 @@
  * Listeners receive changes during the walk as usual (server_on_fact), so each() must
  * accept an object that the owner of the walk has already received from a listener. All
  * functions run on the loop of the leader. */
-#ifndef CONTROL_WALK_H
-#define CONTROL_WALK_H
+#ifndef SERVER_WALK_H
+#define SERVER_WALK_H
 
 #include "server/server.h"
 

@@ -2,8 +2,8 @@
 /* The watchers: duties of the leader that act on the state without a request. The server
  * creates them before it calls server_methods.init, because the RPC methods use them too.
  */
-#ifndef CONTROL_WATCHERS_H
-#define CONTROL_WATCHERS_H
+#ifndef SERVER_WATCHERS_H
+#define SERVER_WATCHERS_H
 
 #include "server/server.h"
 
@@ -79,10 +79,9 @@ void periodic_free(struct server *s);
  * registration. */
 int periodic_force(struct server *s, const struct nm_job *j, char ret_eval_id[37],
                    server_propose_cb *cb, void *arg, struct nm_error *reterr);
-/* periodic_next() returns the next launch after a time (Unix ns), or a zero time if there
- * is none. */
 /* Returns true if this machine has data for the time zone. */
 bool periodic_zone_known(const char *name);
+/* Returns the next launch after `after_ns` (Unix ns), or a zero time if there is none. */
 struct nm_time periodic_next(const struct nm_job *j, int64_t after_ns);
 
 /* Describes the queue of a job with max_running, in arena `a` (queue.c). */

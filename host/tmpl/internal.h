@@ -186,7 +186,7 @@ bool gt_is_nil(const struct gt_value *v);
 const char *gt_type_name(const struct gt_value *v);
 /* Compares two keys of a map: numbers sort before text. */
 int gt_key_compare(const struct gt_value *a, const struct gt_value *b);
-void gt_float_digits(double v, char parse_digits[24], int *ret_n, int *ret_point);
+void gt_float_digits(double v, char digits[24], int *ret_n, int *ret_point);
 void gt_html_escape(struct nm_buf *b, const char *s, size_t n);
 
 #endif

@@ -187,7 +187,7 @@ int gt_parse(const char *text, size_t n, const struct gt_options *o, struct nm_a
              struct gt_set **ret, struct nm_error *reterr);
 /* Renders a template. dot is the value of "."; NULL: none. New values are allocated in
  * `a`. After an error, out contains the output before it. */
-int gt_execute(const struct gt_set *map_set, const struct gt_value *dot,
+int gt_execute(const struct gt_set *set, const struct gt_value *dot,
                struct nm_arena *a, struct nm_buf *out, struct nm_error *reterr);
 /* Renders another template of the set, as a part of the call, and returns its output as a
  * string. */
@@ -217,15 +217,15 @@ void gt_time_format(struct nm_buf *out, const char *layout, int64_t unix_ns);
 void gt_format_float(struct nm_buf *out, double v, char verb, int prec);
 
 /* ---- JSON, as Go's encoding/json --------------------------------------------------- */
-/* Converts a free-form value of the model. If `math_floats` is true, numbers become
+/* Converts a free-form value of the model. If `floats` is true, numbers become
  * float64, as in Go's JSON decoder. */
 const struct gt_value *gt_from_value(struct nm_arena *a, const struct nm_value *v,
-                                     bool math_floats);
+                                     bool floats);
 int gt_json_parse(struct nm_arena *a, const char *s, size_t n,
                   const struct gt_value **ret, struct nm_error *reterr);
-/* Writes a value as JSON, on one line if `indent` is NULL. If `builtin_html` is true,
+/* Writes a value as JSON, on one line if `indent` is NULL. If `html` is true,
  * escapes <, > and & as \u003c etc. */
 int gt_json_write(struct nm_buf *out, const struct gt_value *v, const char *indent,
-                  bool builtin_html, struct nm_error *reterr);
+                  bool html, struct nm_error *reterr);
 
 #endif

@@ -30,17 +30,18 @@ const struct cluster *cluster_at(const struct nomad_instance *in, uint32_t i);
 /* Returns a cluster by name, or NULL after nomad_fail. */
 const struct cluster *cluster_find(struct nomad_instance *in, const char *name);
 
-/* Describes one request for consul_call(). path is relative to /v1/, for example
- * "agent/self". ns can be NULL. consul_call() frees the body, which can be NULL. It
- * returns 0 and the response (NULL if it is empty; ret can be NULL) for a status 2xx, or
- * else -errno after nomad_fail: -EAGAIN for temporary errors, -ENOENT if the object does
- * not exist, -EKEYEXPIRED if the token is not valid any more. */
+/* One request to Consul. path is relative to /v1/, for example "agent/self". ns and
+ * body_take can be NULL. */
 struct call {
     const struct cluster *c;
     const char *method, *path, *ns;
     json_t *body_take;
     const char *token; /* NULL: the token of the settings */
 };
+/* Sends the request and frees its body. Returns 0 and the response (NULL if it is empty;
+ * ret can be NULL) for a status 2xx. Otherwise returns -errno after nomad_fail: -EAGAIN
+ * for temporary errors, -ENOENT if the object does not exist, -EKEYEXPIRED if the token
+ * is not valid any more. */
 int consul_call(struct nomad_instance *in, const struct call *q, json_t **ret);
 
 /* services.c */

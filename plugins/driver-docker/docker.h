@@ -118,9 +118,9 @@ struct state {
 extern const struct nomad_schema settings_schema, config_schema, state_schema;
 
 /* ---- the engine (api.c) ------------------------------------------------------------ */
-/* engine_was_lost() returns true if the engine did not respond to a request of this
- * thread since the last engine_lost_clear(). */
 void engine_lost_clear(void);
+/* Returns true if the engine did not respond to a request of this thread since the last
+ * engine_lost_clear(). */
 bool engine_was_lost(void);
 /* returns true if the engine and containerd respond */
 bool engine_is_available(struct nomad_task *t);

@@ -5,9 +5,11 @@
  * the agent, this worker or the driver ends. The supervisor of a process reads its output
  * in this way. Therefore each task has a carrier process with a supervisor of its own:
  *
- *   as root    The carrier sleeps. The task writes to its stdout and stderr, which are
- * pipes of the supervisor (/proc/PID/fd/1). Non-root: Those pipes belong to root, so the
- * carrier copies from FIFOs of this plugin.
+ *   as root    The carrier sleeps. The task writes to the carrier's stdout and stderr,
+ *              which are pipes of the supervisor (/proc/PID/fd/1).
+ *
+ *   non-root   Those pipes belong to root, so the carrier copies from FIFOs of this
+ *              plugin.
  *
  * The carrier runs until the task is destroyed. */
 #include <fcntl.h>

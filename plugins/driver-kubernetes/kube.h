@@ -84,9 +84,8 @@ void pod_get_status(const json_t *pod, const char *container, struct pod_status 
 #define ALLOC_LABEL "nomad.alloc_id"
 /* annotation: ID of the task run that created the pod */
 #define TASK_NOTE "nomad.task_id"
-#define CONTAINER_NOTE                                                                   \
-    "nomad.container"            /* annotation: the container that is the task           \
-                                  */
+/* annotation: the container that is the task */
+#define CONTAINER_NOTE "nomad.container"
 #define MARK_NOTE "nomad.output" /* annotation: log_mark when the pod was created */
 struct watch;
 struct pod {

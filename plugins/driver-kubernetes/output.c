@@ -12,9 +12,8 @@
 #include "kube.h"
 
 #define SAVE_S 5
-#define DRAIN_S                                                                          \
-    10              /* seconds without output, after the exit, before a stream is closed \
-                     */
+/* seconds without output, after the exit, before a stream is closed */
+#define DRAIN_S 10
 #define TRIES_MAX 8 /* attempts to read the rest of the output after the exit */
 #define REFRESH_S 20 /* interval of the check for changed secrets */
 #define HEAD_MAX 48  /* size of a time stamp with the following space */

@@ -10,9 +10,8 @@
 #include "common/text/text.h"
 #include "kube.h"
 
-#define TRIES                                                                            \
-    30 /* one per second, if the server does not respond during the creation             \
-        */
+/* Attempts to create the pod, one per second, if the server does not respond. */
+#define TRIES 30
 #define EVENTS_MAX 64
 
 /* Sets the position from which output is forwarded: the size of the task's log file when

@@ -417,9 +417,8 @@ static void mock_destroy(struct nomad_task *t)
     t->host->timer_stop(t->instance, r->exit);
     for (int i = 0; i < 2; i++) {
         t->host->timer_stop(t->instance, r->print[i]);
-        t->host->timer_stop(t->instance,
-                            /* a running callback may have started the timer again */
-                            r->print[i]);
+        /* a running callback may have started the timer again */
+        t->host->timer_stop(t->instance, r->print[i]);
     }
     pthread_mutex_destroy(&r->lock);
     pthread_cond_destroy(&r->done);

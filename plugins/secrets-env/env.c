@@ -4,9 +4,8 @@
  * variables.
  *
  *     "DB_PASSWORD" ... { "value": "x" }, or its members if it is a JSON object
- *     "DB" ............ all variables that begin with DB_: { "user": "app", "password":
- * "x" }
- */
+ *     "DB" ............ all variables that begin with DB_:
+ *                       { "user": "app", "password": "x" } */
 #include <ctype.h>
 #include <errno.h>
 #include <stdlib.h>

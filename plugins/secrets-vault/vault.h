@@ -23,11 +23,7 @@ const struct cluster *cluster_find(struct nomad_instance *in, const char *name);
 /* Returns the i-th cluster of the settings, or NULL. */
 const struct cluster *cluster_at(const struct nomad_instance *in, uint32_t i);
 
-/* Describes one request for vault_call(). token and ns can be NULL. vault_call() frees
- * the body, which can be NULL. It returns 0 and the response (NULL if it is empty) for a
- * status 2xx, or else -errno after an error message in Vault's format. *ret_status is set
- * if there was a response. -EAGAIN also means that the response came from a server other
- * than Vault. */
+/* One request to Vault. token, ns and body_take can be NULL. */
 struct call {
     const struct cluster *c;
     const char *method;
@@ -36,6 +32,10 @@ struct call {
     const char *ns;
     json_t *body_take;
 };
+/* Sends the request and frees its body. Returns 0 and the response (NULL if it is empty)
+ * for a status 2xx, or else -errno after an error message in Vault's format. *ret_status
+ * is set if there was a response. -EAGAIN also means that the response came from a server
+ * other than Vault. */
 int vault_call(struct nomad_instance *in, const struct call *q, json_t **ret,
                int *ret_status);
 

@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Admits new machines that have a join secret ('nomad cluster secret').
  *
- *   PUT /v1/cluster/join/client   X-Nomad-Token: the secret, a token with the capability
- *   PUT /v1/cluster/join/server   join-client or join-server of operator commands
- *   { "Name", "Address", "PublicKey" } -> the data for the machine
- * (cli/cluster/cluster.h)
+ *   routes     PUT /v1/cluster/join/client
+ *              PUT /v1/cluster/join/server
+ *   header     X-Nomad-Token: the secret, a token with the operator capability
+ *              join-client or join-server
+ *   request    { "Name", "Address", "PublicKey" }
+ *   response   the data for the machine (cli/cluster/cluster.h)
  *
  * The route determines the role, and the table of rights determines who can call the
  * route. So a join secret for clients never yields a server certificate. The private key

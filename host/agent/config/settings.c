@@ -407,12 +407,9 @@ int settings_resolve_local(struct nm_agent_config *cfg, bool dev, struct nm_aren
     r = address_get_advertised("HTTP", cfg->advertise->http, first, cfg->ports->http, dev,
                                a, &s->http_advertise, e);
     if (r == 0)
+        /* Servers never connect to a client's RPC address. */
         r = address_get_advertised("RPC", cfg->advertise->rpc, ad->rpc, cfg->ports->rpc,
-                                   dev ||
-                                       /* servers never connect to a client's RPC address
-                                        */
-                                       !cfg->server->enabled,
-                                   a, &s->rpc_advertise, e);
+                                   dev || !cfg->server->enabled, a, &s->rpc_advertise, e);
     if (r == 0 && cfg->server->enabled)
         r = address_get_advertised("Serf", cfg->advertise->serf, ad->serf,
                                    cfg->ports->serf, dev, a, &s->serf_advertise, e);

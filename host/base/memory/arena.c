@@ -168,10 +168,9 @@ bool nm_heap_settle(void)
         if (!arena_free_part(a, &remaining))
             arena_queue_free(a);
     }
-    p = malloc(
-        /* This size is too large for malloc's small bins, so malloc must sort all freed
-         * pieces now. */
-        1500);
+    /* This size is too large for malloc's small bins, so malloc must sort all freed
+     * pieces now. */
+    p = malloc(1500);
     free(p);
     return gone.n > 0;
 }

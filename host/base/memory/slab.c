@@ -161,9 +161,8 @@ void nm_slab_put(struct nm_slab *s, void *p, size_t n)
     }
     g = slab_page_of(p);
     assert(g->slab == s && g->size == slab_round_size(n) && g->used > 0); /* [S1] */
-    if (atomic_load_explicit(&nm_guarded,
-                             /* wipe, like free() after nm_guard_memory() */
-                             memory_order_relaxed))
+    /* Wipe the piece, as free() does after nm_guard_memory(). */
+    if (atomic_load_explicit(&nm_guarded, memory_order_relaxed))
         explicit_bzero(p, g->size);
     memcpy(p, &g->free, sizeof g->free);
     CLOSE(p, g->size);

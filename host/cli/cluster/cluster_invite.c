@@ -2,8 +2,10 @@
 /* The server that machines connect to when they join a cluster: HTTPS with one route,
  * while an operator runs the command.
  *
- *   TOKEN = <pin>-<secret>@<address>          the client verifies the server's key with
- * the pin POST /join {"Secret", "Role", "Name"}  -> the data for the machine (cluster.h)
+ *   TOKEN = <pin>-<secret>@<address>
+ *       The client verifies the server's key with the pin.
+ *
+ *   POST /join {"Secret", "Role", "Name"} -> the data for the machine (cluster.h)
  *
  * This server is a separate process, not a route of the agent. So the authority's key is
  * never in the memory of a permanent server, and the agent can require certificates from

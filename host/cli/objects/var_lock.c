@@ -4,8 +4,8 @@
  *   acquire   If the lock is held, wait for a change of the variable and try again.
  *   hold      The command runs, and the lock is renewed after a third of its lifetime.
  *   lose      The lock was given to another client, or no server responded for its whole
- *             lifetime: the command is stopped, because it does not hold the lock any
- * more. release   The lock is released when the command has ended. */
+ *             lifetime: the command is stopped, because it no longer holds the lock.
+ *   release   The lock is released when the command has ended. */
 #include "cli/cli_internal.h"
 
 #include <fcntl.h>

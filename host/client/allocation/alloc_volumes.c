@@ -212,10 +212,9 @@ static void volume_on_claim_released(const struct nm_error *e, void *resp, void 
         volume_schedule_step(v, volume_next_backoff(v));
         return;
     }
-    volume_enter_state(v,
-                       /* after RELEASE_TRIES the servers release the claim themselves,
-                        * because the allocation has ended */
-                       VOL_GONE);
+    /* after RELEASE_TRIES the servers release the claim themselves, because the
+     * allocation has ended */
+    volume_enter_state(v, VOL_GONE);
     allocrun_save(v->all->a);
     allocrun_changed(v->all->a);
 }
@@ -611,9 +610,8 @@ int alloc_volumes_check_ready(struct allocrun *a, struct nm_error *reterr)
             r = 0;
     }
     for (size_t i = 0; i < all->n && r < 0; i++)
-        free(
-            /* the error was returned; the next call tries again */
-            nm_take(&all->v[i].why));
+        /* the error was returned; the next call tries again */
+        free(nm_take(&all->v[i].why));
     if (r == 0)
         alloc_volumes_start(all);
     return r;

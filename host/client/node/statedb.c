@@ -10,15 +10,23 @@
  * when it is synced. The sync happens at once if a caller waits for it (statedb_sync),
  * and otherwise after SYNC_DELAY.
  *
- * [I1] One write is in progress on a worker thread. Names that are saved meanwhile wait
- * in a map, with their newest version. The loop reads the index, and changes it only
- * while no write is in progress. [I2] statedb_get returns the waiting version. [I3] A
- * sync is written together with everything that was saved before it, and its callback
- * follows. [I4] If a write fails, its data waits for a retry, because a full disk may get
- * free space. [I5] Names are written in the order in which they were last saved. [I6]
- * Earlier releases kept one file for each name. Their values are saved again, and the
- * files are deleted before the callback of the first sync. So if one of these files still
- * exists, it holds the valid version. */
+ * [I1] One write is in progress on a worker thread. Names that are saved meanwhile
+ *      wait in a map, with their newest version. The loop reads the index, and changes
+ *      it only while no write is in progress.
+ *
+ * [I2] statedb_get returns the waiting version.
+ *
+ * [I3] A sync is written together with everything that was saved before it, and its
+ *      callback follows.
+ *
+ * [I4] If a write fails, its data waits for a retry, because a full disk may get free
+ *      space.
+ *
+ * [I5] Names are written in the order in which they were last saved.
+ *
+ * [I6] Earlier releases kept one file for each name. Their values are saved again, and
+ *      the files are deleted before the callback of the first sync. So if one of these
+ *      files still exists, it holds the valid version. */
 #include <endian.h>
 #include <fcntl.h>
 

@@ -6,16 +6,18 @@
  *   [Z1] Calls of a node need that node's identity: its SecretID, or the JWT that the
  *        server signed for it. This holds without access control, too. The objects that
  *        they name must belong to the node (column whose).
+ *
  *   [Z2] The caller needs the method's capability in the namespace of every object that
  *        the request names, whatever the namespace of the request is (column names).
  *        Unknown IDs are accepted here: the method reports that the object does not
- * exist. Without this column, the method looks only in the request's namespace. [Z3]
- * Lists contain only rows of namespaces in which the caller has the capability
+ *        exist. Without this column, the method looks only in the request's namespace.
+ *
+ *   [Z3] Lists contain only rows of namespaces in which the caller has the capability
  *        (srv_may_see_row, for every list of pagination.c).
+ *
  *   [Z4] Without access control every caller has full access (access.c), except to the
  *        methods of access control: a token created now would be valid once it is
- * enabled.
- */
+ *        enabled. */
 #include "acl/acl.h"
 #include "endpoints/internal.h"
 
@@ -514,10 +516,8 @@ int srv_authorize(struct srv_call *c, struct nm_error *e)
     if (srv_resolve_token(c->s, call_get_token(c), c->a, &c->caller, e) < 0) {
         if (c->need->kind != ACL_NEED_ANYONE)
             return srv_denied(e);
-        return srv_resolve_token(c->s, "", c->a, &c->caller,
-                                 /* methods for anyone accept callers with an invalid
-                                  * token */
-                                 e);
+        /* methods for anyone accept callers with an invalid token */
+        return srv_resolve_token(c->s, "", c->a, &c->caller, e);
     }
     if (c->caller.node && m->whose.thing)
         return node_authorize_request(c, c->caller.node, e);

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Logins with an authentication method: the functions that rpc_acl_login.c (JSON Web
  * Tokens, binding rules) and rpc_acl_oidc.c (OIDC providers) share. */
-#ifndef API_LOGIN_H
-#define API_LOGIN_H
+#ifndef ENDPOINTS_ACCESS_LOGIN_H
+#define ENDPOINTS_ACCESS_LOGIN_H
 
 #include "acl/acl.h"
 #include "endpoints/internal.h"

@@ -2,8 +2,8 @@
 /* Creates client assertions, with which this cluster authenticates itself to an OIDC
  * provider (RFC 7523, section 2.2). They are signed with the servers' own key, a key of
  * the authentication method, or the client secret. */
-#ifndef API_OIDC_ASSERTION_H
-#define API_OIDC_ASSERTION_H
+#ifndef ENDPOINTS_ACCESS_OIDC_ASSERTION_H
+#define ENDPOINTS_ACCESS_OIDC_ASSERTION_H
 
 #include "endpoints/access/login.h"
 

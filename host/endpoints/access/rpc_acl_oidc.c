@@ -649,9 +649,8 @@ static void oidc_complete_auth(struct srv_call *c)
     s = sign_in_new(c, m);
     s->opened = nm_map_del(srv_methods(c->s)->opened, in->client_nonce);
     if (nm_empty(m->config->oidc_discovery_url))
-        oidc_fetch_discovery(s,
-                             /* reports the missing setting */
-                             oidc_on_discovery_for_code);
+        /* reports the missing setting */
+        oidc_fetch_discovery(s, oidc_on_discovery_for_code);
     else if (!s->opened || s->opened->until < srv_now(c))
         sign_in_fail(s, 500, "no OIDC request found for client nonce");
     else if (strcmp(in->state, s->opened->state) != 0)

@@ -378,9 +378,8 @@ static int variable_prepare_apply(struct srv_call *c, struct apply_step *st,
         v->namespace = srv_ns(c);
     if (nm_streq(v->namespace, "*"))
         return nm_fail_http(e, 400, "can not target wildcard (\"*\")namespace");
-    if (nm_has_prefix(in->op,
-                      /* deleting an invalid path has no effect, so it is not refused */
-                      "delete"))
+    /* deleting an invalid path has no effect, so it is not refused */
+    if (nm_has_prefix(in->op, "delete"))
         return 0;
     if (nm_streq(in->op, "lock-release") && (!v->lock || nm_empty(v->lock->id)))
         return nm_fail_http(e, 400, "missing lock information");

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Functions that the files of the methods Job.* share: admission of submitted jobs, and
  * registration, which Register, Revert and Scale have in common. */
-#ifndef SERVER_JOB_H
-#define SERVER_JOB_H
+#ifndef ENDPOINTS_JOB_JOB_H
+#define ENDPOINTS_JOB_JOB_H
 
 #include "endpoints/internal.h"
 #include "rules/rules.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Functions for jobs that run in several regions, shared by registration and rollouts. */
-#ifndef API_ROLLOUT_H
-#define API_ROLLOUT_H
+#ifndef ENDPOINTS_JOB_ROLLOUT_H
+#define ENDPOINTS_JOB_ROLLOUT_H
 
 #include "endpoints/job/job.h"
 

@@ -175,9 +175,8 @@ static int job_prepare_update(struct srv_call *c,
     if (r < 0)
         return r;
     job_keep_scaled_values(c, in, j, old);
-    r = nm_job_check_count(j, server_get_options(c->s)->admission,
-                           /* check again: the counts may now come from the stored job */
-                           e);
+    /* check again: the counts may now come from the stored job */
+    r = nm_job_check_count(j, server_get_options(c->s)->admission, e);
     if (r < 0)
         return r;
     job_set_scaling_policy_ids(c, j, old);

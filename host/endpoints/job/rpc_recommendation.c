@@ -4,8 +4,8 @@
  * The leader (server/scaling/task_size.c) or an autoscaler creates them. A task has at
  * most one recommendation for each resource; a newer one replaces it.
  *
- *   apply -> one registration for each job, with the rights and the policies that apply
- * to the caller -> the recommendations are deleted */
+ *   apply -> one registration for each job, with the caller's rights and policies
+ *         -> the recommendations are deleted */
 #include "base/text/strings.h"
 #include "endpoints/job/job.h"
 #include "sched/sched.h"

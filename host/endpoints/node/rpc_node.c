@@ -450,8 +450,8 @@ static void node_update_status(struct srv_call *c)
     if (!nm_streq(status, "down"))
         st->resp->heartbeat_ttl = heartbeat_reset(c->s, st->id);
     key = node_identity_get_key(c, n, st->sign);
+    /* an ordinary heartbeat, which changes nothing */
     if (nm_streq(status, n->status) && !in->node_event &&
-        /* an ordinary heartbeat, which changes nothing */
         nm_streq(key, n->identity_signing_key_id)) {
         st->index = 0;
         st->evals = false;

@@ -13,9 +13,8 @@
 #include "base/logging/log.h"
 #include "endpoints/internal.h"
 
-#define SLICE                                                                            \
-    (24u << 10)         /* bytes of the state that are encoded in one loop iteration     \
-                         */
+/* bytes of the state that are encoded in one loop iteration */
+#define SLICE (24u << 10)
 #define PART (1u << 20) /* bytes in one buffer while saving */
 #define ENTRY_BYTES (128u << 10) /* bytes in one log entry while restoring */
 #define ENTRIES 8u               /* log entries in progress at a time */

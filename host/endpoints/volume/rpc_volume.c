@@ -15,8 +15,10 @@
 
 #include "sched/sched.h"
 
-/* A request to a node. [R1] It is allocated outside the call's memory, because the server
- * can free the call before the node answers. */
+/* A request to a node.
+ *
+ * [R1] The request is allocated outside the call's memory, because the server can free
+ *      the call before the node answers. */
 struct flight {
     struct nm_list node;
     struct srv_call *c;

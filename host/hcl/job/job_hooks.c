@@ -4,7 +4,7 @@
  * elsewhere.
  *
  * Also accepts, with a warning, syntax forms that Nomad does not have, but that our
- * users' documents contain (docs/JOB.md). */
+ * users' documents contain (docs/GAPS.md). */
 #include "hcl/decode.h"
 #include "hcl/job/job.h"
 

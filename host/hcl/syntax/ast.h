@@ -187,7 +187,7 @@ int hcl_parse(struct hcl_run *r, const char *text, size_t n, const char *file,
 /* Parses one expression, which must be the whole text. start: position of the text in its
  * file. */
 int hcl_parse_expr(struct hcl_run *r, const char *text, size_t n,
-                   struct hcl_pos body_start_range, struct hcl_expr **ret);
+                   struct hcl_pos start, struct hcl_expr **ret);
 /* Parses the content of a template that has no quotes (a JSON string). */
 int hcl_parse_template(struct hcl_run *r, const char *text, size_t n,
                        struct hcl_pos start, struct hcl_expr **ret);
@@ -197,7 +197,7 @@ int hcl_json_parse(struct hcl_run *r, const char *text, size_t n, const char *fi
  * is a template unless `literal` is true. */
 struct hcl_expr *hcl_attr_expr(struct hcl_run *r, const struct hcl_attr *attr);
 struct hcl_expr *hcl_json_expr(struct hcl_run *r, const struct hcl_json *j,
-                               bool expr_new_literal);
+                               bool literal);
 /* Returns the range of the first symbol of e, to which messages about the value of e
  * point. */
 struct hcl_range hcl_start_range(const struct hcl_expr *e);
@@ -209,9 +209,12 @@ const char *hcl_expr_keyword(const struct hcl_expr *e);
 /* A tree has the same shape for both syntaxes, and each member has its position. An
  * attribute is a node with the type of its value. Blocks of the same type are collected
  * in a list node (block = true); each label nests one map deeper:
- *     a = 1            MAP { a: INT 1,
- *     b "x" { c = 2 }        b: LIST(block) [ MAP { x: LIST(block) [ MAP { c: INT 2 } ] }
- * ] } JSON gives maps and lists as they are written. References and functions are errors,
+ *
+ *     a = 1             MAP { a: INT 1,
+ *     b "x" { c = 2 }         b: LIST(block) [
+ *                                MAP { x: LIST(block) [ MAP { c: INT 2 } ] } ] }
+ *
+ * JSON gives maps and lists as they are written. References and functions are errors,
  * except ${...} with an undefined name, which stays text. */
 struct hcl_node {
     const char *key; /* NULL for items of a list and for the root */

@@ -23,14 +23,13 @@ struct hcl_parser {
 const struct hcl_tok *hcl_tok_peek(struct hcl_parser *p);
 const struct hcl_tok *hcl_tok_read(struct hcl_parser *p);
 struct hcl_range hcl_tok_range(const struct hcl_parser *p, const struct hcl_tok *t);
-struct hcl_range
-/* range of the last token that was read */
-hcl_tok_prev_range(const struct hcl_parser *p);
+/* Returns the range of the last token that was read. */
+struct hcl_range hcl_tok_prev_range(const struct hcl_parser *p);
 const char *hcl_tok_bytes(const struct hcl_parser *p, const struct hcl_tok *t,
                           size_t *ret_n);
 char *hcl_tok_text(const struct hcl_parser *p, const struct hcl_tok *t);
 bool hcl_tok_is(const struct hcl_parser *p, const struct hcl_tok *t,
-                const char *parse_word);
+                const char *word);
 /* Reports a syntax error, unless one was reported before. */
 void hcl_syntax_error(struct hcl_parser *p, struct hcl_range range, const char *summary,
                       const char *fmt, ...) NM_PRINTF(4, 5);

@@ -10,8 +10,10 @@
  *               the allocations of a plan contain only their differences.
  *
  * [C1] Decoding gives the same object as decoding Nomad's format, including presence
- * bits. [C2] Keys do not depend on the order of rows, and unknown keys are ignored. So
- * versions with other rows read each other's entries, as they do in Nomad's format.
+ *      bits.
+ *
+ * [C2] Keys do not depend on the order of rows, and unknown keys are ignored. So versions
+ *      with other rows read each other's entries, as they do in Nomad's format.
  *
  * Private to the module model. */
 #ifndef NM_MODEL_COMPACT_H
@@ -20,9 +22,8 @@
 #define COMPACT_MARK 0xc1       /* no msgpack value begins with this byte */
 #define COMPACT_OBJECT_TAG 0xdc /* array 16 */
 #define COMPACT_KEY_TAG 0xcd    /* uint 16 */
-#define COMPACT_REFERENCE_TAG                                                            \
-    0xd5 /* fixext 2: an offset from the byte after the mark                             \
-          */
+/* fixext 2: an offset from the byte after the mark */
+#define COMPACT_REFERENCE_TAG 0xd5
 #define COMPACT_REFERENCE_TYPE 1u
 #define COMPACT_REFERENCE_BYTES 4
 

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Loads a plugin from a file that only trusted users can have written.
  *
- *    directory and file: owner, mode, kind, size -> copy in a sealed memfd -> note ->
- * dlopen
+ *    directory and file: owner, mode, kind, size
+ *        -> copy in a sealed memfd -> note -> dlopen
  *
  * docs/internals/decisions.md, "Plugins and tasks", has the reason for each rule. */
 #ifndef PLUGIN_LOAD_H

@@ -5,9 +5,8 @@
 #include "rules/rules.h"
 
 #define VARIABLE_PATH_MAX 128 /* bytes; the servers reject longer paths */
-#define REVERTED_MAX                                                                     \
-    1024 /* candidates for one job, which bounds the work of an entry                    \
-          */
+/* candidates for one job, which bounds the work of an entry */
+#define REVERTED_MAX 1024
 
 bool nm_group_prefetches(const struct nm_task_group *g)
 {

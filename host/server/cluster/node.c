@@ -8,9 +8,8 @@
  */
 #define EVALS_MAX 32
 #define BUSY_MAX 8u /* entries that are proposed and not applied yet */
-#define ROWS_MAX                                                                         \
-    512 /* rows visited in one loop iteration, which takes at most TURN_NS               \
-         */
+/* rows visited in one loop iteration, which takes at most TURN_NS */
+#define ROWS_MAX 512
 #define TURN_NS (NM_MILLISECOND / 2)
 
 /* ---- evaluations for a node -------------------------------------------------------- */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Decides which servers vote (vote.c). For this module only. */
-#ifndef CONTROL_VOTE_H
-#define CONTROL_VOTE_H
+#ifndef SERVER_CLUSTER_VOTE_H
+#define SERVER_CLUSTER_VOTE_H
 
 #include "base/base.h"
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Functions that the watcher of deployments and the methods Deployment.* share. */
-#ifndef CONTROL_DEPLOY_H
-#define CONTROL_DEPLOY_H
+#ifndef SERVER_DEPLOYMENT_DEPLOY_H
+#define SERVER_DEPLOYMENT_DEPLOY_H
 
 #include "server/server.h"
 

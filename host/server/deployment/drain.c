@@ -4,6 +4,7 @@
  * has passed.
  *
  *    drain set --> DRAINING --> drain complete
+ *
  * While a node is DRAINING, allocations of service groups move max_parallel at a time.
  * Batch allocations can finish until the deadline; after it they restart elsewhere. When
  * only system allocations are left, or at the deadline, all remaining allocations must
@@ -32,9 +33,8 @@
 #define TRANSITIONS_MAX 32
 #define BUSY_MAX 8u /* entries that are proposed and not applied yet */
 #define TURN_NS (NM_MILLISECOND / 2)
-#define ROWS_MAX                                                                         \
-    512 /* rows visited in one loop iteration, which takes at most TURN_NS               \
-         */
+/* rows visited in one loop iteration, which takes at most TURN_NS */
+#define ROWS_MAX 512
 
 struct drainer {
     struct server *s;

@@ -5,8 +5,8 @@
  * survey after them.
  *
  * All functions run on the loop of the leader. */
-#ifndef CONTROL_SURVEY_H
-#define CONTROL_SURVEY_H
+#ifndef SERVER_DEPLOYMENT_SURVEY_H
+#define SERVER_DEPLOYMENT_SURVEY_H
 
 #include "base/memory/hash.h"
 #include "server/internal.h"

@@ -7,6 +7,7 @@
  * unblocks those that may fit now:
  *
  *    idle --capacity is free--> scheduled --timer--> sweeping --> idle or scheduled
+ *
  * If more capacity became free during a sweep, the next sweep is scheduled. Otherwise the
  * state returns to idle.
  *

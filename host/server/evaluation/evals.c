@@ -2,11 +2,13 @@
 /* Passes evaluations from the state to the broker or to the set of blocked evaluations,
  * and cancels or fails those that either one gives up.
  *
- *    FACT_EVAL  pending -> broker      blocked -> blocked (with its token, if delivered)
- *               complete without failures -> nothing of that job stays blocked
- *    FACT_NODE ready again, or new -> its class and node are unblocked FACT_CSI_VOLUME,
- *    _PLUGIN a claim released, a plugin healthy again -> unblocked FACT_ALLOC_CLIENT
- *    terminal, or deleted while live -> unblocks class and node
+ *    FACT_EVAL           pending -> broker
+ *                        blocked -> blocked (with its token, if delivered)
+ *                        complete without failures -> nothing of that job stays blocked
+ *    FACT_NODE           ready again, or new -> its class and node are unblocked
+ *    FACT_CSI_VOLUME     a claim released -> unblocked
+ *    FACT_CSI_PLUGIN     healthy again -> unblocked
+ *    FACT_ALLOC_CLIENT   terminal, or deleted while live -> unblocks class and node
  *
  *    every 5 s   superseded evaluations are marked canceled        (broker [B3])
  *    at once     duplicates of blocked ones are marked canceled    (blocked [K1])

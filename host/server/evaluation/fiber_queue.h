@@ -9,8 +9,8 @@
  * still contains a plan that was given up.
  *
  * All functions run on the loop. */
-#ifndef CONTROL_DESK_H
-#define CONTROL_DESK_H
+#ifndef SERVER_EVALUATION_FIBER_QUEUE_H
+#define SERVER_EVALUATION_FIBER_QUEUE_H
 
 #include "base/base.h"
 #include "base/env.h"

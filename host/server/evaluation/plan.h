@@ -19,8 +19,8 @@
  *
  * [P5] When a restore of the whole state is proposed, the remaining parts are dropped:
  * they would follow it in the log, although they were decided on the state before it. */
-#ifndef CONTROL_PLAN_H
-#define CONTROL_PLAN_H
+#ifndef SERVER_EVALUATION_PLAN_H
+#define SERVER_EVALUATION_PLAN_H
 
 #include "server/internal.h"
 

@@ -3,9 +3,10 @@
  * behind), or by the entries of `operator snapshot restore`.
  *
  *    Worker:   decodes the bytes into objects, in parts, then builds the trees, the
- * indexes and the scheduler's data. Loop:     swaps the new and the old state, wakes the
- * blocked queries in batches, lets the consensus continue, and frees the old state in
- * batches
+ *              indexes and the scheduler's data.
+ *
+ *    Loop:     swaps the new and the old state, wakes the blocked queries in batches,
+ *              lets the consensus continue, and frees the old state in batches.
  *
  * [S1] Until the swap only the worker uses the new state. The old one answers reads, and
  * no entry is applied to it.

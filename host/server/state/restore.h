@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Replaces the whole state (restore.c). The functions run on the loop, and each
  * replacement ends with consensus_finish_apply(). */
-#ifndef CONTROL_RESTORE_H
-#define CONTROL_RESTORE_H
+#ifndef SERVER_STATE_RESTORE_H
+#define SERVER_STATE_RESTORE_H
 
 #include "server/internal.h"
 

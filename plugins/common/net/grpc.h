@@ -7,8 +7,8 @@
  *
  * Messages are those of protobuf-c, generated from a .proto file that the plugin names:
  *
- *     nm_plugin(storage csi PROTO csi.proto COMMON grpc ...)      -> #include
- * "csi.pb-c.h"
+ *     nm_plugin(storage csi PROTO csi.proto COMMON grpc ...)
+ *         -> #include "csi.pb-c.h"
  *
  *     struct grpc_call c = {.address = "unix:/run/csi.sock", .timeout_ns = 30000000000,
  *                           .method = "/csi.v1.Identity/Probe",

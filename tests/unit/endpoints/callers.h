@@ -2,8 +2,8 @@
 /* Tokens of every kind, and a server with objects in two namespaces, for tests that call
  * all methods and check their authorization. All objects in namespace "other" contain the
  * text CANARY. */
-#ifndef TEST_API_CALLERS_H
-#define TEST_API_CALLERS_H
+#ifndef TESTS_ENDPOINTS_CALLERS_H
+#define TESTS_ENDPOINTS_CALLERS_H
 
 #include "world.h"
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Restarts the server of a test world with the data on its simulated disk. */
-#ifndef TEST_SERVER_RESTART_H
-#define TEST_SERVER_RESTART_H
+#ifndef TESTS_ENDPOINTS_RESTART_H
+#define TESTS_ENDPOINTS_RESTART_H
 
 #include "world.h"
 

@@ -2,8 +2,8 @@
 /* The test world of this folder: one complete server with its RPC methods in the
  * simulated environment, and toy clients that report the state of the allocations placed
  * on them. */
-#ifndef TEST_SERVER_WORLD_H
-#define TEST_SERVER_WORLD_H
+#ifndef TESTS_ENDPOINTS_WORLD_H
+#define TESTS_ENDPOINTS_WORLD_H
 
 #include <setjmp.h>
 #include <stdarg.h>

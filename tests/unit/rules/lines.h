@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reads recorded cases from a file in the folder of the test, one JSON object in each
  * line, and compares JSON trees. */
-#ifndef TESTS_MODEL_LINES_H
-#define TESTS_MODEL_LINES_H
+#ifndef TESTS_RULES_LINES_H
+#define TESTS_RULES_LINES_H
 
 #include <setjmp.h>
 #include <stdarg.h>
