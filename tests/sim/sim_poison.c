@@ -103,18 +103,41 @@ static void check_reason_is_stored(struct world *w)
         report_violation(w, "the state does not say that the evaluation is delayed");
 }
 
+static int poison_count_failed_evals(struct world *w)
+{
+    struct store_iter it =
+        store_evals_by_job(world_wait_leader(w)->store, "default", w->job[POISON].id);
+    const struct nm_eval *e;
+    int n = 0;
+
+    while ((e = store_next(&it)) != NULL)
+        n += nm_streq(e->status, "failed");
+    return n;
+}
+
+/* Registers a job that must run at once, so it gets no schedule and no dependency. */
+static void job_register_without_order(struct world *w, int job)
+{
+    struct server *leader = world_wait_leader(w);
+    uint64_t seed = w->seed;
+
+    w->seed = 1; /* world_has_order() is false for this seed */
+    user_register_job(w, &w->job[job], leader);
+    w->seed = seed;
+}
+
 static void run_seed_with_poison(uint64_t seed, void *arg)
 {
     struct world *w = nm_alloc(sizeof *w);
     bool stopped = seed % 2;
+    int evals, lost_at_first;
 
     (void)arg;
     poisoned = 0;
     w->sim = sim_new(seed);
     /* With this number, the scheduler pauses as often as possible, and there is no quota.
-     * Jobs have no schedules, whose further evaluations would cost further leaders. */
-    w->seed = 12 * seed + 1;
-    assert(!world_has_order(w));
+     */
+    w->seed = 6 * seed + 1;
     w->n = SERVERS;
     for (int i = 1; i <= w->n; i++) {
         w->srv[i] = (struct srv){ .w = w, .id = i };
@@ -127,21 +150,24 @@ static void run_seed_with_poison(uint64_t seed, void *arg)
         snprintf(w->job[i].id, sizeof w->job[i].id, "job-%d", i);
     world_run_for(w, 10);
     user_register_job(w, &w->job[POISON], world_wait_leader(w));
-    user_register_job(w, &w->job[GOOD], world_wait_leader(w));
+    job_register_without_order(w, GOOD);
     world_run_for(w, 30);
-    if (poisoned != LOST_AT_FIRST)
+    /* A schedule creates further evaluations, each with the same limit. */
+    evals = world_has_order(w) ? poison_count_failed_evals(w) : 1;
+    lost_at_first = poisoned;
+    if (poisoned < LOST_AT_FIRST || poisoned > evals * LOST_AT_FIRST)
         report_violation(w, "%d leaders were lost", poisoned);
     check_job_runs(w, GOOD);
     check_reason_is_stored(w);
-    user_register_job(w, &w->job[LATER], world_wait_leader(w));
+    job_register_without_order(w, LATER);
     world_run_for(w, 5);
     check_job_runs(w, LATER);
     if (stopped)
         user_stop_job(w, &w->job[POISON], world_wait_leader(w));
     world_run_for(w, 600);
     /* each follow-up evaluation costs one leader */
-    if (poisoned < LOST_AT_FIRST + !stopped ||
-        poisoned > LOST_AT_FIRST + (stopped ? 0 : 5))
+    if (poisoned < lost_at_first + !stopped ||
+        poisoned > lost_at_first + (stopped ? 0 : 5))
         report_violation(w, "%d leaders were lost in ten minutes", poisoned);
     for (int i = 1; i <= w->n; i++) {
         server_free(w->srv[i].s);
