@@ -525,7 +525,7 @@ static void drain_waits_until_proxies_have_loaded_the_removal(void **state)
 
     /* Later changes do not concern the instance. */
     drain->required_index = proxy->loaded_index = r->required_index;
-    proxy_register_port(w, proxy, "pending");
+    namespace_assign(w, "other", "b.test", "");
     world_call(w, RPC_ingress_view, proxy);
     assert_true(CALL(w, nm_ingress_drain_response, RPC_ingress_drain, drain)->drained);
 
