@@ -21,7 +21,7 @@ enum rpc_why {
     RPC_WHY_NOT_FOUND
 };
 /* Returns the reason for an error. Errors are sent as text, and Nomad's servers and
- * clients send nothing else. This is the only function that interprets these texts; code
+ * clients send no error code. This is the only function that interprets these texts; code
  * that produces such errors must use the words of its table. */
 enum rpc_why rpc_error_reason(const struct nm_error *e);
 /* Returns true if no server has answered, for example because there is no leader at the

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Starts and stops the duties of the leader.
  *
- *    follower --elected--> WAITING for the barrier of the term --applied--> establish(),
- *             ready --leadership lost--> revoke() in reverse order --> follower
+ *    follower --elected--> waiting --barrier applied--> ready --deposed--> follower
+ *
+ * A leader starts its duties when it becomes ready, and stops them in reverse order.
  *
  * The barrier ensures that all entries of earlier terms are applied before the broker and
  * the watchers read the state. If the barrier fails although this server still leads (a

@@ -10,7 +10,7 @@ static void print_version(struct cli *c, json_t *v, const json_t *diff)
     struct nm_buf b = { 0 };
     const json_t *tag = json_member(v, "VersionTag");
 
-    /* the version was compared with itself */
+    /* A diff of the type None contains no changes, so it is not printed. */
     if (!strcmp(json_text(diff, "Type"), "None"))
         diff = NULL;
     cli_row(&t, "Version|%lld", (long long)json_int(v, "Version"));
