@@ -98,7 +98,7 @@ set_target_properties(plugins_grpc PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_B
 add_test(NAME plugins.grpc COMMAND plugins_grpc)
 set_tests_properties(plugins.grpc PROPERTIES LABELS "fast;plugins" TIMEOUT 60)
 
-# Configurations for drivers made for Nomad; tests/e2e/goplugin_jobs runs such a driver.
+# Configurations for drivers made for Nomad; tests/e2e/drivers/goplugin_jobs runs such a driver.
 add_executable(plugins_goplugin test_goplugin.c ${CMAKE_SOURCE_DIR}/plugins/driver-goplugin/config.c)
 target_include_directories(plugins_goplugin PRIVATE ${CMAKE_SOURCE_DIR}/plugins)
 target_link_libraries(plugins_goplugin PRIVATE nm_flags PkgConfig::JANSSON PkgConfig::CMOCKA m)
@@ -133,7 +133,7 @@ check_plugin(plugin_secrets_env secrets-env)
 check_plugin(plugin_secrets_vault secrets-vault)
 check_plugin(plugin_discovery_azure discovery-azure)
 check_plugin(plugin_secrets_azure_keyvault secrets-azure_keyvault)
-check_plugin(plugin_driver_kubernetes driver-kubernetes) # with a cluster: tests/e2e/kubernetes_jobs
+check_plugin(plugin_driver_kubernetes driver-kubernetes) # with a cluster: tests/e2e/drivers/kubernetes_jobs
 check_plugin(plugin_device_kubernetes device-kubernetes)
 check_plugin(driver-hello driver-hello --exec cat --task "${sleep}")
 check_plugin(driver-hello driver-hello-without-task)
@@ -147,7 +147,7 @@ check_plugin(plugin_device_nvidia device-nvidia --config "{\"library\": \"${nvml
 check_plugin(plugin_device_gpu device-gpu)
 file(MAKE_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR}/volumes)
 add_test(NAME plugins.check.storage-csi COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/storage_csi.sh
-  $<TARGET_FILE:nomad-plugin-check> $<TARGET_FILE:plugin_storage_csi> ${CMAKE_SOURCE_DIR}/tests/e2e/csi.py)
+  $<TARGET_FILE:nomad-plugin-check> $<TARGET_FILE:plugin_storage_csi> ${CMAKE_SOURCE_DIR}/tests/e2e/volumes/csi.py)
 set_tests_properties(plugins.check.storage-csi PROPERTIES LABELS "plugins" TIMEOUT 300 RUN_SERIAL ON)
 check_plugin(storage-template storage-template
   --config "{\"path\": \"${CMAKE_CURRENT_BINARY_DIR}/volumes\"}")

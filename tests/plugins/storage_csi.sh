@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
-# Checks storage-csi with nomad-plugin-check and the CSI driver of tests/e2e/csi.py.
+# Checks storage-csi with nomad-plugin-check and the CSI driver of tests/e2e/volumes/csi.py.
 #   usage: storage_csi.sh <nomad-plugin-check> <storage-csi.so> <csi.py>
 set -euo pipefail
 dir=$(mktemp -d)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Tests how discovery-consul registers proxies and gateways, and what it answers about
- * the start of a proxy. tests/e2e/mesh_jobs checks the results with Consul and Envoy. */
+ * the start of a proxy. tests/e2e/network/mesh_jobs checks the results with Consul and
+ * Envoy. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Tests driver-docker with an engine that crashes while it starts a container. The files
  * that remain depend on the moment of the crash, and decide what the driver must do. This
- * program also plays the supervisor (shim) of the container. tests/e2e/kill_rounds kills
- * a real engine at random moments. */
+ * program also plays the supervisor (shim) of the container. tests/e2e/agent/kill_rounds
+ * kills a real engine at random moments. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

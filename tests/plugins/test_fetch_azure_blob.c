@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tests which hosts get credentials from fetch-azure_blob. tests/e2e/artifact_sources
- * downloads from a server that checks signatures. */
+/* Tests which hosts get credentials from fetch-azure_blob.
+ * tests/e2e/jobs/artifact_sources downloads from a server that checks signatures. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

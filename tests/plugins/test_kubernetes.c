@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Tests driver-kubernetes with rare responses of a cluster: responses that arrive in the
- * wrong order, and pods whose exit is unclear. tests/e2e/kubernetes_jobs uses complete
- * clusters. */
+ * wrong order, and pods whose exit is unclear. tests/e2e/drivers/kubernetes_jobs uses
+ * complete clusters. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

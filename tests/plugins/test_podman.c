@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Tests driver-podman when Podman is killed while it starts a container.
- * tests/e2e/podman_jobs uses a real Podman. */
+ * tests/e2e/drivers/podman_jobs uses a real Podman. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

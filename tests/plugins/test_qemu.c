@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Tests driver-qemu with a replacement of the emulator that prints its arguments.
- * tests/e2e/qemu_jobs boots a real guest. */
+ * tests/e2e/drivers/qemu_jobs boots a real guest. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Tests secrets-vault with rare responses of a Vault: a standby server, invalid data,
- * shortened leases. tests/e2e/vault_jobs uses a real one. */
+ * shortened leases. tests/e2e/integrations/vault_jobs uses a real one. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The firewall rules that let connections wait. tests/e2e/ingress loads them. */
+/* The firewall rules that let connections wait. tests/e2e/network/ingress loads them. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

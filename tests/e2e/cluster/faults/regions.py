@@ -1,0 +1,88 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Scenarios with two regions. tests/e2e/cluster/regions has what happens to jobs of several regions."""
+import json
+import time
+import urllib.error
+import urllib.request
+
+from lib import check_that
+
+from .checks import Writers, check_state, check_variables
+from .machines import scenario, wait_until
+
+SECRET = 'f1a0c1de-0000-4000-8000-00000000cafe'
+
+
+def two_regions(t, acl=False):
+    """Clusters `west`, which has the authority over policies and global tokens, and `east`."""
+    more = f'acl {{\n  enabled = true\n  replication_token = "{SECRET}"\n}}\n' if acl else ''
+    west, east = (t.cluster(start=False, place=place, more=f'region = "{name}"\n{more}', server='authoritative_region = "west"')
+                  for place, name in ((0, 'west'), (20, 'east')))
+    west.acl = acl and SECRET
+    west.start()
+    for m in east.servers:
+        m.token = west.any.token
+        m.spawn()
+    wait_until(lambda: east.leader(), 'a leader in the east')
+    west.any.put(f'/v1/agent/join?address={east.any.ip}:4648')
+    for s in west.servers + east.servers:
+        wait_until(lambda s=s: s.get('/v1/regions') == ['east', 'west'], f'{s.name} knows both regions')
+    east.settled()
+    return west, east
+
+
+@scenario('62, 64, 65')
+def authoritative_region_cut_off(t):
+    """The authoritative region is cut off while a global token is deleted: the other region works, and rejects the token soon after the
+    connection is back."""
+    west, east = two_regions(t, acl=True)
+    west.any.put('/v1/acl/policy/p', {'Name': 'p', 'Rules': 'namespace "*" {\n  policy = "read"\n}\n'})
+    token = west.any.put('/v1/acl/token', {'Name': 't', 'Type': 'client', 'Policies': ['p'], 'Global': True})
+
+    def request_status(server):
+        request = urllib.request.Request(f'{server.addr}/v1/jobs', headers={'X-Nomad-Token': token['SecretID']})
+        try:
+            with urllib.request.urlopen(request, timeout=10) as r:
+                return r.status if json.load(r) == [] else 0
+        except urllib.error.HTTPError as e:
+            return e.code
+    for s in east.servers:
+        wait_until(lambda s=s: request_status(s) == 200, f'{s.name} knows the token', 40)
+    for w in west.servers:
+        for e in east.servers:
+            w.cut_network(peer=e)
+    west.any.call('DELETE', f'/v1/acl/token/{token["AccessorID"]}')
+    check_that(request_status(west.any) == 403, 'the region that deleted the token accepts it')
+    check_that(request_status(east.any) == 200, 'the other region refuses a token that it cannot know to be deleted')
+    time.sleep(t.rng.uniform(1, 6))
+    for w in west.servers:
+        w.restore_network()
+    began = time.monotonic()
+    for s in east.servers:
+        wait_until(lambda s=s: request_status(s) == 403, f'{s.name} refuses the deleted token', 90)
+    return f'refused {time.monotonic() - began:.1f} s after the cut'
+
+
+@scenario('61, 66')
+def forwarded_writes_over_leader_deaths(t):
+    """Writes from one region to the other continue when the leaders of both are killed."""
+    west, east = two_regions(t)
+
+    def write_variable(server, name):
+        server.put(f'/v1/var/{name}?region=east&cas=0', {'Path': name, 'Items': {'n': name}})
+    writers = Writers(west, write_variable, 2, pause=0.02)
+    writers.wait_for_writes(10)
+    for _ in range(4):
+        old = west.leader(), east.leader()
+        for s in old:
+            s.kill()
+        writers.wait_for_writes(5, 60)
+        for s in old:
+            s.spawn()
+        west.settled()
+        east.settled()
+    names = writers.stop()
+    check_variables(east, names)
+    check_state(east)
+    check_state(west)
+    return f'{len(names)} writes acknowledged, none lost; longest pause {writers.pause_longest():.1f} s'
