@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Preemption: chooses the allocations of lower priority that are stopped to make capacity
  * for another one (docs/internals/scheduling.md, "Preemption"; recorded cases in
- * tests/unit/sched/preemption.tsv).
+ * tests/unit/sched/node/preemption.tsv).
  *
  * Victims are chosen from the lowest priority upwards, each time the one nearest to the
  * resources that are still missing (Euclidean distance of the normalized memory, cpu and

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Computes the class of a node: a hash of everything that makes nodes alike for
  * feasibility (docs/internals/scheduling.md; tested in
- * tests/unit/sched/test_constraint.c). Attributes and metadata with the prefix "unique."
- * and all capacities are left out.
+ * tests/unit/sched/node/test_constraint.c). Attributes and metadata with the prefix
+ * "unique." and all capacities are left out.
  *
  * The hash differs from Nomad's: only equality has a meaning.
  *

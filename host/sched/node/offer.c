@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Assigns ports, devices and cores of the chosen node to a group, and fills the resources
  * that the allocation stores (docs/internals/scheduling.md; recorded cases in
- * tests/unit/sched/ports_assign.tsv). */
+ * tests/unit/sched/node/ports_assign.tsv). */
 #include "base/text/strings.h"
 #include "sched/node/devices.h"
 #include "sched/node/ports.h"

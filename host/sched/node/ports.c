@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Ports of one node (docs/internals/scheduling.md, "Ports"; recorded cases in
- * tests/unit/sched/port_ranges.tsv and ports_assign.tsv).
+ * tests/unit/sched/node/port_ranges.tsv and ports_assign.tsv).
  *
  * The addresses of a host network are tried one after another, so a static port that is
  * used on the first can still be free on the second. A dynamic port is chosen at random,

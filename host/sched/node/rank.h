@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Ranking: computes the scores of a group on a node. The final score is their mean
  * (docs/internals/scheduling.md, "Ranking"; recorded cases in
- * tests/unit/sched/score_components.tsv). */
+ * tests/unit/sched/node/score_components.tsv). */
 #ifndef SCHED_RANK_H
 #define SCHED_RANK_H
 

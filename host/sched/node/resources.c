@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Resources as numbers (docs/internals/scheduling.md; recorded cases in
- * tests/unit/sched/allocs_fit.tsv and score_binpack.tsv). */
+ * tests/unit/sched/node/allocs_fit.tsv and score_binpack.tsv). */
 #include "sched/node/resources.h"
 
 #include <math.h>

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Decides whether and when a failed allocation gets another attempt
  * (docs/internals/scheduling.md, "Rescheduling"; recorded cases in
- * tests/unit/sched/reschedule.tsv). */
+ * tests/unit/sched/reconcile/reschedule.tsv). */
 #include "sched/reconcile/reschedule.h"
 
 #include "rules/rules.h"

@@ -22,7 +22,7 @@ static int fixture_new(void **state)
     struct nm_error e = { 0 };
     char buf[4096];
     size_t n;
-    FILE *in = fopen(NM_TEST_DIR "/taskenv.json", "r");
+    FILE *in = fopen(NM_TEST_DIR "/task/taskenv.json", "r");
 
     assert_non_null(in);
     while ((n = fread(buf, 1, sizeof buf, in)) > 0)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Compares node scores and preemption with recorded answers of Nomad. */
-#include "../table.h"
+#include "../../table.h"
 
 #include <math.h>
 
@@ -185,7 +185,7 @@ static void scores_match_recorded_answers(void **state)
     int n = 0;
 
     (void)state;
-    table_open(&t, "score_components.tsv");
+    table_open(&t, "node/score_components.tsv");
     while ((r = table_next(&t)) != NULL) {
         if (cell_is(r, 0, "case")) {
             scene_init(&s, r);
@@ -338,7 +338,7 @@ static void preemption_matches_recorded_answers(void **state)
     int n = 0, good = 0;
 
     (void)state;
-    table_open(&t, "preemption.tsv");
+    table_open(&t, "node/preemption.tsv");
     while ((r = table_next(&t)) != NULL) {
         if (cell_is(r, 0, "case"))
             preempt_case_init(&h, r);

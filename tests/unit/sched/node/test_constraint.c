@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Compares constraints on nodes and devices, datacenter patterns, and computed node
  * classes with recorded answers of Nomad. */
-#include "../table.h"
+#include "../../table.h"
 
 #include "model/model.h"
 #include "sched/sched.h"
@@ -55,7 +55,7 @@ static void device_constraints_match_recorded_answers(void **state)
     int bad = 0, all = 0;
 
     (void)state;
-    table_open(&t, "constraint_device.tsv");
+    table_open(&t, "node/constraint_device.tsv");
     for (d = read_device(&t, a, &r); r; r = table_next(&t)) {
         bool got = sched_device_meets(d, r->c[2], r->c[1], r->c[3]);
 
@@ -107,7 +107,7 @@ static void node_constraints_match_recorded_answers(void **state)
     int bad = 0, all = 0;
 
     (void)state;
-    table_open(&t, "constraint_node.tsv");
+    table_open(&t, "node/constraint_node.tsv");
     for (n = read_node(&t, a, &r); r; r = table_next(&t)) {
         bool got = sched_node_meets(n, r->c[2], r->c[1], r->c[3]);
 
@@ -130,7 +130,7 @@ static void targets_that_escape_classes_match_recorded_answers(void **state)
     struct row *r;
 
     (void)state;
-    table_open(&t, "constraint_escape.tsv");
+    table_open(&t, "node/constraint_escape.tsv");
     while ((r = table_next(&t)) != NULL) {
         if (sched_target_escapes(r->c[0]) != cell_is(r, 2, "1"))
             fail_msg("line %d: %s", r->line, r->c[0]);
@@ -144,7 +144,7 @@ static void datacenter_patterns_match_recorded_answers(void **state)
     struct row *r;
 
     (void)state;
-    table_open(&t, "dc_match.tsv");
+    table_open(&t, "node/dc_match.tsv");
     while ((r = table_next(&t)) != NULL) {
         nomad_strings globs = { (uint32_t)(r->n - 2), (const char **)(r->c + 2) };
 

@@ -95,7 +95,7 @@ static void check_line(char *line, struct nm_rng *rng)
 
 static void decisions_match_recorded_ones(void **state)
 {
-    FILE *f = fopen(NM_TEST_DIR "/restart.tsv", "r");
+    FILE *f = fopen(NM_TEST_DIR "/task/restart.tsv", "r");
     char line[8192];
     struct nm_rng rng;
     int n = 0;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Compares the delays and limits of rescheduling with recorded series of failures. */
-#include "../table.h"
+#include "../../table.h"
 
 #include "model/model.h"
 #include "sched/reconcile/reschedule.h"
@@ -104,7 +104,7 @@ static void delays_match_recorded_answers(void **state)
     int n = 0;
 
     (void)state;
-    table_open(&t, "reschedule.tsv");
+    table_open(&t, "reconcile/reschedule.tsv");
     while ((r = table_next(&t)) != NULL) {
         if (cell_is(r, 0, "policy")) {
             s.p = NM_NEW(s.a, nm_reschedule_policy);

@@ -54,7 +54,7 @@ static int fixture_read(struct fixture *f)
     struct nm_error e = { 0 };
     char buf[4096];
     size_t n;
-    FILE *in = fopen(NM_TEST_DIR "/template.json", "r");
+    FILE *in = fopen(NM_TEST_DIR "/template/template.json", "r");
 
     assert_non_null(in);
     while ((n = fread(buf, 1, sizeof buf, in)) > 0)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Compares resource checks, port assignment and bin packing scores with recorded answers
  * of Nomad. */
-#include "../table.h"
+#include "../../table.h"
 
 #include <math.h>
 
@@ -16,7 +16,7 @@ static void raw_scores_match_recorded_answers(void **state)
     int n = 0;
 
     (void)state;
-    table_open(&t, "score_binpack.tsv");
+    table_open(&t, "node/score_binpack.tsv");
     while ((r = table_next(&t)) != NULL) {
         double c = cell_double(r, 0) - cell_double(r, 2),
                m = cell_double(r, 1) - cell_double(r, 3);
@@ -40,7 +40,7 @@ static void port_ranges_match_recorded_answers(void **state)
     struct row *r;
 
     (void)state;
-    table_open(&t, "port_ranges.tsv");
+    table_open(&t, "node/port_ranges.tsv");
     while ((r = table_next(&t)) != NULL) {
         struct nm_error e = { 0 };
         nm_ints got = { 0 };
@@ -142,7 +142,7 @@ static void allocs_fit_matches_recorded_answers(void **state)
     int n = 0;
 
     (void)state;
-    table_open(&t, "allocs_fit.tsv");
+    table_open(&t, "node/allocs_fit.tsv");
     while ((r = table_next(&t)) != NULL) {
         struct sched_used used;
         const char *dim;
@@ -280,7 +280,7 @@ static void port_assignment_matches_recorded_answers(void **state)
     int n = 0;
 
     (void)state;
-    table_open(&t, "ports_assign.tsv");
+    table_open(&t, "node/ports_assign.tsv");
     while ((r = table_next(&t)) != NULL) {
         bool answer = cell_is(r, 0, "got") || cell_is(r, 0, "ok") ||
                       cell_is(r, 0, "err") || cell_is(r, 0, "collision");
