@@ -11,9 +11,9 @@
 #include <pthread.h>
 #include <unistd.h>
 
-#include "../../plugins/common/text/text.h"
-#include "../../plugins/common/text/yaml_json.h"
-#include "../../plugins/driver-kubernetes/kube.h"
+#include "../../../plugins/common/text/text.h"
+#include "../../../plugins/common/text/yaml_json.h"
+#include "../../../plugins/driver-kubernetes/kube.h"
 #include "mock_host.h"
 
 extern const struct nomad_plugin nomad_plugin;

@@ -10,7 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "../../plugins/driver-docker/docker.h"
+#include "../../../plugins/driver-docker/docker.h"
 #include "mock_host.h"
 
 extern const struct nomad_plugin nomad_plugin;

@@ -13,7 +13,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "../../plugins/driver-docker/docker.h"
+#include "../../../plugins/driver-docker/docker.h"
 #include "fake_shim.h"
 #include "mock_host.h"
 

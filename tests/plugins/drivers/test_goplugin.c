@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "../../plugins/driver-goplugin/goplugin.h"
+#include "../../../plugins/driver-goplugin/goplugin.h"
 
 /* ---- descriptions ------------------------------------------------------------------ */
 #define OF(name) .base = PROTOBUF_C_MESSAGE_INIT(&go__##name##__descriptor)

@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "../../plugins/driver-docker/docker.h"
+#include "../../../plugins/driver-docker/docker.h"
 #include "mock_host.h"
 
 extern const struct nomad_plugin nomad_plugin;

@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "../../plugins/driver-docker/docker.h"
+#include "../../../plugins/driver-docker/docker.h"
 #include "mock_host.h"
 
 /* Frames of the Engine: the stream (1: standard output), the length, and a line. */

@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "../../plugins/driver-podman/podman.h"
+#include "../../../plugins/driver-podman/podman.h"
 #include "mock_host.h"
 
 extern const struct nomad_plugin nomad_plugin;

@@ -11,7 +11,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "../../plugins/secrets-vault/vault.h"
+#include "../../../plugins/secrets-vault/vault.h"
 #include "mock_host.h"
 
 extern const struct nomad_plugin nomad_plugin;
