@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* R(table): rule_<table> computes the results for the rows of <table>.tsv. */
+/* R(table): rule_<table> computes the results for the rows of recorded/<table>.tsv. */
 R(ago)
 R(attribute)
 R(bytes)
