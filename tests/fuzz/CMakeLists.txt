@@ -1,10 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 # Each fuzz_<x>.c is a target with LLVMFuzzerTestOneInput that is linked with module <x>, or with the
 # module that fuzz_<x>.module names. The fuzz preset builds libFuzzer programs. Other presets build programs
-# that run with the files of tests/fuzz/corpus/<x>/ as a test.
+# that run with the files of tests/fuzz/corpus/<x>/ and of its subfolders as a test.
 file(GLOB targets CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/fuzz_*.c
-     ${CMAKE_CURRENT_SOURCE_DIR}/machines/fuzz_*.c ${CMAKE_CURRENT_SOURCE_DIR}/plugins/fuzz_*.c
-     ${CMAKE_CURRENT_SOURCE_DIR}/programs/fuzz_*.c)
+     ${CMAKE_CURRENT_SOURCE_DIR}/*/fuzz_*.c)
 foreach(t ${targets})
   get_filename_component(name ${t} NAME_WE)
   get_filename_component(folder ${t} DIRECTORY)

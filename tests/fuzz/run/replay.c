@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Runs a fuzz target with the files of folders, or with single files. */
+/* Runs a fuzz target with the files of folders and their subfolders, or with single
+ * files. */
 #include <dirent.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -30,27 +31,33 @@ static void file_run(const char *path)
     free(p);
 }
 
+/* Runs a file, or all files below a folder, as libFuzzer does. Returns their number. */
+static size_t path_run(const char *path)
+{
+    DIR *d = opendir(path);
+    char child[4096];
+    size_t n = 0;
+
+    if (!d) {
+        file_run(path);
+        return 1;
+    }
+    for (struct dirent *e; (e = readdir(d));) {
+        if (e->d_name[0] == '.')
+            continue;
+        snprintf(child, sizeof child, "%s/%s", path, e->d_name);
+        n += path_run(child);
+    }
+    closedir(d);
+    return n;
+}
+
 int main(int argc, char **argv)
 {
     size_t n = 0;
 
-    for (int i = 1; i < argc; i++) {
-        DIR *d = opendir(argv[i]);
-        char path[4096];
-        if (!d) {
-            file_run(argv[i]);
-            n++;
-            continue;
-        }
-        for (struct dirent *e; (e = readdir(d));) {
-            if (e->d_name[0] == '.')
-                continue;
-            snprintf(path, sizeof path, "%s/%s", argv[i], e->d_name);
-            file_run(path);
-            n++;
-        }
-        closedir(d);
-    }
+    for (int i = 1; i < argc; i++)
+        n += path_run(argv[i]);
     printf("%zu files\n", n);
     return n == 0; /* a test without input proves nothing */
 }

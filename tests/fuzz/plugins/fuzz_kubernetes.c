@@ -2,9 +2,9 @@
 /* Fuzzes the texts that the driver kubernetes receives from jobs and clusters: manifests
  * in YAML, pods, time stamps. It checks that the JSON of a parsed document has the same
  * type when it is parsed again. */
-#include "../../plugins/common/text/text.c"
-#include "../../plugins/common/text/yaml_json.c"
-#include "../../plugins/driver-kubernetes/status.c"
+#include "../../../plugins/common/text/text.c"
+#include "../../../plugins/common/text/yaml_json.c"
+#include "../../../plugins/driver-kubernetes/status.c"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

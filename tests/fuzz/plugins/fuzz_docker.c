@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "../../plugins/common/engine/frames.c"
+#include "../../../plugins/common/engine/frames.c"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

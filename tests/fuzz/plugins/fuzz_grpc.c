@@ -4,9 +4,9 @@
  * of a message. */
 #include <stdint.h>
 
-#include "../../plugins/common/net/dial.c"
-#include "../../plugins/common/net/grpc.c"
-#include "../../plugins/common/text/text.c"
+#include "../../../plugins/common/net/dial.c"
+#include "../../../plugins/common/net/grpc.c"
+#include "../../../plugins/common/text/text.c"
 #include "note.pb-c.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

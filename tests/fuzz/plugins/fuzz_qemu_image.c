@@ -3,7 +3,7 @@
  * terminated. */
 #include <sys/mman.h>
 
-#include "../../plugins/driver-qemu/image.c"
+#include "../../../plugins/driver-qemu/image.c"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

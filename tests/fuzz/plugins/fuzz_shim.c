@@ -3,7 +3,7 @@
 #include <stdint.h>
 #include <stdlib.h>
 
-#include "../../plugins/driver-docker/shim.c"
+#include "../../../plugins/driver-docker/shim.c"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
