@@ -1,5 +1,5 @@
 # The agent of this machine.  All files of this folder (*.hcl, *.json, *.cfg) are read, one after
-# another; every key: /usr/share/doc/nomad/docs/AGENT.md.  After a change: systemctl restart nomad
+# another; every key: /usr/share/doc/nomad/docs/reference/AGENT.md.  After a change: systemctl restart nomad
 
 data_dir   = "/var/lib/nomad"
 plugin_dir = "/etc/nomad/plugins"

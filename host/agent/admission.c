@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Creates the admission options of this server from its configuration: identities for the
  * configured clusters of Vault and Consul, and limits for priorities and counts. Keys:
- * docs/AGENT.md, "server", "vault" and "consul". */
+ * docs/reference/AGENT.md, "server", "vault" and "consul". */
 #include "agent/modules.h"
 #include "rules/rules.h"
 

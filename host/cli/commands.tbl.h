@@ -208,7 +208,7 @@ COMMAND(license_get, "license get", "", "", 0, -1, "This command takes no argume
 OPTIONS(login, OPTION("method", CLI_VALUE, NULL, "<name>", "Name of the auth method. Default: the default auth method of the cluster.") OPTION("type", CLI_VALUE, NULL, "<OIDC|JWT>", "Ignored. The type of the auth method is used.") OPTION("login-token", CLI_VALUE, NULL, "<JWT>", "Token of the identity provider, for auth methods of type JWT.") OPTION("oidc-callback-addr", CLI_VALUE, "localhost:4649", "<address>", "Address on this machine to which the provider redirects the browser, for auth methods of type OIDC.") JSON TEMPLATE OPTION_END)
 COMMAND(login, "login", "", "Login Options", 0, 0, "This command takes no arguments", CLI_CLIENT_NO_NAMESPACE, 1, "Log in with an auth method.")
 
-OPTIONS(manual, OPTION("markdown", CLI_FLAG, NULL, NULL, "Print Markdown, as in docs/COMMANDS.md, instead of roff.") OPTION_END)
+OPTIONS(manual, OPTION("markdown", CLI_FLAG, NULL, NULL, "Print Markdown, as in docs/reference/COMMANDS.md, instead of roff.") OPTION_END)
 COMMAND(manual, "manual", "", "Manual Options", 0, 0, "This command takes no arguments", CLI_LOCAL, 1, "Print the reference of all commands as a manual page (roff).")
 
 OPTIONS(monitor, OPTION("log-level", CLI_VALUE, NULL, "<level>", "Minimum level of the log lines.") OPTION("log-include-location", CLI_FLAG, NULL, NULL, "Include the source file and line of each message.") OPTION("node-id", CLI_VALUE, NULL, "<id>", "ID of the client whose log is printed.") OPTION("server-id", CLI_VALUE, NULL, "<id>", "Name of the server whose log is printed.") OPTION("json", CLI_FLAG, NULL, NULL, "Print the log lines as JSON.") OPTION_END)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Prints the reference of all commands from their table: as a manual page, and as the
- * page docs/COMMANDS.md. */
+ * page docs/reference/COMMANDS.md. */
 #include "cli/cli_internal.h"
 
 /* ---- the manual page --------------------------------------------------------------- */

@@ -102,7 +102,7 @@ struct hcl_job_input {
  * has only the members that the file sets and the defaults that Nomad's parser adds. The
  * job and all diagnostics are allocated in `a`. Syntax forms that Nomad does not have,
  * but that our users' documents contain (docs/GAPS.md), are accepted with a warning.
- * Reference: docs/JOB.md; test cases: tests/unit/hcl/job_*.jsonl. */
+ * Reference: docs/reference/JOB.md; test cases: tests/unit/hcl/job_*.jsonl. */
 int hcl_job_parse(const char *text, size_t n, const struct hcl_job_input *in,
                   struct nm_arena *a, struct nm_job **ret, struct hcl_diags *diags);
 
@@ -134,7 +134,7 @@ int hcl1_tree_read(const char *text, size_t n, const char *filename, struct nm_a
  * suffix .cfg) and folders, of which the *.hcl, *.json and *.cfg files are read in
  * lexical order. The files are merged in the given order into the default values (dev:
  * those of the option -dev). Unknown keys give warnings with a position. Reference:
- * docs/AGENT.md. */
+ * docs/reference/AGENT.md. */
 int hcl_agent_config_load(const nomad_strings *paths, bool dev,
                           const struct hcl_io *io, struct nm_arena *a,
                           struct nm_agent_config **ret, struct hcl_diags *diags);

@@ -8,7 +8,7 @@ import pathlib
 import re
 import sys
 
-PAGE = re.compile(r'docs/((?:internals/)?[\w-]+\.md)((?:(?:, | and )"[^"]+")*)')
+PAGE = re.compile(r'docs/((?:\w+/)*[\w-]+\.md)((?:(?:, | and )"[^"]+")*)')
 ELSEWHERE = re.compile(r'\b(?:internals(?:\.md)? \d|http-api(?:\.md)?[ ,)]|CONTRACT \d|jobspec\.md|agent-config\.md)')
 FILE = re.compile(r'`((?:host|include|plugins|sdk|tests)/[^`]+)`((?:,? `[\w -]+`)*)')
 # Pages that cite tests, and the rows that need at least one.

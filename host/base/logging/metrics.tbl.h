@@ -10,7 +10,7 @@
  *           periodic_id; [node] stands for node_id, datacenter, node_class, node_pool,
  *           node_status and node_scheduling_eligibility
  *
- * docs/METRICS.md is generated from these rows. */
+ * docs/reference/METRICS.md is generated from these rows. */
 
 /* the process */
 N(RUNTIME_ALLOC, GAUGE, "nomad.runtime.alloc_bytes", "bytes", "", "Memory in use.")

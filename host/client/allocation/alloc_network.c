@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Creates the network namespace of a group (docs/JOB.md). All tasks of the group share
- * it, whatever their drivers are. It exists until the allocation ends, also while the
- * agent restarts. The mode of the network decides what it contains:
+/* Creates the network namespace of a group (docs/reference/JOB.md). All tasks of the
+ * group share it, whatever their drivers are. It exists until the allocation ends, also
+ * while the agent restarts. The mode of the network decides what it contains:
  *
  *   none      only the interface lo
  *   bridge    an interface eth0 behind the node's address; node ports are forwarded

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Stops allocations whose job does not allow them to run while the servers are
- * unreachable (docs/JOB.md, stop_on_client_after). If only this node was disconnected,
- * the servers start a replacement after the same time. If the servers were down, there is
- * no replacement: the client reports the allocation as lost, not as complete, and the
- * servers place it again. */
+ * unreachable (docs/reference/JOB.md, stop_on_client_after). If only this node was
+ * disconnected, the servers start a replacement after the same time. If the servers were
+ * down, there is no replacement: the client reports the allocation as lost, not as
+ * complete, and the servers place it again. */
 #include "client/client_internal.h"
 
 /* Interval for comparing the time since the last contact with the servers against the

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds the address of a service (docs/JOB.md), by address_mode:
+/* Finds the address of a service (docs/reference/JOB.md), by address_mode:
  *
  *   host     the node's address, and the port with this label
  *   driver   the address that the driver gave to the task, and the port inside it

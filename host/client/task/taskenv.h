@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The environment of a task: the NOMAD_* variables, the variables of the job, and the
- * values of ${...} in a job on this node (docs/JOB.md). */
+ * values of ${...} in a job on this node (docs/reference/JOB.md). */
 #ifndef CLIENT_TASKENV_H
 #define CLIENT_TASKENV_H
 

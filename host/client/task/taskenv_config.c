@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Replaces ${...} in the configuration of a driver. Every string is an HCL template, and
- * its names must exist (docs/JOB.md). Functions and operators are not supported:
+ * its names must exist (docs/reference/JOB.md). Functions and operators are not
+ * supported:
  *
  *     template = { text | "$${" | "%%{" | "${" name "}" }
  *     name     = word { "." word | "[" '"' text '"' "]" } */

@@ -366,8 +366,8 @@ static void config_read_field(struct hcl_run *r, const struct nomad_schema *s, v
     }
 }
 
-/* Returns true for blocks in which Nomad ignores unknown keys (docs/AGENT.md), so that
- * files that work with Nomad are valid here. */
+/* Returns true for blocks in which Nomad ignores unknown keys (docs/reference/AGENT.md),
+ * so that files that work with Nomad are valid here. */
 static bool block_ignores_unknown_keys(const struct nomad_schema *s)
 {
     static const struct nomad_schema *const all[] = {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Defines the HCL syntax of job fields whose syntax does not follow from their kind in
- * model/objects/job.tbl.h. Reference: docs/JOB.md.
+ * model/objects/job.tbl.h. Reference: docs/reference/JOB.md.
  *
  *  LABEL(object, block, label in messages, field that receives the label)
  *  BOTH(object, name)      a map that can be a block or an attribute

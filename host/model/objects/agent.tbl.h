@@ -850,7 +850,7 @@ END(nm_agent_scaling)
 
 OBJECT(nm_agent_plugin, "AgentPluginConfig", 0)
 F(nm_agent_plugin, STRINGS, args, "Args", "args", 0, "Arguments of a program that was made for Nomad; other plugins have no arguments.")
-F(nm_agent_plugin, ANY, config, "Config", "config", 0, "Settings of the plugin (docs/PLUGINS.md).")
+F(nm_agent_plugin, ANY, config, "Config", "config", 0, "Settings of the plugin (docs/reference/PLUGINS.md).")
 F(nm_agent_plugin, STRING, isolation, "Isolation", "isolation", RPC_ONLY, "worker (the default) or inline.")
 F(nm_agent_plugin, STRING, name, "Name", "<name>", 0, "Name of the plugin.")
 END(nm_agent_plugin)

@@ -18,20 +18,20 @@ static void metric_names_are_unique(void **state)
                                     nm_metric_row((enum nm_metric)k)->name);
 }
 
-/* docs/METRICS.md must match the table. NM_UPDATE=1 writes the page again. */
+/* docs/reference/METRICS.md must match the table. NM_UPDATE=1 writes the page again. */
 static void manual_matches_the_table(void **state)
 {
     static const char *const types[] = { "gauge", "counter", "sample" };
     struct nm_buf want = { 0 }, have = { 0 };
     char chunk[4096];
-    const char *path = NM_TEST_DIR "/../../../docs/METRICS.md";
+    const char *path = NM_TEST_DIR "/../../../docs/reference/METRICS.md";
     FILE *f;
 
     (void)state;
     nm_buf_puts(
         &want, "# Metrics\n\n"
                "An agent publishes these metrics. Their names and labels are those of "
-               "Nomad, so existing dashboards and alerts work. [GAPS.md](GAPS.md) "
+               "Nomad, so existing dashboards and alerts work. [GAPS.md](../GAPS.md) "
                "lists the exceptions.\n\n"
                "- `/v1/metrics` returns them as JSON.\n"
                "- `/v1/metrics?format=prometheus` returns them for Prometheus, with "
@@ -40,7 +40,7 @@ static void manual_matches_the_table(void **state)
                "- Plugins send them to StatsD and Datadog "
                "([PLUGINS.md](PLUGINS.md#metrics-statsd)).\n\n"
                "`contrib/monitoring` contains a dashboard for Grafana, alerts, and the "
-               "configuration of Prometheus. The [examples](guide/18-examples.md) run "
+               "configuration of Prometheus. The [examples](../guide/18-examples.md) run "
                "Prometheus and Grafana as jobs.\n\n"
                "| type | value |\n|---|---|\n"
                "| gauge | the state at the last collection |\n"
@@ -79,7 +79,8 @@ static void manual_matches_the_table(void **state)
         nm_buf_put(&have, chunk, n);
     fclose(f);
     if (have.n != want.n || memcmp(have.p, want.p, want.n))
-        fail_msg("docs/METRICS.md is out of date: run this test with NM_UPDATE=1");
+        fail_msg(
+            "docs/reference/METRICS.md is out of date: run this test with NM_UPDATE=1");
     nm_buf_done(&want);
     nm_buf_done(&have);
 }

@@ -124,10 +124,10 @@ static void completion_offers_commands_and_options(void **state)
     unsetenv("COMP_LINE");
 }
 
-/* docs/COMMANDS.md must match the table. NM_UPDATE=1 writes the page again. */
+/* docs/reference/COMMANDS.md must match the table. NM_UPDATE=1 writes the page again. */
 static void page_matches_the_table(void **state)
 {
-    const char *path = NM_TEST_DIR "/../../../docs/COMMANDS.md";
+    const char *path = NM_TEST_DIR "/../../../docs/reference/COMMANDS.md";
     _cleanup_free_ char *page = NULL, *have = NULL;
     size_t n = 0;
     FILE *f;
@@ -143,7 +143,8 @@ static void page_matches_the_table(void **state)
     assert_true(getdelim(&have, &n, '\0', f) > 0);
     fclose(f);
     if (strcmp(have, page))
-        fail_msg("docs/COMMANDS.md is outdated: run this test with NM_UPDATE=1");
+        fail_msg(
+            "docs/reference/COMMANDS.md is outdated: run this test with NM_UPDATE=1");
 }
 
 int main(void)

@@ -358,7 +358,7 @@ static void libconfig_errors_are_reported(void **state)
     assert_true(hcl_cfg_read(text, strlen(text), "p.cfg", w->a, &v, &e) < 0);
 }
 
-/* docs/AGENT.md must agree with the fields. NM_UPDATE=1 rewrites it. */
+/* docs/reference/AGENT.md must agree with the fields. NM_UPDATE=1 rewrites it. */
 static void manual_matches_the_tables(void **state)
 {
     static const struct {
@@ -407,7 +407,7 @@ static void manual_matches_the_tables(void **state)
     for (size_t i = 0; i < NM_COUNT(ignored); i++)
         if (*ignored[i].why)
             nm_buf_printf(&want, "| %s | %s |\n", ignored[i].keys, ignored[i].why);
-    snprintf(path, sizeof path, "%s/../../../docs/AGENT.md", NM_TEST_DIR);
+    snprintf(path, sizeof path, "%s/../../../docs/reference/AGENT.md", NM_TEST_DIR);
     if (getenv("NM_UPDATE")) {
         f = fopen(path, "w");
         assert_non_null(f);
@@ -420,7 +420,8 @@ static void manual_matches_the_tables(void **state)
         nm_buf_put(&have, chunk, n);
     fclose(f);
     if (have.n != want.n || memcmp(have.p, want.p, want.n))
-        fail_msg("docs/AGENT.md is out of date: run this test with NM_UPDATE=1");
+        fail_msg(
+            "docs/reference/AGENT.md is out of date: run this test with NM_UPDATE=1");
     nm_buf_done(&want);
     nm_buf_done(&have);
 }

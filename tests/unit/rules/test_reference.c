@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Compares docs/JOB.md with the tables of the model. NM_UPDATE=1 updates the page. */
+/* Compares docs/reference/JOB.md with the tables of the model. NM_UPDATE=1 updates the
+ * page. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -15,7 +16,7 @@ static const char page_head[] =
     "# The job file\n\n"
     "This page lists all blocks and arguments of a job file, each with an example. "
     "Begin with the block `job`, whose members are in the section [Job](#job). "
-    "The [guide](guide/README.md) explains how to use them, and [blocks](blocks) "
+    "The [guide](../guide/README.md) explains how to use them, and [blocks](blocks) "
     "contains the complete jobs from which the examples come.\n\n"
     "This page is generated from the tables in `host/model/objects`. To change it, edit "
     "the descriptions there, and run "
@@ -89,7 +90,7 @@ static void page_add_example(struct nm_buf *out, const char *jobs, const char *t
     }
     at = text_find_block(jobs, nm_streq(name, "Job") ? "job" : name, above, &indent);
     if (!at)
-        fail_msg("docs/blocks has no example of '%.*s'", (int)n, title);
+        fail_msg("docs/reference/blocks has no example of '%.*s'", (int)n, title);
     nm_buf_puts(out, "\n```hcl\n");
     page_add_block(out, at, indent);
     nm_buf_puts(out, "```\n");
@@ -111,7 +112,8 @@ static void page_add_manual(struct nm_buf *out)
     struct nm_buf manual = { 0 }, jobs = { 0 };
     glob_t files;
 
-    assert_int_equal(glob(NM_TEST_DIR "/../../../docs/blocks/*.hcl", 0, NULL, &files), 0);
+    assert_int_equal(
+        glob(NM_TEST_DIR "/../../../docs/reference/blocks/*.hcl", 0, NULL, &files), 0);
     for (size_t i = 0; i < files.gl_pathc; i++)
         file_read(files.gl_pathv[i], &jobs);
     globfree(&files);
@@ -130,7 +132,7 @@ static void page_matches_the_model(void **state)
     (void)state;
     nm_buf_puts(&want, page_head);
     page_add_manual(&want);
-    snprintf(path, sizeof path, "%s/../../../docs/JOB.md", NM_TEST_DIR);
+    snprintf(path, sizeof path, "%s/../../../docs/reference/JOB.md", NM_TEST_DIR);
     if (getenv("NM_UPDATE")) {
         f = fopen(path, "w");
         assert_non_null(f);
@@ -139,7 +141,7 @@ static void page_matches_the_model(void **state)
     }
     file_read(path, &have);
     if (have.n != want.n || memcmp(have.p, want.p, want.n))
-        fail_msg("docs/JOB.md is out of date: run this test with NM_UPDATE=1");
+        fail_msg("docs/reference/JOB.md is out of date: run this test with NM_UPDATE=1");
     nm_buf_done(&want);
     nm_buf_done(&have);
 }

@@ -2,7 +2,7 @@
 /* Supports tasks that are storage plugins (csi_plugin). Such a task gets a folder for its
  * socket, a folder for mounting volumes, and the node's /dev. When the plugin answers on
  * the socket, the node offers its storage. The names are those that CSI plugins expect:
- * see "csi_plugin" in docs/JOB.md. */
+ * see "csi_plugin" in docs/reference/JOB.md. */
 #include <sys/stat.h>
 #include <unistd.h>
 

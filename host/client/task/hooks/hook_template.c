@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Renders the templates of a task (docs/internals/client.md; docs/JOB.md).
+/* Renders the templates of a task (docs/internals/client.md; docs/reference/JOB.md).
  *
  * All templates are rendered and written before the task starts. template_watch.c watches
  * the variables, services and secrets that they read. After a change, the templates are

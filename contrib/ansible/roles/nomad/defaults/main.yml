@@ -8,6 +8,6 @@ nomad_upgrade: false
 # Address at which the other machines reach this one.
 nomad_address: "{{ ansible_default_ipv4.address | default(ansible_host) }}"
 
-# Settings of the agent (docs/AGENT.md), in addition to those that the cluster writes into cluster.json:
+# Settings of the agent (docs/reference/AGENT.md), in addition to those that the cluster writes into cluster.json:
 #   nomad_config: { datacenter: dc2, client: { node_class: web } }
 nomad_config: {}

@@ -1,4 +1,4 @@
-# Blocks of a service, each as docs/JOB.md shows it.
+# Blocks of a service, each as docs/reference/JOB.md shows it.
 job "blocks" {
   constraint {
     attribute = "${attr.kernel.name}"
