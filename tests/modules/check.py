@@ -2,14 +2,17 @@
 # SPDX-License-Identifier: Apache-2.0
 """Checks the includes of modules, and the size of files and folders. It is an error if a module includes a module that
 modules.txt does not permit, or a header that is not public (only tables and the headers of base are always public), if a
-pure module uses the operating system or a library, if a plugin includes the host or another plugin, or if a file or a
-folder is larger than its limit (also in plugins/, sdk/, include/ and tests/, which are beside host/).
+pure module uses the operating system or a library, if a plugin includes the host or another plugin, or if a C file or a
+folder is larger than its limit. The limits apply to the whole source tree, and files of all kinds count for a folder.
 
 usage: check.py modules.txt host/"""
 import collections
 import pathlib
 import re
 import sys
+
+sys.dont_write_bytecode = True
+from tree import source_files  # noqa: E402
 
 PURE = {'model', 'rules', 'hcl', 'store', 'swim', 'fsm', 'sched', 'acl', 'tmpl'}
 OUTSIDE = re.compile(r'<(uv|curl/.*|openssl/.*|ltdl|sys/socket|pthread)\.h>'
@@ -38,10 +41,10 @@ def list_problems(allowed):
                 yield f'modules.txt: {module} uses {use}, which comes later'
 
 
-def size_problems(folders):
+def size_problems(source):
     """Yields the C files and folders that are larger than their limits."""
-    paths = sorted(p for folder in folders for p in folder.rglob('*.[ch]'))
-    for path in paths:
+    paths = source_files(source)
+    for path in (p for p in paths if p.suffix in ('.c', '.h')):
         count = len(path.read_text().splitlines())
         if count > FILE_LINES_MAX and not path.name.endswith('.tbl.h'):
             yield f'{path}: {count} lines, the limit is {FILE_LINES_MAX}: split the file by topic'
@@ -94,8 +97,7 @@ def main(modules_txt, host):
             problems.append(f'{path}: {module} is not a module of modules.txt')
             continue
         problems += file_problems(path, module, allowed)
-    parts = [host] + [host.parent / name for name in ('plugins', 'sdk', 'include', 'tests')]
-    problems += size_problems(parts)
+    problems += size_problems(host.parent)
     problems += opaque_problems(host)
     problems += plugin_problems(host.parent / 'plugins', allowed)
     print('\n'.join(problems) or f'{len(allowed)} modules, all includes are permitted')

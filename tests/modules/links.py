@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Check the links of all Markdown pages: each relative link leads to a file, each anchor to a
-heading, each path in backticks to a file or folder, and README.md leads to each page of docs/.
+heading, and README.md leads to each page of docs/. Also check that each path of this project
+exists that a page, a script or a source file mentions.
 
 usage: links.py SOURCE"""
 import pathlib
@@ -9,10 +10,16 @@ import re
 import sys
 import urllib.parse
 
+sys.dont_write_bytecode = True
+from tree import source_files  # noqa: E402
+
 LINK = re.compile(r'\]\(([^()\s]+)(?: "[^"]*")?\)|^\[[^\]]+\]: +(\S+)')
 CODE = re.compile(r'(`+)(.+?)\1')
 FOLDERS = r'(?:docs|host|include|plugins|sdk|tests|contrib)'
 PATH = re.compile(rf'(?<![\w/.-]){FOLDERS}/[\w./*+-]+')
+# Paths that begin in another folder: targets and files of a build, Terraform's tests, and programs in an agent's plugin folder.
+FOREIGN = re.compile(r'(?!tests/e2e/).*(/all|\.so|\.tftest\.hcl)|plugins/(nomad-.*|true)')
+DATA = {'.abi', '.jsonl', '.tsv'}  # large recordings of other programs
 
 
 def text_lines(text):
@@ -48,6 +55,8 @@ def path_exists(source, path):
     path = path.rstrip('.')
     if (source / path).exists() or (source / f'{path}.c').exists():
         return True
+    if re.fullmatch(r'docs/([a-z]+/)*[A-Z_]+\.md', path):  # these capitals are the name of a page
+        return False
     return any(source.glob(re.sub(r'\b[A-Z]{2,}\b|(?<=_)[A-Z]{2,}', '*', path).rstrip('/')))
 
 
@@ -67,10 +76,14 @@ def page_faults(source, page, targets):
             targets.add(target)
             if anchor and target.suffix == '.md' and urllib.parse.unquote(anchor) not in page_anchors(target):
                 yield f'{place}: {file or page.name} has no heading #{anchor}'
-        for m in CODE.finditer(line):
-            for path in PATH.findall(m[2]):
-                if not path_exists(source, path) and not (page.parent / path).exists():
-                    yield f'{place}: there is no {path}'
+
+
+def mention_faults(source, file):
+    """Yield the paths that a file mentions anywhere in its text and that do not exist."""
+    for number, line in enumerate(file.read_text(errors='replace').split('\n'), 1):
+        for path in PATH.findall(line) if '/' in line else ():
+            if not (FOREIGN.fullmatch(path) or path_exists(source, path) or (file.parent / path).exists()):
+                yield f'{file.relative_to(source)}:{number}: there is no {path}'
 
 
 source = pathlib.Path(sys.argv[1]).resolve()
@@ -79,6 +92,7 @@ for folder in ('docs', 'plugins', 'sdk', 'host', 'tests', 'contrib'):
     pages += (source / folder).rglob('*.md')
 leads = {page: set() for page in pages}
 bad = [fault for page in sorted(pages) for fault in page_faults(source, page, leads[page])]
+bad += [fault for file in source_files(source) if file.suffix not in DATA for fault in mention_faults(source, file)]
 
 reached, pending = set(), [source / 'README.md']
 while pending:
