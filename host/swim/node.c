@@ -68,7 +68,7 @@ void node_free(struct node *n)
     free(n);
 }
 
-static struct node *node_new(struct swim *s, const char *name, int64_t now)
+static struct node *swim_node_new(struct swim *s, const char *name, int64_t now)
 {
     struct node *n = nm_alloc(sizeof *n);
 
@@ -171,7 +171,7 @@ static void node_refute(struct swim *s, uint32_t said)
 void node_add_self(struct swim *s, int64_t now)
 {
     static const uint8_t vsn[6] = { 1, 5, 2, 2, 5, 4 };
-    struct node *n = node_new(s, s->o.name, now);
+    struct node *n = swim_node_new(s, s->o.name, now);
 
     s->self = n;
     n->pub.addr = s->o.addr;
@@ -263,7 +263,7 @@ void node_on_alive(struct swim *s, int64_t now, const struct nm_value *m,
     }
     if (!n && (s->nodes_n >= SWIM_MEMBERS_MAX || source_has_too_many_members(s)))
         return;
-    n = n ? n : node_new(s, name, now);
+    n = n ? n : swim_node_new(s, name, now);
     if (!node_can_have_address(n, &addr))
         return;
     if (inc > n->inc || (n->pub.addr.n && !nm_addr_equal(&addr, &n->pub.addr)) ||

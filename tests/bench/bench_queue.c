@@ -28,7 +28,7 @@ static void job_dispatch(struct world *w, int number)
     req->job_id = "work";
     req->opt.idempotency_token = nm_arena_printf(a, "%d", dispatched++);
     nm_map_set(a, &req->meta, "item", req->opt.idempotency_token);
-    request_send(w, RPC_job_dispatch, req);
+    bench_request_send(w, RPC_job_dispatch, req);
 }
 
 /* Purges the child that has left the queue, and waits for the next one. */
@@ -45,7 +45,7 @@ static void queue_advance(struct world *w)
     }
     req->job_id = nm_arena_str(nm_arena_of(req), running->job_id);
     req->purge = true;
-    request_send(w, RPC_job_deregister, req);
+    bench_request_send(w, RPC_job_deregister, req);
     world_run(w, 500 * NM_MILLISECOND);
 }
 

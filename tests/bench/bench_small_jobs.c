@@ -25,7 +25,7 @@ static size_t memory_bytes(void)
     return resident * (size_t)sysconf(_SC_PAGESIZE);
 }
 
-static void node_register(struct world *w, int number)
+static void bench_node_register(struct world *w, int number)
 {
     static const char resources[] =
         "{\"Cpu\":{\"CpuShares\":48000,\"TotalCpuCores\":16},"
@@ -53,12 +53,12 @@ static void node_register(struct world *w, int number)
     nm_map_set(a, &n->attributes, "kernel.name", "linux");
     nm_map_set(a, &n->attributes, "driver.mock", "1");
     nm_map_set(a, &n->attributes, "nomad.version", "2.0.5");
-    request_send(w, RPC_node_register, req);
+    bench_request_send(w, RPC_node_register, req);
 }
 
 static int count = 1; /* allocations of each job */
 
-static void job_register(struct world *w, int number)
+static void small_job_register(struct world *w, int number)
 {
     struct nm_job_register_request *req = NM_MAKE(nm_job_register_request);
     struct nm_arena *a = nm_arena_of(req);
@@ -76,7 +76,7 @@ static void job_register(struct world *w, int number)
                        &e) < 0)
         exit(1);
     nm_job_canonicalize_client(req->job, a);
-    request_send(w, RPC_job_register, req);
+    bench_request_send(w, RPC_job_register, req);
 }
 
 static void cluster_measure(int nodes, int jobs)
@@ -87,9 +87,9 @@ static void cluster_measure(int nodes, int jobs)
     world_new((void **)&w);
     world_run(w, 10 * NM_SECOND); /* the first keys are created */
     limit = requests_measure(w, 1000, namespace_register);
-    node = requests_measure(w, nodes, node_register);
+    node = requests_measure(w, nodes, bench_node_register);
     before = (double)memory_bytes();
-    each = requests_measure(w, jobs, job_register);
+    each = requests_measure(w, jobs, small_job_register);
     if (store_count(w->s->store, STORE_ALLOCS) != (size_t)jobs * (size_t)count) {
         fprintf(stderr, "only %zu allocations are placed\n",
                 store_count(w->s->store, STORE_ALLOCS));

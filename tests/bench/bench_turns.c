@@ -185,7 +185,7 @@ static void world_run(struct world *w, int64_t ns)
 
 static int node_cpu_shares = 5000; /* processor shares of each node */
 
-static void node_register(struct world *w, int i, const char *class)
+static void node_register_in_class(struct world *w, int i, const char *class)
 {
     static const char form[] =
         "{\"Cpu\":{\"CpuShares\":%d,\"TotalCpuCores\":128},\"Memory\":{"
@@ -436,11 +436,11 @@ static void job_purge(struct world *w, const char *id)
 static void large_objects_measure(struct world *w, int allocs, int groups)
 {
     node_cpu_shares = 5000000;
-    node_register(w, 0, "");
+    node_register_in_class(w, 0, "");
     jobs_register(w, allocs / 10, 10, "s", 1);
     printf("%zu allocations on one node\n", store_count(w->s->store, STORE_ALLOCS));
     allocs_report(w, "running");
-    node_register(w, 1, "");
+    node_register_in_class(w, 1, "");
     phase_print("a node gets all allocations");
     node_report_status(w, 0, "down");
     phase_print("the node goes down");
@@ -450,7 +450,7 @@ static void large_objects_measure(struct world *w, int allocs, int groups)
     node_start_drain(w, 1);
     phase_print("the other node is drained");
     allocs_report(w, "running");
-    node_register(w, 2, "");
+    node_register_in_class(w, 2, "");
     phase_print("a third node registers");
     node_purge(w, 0);
     phase_print("the first node is purged");
@@ -536,7 +536,7 @@ int main(int argc, char **argv)
         return 0;
     }
     for (int i = 0; i < 500; i++)
-        node_register(w, i, "");
+        node_register_in_class(w, i, "");
     phase_print("500 nodes register");
     jobs_register(w, jobs, count, "s", 10);
     phase_print("jobs are registered and placed");
@@ -556,7 +556,7 @@ int main(int argc, char **argv)
     phase_print("a new leader starts its work");
     jobs_register(w, jobs / 4, 1, "large", 500000);
     phase_print("jobs find no free resources");
-    node_register(w, 1000, "large");
+    node_register_in_class(w, 1000, "large");
     world_run(w, 30 * NM_SECOND);
     phase_print("a node registers, jobs are evaluated again");
     jobs_stop(w, jobs, "s");

@@ -168,8 +168,8 @@ static int fs_mkdir(struct nm_env *e, const char *path, int mode)
     (void)e;
     return mkdir(path, (mode_t)mode) < 0 && errno != EEXIST ? -errno : 0;
 }
-static int fs_list(struct nm_env *e, const char *path,
-                   void (*fn)(const char *name, void *arg), void *arg)
+static int fs_list_nothing(struct nm_env *e, const char *path,
+                           void (*fn)(const char *name, void *arg), void *arg)
 {
     (void)e;
     (void)path;
@@ -191,7 +191,7 @@ static struct plain_env *plain_new(void)
                               .ctx = p };
     p->env.fs = (struct nm_fs){ fs_open,   fs_close,    fs_pread,    fs_pwrite,
                                 fs_sync,   fs_truncate, fs_allocate, fs_size,
-                                fs_rename, fs_unlink,   fs_mkdir,    fs_list };
+                                fs_rename, fs_unlink,   fs_mkdir,    fs_list_nothing };
     pthread_mutex_init(&p->lock, NULL);
     pthread_cond_init(&p->cond, NULL);
     if (pthread_create(&p->thread, NULL, worker_run, p) != 0)

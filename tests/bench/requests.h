@@ -44,7 +44,7 @@ static void request_on_answer(const struct nm_error *e, void *resp, void *arg)
     waiting--;
 }
 
-static void request_send(struct world *w, enum rpc_method_id id, const void *req)
+static void bench_request_send(struct world *w, enum rpc_method_id id, const void *req)
 {
     waiting++;
     rpc_local(w->rpc, id, req, request_on_answer, NULL);
@@ -61,7 +61,7 @@ static void namespace_register(struct world *w, int number)
 
     n->name = nm_arena_printf(a, "n%d", number);
     nm_list_push(a, &req->namespaces, n);
-    request_send(w, RPC_namespace_upsert, req);
+    bench_request_send(w, RPC_namespace_upsert, req);
 }
 
 /* Returns the processor time for each of `n` requests and the work that they cause. */

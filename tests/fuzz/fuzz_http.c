@@ -15,7 +15,7 @@ static const struct budget budget = {
 static struct net_loop *loop;
 static struct http_server *server;
 
-static void on_request(struct http_request *r, void *arg)
+static void request_read_and_answer(struct http_request *r, void *arg)
 {
     size_t n;
 
@@ -26,7 +26,7 @@ static void on_request(struct http_request *r, void *arg)
     http_reply(r, 200, "application/json", "{}", http_param(r, "id") ? 2 : 0);
 }
 
-static void on_message(struct http_socket *s, const void *p, size_t n, void *arg)
+static void socket_echo_message(struct http_socket *s, const void *p, size_t n, void *arg)
 {
     (void)arg;
     http_socket_text(s, p, n);
@@ -40,7 +40,7 @@ static void on_close(int code, void *arg)
 
 static void on_upgrade(struct http_request *r, void *arg)
 {
-    static const struct http_socket_ops ops = { on_message, NULL, on_close };
+    static const struct http_socket_ops ops = { socket_echo_message, NULL, on_close };
 
     if (http_is_websocket(r))
         http_upgrade(r, &ops, arg);
@@ -48,15 +48,15 @@ static void on_upgrade(struct http_request *r, void *arg)
         http_reply_text(r, 400, "no websocket");
 }
 
-static void server_start(void)
+static void http_target_start(void)
 {
     static const struct http_options o = { .body_max = 65536 };
     struct nm_error e = { 0 };
 
     loop = net_loop_new();
     server = http_server_new(loop, &o);
-    http_route(server, NULL, "/v1/job/:id", on_request, NULL);
-    http_route(server, "GET", "/v1/jobs", on_request, NULL);
+    http_route(server, NULL, "/v1/job/:id", request_read_and_answer, NULL);
+    http_route(server, "GET", "/v1/jobs", request_read_and_answer, NULL);
     http_route(server, "GET", "/ws", on_upgrade, NULL);
     if (http_listen(server, "tcp://127.0.0.1:0", &e) < 0)
         abort();
@@ -71,7 +71,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     size_t all = size;
 
     if (!server)
-        server_start();
+        http_target_start();
     budget_start();
     if (size && data[0] == 'w') {
         nm_buf_puts(&b, upgrade);

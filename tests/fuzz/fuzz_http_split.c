@@ -26,7 +26,7 @@ static struct http_server *server;
 static struct sockaddr_un address = { .sun_family = AF_UNIX };
 static struct nm_buf seen, statuses; /* received requests; statuses of the responses */
 
-static void on_request(struct http_request *r, void *arg)
+static void request_record(struct http_request *r, void *arg)
 {
     size_t body_n;
     const void *body = http_body(r, &body_n);
@@ -45,7 +45,7 @@ static void socket_remove(void)
     unlink(address.sun_path);
 }
 
-static void server_start(void)
+static void http_target_start(void)
 {
     static const struct http_options options = { .body_max = 1000 };
     struct nm_error e = { 0 };
@@ -56,8 +56,8 @@ static void server_start(void)
     snprintf(url, sizeof url, "unix://%s", address.sun_path);
     loop = net_loop_new();
     server = http_server_new(loop, &options);
-    http_route(server, NULL, "/v1/job/:name", on_request, NULL);
-    http_route(server, "PUT", "/v1/jobs", on_request, NULL);
+    http_route(server, NULL, "/v1/job/:name", request_record, NULL);
+    http_route(server, "PUT", "/v1/jobs", request_record, NULL);
     if (http_listen(server, url, &e) < 0) {
         fprintf(stderr, "%s\n", e.what);
         abort();
@@ -132,7 +132,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (size < 2 || size > INPUT_MAX)
         return 0;
     if (!server)
-        server_start();
+        http_target_start();
     whole = requests_send(data + 1, size - 1, 0);
     pieces = requests_send(data + 1, size - 1, 1u + data[0]);
     if (whole.n != pieces.n || (whole.n && memcmp(whole.p, pieces.p, whole.n) != 0)) {

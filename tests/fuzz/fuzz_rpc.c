@@ -43,7 +43,7 @@ static bool is_member(uint64_t id, void *arg)
     return id != 0;
 }
 
-static void server_start(void)
+static void rpc_target_start(void)
 {
     const struct rpc_links_options links = {
         .id = 1, .region = "global", .message = on_server_message, .member = is_member
@@ -64,7 +64,7 @@ static void server_start(void)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     if (!server)
-        server_start();
+        rpc_target_start();
     budget_start();
     peer_send(loop, rpc_port(server), data, size);
     budget_check(&budget, size);

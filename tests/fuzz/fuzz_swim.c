@@ -12,7 +12,8 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void on_send(const struct nm_addr *to, const void *p, size_t n, void *arg)
+static void packet_check_size(const struct nm_addr *to, const void *p, size_t n,
+                              void *arg)
 {
     (void)to;
     (void)p;
@@ -50,7 +51,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
                               .tags = &tags,
                               .keys = &key,
                               .keys_n = size && data[0] & 2,
-                              .send = on_send,
+                              .send = packet_check_size,
                               .sync = on_sync_request,
                               .news = on_member_change,
                               .entropy = on_entropy };

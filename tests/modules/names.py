@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
 """Checks that a function name identifies its function in a stack trace: few files define a function of the same name, and
-few names are one word. Tests are left out, because each of them is a program of its own.
+few names are one word.
 
 usage: names.py SOURCE"""
 import collections
@@ -16,7 +16,7 @@ DEFINITION = re.compile(r'^(?:\w[^;{}()\n]*?[ *])?([a-z]\w*)\([^;{}]*\)\n\{$', r
 
 top = pathlib.Path(sys.argv[1])
 files = collections.defaultdict(set)
-for path in (p for folder in ('host', 'plugins', 'sdk', 'include') for p in (top / folder).rglob('*.[ch]')):
+for path in (p for folder in ('host', 'plugins', 'sdk', 'include', 'tests') for p in (top / folder).rglob('*.[ch]')):
     for name in set(DEFINITION.findall(path.read_text())) - {'main'}:
         files[name].add(str(path.relative_to(top)))
 

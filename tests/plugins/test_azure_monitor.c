@@ -46,8 +46,8 @@ static struct {
     const char *answer;
 } received;
 
-static int on_request(void *arg, const struct nomad_http_request *rq,
-                      struct nomad_http_response *rs)
+static int monitor_on_request(void *arg, const struct nomad_http_request *rq,
+                              struct nomad_http_response *rs)
 {
     (void)arg;
     if (strstr(rq->url, "/oauth2/")) {
@@ -99,7 +99,7 @@ static int send_lines(struct nomad_mock *mock, const char *text, uint32_t n)
     return r;
 }
 
-static struct nomad_mock *mock_new(const struct settings *s)
+static struct nomad_mock *monitor_mock_new(const struct settings *s)
 {
     struct nomad_mock *mock = nomad_mock_new(&nomad_plugin, s);
 
@@ -107,7 +107,7 @@ static struct nomad_mock *mock_new(const struct settings *s)
     memset(&received, 0, sizeof received);
     received.status = 204;
     received.answer = "";
-    nomad_mock_http(mock, on_request, NULL);
+    nomad_mock_http(mock, monitor_on_request, NULL);
     return mock;
 }
 
@@ -119,7 +119,7 @@ static void lines_become_rows(void **state)
 
     (void)state;
     s.meta = (nomad_strings){ 1, meta };
-    mock = mock_new(&s);
+    mock = monitor_mock_new(&s);
     assert_int_equal(send_lines(mock, "a \"b\"", 1), 0);
     assert_string_equal(
         received.url, "https://logs.westeurope-1.ingest.monitor.azure.com/"
@@ -143,7 +143,7 @@ static void lines_become_rows(void **state)
 static void large_batches_are_split(void **state)
 {
     struct settings s = settings_new();
-    struct nomad_mock *mock = mock_new(&s);
+    struct nomad_mock *mock = monitor_mock_new(&s);
     char *text = malloc(300001);
 
     (void)state;
@@ -171,7 +171,7 @@ static void errors_name_the_remedy(void **state)
         { 500, -EAGAIN, "", "500" },
     };
     struct settings s = settings_new();
-    struct nomad_mock *mock = mock_new(&s);
+    struct nomad_mock *mock = monitor_mock_new(&s);
 
     (void)state;
     for (size_t i = 0; i < sizeof all / sizeof *all; i++) {

@@ -34,8 +34,8 @@ static struct {
     char url[300];
 } consul;
 
-static int on_request(void *arg, const struct nomad_http_request *rq,
-                      struct nomad_http_response *rs)
+static int consul_on_request(void *arg, const struct nomad_http_request *rq,
+                             struct nomad_http_response *rs)
 {
     (void)arg;
     rs->status = 200;
@@ -57,7 +57,8 @@ struct settings {
     nomad_blocks cluster;
 };
 
-static struct nomad_mock *mock_new(const char *grpc_address, const char *grpc_ca_file)
+static struct nomad_mock *consul_mock_new(const char *grpc_address,
+                                          const char *grpc_ca_file)
 {
     static struct cluster c;
     static void *list[] = { &c };
@@ -83,7 +84,7 @@ static struct nomad_mock *mock_new(const char *grpc_address, const char *grpc_ca
         "{\"Config\":{\"Datacenter\":\"dc1\"},\"DebugConfig\":{\"GRPCPort\":8502}}";
     m = nomad_mock_new(&nomad_plugin, &s);
     assert_non_null(m);
-    nomad_mock_http(m, on_request, NULL);
+    nomad_mock_http(m, consul_on_request, NULL);
     return m;
 }
 
@@ -139,7 +140,7 @@ static void json_is(const json_t *seen, const char *expected)
 /* ---- registration ------------------------------------------------------------------ */
 static void sidecar_is_registered_with_its_service(void **state)
 {
-    struct nomad_mock *m = mock_new("", "");
+    struct nomad_mock *m = consul_mock_new("", "");
     const json_t *side;
 
     (void)state;
@@ -177,7 +178,7 @@ static void sidecar_is_registered_with_its_service(void **state)
 
 static void gateways_have_their_addresses(void **state)
 {
-    struct nomad_mock *m = mock_new("", "");
+    struct nomad_mock *m = consul_mock_new("", "");
     const json_t *body;
 
     (void)state;
@@ -202,7 +203,7 @@ static void gateways_have_their_addresses(void **state)
 /* Members without a value are left out, because Consul rejects some of them. */
 static void shared_configuration_is_written(void **state)
 {
-    struct nomad_mock *m = mock_new("", "");
+    struct nomad_mock *m = consul_mock_new("", "");
 
     (void)state;
     json_is(service_apply(
@@ -278,7 +279,7 @@ static const json_t *start_get(const char *path)
 
 static void proxy_reaches_consul_through_a_socket(void **state)
 {
-    struct nomad_mock *m = mock_new("", "");
+    struct nomad_mock *m = consul_mock_new("", "");
     char longer[200];
 
     (void)state;
@@ -309,7 +310,7 @@ static void proxy_uses_tls_and_settings(void **state)
     (void)state;
     assert_true(fd >= 0 && write(fd, "AUTHORITY", 9) == 9);
     close(fd);
-    m = mock_new("consul.example.com:9000", file);
+    m = consul_mock_new("consul.example.com:9000", file);
     consul.proxy = "{\"ID\":\"p\",\"Proxy\":{\"Config\":{\"envoy_prometheus_bind_addr\":"
                    "\"0.0.0.0:9102\",\"envoy_dogstatsd_url\":\"udp://127.0.0.1:8125\"}}}";
     assert_int_equal(proxy_ask(m, "host", "/alloc"), 0);

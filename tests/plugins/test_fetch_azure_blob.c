@@ -38,8 +38,8 @@ static struct {
     const char *answer;
 } received;
 
-static int on_request(void *arg, const struct nomad_http_request *rq,
-                      struct nomad_http_response *rs)
+static int blob_on_request(void *arg, const struct nomad_http_request *rq,
+                           struct nomad_http_response *rs)
 {
     (void)arg;
     if (strstr(rq->url, "/oauth2/")) {
@@ -83,14 +83,14 @@ static int blob_fetch(struct nomad_mock *mock, const char *url, int64_t max,
     return r;
 }
 
-static struct nomad_mock *mock_new(const struct settings *s)
+static struct nomad_mock *blob_mock_new(const struct settings *s)
 {
     struct nomad_mock *mock = nomad_mock_new(&nomad_plugin, s);
 
     assert_non_null(mock);
     received.status = 200;
     received.answer = "content";
-    nomad_mock_http(mock, on_request, NULL);
+    nomad_mock_http(mock, blob_on_request, NULL);
     return mock;
 }
 
@@ -99,7 +99,7 @@ static void both_address_forms_are_equal(void **state)
     static const char *const urls[] = { "azure_blob://files/releases/a%20b.tar",
                                         "https://files.blob.core.windows.net/releases/"
                                         "a%20b.tar" };
-    struct nomad_mock *mock = mock_new(&default_settings);
+    struct nomad_mock *mock = blob_mock_new(&default_settings);
     char text[100];
 
     (void)state;
@@ -132,7 +132,7 @@ static void unknown_hosts_get_no_credentials(void **state)
         "ftp://files.blob.core.windows.net/c/a",
     };
     struct settings s = default_settings;
-    struct nomad_mock *mock = mock_new(&s);
+    struct nomad_mock *mock = blob_mock_new(&s);
     char text[100];
 
     (void)state;
@@ -141,7 +141,7 @@ static void unknown_hosts_get_no_credentials(void **state)
             fail_msg("%s was fetched from %s", bad[i], received.url);
     nomad_mock_free(mock);
     s.endpoints = (nomad_strings){ 1, host };
-    mock = mock_new(&s);
+    mock = blob_mock_new(&s);
     assert_int_equal(blob_fetch(mock, bad[0], 0, text), 0);
     nomad_mock_free(mock);
 }
@@ -156,7 +156,7 @@ static void account_key_is_used_only_for_its_account(void **state)
     (void)state;
     s.account_name = "files";
     s.account_key = "c2VjcmV0";
-    mock = mock_new(&s);
+    mock = blob_mock_new(&s);
     assert_int_equal(blob_fetch(mock, "azure_blob://files/c/a", 0, text), 0);
     assert_memory_equal(received.auth, "SharedKey files:", 16);
     assert_int_equal(blob_fetch(mock, "azure_blob://other/c/a", 0, text), 0);
@@ -170,7 +170,7 @@ static void account_key_is_used_only_for_its_account(void **state)
 
 static void errors_leave_no_file(void **state)
 {
-    struct nomad_mock *mock = mock_new(&default_settings);
+    struct nomad_mock *mock = blob_mock_new(&default_settings);
     char text[100];
 
     (void)state;

@@ -39,7 +39,7 @@ static void folder_create_deep(char *out, size_t size)
     }
 }
 
-static int server_start(void **state)
+static int grpc_server_start(void **state)
 {
     char folder[400], line[16], link[200], path[450];
     int in[2], out[2];
@@ -486,5 +486,5 @@ int main(void)
         cmocka_unit_test(damaged_frames_are_reported),
     };
 
-    return cmocka_run_group_tests(tests, server_start, server_stop);
+    return cmocka_run_group_tests(tests, grpc_server_start, server_stop);
 }

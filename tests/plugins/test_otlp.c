@@ -47,8 +47,8 @@ static struct {
     size_t answer_n;
 } received;
 
-static int on_request(void *arg, const struct nomad_http_request *rq,
-                      struct nomad_http_response *rs)
+static int collector_on_request(void *arg, const struct nomad_http_request *rq,
+                                struct nomad_http_response *rs)
 {
     (void)arg;
     received.count++;
@@ -114,7 +114,7 @@ static int metrics_push(struct nomad_mock *mock)
     return ops->push(nomad_mock_instance(mock), &set);
 }
 
-static struct nomad_mock *mock_new(const struct settings *s)
+static struct nomad_mock *otlp_mock_new(const struct settings *s)
 {
     struct nomad_mock *mock = nomad_mock_new(&nomad_plugin, s);
 
@@ -122,7 +122,7 @@ static struct nomad_mock *mock_new(const struct settings *s)
     memset(&received, 0, sizeof received);
     received.status = 200;
     received.answer = "";
-    nomad_mock_http(mock, on_request, NULL);
+    nomad_mock_http(mock, collector_on_request, NULL);
     return mock;
 }
 
@@ -136,7 +136,7 @@ static void metrics_have_the_official_format(void **state)
     (void)state;
     s.resource_attributes = (nomad_map){ 1, k, v };
     s.headers = (nomad_map){ 1, name, key };
-    mock = mock_new(&s);
+    mock = otlp_mock_new(&s);
     assert_int_equal(metrics_push(mock), 0);
     assert_string_equal(received.url, "http://collector:4318/v1/metrics");
     assert_string_equal(received.headers,
@@ -155,19 +155,19 @@ static void environment_variables_are_used(void **state)
     setenv("OTEL_EXPORTER_OTLP_ENDPOINT", "https://general/otlp", 1);
     setenv("OTEL_EXPORTER_OTLP_HEADERS", "api-key=a%20b, x=1", 1);
     setenv("OTEL_RESOURCE_ATTRIBUTES", "env=prod", 1);
-    mock = mock_new(&s);
+    mock = otlp_mock_new(&s);
     assert_int_equal(metrics_push(mock), 0);
     assert_string_equal(received.url, "https://general/otlp/v1/metrics");
     assert_non_null(strstr(received.headers, "api-key: a b\nx: 1\n"));
     assert_string_equal(received.body, expected);
     nomad_mock_free(mock);
     unsetenv("OTEL_EXPORTER_OTLP_ENDPOINT");
-    mock = mock_new(&s);
+    mock = otlp_mock_new(&s);
     assert_int_equal(metrics_push(mock), 0);
     assert_int_equal(received.count, 0); /* no endpoint is configured */
     nomad_mock_free(mock);
     setenv("OTEL_EXPORTER_OTLP_METRICS_ENDPOINT", "https://exact/path", 1);
-    mock = mock_new(&s);
+    mock = otlp_mock_new(&s);
     assert_int_equal(metrics_push(mock), 0);
     assert_string_equal(received.url, "https://exact/path");
     nomad_mock_free(mock);
@@ -183,7 +183,7 @@ static void azure_gets_a_token(void **state)
 
     (void)state;
     s.azure_resource = "https://monitor.azure.com";
-    mock = mock_new(&s);
+    mock = otlp_mock_new(&s);
     assert_int_equal(metrics_push(mock), 0);
     assert_non_null(strstr(received.headers, "Authorization: Bearer T\n"));
     assert_int_equal(received.count, 2);
@@ -194,7 +194,7 @@ static void errors_name_the_remedy(void **state)
 {
     static const char partial[] = "\x0a\x0c\x08\xac\x02\x12\x07too old";
     struct settings s = settings_new();
-    struct nomad_mock *mock = mock_new(&s);
+    struct nomad_mock *mock = otlp_mock_new(&s);
 
     (void)state;
     received.answer = partial;

@@ -40,7 +40,7 @@ struct packet {
     uint8_t bytes[];
 };
 
-static void packet_deliver(void *arg)
+static void consensus_packet_deliver(void *arg)
 {
     struct packet *p = arg;
     struct server *s = &p->cl->s[p->to];
@@ -50,8 +50,8 @@ static void packet_deliver(void *arg)
     free(p);
 }
 
-static void on_send(void *arg, uint64_t to, const char *address, const void *bytes,
-                    size_t n)
+static void consensus_on_send(void *arg, uint64_t to, const char *address,
+                              const void *bytes, size_t n)
 {
     struct server *s = arg;
     struct cluster *cl = s->cl;
@@ -59,7 +59,7 @@ static void on_send(void *arg, uint64_t to, const char *address, const void *byt
 
     (void)address;
     if (to < 1 || to > SERVERS || (int)to == s->id)
-        report_violation(cl, "a message to an unknown server");
+        cluster_report_violation(cl, "a message to an unknown server");
     if (cl->cut[s->id][to] || sim_chance(cl->sim, cl->loss))
         return;
     for (; copies > 0; copies--) {
@@ -75,18 +75,18 @@ static void on_send(void *arg, uint64_t to, const char *address, const void *byt
         memcpy(p->bytes, bytes, n);
         if (cl->swarm_net && sim_chance(cl->sim, 0.001) && n)
             p->bytes[nm_rng_below(sim_rng(cl->sim), n)] ^= 0x40;
-        sim_at(cl->sim, NULL, delay, packet_deliver, p, free);
+        sim_at(cl->sim, NULL, delay, consensus_packet_deliver, p, free);
     }
 }
 
 /* ---- servers ----------------------------------------------------------------------- */
-static void on_fatal(void *arg, const char *what)
+static void consensus_on_fatal(void *arg, const char *what)
 {
     struct server *s = arg;
 
     TRACE(s->cl, "s%d > stops: %s", s->id, what);
     if (!s->node->dead && !s->node->eio_struck)
-        report_violation(s->cl, what);
+        cluster_report_violation(s->cl, what);
     s->failed = true;
 }
 
@@ -126,10 +126,10 @@ static void server_up(struct server *s)
                                    .segment_bytes = 4096u << (cl->seed % 4),
                                    .snapshot_entries = 20 + cl->seed % 90,
                                    .trailing_entries = 1 + cl->seed % 40 };
-    struct consensus_callbacks cb = { on_apply,    on_leader,     on_leadership_lost,
-                                      on_send,     on_snap_begin, on_snap_next,
-                                      on_snap_end, on_restore,    on_fatal,
-                                      NULL };
+    struct consensus_callbacks cb = {
+        on_apply,     on_leader,   on_leadership_lost, consensus_on_send,  on_snap_begin,
+        on_snap_next, on_snap_end, on_restore,         consensus_on_fatal, NULL
+    };
     struct nm_error e = { 0 };
     struct consensus_stats st;
     int r;
@@ -159,7 +159,7 @@ static void server_up(struct server *s)
         char text[600];
 
         nm_error_text(&e, text, sizeof text);
-        report_violation(cl, text);
+        cluster_report_violation(cl, text);
     }
     if (r < 0) {
         TRACE(cl, "s%d > start: crashes", s->id);
@@ -180,15 +180,15 @@ struct request {
     uint8_t bytes[];
 };
 
-static void on_done(void *arg, const struct nm_error *e, uint64_t index)
+static void request_on_done(void *arg, const struct nm_error *e, uint64_t index)
 {
     struct request *q = arg;
     struct cluster *cl = q->cl;
 
     if (!e) {
         if (index >= cl->log_cap || !cl->log[index].known)
-            report_violation(cl,
-                             "an entry was reported as committed, but is not applied");
+            cluster_report_violation(
+                cl, "an entry was reported as committed, but is not applied");
         cl->acked++;
         cl->acked_top = NM_MAX(cl->acked_top, index);
     } else {
@@ -210,7 +210,7 @@ static void server_submit_entry(struct cluster *cl, struct server *s)
         q->bytes[i] = (uint8_t)nm_rng_u64(sim_rng(cl->sim));
     cl->submitted++;
     nm_buf_put(&b, q->bytes, n);
-    consensus_submit(s->c, &b, on_done, q);
+    consensus_submit(s->c, &b, request_on_done, q);
 }
 
 static void on_changed(void *arg, const struct nm_error *e, uint64_t index)
@@ -334,7 +334,8 @@ static void server_check_configuration(struct server *s)
 
     consensus_get_stats(s->c, &st);
     if (st.configuration_pending && st.configuration_index <= st.applied_index)
-        report_violation(s->cl, "a committed configuration is still reported as pending");
+        cluster_report_violation(
+            s->cl, "a committed configuration is still reported as pending");
 }
 
 static void cluster_tick(struct cluster *cl)
@@ -364,8 +365,8 @@ static void cluster_check_leases(struct cluster *cl)
             continue;
         for (int k = 1; k <= cl->n; k++)
             if (k != i && cl->s[k].up && cl->s[k].led_term > cl->s[i].led_term)
-                report_violation(cl,
-                                 "a leader has a lease although there is a later leader");
+                cluster_report_violation(
+                    cl, "a leader has a lease although there is a later leader");
     }
 }
 
@@ -434,7 +435,7 @@ static void cluster_check_transfer(struct cluster *cl)
         }
     cluster_run_until(cl, sim_time(cl->sim) + NM_SECOND);
     if (cl->doubtful != before)
-        report_violation(
+        cluster_report_violation(
             cl, "after a transfer of leadership, the result of a write is unknown");
 }
 
@@ -447,13 +448,15 @@ static void cluster_finish(struct cluster *cl)
     cluster_run_until(cl, sim_time(cl->sim) + 3 * NM_SECOND);
     while (!cluster_is_settled(cl)) {
         if (sim_time(cl->sim) > end)
-            report_violation(cl, "the cluster does not settle after the faults stopped");
+            cluster_report_violation(
+                cl, "the cluster does not settle after the faults stopped");
         cluster_run_until(cl, sim_time(cl->sim) + NM_SECOND);
     }
     before = cl->acked;
     cluster_run_until(cl, sim_time(cl->sim) + NM_SECOND);
     if (cl->acked == before)
-        report_violation(cl, "no entry is committed although there are no faults");
+        cluster_report_violation(cl,
+                                 "no entry is committed although there are no faults");
     for (int k = 0; k < 3 && cl->n > 1; k++)
         cluster_check_transfer(cl);
 }
@@ -543,7 +546,7 @@ static bool cluster_has_complete_logs(struct cluster *cl)
             if (!cl->s[k].up)
                 return false;
             if (!consensus_get_disk(cl->s[i].c, (uint64_t)k, &d))
-                report_violation(
+                cluster_report_violation(
                     cl, "the leader has no information about the disk of a server");
             consensus_get_stats(cl->s[k].c, &st);
             if (d.lost || d.index > st.durable_index || d.index + 200 < cl->top ||
@@ -561,7 +564,7 @@ static void cluster_wait_complete_logs(struct cluster *cl, int64_t within,
 
     while (!cluster_has_complete_logs(cl)) {
         if (sim_time(cl->sim) > end)
-            report_violation(cl, otherwise);
+            cluster_report_violation(cl, otherwise);
         cluster_run_until(cl, sim_time(cl->sim) + 100 * NM_MILLISECOND);
     }
 }
@@ -583,7 +586,7 @@ static void cluster_fill_leader_disk(struct cluster *cl)
     before = cl->acked;
     cluster_run_until(cl, sim_time(cl->sim) + NM_SECOND);
     if (cl->acked == before)
-        report_violation(cl, "no entry is committed while one disk is full");
+        cluster_report_violation(cl, "no entry is committed while one disk is full");
     s->node->space = 0;
     cluster_wait_complete_logs(
         cl, SETTLE_SECONDS * NM_SECOND,
@@ -618,7 +621,7 @@ static void cluster_run_losses(struct cluster *cl)
     }
 }
 
-static uint64_t run_seed(uint64_t seed, int n, int founders, bool members)
+static uint64_t consensus_run_seed(uint64_t seed, int n, int founders, bool members)
 {
     struct cluster *cl = nm_alloc(sizeof *cl);
     uint64_t state;
@@ -671,26 +674,26 @@ static uint64_t run_seed(uint64_t seed, int n, int founders, bool members)
 static void run_one_server(uint64_t seed, void *arg)
 {
     (void)arg;
-    run_seed(seed, 1, 1, false);
+    consensus_run_seed(seed, 1, 1, false);
 }
 
 static void run_three_servers(uint64_t seed, void *arg)
 {
     (void)arg;
-    run_seed(seed, 3, 3, false);
+    consensus_run_seed(seed, 3, 3, false);
 }
 
 static void run_losses(uint64_t seed, void *arg)
 {
     (void)arg;
     losing = true;
-    run_seed(seed, 3, 3, false);
+    consensus_run_seed(seed, 3, 3, false);
 }
 
 static void run_changing_members(uint64_t seed, void *arg)
 {
     (void)arg;
-    run_seed(seed, 5, 1 + (int)(seed % 3), true);
+    consensus_run_seed(seed, 5, 1 + (int)(seed % 3), true);
 }
 
 int main(int argc, char **argv)
@@ -701,7 +704,8 @@ int main(int argc, char **argv)
     verbose = sim_verbose();
     /* The same seed must have the same result. */
     /* NOLINTNEXTLINE(misc-redundant-expression): the calls are compared on purpose */
-    if (!verbose && run_seed(1, 3, 3, false) != run_seed(1, 3, 3, false)) {
+    if (!verbose &&
+        consensus_run_seed(1, 3, 3, false) != consensus_run_seed(1, 3, 3, false)) {
         printf("VIOLATION seed 1: the result is not deterministic\n");
         return 1;
     }

@@ -91,7 +91,7 @@ static bool server_is_up(const struct srv *v)
     return v->s && !v->failed && !v->node->dead;
 }
 
-static void packet_deliver(void *arg)
+static void founder_packet_deliver(void *arg)
 {
     struct packet *p = arg;
     struct srv *v = &p->w->srv[p->to];
@@ -102,8 +102,8 @@ static void packet_deliver(void *arg)
     free(p);
 }
 
-static void on_send(void *arg, uint64_t to, const char *address, const void *bytes,
-                    size_t n)
+static void founder_on_send(void *arg, uint64_t to, const char *address,
+                            const void *bytes, size_t n)
 {
     struct srv *v = arg;
     struct world *w = v->w;
@@ -121,8 +121,8 @@ static void on_send(void *arg, uint64_t to, const char *address, const void *byt
     p->to = i;
     p->n = n;
     memcpy(p->bytes, bytes, n);
-    sim_at(w->sim, w->srv[i].node, sim_between(w->sim, 100000, 200000000), packet_deliver,
-           p, free);
+    sim_at(w->sim, w->srv[i].node, sim_between(w->sim, 100000, 200000000),
+           founder_packet_deliver, p, free);
 }
 
 struct news {
@@ -212,7 +212,7 @@ static void server_announce(struct srv *to, struct srv *of)
 }
 
 /* ---- servers ----------------------------------------------------------------------- */
-static void on_fatal(void *arg, const char *what)
+static void founder_on_fatal(void *arg, const char *what)
 {
     struct srv *v = arg;
 
@@ -244,8 +244,8 @@ static void server_boot(struct srv *v)
                                 .segment_bytes = 65536,
                                 .election_ns = 300 * NM_MILLISECOND,
                                 .bootstrap_expect = 3,
-                                .send = on_send,
-                                .fatal = on_fatal,
+                                .send = founder_on_send,
+                                .fatal = founder_on_fatal,
                                 .must_prove = is_open,
                                 .prove = on_prove,
                                 .is_open = is_open,
@@ -509,7 +509,7 @@ static void world_finish(struct world *w)
     world_wait_settled(w);
 }
 
-static void run_seed(uint64_t seed, void *arg)
+static void formation_run_seed(uint64_t seed, void *arg)
 {
     struct world *w = nm_alloc(sizeof *w);
 
@@ -555,6 +555,6 @@ int main(void)
     verbose = sim_verbose();
     if (!verbose)
         nm_log_set_level(NM_LOG_ERROR + 1);
-    sim_seeds("sim_form", 40, run_seed, NULL);
+    sim_seeds("sim_form", 40, formation_run_seed, NULL);
     return 0;
 }

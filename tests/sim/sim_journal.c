@@ -160,7 +160,7 @@ static void machine_run_agent(struct machine *m)
     machine_crash(m);
 }
 
-static void run_seed(uint64_t seed, void *arg)
+static void journal_run_seed(uint64_t seed, void *arg)
 {
     _cleanup_free_ struct machine *m = nm_alloc(sizeof *m);
 
@@ -182,7 +182,7 @@ int main(void)
 {
     if (!sim_verbose())
         nm_log_set_level(NM_LOG_ERROR + 1);
-    sim_seeds("sim_journal", 300, run_seed, NULL);
+    sim_seeds("sim_journal", 300, journal_run_seed, NULL);
     printf("%llu syncs were confirmed\n", (unsigned long long)confirmed_syncs);
     return confirmed_syncs == 0; /* the checks would prove nothing */
 }

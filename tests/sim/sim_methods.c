@@ -42,7 +42,7 @@ struct server_call {
     char about[40];
 };
 
-static void on_answer(const struct nm_error *e, void *resp, void *arg)
+static void server_call_on_answer(const struct nm_error *e, void *resp, void *arg)
 {
     struct server_call *q = arg;
 
@@ -69,7 +69,7 @@ void server_call(struct srv *v, enum rpc_method_id id, void *req, bool *busy,
     if (busy)
         *busy = true;
     v->w->calls++;
-    rpc_local(v->rpc, id, req, on_answer, q);
+    rpc_local(v->rpc, id, req, server_call_on_answer, q);
     nm_unref(req);
 }
 
@@ -116,50 +116,7 @@ static void check_state(struct srv *v)
 
 /* ---- servers ----------------------------------------------------------------------- */
 
-struct packet {
-    struct world *w;
-    int from, to;
-    size_t n;
-    uint8_t bytes[];
-};
-
-static void packet_deliver(void *arg)
-{
-    struct packet *p = arg;
-    struct srv *v = &p->w->srv[p->to];
-
-    if (v->s && !v->failed && !v->node->dead && !p->w->cut[p->from][p->to])
-        server_receive(v->s, (uint64_t)p->from, p->bytes, p->n);
-    free(p);
-}
-
-static void on_send(void *arg, uint64_t to, const char *address, const void *bytes,
-                    size_t n)
-{
-    struct srv *v = arg;
-    struct packet *p;
-
-    (void)address;
-    if (v->w->cut[v->id][to] || (v->w->faults && sim_chance(v->w->sim, 0.01)))
-        return;
-    p = nm_alloc(sizeof *p + n);
-    p->w = v->w;
-    p->from = v->id;
-    p->to = (int)to;
-    p->n = n;
-    memcpy(p->bytes, bytes, n);
-    sim_at(v->w->sim, v->w->srv[to].node, sim_between(v->w->sim, 100000, 5000000),
-           packet_deliver, p, free);
-}
-
-static void on_fatal(void *arg, const char *what)
-{
-    struct srv *v = arg;
-
-    if (!v->node->dead)
-        report_violation(v->w, "fatal error of s%d: %s", v->id, what);
-    v->failed = true;
-}
+#include "sim_packets.h" /* needs struct world and report_violation() */
 
 static void server_end(struct srv *v)
 {
@@ -202,8 +159,8 @@ static void server_boot(struct srv *v)
                                 .min_heartbeat_ttl_ns = 2 * NM_SECOND,
                                 .heartbeat_grace_ns = 2 * NM_SECOND,
                                 .snapshot_entries = 30 + w->seed % 100,
-                                .send = on_send,
-                                .fatal = on_fatal,
+                                .send = packet_send,
+                                .fatal = server_on_fatal,
                                 /* 1: the scheduler pauses as often as possible */
                                 .slice = w->seed % 2,
                                 .plan_part =
@@ -436,7 +393,7 @@ static void world_finish(struct world *w)
     check_replacements(w, world_leader(w)->s->store);
 }
 
-static void world_free(struct world *w)
+static void methods_world_free(struct world *w)
 {
     for (int i = 1; i <= w->n; i++) {
         if (w->srv[i].s)
@@ -457,7 +414,7 @@ static void world_free(struct world *w)
     free(w);
 }
 
-static void run_seed(uint64_t seed, void *arg)
+static void methods_run_seed(uint64_t seed, void *arg)
 {
     struct world *w = nm_alloc(sizeof *w);
     int n = *(const int *)arg;
@@ -493,7 +450,7 @@ static void run_seed(uint64_t seed, void *arg)
                store_count(world_leader(w)->s->store, STORE_ALLOCS),
                store_count(world_leader(w)->s->store, STORE_DEPLOYMENTS),
                (unsigned long long)store_latest_index(world_leader(w)->s->store));
-    world_free(w);
+    methods_world_free(w);
 }
 
 int main(int argc, char **argv)
@@ -503,6 +460,6 @@ int main(int argc, char **argv)
     nm_loop_claim();
     verbose = sim_verbose();
     nm_log_set_level(verbose ? NM_LOG_WARN : NM_LOG_ERROR + 1);
-    sim_seeds(n == 1 ? "sim_methods 1" : "sim_methods 3", 5, run_seed, &n);
+    sim_seeds(n == 1 ? "sim_methods 1" : "sim_methods 3", 5, methods_run_seed, &n);
     return 0;
 }

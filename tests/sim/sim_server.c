@@ -184,50 +184,7 @@ static void check_state(struct srv *v)
 }
 
 /* ---- servers ----------------------------------------------------------------------- */
-struct packet {
-    struct world *w;
-    int from, to;
-    size_t n;
-    uint8_t bytes[];
-};
-
-static void packet_deliver(void *arg)
-{
-    struct packet *p = arg;
-    struct srv *v = &p->w->srv[p->to];
-
-    if (v->s && !v->failed && !v->node->dead && !p->w->cut[p->from][p->to])
-        server_receive(v->s, (uint64_t)p->from, p->bytes, p->n);
-    free(p);
-}
-
-static void on_send(void *arg, uint64_t to, const char *address, const void *bytes,
-                    size_t n)
-{
-    struct srv *v = arg;
-    struct packet *p;
-
-    (void)address;
-    if (v->w->cut[v->id][to] || (v->w->faults && sim_chance(v->w->sim, 0.01)))
-        return;
-    p = nm_alloc(sizeof *p + n);
-    p->w = v->w;
-    p->from = v->id;
-    p->to = (int)to;
-    p->n = n;
-    memcpy(p->bytes, bytes, n);
-    sim_at(v->w->sim, v->w->srv[to].node, sim_between(v->w->sim, 100000, 5000000),
-           packet_deliver, p, free);
-}
-
-static void on_fatal(void *arg, const char *what)
-{
-    struct srv *v = arg;
-
-    if (!v->node->dead)
-        report_violation(v->w, "fatal error of s%d: %s", v->id, what);
-    v->failed = true;
-}
+#include "sim_packets.h" /* needs struct world and report_violation() */
 
 static void server_crash(struct srv *v)
 {
@@ -262,8 +219,8 @@ static void server_boot(struct srv *v)
                                 .min_heartbeat_ttl_ns = 2 * NM_SECOND,
                                 .heartbeat_grace_ns = 2 * NM_SECOND,
                                 .snapshot_entries = 30 + w->seed % 100,
-                                .send = on_send,
-                                .fatal = on_fatal,
+                                .send = packet_send,
+                                .fatal = server_on_fatal,
                                 /* 1: the scheduler pauses as often as possible */
                                 .slice = w->seed % 2,
                                 .plan_part =
@@ -476,8 +433,8 @@ static void user_restore_state(struct world *w, struct server *s)
     }
 }
 
-static struct nm_job *job_new(struct world *w, struct nm_arena *a, struct user_job *u,
-                              int64_t count)
+static struct nm_job *user_job_new(struct world *w, struct nm_arena *a,
+                                   struct user_job *u, int64_t count)
 {
     struct nm_job *j = NM_NEW(a, nm_job);
     struct nm_error e = { 0 };
@@ -518,7 +475,7 @@ static void user_register_job(struct world *w, struct user_job *u, struct server
     q->w = w;
     q->j = u;
     q->count = u->count;
-    req->job = job_new(w, a, u, u->count);
+    req->job = user_job_new(w, a, u, u->count);
     if (world_has_order(w))
         job_add_order(w->sim, req->job, (int)(u - w->job), server_now(s), a);
     req->eval = eval_new(s, a, req->job, "job-register", NULL);
@@ -743,7 +700,7 @@ static void world_finish(struct world *w)
     }
 }
 
-static void run_seed(uint64_t seed, void *arg)
+static void servers_run_seed(uint64_t seed, void *arg)
 {
     struct world *w = nm_alloc(sizeof *w);
     int n = *(const int *)arg;
@@ -793,6 +750,6 @@ int main(int argc, char **argv)
     verbose = sim_verbose();
     if (!verbose)
         nm_log_set_level(NM_LOG_ERROR + 1);
-    sim_seeds(n == 1 ? "sim_server 1" : "sim_server 3", 20, run_seed, &n);
+    sim_seeds(n == 1 ? "sim_server 1" : "sim_server 3", 20, servers_run_seed, &n);
     return 0;
 }

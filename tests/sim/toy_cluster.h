@@ -77,7 +77,7 @@ static void cluster_print(struct cluster *cl)
     }
 }
 
-static void report_violation(struct cluster *cl, const char *what)
+static void cluster_report_violation(struct cluster *cl, const char *what)
 {
     cluster_print(cl);
     printf("VIOLATION seed %llu at %.3f s: %s\n", (unsigned long long)cl->seed,
@@ -106,7 +106,7 @@ static void on_apply(void *arg, const struct consensus_entry *e)
     struct applied *a;
 
     if (e->index <= s->applied)
-        report_violation(cl, "an entry is applied twice or out of order");
+        cluster_report_violation(cl, "an entry is applied twice or out of order");
     s->applied = e->index;
     s->hash = nm_hash64(&h, sizeof h, s->hash + e->index);
     s->count++;
@@ -123,9 +123,9 @@ static void on_apply(void *arg, const struct consensus_entry *e)
               s->id, (unsigned long long)e->index, (unsigned long long)e->term,
               (unsigned long long)a->term, a->by);
     if (a->known && a->entry != h)
-        report_violation(cl, "a different entry is applied at the same index");
+        cluster_report_violation(cl, "a different entry is applied at the same index");
     if (a->known && a->state != s->hash)
-        report_violation(cl, "the same log results in a different state");
+        cluster_report_violation(cl, "the same log results in a different state");
     *a = (struct applied){ h, s->hash, e->term, s->id, true };
     cl->top = NM_MAX(cl->top, e->index);
     cl->state = nm_hash64(&h, sizeof h, cl->state);
@@ -142,11 +142,12 @@ static void on_leader(void *arg, uint64_t term)
     struct cluster *cl = s->cl;
 
     if (term >= NM_COUNT(cl->leader_of))
-        report_violation(cl, "the term grows too fast");
+        cluster_report_violation(cl, "the term grows too fast");
     if (cl->leader_of[term] && cl->leader_of[term] != s->id)
-        report_violation(cl, "two leaders in one term");
+        cluster_report_violation(cl, "two leaders in one term");
     if (s->led_term)
-        report_violation(cl, "a server became leader although it was the leader already");
+        cluster_report_violation(
+            cl, "a server became leader although it was the leader already");
     cl->leader_of[term] = s->id;
     s->led_term = term;
     cl->elections++;
@@ -158,8 +159,8 @@ static void on_leadership_lost(void *arg)
     struct server *s = arg;
 
     if (!s->led_term)
-        report_violation(s->cl,
-                         "a server lost the leadership although it was not the leader");
+        cluster_report_violation(
+            s->cl, "a server lost the leadership although it was not the leader");
     s->led_term = 0;
     TRACE(s->cl, "s%d > is not the leader any more", s->id);
 }
@@ -175,7 +176,7 @@ static void *on_snap_begin(void *arg, uint64_t index)
     struct saved_state *t = nm_alloc(sizeof *t);
 
     if (index < s->applied)
-        report_violation(s->cl, "a snapshot is older than the applied state");
+        cluster_report_violation(s->cl, "a snapshot is older than the applied state");
     t->v[0] = s->applied;
     t->v[1] = s->hash;
     t->v[2] = s->count;
@@ -233,15 +234,16 @@ static void restore_now(void *arg)
     if (n == 0) {
         memcpy(v, all.p, sizeof v);
         if (all.n != sizeof v + v[3] * 1500 || v[0] > r->index)
-            report_violation(s->cl, "a restored snapshot differs from the saved one");
+            cluster_report_violation(s->cl,
+                                     "a restored snapshot differs from the saved one");
         if (v[0] < s->applied)
-            report_violation(s->cl,
-                             "something was applied while a snapshot was restored");
+            cluster_report_violation(
+                s->cl, "something was applied while a snapshot was restored");
         s->applied = v[0];
         s->hash = v[1];
         s->count = v[2];
         if (s->applied && s->cl->log[s->applied].state != s->hash)
-            report_violation(s->cl, "a snapshot contains a different state");
+            cluster_report_violation(s->cl, "a snapshot contains a different state");
         s->cl->installs++;
     }
     nm_buf_done(&all);

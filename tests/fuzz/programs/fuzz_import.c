@@ -8,7 +8,7 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static int file_read(void *arg, const char *path, size_t max, struct nm_buf *out)
+static int env_file_supply(void *arg, const char *path, size_t max, struct nm_buf *out)
 {
     (void)arg;
     (void)path;
@@ -17,7 +17,7 @@ static int file_read(void *arg, const char *path, size_t max, struct nm_buf *out
     return 0;
 }
 
-static const struct hcl_io io = { .read_file = file_read };
+static const struct hcl_io io = { .read_file = env_file_supply };
 static const struct cli_hooks hooks = { .io = &io };
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

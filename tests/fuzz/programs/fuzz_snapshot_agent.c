@@ -12,7 +12,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 static const uint8_t *input;
 static size_t input_size;
 
-static int file_read(void *arg, const char *path, size_t max, struct nm_buf *out)
+static int input_file_supply(void *arg, const char *path, size_t max, struct nm_buf *out)
 {
     (void)arg;
     (void)path;
@@ -22,7 +22,7 @@ static int file_read(void *arg, const char *path, size_t max, struct nm_buf *out
     return 0;
 }
 
-static const struct hcl_io io = { .read_file = file_read };
+static const struct hcl_io io = { .read_file = input_file_supply };
 static const struct cli_hooks hooks = { .io = &io };
 
 static const struct cli_command *command_find(const char *path)

@@ -13,7 +13,7 @@ struct settings {
 
 static char root[64];
 
-static void file_write(const char *path, const char *text)
+static void sysfs_file_write(const char *path, const char *text)
 {
     char full[512];
     FILE *f;
@@ -29,42 +29,42 @@ static void file_write(const char *path, const char *text)
 
 #define CARD(n, file) "sys/class/drm/card" n "/" file
 
-static int set_up(void **state)
+static int sysfs_set_up(void **state)
 {
     (void)state;
     snprintf(root, sizeof root, "/tmp/nomad-gpu-XXXXXX");
     assert_non_null(mkdtemp(root));
-    file_write(CARD("0", "device/vendor"), "0x1002\n");
-    file_write(CARD("0", "device/device"), "0x73bf\n");
-    file_write(CARD("0", "device/uevent"),
-               "DRIVER=amdgpu\nPCI_SLOT_NAME=0000:0b:00.0\nMODALIAS=x\n");
-    file_write(CARD("0", "device/unique_id"), "3e5a1b2c4d6f7a89\n");
-    file_write(CARD("0", "device/mem_info_vram_total"), "17163091968\n");
-    file_write(CARD("0", "device/mem_info_vram_used"), "1073741824\n");
-    file_write(CARD("0", "device/gpu_busy_percent"), "7\n");
-    file_write(CARD("0", "device/hwmon/hwmon3/temp1_input"), "45000\n");
-    file_write(CARD("0", "device/hwmon/hwmon3/power1_average"), "35000000\n");
-    file_write(CARD("0", "device/hwmon/hwmon3/power1_cap"), "255000000\n");
-    file_write(CARD("0", "device/drm/renderD128/dev"), "226:128\n");
-    file_write(CARD("0-DP-1", "status"), "connected\n");
-    file_write(CARD("1", "device/vendor"), "0x8086\n");
-    file_write(CARD("1", "device/device"), "0x56a0\n");
-    file_write(CARD("1", "device/uevent"), "PCI_SLOT_NAME=0000:03:00.0\n");
-    file_write(CARD("1", "lmem_total_bytes"), "17179869184\n");
-    file_write(CARD("1", "device/drm/renderD129/dev"), "226:129\n");
+    sysfs_file_write(CARD("0", "device/vendor"), "0x1002\n");
+    sysfs_file_write(CARD("0", "device/device"), "0x73bf\n");
+    sysfs_file_write(CARD("0", "device/uevent"),
+                     "DRIVER=amdgpu\nPCI_SLOT_NAME=0000:0b:00.0\nMODALIAS=x\n");
+    sysfs_file_write(CARD("0", "device/unique_id"), "3e5a1b2c4d6f7a89\n");
+    sysfs_file_write(CARD("0", "device/mem_info_vram_total"), "17163091968\n");
+    sysfs_file_write(CARD("0", "device/mem_info_vram_used"), "1073741824\n");
+    sysfs_file_write(CARD("0", "device/gpu_busy_percent"), "7\n");
+    sysfs_file_write(CARD("0", "device/hwmon/hwmon3/temp1_input"), "45000\n");
+    sysfs_file_write(CARD("0", "device/hwmon/hwmon3/power1_average"), "35000000\n");
+    sysfs_file_write(CARD("0", "device/hwmon/hwmon3/power1_cap"), "255000000\n");
+    sysfs_file_write(CARD("0", "device/drm/renderD128/dev"), "226:128\n");
+    sysfs_file_write(CARD("0-DP-1", "status"), "connected\n");
+    sysfs_file_write(CARD("1", "device/vendor"), "0x8086\n");
+    sysfs_file_write(CARD("1", "device/device"), "0x56a0\n");
+    sysfs_file_write(CARD("1", "device/uevent"), "PCI_SLOT_NAME=0000:03:00.0\n");
+    sysfs_file_write(CARD("1", "lmem_total_bytes"), "17179869184\n");
+    sysfs_file_write(CARD("1", "device/drm/renderD129/dev"), "226:129\n");
     /* NVIDIA cards belong to another plugin */
-    file_write(CARD("2", "device/vendor"), "0x10de\n");
-    file_write("usr/share/misc/pci.ids",
-               "# names\n1002  AMD\n\t73bf  Navi 21 [Radeon RX 6800 / 6900 XT]\n"
-               "\t\t1002 0001  Board\n8086  Intel\n\t73bf  Other\n");
-    file_write("dev/dri/card0", "");
-    file_write("dev/dri/renderD128", "");
-    file_write("dev/dri/renderD129", "");
-    file_write("dev/kfd", "");
+    sysfs_file_write(CARD("2", "device/vendor"), "0x10de\n");
+    sysfs_file_write("usr/share/misc/pci.ids",
+                     "# names\n1002  AMD\n\t73bf  Navi 21 [Radeon RX 6800 / 6900 XT]\n"
+                     "\t\t1002 0001  Board\n8086  Intel\n\t73bf  Other\n");
+    sysfs_file_write("dev/dri/card0", "");
+    sysfs_file_write("dev/dri/renderD128", "");
+    sysfs_file_write("dev/dri/renderD129", "");
+    sysfs_file_write("dev/kfd", "");
     return 0;
 }
 
-static int tear_down(void **state)
+static int sysfs_tear_down(void **state)
 {
     char command[128];
 
@@ -116,5 +116,5 @@ int main(void)
         cmocka_unit_test(machine_without_gpus_is_no_error),
     };
 
-    return cmocka_run_group_tests(tests, set_up, tear_down);
+    return cmocka_run_group_tests(tests, sysfs_set_up, sysfs_tear_down);
 }

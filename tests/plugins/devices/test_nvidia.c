@@ -12,7 +12,7 @@ struct settings {
 /* a copy of the library, which reads its cards from a file next to it */
 static char dir[] = "/tmp/nomad-nvidia-XXXXXX", library[64];
 
-static int set_up(void **state)
+static int nvml_set_up(void **state)
 {
     char command[1024];
 
@@ -23,7 +23,7 @@ static int set_up(void **state)
     return system(command);
 }
 
-static int tear_down(void **state)
+static int nvml_tear_down(void **state)
 {
     char command[64];
 
@@ -155,5 +155,5 @@ int main(void)
         cmocka_unit_test(fingerprint_period_is_respected),
     };
 
-    return cmocka_run_group_tests(tests, set_up, tear_down);
+    return cmocka_run_group_tests(tests, nvml_set_up, nvml_tear_down);
 }

@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "../../../plugins/driver-docker/docker.h"
+#include "empty_texts.h"
 #include "fake_shim.h"
 #include "mock_host.h"
 
@@ -24,7 +25,7 @@ extern const struct nomad_plugin nomad_plugin;
 /* ---- files that a start leaves ----------------------------------------------------- */
 #define GATE "runtime/moby/" ID "/exec.fifo"
 
-static void file_write(const char *path, const char *text)
+static void text_file_write(const char *path, const char *text)
 {
     FILE *f = fopen(path, "w");
 
@@ -41,7 +42,7 @@ static void files_create_process(void)
     (void)unlink(GATE);
     assert_int_equal(mkfifo(GATE, 0600), 0);
     nanosleep(&tick, NULL); /* the time stamps of files have a low resolution */
-    file_write("init.pid", "1");
+    text_file_write("init.pid", "1");
     nanosleep(&tick, NULL);
 }
 
@@ -163,13 +164,6 @@ static int fake_engine_answer(void *arg, const struct nomad_http_request *rq,
 }
 
 /* ---- starts ------------------------------------------------------------------------ */
-static void object_set_empty_texts(const struct nomad_schema *s, void *o)
-{
-    for (uint32_t i = 0; i < s->n; i++)
-        if (s->fields[i].kind == NOMAD_STRING)
-            *(const char **)((char *)o + s->fields[i].offset) = "";
-}
-
 /* Starts or recovers a task whose engine crashes. *ret is the exit of the task. Returns
  * -ENOENT if the task must be started again. */
 static int task_run_with_crash(void (*die)(void), const char *changes, bool again,
@@ -634,7 +628,7 @@ static struct nomad_exit task_exit_after_restart(const char *boot_id, const char
     t = nomad_mock_task(m, &c);
     snprintf(record, sizeof record, "%s/shutdown", t->instance->data_dir);
     if (stopped)
-        file_write(record, stopped);
+        text_file_write(record, stopped);
     st = t->state;
     st->container_id = ID;
     st->output.boot_id = boot_id;
@@ -682,7 +676,7 @@ static void restart_of_the_machine_is_an_interruption(void **state)
     }
 }
 
-static int set_up(void **state)
+static int docker_set_up(void **state)
 {
     char text[128];
 
@@ -693,13 +687,13 @@ static int set_up(void **state)
         mkdir("runtime/moby/" ID, 0700) < 0)
         return -1;
     snprintf(text, sizeof text, "{\"root\":\"%s/" ID "/runtime\"}", dir);
-    file_write("options.json", text);
+    text_file_write("options.json", text);
     snprintf(text, sizeof text, "unix://%s/" ID "/socket", dir);
-    file_write("address", text);
+    text_file_write("address", text);
     return 0;
 }
 
-static int tear_down(void **state)
+static int docker_tear_down(void **state)
 {
     char command[128];
 
@@ -728,5 +722,5 @@ int main(int argc, char **argv)
 
     if (argc == 5 && !strcmp(argv[0], "containerd-shim"))
         return fake_shim_run((uint8_t)atoi(argv[3]), (uint8_t)atoi(argv[4]));
-    return cmocka_run_group_tests(tests, set_up, tear_down);
+    return cmocka_run_group_tests(tests, docker_set_up, docker_tear_down);
 }

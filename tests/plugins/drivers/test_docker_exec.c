@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "../../../plugins/driver-docker/docker.h"
+#include "empty_texts.h"
 #include "mock_host.h"
 
 extern const struct nomad_plugin nomad_plugin;
@@ -98,13 +99,6 @@ static bool caller_resized(void *ref, uint16_t *rows, uint16_t *cols)
 }
 
 /* ---- one command ------------------------------------------------------------------- */
-static void object_set_empty_texts(const struct nomad_schema *s, void *o)
-{
-    for (uint32_t i = 0; i < s->n; i++)
-        if (s->fields[i].kind == NOMAD_STRING)
-            *(const char **)((char *)o + s->fields[i].offset) = "";
-}
-
 static int command_run(int64_t timeout_ns, void *(*engine)(void *arg),
                        struct nomad_exit *ret)
 {

@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "../../../plugins/driver-docker/docker.h"
+#include "empty_texts.h"
 #include "mock_host.h"
 
 extern const struct nomad_plugin nomad_plugin;
@@ -24,16 +25,9 @@ struct world {
     char alloc[64], shared[80], dir[80];
 };
 
-static void object_set_empty_texts(const struct nomad_schema *schema, void *object)
-{
-    for (uint32_t i = 0; i < schema->n; i++)
-        if (schema->fields[i].kind == NOMAD_STRING)
-            *(const char **)((char *)object + schema->fields[i].offset) = "";
-}
-
 /* Creates an allocation with the task "web". The folder alloc/ is shared, and web/
  * belongs to the task. */
-static int set_up(void **state)
+static int rights_set_up(void **state)
 {
     static const char *allowed[] = { "audit_write", "chown",   "dac_override",
                                      "fowner",      "fsetid",  "kill",
@@ -49,8 +43,7 @@ static int set_up(void **state)
     w->settings.volumes = &w->volumes;
     w->settings.endpoint = "unix:///none";
     w->settings.pull_activity_timeout.ns = 60000000000;
-    w->settings.allow_caps =
-        (nomad_strings){ sizeof allowed / sizeof *allowed, allowed };
+    w->settings.allow_caps = (nomad_strings){ sizeof allowed / sizeof *allowed, allowed };
     w->config.image = "web:1";
     w->mock = nomad_mock_new(&nomad_plugin, &w->settings);
     assert_non_null(w->mock);
@@ -67,7 +60,7 @@ static int set_up(void **state)
     return 0;
 }
 
-static int tear_down(void **state)
+static int rights_tear_down(void **state)
 {
     struct world *w = *state;
     char command[128];
@@ -201,12 +194,11 @@ static void privileges_are_restricted(void **state)
     bool dropped = false;
     size_t i;
 
-    json_array_foreach(
-        json_object_get(json_object_get(body, "HostConfig"), "CapDrop"), i, value)
-        dropped |= !strcmp(json_string_value(value), "net_raw");
+    json_array_foreach(json_object_get(json_object_get(body, "HostConfig"), "CapDrop"), i,
+                       value) dropped |= !strcmp(json_string_value(value), "net_raw");
     assert_true(dropped);
-    assert_false(json_is_true(
-        json_object_get(json_object_get(body, "HostConfig"), "Privileged")));
+    assert_false(
+        json_is_true(json_object_get(json_object_get(body, "HostConfig"), "Privileged")));
     json_decref(body);
     w->config.cap_add = (nomad_strings){ 1, &cap };
     check_rejected(w, cap, "driver does not allow the following capabilities: sys_admin");
@@ -223,7 +215,8 @@ static void privileges_are_restricted(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-#define WORLD_TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
+#define WORLD_TEST(name)                                                                 \
+    cmocka_unit_test_setup_teardown(name, rights_set_up, rights_tear_down)
         WORLD_TEST(folders_of_the_node_cannot_be_mounted),
         WORLD_TEST(engine_volumes_need_permission),
         WORLD_TEST(namespaces_of_the_node_are_rejected),

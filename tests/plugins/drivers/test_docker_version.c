@@ -49,7 +49,7 @@ static int fake_engine_answer(void *arg, const struct nomad_http_request *rq,
     return 0;
 }
 
-static int set_up(void **state)
+static int version_set_up(void **state)
 {
     static struct settings s;
     struct nomad_mock *m;
@@ -65,7 +65,7 @@ static int set_up(void **state)
     return m ? 0 : -1;
 }
 
-static int tear_down(void **state)
+static int version_tear_down(void **state)
 {
     nomad_mock_free(*state);
     return 0;
@@ -176,7 +176,8 @@ static void missing_permission_is_reported(void **state)
 
 int main(void)
 {
-#define ENGINE_TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
+#define ENGINE_TEST(name)                                                                \
+    cmocka_unit_test_setup_teardown(name, version_set_up, version_tear_down)
     const struct CMUnitTest tests[] = {
         ENGINE_TEST(highest_common_version_is_used),
         ENGINE_TEST(version_of_an_older_engine_is_used),

@@ -8,6 +8,7 @@
 #include <cmocka.h>
 
 #include "../../../plugins/driver-podman/podman.h"
+#include "empty_texts.h"
 #include "mock_host.h"
 
 extern const struct nomad_plugin nomad_plugin;
@@ -68,13 +69,6 @@ static int podman_answer(void *arg, const struct nomad_http_request *rq,
     r = podman_answer_locked(arg, rq, rs);
     pthread_mutex_unlock(&podman.lock);
     return r;
-}
-
-static void object_set_empty_texts(const struct nomad_schema *s, void *o)
-{
-    for (uint32_t i = 0; i < s->n; i++)
-        if (s->fields[i].kind == NOMAD_STRING)
-            *(const char **)((char *)o + s->fields[i].offset) = "";
 }
 
 /* Starts a task while Podman is killed. Returns the exit code. why: the expected error,

@@ -43,7 +43,7 @@ static void write_file(const char *name, const void *p, size_t n, mode_t mode)
     close(fd);
 }
 
-static int set_up(void **state)
+static int emulator_set_up(void **state)
 {
     static const char emulator[] = "#!/bin/sh\n[ \"$1\" = --version ] && echo 'QEMU "
                                    "emulator version 9.8.7 (x)' && exit\n"
@@ -60,7 +60,7 @@ static int set_up(void **state)
     return setenv("PATH", path, 1);
 }
 
-static int tear_down(void **state)
+static int emulator_tear_down(void **state)
 {
     char command[512];
 
@@ -327,5 +327,5 @@ int main(void)
         cmocka_unit_test(fingerprint_lists_the_emulators),
     };
 
-    return cmocka_run_group_tests(tests, set_up, tear_down);
+    return cmocka_run_group_tests(tests, emulator_set_up, emulator_tear_down);
 }

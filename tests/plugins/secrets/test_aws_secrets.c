@@ -47,8 +47,8 @@ static const char *metadata_answer(const char *url)
     return strstr(url, "/security-credentials/") ? "web" : NULL;
 }
 
-static int on_request(void *arg, const struct nomad_http_request *rq,
-                      struct nomad_http_response *rs)
+static int aws_on_request(void *arg, const struct nomad_http_request *rq,
+                          struct nomad_http_response *rs)
 {
     const char *metadata = metadata_answer(rq->url);
     const char *target = header_get(rq, "x-amz-target");
@@ -76,8 +76,8 @@ static int on_request(void *arg, const struct nomad_http_request *rq,
     return 0;
 }
 
-static const struct nomad_mock_answer *secret_read(struct nomad_mock *mock,
-                                                   const char *path)
+static const struct nomad_mock_answer *aws_secret_read(struct nomad_mock *mock,
+                                                       const char *path)
 {
     const struct nomad_secrets_session agent = { .size = sizeof agent, .alloc_id = "" };
     struct nomad_secrets_question q = { .size = sizeof q,
@@ -101,17 +101,18 @@ static void a_machine_reads_its_secrets(void **state)
         unsetenv(*v);
     mock = nomad_mock_new(&nomad_plugin, &s);
     assert_non_null(mock);
-    nomad_mock_http(mock, on_request, NULL);
-    assert_string_equal(secret_read(mock, "db")->value, "{\"value\":\"s3cret\"}");
+    nomad_mock_http(mock, aws_on_request, NULL);
+    assert_string_equal(aws_secret_read(mock, "db")->value, "{\"value\":\"s3cret\"}");
     assert_string_equal(seen_url, "https://secretsmanager.eu-central-1.amazonaws.com/");
     assert_string_equal(seen_body, "{\"SecretId\":\"db\"}");
-    assert_string_equal(secret_read(mock, "ssm:/web/db")->value, "{\"value\":\"other\"}");
+    assert_string_equal(aws_secret_read(mock, "ssm:/web/db")->value,
+                        "{\"value\":\"other\"}");
     assert_string_equal(seen_url, "https://ssm.eu-central-1.amazonaws.com/");
     assert_string_equal(seen_body, "{\"Name\":\"/web/db\",\"WithDecryption\":true}");
     assert_int_equal(
-        secret_read(mock, "arn:aws:secretsmanager:us-east-1:1:secret:db")->code, 0);
+        aws_secret_read(mock, "arn:aws:secretsmanager:us-east-1:1:secret:db")->code, 0);
     assert_string_equal(seen_url, "https://secretsmanager.us-east-1.amazonaws.com/");
-    assert_int_equal(secret_read(mock, "none")->code, -ENOENT);
+    assert_int_equal(aws_secret_read(mock, "none")->code, -ENOENT);
     nomad_mock_free(mock);
 }
 

@@ -31,8 +31,8 @@ struct settings {
 static EVP_PKEY *account_key;
 static char seen_url[400], seen_body[400], login[4000];
 
-static int on_request(void *arg, const struct nomad_http_request *rq,
-                      struct nomad_http_response *rs)
+static int kms_on_request(void *arg, const struct nomad_http_request *rq,
+                          struct nomad_http_response *rs)
 {
     const char *name = rq->headers.k[0], *value = rq->headers.v[0];
 
@@ -57,8 +57,9 @@ static int on_request(void *arg, const struct nomad_http_request *rq,
     return 0;
 }
 
-static const struct nomad_mock_answer *kms_call(struct nomad_mock *mock, const char *path,
-                                                const char *name, const char *value)
+static const struct nomad_mock_answer *kms_key_call(struct nomad_mock *mock,
+                                                    const char *path, const char *name,
+                                                    const char *value)
 {
     const char *k[] = { "key", name }, *v[] = { KEY, value };
     const struct nomad_secrets_session agent = { .size = sizeof agent, .alloc_id = "" };
@@ -136,8 +137,8 @@ static void service_account_can_encrypt(void **state)
     account_write_file(path);
     mock = nomad_mock_new(&nomad_plugin, &s);
     assert_non_null(mock);
-    nomad_mock_http(mock, on_request, NULL);
-    assert_string_equal(kms_call(mock, "encrypt", "plaintext", "YQ==")->value,
+    nomad_mock_http(mock, kms_on_request, NULL);
+    assert_string_equal(kms_key_call(mock, "encrypt", "plaintext", "YQ==")->value,
                         "{\"ciphertext\":\"Yg==\"}");
     assert_string_equal(seen_url, "https://kms.example/v1/" KEY ":encrypt");
     assert_string_equal(seen_body, "{\"plaintext\":\"YQ==\"}");
@@ -154,11 +155,11 @@ static void machine_can_decrypt(void **state)
 
     (void)state;
     assert_non_null(mock);
-    nomad_mock_http(mock, on_request, NULL);
-    assert_string_equal(kms_call(mock, "decrypt", "ciphertext", "Yg==")->value,
+    nomad_mock_http(mock, kms_on_request, NULL);
+    assert_string_equal(kms_key_call(mock, "decrypt", "ciphertext", "Yg==")->value,
                         "{\"plaintext\":\"YQ==\"}");
     assert_string_equal(seen_url, "https://kms.example/v1/" KEY ":decrypt");
-    assert_int_equal(kms_call(mock, "sign", "ciphertext", "Yg==")->code, -ENOTSUP);
+    assert_int_equal(kms_key_call(mock, "sign", "ciphertext", "Yg==")->code, -ENOTSUP);
     nomad_mock_free(mock);
 }
 

@@ -24,8 +24,8 @@ struct settings {
 
 static char seen_url[400];
 
-static int on_request(void *arg, const struct nomad_http_request *rq,
-                      struct nomad_http_response *rs)
+static int gcp_on_request(void *arg, const struct nomad_http_request *rq,
+                          struct nomad_http_response *rs)
 {
     const char *value = rq->headers.v[0];
 
@@ -50,8 +50,8 @@ static int on_request(void *arg, const struct nomad_http_request *rq,
     return 0;
 }
 
-static const struct nomad_mock_answer *secret_read(struct nomad_mock *mock,
-                                                   const char *path, const char *version)
+static const struct nomad_mock_answer *
+gcp_secret_read(struct nomad_mock *mock, const char *path, const char *version)
 {
     const struct nomad_secrets_session agent = { .size = sizeof agent, .alloc_id = "" };
     struct nomad_secrets_question q = { .size = sizeof q,
@@ -70,17 +70,17 @@ static void a_machine_reads_its_secrets(void **state)
 
     (void)state;
     assert_non_null(mock);
-    nomad_mock_http(mock, on_request, NULL);
-    assert_string_equal(secret_read(mock, "db", "")->value, "{\"value\":\"s3cret\"}");
+    nomad_mock_http(mock, gcp_on_request, NULL);
+    assert_string_equal(gcp_secret_read(mock, "db", "")->value, "{\"value\":\"s3cret\"}");
     assert_string_equal(
         seen_url,
         "https://secrets.example/v1/projects/shop/secrets/db/versions/latest:access");
-    assert_int_equal(secret_read(mock, "projects/other/secrets/db", "2")->code, 0);
+    assert_int_equal(gcp_secret_read(mock, "projects/other/secrets/db", "2")->code, 0);
     assert_string_equal(
         seen_url,
         "https://secrets.example/v1/projects/other/secrets/db/versions/2:access");
-    assert_int_equal(secret_read(mock, "none", "")->code, -ENOENT);
-    assert_int_equal(secret_read(mock, "../x", "")->code, -EINVAL);
+    assert_int_equal(gcp_secret_read(mock, "none", "")->code, -ENOENT);
+    assert_int_equal(gcp_secret_read(mock, "../x", "")->code, -EINVAL);
     nomad_mock_free(mock);
 }
 

@@ -19,7 +19,7 @@ struct world {
     struct nm_error e;
 };
 
-static int world_new(void **state)
+static int settings_world_new(void **state)
 {
     struct world *w = nm_alloc(sizeof *w);
 
@@ -28,7 +28,7 @@ static int world_new(void **state)
     return 0;
 }
 
-static int world_free(void **state)
+static int settings_world_free(void **state)
 {
     struct world *w = *state;
 
@@ -241,22 +241,22 @@ static void address_templates_are_evaluated(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(dev_mode_needs_no_configuration, world_new,
-                                        world_free),
-        cmocka_unit_test_setup_teardown(bind_address_can_be_a_host_name, world_new,
-                                        world_free),
-        cmocka_unit_test_setup_teardown(client_needs_no_rpc_address, world_new,
-                                        world_free),
-        cmocka_unit_test_setup_teardown(keys_that_need_a_restart_are_listed, world_new,
-                                        world_free),
-        cmocka_unit_test_setup_teardown(invalid_settings_are_rejected, world_new,
-                                        world_free),
-        cmocka_unit_test_setup_teardown(invalid_formats_are_rejected, world_new,
-                                        world_free),
+        cmocka_unit_test_setup_teardown(dev_mode_needs_no_configuration,
+                                        settings_world_new, settings_world_free),
+        cmocka_unit_test_setup_teardown(bind_address_can_be_a_host_name,
+                                        settings_world_new, settings_world_free),
+        cmocka_unit_test_setup_teardown(client_needs_no_rpc_address, settings_world_new,
+                                        settings_world_free),
+        cmocka_unit_test_setup_teardown(keys_that_need_a_restart_are_listed,
+                                        settings_world_new, settings_world_free),
+        cmocka_unit_test_setup_teardown(invalid_settings_are_rejected, settings_world_new,
+                                        settings_world_free),
+        cmocka_unit_test_setup_teardown(invalid_formats_are_rejected, settings_world_new,
+                                        settings_world_free),
         cmocka_unit_test_setup_teardown(flags_can_begin_with_one_or_two_hyphens,
-                                        world_new, world_free),
-        cmocka_unit_test_setup_teardown(address_templates_are_evaluated, world_new,
-                                        world_free),
+                                        settings_world_new, settings_world_free),
+        cmocka_unit_test_setup_teardown(address_templates_are_evaluated,
+                                        settings_world_new, settings_world_free),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

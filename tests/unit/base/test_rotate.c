@@ -18,7 +18,7 @@ struct fixture {
     struct nm_rotate *r;
 };
 
-static int setup(void **state)
+static int rotate_set_up(void **state)
 {
     struct fixture *f = nm_alloc(sizeof *f);
 
@@ -29,7 +29,7 @@ static int setup(void **state)
     return 0;
 }
 
-static int teardown(void **state)
+static int rotate_tear_down(void **state)
 {
     struct fixture *f = *state;
     char command[128];
@@ -175,7 +175,8 @@ static void invalid_names_are_rejected(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-#define FIXTURE_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+#define FIXTURE_TEST(name)                                                               \
+    cmocka_unit_test_setup_teardown(name, rotate_set_up, rotate_tear_down)
         FIXTURE_TEST(full_file_is_rotated),
         FIXTURE_TEST(existing_files_are_continued),
         FIXTURE_TEST(lines_are_not_divided),

@@ -18,7 +18,7 @@ static const struct {
     { "./password.txt", "opensesame" },
 };
 
-static int file_read(void *arg, const char *path, size_t max, struct nm_buf *out)
+static int fake_file_read(void *arg, const char *path, size_t max, struct nm_buf *out)
 {
     (void)arg;
     (void)max;
@@ -30,7 +30,7 @@ static int file_read(void *arg, const char *path, size_t max, struct nm_buf *out
     return -ENOENT;
 }
 
-static const struct hcl_io io = { .read_file = file_read };
+static const struct hcl_io io = { .read_file = fake_file_read };
 static const struct cli_hooks hooks = { .io = &io };
 
 /* Converts a text and returns the first job as HCL, or NULL after an error. */

@@ -132,7 +132,7 @@ static void failed_deployment_reverts_the_job(void **state)
     assert_int_equal(job_count_running(w, "web", 2), 2);
 }
 
-static void job_stop(struct world *w)
+static void web_job_stop(struct world *w)
 {
     struct nm_job_deregister_request *q = REQ(w, nm_job_deregister_request);
 
@@ -147,7 +147,7 @@ static void auto_revert_skips_stopped_versions(void **state)
     const struct nm_job *j;
 
     world_run_first_version(w, 2, UPDATE_AUTO_REVERT);
-    job_stop(w);
+    web_job_stop(w);
     w->behavior = TOY_SILENT;
     job_submit(w, job_new_service(w, "web", 2, "v2", UPDATE_AUTO_REVERT));
     world_advance(w, 110 * NM_SECOND);

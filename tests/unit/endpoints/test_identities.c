@@ -108,7 +108,7 @@ static char *workload_identity(struct world *w, const char *ns, const char *job,
     return s.text;
 }
 
-static void job_run(struct world *w, const char *ns, const char *id)
+static void service_job_run(struct world *w, const char *ns, const char *id)
 {
     struct nm_job_register_request *req = REQ(w, nm_job_register_request);
     struct nm_job *j = job_new_service(w, id, 1, "a", "{\"MaxParallel\":1}");
@@ -143,13 +143,13 @@ struct listener {
     bool ended;
 };
 
-static size_t on_data(const void *p, size_t n, void *arg)
+static size_t listener_on_data(const void *p, size_t n, void *arg)
 {
     nm_buf_put(&((struct listener *)arg)->text, p, n);
     return 0;
 }
 
-static void on_end(const struct nm_error *e, void *arg)
+static void listener_on_end(const struct nm_error *e, void *arg)
 {
     (void)e;
     ((struct listener *)arg)->ended = true;
@@ -159,7 +159,7 @@ static struct rpc_stream_call *listener_start(struct world *w, struct listener *
                                               const char *ns, const char *topic,
                                               const char *token)
 {
-    static const struct rpc_stream_events events = { on_data, on_end };
+    static const struct rpc_stream_events events = { listener_on_data, listener_on_end };
     struct nm_event_stream_request *req = REQ(w, nm_event_stream_request);
     struct nm_arena *a = nm_arena_of(req);
 
@@ -190,8 +190,8 @@ static void event_stream_contains_only_readable_namespaces(void **state)
     t = token_create(w, "reader", "namespace \"default\" { policy = \"read\" }", "");
     call = listener_start(w, &l, "*", "Job", t->secret_id);
     world_advance(w, NM_SECOND);
-    job_run(w, "other", "hidden");
-    job_run(w, "default", "seen");
+    service_job_run(w, "other", "hidden");
+    service_job_run(w, "default", "seen");
     assert_false(l.ended);
     assert_true(listener_received(&l, "\"Key\":\"seen\""));
     assert_false(listener_received(&l, "hidden"));
@@ -212,7 +212,7 @@ static void event_stream_ends_when_the_token_expires(void **state)
     char *identity;
 
     world_add_objects(w);
-    job_run(w, "default", "web");
+    service_job_run(w, "default", "web");
     policy_create(w, "listens", "namespace \"default\" { policy = \"read\" }", &job);
     t = token_create(w, "reader", "namespace \"default\" { policy = \"read\" }", "120s");
     identity = workload_identity(w, "default", "web", 120 * NM_SECOND);
@@ -320,7 +320,7 @@ static void workload_lists_only_readable_variables(void **state)
     char *identity;
 
     world_add_objects(w);
-    job_run(w, "default", "web");
+    service_job_run(w, "default", "web");
     for (size_t i = 0; i < NM_COUNT(paths); i++) {
         struct nm_variables_apply_request *req = REQ(w, nm_variables_apply_request);
 
@@ -346,7 +346,7 @@ static void policy_can_deny_own_variables(void **state)
     char *identity;
 
     world_add_objects(w);
-    job_run(w, "default", "web");
+    service_job_run(w, "default", "web");
     identity = workload_identity(w, "default", "web", 0);
     assert_true(variable_can_read(w, identity, "nomad/jobs/web"));
     policy_create(w, "denies",
@@ -382,7 +382,7 @@ static void job_policy_applies_to_exactly_one_job(void **state)
     char *identity;
 
     world_add_objects(w);
-    job_run(w, "default", "web");
+    service_job_run(w, "default", "web");
     identity = workload_identity(w, "default", "web", 0);
     for (size_t i = 0; i < NM_COUNT(policies); i++) {
         char name[32], path[32], rules[200];
@@ -432,7 +432,7 @@ static void workload_without_policy_changes_nothing(void **state)
     char *identity;
 
     world_add_objects(w);
-    job_run(w, "default", "web");
+    service_job_run(w, "default", "web");
     identity = workload_identity(w, "default", "web", 0);
     it = store_allocs_by_job(w->s->store, "default", "web");
     alloc = world_keep(w, nm_ref_(store_next(&it)));
@@ -605,8 +605,8 @@ static void pool_jobs_are_filtered_by_namespace(void **state)
     const struct nm_acl_token *t;
 
     world_add_objects(w);
-    job_run(w, "default", "web");
-    job_run(w, "other", "hidden");
+    service_job_run(w, "default", "web");
+    service_job_run(w, "other", "hidden");
     t = token_create(w, "reader",
                      "namespace \"default\" { policy = \"read\" }\n"
                      "node_pool \"*\" { policy = \"read\" }",
@@ -685,7 +685,7 @@ static void policy_refusal_needs_an_allowed_override(void **state)
     struct nm_job_deregister_request *stop;
 
     world_add_objects(w);
-    job_run(w, "default", "web");
+    service_job_run(w, "default", "web");
     server_set_policy(
         w->s, &(struct server_policy){ policy_plugin_wants, policy_plugin_ask, &judge });
     for (int i = 0; i < 4; i++) {

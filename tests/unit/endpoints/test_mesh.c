@@ -16,8 +16,8 @@
 #define PROXY(block) CONNECT("\"SidecarService\":{\"Proxy\":{" block "}}")
 #define UPSTREAM(more) PROXY("\"Upstreams\":[{\"LocalBindPort\":1," more "}]")
 
-static struct nm_job *job_new(struct world *w, const char *mode, const char *services,
-                              const char *identities)
+static struct nm_job *mesh_job_new(struct world *w, const char *mode,
+                                   const char *services, const char *identities)
 {
     _cleanup_free_ char *text = nm_asprintf(
         "{\"ID\":\"my.job\",\"TaskGroups\":[{\"Name\":\"g\",\"Networks\":[%s],"
@@ -46,10 +46,11 @@ static struct nm_certificate_request *world_run_certified(struct world *w)
                "true");
     world_call(w, RPC_node_register, again);
     toy_new(w); /* it lacks the attribute, and gets no allocation */
-    job_submit(w, job_new(w, "",
-                          "{\"Name\":\"api\",\"Provider\":\"nomad\"},{\"Name\":\"admin\","
-                          "\"Provider\":\"nomad\",\"TaskName\":\"other\"}",
-                          TLS_IDENTITY ",{\"Name\":\"jwt\"}"));
+    job_submit(
+        w, mesh_job_new(w, "",
+                        "{\"Name\":\"api\",\"Provider\":\"nomad\"},{\"Name\":\"admin\","
+                        "\"Provider\":\"nomad\",\"TaskName\":\"other\"}",
+                        TLS_IDENTITY ",{\"Name\":\"jwt\"}"));
     world_advance(w, 2 * NM_SECOND);
     it = store_allocs_by_node(w->s->store, t->id);
     alloc = store_next(&it);
@@ -278,7 +279,7 @@ static void proxy_is_added_once_and_needs_no_consul(void **state)
     const struct nm_task_group *tg;
     const struct nm_job *j;
 
-    job_submit(w, job_new(w, BRIDGE, UPSTREAM("\"DestinationName\":\"db\""), ""));
+    job_submit(w, mesh_job_new(w, BRIDGE, UPSTREAM("\"DestinationName\":\"db\""), ""));
     job_submit(w, store_job(w->s->store, "default", "my.job"));
     j = store_job(w->s->store, "default", "my.job");
     tg = j->task_groups.v[0];
@@ -320,7 +321,7 @@ static void unsupported_settings_are_refused(void **state)
         struct nm_job_register_request *req = REQ(w, nm_job_register_request);
 
         req->job = NM_COPY(nm_arena_of(req), nm_job,
-                           job_new(w, BRIDGE, cases[i][0], cases[i][1]));
+                           mesh_job_new(w, BRIDGE, cases[i][0], cases[i][1]));
         call_fails_with(w, RPC_job_register, req, cases[i][2]);
     }
 }

@@ -49,7 +49,7 @@ static const struct nm_alloc *alloc_find_running(struct world *w, const char *na
     return world_keep(w, nm_ref(a));
 }
 
-static void job_stop(struct world *w)
+static void job_stop_and_advance(struct world *w)
 {
     struct nm_job_deregister_request *req = REQ(w, nm_job_deregister_request);
 
@@ -91,14 +91,14 @@ static void retained_disk_has_a_successor_until_it_expires(void **state)
     job_submit(w, job);
     world_advance(w, 5 * NM_SECOND);
     old = alloc_find_running(w, "j.g[2]");
-    job_stop(w);
+    job_stop_and_advance(w);
     world_advance(w, 9 * NM_MINUTE);
     job_submit(w, job);
     world_advance(w, 5 * NM_SECOND);
     now = alloc_find_running(w, "j.g[2]");
     assert_string_equal(now->previous_allocation, old->id);
     assert_string_equal(now->node_id, old->node_id);
-    job_stop(w);
+    job_stop_and_advance(w);
     world_advance(w, 11 * NM_MINUTE);
     job_submit(w, job);
     world_advance(w, 5 * NM_SECOND);
@@ -351,7 +351,7 @@ static void service_is_deleted_when_its_alloc_ends(void **state)
     job_submit(w, job_with(w, "service", "\"Count\":2,", "")); /* causes another report */
     world_advance(w, 5 * NM_SECOND);
     assert_int_equal(store_count(w->s->store, STORE_SERVICES), 1);
-    job_stop(w);
+    job_stop_and_advance(w);
     assert_int_equal(store_count(w->s->store, STORE_SERVICES), 0);
 }
 

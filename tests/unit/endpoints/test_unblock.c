@@ -136,7 +136,7 @@ static const struct reason {
 
 static const char *const types[] = { "service", "batch", "system" };
 
-static void node_register(struct world *w, struct toy *t, change_fn *change)
+static void toy_node_register(struct world *w, struct toy *t, change_fn *change)
 {
     static const char res[] =
         "{\"Cpu\":{\"CpuShares\":4000,\"TotalCpuCores\":4},\"Memory\":{\"MemoryMB\":4096}"
@@ -243,12 +243,12 @@ static void job_runs_when_its_reason_is_gone(void **state)
         char id[16];
 
         snprintf(id, sizeof id, "j%zu", i);
-        node_register(w, t, r->bad);
+        toy_node_register(w, t, r->bad);
         job_submit_for(w, id, r, type);
         world_advance(w, NM_SECOND);
         if (job_count_running(w, id, 0))
             fail_msg("%s: the %s job runs although the node does not fit", r->name, type);
-        node_register(w, t, NULL);
+        toy_node_register(w, t, NULL);
         world_advance(w, NM_SECOND);
         if (!job_count_running(w, id, 0))
             fail_msg("%s: the %s job still waits although the node fits now: %s", r->name,
@@ -269,7 +269,7 @@ static void job_runs_on_the_only_fitting_node(void **state)
 
         snprintf(id, sizeof id, "j%zu", i);
         for (size_t k = 0; k < NM_COUNT(t); k++)
-            node_register(w, t[k], k == 1 ? NULL : reasons[i].bad);
+            toy_node_register(w, t[k], k == 1 ? NULL : reasons[i].bad);
         job_submit_for(w, id, &reasons[i], "service");
         world_advance(w, NM_SECOND);
         if (!job_count_running(w, id, 0))
@@ -288,7 +288,7 @@ static void job_runs_when_a_node_becomes_eligible(void **state)
         REQ(w, nm_node_update_eligibility_request);
     struct toy *t = toy_new_unregistered(w);
 
-    node_register(w, t, NULL);
+    toy_node_register(w, t, NULL);
     req->node_id = t->id;
     req->eligibility = "ineligible";
     CALL(w, nm_node_eligibility_update_response, RPC_node_update_eligibility, req);

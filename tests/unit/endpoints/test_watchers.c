@@ -13,7 +13,7 @@ struct listener {
     size_t backlog;
 };
 
-static size_t on_data(const void *p, size_t n, void *arg)
+static size_t listener_on_data(const void *p, size_t n, void *arg)
 {
     struct listener *l = arg;
 
@@ -21,7 +21,7 @@ static size_t on_data(const void *p, size_t n, void *arg)
     return l->backlog;
 }
 
-static void on_end(const struct nm_error *e, void *arg)
+static void listener_on_end(const struct nm_error *e, void *arg)
 {
     struct listener *l = arg;
 
@@ -29,7 +29,7 @@ static void on_end(const struct nm_error *e, void *arg)
     l->ended = true;
 }
 
-static const struct rpc_stream_events stream_ops = { on_data, on_end };
+static const struct rpc_stream_events stream_ops = { listener_on_data, listener_on_end };
 
 static struct rpc_stream_call *listener_start(struct world *w, struct listener *l,
                                               const char *topic, const char *key)

@@ -50,7 +50,7 @@ static const char *group_file_read(struct fixture *f, const char *path)
     return text;
 }
 
-static int setup(void **state)
+static int cgroup_set_up(void **state)
 {
     struct fixture *f = nm_alloc(sizeof *f);
 
@@ -60,7 +60,7 @@ static int setup(void **state)
     return 0;
 }
 
-static int teardown(void **state)
+static int cgroup_tear_down(void **state)
 {
     struct fixture *f = *state;
     char command[128];
@@ -488,7 +488,8 @@ static void device_permissions_are_enforced(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-#define FIXTURE_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+#define FIXTURE_TEST(name)                                                               \
+    cmocka_unit_test_setup_teardown(name, cgroup_set_up, cgroup_tear_down)
         FIXTURE_TEST(limits_are_set_in_version_2),
         FIXTURE_TEST(statistics_are_read_in_version_2),
         FIXTURE_TEST(reserved_cores_are_exclusive),

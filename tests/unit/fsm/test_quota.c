@@ -14,7 +14,7 @@
 static struct store *s;
 static uint64_t index_;
 
-static int state_apply(enum fsm_command cmd, void *req, char why[200])
+static int state_try_apply(enum fsm_command cmd, void *req, char why[200])
 {
     struct nm_buf b = { 0 };
     struct fsm_result res;
@@ -32,7 +32,7 @@ static void state_apply_or_fail(enum fsm_command cmd, void *req)
 {
     char why[200];
 
-    if (state_apply(cmd, req, why) < 0)
+    if (state_try_apply(cmd, req, why) < 0)
         fail_msg("%s", why);
 }
 
@@ -95,18 +95,20 @@ static void used_quota_cannot_be_deleted(void **state)
 
     (void)state;
     state_init();
-    assert_true(state_apply(FSM_namespaces_upsert, namespace_request("a", "team"), why) <
-                0);
+    assert_true(
+        state_try_apply(FSM_namespaces_upsert, namespace_request("a", "team"), why) < 0);
     assert_non_null(strstr(why, "non-existent quota \"team\""));
     state_apply_or_fail(FSM_quotas_upsert, quota_request("team"));
     state_apply_or_fail(FSM_namespaces_upsert, namespace_request("a", "team"));
-    assert_true(state_apply(FSM_quotas_delete, quota_delete_request("team"), why) < 0);
+    assert_true(state_try_apply(FSM_quotas_delete, quota_delete_request("team"), why) <
+                0);
     assert_non_null(strstr(why, "is used by namespace \"a\""));
     assert_non_null(store_quota(s, "team"));
     state_apply_or_fail(FSM_namespaces_upsert, namespace_request("a", ""));
     state_apply_or_fail(FSM_quotas_delete, quota_delete_request("team"));
     assert_null(store_quota(s, "team"));
-    assert_true(state_apply(FSM_quotas_delete, quota_delete_request("team"), why) < 0);
+    assert_true(state_try_apply(FSM_quotas_delete, quota_delete_request("team"), why) <
+                0);
     store_free(s);
 }
 
@@ -120,15 +122,15 @@ static void variables_are_limited_by_the_quota(void **state)
     state_apply_or_fail(FSM_namespaces_upsert, namespace_request("a", "team"));
     state_apply_or_fail(FSM_namespaces_upsert, namespace_request("b", "team"));
     state_apply_or_fail(FSM_variable_apply, variable_request("a", "x", 600, 1000));
-    assert_true(
-        state_apply(FSM_variable_apply, variable_request("b", "x", 401, 1000), why) < 0);
+    assert_true(state_try_apply(FSM_variable_apply, variable_request("b", "x", 401, 1000),
+                                why) < 0);
     assert_non_null(strstr(why, "the variable exceeds quota \"team\""));
     /* uses the quota completely */
     state_apply_or_fail(FSM_variable_apply, variable_request("b", "x", 400, 1000));
     /* a smaller value is always permitted */
     state_apply_or_fail(FSM_variable_apply, variable_request("a", "x", 500, 900));
-    assert_true(state_apply(FSM_variable_apply, variable_request("a", "y", 1, -1), why) <
-                0);
+    assert_true(
+        state_try_apply(FSM_variable_apply, variable_request("a", "y", 1, -1), why) < 0);
     assert_non_null(strstr(why, "does not allow variables"));
     /* this namespace has no quota */
     state_apply_or_fail(FSM_variable_apply, variable_request("default", "x", 5000, 1000));

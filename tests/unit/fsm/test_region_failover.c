@@ -22,7 +22,7 @@ static void command_apply(struct store *s, enum fsm_command cmd, void *req_take)
     nm_unref(req_take);
 }
 
-static void job_register(struct store *s)
+static void failover_job_register(struct store *s)
 {
     struct nm_job_register_request *req = NM_MAKE(nm_job_register_request);
     struct nm_job *j = req->job = NM_NEW(nm_arena_of(req), nm_job);
@@ -65,7 +65,7 @@ static void the_state_has_outages_and_failovers(void **state)
     (void)state;
     index_ = 1;
     fsm_init(s);
-    job_register(s);
+    failover_job_register(s);
     failover_put(s, 7, "west");
     assert_int_equal(store_region_outage(s, "west")->since, 7);
     assert_string_equal(store_job_failover(s, "default", "j")->regions.v[0], "west");
@@ -105,7 +105,7 @@ static void snapshots_omit_tables_without_use(void **state)
     (void)state;
     index_ = 1;
     fsm_init(s);
-    job_register(s);
+    failover_job_register(s);
     assert_true(snapshot_contains(s, "job_version"));
     assert_false(snapshot_contains(s, "region_outages"));
     assert_false(snapshot_contains(s, "job_failovers"));

@@ -8,23 +8,13 @@
 
 #include <cmocka.h>
 
+#include "apply.h"
 #include "fsm/fsm.h"
 
 #define GROUPS 200u
 #define CHANGES 20
 
 static struct store *s;
-static uint64_t index_;
-
-static void state_apply(enum fsm_command cmd, const void *req)
-{
-    struct nm_buf b = { 0 };
-    struct fsm_result res;
-
-    nm_msgpack_encode(fsm_command_schema((uint8_t)cmd), req, &b);
-    assert_int_equal(fsm_apply(s, ++index_, (uint8_t)cmd, b.p, b.n, NULL, &res), 0);
-    nm_buf_done(&b);
-}
 
 static void job_register_groups(uint32_t from, uint32_t n)
 {
@@ -41,7 +31,7 @@ static void job_register_groups(uint32_t from, uint32_t n)
         g->name = nm_arena_printf(a, "g%03u", from + i);
         nm_list_push(a, &j->task_groups, g);
     }
-    state_apply(FSM_job_register, req);
+    state_apply(s, FSM_job_register, req);
     nm_unref(req);
 }
 
@@ -57,7 +47,7 @@ static const struct nm_job_summary *group_set_queued(const char *group, int64_t 
     e->status = "pending";
     nm_int_map_put(a, &e->queued_allocations, group, n);
     nm_list_push(a, &req->evals, e);
-    state_apply(FSM_eval_update, req);
+    state_apply(s, FSM_eval_update, req);
     nm_unref(req);
     return store_summary(s, "default", "j");
 }

@@ -8,22 +8,12 @@
 
 #include <cmocka.h>
 
+#include "apply.h"
 #include "fsm/fsm.h"
 
 static struct store *s;
-static uint64_t index_;
 
-static void state_apply(enum fsm_command cmd, const void *req)
-{
-    struct nm_buf b = { 0 };
-    struct fsm_result res;
-
-    nm_msgpack_encode(fsm_command_schema((uint8_t)cmd), req, &b);
-    assert_int_equal(fsm_apply(s, ++index_, (uint8_t)cmd, b.p, b.n, NULL, &res), 0);
-    nm_buf_done(&b);
-}
-
-static struct nm_eval *eval_new(struct nm_arena *a, const char *status)
+static struct nm_eval *eval_new_with_status(struct nm_arena *a, const char *status)
 {
     struct nm_eval *e = NM_NEW(a, nm_eval);
 
@@ -38,13 +28,14 @@ static const struct nm_job *job_update_eval(const char *eval_status)
 {
     struct nm_eval_update_request *req = NM_MAKE(nm_eval_update_request);
 
-    nm_list_push(nm_arena_of(req), &req->evals, eval_new(nm_arena_of(req), eval_status));
-    state_apply(FSM_eval_update, req);
+    nm_list_push(nm_arena_of(req), &req->evals,
+                 eval_new_with_status(nm_arena_of(req), eval_status));
+    state_apply(s, FSM_eval_update, req);
     nm_unref(req);
     return store_job(s, "default", "j");
 }
 
-static void job_register(uint32_t groups)
+static void job_register_with_groups(uint32_t groups)
 {
     struct nm_job_register_request *req = NM_MAKE(nm_job_register_request);
     struct nm_arena *a = nm_arena_of(req);
@@ -59,8 +50,8 @@ static void job_register(uint32_t groups)
         g->name = nm_arena_printf(a, "g%u", i);
         nm_list_push(a, &j->task_groups, g);
     }
-    req->eval = eval_new(a, "pending");
-    state_apply(FSM_job_register, req);
+    req->eval = eval_new_with_status(a, "pending");
+    state_apply(s, FSM_job_register, req);
     nm_unref(req);
 }
 
@@ -78,7 +69,7 @@ static void check_status_changes(uint32_t groups)
     went = 0;
     s = store_new();
     fsm_init(s);
-    job_register(groups);
+    job_register_with_groups(groups);
     j = store_job(s, "default", "j");
     assert_string_equal(j->status, "pending");
     of = j->task_groups.v;

@@ -9,21 +9,10 @@
 
 #include <cmocka.h>
 
+#include "apply.h"
 #include "fsm/fsm.h"
 
-static uint64_t index_;
-
-static void state_apply(struct store *s, enum fsm_command cmd, const void *req)
-{
-    struct nm_buf b = { 0 };
-    struct fsm_result res;
-
-    nm_msgpack_encode(fsm_command_schema((uint8_t)cmd), req, &b);
-    assert_int_equal(fsm_apply(s, ++index_, (uint8_t)cmd, b.p, b.n, NULL, &res), 0);
-    nm_buf_done(&b);
-}
-
-static void job_register(struct store *s, int64_t priority)
+static void job_version_register(struct store *s, int64_t priority)
 {
     struct nm_job_register_request *req = NM_MAKE(nm_job_register_request);
     struct nm_job *j = req->job = NM_NEW(nm_arena_of(req), nm_job);
@@ -54,11 +43,11 @@ static void log_decides_the_number_of_versions(void **state)
     (void)state;
     fsm_init(s);
     for (int i = 1; i <= 8; i++)
-        job_register(s, i);
+        job_version_register(s, i);
     assert_int_equal(job_count_versions(s), STORE_JOB_VERSIONS_DEFAULT);
     m->job_versions = 2;
     state_apply(s, FSM_cluster_meta, m);
-    job_register(s, 9);
+    job_version_register(s, 9);
     assert_int_equal(job_count_versions(s), 2);
     nm_unref(m);
     store_free(s);

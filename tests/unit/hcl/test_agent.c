@@ -15,7 +15,7 @@ struct world {
     struct hcl_diags diags;
 };
 
-static int setup(void **state)
+static int config_set_up(void **state)
 {
     struct world *w = nm_alloc(sizeof *w);
 
@@ -26,7 +26,7 @@ static int setup(void **state)
     return 0;
 }
 
-static int teardown(void **state)
+static int config_tear_down(void **state)
 {
     struct world *w = *state;
 
@@ -429,20 +429,32 @@ static void manual_matches_the_tables(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(defaults_are_set, setup, teardown),
-        cmocka_unit_test_setup_teardown(hcl1_syntax_is_accepted, setup, teardown),
-        cmocka_unit_test_setup_teardown(some_blocks_ignore_unknown_keys, setup, teardown),
-        cmocka_unit_test_setup_teardown(given_keys_are_recorded, setup, teardown),
-        cmocka_unit_test_setup_teardown(json_and_libconfig_are_supported, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(files_are_merged, setup, teardown),
-        cmocka_unit_test_setup_teardown(documented_keys_are_accepted, setup, teardown),
-        cmocka_unit_test_setup_teardown(common_settings_are_accepted, setup, teardown),
-        cmocka_unit_test_setup_teardown(unknown_keys_cause_warnings, setup, teardown),
-        cmocka_unit_test_setup_teardown(errors_have_positions, setup, teardown),
-        cmocka_unit_test_setup_teardown(depth_is_limited, setup, teardown),
-        cmocka_unit_test_setup_teardown(values_can_be_set_by_path, setup, teardown),
-        cmocka_unit_test_setup_teardown(libconfig_errors_are_reported, setup, teardown),
+        cmocka_unit_test_setup_teardown(defaults_are_set, config_set_up,
+                                        config_tear_down),
+        cmocka_unit_test_setup_teardown(hcl1_syntax_is_accepted, config_set_up,
+                                        config_tear_down),
+        cmocka_unit_test_setup_teardown(some_blocks_ignore_unknown_keys, config_set_up,
+                                        config_tear_down),
+        cmocka_unit_test_setup_teardown(given_keys_are_recorded, config_set_up,
+                                        config_tear_down),
+        cmocka_unit_test_setup_teardown(json_and_libconfig_are_supported, config_set_up,
+                                        config_tear_down),
+        cmocka_unit_test_setup_teardown(files_are_merged, config_set_up,
+                                        config_tear_down),
+        cmocka_unit_test_setup_teardown(documented_keys_are_accepted, config_set_up,
+                                        config_tear_down),
+        cmocka_unit_test_setup_teardown(common_settings_are_accepted, config_set_up,
+                                        config_tear_down),
+        cmocka_unit_test_setup_teardown(unknown_keys_cause_warnings, config_set_up,
+                                        config_tear_down),
+        cmocka_unit_test_setup_teardown(errors_have_positions, config_set_up,
+                                        config_tear_down),
+        cmocka_unit_test_setup_teardown(depth_is_limited, config_set_up,
+                                        config_tear_down),
+        cmocka_unit_test_setup_teardown(values_can_be_set_by_path, config_set_up,
+                                        config_tear_down),
+        cmocka_unit_test_setup_teardown(libconfig_errors_are_reported, config_set_up,
+                                        config_tear_down),
         cmocka_unit_test(manual_matches_the_tables),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -14,7 +14,7 @@ static void check_failure(struct cases *c)
         case_failed(c, "fails differently:");
 }
 
-static void case_check(struct cases *c)
+static void expression_case_check(struct cases *c)
 {
     const struct nm_value *expr = nm_value_get(c->v, "expr"),
                           *want = nm_value_get(c->v, "value");
@@ -50,7 +50,7 @@ static void functions_return_recorded_values(void **state)
     (void)state;
     cases_open(&c, "functions.jsonl");
     while (cases_next(&c))
-        case_check(&c);
+        expression_case_check(&c);
     cases_close(&c);
 }
 

@@ -3,7 +3,7 @@
  * blocks, JSON, and the documents whose unusual forms give a warning. */
 #include "cases.h"
 
-static void case_check(struct cases *c, const struct nm_value *text)
+static void job_case_check(struct cases *c, const struct nm_value *text)
 {
     struct nm_buf json = { 0 };
     struct nm_error e = { 0 };
@@ -33,7 +33,7 @@ static void cases_run(const char *file)
 
     cases_open(&c, file);
     while (cases_next(&c))
-        case_check(&c, nm_value_get(c.v, "hcl"));
+        job_case_check(&c, nm_value_get(c.v, "hcl"));
     cases_close(&c);
 }
 

@@ -13,7 +13,7 @@ static bool diag_matches(const struct hcl_diag *d, const struct nm_value *w)
     return !strcmp(d->summary, w->v[4]->s) && !strcmp(d->detail, w->v[5]->s);
 }
 
-static void case_check(struct cases *c)
+static void refusal_case_check(struct cases *c)
 {
     const struct nm_value *text = nm_value_get(c->v, "hcl"),
                           *want = nm_value_get(c->v, "diags");
@@ -41,7 +41,7 @@ static void errors_have_recorded_positions(void **state)
     (void)state;
     cases_open(&c, "refused.jsonl");
     while (cases_next(&c))
-        case_check(&c);
+        refusal_case_check(&c);
     cases_close(&c);
 }
 

@@ -90,7 +90,7 @@ static void handle_stream(struct http_request *r, void *arg)
     stream = r;
 }
 
-static int setup(void **state)
+static int hold_set_up(void **state)
 {
     static const struct http_options o = { .received = on_received,
                                            .answered = on_answered,
@@ -114,7 +114,7 @@ static void server_on_closed(void *arg)
     *(bool *)arg = true;
 }
 
-static int teardown(void **state)
+static int hold_tear_down(void **state)
 {
     bool closed = false;
 
@@ -139,7 +139,7 @@ static int client_send(const char *text)
     return fd;
 }
 
-static void on_timer(void *arg)
+static void timer_wake_loop(void *arg)
 {
     (void)arg;
 }
@@ -149,7 +149,7 @@ static void loop_step(void)
     struct nm_env *env = net_loop_env(loop);
     struct nm_timer t = { 0 };
 
-    env_timer(env, &t, NM_MILLISECOND, on_timer, NULL);
+    env_timer(env, &t, NM_MILLISECOND, timer_wake_loop, NULL);
     net_loop_run_once(loop);
     env_timer_cancel(env, &t);
 }
@@ -342,7 +342,7 @@ static void long_body_is_reported_once(void **state)
 
 int main(void)
 {
-#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+#define TEST(name) cmocka_unit_test_setup_teardown(name, hold_set_up, hold_tear_down)
     const struct CMUnitTest tests[] = {
         TEST(request_and_response_wait),
         TEST(rejected_request_is_not_handled),

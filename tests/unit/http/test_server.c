@@ -116,7 +116,7 @@ static void on_admit(struct http_request *r, void *arg)
         http_read_body(r);
 }
 
-static int setup(void **state)
+static int http_set_up(void **state)
 {
     static const struct http_options o = { .body_max = 100000,
                                            .admit = on_admit,
@@ -181,7 +181,7 @@ static void on_server_closed(void *arg)
     *(bool *)arg = true;
 }
 
-static int teardown(void **state)
+static int http_tear_down(void **state)
 {
     bool over = false;
 
@@ -205,7 +205,7 @@ static int client_connect(void)
     return fd;
 }
 
-static void on_timer(void *arg)
+static void timer_wake_loop(void *arg)
 {
     (void)arg;
 }
@@ -217,7 +217,7 @@ static void loop_step(int64_t ns)
     struct nm_env *env = net_loop_env(loop);
     struct nm_timer t = { 0 };
 
-    env_timer(env, &t, ns, on_timer, NULL);
+    env_timer(env, &t, ns, timer_wake_loop, NULL);
     net_loop_run_once(loop);
     env_timer_cancel(env, &t);
 }
@@ -735,29 +735,36 @@ static void reading_continues_after_a_long_response(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(ambiguous_requests_are_rejected, setup, teardown),
-        cmocka_unit_test_setup_teardown(requests_can_arrive_byte_by_byte, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(long_bodies_need_admission, setup, teardown),
-        cmocka_unit_test_setup_teardown(sending_client_gets_the_rejection, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(streams_depend_on_the_http_version, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(worker_writes_long_responses, setup, teardown),
-        cmocka_unit_test_setup_teardown(number_of_writing_workers_is_limited, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(reading_continues_after_a_long_response, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(slow_connection_is_not_closed, setup, teardown),
-        cmocka_unit_test_setup_teardown(headers_have_a_time_limit, setup_head, teardown),
-        cmocka_unit_test_setup_teardown(idle_connection_has_no_buffers, setup, teardown),
-        cmocka_unit_test_setup_teardown(connections_of_an_address_are_limited, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(readers_share_a_response, setup, teardown),
+        cmocka_unit_test_setup_teardown(ambiguous_requests_are_rejected, http_set_up,
+                                        http_tear_down),
+        cmocka_unit_test_setup_teardown(requests_can_arrive_byte_by_byte, http_set_up,
+                                        http_tear_down),
+        cmocka_unit_test_setup_teardown(long_bodies_need_admission, http_set_up,
+                                        http_tear_down),
+        cmocka_unit_test_setup_teardown(sending_client_gets_the_rejection, http_set_up,
+                                        http_tear_down),
+        cmocka_unit_test_setup_teardown(streams_depend_on_the_http_version, http_set_up,
+                                        http_tear_down),
+        cmocka_unit_test_setup_teardown(worker_writes_long_responses, http_set_up,
+                                        http_tear_down),
+        cmocka_unit_test_setup_teardown(number_of_writing_workers_is_limited, http_set_up,
+                                        http_tear_down),
+        cmocka_unit_test_setup_teardown(reading_continues_after_a_long_response,
+                                        http_set_up, http_tear_down),
+        cmocka_unit_test_setup_teardown(slow_connection_is_not_closed, http_set_up,
+                                        http_tear_down),
+        cmocka_unit_test_setup_teardown(headers_have_a_time_limit, setup_head,
+                                        http_tear_down),
+        cmocka_unit_test_setup_teardown(idle_connection_has_no_buffers, http_set_up,
+                                        http_tear_down),
+        cmocka_unit_test_setup_teardown(connections_of_an_address_are_limited,
+                                        http_set_up, http_tear_down),
+        cmocka_unit_test_setup_teardown(readers_share_a_response, http_set_up,
+                                        http_tear_down),
         cmocka_unit_test_setup_teardown(connections_are_reserved_for_brief_requests,
-                                        setup_small, teardown),
+                                        setup_small, http_tear_down),
         cmocka_unit_test_setup_teardown(pipelined_requests_are_limited, setup_small,
-                                        teardown),
+                                        http_tear_down),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -17,8 +17,8 @@ struct result {
     char text[200];
 };
 
-static void on_done(const struct nm_error *e, int status, const char *body, size_t n,
-                    void *arg)
+static void fetch_on_done(const struct nm_error *e, int status, const char *body,
+                          size_t n, void *arg)
 {
     struct result *s = arg;
 
@@ -29,7 +29,7 @@ static void on_done(const struct nm_error *e, int status, const char *body, size
 }
 
 /* ---- a server that answers one request --------------------------------------------- */
-static void on_data(struct net_conn *c, struct nm_buf *in, void *arg)
+static void server_send_not_found(struct net_conn *c, struct nm_buf *in, void *arg)
 {
     static const char answer[] =
         "HTTP/1.1 404 Not Found\r\nContent-Length: 5\r\n\r\nnever";
@@ -47,7 +47,8 @@ static void on_closed(struct net_conn *c, int err, void *arg)
     (void)arg;
 }
 
-static const struct net_conn_ops ops = { .data = on_data, .closed = on_closed };
+static const struct net_conn_ops ops = { .data = server_send_not_found,
+                                         .closed = on_closed };
 
 static void on_connection(struct net_conn *c, void *arg)
 {
@@ -74,7 +75,7 @@ static void response_and_error_are_reported(void **state)
     struct net_listener *li = server_listen(l, url);
 
     (void)state;
-    net_fetch(l, &(struct nm_fetch){ .url = url, .form = "a=b" }, on_done, &one);
+    net_fetch(l, &(struct nm_fetch){ .url = url, .form = "a=b" }, fetch_on_done, &one);
     assert_int_equal(one.done, 0);
     while (!one.done)
         net_loop_run_once(l);
@@ -83,7 +84,7 @@ static void response_and_error_are_reported(void **state)
     assert_string_equal(one.text, "never");
     net_listener_free(li);
     net_loop_run_once(l);
-    net_fetch(l, &(struct nm_fetch){ .url = url }, on_done, &two);
+    net_fetch(l, &(struct nm_fetch){ .url = url }, fetch_on_done, &two);
     while (!two.done)
         net_loop_run_once(l);
     assert_int_equal(two.errors, 1);
@@ -102,7 +103,7 @@ static void canceled_requests_do_not_call_back(void **state)
 
     (void)state;
     for (int i = 0; i < MANY; i++)
-        pending[i] = net_fetch(l, &(struct nm_fetch){ .url = url }, on_done, &seen);
+        pending[i] = net_fetch(l, &(struct nm_fetch){ .url = url }, fetch_on_done, &seen);
     for (int i = 0; i < MANY; i++)
         net_fetch_cancel(pending[i]);
     net_listener_free(li);

@@ -49,7 +49,7 @@ static void step_add(struct test *t, struct step *step, int id, enum net_lane la
     net_lane_work(t->loop, lane, tenant, &step->work);
 }
 
-static int setup(void **state)
+static int lane_set_up(void **state)
 {
     struct test *t = nm_alloc(sizeof *t);
 
@@ -60,7 +60,7 @@ static int setup(void **state)
     return 0;
 }
 
-static int teardown(void **state)
+static int lane_tear_down(void **state)
 {
     struct test *t = *state;
 
@@ -149,10 +149,12 @@ static void log_does_not_wait_for_other_work(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(tenants_share_a_lane, setup, teardown),
-        cmocka_unit_test_setup_teardown(lanes_do_not_delay_each_other, setup, teardown),
-        cmocka_unit_test_setup_teardown(log_does_not_wait_for_other_work, setup,
-                                        teardown),
+        cmocka_unit_test_setup_teardown(tenants_share_a_lane, lane_set_up,
+                                        lane_tear_down),
+        cmocka_unit_test_setup_teardown(lanes_do_not_delay_each_other, lane_set_up,
+                                        lane_tear_down),
+        cmocka_unit_test_setup_teardown(log_does_not_wait_for_other_work, lane_set_up,
+                                        lane_tear_down),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

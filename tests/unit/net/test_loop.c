@@ -78,7 +78,7 @@ struct job {
     bool done;
 };
 
-static void job_run(void *arg)
+static void job_store_answer(void *arg)
 {
     ((struct job *)arg)->n = 42;
 }
@@ -100,7 +100,7 @@ static void work_runs_and_files_are_written(void **state)
     (void)state;
     assert_non_null(mkdtemp(root));
     assert_int_equal(net_env(l, root, &env, &e), 0);
-    j.w = (struct nm_work){ .run = job_run, .done = on_job_done, .arg = &j };
+    j.w = (struct nm_work){ .run = job_store_answer, .done = on_job_done, .arg = &j };
     env->work(env, &j.w);
     while (!j.done)
         net_loop_run_once(l);

@@ -14,7 +14,8 @@ struct secret_result {
     int64_t lease_ns;
 };
 
-static void on_answer(const struct nm_error *e, const struct secret_answer *r, void *arg)
+static void secret_on_answer(const struct nm_error *e, const struct secret_answer *r,
+                             void *arg)
 {
     struct secret_result *g = arg;
 
@@ -28,8 +29,8 @@ static void on_answer(const struct nm_error *e, const struct secret_answer *r, v
     }
 }
 
-static struct secret_result secret_read(struct world *w, const char *store, uint32_t verb,
-                                        const char *path, bool plain)
+static struct secret_result store_secret_read(struct world *w, const char *store,
+                                              uint32_t verb, const char *path, bool plain)
 {
     struct secret_question q = { .verb = verb, .path = path, .plain = plain };
     struct secret_session at = { .cluster = "default" };
@@ -37,7 +38,7 @@ static struct secret_result secret_read(struct world *w, const char *store, uint
     struct secret_result g = { 0 };
 
     assert_non_null(p);
-    plugin_secret_ask(p, &at, &q, on_answer, &g);
+    plugin_secret_ask(p, &at, &q, secret_on_answer, &g);
     world_until(w, &g.done);
     return g;
 }
@@ -90,23 +91,24 @@ static void secrets_are_read_from_files(void **state)
     secret_put(&w, "app/key", "k\n");
     assert_int_equal(symlink("/etc/passwd", strcat(dir, "/out")), 0);
 
-    CHECK_SECRET(secret_read(&w, "file", NOMAD_SECRETS_READ, "db", false),
+    CHECK_SECRET(store_secret_read(&w, "file", NOMAD_SECRETS_READ, "db", false),
                  "{\"user\":\"app\",\"port\":5432}");
-    CHECK_SECRET(secret_read(&w, "file", NOMAD_SECRETS_READ, "db", true),
+    CHECK_SECRET(store_secret_read(&w, "file", NOMAD_SECRETS_READ, "db", true),
                  "{\"user\":\"app\",\"port\":\"5432\"}");
-    CHECK_SECRET(secret_read(&w, "file", NOMAD_SECRETS_READ, "/plain", true),
+    CHECK_SECRET(store_secret_read(&w, "file", NOMAD_SECRETS_READ, "/plain", true),
                  "{\"value\":\"s3cret\"}");
-    CHECK_SECRET(secret_read(&w, "file", NOMAD_SECRETS_READ, "app/key", false),
+    CHECK_SECRET(store_secret_read(&w, "file", NOMAD_SECRETS_READ, "app/key", false),
                  "{\"value\":\"k\"}");
-    assert_int_equal(secret_read(&w, "file", NOMAD_SECRETS_READ, "db", false).lease_ns,
-                     10 * NM_SECOND);
-    CHECK_ERROR(secret_read(&w, "file", NOMAD_SECRETS_READ, "none", false), -ENOENT,
+    assert_int_equal(
+        store_secret_read(&w, "file", NOMAD_SECRETS_READ, "db", false).lease_ns,
+        10 * NM_SECOND);
+    CHECK_ERROR(store_secret_read(&w, "file", NOMAD_SECRETS_READ, "none", false), -ENOENT,
                 "the secret 'none' does not exist");
-    CHECK_ERROR(secret_read(&w, "file", NOMAD_SECRETS_READ, "../data", false), -EACCES,
-                "leaves the folder");
-    CHECK_ERROR(secret_read(&w, "file", NOMAD_SECRETS_READ, "app/out", false), -EACCES,
-                "leaves the folder");
-    CHECK_ERROR(secret_read(&w, "file", NOMAD_SECRETS_WRITE, "db", false), -ENOTSUP,
+    CHECK_ERROR(store_secret_read(&w, "file", NOMAD_SECRETS_READ, "../data", false),
+                -EACCES, "leaves the folder");
+    CHECK_ERROR(store_secret_read(&w, "file", NOMAD_SECRETS_READ, "app/out", false),
+                -EACCES, "leaves the folder");
+    CHECK_ERROR(store_secret_read(&w, "file", NOMAD_SECRETS_WRITE, "db", false), -ENOTSUP,
                 "read-only");
     assert_int_equal(getrlimit(RLIMIT_CORE, &core), 0);
     /* this process has read secrets, so it must not write core dumps */
@@ -130,11 +132,11 @@ static void secrets_are_read_from_the_environment(void **state)
     assert_true(plugins_info(w.plugins, 0, &info));
     assert_false(info.running); /* the plugin starts when the first secret is read */
     assert_string_equal(info.error, "");
-    CHECK_SECRET(secret_read(&w, "env", NOMAD_SECRETS_READ, "DB_USER", false),
+    CHECK_SECRET(store_secret_read(&w, "env", NOMAD_SECRETS_READ, "DB_USER", false),
                  "{\"value\":\"app\"}");
-    CHECK_SECRET(secret_read(&w, "env", NOMAD_SECRETS_READ, "DB", true),
+    CHECK_SECRET(store_secret_read(&w, "env", NOMAD_SECRETS_READ, "DB", true),
                  "{\"user\":\"app\",\"password\":\"x\"}");
-    CHECK_ERROR(secret_read(&w, "env", NOMAD_SECRETS_READ, "PATH", false), -ENOENT,
+    CHECK_ERROR(store_secret_read(&w, "env", NOMAD_SECRETS_READ, "PATH", false), -ENOENT,
                 "contains neither NOMAD_SECRET_PATH");
     assert_true(plugins_info(w.plugins, 0, &info));
     assert_true(info.running);
@@ -150,7 +152,7 @@ static void missing_setting_is_reported(void **state)
     world_init(&w);
     world_add(&w, NM_BUILD_DIR "/plugins/secrets-file.so", "secrets-file.so");
     world_start(&w, NULL, 0);
-    CHECK_ERROR(secret_read(&w, "file", NOMAD_SECRETS_READ, "db", false), -EPIPE,
+    CHECK_ERROR(store_secret_read(&w, "file", NOMAD_SECRETS_READ, "db", false), -EPIPE,
                 "'dir' is required");
     world_done(&w);
 }

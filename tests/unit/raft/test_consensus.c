@@ -43,8 +43,8 @@ static void on_leadership_lost(void *arg)
 {
     ((struct fixture *)arg)->lost++;
 }
-static void on_send(void *arg, uint64_t to, const char *address, const void *bytes,
-                    size_t n)
+static void fixture_on_send(void *arg, uint64_t to, const char *address,
+                            const void *bytes, size_t n)
 {
     struct fixture *f = arg;
     struct c_message m;
@@ -81,7 +81,7 @@ static int on_next(void *arg, void *snap, struct nm_buf *out)
     s->at += n;
     return s->at < s->all.n;
 }
-static void on_end(void *arg, void *snap)
+static void snapshot_on_end(void *arg, void *snap)
 {
     struct test_snapshot_state *s = snap;
 
@@ -103,7 +103,7 @@ static void on_restore(void *arg, uint64_t index, struct consensus_saved *take)
     f->applied = index;
     consensus_finish_apply(f->c, NULL);
 }
-static void on_fatal(void *arg, const char *what)
+static void fatal_error_ignore(void *arg, const char *what)
 {
     (void)arg;
     (void)what;
@@ -121,10 +121,10 @@ static void fixture_start(struct fixture *f)
                                    .bootstrap_n = NM_MAX(f->servers, 1),
                                    .segment_bytes = 16384,
                                    .snapshot_entries = f->snapshot_entries };
-    struct consensus_callbacks cb = { on_apply, on_leader,  on_leadership_lost,
-                                      on_send,  on_begin,   on_next,
-                                      on_end,   on_restore, on_fatal,
-                                      NULL };
+    struct consensus_callbacks cb = {
+        on_apply, on_leader,       on_leadership_lost, fixture_on_send,    on_begin,
+        on_next,  snapshot_on_end, on_restore,         fatal_error_ignore, NULL
+    };
 
     nm_buf_clear(&f->state);
     f->applied = 0;
@@ -132,7 +132,7 @@ static void fixture_start(struct fixture *f)
     assert_int_equal(consensus_start(f->c, &f->e), 0);
 }
 
-static int fixture_new(void **state)
+static int consensus_fixture_new(void **state)
 {
     struct fixture *f = nm_alloc(sizeof *f);
 
@@ -143,7 +143,7 @@ static int fixture_new(void **state)
     return 0;
 }
 
-static int fixture_free(void **state)
+static int consensus_fixture_free(void **state)
 {
     struct fixture *f = *state;
 
@@ -162,7 +162,7 @@ static void fixture_run(struct fixture *f, int64_t ns)
         ;
 }
 
-static void on_done(void *arg, const struct nm_error *e, uint64_t index)
+static void submit_on_done(void *arg, const struct nm_error *e, uint64_t index)
 {
     struct fixture *f = arg;
 
@@ -195,14 +195,14 @@ static void single_server_restores_its_log(void **state)
     assert_int_equal(f->leader, 0);
     fixture_run(f, 1);
     assert_int_equal(f->leader, 1);
-    fixture_submit(f, "hello", 5, on_done);
-    fixture_submit(f, " world", 6, on_done);
+    fixture_submit(f, "hello", 5, submit_on_done);
+    fixture_submit(f, " world", 6, submit_on_done);
     assert_int_equal(f->done, 0);
     fixture_run(f, 100 * NM_MILLISECOND);
     assert_int_equal(f->done, 2);
     assert_ptr_equal(f->origin, f);
     assert_memory_equal(f->state.p, "hello world", 11);
-    consensus_barrier(f->c, on_done, f);
+    consensus_barrier(f->c, submit_on_done, f);
     fixture_run(f, 100 * NM_MILLISECOND);
     assert_int_equal(f->done, 3);
     consensus_free(f->c);
@@ -224,7 +224,7 @@ static void log_is_replaced_by_snapshots(void **state)
     f->snapshot_entries = 50;
     fixture_start(f);
     for (int i = 0; i < 600; i++) {
-        fixture_submit(f, "0123456789", 10, on_done);
+        fixture_submit(f, "0123456789", 10, submit_on_done);
         fixture_run(f, 5 * NM_MILLISECOND);
     }
     fixture_run(f, NM_SECOND);
@@ -240,7 +240,7 @@ static void log_is_replaced_by_snapshots(void **state)
     fixture_run(f, 1);
     assert_int_equal(f->state.n, 6000);
     assert_true(f->applied >= before);
-    consensus_take_snapshot(f->c, on_done, f);
+    consensus_take_snapshot(f->c, submit_on_done, f);
     f->done = 0;
     fixture_run(f, NM_SECOND);
     assert_int_equal(f->done, 1);
@@ -258,7 +258,7 @@ static void large_state_is_saved_less_often(void **state)
     f->snapshot_entries = 10;
     fixture_start(f);
     for (int i = 0; i < 20; i++) {
-        fixture_submit(f, large, 1 << 20, on_done);
+        fixture_submit(f, large, 1 << 20, submit_on_done);
         fixture_run(f, 50 * NM_MILLISECOND);
     }
     fixture_run(f, NM_SECOND);
@@ -266,14 +266,14 @@ static void large_state_is_saved_less_often(void **state)
     first = st.snapshot_index;
     assert_true(first >= 10);
     for (int i = 0; i < 100; i++) {
-        fixture_submit(f, "0123456789", 10, on_done);
+        fixture_submit(f, "0123456789", 10, submit_on_done);
         fixture_run(f, 5 * NM_MILLISECOND);
     }
     fixture_run(f, NM_SECOND);
     consensus_get_stats(f->c, &st);
     assert_int_equal(st.snapshot_index, first);
     for (int i = 0; i < 6; i++)
-        fixture_submit(f, large, 1 << 20, on_done);
+        fixture_submit(f, large, 1 << 20, submit_on_done);
     fixture_run(f, NM_SECOND);
     consensus_get_stats(f->c, &st);
     assert_true(st.snapshot_index > first + 100);
@@ -295,11 +295,11 @@ static void snapshot_follows_a_burst_of_writes(void **state)
 
     fixture_start(f);
     fixture_run(f, 1);
-    fixture_submit(f, block, sizeof block, on_done);
+    fixture_submit(f, block, sizeof block, submit_on_done);
     fixture_run(f, NM_MINUTE);
     assert_int_equal(fixture_snapshot_index(f), 0); /* the log is short */
     for (int i = 0; i < 24; i++) {
-        fixture_submit(f, block, sizeof block, on_done);
+        fixture_submit(f, block, sizeof block, submit_on_done);
         fixture_run(f, NM_SECOND);
     }
     assert_int_equal(fixture_snapshot_index(f), 0); /* the server is busy */
@@ -316,7 +316,7 @@ static void full_disk_rejects_writes_until_there_is_space(void **state)
     fixture_run(f, 1);
     f->node->space = sim_disk_used(f->node) + 100;
     for (int i = 0; i < 20; i++) {
-        fixture_submit(f, big, sizeof big, on_done);
+        fixture_submit(f, big, sizeof big, submit_on_done);
         fixture_run(f, 50 * NM_MILLISECOND);
     }
     assert_true(f->failed > 0);
@@ -335,8 +335,8 @@ static void shutdown_answers_pending_requests(void **state)
     struct fixture *f = *state;
 
     fixture_start(f);
-    fixture_submit(f, "x", 1, on_done);
-    consensus_barrier(f->c, on_done, f);
+    fixture_submit(f, "x", 1, submit_on_done);
+    consensus_barrier(f->c, submit_on_done, f);
     consensus_free(f->c);
     f->c = NULL;
     assert_int_equal(f->failed, 2);
@@ -349,14 +349,14 @@ static void last_voter_cannot_be_removed(void **state)
     struct fixture *f = *state;
 
     fixture_start(f);
-    consensus_remove_server(f->c, 1, on_done, f);
+    consensus_remove_server(f->c, 1, submit_on_done, f);
     fixture_run(f, NM_SECOND);
     assert_int_equal(f->failed, 1);
     assert_int_equal(f->code, -EINVAL);
-    consensus_add_server(f->c, 1, "s1", CONSENSUS_STANDBY, on_done, f);
+    consensus_add_server(f->c, 1, "s1", CONSENSUS_STANDBY, submit_on_done, f);
     fixture_run(f, NM_SECOND);
     assert_int_equal(f->failed, 2);
-    consensus_add_server(f->c, 2, "s2", CONSENSUS_STANDBY, on_done, f);
+    consensus_add_server(f->c, 2, "s2", CONSENSUS_STANDBY, submit_on_done, f);
     fixture_run(f, NM_SECOND);
     assert_int_equal(f->done, 1);
     assert_true(consensus_is_leader(f->c));
@@ -368,8 +368,8 @@ static void used_address_is_rejected(void **state)
     struct fixture *f = *state;
 
     fixture_start(f);
-    consensus_add_server(f->c, 2, "s1", CONSENSUS_VOTER, on_done, f);
-    consensus_add_server(f->c, 3, "s3", CONSENSUS_STANDBY, on_done, f);
+    consensus_add_server(f->c, 2, "s1", CONSENSUS_VOTER, submit_on_done, f);
+    consensus_add_server(f->c, 3, "s3", CONSENSUS_STANDBY, submit_on_done, f);
     fixture_run(f, NM_SECOND);
     assert_int_equal(f->failed, 1);
     assert_int_equal(f->code, -EINVAL);
@@ -576,26 +576,26 @@ static void entries_are_applied_in_several_iterations(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(single_server_restores_its_log, fixture_new,
-                                        fixture_free),
-        cmocka_unit_test_setup_teardown(log_is_replaced_by_snapshots, fixture_new,
-                                        fixture_free),
-        cmocka_unit_test_setup_teardown(large_state_is_saved_less_often, fixture_new,
-                                        fixture_free),
-        cmocka_unit_test_setup_teardown(snapshot_follows_a_burst_of_writes, fixture_new,
-                                        fixture_free),
+        cmocka_unit_test_setup_teardown(single_server_restores_its_log,
+                                        consensus_fixture_new, consensus_fixture_free),
+        cmocka_unit_test_setup_teardown(log_is_replaced_by_snapshots,
+                                        consensus_fixture_new, consensus_fixture_free),
+        cmocka_unit_test_setup_teardown(large_state_is_saved_less_often,
+                                        consensus_fixture_new, consensus_fixture_free),
+        cmocka_unit_test_setup_teardown(snapshot_follows_a_burst_of_writes,
+                                        consensus_fixture_new, consensus_fixture_free),
         cmocka_unit_test_setup_teardown(full_disk_rejects_writes_until_there_is_space,
-                                        fixture_new, fixture_free),
-        cmocka_unit_test_setup_teardown(shutdown_answers_pending_requests, fixture_new,
-                                        fixture_free),
-        cmocka_unit_test_setup_teardown(last_voter_cannot_be_removed, fixture_new,
-                                        fixture_free),
-        cmocka_unit_test_setup_teardown(used_address_is_rejected, fixture_new,
-                                        fixture_free),
+                                        consensus_fixture_new, consensus_fixture_free),
+        cmocka_unit_test_setup_teardown(shutdown_answers_pending_requests,
+                                        consensus_fixture_new, consensus_fixture_free),
+        cmocka_unit_test_setup_teardown(last_voter_cannot_be_removed,
+                                        consensus_fixture_new, consensus_fixture_free),
+        cmocka_unit_test_setup_teardown(used_address_is_rejected, consensus_fixture_new,
+                                        consensus_fixture_free),
         cmocka_unit_test_setup_teardown(server_without_committed_entries_gets_no_votes,
-                                        fixture_new, fixture_free),
+                                        consensus_fixture_new, consensus_fixture_free),
         cmocka_unit_test_setup_teardown(entries_are_applied_in_several_iterations,
-                                        fixture_new, fixture_free),
+                                        consensus_fixture_new, consensus_fixture_free),
         cmocka_unit_test(message_is_decoded_and_damage_detected),
         cmocka_unit_test(messages_of_earlier_versions_are_decoded),
         cmocka_unit_test(random_messages_do_not_crash),

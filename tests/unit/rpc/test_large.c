@@ -55,7 +55,7 @@ static void on_admission(const struct rpc_envelope *env, rpc_guard_cb *go, void 
     go(w->refusal ? &e : NULL, go_arg);
 }
 
-static int setup(void **state)
+static int large_set_up(void **state)
 {
     struct world *w = nm_alloc(sizeof *w);
     struct nm_error e = { 0 };
@@ -69,7 +69,7 @@ static int setup(void **state)
     return 0;
 }
 
-static int teardown(void **state)
+static int large_tear_down(void **state)
 {
     struct world *w = *state;
 
@@ -280,14 +280,16 @@ static void scan_finds_region_and_token(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(request_is_rejected_before_it_is_decoded, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(request_with_too_much_memory_is_rejected, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(large_requests_are_served, setup, teardown),
-        cmocka_unit_test_setup_teardown(waiting_requests_count_as_memory, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(long_tokens_are_rejected, setup, teardown),
+        cmocka_unit_test_setup_teardown(request_is_rejected_before_it_is_decoded,
+                                        large_set_up, large_tear_down),
+        cmocka_unit_test_setup_teardown(request_with_too_much_memory_is_rejected,
+                                        large_set_up, large_tear_down),
+        cmocka_unit_test_setup_teardown(large_requests_are_served, large_set_up,
+                                        large_tear_down),
+        cmocka_unit_test_setup_teardown(waiting_requests_count_as_memory, large_set_up,
+                                        large_tear_down),
+        cmocka_unit_test_setup_teardown(long_tokens_are_rejected, large_set_up,
+                                        large_tear_down),
         cmocka_unit_test(scan_finds_region_and_token),
     };
 

@@ -19,7 +19,7 @@ struct world {
     struct rpc_server *server;
 };
 
-static int set_up(void **state)
+static int limits_set_up(void **state)
 {
     struct world *w = nm_alloc(sizeof *w);
     struct nm_error e = { 0 };
@@ -30,7 +30,7 @@ static int set_up(void **state)
     return rpc_listen(w->server, w->loop, "tcp://127.0.0.1:0", &e);
 }
 
-static int tear_down(void **state)
+static int limits_tear_down(void **state)
 {
     struct world *w = *state;
 
@@ -54,7 +54,7 @@ static int client_connect(const struct world *w)
     return fd;
 }
 
-static void on_timer(void *arg)
+static void timer_wake_loop(void *arg)
 {
     (void)arg;
 }
@@ -69,7 +69,7 @@ static bool connection_is_closed(struct world *w, int fd, int64_t ns)
     while (env_mono(env) < end) {
         struct nm_timer t = { 0 };
 
-        env_timer(env, &t, 5 * NM_MILLISECOND, on_timer, NULL);
+        env_timer(env, &t, 5 * NM_MILLISECOND, timer_wake_loop, NULL);
         net_loop_run_once(w->loop);
         env_timer_cancel(env, &t);
         if (recv(fd, &byte, 1, MSG_DONTWAIT) == 0)
@@ -108,9 +108,10 @@ static void silent_connection_is_closed(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(connections_of_an_address_are_limited, set_up,
-                                        tear_down),
-        cmocka_unit_test_setup_teardown(silent_connection_is_closed, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(connections_of_an_address_are_limited,
+                                        limits_set_up, limits_tear_down),
+        cmocka_unit_test_setup_teardown(silent_connection_is_closed, limits_set_up,
+                                        limits_tear_down),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

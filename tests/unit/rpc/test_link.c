@@ -61,7 +61,7 @@ static const char *get_region(uint64_t id, void *arg)
     return ((struct side *)arg)->other;
 }
 
-static void on_message(uint64_t from, const void *p, size_t n, void *arg)
+static void side_on_message(uint64_t from, const void *p, size_t n, void *arg)
 {
     struct side *s = arg;
 
@@ -100,7 +100,7 @@ static void side_init(struct side *s, struct net_loop *l, uint64_t id, const cha
                                        .region = region,
                                        .keys = get_keys,
                                        .member = server_is_member,
-                                       .message = on_message,
+                                       .message = side_on_message,
                                        .proved = on_verified,
                                        .region_others = get_region_servers,
                                        .region_of = get_region,
@@ -218,7 +218,7 @@ static void on_update(struct rpc_call *c, void *arg)
     rpc_reply(c);
 }
 
-static void on_answer(const struct nm_error *e, void *resp, void *arg)
+static void link_call_on_answer(const struct nm_error *e, void *resp, void *arg)
 {
     (void)resp;
     *(int *)arg = e ? 2 : 1;
@@ -240,10 +240,11 @@ static void only_servers_can_call_internal_methods(void **state)
     sides_connect(&a, &b, l, "global", "0123456789abcdef", "0123456789abcdef", false);
     rpc_handle(b.rpc, RPC_alloc_update_desired_transition, on_update, &from_server);
     rpc_call(rpc_link_caller(a.rpc, b.address), RPC_alloc_update_desired_transition, req,
-             on_answer, &answer);
+             link_call_on_answer, &answer);
     one[0] = b.address;
     outside = rpc_caller_dial(l, &list, NULL);
-    rpc_call(outside, RPC_alloc_update_desired_transition, req, on_answer, &stranger);
+    rpc_call(outside, RPC_alloc_update_desired_transition, req, link_call_on_answer,
+             &stranger);
     while (!answer || !stranger)
         net_loop_run_once(l);
     assert_int_equal(answer, 1);
@@ -280,7 +281,7 @@ static int list_jobs(struct side *a, struct net_loop *l, const char *region)
 
     req->opt.region = region;
     req->opt.auth_token = "a token";
-    rpc_local(a->rpc, RPC_job_list, req, on_answer, &answer);
+    rpc_local(a->rpc, RPC_job_list, req, link_call_on_answer, &answer);
     while (!answer)
         net_loop_run_once(l);
     nm_arena_unref(arena);

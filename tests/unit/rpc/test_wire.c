@@ -169,7 +169,7 @@ static void on_stream_end(const struct nm_error *e, void *arg)
     on_any(e, NULL, arg);
 }
 
-static int setup(void **state)
+static int wire_set_up(void **state)
 {
     struct world *w = nm_alloc(sizeof *w);
     nomad_strings servers = { 0 };
@@ -199,7 +199,7 @@ static int setup(void **state)
     return 0;
 }
 
-static int teardown(void **state)
+static int wire_tear_down(void **state)
 {
     struct world *w = *state;
 
@@ -590,22 +590,30 @@ static void foreign_openssl_error_is_ignored(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(responses_and_errors_arrive, setup, teardown),
-        cmocka_unit_test_setup_teardown(response_can_exceed_the_window, setup, teardown),
-        cmocka_unit_test_setup_teardown(cancel_reaches_the_handler, setup, teardown),
-        cmocka_unit_test_setup_teardown(server_can_call_a_node, setup, teardown),
-        cmocka_unit_test_setup_teardown(closed_session_has_no_nodes, setup, teardown),
-        cmocka_unit_test_setup_teardown(request_can_arrive_byte_by_byte, setup, teardown),
-        cmocka_unit_test_setup_teardown(response_follows_the_end_of_the_request, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(invalid_protocols_are_disconnected, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(methods_of_servers_are_denied, setup, teardown),
-        cmocka_unit_test_setup_teardown(server_without_leader_is_avoided, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(missing_tls_is_reported, setup, teardown),
-        cmocka_unit_test_setup_teardown(foreign_openssl_error_is_ignored, setup,
-                                        teardown),
+        cmocka_unit_test_setup_teardown(responses_and_errors_arrive, wire_set_up,
+                                        wire_tear_down),
+        cmocka_unit_test_setup_teardown(response_can_exceed_the_window, wire_set_up,
+                                        wire_tear_down),
+        cmocka_unit_test_setup_teardown(cancel_reaches_the_handler, wire_set_up,
+                                        wire_tear_down),
+        cmocka_unit_test_setup_teardown(server_can_call_a_node, wire_set_up,
+                                        wire_tear_down),
+        cmocka_unit_test_setup_teardown(closed_session_has_no_nodes, wire_set_up,
+                                        wire_tear_down),
+        cmocka_unit_test_setup_teardown(request_can_arrive_byte_by_byte, wire_set_up,
+                                        wire_tear_down),
+        cmocka_unit_test_setup_teardown(response_follows_the_end_of_the_request,
+                                        wire_set_up, wire_tear_down),
+        cmocka_unit_test_setup_teardown(invalid_protocols_are_disconnected, wire_set_up,
+                                        wire_tear_down),
+        cmocka_unit_test_setup_teardown(methods_of_servers_are_denied, wire_set_up,
+                                        wire_tear_down),
+        cmocka_unit_test_setup_teardown(server_without_leader_is_avoided, wire_set_up,
+                                        wire_tear_down),
+        cmocka_unit_test_setup_teardown(missing_tls_is_reported, wire_set_up,
+                                        wire_tear_down),
+        cmocka_unit_test_setup_teardown(foreign_openssl_error_is_ignored, wire_set_up,
+                                        wire_tear_down),
         cmocka_unit_test(scan_finds_the_end_of_values),
     };
 

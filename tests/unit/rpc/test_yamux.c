@@ -19,14 +19,14 @@ struct world {
     bool closed;
 };
 
-static void on_data(struct ystream *s, struct nm_buf *in, void *arg)
+static void stream_discard_data(struct ystream *s, struct nm_buf *in, void *arg)
 {
     (void)s;
     (void)arg;
     nm_buf_clear(in);
 }
 
-static void on_end(struct ystream *s, bool reset, void *arg)
+static void stream_ignore_end(struct ystream *s, bool reset, void *arg)
 {
     (void)s;
     (void)reset;
@@ -61,7 +61,8 @@ static void on_close(struct yamux *y, int err, void *arg)
 static void callback_can_reset_all_streams(void **state)
 {
     static const struct yamux_ops ops = { on_open, on_close };
-    static const struct ystream_ops stream_ops = { on_data, on_drain, on_end };
+    static const struct ystream_ops stream_ops = { stream_discard_data, on_drain,
+                                                   stream_ignore_end };
     static char text[YAMUX_WINDOW];
     struct net_loop *l = net_loop_new();
     struct world w = { 0 };

@@ -22,7 +22,7 @@ static const char page_head[] =
     "the descriptions there, and run "
     "`NM_UPDATE=1 build/dev/tests/unit_rules_reference`.\n\n";
 
-static void file_read(const char *path, struct nm_buf *to)
+static void page_file_read(const char *path, struct nm_buf *to)
 {
     char chunk[4096];
     FILE *f = fopen(path, "r");
@@ -115,7 +115,7 @@ static void page_add_manual(struct nm_buf *out)
     assert_int_equal(
         glob(NM_TEST_DIR "/../../../docs/reference/blocks/*.hcl", 0, NULL, &files), 0);
     for (size_t i = 0; i < files.gl_pathc; i++)
-        file_read(files.gl_pathv[i], &jobs);
+        page_file_read(files.gl_pathv[i], &jobs);
     globfree(&files);
     nm_reference(&nm_job_schema, &manual);
     page_add_examples(out, nm_buf_cstr(&manual), nm_buf_cstr(&jobs));
@@ -139,7 +139,7 @@ static void page_matches_the_model(void **state)
         assert_int_equal(fwrite(want.p, 1, want.n, f), want.n);
         fclose(f);
     }
-    file_read(path, &have);
+    page_file_read(path, &have);
     if (have.n != want.n || memcmp(have.p, want.p, want.n))
         fail_msg("docs/reference/JOB.md is out of date: run this test with NM_UPDATE=1");
     nm_buf_done(&want);

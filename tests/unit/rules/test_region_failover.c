@@ -16,9 +16,9 @@ static const char *const names[REGIONS] = { "a", "b", "c", "d", "e" };
 
 /* Creates a job as it is stored in `region`. `in_file` has the counts of the groups in
  * the job file, and `counts` those of the regions. */
-static struct nm_job *job_new(struct nm_arena *a, const char *region, uint32_t regions,
-                              const int64_t *counts, uint32_t groups,
-                              const int64_t *in_file)
+static struct nm_job *regional_job_new(struct nm_arena *a, const char *region,
+                                       uint32_t regions, const int64_t *counts,
+                                       uint32_t groups, const int64_t *in_file)
 {
     struct nm_job *j = NM_NEW(a, nm_job);
 
@@ -56,8 +56,8 @@ static void one_lost_region_is_shared(void **state)
 {
     static const int64_t counts[] = { 3, 1, 0 }, in_file[] = { 0, 2 };
     _cleanup_(nm_arena_freep) struct nm_arena *a = nm_arena_new();
-    const struct nm_job *b = job_new(a, "b", 3, counts, 2, in_file),
-                        *c = job_new(a, "c", 3, counts, 2, in_file);
+    const struct nm_job *b = regional_job_new(a, "b", 3, counts, 2, in_file),
+                        *c = regional_job_new(a, "c", 3, counts, 2, in_file);
     nomad_strings lost = { 0 };
     int64_t v[2], w[2];
 
@@ -83,7 +83,7 @@ static void jobs_without_failover_have_no_share(void **state)
 {
     static const int64_t counts[] = { 3, 1 }, in_file[] = { 0 };
     _cleanup_(nm_arena_freep) struct nm_arena *a = nm_arena_new();
-    struct nm_job *j = job_new(a, "b", 2, counts, 1, in_file);
+    struct nm_job *j = regional_job_new(a, "b", 2, counts, 1, in_file);
     nomad_strings lost = { 0 };
 
     (void)state;
@@ -131,7 +131,7 @@ static void every_allocation_runs_once(void **state)
                 total += in_file[g] ? in_file[g] : counts[next];
             for (uint32_t i = 0; i < n; i++) {
                 int64_t got = failover_share(
-                    job_new(a, names[i], n, counts, groups, in_file), &lost);
+                    regional_job_new(a, names[i], n, counts, groups, in_file), &lost);
 
                 if (is_lost[i]) {
                     assert_int_equal(got, 0);
@@ -158,7 +158,7 @@ static void large_counts_take_no_time(void **state)
 {
     static const int64_t counts[] = { INT64_C(1) << 50, 1, 1, 1, 1 }, in_file[] = { 0 };
     _cleanup_(nm_arena_freep) struct nm_arena *a = nm_arena_new();
-    const struct nm_job *j = job_new(a, "c", REGIONS, counts, 1, in_file);
+    const struct nm_job *j = regional_job_new(a, "c", REGIONS, counts, 1, in_file);
     nomad_strings lost = { 0 };
 
     (void)state;
@@ -183,7 +183,7 @@ static void wrong_blocks_are_rejected(void **state)
 {
     static const int64_t counts[] = { 3, 40000 }, in_file[] = { 0 };
     _cleanup_(nm_arena_freep) struct nm_arena *a = nm_arena_new();
-    struct nm_job *j = job_new(a, "a", 1, counts, 1, in_file);
+    struct nm_job *j = regional_job_new(a, "a", 1, counts, 1, in_file);
     struct nm_error e = { 0 };
 
     (void)state;
@@ -196,7 +196,7 @@ static void wrong_blocks_are_rejected(void **state)
     expect_error(j, a, "multiregion.failover can only be used with jobs of type service");
 
     /* A region can have to run the allocations of all others. */
-    j = job_new(a, "a", 2, counts, 1, in_file);
+    j = regional_job_new(a, "a", 2, counts, 1, in_file);
     assert_int_equal(nm_job_check_count(j, NULL, &e), 0);
     NM_AT(nm_task_group, j->task_groups, 0)->count = 20000;
     assert_true(nm_job_check_count(j, NULL, &e) < 0);
@@ -208,8 +208,8 @@ static void plans_list_changes(void **state)
 {
     static const int64_t counts[] = { 3, 1 }, in_file[] = { 0 };
     _cleanup_(nm_arena_freep) struct nm_arena *a = nm_arena_new();
-    struct nm_job *old = job_new(a, "a", 2, counts, 1, in_file),
-                  *now = job_new(a, "a", 2, counts, 1, in_file);
+    struct nm_job *old = regional_job_new(a, "a", 2, counts, 1, in_file),
+                  *now = regional_job_new(a, "a", 2, counts, 1, in_file);
     const struct nm_object_diff *m, *f;
 
     (void)state;

@@ -106,7 +106,7 @@ static const char *find_victims(struct world *w, int64_t priority, const char *d
     return text;
 }
 
-static int set_up(void **state)
+static int preemption_set_up(void **state)
 {
     struct world *w = nm_alloc(sizeof *w);
 
@@ -128,7 +128,7 @@ static int set_up(void **state)
     return 0;
 }
 
-static int tear_down(void **state)
+static int preemption_tear_down(void **state)
 {
     struct world *w = *state;
 
@@ -224,12 +224,12 @@ static void view_never_underestimates_free_devices(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(lowest_priority_allocs_are_preempted, set_up,
-                                        tear_down),
-        cmocka_unit_test_setup_teardown(cheapest_device_group_is_preempted, set_up,
-                                        tear_down),
-        cmocka_unit_test_setup_teardown(view_never_underestimates_free_devices, set_up,
-                                        tear_down),
+        cmocka_unit_test_setup_teardown(lowest_priority_allocs_are_preempted,
+                                        preemption_set_up, preemption_tear_down),
+        cmocka_unit_test_setup_teardown(cheapest_device_group_is_preempted,
+                                        preemption_set_up, preemption_tear_down),
+        cmocka_unit_test_setup_teardown(view_never_underestimates_free_devices,
+                                        preemption_set_up, preemption_tear_down),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -29,7 +29,7 @@ static void on_duplicate(void *arg)
     ((struct fixture *)arg)->duplicates++;
 }
 
-static int fixture_new(void **state)
+static int blocked_fixture_new(void **state)
 {
     struct fixture *f = nm_alloc(sizeof *f);
     struct blocked_options o = { on_unblock, on_duplicate, f };
@@ -43,7 +43,7 @@ static int fixture_new(void **state)
     return 0;
 }
 
-static int fixture_free(void **state)
+static int blocked_fixture_free(void **state)
 {
     struct fixture *f = *state;
 
@@ -55,8 +55,8 @@ static int fixture_free(void **state)
     return 0;
 }
 
-static struct nm_eval *eval_new(struct fixture *f, const char *id, const char *job,
-                                uint64_t index)
+static struct nm_eval *blocked_eval_new(struct fixture *f, const char *id,
+                                        const char *job, uint64_t index)
 {
     struct nm_eval *e = NM_NEW(f->a, nm_eval);
 
@@ -84,13 +84,13 @@ static void check_unblocked(struct fixture *f, const char *ids)
 static void eval_is_unblocked_by_matching_classes(void **state)
 {
     struct fixture *f = *state;
-    struct nm_eval *e = eval_new(f, "captured", "j1", 10);
+    struct nm_eval *e = blocked_eval_new(f, "captured", "j1", 10);
     struct blocked_stats st;
 
     nm_int_map_put(f->a, &e->class_eligibility, "v1:1", 1);
     nm_int_map_put(f->a, &e->class_eligibility, "v1:2", 0);
     blocked_block(f->b, e);
-    e = eval_new(f, "escaped", "j2", 10);
+    e = blocked_eval_new(f, "escaped", "j2", 10);
     e->escaped_computed_class = true;
     blocked_block(f->b, e);
     blocked_get_stats(f->b, &st);
@@ -100,7 +100,7 @@ static void eval_is_unblocked_by_matching_classes(void **state)
     check_unblocked(f, "escaped ");
     blocked_unblock_class(f->b, "v1:1", 21);
     check_unblocked(f, "captured ");
-    e = eval_new(f, "unknown", "j1", 30);
+    e = blocked_eval_new(f, "unknown", "j1", 30);
     nm_int_map_put(f->a, &e->class_eligibility, "v1:1", 0);
     blocked_block(f->b, e);
     blocked_unblock_class(f->b, "v1:9", 31);
@@ -113,13 +113,13 @@ static void capacity_after_the_snapshot_unblocks_at_once(void **state)
     struct nm_eval *e;
 
     blocked_unblock_class(f->b, "v1:1", 100);
-    e = eval_new(f, "old", "j1", 90);
+    e = blocked_eval_new(f, "old", "j1", 90);
     /* capacity became free after the snapshot of this evaluation */
     blocked_block(f->b, e);
     check_unblocked(f, "old ");
     blocked_reblock(f->b, e, "tok");
     check_unblocked(f, "old/tok ");
-    blocked_block(f->b, eval_new(f, "new", "j2", 110));
+    blocked_block(f->b, blocked_eval_new(f, "new", "j2", 110));
     check_unblocked(f, "");
 }
 
@@ -128,14 +128,14 @@ static void only_the_newest_eval_of_a_job_stays_blocked(void **state)
     struct fixture *f = *state;
     const struct nm_eval *out[2];
 
-    blocked_block(f->b, eval_new(f, "a", "job", 10));
-    blocked_block(f->b, eval_new(f, "b", "job", 20));
+    blocked_block(f->b, blocked_eval_new(f, "a", "job", 10));
+    blocked_block(f->b, blocked_eval_new(f, "b", "job", 20));
     assert_int_equal(f->duplicates, 1);
     assert_int_equal(blocked_take_duplicates(f->b, out, 2), 1);
     assert_string_equal(out[0]->id, "a");
     nm_unref(out[0]);
     /* the snapshot is older than that of b */
-    blocked_block(f->b, eval_new(f, "c", "job", 15));
+    blocked_block(f->b, blocked_eval_new(f, "c", "job", 15));
     assert_int_equal(blocked_take_duplicates(f->b, out, 2), 1);
     assert_string_equal(out[0]->id, "c");
     nm_unref(out[0]);
@@ -147,12 +147,12 @@ static void only_the_newest_eval_of_a_job_stays_blocked(void **state)
 static void system_evals_are_blocked_for_each_node(void **state)
 {
     struct fixture *f = *state;
-    struct nm_eval *e = eval_new(f, "n1", "sys", 10);
+    struct nm_eval *e = blocked_eval_new(f, "n1", "sys", 10);
 
     e->type = "system";
     e->node_id = "node-1";
     blocked_block(f->b, e);
-    e = eval_new(f, "n2", "sys", 10);
+    e = blocked_eval_new(f, "n2", "sys", 10);
     e->type = "system";
     e->node_id = "node-2";
     blocked_block(f->b, e);
@@ -167,15 +167,15 @@ static void eval_is_unblocked_by_its_volume_quota_or_failure(void **state)
 {
     struct fixture *f = *state;
     struct nm_alloc_metric *why = NM_NEW(f->a, nm_alloc_metric);
-    struct nm_eval *e = eval_new(f, "volume", "j1", 10);
+    struct nm_eval *e = blocked_eval_new(f, "volume", "j1", 10);
 
     nm_int_map_put(f->a, &why->constraint_filtered, "CSI volume data has exhausted", 1);
     nm_dict_put(f->a, &e->failed_tg_allocs, "g", why);
     blocked_block(f->b, e);
-    e = eval_new(f, "quota", "j2", 10);
+    e = blocked_eval_new(f, "quota", "j2", 10);
     e->quota_limit_reached = "small";
     blocked_block(f->b, e);
-    e = eval_new(f, "failed", "j3", 10);
+    e = blocked_eval_new(f, "failed", "j3", 10);
     e->triggered_by = "max-plan-attempts";
     blocked_block(f->b, e);
     blocked_unblock_volume(f->b, "other", 20);
@@ -197,7 +197,7 @@ static void old_unblocks_are_forgotten(void **state)
     until = sim_time(f->sim) + 21 * NM_MINUTE;
     while (sim_step(f->sim, until))
         ;
-    blocked_block(f->b, eval_new(f, "a", "j1", 90));
+    blocked_block(f->b, blocked_eval_new(f, "a", "j1", 90));
     check_unblocked(f, "");
 }
 
@@ -211,7 +211,7 @@ static void each_eval_is_unblocked_once_in_order(void **state)
     for (int i = 0; i < 300; i++) {
         char *id = nm_arena_printf(f->a, "e%d", i);
 
-        blocked_block(f->b, eval_new(f, id, id, 10));
+        blocked_block(f->b, blocked_eval_new(f, id, id, 10));
         nm_buf_printf(&want, "%s ", id);
     }
     for (int i = 0; i < 1000; i++)
@@ -227,7 +227,7 @@ static void eval_can_be_removed_during_a_sweep(void **state)
 
     for (int i = 0; i < 200; i++) {
         char *id = nm_arena_printf(f->a, "e%d", i);
-        struct nm_eval *e = eval_new(f, id, id, 10);
+        struct nm_eval *e = blocked_eval_new(f, id, id, 10);
 
         nm_int_map_put(f->a, &e->class_eligibility, "v1:1", i == 199);
         blocked_block(f->b, e);
@@ -244,21 +244,21 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(eval_is_unblocked_by_matching_classes,
-                                        fixture_new, fixture_free),
+                                        blocked_fixture_new, blocked_fixture_free),
         cmocka_unit_test_setup_teardown(capacity_after_the_snapshot_unblocks_at_once,
-                                        fixture_new, fixture_free),
+                                        blocked_fixture_new, blocked_fixture_free),
         cmocka_unit_test_setup_teardown(only_the_newest_eval_of_a_job_stays_blocked,
-                                        fixture_new, fixture_free),
+                                        blocked_fixture_new, blocked_fixture_free),
         cmocka_unit_test_setup_teardown(system_evals_are_blocked_for_each_node,
-                                        fixture_new, fixture_free),
+                                        blocked_fixture_new, blocked_fixture_free),
         cmocka_unit_test_setup_teardown(eval_is_unblocked_by_its_volume_quota_or_failure,
-                                        fixture_new, fixture_free),
-        cmocka_unit_test_setup_teardown(each_eval_is_unblocked_once_in_order, fixture_new,
-                                        fixture_free),
-        cmocka_unit_test_setup_teardown(eval_can_be_removed_during_a_sweep, fixture_new,
-                                        fixture_free),
-        cmocka_unit_test_setup_teardown(old_unblocks_are_forgotten, fixture_new,
-                                        fixture_free),
+                                        blocked_fixture_new, blocked_fixture_free),
+        cmocka_unit_test_setup_teardown(each_eval_is_unblocked_once_in_order,
+                                        blocked_fixture_new, blocked_fixture_free),
+        cmocka_unit_test_setup_teardown(eval_can_be_removed_during_a_sweep,
+                                        blocked_fixture_new, blocked_fixture_free),
+        cmocka_unit_test_setup_teardown(old_unblocks_are_forgotten, blocked_fixture_new,
+                                        blocked_fixture_free),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -32,7 +32,7 @@ static struct broker_usage get_usage(void *arg, const char *ns)
     return nm_streq(ns, "a") ? f->of_a : f->of_b;
 }
 
-static int fixture_new(void **state)
+static int broker_fixture_new(void **state)
 {
     struct fixture *f = nm_alloc(sizeof *f);
     struct broker_options o = {
@@ -48,7 +48,7 @@ static int fixture_new(void **state)
     return 0;
 }
 
-static int fixture_free(void **state)
+static int broker_fixture_free(void **state)
 {
     struct fixture *f = *state;
 
@@ -59,8 +59,8 @@ static int fixture_free(void **state)
     return 0;
 }
 
-static struct nm_eval *eval_new(struct fixture *f, const char *id, const char *job,
-                                int64_t priority, uint64_t index)
+static struct nm_eval *pending_eval_new(struct fixture *f, const char *id,
+                                        const char *job, int64_t priority, uint64_t index)
 {
     struct nm_eval *e = NM_NEW(f->a, nm_eval);
 
@@ -96,9 +96,9 @@ static void evals_are_ordered_by_priority_and_index(void **state)
 {
     struct fixture *f = *state;
 
-    broker_enqueue(f->b, eval_new(f, "low", "j1", 10, 1), NULL);
-    broker_enqueue(f->b, eval_new(f, "late", "j2", 50, 9), NULL);
-    broker_enqueue(f->b, eval_new(f, "early", "j3", 50, 5), NULL);
+    broker_enqueue(f->b, pending_eval_new(f, "low", "j1", 10, 1), NULL);
+    broker_enqueue(f->b, pending_eval_new(f, "late", "j2", 50, 9), NULL);
+    broker_enqueue(f->b, pending_eval_new(f, "early", "j3", 50, 5), NULL);
     fixture_advance(f, 1);
     assert_int_equal(f->ready, 1);
     assert_string_equal(broker_take_id(f), "early");
@@ -114,7 +114,7 @@ static void the_smallest_share_is_next(void **state)
 
     broker_set_fair_share(f->b, true);
     for (size_t i = 0; i < NM_COUNT(ids); i++) {
-        struct nm_eval *e = eval_new(f, ids[i], ids[i], i == 2 ? 60 : 50, i + 1);
+        struct nm_eval *e = pending_eval_new(f, ids[i], ids[i], i == 2 ? 60 : 50, i + 1);
 
         e->namespace = i < 3 ? "a" : "b";
         broker_enqueue(f->b, e, NULL);
@@ -137,10 +137,10 @@ static void each_job_has_one_outstanding_eval(void **state)
     const struct nm_eval *out[4];
     char t[NM_UUID_LEN + 1];
 
-    broker_enqueue(f->b, eval_new(f, "a", "job", 50, 1), NULL);
-    broker_enqueue(f->b, eval_new(f, "b", "job", 50, 2), NULL);
-    broker_enqueue(f->b, eval_new(f, "c", "job", 50, 3), NULL);
-    broker_enqueue(f->b, eval_new(f, "d", "job", 50, 4), NULL);
+    broker_enqueue(f->b, pending_eval_new(f, "a", "job", 50, 1), NULL);
+    broker_enqueue(f->b, pending_eval_new(f, "b", "job", 50, 2), NULL);
+    broker_enqueue(f->b, pending_eval_new(f, "c", "job", 50, 3), NULL);
+    broker_enqueue(f->b, pending_eval_new(f, "d", "job", 50, 4), NULL);
     assert_string_equal(broker_take_id(f), "a");
     assert_int_equal(wait_index, 4);
     snprintf(t, sizeof t, "%s", token);
@@ -160,10 +160,10 @@ static void rejected_eval_is_retried_until_the_limit(void **state)
     struct fixture *f = *state;
     const char *const failed[] = { BROKER_FAILED_QUEUE };
 
-    broker_enqueue(f->b, eval_new(f, "a", "job", 50, 1), NULL);
+    broker_enqueue(f->b, pending_eval_new(f, "a", "job", 50, 1), NULL);
     assert_string_equal(broker_take_id(f), "a");
     assert_int_equal(broker_nack(f->b, "a", token), 0);
-    broker_enqueue(f->b, eval_new(f, "b", "job", 90, 2), NULL);
+    broker_enqueue(f->b, pending_eval_new(f, "b", "job", 90, 2), NULL);
     /* the job has an outstanding evaluation until the retry */
     assert_string_equal(broker_take_id(f), "-");
     fixture_advance(f, NM_SECOND);
@@ -185,7 +185,7 @@ static void paused_eval_does_not_expire(void **state)
     struct fixture *f = *state;
     char t[NM_UUID_LEN + 1];
 
-    broker_enqueue(f->b, eval_new(f, "a", "job", 50, 1), NULL);
+    broker_enqueue(f->b, pending_eval_new(f, "a", "job", 50, 1), NULL);
     broker_take_id(f);
     snprintf(t, sizeof t, "%s", token);
     assert_int_equal(broker_pause(f->b, "a", t), 0);
@@ -196,12 +196,12 @@ static void paused_eval_does_not_expire(void **state)
 static void eval_waits_until_its_time(void **state)
 {
     struct fixture *f = *state;
-    struct nm_eval *e = eval_new(f, "a", "job", 50, 1);
+    struct nm_eval *e = pending_eval_new(f, "a", "job", 50, 1);
     struct broker_stats st;
 
     e->wait.ns = 5 * NM_SECOND;
     broker_enqueue(f->b, e, NULL);
-    e = eval_new(f, "b", "other", 50, 1);
+    e = pending_eval_new(f, "b", "other", 50, 1);
     e->wait_until = nm_time_from_ns(f->node->env.now(&f->node->env) + 3 * NM_SECOND);
     broker_enqueue(f->b, e, NULL);
     broker_get_stats(f->b, &st);
@@ -218,17 +218,17 @@ static void eval_can_be_enqueued_again_by_its_worker(void **state)
     struct fixture *f = *state;
     char t[NM_UUID_LEN + 1];
 
-    broker_enqueue(f->b, eval_new(f, "a", "job", 50, 1), NULL);
+    broker_enqueue(f->b, pending_eval_new(f, "a", "job", 50, 1), NULL);
     broker_take_id(f);
     snprintf(t, sizeof t, "%s", token);
     /* already known, so it is ignored */
-    broker_enqueue(f->b, eval_new(f, "a", "job", 50, 2), NULL);
-    broker_enqueue(f->b, eval_new(f, "a", "job", 50, 3), t);
+    broker_enqueue(f->b, pending_eval_new(f, "a", "job", 50, 2), NULL);
+    broker_enqueue(f->b, pending_eval_new(f, "a", "job", 50, 3), t);
     assert_string_equal(broker_take_id(f), "-");
     broker_ack(f->b, "a", t);
     assert_string_equal(broker_take_id(f), "a");
     snprintf(t, sizeof t, "%s", token);
-    broker_enqueue(f->b, eval_new(f, "a", "job", 50, 4), t);
+    broker_enqueue(f->b, pending_eval_new(f, "a", "job", 50, 4), t);
     broker_nack(f->b, "a", t);
     fixture_advance(f, NM_SECOND);
     broker_take_id(f);
@@ -240,37 +240,37 @@ static void disabled_broker_drops_its_evals(void **state)
 {
     struct fixture *f = *state;
 
-    broker_enqueue(f->b, eval_new(f, "a", "job", 50, 1), NULL);
-    broker_enqueue(f->b, eval_new(f, "b", "job", 50, 2), NULL);
+    broker_enqueue(f->b, pending_eval_new(f, "a", "job", 50, 1), NULL);
+    broker_enqueue(f->b, pending_eval_new(f, "b", "job", 50, 2), NULL);
     broker_forget(f->b, "a");
     assert_string_equal(broker_take_id(f), "b");
     broker_set_enabled(f->b, false);
-    broker_enqueue(f->b, eval_new(f, "c", "job", 50, 1), NULL);
+    broker_enqueue(f->b, pending_eval_new(f, "c", "job", 50, 1), NULL);
     broker_set_enabled(f->b, true);
     assert_string_equal(broker_take_id(f), "-");
-    broker_enqueue(f->b, eval_new(f, "c", "job", 50, 1), NULL);
+    broker_enqueue(f->b, pending_eval_new(f, "c", "job", 50, 1), NULL);
     assert_string_equal(broker_take_id(f), "c");
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(the_smallest_share_is_next, fixture_new,
-                                        fixture_free),
+        cmocka_unit_test_setup_teardown(the_smallest_share_is_next, broker_fixture_new,
+                                        broker_fixture_free),
         cmocka_unit_test_setup_teardown(evals_are_ordered_by_priority_and_index,
-                                        fixture_new, fixture_free),
-        cmocka_unit_test_setup_teardown(each_job_has_one_outstanding_eval, fixture_new,
-                                        fixture_free),
+                                        broker_fixture_new, broker_fixture_free),
+        cmocka_unit_test_setup_teardown(each_job_has_one_outstanding_eval,
+                                        broker_fixture_new, broker_fixture_free),
         cmocka_unit_test_setup_teardown(rejected_eval_is_retried_until_the_limit,
-                                        fixture_new, fixture_free),
-        cmocka_unit_test_setup_teardown(paused_eval_does_not_expire, fixture_new,
-                                        fixture_free),
-        cmocka_unit_test_setup_teardown(eval_waits_until_its_time, fixture_new,
-                                        fixture_free),
+                                        broker_fixture_new, broker_fixture_free),
+        cmocka_unit_test_setup_teardown(paused_eval_does_not_expire, broker_fixture_new,
+                                        broker_fixture_free),
+        cmocka_unit_test_setup_teardown(eval_waits_until_its_time, broker_fixture_new,
+                                        broker_fixture_free),
         cmocka_unit_test_setup_teardown(eval_can_be_enqueued_again_by_its_worker,
-                                        fixture_new, fixture_free),
-        cmocka_unit_test_setup_teardown(disabled_broker_drops_its_evals, fixture_new,
-                                        fixture_free),
+                                        broker_fixture_new, broker_fixture_free),
+        cmocka_unit_test_setup_teardown(disabled_broker_drops_its_evals,
+                                        broker_fixture_new, broker_fixture_free),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

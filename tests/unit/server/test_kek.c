@@ -42,8 +42,8 @@ static void kms_on_answer(void *arg)
     now.done(now.e.code ? &now.e : NULL, now.text, now.n, now.arg);
 }
 
-static void kms_call(void *arg, const char *provider_id, bool encrypt, const void *p,
-                     size_t n, server_kms_done *done, void *done_arg)
+static void fake_kms_call(void *arg, const char *provider_id, bool encrypt, const void *p,
+                          size_t n, server_kms_done *done, void *done_arg)
 {
     struct kms_answer *a = nm_alloc(sizeof *a);
     const uint8_t *in = p;
@@ -74,7 +74,7 @@ static void methods_do_nothing(struct server *s)
 }
 static const struct server_methods methods = { methods_do_nothing, methods_do_nothing };
 
-static void on_fatal(void *arg, const char *what)
+static void fatal_error_fail_test(void *arg, const char *what)
 {
     (void)arg;
     fail_msg("%s", what);
@@ -91,8 +91,8 @@ static struct server *server_start_and_wait(struct sim *sim, struct sim_node *no
                                       .data_dir = "server",
                                       .dev = true,
                                       .bootstrap_expect = 1,
-                                      .kms = { { active, services }, kms_call },
-                                      .fatal = on_fatal };
+                                      .kms = { { active, services }, fake_kms_call },
+                                      .fatal = fatal_error_fail_test };
     struct nm_error e = { 0 };
     struct server *s;
     int64_t until = sim_time(sim) + 5 * NM_SECOND;

@@ -18,7 +18,7 @@
 #define SELF SERVER(ID, "10.0.0.1:4647")
 #define OTHER "00000000-0000-4000-8000-000000000002"
 
-static void on_fatal(void *arg, const char *what)
+static void fatal_error_fail_test(void *arg, const char *what)
 {
     (void)arg;
     fail_msg("%s", what);
@@ -32,7 +32,7 @@ static int server_try(struct sim_node *node, struct server **ret, struct nm_erro
                                       .data_dir = "server",
                                       .dev = true,
                                       .bootstrap_expect = 1,
-                                      .fatal = on_fatal };
+                                      .fatal = fatal_error_fail_test };
 
     return server_new(&node->env, &o, NULL, ret, e);
 }

@@ -11,7 +11,7 @@
 #include "store/store.h"
 #include "store/tree.h"
 
-static struct nm_node *node_new(const char *id, const char *pool)
+static struct nm_node *node_new_in_pool(const char *id, const char *pool)
 {
     struct nm_node *n = NM_MAKE(nm_node);
 
@@ -57,8 +57,8 @@ static void rows_are_found_by_each_index(void **state)
 
     (void)state;
     assert_null(store_node(s, "a"));
-    row_put(s, 5, STORE_NODES, node_new("a", "default"));
-    row_put(s, 6, STORE_NODES, node_new("b", "gpu"));
+    row_put(s, 5, STORE_NODES, node_new_in_pool("a", "default"));
+    row_put(s, 6, STORE_NODES, node_new_in_pool("b", "gpu"));
     assert_string_equal(store_node(s, "a")->node_pool, "default");
     assert_int_equal(store_index(s, STORE_NODES), 6);
     assert_int_equal(store_index(s, STORE_JOBS), 0);
@@ -67,7 +67,7 @@ static void rows_are_found_by_each_index(void **state)
     assert_int_equal(iter_count(store_nodes(s, "b")), 1);
     assert_int_equal(iter_count(store_nodes_by_pool(s, "gpu")), 1);
     /* a replaced row is removed from its old position in each index */
-    row_put(s, 7, STORE_NODES, node_new("a", "gpu"));
+    row_put(s, 7, STORE_NODES, node_new_in_pool("a", "gpu"));
     assert_int_equal(iter_count(store_nodes_by_pool(s, "gpu")), 2);
     assert_int_equal(iter_count(store_nodes_by_pool(s, "default")), 0);
     assert_int_equal(store_count(s, STORE_NODES), 2);
@@ -316,7 +316,7 @@ static void alloc_record_has_its_own_memory(void **state)
 }
 
 /* ---- loading whole tables ---------------------------------------------------------- */
-static struct nm_eval *eval_new(int id, struct nm_rng *rng)
+static struct nm_eval *random_eval_new(int id, struct nm_rng *rng)
 {
     static const char *const status[] = { "pending", "complete", "blocked" };
     struct nm_eval *e = NM_MAKE(nm_eval);
@@ -366,13 +366,13 @@ static void loaded_table_equals_one_filled_by_row(void **state)
         store_begin(one, 1);
         store_begin(all, 1);
         for (int i = 0; i < n; i++) {
-            rows[i] = eval_new(2 * i, &rng);
+            rows[i] = random_eval_new(2 * i, &rng);
             store_put(one, STORE_EVALS, rows[i]);
         }
         assert_true(store_load_table(all, STORE_EVALS, rows, (size_t)n));
         check_same_rows(one, all);
         for (int i = 0; i < n; i++) {
-            struct nm_eval *more = eval_new(2 * i + 1, &rng);
+            struct nm_eval *more = random_eval_new(2 * i + 1, &rng);
             const void *gone = rows[nm_rng_below(&rng, (uint64_t)n)];
 
             store_put(one, STORE_EVALS, more);
@@ -398,8 +398,8 @@ static void unsorted_table_is_rejected(void **state)
 
     (void)state;
     nm_rng_seed(&rng, 1);
-    a = eval_new(1, &rng);
-    b = eval_new(2, &rng);
+    a = random_eval_new(1, &rng);
+    b = random_eval_new(2, &rng);
     store_begin(s, 1);
     assert_false(store_load_table(s, STORE_EVALS, (const void *[]){ b, a }, 2));
     assert_false(store_load_table(s, STORE_EVALS, (const void *[]){ a, a }, 2));
@@ -412,7 +412,7 @@ static void unsorted_table_is_rejected(void **state)
 /* Returns a node with enough attributes for a template. */
 static struct nm_node *machine_new(const char *id, uint64_t core_mhz)
 {
-    struct nm_node *n = node_new(id, "default");
+    struct nm_node *n = node_new_in_pool(id, "default");
     struct nm_arena *a = nm_arena_of(n);
     struct nm_topology *topology = NM_NEW(a, nm_topology);
     struct nm_core *core = NM_NEW(a, nm_core);

@@ -66,7 +66,8 @@ static int compare_texts(const void *a, const void *b)
 static const char *names[64];
 static size_t names_n;
 
-static void on_message(enum wire_kind kind, const uint8_t *p, size_t n, void *arg)
+static void recorded_on_message(enum wire_kind kind, const uint8_t *p, size_t n,
+                                void *arg)
 {
     static const char *const plain[] = { "ping",   "indirectPing", "ack",      "suspect",
                                          "alive",  "dead",         "pushPull", "compound",
@@ -96,14 +97,16 @@ static void recorded_packets_are_decoded(void **state)
 
         names_n = 0;
         buf_add_hex(packets[i].hex, &in);
-        assert_int_equal(wire_read_packet(&seal, in.p, in.n, on_message, NULL), 0);
+        assert_int_equal(wire_read_packet(&seal, in.p, in.n, recorded_on_message, NULL),
+                         0);
         qsort(names, names_n, sizeof *names, compare_texts);
         for (size_t k = 0; k < names_n; k++)
             nm_buf_printf(&got, "%s%s", k ? "," : "", names[k]);
         assert_string_equal(nm_buf_cstr(&got), packets[i].messages);
         in.p[in.n / 2] ^= 1;
         if (packets[i].sealed)
-            assert_true(wire_read_packet(&seal, in.p, in.n, on_message, NULL) < 0);
+            assert_true(wire_read_packet(&seal, in.p, in.n, recorded_on_message, NULL) <
+                        0);
         nm_buf_done(&in);
         nm_buf_done(&got);
     }
@@ -122,7 +125,7 @@ static void on_news(const struct swim_member *m, enum swim_news what, void *arg)
     joined++;
 }
 
-static void on_send(const struct nm_addr *to, const void *p, size_t n, void *arg)
+static void packet_discard(const struct nm_addr *to, const void *p, size_t n, void *arg)
 {
     (void)to;
     (void)p;
@@ -142,7 +145,7 @@ static void recorded_exchanges_are_decoded(void **state)
                                   .tags = &tags,
                                   .keys = seal.keys,
                                   .keys_n = seal.n,
-                                  .send = on_send,
+                                  .send = packet_discard,
                                   .news = on_news,
                                   .entropy = entropy };
         struct swim *s = swim_new(&o, 0);

@@ -48,7 +48,7 @@ static struct nm_addr addr_of(int id)
         struct nm_addr){ .ip = { 10, 0, 0, (uint8_t)(id + 1) }, .n = 4, .port = 4648 };
 }
 
-static void on_send(const struct nm_addr *to, const void *p, size_t n, void *arg)
+static void member_on_send(const struct nm_addr *to, const void *p, size_t n, void *arg)
 {
     struct member *m = arg;
     struct world *w = m->w;
@@ -116,7 +116,7 @@ static void member_start(struct world *w, int i)
     struct swim_options o = { .name = name,
                               .addr = addr_of(i),
                               .tags = &tags,
-                              .send = on_send,
+                              .send = member_on_send,
                               .sync = on_sync,
                               .news = on_news,
                               .entropy = on_entropy,
@@ -172,7 +172,7 @@ static void world_advance(struct world *w, int64_t ns)
     }
 }
 
-static struct world *world_new(bool sealed)
+static struct world *gossip_world_new(bool sealed)
 {
     struct world *w = nm_alloc(sizeof *w);
     const char *given = getenv("SEED");
@@ -192,7 +192,7 @@ static struct world *world_new(bool sealed)
     return w;
 }
 
-static void world_free(struct world *w)
+static void gossip_world_free(struct world *w)
 {
     w->now = INT64_MAX;
     for (int i = 0; i < MEMBERS; i++)
@@ -227,19 +227,19 @@ static void wait_until_seen(struct world *w, int who, enum swim_status st, int n
 
 static void all_members_see_each_other(void **state)
 {
-    struct world *w = world_new(true);
+    struct world *w = gossip_world_new(true);
 
     (void)state;
     for (int i = 0; i < MEMBERS; i++) {
         assert_int_equal(count_members_that_see(w, i, SWIM_ALIVE), MEMBERS - 1);
         assert_int_equal(w->m[i].news[SWIM_JOINED], MEMBERS - 1);
     }
-    world_free(w);
+    gossip_world_free(w);
 }
 
 static void failed_member_can_join_again(void **state)
 {
-    struct world *w = world_new(false);
+    struct world *w = gossip_world_new(false);
 
     (void)state;
     member_kill(w, 3);
@@ -248,12 +248,12 @@ static void failed_member_can_join_again(void **state)
     members_exchange(w, 3, 0, true);
     wait_until_seen(w, 3, SWIM_ALIVE, MEMBERS - 1);
     assert_int_equal(w->m[0].news[SWIM_HAS_FAILED], 1);
-    world_free(w);
+    gossip_world_free(w);
 }
 
 static void leaving_member_is_marked_as_left(void **state)
 {
-    struct world *w = world_new(false);
+    struct world *w = gossip_world_new(false);
 
     (void)state;
     swim_leave(w->m[2].s, w->now);
@@ -264,26 +264,26 @@ static void leaving_member_is_marked_as_left(void **state)
     member_start(w, 2);
     members_exchange(w, 2, 5, true);
     wait_until_seen(w, 2, SWIM_ALIVE, MEMBERS - 1);
-    world_free(w);
+    gossip_world_free(w);
 }
 
 static void lost_packets_are_no_failures(void **state)
 {
-    struct world *w = world_new(false);
+    struct world *w = gossip_world_new(false);
 
     (void)state;
     w->loss = 20;
     world_advance(w, 1200 * NM_SECOND);
     for (int i = 0; i < MEMBERS; i++)
         assert_int_equal(w->m[i].news[SWIM_HAS_FAILED], 0);
-    world_free(w);
+    gossip_world_free(w);
 }
 
 /* Replayed old packets must not mark a member as failed, because their incarnation
  * numbers are outdated. */
 static void replayed_packets_are_ignored(void **state)
 {
-    struct world *w = world_new(true);
+    struct world *w = gossip_world_new(true);
     struct nm_addr from = addr_of(1);
 
     (void)state;
@@ -307,12 +307,12 @@ static void replayed_packets_are_ignored(void **state)
     assert_int_equal(w->m[0].news[SWIM_HAS_FAILED], 0);
     for (int i = 0; i < MEMBERS; i++)
         assert_int_equal(count_members_that_see(w, i, SWIM_ALIVE), MEMBERS - 1);
-    world_free(w);
+    gossip_world_free(w);
 }
 
 static void separated_halves_merge_again(void **state)
 {
-    struct world *w = world_new(false);
+    struct world *w = gossip_world_new(false);
 
     (void)state;
     for (int i = 0; i < 3; i++)
@@ -323,12 +323,12 @@ static void separated_halves_merge_again(void **state)
     memset(w->cut, 0, sizeof w->cut);
     for (int i = 0; i < MEMBERS; i++)
         wait_until_seen(w, i, SWIM_ALIVE, MEMBERS - 1);
-    world_free(w);
+    gossip_world_free(w);
 }
 
 static void failed_member_can_be_forced_to_leave(void **state)
 {
-    struct world *w = world_new(false);
+    struct world *w = gossip_world_new(false);
 
     (void)state;
     member_kill(w, 1);
@@ -341,14 +341,14 @@ static void failed_member_can_be_forced_to_leave(void **state)
     assert_int_equal(count_members_that_see(w, 4, SWIM_LEFT) +
                          count_members_that_see(w, 4, SWIM_FAILED),
                      0);
-    world_free(w);
+    gossip_world_free(w);
 }
 
 /* As in serf, the other member of a pair is not asked, so it is marked as leaving. In
  * larger clusters, the member corrects the state. */
 static void living_member_corrects_a_forced_leave(void **state)
 {
-    struct world *w = world_new(false);
+    struct world *w = gossip_world_new(false);
 
     (void)state;
     assert_int_equal(swim_force_leave(w->m[0].s, w->now, "m1", false), 0);
@@ -364,7 +364,7 @@ static void living_member_corrects_a_forced_leave(void **state)
     assert_int_equal(count_members_that_see(w, 1, SWIM_LEAVING), 1);
     assert_int_equal(swim_force_leave(w->m[0].s, w->now, "m1", true), 0);
     assert_null(swim_find_member(w->m[0].s, "m1"));
-    world_free(w);
+    gossip_world_free(w);
 }
 
 int main(void)

@@ -25,7 +25,7 @@ static void on_news(const struct swim_member *m, enum swim_news what, void *arg)
     news_count++;
 }
 
-static void on_send(const struct nm_addr *to, const void *p, size_t n, void *arg)
+static void packet_discard(const struct nm_addr *to, const void *p, size_t n, void *arg)
 {
     (void)to;
     (void)p;
@@ -45,7 +45,7 @@ static struct swim *member_new(void)
     const struct swim_options o = { .name = "me",
                                     .addr = us,
                                     .tags = &tags,
-                                    .send = on_send,
+                                    .send = packet_discard,
                                     .news = on_news,
                                     .entropy = on_entropy };
 
@@ -177,7 +177,7 @@ static void huge_member_is_rejected_early(void **state)
 /* ---- packets ----------------------------------------------------------------------- */
 static size_t messages;
 
-static void on_message(enum wire_kind kind, const uint8_t *p, size_t n, void *arg)
+static void message_count(enum wire_kind kind, const uint8_t *p, size_t n, void *arg)
 {
     (void)kind;
     (void)p;
@@ -192,7 +192,7 @@ static int packet_open(const struct nm_buf *in, uint64_t *steps)
 
     messages = 0;
     *steps = 0;
-    return wire_read_packet(&seal, in->p, in->n, on_message, NULL);
+    return wire_read_packet(&seal, in->p, in->n, message_count, NULL);
 }
 
 static void decompressed_size_of_a_packet_is_limited(void **state)

@@ -62,7 +62,7 @@ static int template_run(const char *t, size_t n, const struct gt_options *o,
     return r;
 }
 
-static bool case_check(const struct nm_value *v)
+static bool template_case_check(const struct nm_value *v)
 {
     static const char *const dflt[] = { "executeTemplate", "plugin", "writeToFile" };
     struct gt_lib sprig = { gt_sprig, gt_sprig_n, NULL, NULL };
@@ -117,7 +117,7 @@ static void cases_run(const char *name)
 
         assert_int_equal(nm_value_from_json(a, line, (size_t)n, &v, NM_UNREAD), 0);
         total++;
-        bad += !case_check(v);
+        bad += !template_case_check(v);
         nm_arena_free(a);
     }
     free(line);

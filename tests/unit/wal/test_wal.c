@@ -27,7 +27,7 @@ struct written_call {
     int n;
 };
 
-static void on_fatal(void *arg, const char *what)
+static void fatal_error_count(void *arg, const char *what)
 {
     (void)what;
     ((struct fixture *)arg)->fatals++;
@@ -43,9 +43,10 @@ static void fixture_init(struct fixture *f, uint64_t seed)
 
 static int fixture_open(struct fixture *f)
 {
-    struct wal_options o = {
-        .dir = "raft", .segment_bytes = f->segment_bytes, .fatal = on_fatal, .arg = f
-    };
+    struct wal_options o = { .dir = "raft",
+                             .segment_bytes = f->segment_bytes,
+                             .fatal = fatal_error_count,
+                             .arg = f };
 
     memset(&f->e, 0, sizeof f->e);
     return wal_open(&f->node->env, &o, &f->w, &f->rec, &f->e);

@@ -11,7 +11,7 @@ struct answer {
     char error[512], data[512], names[512];
 };
 
-static size_t on_data(const void *p, size_t n, void *arg)
+static size_t answer_on_data(const void *p, size_t n, void *arg)
 {
     struct answer *r = arg;
 
@@ -19,7 +19,7 @@ static size_t on_data(const void *p, size_t n, void *arg)
     return 0;
 }
 
-static void on_end(const struct nm_error *e, void *arg)
+static void answer_on_end(const struct nm_error *e, void *arg)
 {
     struct answer *r = arg;
 
@@ -34,7 +34,7 @@ static void on_stat(const struct nm_error *e, void *resp, void *arg)
     if (!e)
         snprintf(r->names, sizeof r->names, "%s",
                  ((struct nm_fs_stat_response *)resp)->info->name);
-    on_end(e, arg);
+    answer_on_end(e, arg);
 }
 
 static void on_list(const struct nm_error *e, void *resp, void *arg)
@@ -47,12 +47,13 @@ static void on_list(const struct nm_error *e, void *resp, void *arg)
     for (uint32_t i = 0; i < files.n; i++)
         snprintf(r->names + strlen(r->names), sizeof r->names - strlen(r->names), "%s ",
                  NM_AT(nm_alloc_file_info, files, i)->name);
-    on_end(e, arg);
+    answer_on_end(e, arg);
 }
 
 static const char *fs_read(struct world *w, struct answer *r, const char *path)
 {
-    static const struct rpc_stream_events events = { .data = on_data, .end = on_end };
+    static const struct rpc_stream_events events = { .data = answer_on_data,
+                                                     .end = answer_on_end };
     struct nm_fs_stream_request *q = NM_MAKE(nm_fs_stream_request);
 
     *r = (struct answer){ 0 };
@@ -67,7 +68,8 @@ static const char *fs_read(struct world *w, struct answer *r, const char *path)
 
 static const char *fs_read_logs(struct world *w, struct answer *r)
 {
-    static const struct rpc_stream_events events = { .data = on_data, .end = on_end };
+    static const struct rpc_stream_events events = { .data = answer_on_data,
+                                                     .end = answer_on_end };
     struct nm_fs_logs_request *q = NM_MAKE(nm_fs_logs_request);
 
     *r = (struct answer){ 0 };
@@ -94,7 +96,7 @@ static const char *fs_stat(struct world *w, struct answer *r, const char *path)
     return r->error;
 }
 
-static const char *fs_list(struct world *w, struct answer *r, const char *path)
+static const char *alloc_folder_list(struct world *w, struct answer *r, const char *path)
 {
     struct nm_fs_list_request *q = NM_MAKE(nm_fs_list_request);
 
@@ -107,7 +109,7 @@ static const char *fs_list(struct world *w, struct answer *r, const char *path)
     return r->error;
 }
 
-static void file_write(const struct world *w, const char *path, const char *text)
+static void alloc_file_write(const struct world *w, const char *path, const char *text)
 {
     _cleanup_free_ char *at = nm_asprintf("%s/%s/%s", w->launcher.root, ALLOC, path);
     FILE *f = fopen(at, "we");
@@ -135,9 +137,9 @@ static struct world *world_run_tasks_with_files(void **state)
                               "{\"Name\":\"t\",\"Driver\":\"fake\",\"Config\":{}},"
                               "{\"Name\":\"t2\",\"Driver\":\"fake\",\"Config\":{}}]}"));
     UNTIL(w, alloc_has_status(w, ALLOC, "running"));
-    file_write(w, "t/secrets/x", "password");
-    file_write(w, "t2/private/y", "password");
-    file_write(w, "t/local/x", "greeting");
+    alloc_file_write(w, "t/secrets/x", "password");
+    alloc_file_write(w, "t2/private/y", "password");
+    alloc_file_write(w, "t/local/x", "greeting");
     file_link(w, "t/local/file", "../secrets/x");
     file_link(w, "t/local/folder", "../secrets");
     file_link(w, "t/local/other", "../../t2/private/y");
@@ -180,7 +182,7 @@ static void links_do_not_leave_the_allocation(void **state)
     struct world *w = world_run_tasks_with_files(state);
     struct answer r;
 
-    file_write(w, "../outside", "outside");
+    alloc_file_write(w, "../outside", "outside");
     for (size_t i = 0; i < NM_COUNT(targets); i++) {
         _cleanup_free_ char *link = nm_asprintf("t/local/out%zu", i),
                             *below = nm_asprintf("%s/passwd", link);
@@ -189,7 +191,8 @@ static void links_do_not_leave_the_allocation(void **state)
         for (int k = 0; k < 2; k++) {
             const char *path = k ? below : link;
 
-            if (!*fs_read(w, &r, path) || *r.data || !*fs_list(w, &r, path) || *r.names)
+            if (!*fs_read(w, &r, path) || *r.data || !*alloc_folder_list(w, &r, path) ||
+                *r.names)
                 fail_msg("%s -> %s: \"%s%s\"", path, targets[i], r.data, r.names);
         }
         assert_string_not_equal(fs_stat(w, &r, below), "");
@@ -202,8 +205,8 @@ static void logs_that_are_links_are_not_read(void **state)
     struct world *w = world_run_tasks_with_files(state);
     struct answer r;
 
-    file_write(w, "../outside", "outside");
-    file_write(w, "alloc/logs/t.stdout.0", "hello");
+    alloc_file_write(w, "../outside", "outside");
+    alloc_file_write(w, "alloc/logs/t.stdout.0", "hello");
     assert_string_equal(fs_read_logs(w, &r), "");
     assert_string_equal(r.data, "hello");
     for (size_t i = 0; i < NM_COUNT(targets); i++) {
@@ -251,11 +254,12 @@ static void secrets_are_listed_only_by_their_own_path(void **state)
     struct world *w = world_run_tasks_with_files(state);
     struct answer r;
 
-    assert_string_equal(fs_list(w, &r, "t//secrets"), "");
+    assert_string_equal(alloc_folder_list(w, &r, "t//secrets"), "");
     assert_string_equal(r.names, "x ");
     assert_string_equal(fs_stat(w, &r, "t/./secrets/x"), "");
     assert_string_equal(r.names, "x");
-    assert_string_equal(fs_list(w, &r, "t/local/folder"), PROHIBITED "t/local/folder");
+    assert_string_equal(alloc_folder_list(w, &r, "t/local/folder"),
+                        PROHIBITED "t/local/folder");
     assert_string_equal(fs_stat(w, &r, "t/local/folder/x"),
                         PROHIBITED "t/local/folder/x");
     assert_string_equal(fs_stat(w, &r, "t/local/file"), PROHIBITED "t/local/file");

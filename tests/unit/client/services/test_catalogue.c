@@ -107,8 +107,8 @@ static void services_are_registered_again_after_data_loss(void **state)
     world_put_alloc(w, alloc_new_with_service(",\"EnableTagOverride\":true"));
     UNTIL(w, nm_has_prefix(w->last_event, "Service catalog does not respond: "));
     fake_catalogue.away = false;
-    UNTIL(w, fake_service(WEB) &&
-                 nm_streq(w->last_event, "Service catalog responds again"));
+    UNTIL(w,
+          fake_service(WEB) && nm_streq(w->last_event, "Service catalog responds again"));
 }
 
 /* A catalogue without health status gets only services whose checks pass. */
@@ -204,7 +204,7 @@ static void service_stays_registered_while_it_changes_the_provider(void **state)
     UNTIL(w, !nm_map_get(w->services, WEB) && !fake_service(WEB));
 }
 
-static void on_timer(void *over)
+static void timer_set_flag(void *over)
 {
     *(bool *)over = true;
 }
@@ -273,7 +273,7 @@ static void passing_check_does_not_register_again(void **state)
     UNTIL(w, !nm_map_get(w->services, WEB));
     assert_non_null(fake_service(WEB));
     changes = fake_catalogue.changes;
-    env_timer(w->env, &timer, 10 * fake_catalogue.slow_ns, on_timer, &over);
+    env_timer(w->env, &timer, 10 * fake_catalogue.slow_ns, timer_set_flag, &over);
     UNTIL(w, over);
     assert_int_equal(fake_catalogue.changes, changes);
 }
@@ -363,8 +363,7 @@ static void unusable_catalogue_is_reported_at_the_start(void **state)
     fake_catalogue.ill = true;
     fake_catalogue.health = NOMAD_UNHEALTHY;
     world_start_client(w);
-    UNTIL(w,
-          nm_streq(w->last_event, "Service catalog cannot be used: no such token"));
+    UNTIL(w, nm_streq(w->last_event, "Service catalog cannot be used: no such token"));
 }
 
 /* The retry interval stays short, however long the catalogue was unreachable. */

@@ -117,7 +117,7 @@ static int request_count, response_status;
 static const char *redirect_target;
 static char last_request[256]; /* the last request line that was not redirected */
 
-static void on_request(struct net_conn *c, struct nm_buf *in, void *arg)
+static void check_server_on_request(struct net_conn *c, struct nm_buf *in, void *arg)
 {
     char text[256];
 
@@ -140,7 +140,7 @@ static void on_request(struct net_conn *c, struct nm_buf *in, void *arg)
     net_write(c, text, strlen(text));
 }
 
-static void on_end(struct net_conn *c, int err, void *arg)
+static void check_server_on_end(struct net_conn *c, int err, void *arg)
 {
     (void)c;
     (void)err;
@@ -149,12 +149,13 @@ static void on_end(struct net_conn *c, int err, void *arg)
 
 static void on_accept(struct net_conn *c, void *arg)
 {
-    static const struct net_conn_ops ops = { .data = on_request, .closed = on_end };
+    static const struct net_conn_ops ops = { .data = check_server_on_request,
+                                             .closed = check_server_on_end };
 
     net_start(c, &ops, arg);
 }
 
-static struct net_listener *server_start(struct world *w)
+static struct net_listener *check_server_start(struct world *w)
 {
     struct net_listener *li;
     struct nm_error e = { 0 };
@@ -184,7 +185,7 @@ static const struct nm_check_query_result *check_result(struct world *w,
 static void check_results_decide_the_health(void **state)
 {
     struct world *w = *state;
-    struct net_listener *li = server_start(w);
+    struct net_listener *li = check_server_start(w);
     _cleanup_(nm_arena_freep) struct nm_arena *ar = nm_arena_new();
     _cleanup_free_ char *check = nm_asprintf(HTTP_CHECK, "");
     const struct nm_check_query_result *c;
@@ -225,7 +226,7 @@ static void service_uses_the_address_of_a_remote_task(void **state)
 {
     struct world *w = *state;
     const char *id = "_nomad-task-" ALLOC_1 "-group-g-web-http", *label = "http", *port;
-    struct net_listener *li = server_start(w);
+    struct net_listener *li = check_server_start(w);
     _cleanup_free_ char *check = nm_asprintf(HTTP_CHECK, ""),
                         *number = nm_asprintf("%d", net_listener_port(li));
     _cleanup_(nm_arena_freep) struct nm_arena *ar = nm_arena_new();
@@ -292,7 +293,7 @@ static void world_change_check(struct world *w, int port, const char *path,
 static void new_deployment_checks_the_health_again(void **state)
 {
     struct world *w = *state;
-    struct net_listener *li = server_start(w);
+    struct net_listener *li = check_server_start(w);
     int port = net_listener_port(li);
     int64_t began;
     bool healthy;
@@ -329,7 +330,7 @@ static void http_check_follows_redirects(void **state)
         { "health", "", "nomad: Get \"health\": stopped after 10 redirects" },
     };
     struct world *w = *state;
-    struct net_listener *li = server_start(w);
+    struct net_listener *li = check_server_start(w);
     _cleanup_(nm_arena_freep) struct nm_arena *ar = nm_arena_new();
     const struct nm_check_query_result *c;
     char to[64];
@@ -366,7 +367,7 @@ static void check_path_and_headers_cannot_add_requests(void **state)
         "\"Interval\":5000000,\"Timeout\":60000000000,"
         "\"Header\":{\"X-A\":[\"%s\"]}}";
     struct world *w = *state;
-    struct net_listener *li = server_start(w);
+    struct net_listener *li = check_server_start(w);
     _cleanup_(nm_arena_freep) struct nm_arena *ar = nm_arena_new();
     const struct nm_check_query_result *c;
     struct nm_alloc *a;
@@ -390,7 +391,7 @@ static void check_path_and_headers_cannot_add_requests(void **state)
 static void failing_check_restarts_the_task(void **state)
 {
     struct world *w = *state;
-    struct net_listener *li = server_start(w);
+    struct net_listener *li = check_server_start(w);
     _cleanup_free_ char *check =
         nm_asprintf(HTTP_CHECK, ",\"CheckRestart\":{\"Limit\":2,\"Grace\":1000000}");
     struct nm_alloc *a =
@@ -413,7 +414,7 @@ static void failing_check_restarts_the_task(void **state)
 static void tcp_check_follows_the_port(void **state)
 {
     struct world *w = *state;
-    struct net_listener *li = server_start(w);
+    struct net_listener *li = check_server_start(w);
     _cleanup_(nm_arena_freep) struct nm_arena *ar = nm_arena_new();
     const struct nm_check_query_result *c;
 

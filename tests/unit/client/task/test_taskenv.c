@@ -15,7 +15,7 @@ struct fixture {
     struct nm_value *doc;
 };
 
-static int fixture_new(void **state)
+static int taskenv_fixture_new(void **state)
 {
     struct fixture *f = nm_alloc(sizeof *f);
     _cleanup_(nm_buf_done) struct nm_buf b = { 0 };
@@ -34,7 +34,7 @@ static int fixture_new(void **state)
     return 0;
 }
 
-static int fixture_free(void **state)
+static int taskenv_fixture_free(void **state)
 {
     struct fixture *f = *state;
 
@@ -291,18 +291,18 @@ static void size_of_the_environment_is_limited(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(environments_match_recorded_ones, fixture_new,
-                                        fixture_free),
-        cmocka_unit_test_setup_teardown(interpolations_match_recorded_ones, fixture_new,
-                                        fixture_free),
-        cmocka_unit_test_setup_teardown(missing_secret_is_an_error, fixture_new,
-                                        fixture_free),
-        cmocka_unit_test_setup_teardown(entries_can_use_later_entries, fixture_new,
-                                        fixture_free),
+        cmocka_unit_test_setup_teardown(environments_match_recorded_ones,
+                                        taskenv_fixture_new, taskenv_fixture_free),
+        cmocka_unit_test_setup_teardown(interpolations_match_recorded_ones,
+                                        taskenv_fixture_new, taskenv_fixture_free),
+        cmocka_unit_test_setup_teardown(missing_secret_is_an_error, taskenv_fixture_new,
+                                        taskenv_fixture_free),
+        cmocka_unit_test_setup_teardown(entries_can_use_later_entries,
+                                        taskenv_fixture_new, taskenv_fixture_free),
         cmocka_unit_test_setup_teardown(long_chains_of_references_are_resolved,
-                                        fixture_new, fixture_free),
-        cmocka_unit_test_setup_teardown(size_of_the_environment_is_limited, fixture_new,
-                                        fixture_free),
+                                        taskenv_fixture_new, taskenv_fixture_free),
+        cmocka_unit_test_setup_teardown(size_of_the_environment_is_limited,
+                                        taskenv_fixture_new, taskenv_fixture_free),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

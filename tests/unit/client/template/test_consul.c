@@ -29,7 +29,7 @@ static void consul_answer(struct net_conn *c)
     net_finish(c);
 }
 
-static void on_request(struct net_conn *c, struct nm_buf *in, void *arg)
+static void consul_on_request(struct net_conn *c, struct nm_buf *in, void *arg)
 {
     const char *known;
 
@@ -46,7 +46,7 @@ static void on_request(struct net_conn *c, struct nm_buf *in, void *arg)
         consul_answer(c);
 }
 
-static void on_end(struct net_conn *c, int err, void *arg)
+static void consul_on_end(struct net_conn *c, int err, void *arg)
 {
     (void)err;
     (void)arg;
@@ -56,7 +56,8 @@ static void on_end(struct net_conn *c, int err, void *arg)
 
 static void on_accept(struct net_conn *c, void *arg)
 {
-    static const struct net_conn_ops ops = { .data = on_request, .closed = on_end };
+    static const struct net_conn_ops ops = { .data = consul_on_request,
+                                             .closed = consul_on_end };
 
     net_start(c, &ops, arg);
 }
@@ -143,8 +144,7 @@ static void names_in_templates_are_escaped(void **state)
     w->consul.token = "s3cret";
     world_start_client(w);
     for (size_t i = 0; i < NM_COUNT(rows); i++) {
-        const char *id =
-            nm_arena_printf(a, "11111111-0000-4000-8000-00000000001%zu", i);
+        const char *id = nm_arena_printf(a, "11111111-0000-4000-8000-00000000001%zu", i);
 
         consul.last[0] = 0;
         world_put_alloc(

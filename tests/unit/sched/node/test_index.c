@@ -303,7 +303,7 @@ static void world_step(struct world *w, uint64_t nodes, bool uniform)
     w->now += NM_SECOND;
 }
 
-static void run_seed(uint64_t seed)
+static void index_run_seed(uint64_t seed)
 {
     struct world w;
     uint64_t nodes;
@@ -342,7 +342,7 @@ static void index_chooses_the_same_nodes_as_a_full_visit(void **state)
 
     (void)state;
     for (uint64_t i = 0; i < number_from_environment("INDEX_SEEDS", first ? 1 : 25); i++)
-        run_seed(first ? first + i : (uint64_t)time(NULL) * 1000 + i);
+        index_run_seed(first ? first + i : (uint64_t)time(NULL) * 1000 + i);
 }
 
 /* With the index, a small job visits few nodes, whatever the size of the cluster. */
