@@ -200,11 +200,14 @@ void query_init(struct server *s);
 void query_free(struct server *s);
 
 /* ---- lists (pagination.c) ---------------------------------------------------------- */
-/* A list with pages, a filter and an order. The rows come from `it`, whose index defines
- * their order and the form of NextToken. `keep` can skip rows; `add` adds a row to the
- * answer. */
+/* The state of a request that lists objects, with pagination and a filter. The method
+ * sets the iterator and the callbacks, and calls srv_page_run(). That function reads rows
+ * of a table from the iterator, and skips those that keep() or the filter rejects. It
+ * calls add() for each other row, until the page is full. */
 struct srv_page {
     struct srv_call *c;
+    /* Iterator over an index of the table. The index defines the order of the rows, and
+     * the form of NextToken. */
     struct store_iter it;
     const struct nomad_schema *schema; /* schema of the rows, for the filter */
     bool forward;                      /* ignore ?reverse */

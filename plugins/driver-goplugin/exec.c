@@ -75,7 +75,7 @@ static bool exec_on_message(void *ref, const void *message)
 
 /* Runs a command without streams, for older drivers that send one response after the
  * command has exited. */
-static int exec_run_stream(struct nomad_task *t, struct nomad_exec_io *io)
+static int exec_run_without_stream(struct nomad_task *t, struct nomad_exec_io *io)
 {
     const struct grpc_call c =
         peer_call(DRIVER "ExecTask", &go__ran__descriptor, io->timeout_ns);
@@ -122,7 +122,7 @@ int task_exec(struct nomad_task *t, struct nomad_exec_io *io)
     if (s.exited)
         return 0;
     if (strstr(st.message, "driver does not support exec") && !io->tty)
-        return exec_run_stream(t, io);
+        return exec_run_without_stream(t, io);
     if (st.code == GRPC_DEADLINE_EXCEEDED)
         return nomad_fail(t, -ETIMEDOUT, "the command did not finish in time");
     return nomad_fail(t, st.code ? grpc_errno(&st) : -EIO, "%s",

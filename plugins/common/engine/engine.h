@@ -160,7 +160,11 @@ const char *cores_get_shared(void);
 /* Implemented by the plugin: returns the body of POST /containers/ID/update that sets the
  * processors. */
 json_t *engine_cpus(const char *cpus);
-void cores_add_box(struct box *b); /* called by box_watch() and box_unwatch() */
+/* Adds a container to the list of containers that engine_cores() updates. If the shared
+ * processors have changed since the container was created, this function moves the
+ * container to them. box_watch() calls this function. */
+void cores_add_box(struct box *b);
+/* Removes a container from this list. box_unwatch() calls this function. */
 void cores_remove_box(struct box *b);
 
 /* ---- commands inside --------------------------------------------------------------- */
