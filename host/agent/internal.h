@@ -219,11 +219,9 @@ bool agent_is_given(const struct agent *ag, const char *key);
 /* Registers the handlers that forward a node's RPC methods to the right node
  * (node_lookup.c). */
 void place_register(struct agent *ag);
-/* place_check_alloc() fails if the allocation is unknown. place_caller() returns the
- * rpc_caller for a method about `alloc_id` or, if that is NULL, about `node_id` ("": the
- * agent's own node). It calls either this process, or the servers, which forward the
- * call. */
-int place_check_alloc(struct agent *ag, const char *alloc_id, struct nm_error *e);
+/* Returns the rpc_caller for a method about `alloc_id` or, if that is NULL, about
+ * `node_id` ("": the agent's own node). The rpc_caller calls either this process, or the
+ * servers, which forward the call. */
 struct rpc_caller *place_caller(struct agent *ag, const char *alloc_id,
                                 const char *node_id);
 

@@ -80,17 +80,6 @@ static bool alloc_is_here(const struct agent *ag, const char *alloc_id)
            client_awaits_alloc(ag->client, alloc_id);
 }
 
-int place_check_alloc(struct agent *ag, const char *alloc_id, struct nm_error *e)
-{
-    const char *node;
-
-    if (ag->server)
-        return alloc_find_node(ag, alloc_id, &node, e);
-    return alloc_is_here(ag, alloc_id)
-               ? 0
-               : nm_fail_http(e, 404, "Unknown allocation \"%s\"", alloc_id);
-}
-
 struct rpc_caller *place_caller(struct agent *ag, const char *alloc_id,
                                 const char *node_id)
 {
