@@ -19,6 +19,7 @@
  * to another one, because its log would be lost. */
 #include "server/internal.h"
 
+#include "base/backoff.h"
 #include "base/logging/log.h"
 #include "base/logging/metric.h"
 #include "server/cluster/vote.h"
@@ -262,7 +263,8 @@ static void member_check_proof(struct server *s, struct member *m)
         m->logged = true;
     }
     m->prove_at = now + m->prove_pause;
-    m->prove_pause = NM_MIN(2 * m->prove_pause, RECONCILE_EVERY_NS);
+    m->prove_pause =
+        nm_backoff_double(m->prove_pause, CHECK_EVERY_NS, RECONCILE_EVERY_NS);
 }
 
 static void members_check(void *arg);

@@ -17,6 +17,7 @@
  * uses it. */
 #include "server/storage/csi.h"
 #include "server/internal.h"
+#include "base/backoff.h"
 #include "base/logging/log.h"
 #include "sched/sched.h"
 
@@ -323,7 +324,7 @@ static void volume_watch_check(void *arg);
 static void volume_watch_on_released(void *arg, const struct nm_error *e)
 {
     struct watch *w = arg;
-    int64_t wait = RETRY_FIRST;
+    int64_t pause_ns;
 
     w->busy--;
     if (e)
@@ -338,10 +339,8 @@ static void volume_watch_on_released(void *arg, const struct nm_error *e)
         return;
     }
     w->fails = w->failed ? w->fails + 1 : 0;
-    for (unsigned i = 1; i < w->fails && wait < RETRY_MAX; i++)
-        wait *= 2;
-    env_timer(server_env(w->csi->s), &w->timer, NM_MIN(wait, RETRY_MAX),
-              volume_watch_check, w);
+    pause_ns = nm_backoff_pause(w->fails ? w->fails - 1 : 0, RETRY_FIRST, RETRY_MAX);
+    env_timer(server_env(w->csi->s), &w->timer, pause_ns, volume_watch_check, w);
 }
 
 /* Returns true if the state shows that the allocation of the claim no longer runs. */
