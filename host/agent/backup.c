@@ -20,7 +20,7 @@
 #define ENDING ".snap"
 #define STAMP "%Y%m%dT%H%M%SZ"
 /* Interval for checking whether this server leads. Backups are hours apart. */
-#define LOOK_NS (10 * NM_SECOND)
+#define LEADER_POLL_NS (10 * NM_SECOND)
 #define RETRY_MIN_NS (10 * NM_SECOND)
 #define RETRY_MAX_NS (5 * NM_MINUTE)
 
@@ -218,7 +218,7 @@ static void backup_on_listed(const struct nm_error *e, const nm_list *all, void 
     }
     k->due_ns = newest + k->interval_ns;
     if (newest && newest <= now && k->due_ns > now) {
-        backup_schedule_check(k, LOOK_NS);
+        backup_schedule_check(k, LEADER_POLL_NS);
         return;
     }
     k->old = nm_arena_new(); /* [B2] deleted after the new one is stored */
@@ -244,9 +244,9 @@ static void backup_check(void *arg)
     k->leaving = (nomad_strings){ 0 };
     if (!server_is_leader(k->ag->server)) {
         k->due_ns = 0;
-        backup_schedule_check(k, LOOK_NS);
+        backup_schedule_check(k, LEADER_POLL_NS);
     } else if (k->due_ns > env_now(k->ag->env)) {
-        backup_schedule_check(k, NM_MIN(k->due_ns - env_now(k->ag->env), LOOK_NS));
+        backup_schedule_check(k, NM_MIN(k->due_ns - env_now(k->ag->env), LEADER_POLL_NS));
     } else if (!p) {
         nm_fail(&e, -ENOENT, "the plugin '%s' of kind blob is not installed", k->store);
         backup_retry_later(k, "snapshots cannot be stored", &e);

@@ -201,9 +201,9 @@ void proc_free(struct proc *pr)
 
 /* ---- exec_start -------------------------------------------------------------------- */
 struct proc_start {
-    struct nm_list item;   /* member of all->starts */
-    struct plugin *p;      /* NULL: the agent is ending */
-    struct link *link;     /* worker that sent the request */
+    struct nm_list item; /* member of all->starts */
+    struct plugin *p;    /* NULL: the agent is ending */
+    struct link *link;   /* worker that sent the request */
     /* looked up again by its ID, because the task may have been freed */
     struct driver_task *t;
     char *task_id, *id;
@@ -599,10 +599,10 @@ void proc_query_drop(struct proc_query *d)
 /* ---- destroy ----------------------------------------------------------------------- */
 /* Interval for polling whether supervisors have exited. An earlier agent may have started
  * them, and then this process is not notified of their exit. */
-#define LOOK_AGAIN (50 * NM_MILLISECOND)
+#define EXIT_POLL_NS (50 * NM_MILLISECOND)
 /* A supervisor that does not terminate its task is killed after this many checks (one
  * minute). */
-#define LOOKS_MAX 1200
+#define EXIT_POLLS_MAX 1200
 
 static void proc_on_cleaned(const struct launcher_answer *a, void *arg)
 {
@@ -647,7 +647,7 @@ static bool proc_end(struct proc *pr)
     r = pr->lost ? 0 : proc_open(pr, &e);
     if (r == 0 && pr->c)
         proc_handle_events(pr);
-    if (pr->c && !pr->exited && pr->checks++ < LOOKS_MAX) {
+    if (pr->c && !pr->exited && pr->checks++ < EXIT_POLLS_MAX) {
         if (pr->checks == 1)
             control_stop(pr->c, SIGKILL, 0);
         return false;
@@ -680,7 +680,7 @@ static void task_end_procs(void *arg)
     if (nm_list_empty(&t->procs))
         t->procs_gone(t->destroying);
     else
-        env_timer(t->p->all->env, &t->ending, LOOK_AGAIN, task_end_procs, t);
+        env_timer(t->p->all->env, &t->ending, EXIT_POLL_NS, task_end_procs, t);
 }
 
 void procs_destroy(struct driver_task *t, void (*fn)(void *arg))

@@ -358,10 +358,10 @@ static void tcall_report_started(struct tcall *c, const struct nm_error *e,
 }
 
 #define START_NS (30 * NM_MINUTE)
-#define LOOKS_MAX 60
+#define RECOVER_POLLS_MAX 60
 /* Interval for asking a driver again that does not know the state of a task yet. The SDK
  * has no event for it. */
-#define LOOK_NS NM_SECOND
+#define RECOVER_POLL_NS NM_SECOND
 
 static void tcall_send_start(struct tcall *c);
 static void tcall_send_recover(void *arg);
@@ -415,8 +415,8 @@ static void tcall_on_recovered(const struct nm_error *e, const uint8_t *body, si
 
     if (tcall_retry_with_next_worker(c, e))
         return;
-    if (c->start_cb && e && e->code == -EAGAIN && c->retries++ < LOOKS_MAX) {
-        env_timer(t->p->all->env, &c->retry, LOOK_NS, tcall_send_recover, c);
+    if (c->start_cb && e && e->code == -EAGAIN && c->retries++ < RECOVER_POLLS_MAX) {
+        env_timer(t->p->all->env, &c->retry, RECOVER_POLL_NS, tcall_send_recover, c);
     } else if (c->start_cb && e && e->code == -ENOENT && !t->unwanted) {
         struct pw_ref m = { t->m.id };
         c->call = plugin_call(t->p, PW_DESTROY, &pw_ref_schema, &m,

@@ -20,6 +20,7 @@ enum { F_SYN = 1, F_ACK = 2, F_FIN = 4, F_RST = 8 };
 #define HEADER 12
 /* a body of up to this many bytes is sent in one write with its header */
 #define JOINED_MAX 4096
+/* Interval for pinging the peer: TCP does not report a peer that has disappeared. */
 #define PING_EVERY (30 * NM_SECOND)
 
 struct ystream {

@@ -13,6 +13,8 @@
 
 #define CLIENT_WAIT_NS                                                                   \
     (5 * NM_SECOND) /* longest wait of a client while the disk is full */
+/* Interval for checking whether clients have waited CLIENT_WAIT_NS for a full disk. One
+ * timer for all pending proposals costs less than a timer for each of them. */
 #define FULL_DISK_CHECK_NS NM_SECOND
 /* most entries are encoded without growing the buffer */
 #define ENTRY_USUAL_BYTES 2000u

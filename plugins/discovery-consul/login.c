@@ -13,7 +13,7 @@
 
 /* Interval for checking whether the catalog has removed the service. A blocking query
  * would not return if the service was removed before the query began. */
-#define LOOK_NS 200000000
+#define REMOVAL_POLL_NS 200000000
 
 /* Returns the expiration time of a token, "2026-11-24T20:00:00.123Z", or 0 if it does not
  * expire. */
@@ -96,7 +96,7 @@ void consul_ends(struct nomad_instance *in, const struct cluster *c,
         size_t k;
 
         if (i)
-            nanosleep(&(struct timespec){ 0, LOOK_NS }, NULL);
+            nanosleep(&(struct timespec){ 0, REMOVAL_POLL_NS }, NULL);
         exists = false;
         consul_call(in, &(struct call){ c, "GET", path, s->ns, NULL, token }, &all);
         json_array_foreach(all, k, one)

@@ -14,7 +14,7 @@
 #define IMAGE "nomad-keeper"
 /* Maximum number of polls for the keeper's readiness, at 100 per second. The engine
  * reports only that a container has started, not that it is ready. */
-#define READY_LOOKS 500
+#define READY_POLLS_MAX 500
 #define CREATE_TRIES 5
 
 /* The keeper program, embedded at build time. */
@@ -137,7 +137,7 @@ static int await_ready(struct nomad_task *t, const char *name)
     struct timespec pause = { 0, 10000000 };
     int r = 0;
 
-    for (int i = 0; i < READY_LOOKS && r == 0; i++) {
+    for (int i = 0; i < READY_POLLS_MAX && r == 0; i++) {
         struct nomad_http_request rq = { .method = "GET" };
         struct nomad_http_response rs = { 0 };
         bool ended = !pause_container_is_running(t, name), ready;

@@ -24,11 +24,11 @@
 
 /* Maximum number of polls for a restarted engine, at two per second. The engine does not
  * announce that it has started. */
-#define ENGINE_LOOKS 120
+#define ENGINE_POLLS_MAX 120
 /* Maximum number of polls until the engine reports that the program runs, five per
  * second.
  * */
-#define NOTICE_LOOKS 50
+#define NOTICE_POLLS_MAX 50
 #define EARLY_MS 5
 
 /* Returns the name of the task's container: a task has one at a time. */
@@ -123,7 +123,7 @@ static bool container_announce(struct nomad_task *t, const struct previous_start
     struct pollfd supervisor = { .fd = b->shim, .events = POLLIN };
     bool sent = false;
 
-    for (int i = 0; i < NOTICE_LOOKS; i++) {
+    for (int i = 0; i < NOTICE_POLLS_MAX; i++) {
         struct answer a;
         bool runs;
         int r;
@@ -468,7 +468,7 @@ static int container_start_once(struct nomad_task *t, struct nomad_network *ret,
  * stopped meanwhile. */
 static bool engine_back(struct nomad_task *t)
 {
-    for (int i = 0; i < ENGINE_LOOKS && !t->host->driver->unwanted(t); i++) {
+    for (int i = 0; i < ENGINE_POLLS_MAX && !t->host->driver->unwanted(t); i++) {
         struct timespec pause = { 0, 500000000 };
 
         if (engine_is_available(t))

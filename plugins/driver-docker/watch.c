@@ -150,6 +150,7 @@ static bool engine_wait(struct container *c, int64_t *lost_at)
         box_report(&c->box, "the Docker Engine did not start again");
         return false;
     }
+    /* The caller polls the engine, which does not announce that it has started. */
     return !box_sleep(&c->box, 1000000000);
 }
 
@@ -191,6 +192,7 @@ static void *container_wait_exit(void *arg)
             watch_connect_supervisor(c);
         }
         over = container_wait_end(c);
+        /* If the wait ended although the container runs, pause before the next wait. */
         if (container_inspect(c) == RUNS && box_sleep(&c->box, 200000000))
             break;
     }

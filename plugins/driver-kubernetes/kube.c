@@ -10,7 +10,7 @@
 #define CONFIRM_S 30
 /* Interval for searching pods of this node that no task owns, in seconds. A task that
  * was never saved cannot report its pod. */
-#define LOOK_S 300
+#define ORPHAN_SEARCH_S 300
 
 /* ---- the plugin -------------------------------------------------------------------- */
 static int kubernetes_init(struct nomad_instance *in)
@@ -140,7 +140,7 @@ static void dangling_pod_remove(struct nomad_instance *in, const char *namespace
             snprintf(stamp, sizeof stamp, "%s ", json_text(meta, "creationTimestamp"));
             if (pod_is_known(in->state, namespace, json_text(meta, "name")) ||
                 !text_parse_stamp(stamp, strlen(stamp), &s, &ns, &n) ||
-                time(NULL) - s < LOOK_S)
+                time(NULL) - s < ORPHAN_SEARCH_S)
                 continue;
             nomad_info(in, "pod %s belongs to no task of this node; it is removed",
                        json_text(meta, "name"));
@@ -162,7 +162,7 @@ static void pods_remove_dangling(struct nomad_instance *in)
     if (!p->looked_at)
         /* the first search comes later, after the host has recovered its tasks */
         p->looked_at = now;
-    if (!*in->node_id || !p->cluster_responded || now - p->looked_at < LOOK_S)
+    if (!*in->node_id || !p->cluster_responded || now - p->looked_at < ORPHAN_SEARCH_S)
         return;
     p->looked_at = now;
     a = access_get(in);

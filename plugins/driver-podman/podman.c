@@ -8,7 +8,7 @@
 #define API "/v4.0.0/libpod"
 /* Maximum number of polls until Podman responds again, at two per second. Podman does not
  * announce that it has started. */
-#define LOOKS 120
+#define ENGINE_POLLS_MAX 120
 
 /* ---- the socket -------------------------------------------------------------------- */
 struct plugin_state {
@@ -189,6 +189,8 @@ static void *container_wait_exit(void *arg)
                                b->id);
             b->t->host->http_free(&rs);
         }
+        /* Pause if the wait ended early. While Podman does not respond, this loop polls
+         * it, because Podman does not announce that it has started. */
         if (container_inspect(b) != ENDED &&
             box_sleep(b, o == AWAY ? 1000000000 : 200000000))
             break;
@@ -329,7 +331,8 @@ static int start_wait_result(struct nomad_task *t, char *id, size_t size)
     int r = -EAGAIN;
 
     t->host->driver->event(t, "Podman does not respond; the driver waits for it");
-    for (int i = 0; i < LOOKS && r == -EAGAIN && !t->host->driver->unwanted(t); i++) {
+    for (int i = 0; i < ENGINE_POLLS_MAX && r == -EAGAIN && !t->host->driver->unwanted(t);
+         i++) {
         if (i)
             nanosleep(&pause, NULL);
         r = start_find_container(t, id, size);

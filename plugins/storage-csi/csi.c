@@ -14,7 +14,8 @@
 
 #include "common/text/secret_json.h"
 
-#define LOOK_NS 5000000000 /* timeout of each request; there are at most five */
+/* timeout of each request of describe(); there are at most five */
+#define DESCRIBE_TIMEOUT_NS 5000000000
 
 /* Map capabilities of the interface to those of the host. */
 static const uint64_t controller_can[] = {
@@ -120,7 +121,7 @@ static STEP(describe)
     Csi__Info *info;
     int r = 0;
 
-    t.each_ns = LOOK_NS;
+    t.each_ns = DESCRIBE_TIMEOUT_NS;
     t.tries = 1;
     info = operation_request(&t, "/csi.v1.Identity/GetPluginInfo", &csi__info__descriptor,
                              &rq);

@@ -11,7 +11,10 @@
 #include "base/clock.h"
 
 #define FILE_NAME "certificate-from-store.pem"
+/* Interval for reading the certificate again. Stores of secrets report no changes. */
 #define STORE_INTERVAL NM_HOUR
+/* Interval for checking whether the certificate expires soon. The expiry is a time of the
+ * wall clock, which timers do not follow. */
 #define WATCH_INTERVAL (24 * NM_HOUR)
 #define RETRY_INTERVAL NM_MINUTE
 /* The agent warns when a fifth of the certificate's lifetime remains, at most 30 days

@@ -16,8 +16,9 @@
 
 /* Interval for registering the agent again: a Consul agent that restarts can lose its
  * services and reports nothing. */
-#define LOOK (30 * NM_SECOND)
+#define REGISTER_AGAIN_NS (30 * NM_SECOND)
 #define PAUSE_MIN NM_SECOND
+/* interval at which Consul runs the health checks of this agent */
 #define CHECK_EVERY (10 * NM_SECOND)
 #define CHECK_WAITS (5 * NM_SECOND)
 #define END_WAITS (2 * NM_SECOND) /* longest wait for Consul when the agent stops */
@@ -203,7 +204,7 @@ static void announce_retry_later(struct announcing *an, const char *reason)
                  "reason", reason, NULL);
     snprintf(an->logged, sizeof an->logged, "%s", reason);
     announce_schedule_check(an, an->pause);
-    an->pause = nm_backoff_double(an->pause, PAUSE_MIN, LOOK);
+    an->pause = nm_backoff_double(an->pause, PAUSE_MIN, REGISTER_AGAIN_NS);
 }
 
 /* ---- removal at the end, after requests in progress or a timeout ------------------- */
@@ -273,7 +274,7 @@ static void announce_on_applied(const struct nm_error *e, const int *codes,
     an->registered = true;
     *an->logged = '\0';
     an->pause = PAUSE_MIN;
-    announce_schedule_check(an, LOOK);
+    announce_schedule_check(an, REGISTER_AGAIN_NS);
 }
 
 /* ---- comparison -------------------------------------------------------------------- */

@@ -10,7 +10,7 @@
 #define PAUSE_FIRST NM_SECOND
 #define PAUSE_MAX (30 * NM_SECOND)
 /* Interval for checking whether a server answers. Discovery resumes when none does. */
-#define LOOK (10 * NM_SECOND)
+#define SERVER_POLL_NS (10 * NM_SECOND)
 
 struct seeking {
     struct agent *ag;
@@ -57,7 +57,7 @@ static void seeking_check(void *arg)
 
     if (rpc_caller_server(s->ag->client_caller)) {
         s->pause = PAUSE_FIRST;
-        env_timer(s->ag->env, &s->timer, LOOK, seeking_check, s);
+        env_timer(s->ag->env, &s->timer, SERVER_POLL_NS, seeking_check, s);
     } else {
         places_look(s->places, seeking_on_places, s);
     }

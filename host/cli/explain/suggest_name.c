@@ -6,7 +6,7 @@
 
 #include <ctype.h>
 
-#define LOOK_AT 5000 /* limit of jobs that are requested */
+#define JOBS_MAX 5000 /* limit of jobs that are requested */
 
 /* ---- jobs -------------------------------------------------------------------------- */
 
@@ -48,12 +48,12 @@ int cli_fail_no_job(struct cli *c, const char *kind, const char *given)
                 (int)strcspn(kind, " "), kind);
         return 1;
     }
-    if (cli_get(c, &jobs, "/v1/jobs?per_page=%d", LOOK_AT) == 0)
+    if (cli_get(c, &jobs, "/v1/jobs?per_page=%d", JOBS_MAX) == 0)
         logged = hint_similar_job(c, jobs, given);
     json_decref(jobs);
     jobs = NULL;
     c->ns = "*";
-    if (!logged && cli_get(c, &jobs, "/v1/jobs?per_page=%d", LOOK_AT) == 0)
+    if (!logged && cli_get(c, &jobs, "/v1/jobs?per_page=%d", JOBS_MAX) == 0)
         logged = hint_similar_job(c, jobs, given);
     json_decref(jobs);
     c->ns = ns;

@@ -258,7 +258,8 @@ static bool deployment_can_revert(const json_t *d)
 }
 
 /* Returns the ID of the deployment that reverts a failed one, or NULL if none starts
- * within a few seconds, for example because the job has no older stable version. */
+ * within a few seconds, for example because the job has no older stable version. The
+ * function polls for these seconds, because no event reports that no rollback follows. */
 static const char *rollback_find(struct cli *c, const json_t *failed)
 {
     const char *job = cli_esc(c, json_text(failed, "JobID")), *id = NULL;

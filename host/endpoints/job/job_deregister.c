@@ -8,8 +8,8 @@
  *   no delay   mark its allocations, a few in each entry --> stop the job */
 #include "endpoints/job/job.h"
 
-#define LOOK 1000u /* allocations read in one loop iteration */
-#define PART 24u   /* allocations changed by one log entry */
+#define VISITS_MAX 1000u /* allocations read in one loop iteration */
+#define PART 24u         /* allocations changed by one log entry */
 
 struct clearing {
     struct nm_job_deregister_request *last;
@@ -41,7 +41,7 @@ static bool job_clear_find_allocs(struct srv_call *c, bool purge, nomad_strings 
 {
     const struct store_alloc *r = NULL;
 
-    for (size_t i = 0; i < LOOK && ret->n < PART; i++) {
+    for (size_t i = 0; i < VISITS_MAX && ret->n < PART; i++) {
         r = store_next_alloc(&c->page->it);
         if (!r)
             return false;

@@ -12,8 +12,8 @@
 #include "endpoints/job/job.h"
 #include "rules/rules.h"
 
-#define LOOK 1000u /* allocations read in one loop iteration */
-#define FOUND 32u  /* allocations changed by one log entry */
+#define VISITS_MAX 1000u /* allocations read in one loop iteration */
+#define FOUND 32u        /* allocations changed by one log entry */
 
 struct retry {
     const struct nm_job *j;
@@ -97,7 +97,7 @@ static void retry_continue(void *arg)
     const struct store_alloc *row = NULL;
 
     r->req = NM_NEW(c->a, nm_alloc_update_desired_transition_request);
-    for (size_t i = 0; i < LOOK && r->req->allocs.n < FOUND; i++) {
+    for (size_t i = 0; i < VISITS_MAX && r->req->allocs.n < FOUND; i++) {
         row = store_next_alloc(&c->page->it);
         if (!row) {
             retry_propose_last(c, r);

@@ -27,7 +27,8 @@
 
 #include "base/memory/hash.h"
 
-#define LOOK_DELAY (100 * NM_MILLISECOND)
+/* shortest delay of a pass, which collects the changes of the state */
+#define PASS_DELAY_NS (100 * NM_MILLISECOND)
 /* maximum desired transitions in one log entry, so that it can be applied in one loop
  * iteration */
 #define TRANSITIONS_MAX 32
@@ -362,7 +363,7 @@ static void drain_schedule_deadline(struct drainer *d)
             first = NM_MIN(first, nm_time_to_ns(n->drain_strategy->force_deadline));
     }
     if (first != INT64_MAX)
-        env_timer(d->s->env, &d->deadline, NM_MAX(first - now, LOOK_DELAY),
+        env_timer(d->s->env, &d->deadline, NM_MAX(first - now, PASS_DELAY_NS),
                   drain_start_pass, d);
 }
 
@@ -439,7 +440,7 @@ static void drain_start_pass(void *arg)
 static void drain_schedule_pass(struct drainer *d)
 {
     if (d->enabled && !d->check.armed)
-        env_timer(d->s->env, &d->check, LOOK_DELAY, drain_start_pass, d);
+        env_timer(d->s->env, &d->check, PASS_DELAY_NS, drain_start_pass, d);
 }
 
 static void drain_on_node(struct drainer *d, const struct nm_node *n)

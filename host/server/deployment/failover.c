@@ -26,6 +26,7 @@
 #include "base/logging/log.h"
 #include "base/memory/hash.h"
 
+/* Interval for pinging another region, which cannot report that it is unreachable. */
 #define PING_EVERY NM_SECOND
 #define PING_TIMEOUT (5 * NM_SECOND)
 #define PINGS_LOST 2          /* failures after which a region counts as unreachable */

@@ -29,7 +29,7 @@
 
 /* Longest time until the next launch is calculated again: the wall clock can be set, and
  * timers do not follow it. */
-#define LOOK_MAX NM_MINUTE
+#define CLOCK_CHECK_NS NM_MINUTE
 #define CATCH_UP_MAX 100 /* maximum catch-up launches of one job after an outage */
 
 struct tracked {
@@ -275,7 +275,7 @@ static void periodic_on_timer(void *arg);
 static void periodic_schedule(struct periodic *p)
 {
     int64_t first = INT64_MAX, now = server_now(p->s);
-    bool set_back = now < p->armed - LOOK_MAX; /* [P2] */
+    bool set_back = now < p->armed - CLOCK_CHECK_NS; /* [P2] */
 
     p->armed = now;
     for (struct nm_map_iter i = { 0 }; nm_map_next(p->jobs, &i);) {
@@ -289,7 +289,7 @@ static void periodic_schedule(struct periodic *p)
     }
     env_timer_cancel(p->s->env, &p->timer);
     if (first != INT64_MAX)
-        env_timer(p->s->env, &p->timer, NM_MIN(NM_MAX(first - now, 0), LOOK_MAX),
+        env_timer(p->s->env, &p->timer, NM_MIN(NM_MAX(first - now, 0), CLOCK_CHECK_NS),
                   periodic_on_timer, p);
 }
 
@@ -336,10 +336,10 @@ static void periodic_launch_due(struct periodic *p, struct tracked *t,
 {
     int64_t at = t->next, now = server_now(p->s);
 
-    t->next = nm_time_to_ns(periodic_next(j, now - at > LOOK_MAX ? now : at));
-    if (now - at > LOOK_MAX && nm_streq(j->periodic->catch_up, "none"))
+    t->next = nm_time_to_ns(periodic_next(j, now - at > CLOCK_CHECK_NS ? now : at));
+    if (now - at > CLOCK_CHECK_NS && nm_streq(j->periodic->catch_up, "none"))
         return;
-    if (now - at > LOOK_MAX && nm_streq(j->periodic->catch_up, "all")) {
+    if (now - at > CLOCK_CHECK_NS && nm_streq(j->periodic->catch_up, "all")) {
         periodic_launch_all(p, j, at);
         return;
     }

@@ -17,7 +17,7 @@
 
 #define DRAIN_DEADLINE (15 * NM_MINUTE)
 /* Interval for checking whether nodes are drained, which takes minutes. */
-#define DRAIN_LOOK (2 * NM_SECOND)
+#define DRAIN_POLL_NS (2 * NM_SECOND)
 #define AT_ONCE_MAX 100 /* most nodes that are drained at the same time */
 
 struct cluster {
@@ -298,8 +298,8 @@ static void cluster_wait_for_drains(void *arg)
 
     for (uint32_t i = 0; i < c->leaving_n; i++)
         if (!node_is_drained(c, c->leaving[i])) {
-            env_timer(server_env(c->w->s), &c->timer, DRAIN_LOOK, cluster_wait_for_drains,
-                      c);
+            env_timer(server_env(c->w->s), &c->timer, DRAIN_POLL_NS,
+                      cluster_wait_for_drains, c);
             return;
         }
     cluster_scale_target(c);
@@ -320,7 +320,7 @@ static void cluster_shrink(struct cluster *c)
     for (uint32_t i = 0; i < c->leaving_n; i++)
         if (!node_is_drained(c, c->leaving[i]))
             node_set_drain(c->w->s, c->leaving[i], c->drain_ns, c->system_too);
-    env_timer(server_env(c->w->s), &c->timer, DRAIN_LOOK, cluster_wait_for_drains, c);
+    env_timer(server_env(c->w->s), &c->timer, DRAIN_POLL_NS, cluster_wait_for_drains, c);
 }
 
 static void cluster_on_round_done(const char *reason, int64_t to, bool failed, void *arg)

@@ -5,6 +5,7 @@
  * member. Clients that send JSON may omit the lists. */
 #include "server/scaling/autoscale.h"
 
+/* Default interval for evaluating a policy. Sources of metrics report no changes. */
 #define INTERVAL (10 * NM_SECOND)
 #define INTERVAL_MIN (1 * NM_SECOND)
 #define COOLDOWN (5 * NM_MINUTE)

@@ -43,7 +43,7 @@
 /* most IDs in one log entry, so that it can be applied in one loop iteration */
 #define IDS_MAX 64
 /* most objects visited in one loop iteration; TURN_NS limits the time */
-#define LOOK_MAX 512
+#define VISITS_MAX 512
 #define TURN_NS (NM_MILLISECOND / 2)
 #define BUSY_MAX 16u /* most entries that are proposed and not applied yet */
 
@@ -517,7 +517,7 @@ static void gc_continue_run(void *arg)
     if (g->busy >= BUSY_MAX)
         return; /* the run continues when a pending entry is applied */
     r->began = env_mono(g->s->env);
-    for (r->remaining = LOOK_MAX; r->remaining > 0;) {
+    for (r->remaining = VISITS_MAX; r->remaining > 0;) {
         steps[r->step](r);
         if (r->begun && !r->it.ended)
             continue; /* the loop iteration is over, or an entry is full */
