@@ -11,6 +11,7 @@ from lib import ROOT, Agent, check_contains, check_that
 from web_lib import JOB, PICTURES, RAW_EXEC, check_accessibility, check_page, check_width, expect_equal, get_browser
 
 ALL_SIZES = bool(os.environ.get('ALL_SIZES'))
+RELEASE = re.search(r'project\(nomad VERSION (\S+)', (ROOT / 'CMakeLists.txt').read_text())[1]
 ACL = 'acl {\n  enabled = true\n}\n'
 NO_CLIENT = 'client {\n  enabled = false\n}\n'
 DIALOG = 'document.querySelector("dialog")'
@@ -652,6 +653,8 @@ def every_page(build):
         for user, token, sizes in ('operator', agent.token, [(400, True), (1280, False)]), ('reader', reader, [(1280, False), (400, True)]):
             page_log_in(browser, agent, token)
             pages_check(browser, ids, user, sizes)
+            page_navigate(browser, 'servers')
+            browser.until('[...document.querySelectorAll("tbody td")].some((e) => e.textContent == arguments[0])', 'the release of the server', RELEASE)
             check_page(browser, but=['403', '429'])  # Autopilot answers 429 while a server is not stable yet.
             browser.js('sessionStorage.clear()')
 
