@@ -358,6 +358,64 @@ static void libconfig_errors_are_reported(void **state)
     assert_true(hcl_cfg_read(text, strlen(text), "p.cfg", w->a, &v, &e) < 0);
 }
 
+static void manual_file_read(const char *path, struct nm_buf *to)
+{
+    char chunk[4096];
+    FILE *f = fopen(path, "r");
+
+    assert_non_null(f);
+    for (size_t n; (n = fread(chunk, 1, sizeof chunk, f)) > 0;)
+        nm_buf_put(to, chunk, n);
+    fclose(f);
+}
+
+/* Returns the length of a section, up to the empty line before the next title. */
+static int section_get_length(const char *section)
+{
+    const char *next = strstr(section, "\n## ");
+
+    return (int)(next ? (size_t)(next - section) : strlen(section));
+}
+
+/* Writes the example that has the same title line as the section. */
+static void manual_add_example(struct nm_buf *out, const char *section,
+                               const char *examples)
+{
+    int title_length = (int)strcspn(section, "\n");
+    const char *example;
+    char title[128];
+
+    snprintf(title, sizeof title, "\n%.*s\n", title_length, section);
+    example = strstr(examples, title);
+    if (!example) {
+        fail_msg("docs/reference/agent.hcl has no example '%.*s'", title_length, section);
+        return;
+    }
+    example += strlen(title);
+    nm_buf_printf(out, "\n```hcl\n%.*s```\n", section_get_length(example), example);
+}
+
+/* Writes the table of each block, followed by its example. The test
+ * tests/e2e/documentation/guide validates the examples. */
+static void manual_add_blocks(struct nm_buf *out)
+{
+    struct nm_buf tables = { 0 }, examples = { 0 };
+
+    manual_file_read(NM_TEST_DIR "/../../../docs/reference/agent.hcl", &examples);
+    nm_reference(&nm_agent_config_schema, &tables);
+    for (const char *section = nm_buf_cstr(&tables); *section;) {
+        int length = section_get_length(section);
+
+        nm_buf_put(out, section, (size_t)length);
+        manual_add_example(out, section, nm_buf_cstr(&examples));
+        section += length;
+        if (*section)
+            nm_buf_putc(out, *section++);
+    }
+    nm_buf_done(&tables);
+    nm_buf_done(&examples);
+}
+
 /* docs/reference/AGENT.md must agree with the fields. NM_UPDATE=1 rewrites it. */
 static void manual_matches_the_tables(void **state)
 {
@@ -376,7 +434,7 @@ static void manual_matches_the_tables(void **state)
 #undef U
     };
     struct nm_buf want = { 0 }, have = { 0 };
-    char path[512], chunk[4096];
+    char path[512];
     FILE *f;
 
     (void)state;
@@ -389,8 +447,10 @@ static void manual_matches_the_tables(void **state)
                 "This page is generated from the tables `host/model/objects/agent.tbl.h` "
                 "and `host/hcl/agent/agent_defaults.tbl.h`. To change it, edit the "
                 "descriptions there, and run "
-                "`NM_UPDATE=1 build/dev/tests/unit_hcl_agent`.\n\n");
-    nm_reference(&nm_agent_config_schema, &want);
+                "`NM_UPDATE=1 build/dev/tests/unit_hcl_agent`.\n\n"
+                "Each table is followed by an example from [agent.hcl](agent.hcl), which "
+                "shows the block inside its parent blocks.\n\n");
+    manual_add_blocks(&want);
     nm_buf_puts(&want,
                 "\n## Defaults\n\n| setting | default | with `-dev` |\n|---|---|---|\n");
     for (size_t i = 0; i < NM_COUNT(defaults); i++)
@@ -414,11 +474,7 @@ static void manual_matches_the_tables(void **state)
         assert_int_equal(fwrite(want.p, 1, want.n, f), want.n);
         fclose(f);
     }
-    f = fopen(path, "r");
-    assert_non_null(f);
-    for (size_t n; (n = fread(chunk, 1, sizeof chunk, f)) > 0;)
-        nm_buf_put(&have, chunk, n);
-    fclose(f);
+    manual_file_read(path, &have);
     if (have.n != want.n || memcmp(have.p, want.p, want.n))
         fail_msg(
             "docs/reference/AGENT.md is out of date: run this test with NM_UPDATE=1");

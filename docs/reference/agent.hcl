@@ -1,0 +1,480 @@
+# The examples of AGENT.md. Each example follows the title of its section, and is a
+# configuration file of its own. tests/e2e/documentation/guide validates each of them.
+
+## AgentConfig
+name       = "worker-1"
+region     = "europe"
+datacenter = "dc1"
+data_dir   = "/var/lib/nomad"
+log_level  = "INFO"
+
+## acl
+acl {
+  enabled                  = true
+  token_max_expiration_ttl = "720h"
+}
+
+## addresses
+addresses {
+  http = "127.0.0.1 10.0.0.5"
+  rpc  = "10.0.0.5"
+  serf = "10.0.0.5"
+}
+
+## advertise
+advertise {
+  http = "10.0.0.5"
+  rpc  = "10.0.0.5"
+  serf = "10.0.0.5"
+}
+
+## audit
+audit {
+  enabled = true
+}
+
+## autopilot
+autopilot {
+  cleanup_dead_servers      = true
+  min_quorum                = 3
+  server_stabilization_time = "30s"
+}
+
+## client
+client {
+  enabled    = true
+  servers    = ["10.0.0.1", "10.0.0.2", "10.0.0.3"]
+  node_class = "worker"
+
+  meta {
+    rack = "r1"
+  }
+}
+
+## consul
+consul {
+  address             = "127.0.0.1:8500"
+  server_service_name = "nomad-production"
+  tags                = ["production"]
+}
+
+## dns
+dns {
+  enabled = true
+  port    = 8653
+  ttl     = "5s"
+}
+
+## eventlog
+# This block is accepted, but has no effect.
+eventlog {
+  enabled = true
+  level   = "error"
+}
+
+## host_volume
+client {
+  host_volume "certificates" {
+    path      = "/etc/ssl/certs"
+    read_only = true
+  }
+}
+
+## keyring
+keyring "awskms" {
+  active     = true
+  region     = "eu-west-1"
+  kms_key_id = "alias/nomad"
+}
+
+## limits
+limits {
+  http_max_conns_per_client = 200
+  rpc_max_conns_per_client  = 200
+}
+
+## node_pool
+# This block is accepted, but has no effect.
+node_pool "gpu" {
+  description = "Machines with GPUs"
+}
+
+## plugin
+plugin "docker" {
+  config {
+    pids_limit = 4096
+  }
+}
+
+## ports
+ports {
+  http = 5646
+  rpc  = 5647
+  serf = 5648
+}
+
+## rpc
+# This block is accepted, but has no effect.
+rpc {
+  dial_timeout = "10s"
+}
+
+## reporting
+# This block is accepted, but has no effect.
+reporting {
+  disable_product_usage_reporting = true
+}
+
+## scaling
+scaling "workers" {
+  enabled = true
+  min     = 2
+  max     = 10
+
+  policy {
+    check "memory" {
+      source = "nomad-apm"
+      query  = "percentage-allocated_memory"
+
+      strategy "target-value" {
+        target = 70
+      }
+    }
+
+    target "azure-vmss" {
+      resource_group = "production"
+      vm_scale_set   = "workers"
+      node_class     = "worker"
+    }
+  }
+}
+
+plugin "autoscaler" {}
+
+plugin "azure_vmss" {
+  config {
+    subscription = "6f1c2a9e-3b57-4d08-9a41-c5e7d2b8f630"
+  }
+}
+
+## sentinel
+# This block is accepted, but has no effect.
+sentinel {
+  additional_enabled_modules = ["http"]
+}
+
+## serf
+# This block is accepted, but has no effect.
+serf {
+  enabled = true
+}
+
+## server
+server {
+  enabled          = true
+  bootstrap_expect = 3
+  job_gc_threshold = "24h"
+}
+
+## tls
+tls {
+  http                   = true
+  rpc                    = true
+  ca_file                = "/etc/nomad/tls/ca.pem"
+  cert_file              = "/etc/nomad/tls/agent.pem"
+  key_file               = "/etc/nomad/tls/agent-key.pem"
+  verify_server_hostname = true
+}
+
+## telemetry
+telemetry {
+  prometheus_metrics         = true
+  publish_allocation_metrics = true
+  publish_node_metrics       = true
+}
+
+## ui
+ui {
+  enabled        = true
+  show_cli_hints = false
+}
+
+## vault
+vault {
+  enabled = true
+  address = "https://vault.example.com:8200"
+
+  default_identity {
+    aud = ["vault.io"]
+    ttl = "1h"
+  }
+}
+
+## filter
+audit {
+  enabled = true
+
+  filter "metrics" {
+    type       = "HTTPEvent"
+    endpoints  = ["/v1/metrics"]
+    operations = ["GET"]
+    stages     = ["*"]
+  }
+}
+
+## sink
+audit {
+  enabled = true
+
+  sink "file" {
+    type             = "file"
+    path             = "/var/log/nomad/audit.log"
+    rotate_duration  = "24h"
+    rotate_max_files = 30
+  }
+}
+
+## artifact
+client {
+  artifact {
+    http_max_size            = "2GB"
+    http_read_timeout        = "10m"
+    decompression_size_limit = "10GB"
+  }
+}
+
+## drain_on_shutdown
+leave_on_terminate = true
+
+client {
+  drain_on_shutdown {
+    deadline           = "1m"
+    ignore_system_jobs = true
+  }
+}
+
+## fingerprint
+client {
+  fingerprint {
+    blacklist = ["env_aws", "env_gce"]
+  }
+}
+
+## host_network
+client {
+  host_network "private" {
+    cidr           = "10.0.0.0/16"
+    reserved_ports = "22"
+  }
+}
+
+## reserved
+client {
+  reserved {
+    cpu            = 500
+    memory         = 512
+    reserved_ports = "22,9100"
+  }
+}
+
+## server_join
+server {
+  server_join {
+    retry_join     = ["10.0.0.1", "10.0.0.2", "10.0.0.3"]
+    retry_interval = "15s"
+  }
+}
+
+## template
+client {
+  template {
+    function_denylist            = ["executeTemplate", "plugin", "writeToFile", "env"]
+    vault_default_lease_duration = "1m"
+  }
+}
+
+## users
+# This block is accepted, but has no effect.
+client {
+  users {
+    dynamic_user_min = 70000
+    dynamic_user_max = 79999
+  }
+}
+
+## service_identity
+consul {
+  service_identity {
+    aud = ["consul.io"]
+    ttl = "1h"
+  }
+}
+
+## scheduler_config
+# These settings have an effect only in default_scheduler_config, not in node_pool.
+server {
+  default_scheduler_config {
+    scheduler_algorithm             = "spread"
+    memory_oversubscription_enabled = true
+  }
+}
+
+## license
+# This block is accepted, but has no effect.
+reporting {
+  license {
+    enabled = false
+  }
+}
+
+## import
+# This block is accepted, but has no effect.
+sentinel {
+  import "inventory" {
+    path = "/opt/sentinel/inventory"
+  }
+}
+
+## client_introduction
+server {
+  client_introduction {
+    enforcement          = "strict"
+    default_identity_ttl = "5m"
+    max_identity_ttl     = "30m"
+  }
+}
+
+## plan_rejection_tracker
+# This block is accepted, but has no effect.
+server {
+  plan_rejection_tracker {
+    enabled        = true
+    node_threshold = 100
+    node_window    = "5m"
+  }
+}
+
+## raft_boltdb
+# This block is accepted, but has no effect.
+server {
+  raft_boltdb {
+    no_freelist_sync = true
+  }
+}
+
+## raft_logstore
+server {
+  raft_logstore {
+    wal {
+      segment_size_mb = 128
+    }
+  }
+}
+
+## search
+server {
+  search {
+    fuzzy_enabled   = true
+    limit_results   = 50
+    min_term_length = 3
+  }
+}
+
+## snapshot_agent
+server {
+  snapshot_agent {
+    interval = "1h"
+    retain   = 48
+
+    storage "local" {
+      path = "/var/backups/nomad"
+    }
+  }
+}
+
+## consul of ui
+ui {
+  consul {
+    ui_url = "https://consul.example.com:8501/ui"
+  }
+}
+
+## content_security_policy
+ui {
+  content_security_policy {
+    frame_ancestors = ["https://portal.example.com"]
+  }
+}
+
+## label
+ui {
+  label {
+    text             = "Production"
+    background_color = "#b00020"
+    text_color       = "#ffffff"
+  }
+}
+
+## consul_retry
+# This block is accepted, but has no effect.
+client {
+  template {
+    consul_retry {
+      attempts = 5
+      backoff  = "1s"
+    }
+  }
+}
+
+## wait
+client {
+  template {
+    wait {
+      min = "2s"
+      max = "30s"
+    }
+  }
+}
+
+## preemption_config
+server {
+  default_scheduler_config {
+    preemption_config {
+      service_scheduler_enabled = true
+      system_scheduler_enabled  = true
+    }
+  }
+}
+
+## verification
+# This block is accepted, but has no effect.
+server {
+  raft_logstore {
+    verification {
+      enabled  = true
+      interval = "5m"
+    }
+  }
+}
+
+## wal
+server {
+  raft_logstore {
+    wal {
+      segment_size_mb = 32
+    }
+  }
+}
+
+## storage
+server {
+  snapshot_agent {
+    interval = "1h"
+
+    storage "s3" {
+      bucket = "example-backups"
+      region = "eu-west-1"
+      path   = "nomad/"
+    }
+  }
+}
