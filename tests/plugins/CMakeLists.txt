@@ -179,3 +179,7 @@ set_tests_properties(plugins.out_of_tree PROPERTIES LABELS "plugins" TIMEOUT 300
 # The binary interface for plugins must stay compatible.
 add_test(NAME plugins.abi COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/abi)
 set_tests_properties(plugins.abi PROPERTIES LABELS "fast;plugins" TIMEOUT 120 SKIP_RETURN_CODE 77)
+# With AddressSanitizer, this test also fails if the host reads past the end of an older, shorter struct.
+add_test(NAME plugins.old_plugins COMMAND ${Python3_EXECUTABLE} ${CMAKE_CURRENT_SOURCE_DIR}/old_plugins
+  $<TARGET_FILE:nomad-plugin-check> "${flags}")
+set_tests_properties(plugins.old_plugins PROPERTIES LABELS "plugins" TIMEOUT 300 RUN_SERIAL ON)
