@@ -19,17 +19,17 @@ def run_command(*argv):
 
 
 class Machine:
-    """A container that boots systemd with a copy of this machine's files, which is deleted at the end. It has no network, or an
-    address on a bridge."""
+    """A container that boots systemd with a copy of this machine's files, or of the folder `system`. The copy is deleted at the
+    end. The container has no network, or an address on a bridge."""
 
-    def __init__(self, top, name=None, bridge=None, address=None):
+    def __init__(self, top, name=None, bridge=None, address=None, system='/'):
         self.top, self.root, self.boot, self.init = top, top / 'root', None, None
         self.name, self.bridge, self.address = name, bridge, address
         run_command('mount', '-t', 'tmpfs', '-o', 'size=4g', 'nomad-packages', top)
         for d in 'up', 'work', 'root':
             (top / d).mkdir()
         run_command('mount', '-t', 'overlay', 'nomad-packages',
-           '-o', f'lowerdir=/,upperdir={top}/up,workdir={top}/work', self.root)
+           '-o', f'lowerdir={system},upperdir={top}/up,workdir={top}/work', self.root)
         for d in 'etc/nomad', 'var/lib/nomad':  # This machine can have an agent.
             shutil.rmtree(self.root / d, ignore_errors=True)
         (self.root / 'var/lib/man-db/auto-update').unlink(missing_ok=True)  # The index of all manual pages takes minutes.
@@ -56,7 +56,7 @@ class Machine:
     def __call__(self, script, code=0, timeout=300):
         """Runs a shell script as root in the container, and returns its output."""
         res = subprocess.run(['nsenter', '-t', self.init, '-a', '/usr/bin/env', '-i', 'HOME=/root', 'LC_ALL=C.UTF-8',
-                              'PATH=/usr/sbin:/usr/bin:/sbin:/bin', 'DEBIAN_FRONTEND=noninteractive',
+                              'PATH=/usr/sbin:/usr/bin:/sbin:/bin:/usr/local/bin', 'DEBIAN_FRONTEND=noninteractive',
                               'sh', '-ec', f'cd /root; [ ! -e /etc/nomad/env ] || . /etc/nomad/env; {script}'],
                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=timeout)
         if code is not None and res.returncode != code:
