@@ -13,17 +13,11 @@ mkdir -p "$scratch/prefix/libexec/nomad"
 cp "$build/bin/nomad-plugin-worker" "$build/bin/nomad-launcher" "$build/bin/nomad-executor" \
     "$scratch/prefix/libexec/nomad/"
 
-# 1: the commands of docs/SDK.md, and the templates with the commands of their READMEs
+# 1: the commands of docs/SDK.md, which also build, check and package a plugin of each kind from its template
 "$here/sdk_page" "$scratch/prefix" "$build/bin" "$scratch/page" "$flags"
 for kind in driver device storage discovery secrets fetch logs metrics scaling blob policy; do
-    cp -r "$scratch/prefix/share/nomad/sdk/template-$kind" "$scratch/my-$kind"
-    cmake -S "$scratch/my-$kind" -B "$scratch/my-$kind/build" -DCMAKE_PREFIX_PATH="$scratch/prefix" \
-        -DCMAKE_C_FLAGS="$flags" >"$scratch/cmake.log"
-    cmake --build "$scratch/my-$kind/build"
-    ctest --test-dir "$scratch/my-$kind/build" --output-on-failure
-    cmake --build "$scratch/my-$kind/build" --target package
-    dpkg-deb -c "$scratch/my-$kind/build/nomad-$kind-template_"*.deb |
-        grep -q " ./usr/lib/nomad/plugins/$kind-template.so$"
+    dpkg-deb -c "$scratch/page/$kind-acme/build/nomad-$kind-acme_"*.deb |
+        grep -q " ./usr/lib/nomad/plugins/$kind-acme.so$"
 done
 
 # 2: a single file, compiled with the flags of pkg-config
