@@ -18,7 +18,8 @@ static int jwt_parse_part(const char *p, size_t n, struct nm_arena *a,
         r = nm_fail(e, -EINVAL, "illegal base64 data at input byte 0");
     else if (nm_value_from_json(a, (const char *)b.p, b.n, &v, NM_UNREAD) < 0 ||
              v->type != NM_MAP)
-        r = nm_fail(e, -EINVAL, "a part of it is not a JSON object");
+        r = nm_fail(e, -EINVAL,
+                    "the header or payload of the token is not a JSON object");
     nm_buf_done(&b);
     *ret = v;
     return r;

@@ -307,7 +307,7 @@ static void request_on_answer(const struct nm_error *e, const struct secret_answ
         id = nm_value_get_str(v, "kid", "");
     }
     if (!r->e.code && !*text)
-        nm_fail(&r->e, -EINVAL, "%s: the response has no key", r->block->provider);
+        nm_fail(&r->e, -EINVAL, "%s: the response contains no key", r->block->provider);
     if (!r->e.code && !r->encrypt &&
         nm_unbase64(&plain, text, strlen(text), !strcmp(r->plugin, "azure_keyvault")) < 0)
         nm_fail(&r->e, -EINVAL, "%s: the response is not base64", r->block->provider);
@@ -403,7 +403,9 @@ static void token_on_renewed(const struct nm_error *e, const struct secret_answe
 
     t->call = NULL;
     if (e && e->code != -EAGAIN) {
-        log_warn("keyring", "the token for Vault is not renewed; it must not expire",
+        log_warn("keyring",
+                 "the Vault token of the keyring cannot be renewed; make sure that it "
+                 "does not expire",
                  "reason", e->what, NULL);
         return;
     }

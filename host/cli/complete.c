@@ -251,8 +251,10 @@ int cli_complete_install(bool install)
             install);
     }
     if (!shells)
-        return cli_fail("Error: nothing to %s: no shell of %s %s",
-                        install ? "install" : "uninstall", home,
-                        install ? "lacks the completion" : "has the completion");
+        return cli_fail(
+            "Error: nothing to %s: %s in %s", install ? "install" : "uninstall",
+            install ? "no shell configuration without the completion was found"
+                    : "the completion is not in any shell configuration",
+            home);
     return 0;
 }

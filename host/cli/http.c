@@ -737,7 +737,7 @@ int cli_download(struct cli *c, const char *url, size_t max, struct nm_buf *out)
     code = curl_easy_perform(a.h);
     curl_easy_getinfo(a.h, CURLINFO_RESPONSE_CODE, &status);
     if (code == CURLE_WRITE_ERROR)
-        r = nm_fail(&c->err, -EFBIG, "it is larger than %zu MiB", max >> 20);
+        r = nm_fail(&c->err, -EFBIG, "the download is larger than %zu MiB", max >> 20);
     else if (code != CURLE_OK)
         r = nm_fail(&c->err, -EIO, "%s", *a.detail ? a.detail : curl_easy_strerror(code));
     else if (status != 200)

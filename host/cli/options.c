@@ -24,7 +24,7 @@ static const struct cli_option common[] = {
       "PEM file of the authority that signed the agent's certificate. Without this "
       "option: NOMAD_CACERT." },
     { "ca-path", CLI_VALUE, NULL, "<path>",
-      "Folder of such PEM files. Without this option: NOMAD_CAPATH." },
+      "Folder of PEM files with CA certificates. Without this option: NOMAD_CAPATH." },
     { "client-cert", CLI_VALUE, NULL, "<path>",
       "PEM file of the client certificate for the agent; requires -client-key. Without "
       "this option: NOMAD_CLIENT_CERT." },
@@ -35,9 +35,8 @@ static const struct cli_option common[] = {
       "Name that the agent's certificate must carry, if it differs from the host in the "
       "address. Without this option: NOMAD_TLS_SERVER_NAME." },
     { "tls-skip-verify", CLI_FLAG, NULL, NULL,
-      "Accept every certificate. Anyone on the way can then read and change the "
-      "requests: "
-      "use it for tests only. NOMAD_SKIP_VERIFY=true does the same." },
+      "Accept every certificate. An attacker on the network can then read and change the "
+      "requests: use it for tests only. NOMAD_SKIP_VERIFY=true does the same." },
     { "token", CLI_VALUE, NULL, "<token>",
       "Secret ID of the access control token for the request. Without this option: "
       "NOMAD_TOKEN." },

@@ -268,7 +268,7 @@ static int options_check(const struct client_options *o, struct nm_error *reterr
     if (nm_empty(o->alloc_dir) || o->alloc_dir[0] != '/')
         return nm_fail(reterr, NM_EINVALID, "alloc_dir must be an absolute path");
     if (nm_empty(o->name))
-        return nm_fail(reterr, NM_EINVALID, "the client has no name");
+        return nm_fail(reterr, NM_EINVALID, "the client has no node name");
     return client_check_volumes(o->host_volumes, reterr);
 }
 

@@ -300,7 +300,8 @@ static int archive_unpack(struct archive *in, struct archive *out, char **argv, 
         return archive_decompress_file(in, name, one || kind_is_plain(kind) ? "" : kind,
                                        max);
     sub = path_clean(argv[4], &ups);
-    r = ups ? unpack_print_error("the path of the subfolder leaves the archive", NULL)
+    r = ups ? unpack_print_error("the path of the subfolder points outside the archive",
+                                 NULL)
             : archive_extract(in, out, sub, max, one ? name : NULL);
     free(sub);
     return r;

@@ -94,7 +94,7 @@ static void child_set_stdio(const struct child *c)
     if (!c->tty)
         return;
     if (ioctl(0, TIOCSCTTY, 0) < 0)
-        child_fail(c, errno, "cannot take the terminal: %s", strerror(errno));
+        child_fail(c, errno, "cannot set the controlling terminal: %s", strerror(errno));
     /* Make the task's user the owner of the terminal, so that the program can open
      * /dev/tty and change its modes. Do this only for a pty slave that the agent has
      * created: the agent could pass any descriptor, and /dev/ptmx is a terminal too. */

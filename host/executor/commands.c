@@ -206,7 +206,7 @@ static void command_signal(struct super *s, int fd, const struct wire_command *w
     else if (kill((pid_t)s->state.task_pid, w->signum) < 0)
         code = -errno;
     peer_send_done(s, fd, w->seq, code,
-                   code == -ESRCH ? "the task has ended"
+                   code == -ESRCH ? "the task has exited"
                    : code         ? "unknown signal"
                                   : "");
 }

@@ -68,7 +68,8 @@ int control_open(const char *dir, int64_t pid, int64_t started, struct control *
     if ((pid && c->state.task_pid != pid) ||
         (started && c->state.task_started != started)) {
         control_close(c);
-        return nm_fail(reterr, -ESTALE, "the supervisor at '%s' has another task", dir);
+        return nm_fail(reterr, -ESTALE, "the supervisor at '%s' manages a different task",
+                       dir);
     }
     c->fd = control_connect(fd);
     if (c->fd == -EACCES || c->fd == -EPERM || c->fd == -EAGAIN) {

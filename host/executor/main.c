@@ -5,9 +5,9 @@
  *
  *   3  a pipe for the result: "0 <task pid> <start>" when the task runs, or
  *      "<errno> <message>" if it could not be started
- *   4 the launcher's lock, held until the result is written (launcher/main.c, [I1]) 5 the
- *   folder, which belongs to the agent's user only after this program has started 6 the
- *   specification: the file in the folder could have been replaced
+ *   4  the launcher's lock, held until the result is written (launcher/main.c, [I1])
+ *   5  the folder, which belongs to the agent's user only after this program has started
+ *   6  the task specification; the file in the folder could have been replaced
  *
  * It has a session of its own and keeps nothing from the process that has started it, so
  * that it outlives both launcher and agent. */
@@ -54,14 +54,18 @@ static int super_read_spec(struct super *s, struct nm_error *reterr)
     ssize_t n;
 
     if (fd < 0 || fstat(fd, &st) < 0)
-        return nm_fail(reterr, -errno, "cannot read the specification: %s",
+        return nm_fail(reterr, -errno,
+                       "nomad-executor cannot open the task specification (command, "
+                       "user, limits) from the launcher: %s",
                        nm_code_text(-errno));
     if (st.st_size > EXEC_SPEC_BYTES_MAX)
-        return nm_fail(reterr, -E2BIG, "the specification is too large");
+        return nm_fail(reterr, -E2BIG, "the task specification is too large");
     p = nm_alloc((size_t)st.st_size + 1);
     n = pread(fd, p, (size_t)st.st_size, 0);
     if (n != st.st_size)
-        return nm_fail(reterr, -EIO, "cannot read the specification");
+        return nm_fail(reterr, -EIO,
+                       "nomad-executor cannot read the task specification (command, "
+                       "user, limits) from the launcher");
     n = exec_spec_decode(p, (size_t)n, s->arena, &s->spec, reterr);
     /* A launcher of an earlier version has stored the complete specification. */
     if (n == 0 && fstatat(s->dir, "spec", &stored, AT_SYMLINK_NOFOLLOW) == 0 &&
@@ -95,7 +99,9 @@ static int super_detach(struct super *s, const char *folder, struct nm_error *re
                        nm_code_text(-errno));
     /* Orphaned processes of the task become our children. */
     if (prctl(PR_SET_CHILD_SUBREAPER, 1) < 0)
-        return nm_fail(reterr, -errno, "cannot become a subreaper");
+        return nm_fail(
+            reterr, -errno,
+            "the task's supervisor cannot become a subreaper (PR_SET_CHILD_SUBREAPER)");
     /* The kernel should kill tasks before supervisors when memory runs out. Each task
      * sets its own score. */
     (void)file_write(AT_FDCWD, "/proc/self/oom_score_adj", "-900");

@@ -24,7 +24,7 @@ static int output_open_dir(const struct exec_spec *s, struct nm_error *reterr)
         alloc < 0 ? -1 : (int)syscall(SYS_openat2, alloc, s->log_dir, &how, sizeof how);
 
     if (fd < 0)
-        return nm_fail(reterr, -errno, "cannot open the folder of logs '%s/%s': %s",
+        return nm_fail(reterr, -errno, "cannot open the log folder '%s/%s': %s",
                        s->alloc_dir, s->log_dir, nm_code_text(-errno));
     return fd;
 }

@@ -111,9 +111,9 @@ static int64_t session_create(struct super *s, const struct wire_command *w,
                        .parent = getpid() };
 
     if (s->phase >= ENDING || s->reaped)
-        return nm_fail(reterr, -ESRCH, "the task has ended");
+        return nm_fail(reterr, -ESRCH, "the task has exited");
     if (s->sessions_n == SESSIONS_MAX)
-        return nm_fail(reterr, -EBUSY, "too many commands run in the task");
+        return nm_fail(reterr, -EBUSY, "too many exec commands are running in the task");
     if (w->argv_n == 0 || w->argv_n > SESSION_STRINGS_MAX ||
         w->env_n > SESSION_STRINGS_MAX)
         return nm_fail(reterr, -EINVAL, "a command is required");
@@ -169,7 +169,7 @@ void session_kill(struct super *s, int peer, uint32_t seq, int signum,
                   uint32_t answer_seq)
 {
     struct wire_answer a = { .type = WIRE_DONE, .seq = answer_seq, .code = -ESRCH };
-    const char *error = "the command has ended";
+    const char *error = "the command has exited";
 
     for (size_t i = 0; i < s->sessions_n; i++)
         if (s->sessions[i].peer == peer && s->sessions[i].seq == seq && signum > 0 &&

@@ -143,16 +143,16 @@ static int spec_next_record(struct reader *r, struct record *ret, struct nm_erro
     if (r->p == r->end)
         return 0;
     if (r->end - r->p < 2)
-        return nm_fail(reterr, -EINVAL, "the spec ends early");
+        return nm_fail(reterr, -EINVAL, "the task specification is truncated");
     k = r->p[0] | (size_t)r->p[1] << 8;
     if ((size_t)(r->end - r->p) < 2 + k + 4)
-        return nm_fail(reterr, -EINVAL, "the spec ends early");
+        return nm_fail(reterr, -EINVAL, "the task specification is truncated");
     key = (const char *)r->p + 2;
     r->p += 2 + k;
     n = r->p[0] | (size_t)r->p[1] << 8 | (size_t)r->p[2] << 16 | (size_t)r->p[3] << 24;
     r->p += 4;
     if ((size_t)(r->end - r->p) < n)
-        return nm_fail(reterr, -EINVAL, "the spec ends early");
+        return nm_fail(reterr, -EINVAL, "the task specification is truncated");
     ret->p = (const char *)r->p;
     ret->n = n;
     r->p += n;
@@ -161,7 +161,7 @@ static int spec_next_record(struct reader *r, struct record *ret, struct nm_erro
         if (strlen(rows[i].key) == k && !memcmp(rows[i].key, key, k))
             return 1;
     }
-    return nm_fail(reterr, -EINVAL, "the spec has an unknown key '%.*s'",
+    return nm_fail(reterr, -EINVAL, "the task specification has an unknown key '%.*s'",
                    (int)NM_MIN(k, 60u), key);
 }
 
@@ -288,24 +288,26 @@ int exec_spec_decode(const void *p, size_t n, struct nm_arena *a, struct exec_sp
     int r;
 
     if (n > EXEC_SPEC_BYTES_MAX)
-        return nm_fail(reterr, -E2BIG, "the spec has more than %u bytes",
+        return nm_fail(reterr, -E2BIG, "the task specification has more than %u bytes",
                        EXEC_SPEC_BYTES_MAX);
     if (n < sizeof magic - 1 || memcmp(p, magic, sizeof magic - 1) != 0)
-        return nm_fail(reterr, -EINVAL, "this is not a spec");
+        return nm_fail(reterr, -EINVAL, "the task specification has an invalid header");
     first.p += sizeof magic - 1;
     second = first;
     while ((r = spec_next_record(&first, &rec, reterr)) > 0)
         if (++counts[rec.row - rows] > EXEC_SPEC_ITEMS_MAX)
-            return nm_fail(reterr, -E2BIG, "the spec has too many items of '%s'",
+            return nm_fail(reterr, -E2BIG,
+                           "the task specification has too many items in '%s'",
                            rec.row->key);
     if (r < 0)
         return r;
     spec_allocate_lists(a, &s, counts);
     while (spec_next_record(&second, &rec, reterr) > 0)
         if (spec_read_record(&second, &rec, &s) < 0)
-            return nm_fail(reterr, -EINVAL, "the spec's '%s' is malformed", rec.row->key);
+            return nm_fail(reterr, -EINVAL, "the task specification's '%s' is malformed",
+                           rec.row->key);
     if (nm_empty(s.command))
-        return nm_fail(reterr, -EINVAL, "the spec names no command");
+        return nm_fail(reterr, -EINVAL, "the task specification contains no command");
     *ret = s;
     return 0;
 }

@@ -62,7 +62,7 @@ int apply_authority_set(struct fsm_tx *tx, struct nm_authority *req)
     struct nm_authority *n;
 
     if (!req->roots.n)
-        return tx_fail(tx, 0, "the authority has no root certificate");
+        return tx_fail(tx, 0, "the certificate authority has no root certificate");
     if (req->modify_index != (old ? old->modify_index : 0))
         return 0; /* the result's flag stays false */
     n = NM_COPY(NULL, nm_authority, req);

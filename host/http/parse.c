@@ -139,7 +139,8 @@ static int headers_check(struct conn *c)
     if (!hosts && !r->is_http10)
         return parse_refuse(c, 400, "missing required Host header");
     if (coding && (r->is_http10 || header_count(r, "Content-Length")))
-        return parse_refuse(c, 400, "both a length and a transfer encoding");
+        return parse_refuse(
+            c, 400, "Transfer-Encoding is not allowed with Content-Length or HTTP/1.0");
     if (coding &&
         (header_count(r, "Transfer-Encoding") > 1 || strcasecmp(coding, "chunked")))
         return parse_refuse(c, 501, "unsupported transfer encoding");

@@ -75,11 +75,14 @@ static int disk_create_image(int dir, int64_t bytes, struct nm_error *e)
         dir, IMAGE_UNFINISHED, O_RDWR | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
     int code =
         fd < 0 || ftruncate(fd, bytes) < 0
-            ? nm_fail(e, -errno, "cannot create an image: %s", nm_code_text(-errno))
+            ? nm_fail(e, -errno, "cannot create the image file of the ephemeral disk: %s",
+                      nm_code_text(-errno))
             : disk_run_program(mkfs, fd, null, e);
 
     if (code == 0 && renameat(dir, IMAGE_UNFINISHED, dir, IMAGE) < 0)
-        code = nm_fail(e, -errno, "cannot rename the image: %s", nm_code_text(-errno));
+        code =
+            nm_fail(e, -errno, "cannot rename the image file of the ephemeral disk: %s",
+                    nm_code_text(-errno));
     if (code < 0)
         (void)unlinkat(dir, IMAGE_UNFINISHED, 0);
     return code;
@@ -134,7 +137,8 @@ static int disk_mount_image(int dir, struct nm_error *e)
     /* Lock the image. The lock is held as long as the loop device exists. A second loop
      * device on the same image would corrupt the file system. */
     if (image < 0 || flock(image, LOCK_EX | LOCK_NB) < 0)
-        return nm_fail(e, -errno, "cannot lock the image: %s", nm_code_text(-errno));
+        return nm_fail(e, -errno, "cannot lock the image file of the ephemeral disk: %s",
+                       nm_code_text(-errno));
     loop = disk_attach_loop(image, device, sizeof device);
     if (loop < 0)
         return nm_fail(e, loop, "cannot use a loop device: %s", nm_code_text(loop));
@@ -158,7 +162,8 @@ int op_disk(struct launcher_state *l, const struct op_request *a, struct nm_erro
         return 0;
     is_new = faccessat(dir, IMAGE, F_OK, AT_SYMLINK_NOFOLLOW) < 0;
     if (is_new && faccessat(dir, "alloc", F_OK, AT_SYMLINK_NOFOLLOW) == 0)
-        return nm_fail(e, -EEXIST, "the folder was created without a file system");
+        return nm_fail(e, -EEXIST,
+                       "the allocation directory already exists without a disk image");
     code = is_new ? disk_create_image(dir, a->f.v[0], e) : 0;
     if (code == 0)
         code = disk_mount_image(dir, e);

@@ -49,9 +49,10 @@ int file_set_owner(int fd, const struct user *u, struct nm_error *e)
 {
     int code = files_set_owner_id(fd, u->uid, u->gid);
 
-    return code < 0 && geteuid() == 0 ? nm_fail(e, code, "cannot give it to user %u: %s",
-                                                (unsigned)u->uid, nm_code_text(code))
-                                      : 0;
+    return code < 0 && geteuid() == 0
+               ? nm_fail(e, code, "cannot change the owner to user %u: %s",
+                         (unsigned)u->uid, nm_code_text(code))
+               : 0;
 }
 
 static int files_set_owner(const struct launcher_state *l, int fd, const char *user,

@@ -69,7 +69,8 @@ static int folder_parse(const char *const *v, struct folder *ret, struct nm_erro
     long long bytes;
 
     if (sscanf(v[2], "%u %lld", &mode, &bytes) != 2 || bytes < 0)
-        return nm_fail(e, -EINVAL, "'%s' does not describe a folder", v[2]);
+        return nm_fail(e, -EINVAL, "'%s' is not a valid mode and size for a folder",
+                       v[2]);
     *ret = (struct folder){ v[0], v[1], (mode_t)mode, bytes };
     return 0;
 }

@@ -311,11 +311,12 @@ int launcher_new(const struct launcher_options *o, struct launcher **ret,
     nm_list_init(&l->sent);
     l->epoll_fd = epoll_create1(EPOLL_CLOEXEC);
     l->timer = timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC | TFD_NONBLOCK);
-    code =
-        l->epoll_fd < 0 || l->timer < 0 ||
-                epoll_ctl(l->epoll_fd, EPOLL_CTL_ADD, l->timer, &ev) < 0
-            ? nm_fail(reterr, -errno, "cannot watch a launcher: %s", nm_code_text(-errno))
-            : launcher_start(l, reterr);
+    code = l->epoll_fd < 0 || l->timer < 0 ||
+                   epoll_ctl(l->epoll_fd, EPOLL_CTL_ADD, l->timer, &ev) < 0
+               ? nm_fail(reterr, -errno,
+                         "cannot set up epoll or a timer for the launcher: %s",
+                         nm_code_text(-errno))
+               : launcher_start(l, reterr);
     if (code == 0)
         code = launcher_wait_hello(l, reterr);
     if (code < 0) {

@@ -252,7 +252,7 @@ static int op_wait(struct launcher_state *l, const struct op_request *a,
         child_on_change(l, c);
         return 0;
     }
-    return nm_fail(e, -ESRCH, "the worker does not exist");
+    return nm_fail(e, -ESRCH, "the plugin's worker process does not exist");
 }
 
 void job_send_answer(struct launcher_state *l, int code, const char *text)
@@ -685,7 +685,7 @@ static int serve_apply_policy(struct launcher_state *l, struct nm_arena *a,
     if (chdir("/") < 0)
         return nm_fail(e, -errno, "cannot enter '/': %s", nm_code_text(-errno));
     if (setgroups(0, NULL) < 0 || setresgid(0, 0, 0) < 0 || setresuid(0, 0, 0) < 0)
-        return nm_fail(e, -errno, "the launcher has no root rights: %s",
+        return nm_fail(e, -errno, "the launcher cannot get root privileges: %s",
                        nm_code_text(-errno));
     code = policy_reload(POLICY_PATH, &file, e);
     if (code < 0)
@@ -780,7 +780,7 @@ int main(int argc, char **argv)
     if (code == 0)
         code = serve_open_lock(&l, &e);
     if (code == 0 && (l.signals = serve_open_signals()) < 0)
-        code = nm_fail(&e, -errno, "cannot wait for signals");
+        code = nm_fail(&e, -errno, "the launcher cannot set up its signal handling");
     if (code == 0)
         code = serve_raise_file_limit(&l, &e);
     if (code < 0 || (code = serve_wait_for_lock(&l)) == 0)

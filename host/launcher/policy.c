@@ -41,8 +41,8 @@ static int policy_parse_line(const char *line, size_t n, int number, struct nm_a
         return 0;
     equals = memchr(line, '=', n);
     if (!equals)
-        return nm_fail(reterr, -EINVAL, "line %d does not have the form 'key = words'",
-                       number);
+        return nm_fail(reterr, -EINVAL,
+                       "line %d does not have the form 'key = value ...'", number);
     for (key = (size_t)(equals - line); key && strchr(BLANK, line[key - 1]); key--)
         ;
     value = policy_find_key(p, line, key);
@@ -92,8 +92,11 @@ int policy_read(const char *path, struct nm_arena *a, struct policy *ret,
                        "users: use chown root and chmod 644",
                        path);
     n = read(fd, text, FILE_BYTES_MAX + 1);
-    if (n < 0 || n > FILE_BYTES_MAX)
-        return nm_fail(reterr, -EFBIG, "cannot read the whole file '%s'", path);
+    if (n < 0)
+        return nm_fail(reterr, -errno, "cannot read '%s': %s", path,
+                       nm_code_text(-errno));
+    if (n > FILE_BYTES_MAX)
+        return nm_fail(reterr, -EFBIG, "'%s' is larger than 64 KiB", path);
     text[n] = 0;
     code = policy_parse(text, a, ret, &err);
     return code < 0 ? nm_fail(reterr, code, "%s: %s", path, err.what) : 0;
@@ -367,7 +370,7 @@ int policy_check_task(const struct policy *p, const struct exec_spec *s,
     if (code == 0 && nm_empty(s->root) && s->uid != agent &&
         !(path_is_plain(nm_s(s->command)) &&
           policy_list_allows(p->programs, s->command, NULL, path_is_below)))
-        code = policy_refuse(reterr, "running outside a root of its own",
+        code = policy_refuse(reterr, "without file system isolation, the program",
                              nm_s(s->command), "programs");
     /* Otherwise everyone who may run jobs could take over the agent with ptrace or
      * /proc/PID/root. */
@@ -385,7 +388,7 @@ int policy_check_task(const struct policy *p, const struct exec_spec *s,
     if (code == 0 && nm_empty(s->root) && (s->mounts.n || s->devices.n || s->chroot.n))
         code = nm_fail(reterr, -EACCES,
                        "an agent without root privileges can mount volumes only for "
-                       "tasks with a root folder of their own");
+                       "tasks with file system isolation (chroot)");
     if (code == 0)
         code = policy_check_mounts(p, s, alloc_dir, reterr);
     return code ? code : policy_check_cgroup(p, s, reterr);

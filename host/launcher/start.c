@@ -155,7 +155,8 @@ static int executor_create_dir(struct launcher_state *l, const char *id,
         return own;
     nm_closep(&own);
     (void)tree_remove(all, id, false);
-    return nm_fail(e, code, "cannot write the spec of '%s': %s", id, nm_code_text(code));
+    return nm_fail(e, code, "cannot write the task specification for supervisor '%s': %s",
+                   id, nm_code_text(code));
 }
 
 static void executor_remove_dir(struct launcher_state *l, const char *id)
@@ -250,7 +251,8 @@ int op_exec(struct launcher_state *l, const struct op_request *a, struct nm_erro
     if (code == 0)
         exec_spec_encode(&s, &spec);
     if (code == 0 && (told < 0 || write(told, spec.p, spec.n) != (ssize_t)spec.n))
-        code = nm_fail(e, -errno, "cannot store the specification: %s",
+        code = nm_fail(e, -errno,
+                       "cannot store the task specification for nomad-executor: %s",
                        nm_code_text(-errno));
     if (code < 0)
         return code;
@@ -327,7 +329,7 @@ int op_clean(struct launcher_state *l, const struct op_request *a, struct nm_err
     if (dir == -ENOENT)
         return 0;
     if (dir < 0)
-        return nm_fail(e, dir, "cannot open the folder of '%s'", a->v[0]);
+        return nm_fail(e, dir, "cannot open the folder of supervisor '%s'", a->v[0]);
     if (state_read(dir, &st) < 0) {
         executor_remove_dir(l, a->v[0]);
         return 0;
@@ -354,7 +356,9 @@ int op_clean(struct launcher_state *l, const struct op_request *a, struct nm_err
         }
     }
     if (remaining) /* keep the folder, so that the agent tries again */
-        return nm_fail(e, -EBUSY, "processes of '%s' do not exit", a->v[0]);
+        return nm_fail(e, -EBUSY,
+                       "processes of supervisor '%s' are still running after SIGKILL",
+                       a->v[0]);
     executor_remove_dir(l, a->v[0]);
     return 0;
 }
@@ -391,7 +395,8 @@ int op_worker(struct launcher_state *l, const struct op_request *a, struct nm_er
     int pidfd;
 
     if (a->f.a_n == 0 || a->f.a_n > a->f.strings_n)
-        return nm_fail(e, -EINVAL, "a worker needs a program");
+        return nm_fail(e, -EINVAL,
+                       "the request to start a worker process names no program");
     if (access(a->v[0], X_OK) < 0)
         return nm_fail(e, -errno, "cannot start '%s': %s", a->v[0], nm_code_text(-errno));
     argv = NM_GET_N(a->arena, a->f.a_n + 1, const char *);
@@ -440,7 +445,8 @@ static void run_confine(const struct op_request *a, int out)
     if (geteuid() == 0) {
         if (unshare(CLONE_NEWNS | (network ? 0 : CLONE_NEWNET)) < 0 ||
             mount(NULL, "/", NULL, MS_REC | MS_PRIVATE, NULL) < 0)
-            run_exit_with_error(out, "cannot confine the program");
+            run_exit_with_error(out,
+                                "cannot create the namespaces that isolate the program");
     } else if (!network && unshare(CLONE_NEWUSER | CLONE_NEWNET) < 0) {
         run_exit_with_error(out, "cannot disable the network for the program");
     }
@@ -452,7 +458,7 @@ static void run_confine(const struct op_request *a, int out)
     (void)setrlimit(RLIMIT_NOFILE, &files);
     (void)setrlimit(RLIMIT_CORE, &core);
     if (prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) < 0)
-        run_exit_with_error(out, "cannot confine the program");
+        run_exit_with_error(out, "cannot set no_new_privs for the program");
 }
 
 static _Noreturn void run_exec_program(struct launcher_state *l,
@@ -489,10 +495,11 @@ int op_run(struct launcher_state *l, const struct op_request *a, struct nm_error
     int ends[2];
 
     if (a->f.a_n == 0 || a->f.a_n > a->f.strings_n - 1)
-        return nm_fail(e, -EINVAL, "a run needs a program");
+        return nm_fail(e, -EINVAL, "the request to run a program has no command");
     if (in < 0 || write(in, a->bytes, a->f.bytes_n) != (ssize_t)a->f.bytes_n ||
         lseek(in, 0, SEEK_SET) < 0 || pipe2(ends, O_CLOEXEC) < 0)
-        return nm_fail(e, -errno, "cannot prepare the program: %s", nm_code_text(-errno));
+        return nm_fail(e, -errno, "cannot set up the program's input and output: %s",
+                       nm_code_text(-errno));
     (void)fcntl(ends[0], F_SETFL, O_NONBLOCK);
     pid = fork();
     if (pid == 0)

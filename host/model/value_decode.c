@@ -34,7 +34,7 @@ static const char *value_type_name(const struct nm_value *v)
 static int value_fail_type(struct value_decoder *d, const struct nm_value *v,
                            const char *wanted)
 {
-    return nm_fail(d->e, -EINVAL, "%s is wanted, this is %s", wanted, value_type_name(v));
+    return nm_fail(d->e, -EINVAL, "expected %s, got %s", wanted, value_type_name(v));
 }
 
 static int value_decode_number(struct value_decoder *d, const struct nomad_field *f,
@@ -52,17 +52,16 @@ static int value_decode_number(struct value_decoder *d, const struct nomad_field
     }
     if (v->type == NM_STRING) {
         if ((f->kind == NOMAD_UINT ? nm_parse_u64(v->s, p) : nm_parse_i64(v->s, p)) < 0)
-            return nm_fail(d->e, -EINVAL, "a whole number is wanted, this is \"%s\"",
-                           v->s);
+            return nm_fail(d->e, -EINVAL, "expected a whole number, got \"%s\"", v->s);
         return 0;
     }
     if (v->type != NM_INT && v->type != NM_FLOAT)
         return value_fail_type(d, v, "a whole number");
     dbl = v->type == NM_FLOAT ? v->f : 0;
     if (v->type == NM_FLOAT && (dbl != floor(dbl) || fabs(dbl) > 9e18))
-        return nm_fail(d->e, -EINVAL, "a whole number is wanted, this is %g", dbl);
+        return nm_fail(d->e, -EINVAL, "expected a whole number, got %g", dbl);
     if (f->kind == NOMAD_UINT && (v->type == NM_INT ? v->i < 0 : dbl < 0))
-        return nm_fail(d->e, -EINVAL, "a number not below zero is wanted");
+        return nm_fail(d->e, -EINVAL, "the number must not be negative");
     *(int64_t *)p = v->type == NM_INT ? v->i : (int64_t)dbl;
     return 0;
 }

@@ -85,7 +85,7 @@ static EVP_PKEY *cert_read_public_key(const struct nm_buf *pem, struct nm_error 
         return k;
     EVP_PKEY_free(k);
     ERR_clear_error();
-    nm_fail(e, -EINVAL, "the text is not a public EC key in PEM form");
+    nm_fail(e, -EINVAL, "the key is not a public EC key in PEM format");
     return NULL;
 }
 
@@ -327,7 +327,7 @@ int cert_cross_sign(const struct nm_buf *root_pem, const struct nm_buf *ca_pem,
         X509_delete_ext(x, X509_get_ext_by_NID(x, NID_authority_key_identifier, -1)));
     if (!X509_set_issuer_name(x, X509_get_subject_name(ca)) ||
         !cert_add_issuer_id(x, ca) || X509_sign(x, signer, EVP_sha256()) <= 0)
-        return cert_fail(reterr, "error signing the new root");
+        return cert_fail(reterr, "error signing the new root certificate");
     return cert_write_pair(x, NULL, cert, NULL, reterr);
 }
 
@@ -583,7 +583,7 @@ int cert_read(const struct nm_buf *pem, struct nm_arena *a, struct cert_info *re
     ret->not_before = cert_time_to_unix(X509_get0_notBefore(x));
     ret->not_after = cert_time_to_unix(X509_get0_notAfter(x));
     if (ret->not_after < 0)
-        return cert_fail(reterr, "the certificate has no readable end date");
+        return cert_fail(reterr, "the certificate has no readable expiration date");
     cert_read_alt_names(x, a, ret);
     return 0;
 }

@@ -118,9 +118,9 @@ int cert_request_new(const struct nm_buf *old, const struct nm_buf *old_key,
     EVP_PKEY_free(was);
     EVP_PKEY_free(k);
     return ok ? 0
-              : renew_fail(reterr, -EINVAL,
-                           "cannot create a request with this "
-                           "certificate and key");
+              : renew_fail(
+                    reterr, -EINVAL,
+                    "cannot create a renewal request with this certificate and key");
 }
 
 /* ---- issuer ------------------------------------------------------------------------ */
@@ -181,7 +181,7 @@ int cert_is_trusted(const char *cert_file, const char *ca_file, struct nm_error 
         sk_X509_push(chain, more);
     if (!x || X509_STORE_load_file(store, ca_file) != 1 ||
         !X509_STORE_CTX_init(c, store, x, chain)) {
-        renew_fail(reterr, r, "the certificate or its authorities cannot be read");
+        renew_fail(reterr, r, "the certificate or the CA file cannot be read");
     } else {
         X509_STORE_CTX_set_flags(c, X509_V_FLAG_NO_CHECK_TIME);
         r = X509_verify_cert(c) == 1
@@ -279,7 +279,7 @@ int cert_renew(const struct cert_request *ask, const struct nm_buf *ca,
                     "of the certificate");
     if (r == 0 && (!issuer || !signer || X509_check_private_key(issuer, signer) != 1))
         r = renew_fail(reterr, -EINVAL,
-                       "the issuer's certificate and key do not belong together");
+                       "the issuer's private key does not match its certificate");
     if (r == 0)
         x = renew_new_cert(old, k, issuer, now);
     if (r == 0 &&

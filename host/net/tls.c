@@ -141,7 +141,8 @@ int net_tls_new(const struct net_tls_options *o, struct net_tls **ret,
 {
     SSL_CTX *ctx = SSL_CTX_new(TLS_method());
     int r = ctx ? tls_load_options(ctx, o, reterr)
-                : nm_fail(reterr, -ENOMEM, "OpenSSL has no memory");
+                : nm_fail(reterr, -ENOMEM,
+                          "OpenSSL cannot create a TLS context (out of memory)");
 
     if (r < 0) {
         SSL_CTX_free(ctx);

@@ -457,7 +457,9 @@ static int plugin_set_description(struct plugin *p, const uint8_t *body, size_t 
         r = plugin_set_name(p, d->name, e);
     }
     if (r == 0 && (d->kind != p->kind || strcmp(d->name, p->name) != 0))
-        r = nm_fail(e, -ENOEXEC, "the plugin's note and its descriptor differ");
+        r = nm_fail(e, -ENOEXEC,
+                    "the name or kind in the plugin's descriptor differs from its "
+                    "NOMAD_PLUGIN note");
     p->task_schema = p->config_schema = NULL;
     if (r == 0 && d->task_config)
         r = pw_schema_unpack(a, d->task_config, &p->task_schema, e);

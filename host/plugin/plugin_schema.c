@@ -118,7 +118,7 @@ static int schema_check(const struct nomad_schema *s, int depth, struct nm_error
                        "%u rows and %u bytes",
                        s->n, s->object_size, PW_ROWS_MAX, PW_OBJECT_MAX);
     if (!s->n && s->fields)
-        return nm_fail(e, -EINVAL, "a schema without rows leaves fields NULL");
+        return nm_fail(e, -EINVAL, "a schema without rows must set 'fields' to NULL");
     for (uint32_t i = 0; i < s->n; i++) {
         int r = schema_check_field(s, i, depth, e);
         if (r < 0)

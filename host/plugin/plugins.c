@@ -82,7 +82,8 @@ static void plugin_reset_failure(struct plugin *p)
 int plugin_fail_as_duplicate(const char *name, const struct plugin *first,
                              struct nm_error *reterr)
 {
-    return nm_fail(reterr, -EEXIST, "'%s' from '%s' is used, because it was found first",
+    return nm_fail(reterr, -EEXIST,
+                   "duplicate plugin: '%s' from '%s' is used, because it was found first",
                    name, first->path);
 }
 
@@ -97,7 +98,8 @@ static int plugin_prepare_guest(struct plugin *p, const struct plugin_settings *
                 nm_strings_push(p->arena, &p->args, settings[i].args.v[k]);
         }
     return p->inline_ ? nm_fail(e, -EINVAL,
-                                "isolation = \"inline\" is not possible for a program")
+                                "isolation = \"inline\" is not possible for a plugin "
+                                "that is an executable program")
                       : 0;
 }
 

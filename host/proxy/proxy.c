@@ -279,7 +279,9 @@ static void proxy_on_signal(uv_signal_t *signal, int number)
     struct proxy *p = signal->data;
 
     (void)number;
-    log_info(PROXY_LOG, "the proxy ends when its connections have ended", NULL);
+    log_info(PROXY_LOG,
+             "the proxy is shutting down: it exits when its open connections are closed",
+             NULL);
     p->is_draining = true;
     proxy_close_listeners(p);
     for (size_t i = 0; i < NM_COUNT(p->signals); i++)
@@ -327,7 +329,8 @@ int proxy_run(const char *config_path, struct nm_error *reterr)
     int r;
 
     if (config_path[0] != '/')
-        return nm_fail(reterr, -EINVAL, "the path of the file must be absolute");
+        return nm_fail(reterr, -EINVAL,
+                       "the path of the configuration file must be absolute");
     if (getrlimit(RLIMIT_NOFILE, &files) == 0) {
         files.rlim_cur = files.rlim_max;
         (void)setrlimit(RLIMIT_NOFILE, &files);

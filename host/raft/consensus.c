@@ -5,10 +5,10 @@
 
 #include "base/logging/log.h"
 
-#define APPLY_MAX 256u                /* entries applied in one loop iteration ... */
+#define APPLY_MAX 256u /* entries applied in one loop iteration ... */
 /* ... or for this time, which the last entry may exceed */
 #define APPLY_NS (NM_MILLISECOND / 2)
-#define SEND_BYTES (1u << 20)         /* bytes of entries in one message */
+#define SEND_BYTES (1u << 20) /* bytes of entries in one message */
 
 void consensus_fail(struct consensus *c, const char *what, int r)
 {
@@ -119,7 +119,10 @@ static void consensus_send_entries(struct consensus *c, const struct raft_messag
             const struct c_entry *e = clog_get(&c->log, from + n);
 
             if (!e) {
-                consensus_fail(c, "the engine asks for an entry that is compacted", 0);
+                consensus_fail(
+                    c,
+                    "the Raft library requested a log entry that was already compacted",
+                    0);
                 return;
             }
             bytes += e->n;
@@ -243,7 +246,10 @@ static void consensus_store_entries(struct consensus *c, uint64_t index,
     c->known_index = NM_MIN(c->known_index, index - 1);
     entries_from_engine(es, n, own);
     if (clog_last_index(&c->log) + 1 != index) {
-        consensus_fail(c, "the engine leaves a gap in the log", 0);
+        consensus_fail(
+            c,
+            "the Raft library tried to append entries that would leave a gap in the log",
+            0);
         for (unsigned i = 0; i < n; i++)
             clog_entry_done(&own[i]);
         n = 0;
@@ -328,8 +334,8 @@ int consensus_step(struct consensus *c, struct raft_event *ev)
     } else if (ev->type != RAFT_SUBMIT && ev->type != RAFT_TRANSFER) {
         char text[160];
 
-        snprintf(text, sizeof text, "the engine failed on event %d: %s", (int)ev->type,
-                 raft_strerror(r));
+        snprintf(text, sizeof text, "the Raft library failed on event %d: %s",
+                 (int)ev->type, raft_strerror(r));
         consensus_fail(c, text, 0);
     }
     return r;

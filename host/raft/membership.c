@@ -206,7 +206,8 @@ void consensus_continue_changes(struct consensus *c)
         if (change_continue(c, x))
             continue;
         if (now > x->deadline) {
-            change_end(c, x, -ETIMEDOUT, "the change was not committed in time");
+            change_end(c, x, -ETIMEDOUT,
+                       "the change of the Raft configuration was not committed in time");
             continue;
         }
         if (!c->change_timer.armed)

@@ -26,7 +26,7 @@
 /* after a larger snapshot, the log must reach 1/SNAPSHOT_SHARE of its size before the
  * next one */
 #define SNAPSHOT_SHARE 4u
-#define TRIM_MAX 64u      /* entries that are freed in one loop iteration */
+#define TRIM_MAX 64u /* entries that are freed in one loop iteration */
 /* A server is idle if it applies fewer than IDLE_BYTES within IDLE_NS. */
 #define IDLE_NS (3 * NM_SECOND)
 #define IDLE_BYTES (32u << 10)
@@ -604,7 +604,8 @@ void consensus_install_snapshot(struct consensus *c, struct raft_update *u)
     raft_free(u->snapshot.chunk.base);
     raft_configuration_close(&u->snapshot.metadata.configuration);
     if (!c->recv.staged || c->recv.index != u->snapshot.metadata.index) {
-        consensus_fail(c, "the engine installs a snapshot that was not received", 0);
+        consensus_fail(
+            c, "the Raft library tried to install a snapshot that was not received", 0);
         return;
     }
     c->installing = true;

@@ -50,8 +50,10 @@ static int consensus_bootstrap(struct consensus *c, const struct consensus_optio
         r = raft_configuration_encode(&conf, &buf);
     raft_configuration_close(&conf);
     if (r != 0)
-        return nm_fail(e, -EINVAL, "the first configuration is not valid: %s",
-                       raft_strerror(r));
+        return nm_fail(
+            e, -EINVAL,
+            "the initial list of servers (Raft configuration) is not valid: %s",
+            raft_strerror(r));
     we = (struct wal_entry){ term, RAFT_CHANGE, buf.len, buf.base };
     r = wal_write_vote_blocking(c->wal, term, rec->vote);
     if (r >= 0)
@@ -65,9 +67,12 @@ static int consensus_bootstrap(struct consensus *c, const struct consensus_optio
         rec->term = term;
     }
     raft_free(buf.base);
-    return r < 0 ? nm_fail(e, r, "cannot write the first configuration: %s",
-                           nm_code_text(r))
-                 : 0;
+    return r < 0
+               ? nm_fail(
+                     e, r,
+                     "cannot write the initial list of servers (Raft configuration): %s",
+                     nm_code_text(r))
+               : 0;
 }
 
 static int consensus_load_log(struct consensus *c, struct nm_error *e)
@@ -82,8 +87,9 @@ static int consensus_load_log(struct consensus *c, struct nm_error *e)
 
         if (we->term > rec->term)
             return nm_fail(e, -NM_ECORRUPT,
-                           "%s: entry %llu is of term %llu, later than %llu", c->dir,
-                           (unsigned long long)rec->first + i,
+                           "%s: log entry %llu has term %llu, which is later than the "
+                           "stored term %llu",
+                           c->dir, (unsigned long long)rec->first + i,
                            (unsigned long long)we->term, (unsigned long long)rec->term);
         ce.data = nm_alloc(we->n + 1);
         memcpy(ce.data, we->bytes, we->n);
@@ -94,7 +100,8 @@ static int consensus_load_log(struct consensus *c, struct nm_error *e)
         uint64_t conf_index = 0;
 
         if (s->meta_n < 8)
-            return nm_fail(e, -NM_ECORRUPT, "%s: the snapshot names no servers", c->dir);
+            return nm_fail(e, -NM_ECORRUPT,
+                           "%s: the snapshot contains no list of servers", c->dir);
         for (int i = 0; i < 8; i++)
             conf_index |= (uint64_t)m[i] << (8 * i);
         consensus_set_configuration(c, conf_index, m + 8, s->meta_n - 8);
@@ -109,7 +116,7 @@ static int engine_init(struct consensus *c, struct nm_error *e)
     uint32_t seed;
 
     if (raft_init(&c->raft, NULL, NULL, c->o.id, c->address) != 0)
-        return nm_fail(e, -ENOMEM, "cannot make the engine");
+        return nm_fail(e, -ENOMEM, "cannot initialize the Raft library");
     c->raft.tracer = NULL; /* [G6] */
     c->env->entropy(c->env, &seed, sizeof seed);
     raft_seed(&c->raft, seed);
@@ -205,14 +212,18 @@ static int consensus_write_own_term(struct consensus *c, struct nm_error *e)
     if (n == 0 || configuration_decode(bytes, n, &conf) < 0)
         return n == 0
                    ? 0
-                   : nm_fail(e, -NM_ECORRUPT, "%s: a configuration is damaged", c->dir);
+                   : nm_fail(
+                         e, -NM_ECORRUPT,
+                         "%s: the stored list of servers (Raft configuration) is damaged",
+                         c->dir);
     sole = configuration_has_sole_voter(&conf, c->o.id);
     raft_configuration_close(&conf);
     if (!sole)
         return 0;
     r = wal_write_vote_blocking(c->wal, rec->term + 1, c->o.id);
     if (r < 0)
-        return nm_fail(e, r, "cannot write the vote: %s", nm_code_text(r));
+        return nm_fail(e, r, "cannot write this server's Raft vote to disk: %s",
+                       nm_code_text(r));
     rec->term++;
     rec->vote = c->o.id;
     return 0;
@@ -267,7 +278,8 @@ int consensus_start(struct consensus *c, struct nm_error *reterr)
         return r;
     r = engine_start(c);
     if (r < 0)
-        return nm_fail(reterr, r, "the engine refuses the log in '%s'", c->dir);
+        return nm_fail(reterr, r, "the Raft library cannot start with the log in '%s'",
+                       c->dir);
     /* A server that has just started does not know which entries are committed, unless it
      * is the only voter. All entries may be committed: until they are applied or
      * replaced, the state is older than the log. */
@@ -299,7 +311,8 @@ int consensus_form_cluster(struct consensus *c, const struct consensus_server *s
     if (c->dead || !c->started || !consensus_is_empty(c))
         return nm_fail(reterr, -EEXIST, "this server is already a member of a cluster");
     if (c->votes_done < c->votes_asked || ws.pending)
-        return nm_fail(reterr, -EAGAIN, "a vote is being stored");
+        return nm_fail(reterr, -EAGAIN,
+                       "this server is still writing its Raft vote or log to disk");
     assert(!c->recovered && c->applied == 0);
     env_timer_cancel(c->env, &c->timer);
     c->recovered = nm_alloc(sizeof *c->recovered);

@@ -101,7 +101,7 @@ static void proof_send(struct greet *g, bool with_hello)
 
 /* A refusal with this reason is not reported: the server will probably be a gossip member
  * by the next attempt. */
-static const char not_yet[] = "it is not a gossip member";
+static const char not_yet[] = "the peer is not a gossip member";
 
 /* Checks the region of the other side ([L4]). A called server must be of the expected
  * region; a caller may be of any known region. Returns the reason for a refusal, or NULL.
@@ -122,7 +122,7 @@ static const char *greet_check_region(struct greet *g, const uint8_t *other,
     if (of_caller)
         snprintf(g->region, sizeof g->region, "%s", of);
     greet_hash_region(g->region, mark);
-    return memcmp(mark, other + 9, 8) ? "it belongs to another region" : NULL;
+    return memcmp(mark, other + 9, 8) ? "the peer belongs to another region" : NULL;
 }
 
 static bool greet_peer_has_certificate(const struct greet *g)
@@ -158,14 +158,14 @@ static const char *greet_check_peer(struct greet *g, const uint8_t *proof, bool 
     }
     nm_wipe(keys, sizeof keys);
     if (other[0] != VERSION)
-        return "it uses another version of the protocol between servers";
+        return "the peer uses another version of the protocol between servers";
     if (!ok)
-        return "it uses another gossip key";
+        return "the peer uses another gossip key";
     reason = greet_check_region(g, other, of_caller);
     if (reason)
         return reason;
     if (g->server->tls_required && !greet_peer_has_certificate(g))
-        return "its certificate does not belong to a server of its region";
+        return "the peer's certificate does not belong to a server of its region";
     if (!g->server->tls_required && !n &&
         !greet_peer_is_member(g, hello_get_id(other), of_caller))
         return not_yet;
@@ -276,7 +276,7 @@ static void greet_dial_on_closed(struct net_conn *c, int err, void *arg)
     (void)c;
     if (err == -EPROTO) /* TLS has rejected the certificate */
         link_report_refused(g->server, g->address,
-                            "it presents no certificate of a server of its region");
+                            "the peer presents no certificate of a server of its region");
     if (!g->error.code)
         nm_fail(&g->error, NM_EREMOTE, "%s: %s", g->address,
                 err ? nm_code_text(err) : "the server rejected the authentication");

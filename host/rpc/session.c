@@ -170,7 +170,7 @@ static void session_on_first_byte(struct net_conn *c, struct nm_buf *in, void *a
     if (s->server->tls_required && !s->tls) {
         if (s->server->links)
             link_report_refused(s->server, s->peer,
-                                "it does not use TLS, which tls.rpc requires");
+                                "the peer does not use TLS, which tls.rpc requires");
         net_close(c);
         return;
     }

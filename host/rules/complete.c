@@ -44,9 +44,9 @@ static void group_set_shutdown_delay(struct nm_task_group *tg, struct faults *f)
     tg->shutdown_delay.ns = INGRESS_SHUTDOWN_DELAY_NS;
     NM_SET(nm_task_group, tg, shutdown_delay);
     faults_add(f,
-               "Group %s has an ingress, but no shutdown_delay: %s is used, in which the "
-               "proxy stops sending requests. To choose it, write in the group: "
-               "shutdown_delay = \"10s\"",
+               "Group %s has an ingress, but no shutdown_delay: %s is used, so that the "
+               "proxy can stop sending requests before the tasks stop. To choose it, "
+               "write in the group: shutdown_delay = \"10s\"",
                nm_quoted(f->a, tg->name), duration_text(f->a, tg->shutdown_delay));
 }
 

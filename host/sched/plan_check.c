@@ -47,7 +47,8 @@ const char *stale_check_job(const struct ctx *c, const struct store *st)
     const struct nm_job *now = store_job(st, c->eval->namespace, c->eval->job_id);
 
     if (!now != !c->job)
-        return now ? "the job has come back" : "the job has gone";
+        return now ? "the job was registered during scheduling"
+                   : "the job was removed during scheduling";
     if (now && (now->create_index != c->job->create_index ||
                 now->job_modify_index != c->job->job_modify_index ||
                 now->version != c->job->version || now->stop != c->job->stop))
@@ -117,7 +118,7 @@ static const char *stale_check_node(const struct ctx *c, const char *node_id)
     if (!c->v->ready[slot])
         return "is not ready for placements";
     if (n->node->node_max_allocs > 0 && (int64_t)n->n > n->node->node_max_allocs)
-        return "has as many allocations as it may";
+        return "has reached its limit of allocations (node_max_allocs)";
     reason = view_exhausted_dimension(c->v, slot, &none);
     if (!reason)
         reason = node_find_conflict(n);
@@ -139,6 +140,6 @@ const char *stale_check_plan(struct ctx *c, const struct nm_plan *plan)
             reason = nm_arena_printf(c->a, "node %s %s", nodes->k[i], reason);
     }
     if (!reason && plan && c->quota && quota_is_exceeded(c))
-        reason = "its quota is used up";
+        reason = "the quota of the job's namespace is used up";
     return reason;
 }

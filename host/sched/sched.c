@@ -299,7 +299,8 @@ static int sched_attempt(struct sched *s, const struct sched_input *in,
     s->stats.processed++;
     s->stats.node_scores += c.scores;
     if (c.canceled)
-        return nm_fail(reterr, -NM_ESHUTDOWN, "the state is being replaced: ask again");
+        return nm_fail(reterr, -NM_ESHUTDOWN,
+                       "the server's state is being replaced: try again");
     return r;
 }
 

@@ -254,7 +254,7 @@ static int node_id_load(struct server *s, struct nm_error *e)
         env->fs.close(env, fd);
         if (n == NM_UUID_LEN && nm_is_uuid(s->node_id))
             return 0;
-        return nm_fail(e, -NM_ECORRUPT, "'%s' does not contain a valid ID", path);
+        return nm_fail(e, -NM_ECORRUPT, "'%s' does not contain a valid node ID", path);
     }
     env_uuid(env, s->node_id);
     fd = env->fs.open(env, tmp, O_CREAT | O_TRUNC | O_RDWR | O_CLOEXEC, 0600);

@@ -158,7 +158,8 @@ int swim_sync_read(struct swim *s, struct swim_scan *x, int64_t now, const void 
     nm_buf_done(&plain);
     if (r < 0)
         return nm_fail(reterr, r,
-                       s->seal.n ? "it does not use the gossip key of this agent"
-                                 : "it does not use unencrypted gossip");
+                       s->seal.n ? "the peer does not use the gossip key of this agent"
+                                 : "the peer encrypts gossip or sent invalid data; this "
+                                   "agent has no gossip key");
     return r;
 }

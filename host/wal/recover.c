@@ -405,7 +405,7 @@ static int segment_continue(struct scan *s, uint64_t end)
     }
     if (r < 0) {
         env->fs.close(env, fd);
-        return recover_fail_io(s->e, r, "cannot cut the end of", path);
+        return recover_fail_io(s->e, r, "cannot truncate", path);
     }
     d->fd = fd;
     d->offset = end;
@@ -492,8 +492,8 @@ static int recover_create_log(struct scan *s)
     if (s->seg_n || s->w->snap_n) {
         _cleanup_free_ char *path = nm_asprintf("%s/meta", d->dir);
 
-        return recover_fail_damaged(s->e, path, 0,
-                                    "the file is missing but others exist");
+        return recover_fail_damaged(
+            s->e, path, 0, "the file is missing, although log or snapshot files exist");
     }
     s->ret->fresh = true;
     s->w->env->entropy(s->w->env, &d->wal_id, sizeof d->wal_id);

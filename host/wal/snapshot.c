@@ -87,7 +87,7 @@ int wal_snapshot_read_head(struct nm_env *e, int fd, const char *path,
     ret->meta = NULL;
     return n < 0 ? nm_fail(reterr, (int)n, "cannot read '%s'", path)
                  : snapshot_fail_damaged(reterr, path, sizeof head,
-                                         "the description of the snapshot is damaged");
+                                         "the metadata of the snapshot is damaged");
 }
 
 /* ---- the list of snapshots --------------------------------------------------------- */

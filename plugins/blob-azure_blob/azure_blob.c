@@ -410,8 +410,8 @@ static int listing_read_page(struct nomad_instance *in, struct listing *l,
     if (r == 0) {
         if (xml_for_each(rs.body, rs.body_n, listing_on_element, l) < 0)
             r = nomad_fail(in, -EBADMSG,
-                           "the response of '%s' is not one of Azure "
-                           "Storage",
+                           "the response of '%s' is not valid XML; check that it is an "
+                           "Azure Storage endpoint",
                            ((struct state *)in->state)->base);
         in->host->http_free(&rs);
     }

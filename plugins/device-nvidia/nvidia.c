@@ -231,15 +231,13 @@ static void units_report(struct nomad_instance *in, const struct unit *v, size_t
             continue;
         if (!v[i].lost && NVML(&st->n, pci, v[i].card, &pci) == NVML_OK)
             memcpy(bus[i], pci.id, sizeof bus[i] - 1);
-        units[i] =
-            (struct nomad_device_unit){ .size = sizeof *units,
-                                        .id = v[i].id,
-                                        .healthy = !v[i].lost,
-                                        .bus = bus[i],
-                                        .health = v[i].lost
-                                                      ? "the NVIDIA driver no longer "
-                                                        "finds it"
-                                                      : NULL };
+        units[i] = (struct nomad_device_unit){
+            .size = sizeof *units,
+            .id = v[i].id,
+            .healthy = !v[i].lost,
+            .bus = bus[i],
+            .health = v[i].lost ? "the NVIDIA driver no longer finds this GPU" : NULL
+        };
         if (!v[i].lost && !numbers.n) {
             measure_attributes(&st->n, &v[i], &numbers);
             unit_read_texts(&st->n, &v[i], &texts);

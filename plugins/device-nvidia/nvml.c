@@ -21,7 +21,7 @@ const char *nvml_open(struct nvml *n, const char *library, bool *ret_installed)
 
     *ret_installed = found.library != NULL;
     if (!found.library)
-        return "it is not installed";
+        return "the library is not installed";
 #define N(member, name, args, optional)                                                  \
     if (!nvml_find_symbol(found.library, name, &found.member) && !(optional))            \
         missing = "it lacks " name;
@@ -29,7 +29,7 @@ const char *nvml_open(struct nvml *n, const char *library, bool *ret_installed)
 #undef N
     if (missing || found.init() != NVML_OK) {
         dlclose(found.library);
-        return missing ? missing : "it does not find the NVIDIA driver";
+        return missing ? missing : "the library cannot connect to the NVIDIA driver";
     }
     *n = found;
     return NULL;

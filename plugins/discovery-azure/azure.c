@@ -168,10 +168,12 @@ static int azure_request_get(struct nomad_instance *in, const char *url,
     r = status == 429 || status >= 500 || status == 200 ? -EAGAIN
         : status == 401 || status == 403                ? -EACCES
                                                         : -EINVAL;
-    return nomad_fail(in, r,
-                      "Azure did not return the network interfaces: %d %s: %.400s%s",
-                      status, json_text(e, "code"), json_text(e, "message"),
-                      r == -EACCES ? " (the role Reader for them is sufficient)" : "");
+    return nomad_fail(
+        in, r, "Azure did not return the network interfaces: %d %s: %.400s%s", status,
+        json_text(e, "code"), json_text(e, "message"),
+        r == -EACCES
+            ? " (the Azure role Reader on these network interfaces is sufficient)"
+            : "");
 }
 
 static void machines_report(const struct query *q, const json_t *page,

@@ -24,7 +24,7 @@ static const struct nomad_field cluster_rows[] = {
                 .doc = "Credentials for basic authentication, user:password."),
     CLUSTER(ns, NULL, "Namespace for jobs that name none, if Consul has them."),
     CLUSTER(ssl, "false", "Use TLS."),
-    CLUSTER(ca_file, NULL, "PEM file with trusted authorities."),
+    CLUSTER(ca_file, NULL, "PEM file with CA certificates."),
     CLUSTER(cert_file, NULL, "PEM file with the client certificate."),
     CLUSTER(key_file, NULL, "PEM file with the private key of the client certificate."),
     CLUSTER(insecure, "false", "Accept any certificate of the server."),
@@ -64,7 +64,7 @@ const struct cluster *cluster_find(struct nomad_instance *in, const char *name)
     for (uint32_t i = 0; (c = cluster_at(in, i)); i++)
         if (!strcmp(c->name, name))
             return c;
-    nomad_fail(in, -ENOENT, "this node knows no Consul \"%s\"", name);
+    nomad_fail(in, -ENOENT, "no Consul cluster \"%s\" is configured on this node", name);
     return NULL;
 }
 
@@ -109,11 +109,11 @@ static const char *error_get_advice(const struct call *q, int code, const char *
     if (or_null(q->token))
         return "";
     return code == -EKEYEXPIRED
-               ? "; consul { token } of the agent's file, or CONSUL_HTTP_TOKEN, is no "
-                 "token of this Consul: set one that is"
+               ? "; this Consul does not accept the agent's token: set a valid one in "
+                 "consul { token } of the agent's configuration, or in CONSUL_HTTP_TOKEN"
            : code != -EACCES ? ""
-           : token ? "; give the token of consul { token } that right, or services "
-                     "an identity of their own (consul { service_identity })"
+           : token ? "; grant this permission to the token in consul { token }, or give "
+                     "services their own identity (consul { service_identity })"
                    : "; set consul { token } in the agent's file, or "
                      "CONSUL_HTTP_TOKEN";
 }
@@ -182,7 +182,7 @@ int consul_call(struct nomad_instance *in, const struct call *q, json_t **ret)
     rq.url = url;
     snprintf(who, sizeof who, "Consul \"%s\"", q->c->name);
     if (r < 0)
-        nomad_fail(in, r, "the path is too long for Consul");
+        nomad_fail(in, r, "the URL of the request to Consul is too long");
     else
         r = peer_request(in, cluster_get_peer(in, q->c), who, &rq, &status, &answer);
     free(body);
@@ -304,7 +304,8 @@ static int consul_fingerprint(struct nomad_instance *in, struct nomad_fingerprin
         json_decref(self);
     }
     if (bad == -EAGAIN && !s->agent_responded) {
-        out->health(out->ref, NOMAD_UNDETECTED, "There is no Consul agent here");
+        out->health(out->ref, NOMAD_UNDETECTED,
+                    "No Consul agent responds at the configured address");
         return 0;
     }
     out->health(out->ref, NOMAD_HEALTHY, "Healthy");

@@ -51,7 +51,7 @@ int consul_login(struct nomad_instance *in, const struct nomad_entry *e,
     json_decref(meta);
     token = json_string_value(json_object_get(answer, "SecretID"));
     if (r == 0 && !token) {
-        r = nomad_fail(in, -EAGAIN, "Consul \"%s\" answered a log-in without a token",
+        r = nomad_fail(in, -EAGAIN, "Consul \"%s\" returned no token for a login",
                        c->name);
     } else if (r == 0) {
         out->item(out->ref, "", token, strlen(token));

@@ -184,10 +184,10 @@ static int proxy_read(struct nomad_instance *in, const struct cluster *c,
     int r = consul_call(in, &(struct call){ c, "GET", path, q->ns, NULL, token }, ret);
 
     free(path);
-    return r == -ENOENT
-               ? nomad_fail(in, -EAGAIN, "Consul \"%s\" does not know the proxy %s yet",
-                            c->name, id)
-               : r;
+    return r == -ENOENT ? nomad_fail(in, -EAGAIN,
+                                     "Consul \"%s\" has not registered the proxy %s yet",
+                                     c->name, id)
+                        : r;
 }
 
 static struct envoy_address argument_get_address(const struct nomad_query *q,

@@ -19,10 +19,10 @@ static int kubernetes_apply(struct nomad_instance *in, const struct nomad_change
 {
     for (uint32_t i = 0; i < c->changes.n; i++)
         if (!((const struct nomad_service_change *)c->changes.v[i])->remove)
-            return nomad_fail(in, -ENOTSUP,
-                              "services are not written into a cluster of Kubernetes: "
-                              "bring one with the "
-                              "manifest of a task, or choose another provider");
+            return nomad_fail(
+                in, -ENOTSUP,
+                "this provider cannot register services in Kubernetes: define the "
+                "Service in the manifest of a task, or choose another provider");
     return 0;
 }
 
@@ -199,16 +199,17 @@ static int kubernetes_ask(struct nomad_instance *in, const struct nomad_query *q
                           struct nomad_found *out)
 {
     if (strspn(q->name, "abcdefghijklmnopqrstuvwxyz0123456789-.") != strlen(q->name))
-        return nomad_fail(in, -EINVAL, "'%s' is no name of a service in Kubernetes",
-                          q->name);
+        return nomad_fail(in, -EINVAL,
+                          "'%s' is not a valid name for a Kubernetes service", q->name);
     switch (q->lookup) {
     case NOMAD_FIND_SERVICE:
         return service_find_endpoints(in, q, out);
     case NOMAD_FIND_SERVICES:
         return service_list_names(in, out);
     default:
-        return nomad_fail(in, -ENOTSUP,
-                          "a cluster of Kubernetes cannot be asked for this");
+        return nomad_fail(
+            in, -ENOTSUP,
+            "the plugin kubernetes can look up only services and their addresses");
     }
 }
 

@@ -33,13 +33,12 @@ static int query_parse(struct nomad_instance *in, const nomad_map *args, struct 
         else if (!strcmp(k, "host_network"))
             w->host = !strcmp(v, "true");
         else if (!strcmp(k, "kubeconfig"))
-            return nomad_fail(
-                in, -EINVAL,
-                "provider=k8s: the cluster is that of plugin \"kubernetes\" "
-                "{ config { kubeconfig = \"%s\" } }",
-                v);
+            return nomad_fail(in, -EINVAL,
+                              "provider=k8s does not support 'kubeconfig': set it in "
+                              "plugin \"kubernetes\" { config { kubeconfig = \"%s\" } }",
+                              v);
         else
-            return nomad_fail(in, -EINVAL, "provider=k8s does not know '%s'", k);
+            return nomad_fail(in, -EINVAL, "provider=k8s does not support '%s'", k);
     }
     return 0;
 }

@@ -16,7 +16,7 @@ static const struct nomad_field dangling_rows[] = {
     F(gc_dangling, period, .dflt = "\"5m\"",
       .doc = "Time between two searches for such containers."),
     F(gc_dangling, creation_grace, .dflt = "\"5m\"",
-      .doc = "Age up to which such containers are kept."),
+      .doc = "Minimum age of a container without a task before it is removed."),
 };
 static const struct nomad_schema dangling_schema =
     NOMAD_SCHEMA(struct gc_dangling, dangling_rows);
@@ -42,7 +42,7 @@ static const struct nomad_field tls_rows[] = {
     F(tls_settings, cert, .doc = "PEM file with the client certificate."),
     F(tls_settings, key, .doc = "PEM file with the private key of the certificate."),
     F(tls_settings, ca,
-      .doc = "PEM file with the authority of the Engine's certificate."),
+      .doc = "PEM file with the CA certificate that verifies the Engine."),
 };
 static const struct nomad_schema tls_schema = NOMAD_SCHEMA(struct tls_settings, tls_rows);
 static const struct nomad_field volumes_rows[] = {
@@ -54,7 +54,7 @@ static const struct nomad_schema volumes_schema =
     NOMAD_SCHEMA(struct volumes_settings, volumes_rows);
 static const struct nomad_field modes_rows[] = {
     F(modes_settings, pid,
-      .doc = "Allowed values of pid_mode for tasks that are not privileged."),
+      .doc = "Allowed values of pid_mode. allow_privileged allows all values."),
     F(modes_settings, ipc, .doc = "Allowed values of ipc_mode."),
     F(modes_settings, userns, .doc = "Allowed values of userns_mode."),
     F(modes_settings, uts, .doc = "Allowed values of uts_mode."),
@@ -103,11 +103,12 @@ static const struct nomad_field settings_rows[] = {
     F(settings, pull_activity_timeout, .dflt = "\"2m\"",
       .doc = "Time limit for a download without progress."),
     F(settings, container_exists_attempts, .dflt = "5",
-      .doc = "Number of attempts if the name of a container is in use."),
+      .doc = "Number of attempts to create a container if its name is in use."),
     F(settings, oom_score_adj, .doc = "OOM score adjustment of all containers."),
     F(settings, pids_limit, .doc = "Largest number of processes of a task."),
     F(settings, disable_log_collection,
-      .doc = "Do not collect the output of tasks. Only the Engine has it then."),
+      .doc =
+          "Do not collect the output of tasks. Only the Docker Engine then stores it."),
     F(settings, windows_allow_insecure_container_admin, .doc = "Windows only."),
 };
 const struct nomad_schema settings_schema = NOMAD_SCHEMA(struct settings, settings_rows);
@@ -186,7 +187,7 @@ static const struct nomad_field config_rows[] = {
     F(config, cgroupns, .doc = "Control group namespace: host or private."),
     F(config, command, .doc = "Command to run. Default: that of the image."),
     F(config, container_exists_attempts,
-      .doc = "Number of attempts if the name of the container is in use."),
+      .doc = "Number of attempts to create the container if its name is in use."),
     F(config, cpu_cfs_period, .dflt = "100000",
       .doc = "Period of the CPU limit in microseconds."),
     F(config, cpu_hard_limit, .doc = "Use cpu as a limit, not as a share."),
@@ -235,7 +236,7 @@ static const struct nomad_field config_rows[] = {
     F(config, storage_opt, .doc = "Options of the storage driver."),
     F(config, sysctl, .doc = "Kernel parameters of the container's namespaces."),
     F(config, tty, .doc = "Allocate a terminal."),
-    F(config, ulimit, .doc = "Resource limits: name to soft or soft:hard."),
+    F(config, ulimit, .doc = "Resource limits. Each value is \"SOFT\" or \"SOFT:HARD\"."),
     F(config, userns_mode, .doc = "User namespace."),
     F(config, uts_mode, .doc = "UTS namespace."),
     F(config, volume_driver, .doc = "Volume driver of the named volumes in volumes."),

@@ -68,24 +68,22 @@ static int body_set_capabilities(struct nomad_task *t, const struct config *c,
 }
 
 /* ---- namespaces -------------------------------------------------------------------- */
-static int body_set_namespace_mode(struct nomad_task *t, const struct config *c,
-                                   json_t *host, const char *key, const char *name,
-                                   const char *value, const nomad_strings *allowed)
+static int body_set_namespace_mode(struct nomad_task *t, json_t *host, const char *key,
+                                   const char *name, const char *value,
+                                   const nomad_strings *allowed)
 {
     const struct settings *s = t->instance->config;
-    bool privileged = s->allow_privileged && c->privileged;
 
     if (!*value)
         return 0;
-    if (!strcmp(value, "host") && !privileged &&
-        !(allowed && create_list_contains(allowed, value)) && !s->allow_privileged)
-        return nomad_fail(
-            t, -EPERM,
-            "%s = \"host\" is not allowed: the client's docker plugin has neither "
-            "allow_privileged nor allowed_modes for it",
-            name);
+    if (!strcmp(value, "host") && !(allowed && create_list_contains(allowed, value)) &&
+        !s->allow_privileged)
+        return nomad_fail(t, -EPERM,
+                          "%s = \"host\" is not allowed: add \"host\" to allowed_modes, "
+                          "or set allow_privileged, in the client's docker plugin",
+                          name);
     if (strcmp(value, "host") && strcmp(value, "private") && strcmp(value, "none") &&
-        strcmp(value, "shareable") && !privileged &&
+        strcmp(value, "shareable") &&
         !(allowed && create_list_contains(allowed, value)) && !s->allow_privileged)
         return nomad_fail(t, -EPERM,
                           "%s = \"%s\" is not in the docker plugin's allowed_modes", name,
@@ -99,18 +97,15 @@ static int body_set_namespaces(struct nomad_task *t, const struct config *c, jso
     static const struct modes_settings none;
     const struct settings *s = t->instance->config;
     const struct modes_settings *m = s->allowed_modes ? s->allowed_modes : &none;
-    int r =
-        body_set_namespace_mode(t, c, host, "PidMode", "pid_mode", c->pid_mode, &m->pid);
+    int r = body_set_namespace_mode(t, host, "PidMode", "pid_mode", c->pid_mode, &m->pid);
 
     if (r == 0)
-        r = body_set_namespace_mode(t, c, host, "IpcMode", "ipc_mode", c->ipc_mode,
-                                    &m->ipc);
+        r = body_set_namespace_mode(t, host, "IpcMode", "ipc_mode", c->ipc_mode, &m->ipc);
     if (r == 0)
-        r = body_set_namespace_mode(t, c, host, "UsernsMode", "userns_mode",
-                                    c->userns_mode, &m->userns);
+        r = body_set_namespace_mode(t, host, "UsernsMode", "userns_mode", c->userns_mode,
+                                    &m->userns);
     if (r == 0)
-        r = body_set_namespace_mode(t, c, host, "UTSMode", "uts_mode", c->uts_mode,
-                                    &m->uts);
+        r = body_set_namespace_mode(t, host, "UTSMode", "uts_mode", c->uts_mode, &m->uts);
     json_put_text(host, "CgroupnsMode", c->cgroupns);
     return r;
 }
@@ -159,8 +154,10 @@ static int binds_add_volumes(struct nomad_task *t, const struct config *c, json_
         int r;
 
         if ((size_t)snprintf(text, sizeof text, "%s", c->volumes.v[i]) >= sizeof text)
-            return nomad_fail(t, -ENAMETOOLONG, "a volume has more than %zu characters",
-                              sizeof text);
+            return nomad_fail(
+                t, -ENAMETOOLONG,
+                "an entry of volumes is too long: the limit is %zu characters",
+                sizeof text - 1);
         dst = strchr(text, ':');
         if (!dst)
             return nomad_fail(t, -EINVAL,
@@ -597,9 +594,10 @@ static int body_set_security(struct nomad_task *t, const struct config *c, json_
         path = opt + 8;
         profile = json_load_file(path, 0, NULL);
         if (!profile)
-            return nomad_fail(
-                t, -EINVAL,
-                "opening seccomp profile (%s) failed: it cannot be read as JSON", path);
+            return nomad_fail(t, -EINVAL,
+                              "opening seccomp profile (%s) failed: the file is "
+                              "unreadable or is not valid JSON",
+                              path);
         text = json_dumps(profile, JSON_COMPACT);
         if (asprintf(&full, "seccomp=%s", text) < 0)
             abort();

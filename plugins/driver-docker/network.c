@@ -148,7 +148,7 @@ static int await_ready(struct nomad_task *t, const char *name)
         if (r == 0 && ended)
             r = nomad_fail(t, -EIO, "Failed to join the group's network: %s",
                            rs.body_n > 8 ? (const char *)rs.body + 8
-                                         : "the container has ended");
+                                         : "the network's container has exited");
         t->host->http_free(&rs);
         if (ready)
             return 0;

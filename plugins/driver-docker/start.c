@@ -93,7 +93,8 @@ static int container_check_created(struct nomad_task *t, struct previous_start *
 
     free(name);
     if (r < 0 || (a.status >= 300 && !answer_is_not_found(&a))) {
-        r = nomad_fail(t, -EAGAIN, "cannot look for the task's container: %s", a.message);
+        r = nomad_fail(t, -EAGAIN, "cannot check whether the task's container exists: %s",
+                       a.message);
     } else if (a.status >= 300 || strcmp(json_text(labels, TASK_LABEL), t->id) != 0) {
         r = -ENOENT;
     } else {

@@ -45,7 +45,8 @@ int docker_stats(struct nomad_task *t, struct nomad_stats *st)
     if (r < 0)
         return r;
     if (a.status >= 300 || !a.json) {
-        r = nomad_fail(t, -EIO, "no statistics of the container: %s", a.message);
+        r = nomad_fail(t, -EIO, "cannot read the statistics of the container: %s",
+                       a.message);
         answer_done(&a);
         return r;
     }

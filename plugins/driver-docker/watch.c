@@ -126,8 +126,8 @@ static void report_end(struct container *c, enum outcome o)
     } else if (c->away && !c->reported && c->box.exit.code == LOST_CODE) {
         c->box.exit.code = -1;
         c->box.exit.signal = 0;
-        box_report(&c->box, "the Docker Engine was not running when the container ended, "
-                            "and reports 255: the exit status is unknown");
+        box_report(&c->box, "the Docker Engine was not running when the container "
+                            "exited, and reports 255: the exit status is unknown");
     } else {
         box_report(&c->box, NULL);
     }
@@ -147,7 +147,8 @@ static bool engine_wait(struct container *c, int64_t *lost_at)
     }
     if (watch_now_ns() - *lost_at > GRACE_S * 1000000000LL) {
         c->box.exit.code = -1;
-        box_report(&c->box, "the Docker Engine did not start again");
+        box_report(&c->box,
+                   "the Docker Engine stopped responding and did not come back in time");
         return false;
     }
     /* The caller polls the engine, which does not announce that it has started. */

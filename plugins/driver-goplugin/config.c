@@ -366,13 +366,15 @@ static bool whole_block(struct coder *c, const Go__Spec *s, const json_t *body)
     json_t *one;
 
     if (!s)
-        return coder_fail(c, "the driver does not describe this block");
+        return coder_fail(
+            c, "the driver's configuration schema does not describe this block");
     if (!json_is_object(body))
         return coder_fail(c, "a block is expected here");
     json_object_foreach((json_t *)(uintptr_t)body, key, one)
     {
         if (!spec_has_name(s, "", key))
-            return coder_fail(c, "the driver knows no argument or block named '%s'", key);
+            return coder_fail(c, "the driver supports no argument or block named '%s'",
+                              key);
     }
     return coder_put_spec(c, s, body, "");
 }
@@ -381,11 +383,14 @@ static bool list_of_blocks(struct coder *c, const Go__Blocks *s, const json_t *b
 {
     size_t n = blocks_count(blocks);
 
+    if (n < s->min_items && !s->max_items)
+        return coder_fail(
+            c, "there are %zu of these blocks; the driver requires at least %llu", n,
+            (unsigned long long)s->min_items);
     if (n < s->min_items || (s->max_items && n > s->max_items))
         return coder_fail(
             c, "there are %zu of these blocks; the driver requires %llu to %llu", n,
-            (unsigned long long)s->min_items,
-            (unsigned long long)(s->max_items ? s->max_items : SIZE_MAX));
+            (unsigned long long)s->min_items, (unsigned long long)s->max_items);
     put_list(c, n);
     for (size_t i = 0; i < n; i++)
         if (!whole_block(c, s->nested, block_at(blocks, i)))
@@ -529,7 +534,9 @@ static bool coder_put_literal(struct coder *c, const char *text)
     if (ok)
         coder_put_any(c, v);
     json_decref(v);
-    return ok || coder_fail(c, "the driver's default for this is an expression");
+    return ok ||
+           coder_fail(
+               c, "the driver's default value is an expression, which is not supported");
 }
 
 static bool coder_put_default(struct coder *c, const Go__Default *s, const json_t *body,
@@ -538,7 +545,8 @@ static bool coder_put_default(struct coder *c, const Go__Default *s, const json_
     size_t at = c->n;
 
     if (!s->primary || !coder_put_spec(c, s->primary, body, implied))
-        return coder_fail(c, "the driver does not describe this");
+        return coder_fail(
+            c, "the driver's configuration schema does not describe this argument");
     if (c->n != at + 1 || c->p[at] != 0xc0 || !s->fallback)
         return true;
     c->n = at; /* the value is null: use the next default */
@@ -598,8 +606,7 @@ static bool coder_put_spec(struct coder *c, const Go__Spec *s, const json_t *bod
     case GO__SPEC__KIND_LITERAL:
         return coder_put_literal(c, s->literal->value);
     default:
-        return coder_fail(c, "the driver's description of this argument is not "
-                             "supported");
+        return coder_fail(c, "the driver's schema for this argument is not supported");
     }
 }
 
@@ -656,7 +663,7 @@ bool config_encode(const Go__Spec *spec, const char *json, ProtobufCBinaryData *
     struct coder c = { .why = reason, .why_n = why_n };
     json_t *body = json_loads(json && *json ? json : "{}", 0, NULL);
     bool ok = body ? spec ? whole_block(&c, spec, body) : coder_put_null(&c)
-                   : coder_fail(&c, "this is not a block");
+                   : coder_fail(&c, "the configuration is not valid JSON");
 
     if (ok && !spec && json_object_size(body))
         ok = coder_fail(&c, "the driver has no settings");

@@ -129,7 +129,7 @@ static int goplugin_init(struct nomad_instance *in)
         return r;
     r = peer_watch(in);
     if (r < 0)
-        return nomad_fail(in, r, "cannot create a thread for its log");
+        return nomad_fail(in, r, "cannot create a thread that reads the plugin's log");
     ear_on = pthread_create(&ear, NULL, listen_on, in) == 0;
     if (peer.info->type == TYPE_DEVICE) {
         devices_listen(in);

@@ -60,7 +60,7 @@ void latest_start(struct latest *l, struct nomad_instance *in)
     l->in = in;
     pthread_mutex_init(&l->lock, NULL);
     pthread_cond_init(&l->changed, NULL);
-    snprintf(l->error, sizeof l->error, "its program has not printed a message yet");
+    snprintf(l->error, sizeof l->error, "the plugin has not sent a report yet");
     l->running = pthread_create(&l->thread, NULL, listen_on, l) == 0;
 }
 

@@ -202,7 +202,7 @@ static int guest_spawn(const struct nomad_guest *g, int out)
         guest_exec_child(g, argv, out, peer.log);
     free(argv);
     if (peer.pid < 0)
-        return guest_fail(g, -EAGAIN, "unable to start it: %m");
+        return guest_fail(g, -EAGAIN, "cannot start the plugin program: %m");
     peer.is_child = true;
     peer.started = process_start_time(peer.pid);
     peer.pidfd = (int)syscall(SYS_pidfd_open, peer.pid, 0);
@@ -247,17 +247,17 @@ static int guest_parse_address(const struct nomad_guest *g, char *line)
     for (int i = 0; i < 5 && rest; i++)
         f[i] = strsep(&rest, "|\n");
     if (strcmp(f[0], "1") != 0 || strcmp(f[2], "unix") != 0)
-        return guest_fail(g, -ENOEXEC,
-                          "its first line does not have the format of a "
-                          "plugin: %.100s",
-                          line);
+        return guest_fail(
+            g, -ENOEXEC,
+            "the program's first line of output is not a plugin handshake: %.100s", line);
     if (strcmp(f[1], "2") != 0 || strcmp(f[4], "grpc") != 0)
-        return guest_fail(g, -ENOEXEC,
-                          "it is a plugin for Nomad before 0.9 (protocol %s, %s)", f[1],
-                          *f[4] ? f[4] : "netrpc");
+        return guest_fail(
+            g, -ENOEXEC,
+            "plugins for Nomad before 0.9 are not supported (protocol %s, %s)", f[1],
+            *f[4] ? f[4] : "netrpc");
     if (snprintf(peer.address, sizeof peer.address, "unix:%s", f[3]) >=
         (int)sizeof peer.address)
-        return guest_fail(g, -ENOEXEC, "the path of its socket is too long");
+        return guest_fail(g, -ENOEXEC, "the path of the plugin's socket is too long");
     return 0;
 }
 
@@ -299,7 +299,7 @@ static int guest_launch(const struct nomad_guest *g)
                    ? open(log, O_RDWR | O_CREAT | O_TRUNC | O_APPEND | O_CLOEXEC, 0600)
                    : memfd_create("stderr", MFD_CLOEXEC);
     r = out < 0 || peer.log < 0
-            ? guest_fail(g, -EAGAIN, "cannot open the file '%s' for its log: %m", log)
+            ? guest_fail(g, -EAGAIN, "cannot open the plugin's log file '%s': %m", log)
             : guest_spawn(g, out);
     free(log);
     if (r == 0)
@@ -346,8 +346,8 @@ static int guest_describe(const struct nomad_guest *g)
 
     peer.info = guest_request(BASE "PluginInfo", &go__info__descriptor, &st);
     if (!peer.info)
-        return guest_fail(g, grpc_errno(&st), "its name and type cannot be read: %s",
-                          st.message);
+        return guest_fail(g, grpc_errno(&st),
+                          "cannot read the plugin's name and type: %s", st.message);
     if (peer.info->type != TYPE_DRIVER && peer.info->type != TYPE_DEVICE)
         return guest_fail(g, -ENOTSUP,
                           "'%s' is neither a task driver nor a device plugin",

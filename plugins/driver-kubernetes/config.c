@@ -35,7 +35,7 @@ static const struct nomad_schema volume_schema = NOMAD_SCHEMA(struct volume, vol
 static const struct nomad_field config_rows[] = {
     F(config, image, .doc = "Image of the task's container."),
     F(config, image_pull_policy,
-      .doc = "Condition for a pull: Always, IfNotPresent or Never."),
+      .doc = "When to pull the image: Always, IfNotPresent or Never."),
     F(config, command, .doc = "Program to run. Default: the entrypoint of the image."),
     F(config, args, .doc = "Arguments of the program."),
     F(config, work_dir, .doc = "Working directory. Empty: that of the image."),

@@ -62,7 +62,9 @@ json_t *files_env(struct nomad_task *t)
         if (is_name(*e, (size_t)(eq - *e)) && (size_t)(eq - *e) < sizeof name)
             json_object_set_new(data, name, json_from_base64(eq + 1, strlen(eq + 1)));
         else
-            nomad_warn(t, "the cluster does not support the name of the variable '%s'",
+            nomad_warn(t,
+                       "environment variable '%s' is skipped: Kubernetes does not "
+                       "support its name",
                        name);
     }
     return data;

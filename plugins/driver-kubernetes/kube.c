@@ -59,7 +59,7 @@ static const char *missing_right(struct nomad_instance *in, const char *namespac
         json_decref(q);
         if (denied) {
             snprintf(what, sizeof what,
-                     "the account of the driver does not have the right to %s %s in "
+                     "the driver's Kubernetes account has no permission to %s %s in "
                      "namespace '%s'",
                      needs[i].verb, needs[i].resource, namespace);
             return what;
@@ -215,7 +215,7 @@ static int kubernetes_stop(struct nomad_task *t, nomad_duration timeout,
     if (r < 0 || pod_wait(p, POD_RUNS, (grace + CONFIRM_S) * SECOND) >= POD_ENDED)
         return r;
     return nomad_fail(t, -ETIMEDOUT,
-                      "the node '%s' did not report that the pod has ended",
+                      "the node '%s' did not report that the pod has terminated",
                       pod_now(p).node);
 }
 

@@ -115,9 +115,8 @@ static int kind_find_path(struct nomad_task *t, const char *version, const char 
         r = -EAGAIN;
     else if (!*plural)
         r = nomad_fail(t, -EINVAL,
-                       "the cluster does not support the kind %s of "
-                       "%s",
-                       kind, version);
+                       "the cluster does not support the kind %s in apiVersion %s", kind,
+                       version);
     answer_done(&a);
     return r;
 }
@@ -154,7 +153,7 @@ static int object_path_format(struct nomad_task *t, const char *namespace,
     if (!*version || !*kind || !*name)
         return nomad_fail(
             t, -EINVAL,
-            "an object of the manifest has no apiVersion, kind or metadata.name");
+            "each object of the manifest needs apiVersion, kind and metadata.name");
     for (size_t i = 0; !strcmp(version, "v1") && i < sizeof usual / sizeof *usual; i++)
         if (!strcmp(usual[i].name, kind))
             snprintf(plural, sizeof plural, "%s", usual[i].plural);

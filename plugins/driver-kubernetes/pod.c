@@ -476,7 +476,7 @@ static const char *power_of_container(const json_t *box)
     if (json_array_size(json_object_get(json_object_get(s, "capabilities"), "add")))
         return "more capabilities";
     if (*proc && strcmp(proc, "Default"))
-        return "a /proc that shows its node (procMount)";
+        return "an unmasked /proc (procMount)";
     json_array_foreach(json_object_get(box, "ports"), i, v)
     {
         if (json_int(v, "hostPort"))
@@ -501,7 +501,7 @@ static const char *pod_find_privilege(const json_t *spec)
             what = shared[k];
     json_array_foreach(json_object_get(spec, "volumes"), i,
                        v) if (!what && json_object_get(v, "hostPath")) what =
-        "a path of its node";
+        "a path of its node (hostPath)";
     for (size_t k = 0; k < 2; k++)
         json_array_foreach(json_object_get(spec, lists[k]), i, v) if (!what) what =
             power_of_container(v);

@@ -36,7 +36,8 @@ static int pod_find(struct nomad_task *t, const char *namespace, const char *nam
         json_object_get(json_object_get(a.json, "metadata"), "annotations");
 
     if (r < 0 || (a.status >= 300 && a.status != 404))
-        r = nomad_fail(t, -EAGAIN, "cannot look for the task's pod: %s", a.message);
+        r = nomad_fail(t, -EAGAIN, "cannot check whether the task's pod exists: %s",
+                       a.message);
     else if (a.status == 404)
         r = 0;
     else if (strcmp(json_text(notes, TASK_NOTE), t->id))
@@ -340,7 +341,8 @@ static int pod_finish_start(struct nomad_task *t)
         p->files = plan.files_hash;
         pod_seen(p, pod);
         if (pod_prepare_objects(t, &plan, made) < 0)
-            nomad_warn(t, "the objects that the pod needs can be missing");
+            nomad_warn(t, "cannot create the Kubernetes objects that the pod needs; some "
+                          "may be missing");
         pod_record(p, made);
         objects_own(p, made);
         r = pod_take_over(p, pod);

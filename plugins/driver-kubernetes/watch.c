@@ -353,7 +353,9 @@ static void watch_report_connection(struct watch *w, bool lost)
     if (w->lost == lost || w->closing)
         return;
     if (lost)
-        nomad_warn(w->in, "the cluster does not respond; its pods continue to run");
+        nomad_warn(
+            w->in,
+            "the Kubernetes API server does not respond; the pods continue to run");
     w->lost = lost;
     w->in->host->changed(w->in);
 }

@@ -61,7 +61,7 @@ struct config {
         NOMAD_FIELD(T, exit_signal, .doc = "Signal that terminates the task. 0: none."), \
         NOMAD_FIELD(T, exit_err_msg,                                                     \
                     .doc = "Reason why the result of the task is reported as unknown."), \
-        NOMAD_FIELD(T, signal_error, .doc = "Error of each signal."),                    \
+        NOMAD_FIELD(T, signal_error, .doc = "Error that sending a signal returns."),     \
         NOMAD_FIELD(T, stdout_string, .doc = "Text for the standard output."),           \
         NOMAD_FIELD(T, stderr_string, .doc = "Text for the standard error."),            \
         NOMAD_FIELD(T, stdout_repeat, .doc = "Number of repetitions."),                  \
@@ -98,7 +98,8 @@ static const struct nomad_field config_rows[] = {
     NOMAD_FIELD(struct config, echo, .doc = "Any value. The task prints it as JSON."),
     NOMAD_FIELD(struct config, speed, .dflt = "1",
                 .doc = "Factor by which run_for is shorter."),
-    NOMAD_FIELD(struct config, start_error, .doc = "Error of the start."),
+    NOMAD_FIELD(struct config, start_error,
+                .doc = "Error with which the start of the task fails."),
     NOMAD_FIELD(struct config, start_error_recoverable,
                 .doc = "Report start_error as temporary."),
     NOMAD_FIELD(struct config, start_block_for, .doc = "Duration of the start."),

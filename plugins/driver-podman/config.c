@@ -26,7 +26,7 @@ static const struct nomad_field settings_rows[] = {
     F(settings, recover_stopped, .flags = NOMAD_DEPRECATED,
       .doc = "Accepted and ignored. The driver always reports stopped tasks."),
     F(settings, disable_log_collection,
-      .doc = "Do not collect the output of tasks. Only Podman has it then."),
+      .doc = "Do not collect the output of tasks. Only Podman then stores it."),
     F(settings, client_http_timeout, .dflt = "\"60s\"",
       .doc = "Time limit for a request to Podman."),
 };
@@ -98,7 +98,7 @@ static const struct nomad_field config_rows[] = {
     F(config, shm_size, .doc = "Size of /dev/shm, such as \"64m\"."),
     F(config, socket, .doc = "Socket to use. Only \"default\" is supported."),
     F(config, sysctl, .doc = "Kernel parameters of the container's namespaces."),
-    F(config, tmpfs, .doc = "Paths of folders in memory."),
+    F(config, tmpfs, .doc = "Paths in the container at which a tmpfs is mounted."),
     F(config, tty, .doc = "Allocate a terminal."),
     F(config, ulimit, .doc = "Resource limits, such as { nofile = \"2048:4096\" }."),
     F(config, userns, .doc = "User namespace, such as \"keep-id:uid=200\"."),

@@ -42,8 +42,7 @@ static int put_size(struct nomad_task *t, json_t *o, const char *key, const char
         return 0;
     if (!size_parse(text, &n))
         return nomad_fail(t, -EINVAL,
-                          "%s \"%s\" is not a valid size, such as "
-                          "\"100m\"",
+                          "%s \"%s\" is not a valid size; write a size such as \"100m\"",
                           name, text);
     json_object_set_new(o, key, json_integer(n));
     return 0;
@@ -325,7 +324,7 @@ static int body_set_entrypoint(struct nomad_task *t, const struct config *c, jso
     json_object_set_new(body, "entrypoint", v);
     return json_is_array(v)
                ? 0
-               : nomad_fail(t, -EINVAL, "entrypoint is neither text nor a list");
+               : nomad_fail(t, -EINVAL, "entrypoint must be a string or a list");
 }
 
 static void body_set_process(struct nomad_task *t, const struct config *c, json_t *body)

@@ -426,7 +426,8 @@ static int podman_stats(struct nomad_task *t, struct nomad_stats *st)
 
     s = json_array_get(json_object_get(a.json, "Stats"), 0);
     if (r == 0 && !s)
-        r = nomad_fail(t, -EIO, "no statistics of the container: %s", a.message);
+        r = nomad_fail(t, -EIO, "cannot read the statistics of the container: %s",
+                       a.message);
     if (r == 0) {
         clock_gettime(CLOCK_REALTIME, &now);
         st->at_ns = now.tv_sec * 1000000000LL + now.tv_nsec;

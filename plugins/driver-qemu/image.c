@@ -83,7 +83,7 @@ static void image_read_qcow(struct image *m)
         m->apart = "its data is in another file";
     else if (at && (n >= sizeof m->backing || at > INT64_MAX ||
                     pread(m->fd, m->backing, n, (off_t)at) != (ssize_t)n))
-        m->apart = "it does not contain the name of its base image";
+        m->apart = "the name of its base image cannot be read";
 }
 
 static void image_read_vmdk(struct image *m)
@@ -93,12 +93,12 @@ static void image_read_vmdk(struct image *m)
     char *text = calloc(1, DESCRIPTION_MAX + 1);
 
     if (!text || at > INT64_MAX / 512)
-        m->apart = "its description cannot be read";
+        m->apart = "its VMDK descriptor cannot be read";
     else if (decode_little_endian(m->head + 12, 8) == 0)
         m->apart = "its data is in other files";
     else if (n && pread(m->fd, text, DESCRIPTION_MAX, (off_t)at * 512) > 0 &&
              memmem(text, DESCRIPTION_MAX, "parentFileNameHint", 18))
-        m->apart = "it has a base image";
+        m->apart = "VMDK images with a base image are not supported";
     free(text);
 }
 
@@ -107,7 +107,7 @@ static void image_read_header(struct image *m)
     if (!memcmp(m->head, "QFI\xfb", 4))
         image_read_qcow(m);
     else if (!memcmp(m->head, "QED\0", 4) && (m->head[16] & 1))
-        m->apart = "it has a base image";
+        m->apart = "QED images with a base image are not supported";
     else if (!memcmp(m->head, "KDMV", 4))
         image_read_vmdk(m);
     else if (!memcmp(m->head, "COWD", 4) || !memcmp(m->head, "version=", 8) ||
@@ -148,10 +148,9 @@ static int image_follow_backing(struct nomad_task *t, const struct image *m,
              m->backing[0] == '/' ? 0 : (int)(strrchr(path, '/') + 1 - path), path,
              m->backing);
     if (!realpath(text, real))
-        return nomad_fail(t, -errno,
-                          "image '%s' has the base image '%s': "
-                          "%s",
-                          path, m->backing, strerror(errno));
+        return nomad_fail(
+            t, -errno, "image '%s' has the base image '%s', which cannot be accessed: %s",
+            path, m->backing, strerror(errno));
     if (!image_path_is_allowed(t, real, dirs))
         return nomad_fail(t, -EACCES,
                           "image '%s' has the base image '%s', which is not in the "

@@ -190,7 +190,8 @@ static int qemu_fingerprint(struct nomad_instance *in, struct nomad_fingerprint 
         emulator_read_version(f);
     }
     if (!*f->version) {
-        out->health(out->ref, NOMAD_UNHEALTHY, "QEMU does not print its version");
+        out->health(out->ref, NOMAD_UNHEALTHY,
+                    "QEMU was found, but did not print its version");
         f->path[0] = '\0'; /* try again at the next fingerprint */
         return 0;
     }
@@ -229,8 +230,8 @@ static int settings_check_lists(struct nomad_instance *in, const struct config *
                            emulator_architecture(c->emulator));
     if (!ok)
         return nomad_fail(in, -EACCES,
-                          "'%s' is not an allowed emulator: the agent's plugin \"qemu\" "
-                          "lists them in emulators_allowlist",
+                          "'%s' is not an allowed emulator: it is not in "
+                          "emulators_allowlist of the agent's plugin \"qemu\"",
                           c->emulator);
     if (!s->args_allowlist.n)
         return 0;
@@ -368,8 +369,9 @@ static int line_add_ports(struct nomad_task *t, struct line *l)
         if (!p)
             return nomad_fail(t, -EINVAL, "Unknown port label \"%s\"", c->port_map.k[i]);
         if (!*to || to[strspn(to, "0123456789")] || strtol(to, NULL, 10) > 65535)
-            return nomad_fail(t, -EINVAL, "port_map: '%s' of \"%s\" is not a port", to,
-                              c->port_map.k[i]);
+            return nomad_fail(t, -EINVAL,
+                              "port_map: the value '%s' of \"%s\" is not a port number",
+                              to, c->port_map.k[i]);
         n += (size_t)snprintf(
             text + n, sizeof text - n, ",hostfwd=udp::%lld-:%s,hostfwd=tcp::%lld-:%s",
             port_get_listen_port(t, p), to, port_get_listen_port(t, p), to);

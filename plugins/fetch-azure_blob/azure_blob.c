@@ -36,12 +36,13 @@ static const struct nomad_field settings_rows[] = {
                 .doc = "Storage account of account_key, and of hosts whose name does not "
                        "begin with an account (AZURE_STORAGE_ACCOUNT)."),
     NOMAD_FIELD(struct settings, account_key, .flags = NOMAD_SECRET,
-                .doc = "Key of this account (AZURE_STORAGE_KEY). Other accounts, and all "
-                       "if it is empty: the identity below."),
+                .doc =
+                    "Key of the storage account (AZURE_STORAGE_KEY). For other accounts, "
+                    "or if it is empty, the plugin uses the Azure identity settings."),
     NOMAD_FIELD(struct settings, endpoints,
-                .doc = "Further hosts that may receive credentials, beside those below "
-                       "blob.core.windows.net and its national clouds: "
-                       "\"files.example.com\"."),
+                .doc = "Additional hosts that may receive credentials, such as "
+                       "\"files.example.com\". Hosts under blob.core.windows.net and its "
+                       "national clouds always may."),
     AZURE_FIELDS(struct settings, azure),
 };
 static const struct nomad_schema settings_schema =
@@ -60,7 +61,7 @@ static void fetch_fini(struct nomad_instance *in)
 
 /* ---- the source -------------------------------------------------------------------- */
 struct source {
-    char host[300];      /* with the port */
+    char host[300]; /* with the port */
     /* first label of the host name, or else the account of the settings */
     char account[100];
     char url[2600];      /* without options */
@@ -145,11 +146,11 @@ static int source_parse(struct nomad_instance *in, const char *url, struct sourc
         return nomad_fail(in, -EINVAL,
                           "the address of an object must begin with https://");
     if (!host_is_trusted(set, s->host, brief || !strncmp(url, "https://", 8)))
-        return nomad_fail(
-            in, -EACCES,
-            "%s is not a host of Azure Storage with https. The operator can allow it: "
-            "plugin \"fetch-azure_blob\" { config { endpoints = [\"%s\"] } }",
-            s->host, s->host);
+        return nomad_fail(in, -EACCES,
+                          "%s is not a host of Azure Storage, or the URL does not use "
+                          "https. The operator can allow it: plugin \"fetch-azure_blob\" "
+                          "{ config { endpoints = [\"%s\"] } }",
+                          s->host, s->host);
     escaped = text_url_whole(raw); /* the URL may already contain escapes */
     snprintf(s->url, sizeof s->url, "%s://%s%s",
              !strncmp(url, "http://", 7) ? "http" : "https", s->host, escaped);

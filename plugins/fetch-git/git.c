@@ -187,7 +187,7 @@ static int program_wait(struct work *w, pid_t pid, const char *what)
     reason = last_words(w);
     r = nomad_fail(w->in, -EIO, "%s: %s", what,
                    WIFSIGNALED(status) && WTERMSIG(status) == SIGXFSZ
-                       ? "it exceeds the limits in client.artifact"
+                       ? "the download exceeds the limits in client.artifact"
                        : reason);
     free(reason);
     return r;

@@ -20,7 +20,7 @@ static const struct nomad_field settings_rows[] = {
     NOMAD_FIELD(struct settings, connect_timeout, .dflt = "\"30s\"",
                 .doc = "Time limit for a connection."),
     NOMAD_FIELD(struct settings, ca_file,
-                .doc = "PEM file with trusted authorities. Empty: those of the system."),
+                .doc = "PEM file with CA certificates. Empty: the CAs of the system."),
     NOMAD_FIELD(struct settings, cert_file,
                 .doc = "PEM file with the client certificate."),
     NOMAD_FIELD(struct settings, key_file,
@@ -68,8 +68,9 @@ static int fetch_http_fetch(struct nomad_instance *in,
         r = nomad_fail(in, rs.status == 404 ? -ENOENT : -EIO, "bad response code: %lld",
                        (long long)rs.status);
     if (r >= 0 && download_get_size(&t) > t.done)
-        r = nomad_fail(in, -EIO, "the response of %s ended after %lld bytes", rq->url,
-                       (long long)t.done);
+        r = nomad_fail(in, -EIO,
+                       "the response of %s is incomplete: it ended after %lld bytes",
+                       rq->url, (long long)t.done);
     in->host->http_free(&rs);
     ret->bytes = t.done;
     return download_close(in, &t, rq->url, r);

@@ -185,7 +185,7 @@ static int elasticsearch_check_response(struct nomad_instance *in, int status,
                       "Elasticsearch returned %d%s%.300s%s", status, *reason ? ": " : "",
                       reason,
                       status == 401   ? "; set username and password, or api_key"
-                      : status == 403 ? "; the account needs the right create_doc"
+                      : status == 403 ? "; the account needs the privilege create_doc"
                                       : "");
 }
 

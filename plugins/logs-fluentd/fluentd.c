@@ -63,7 +63,7 @@ static int fluentd_init(struct nomad_instance *in)
 
     k->to.fd = -1;
     if (r == 0 && !strncmp(s->address, "udp:", 4))
-        r = nomad_fail(in, -EINVAL, "address: this protocol does not support UDP");
+        r = nomad_fail(in, -EINVAL, "address: the Fluentd plugin does not support UDP");
     if (r == 0 && (pthread_mutex_init(&k->lock, NULL) ||
                    !msgpack_unpacker_init(&k->in, ANSWER_MAX)))
         r = -ENOMEM;
@@ -252,8 +252,7 @@ static int sink_check_pong(struct nomad_instance *in, const struct greeting *g,
                                   text_part(s->shared_key) },
                  4, key);
     if (n != strlen(key) || memcmp(key, theirs, n) != 0)
-        return nomad_fail(in, -EAGAIN,
-                          "the server at this address does not have the shared_key");
+        return nomad_fail(in, -EAGAIN, "the Fluentd server uses a different shared_key");
     return 0;
 }
 

@@ -50,11 +50,11 @@ static int loki_init(struct nomad_instance *in)
         return -EINVAL;
     for (uint32_t i = 0; i < s->labels.n; i++)
         if (!log_fact(&none, s->labels.v[i]))
-            return nomad_fail(in, -EINVAL,
-                              "labels: '%s' does not exist; write namespace, job, group, "
-                              "task, alloc_id, alloc_name, node, node_id, datacenter, "
-                              "region or meta.KEY",
-                              s->labels.v[i]);
+            return nomad_fail(
+                in, -EINVAL,
+                "labels: '%s' is not supported; write namespace, job, group, task, "
+                "alloc_id, alloc_name, node, node_id, datacenter, region or meta.KEY",
+                s->labels.v[i]);
     web_url(k->url, sizeof k->url, s->url, PUSH);
     return 0;
 }

@@ -117,9 +117,9 @@ static int tag_check(struct nomad_instance *in, const char *pattern)
         snprintf(name, sizeof name, "%.*s", end ? (int)(end - p - 1) : 0, p + 1);
         if (end && !log_fact(&none, name))
             return nomad_fail(in, -EINVAL,
-                              "tag: '%s' does not exist; write namespace, job, group, "
-                              "task, alloc_id, alloc_name, node, node_id, datacenter, "
-                              "region and meta.KEY",
+                              "tag: the placeholder '%s' does not exist; write "
+                              "namespace, job, group, task, alloc_id, alloc_name, node, "
+                              "node_id, datacenter, region or meta.KEY",
                               name);
     }
     return 0;
@@ -277,7 +277,8 @@ static int sink_send_all(struct nomad_instance *in, const struct nomad_log_batch
 
         r = sink_send_line(k, s, &h, l);
         if (r == -EMSGSIZE) {
-            b->refused(b->ref, i, "it is too long for a datagram: reduce max_bytes");
+            b->refused(b->ref, i,
+                       "the line is too long for a datagram: reduce max_bytes");
         } else if (r < 0) {
             dial_close(&k->to);
             return nomad_fail(in, -EAGAIN, "%s: %s", s->address, strerror(-r));

@@ -390,7 +390,7 @@ static int response_check(struct nomad_instance *in, const struct nomad_http_res
                           ? "; set the required credentials in 'headers'"
                       : status == 404 ? "; check that this is the address of an "
                                         "OTLP/HTTP receiver"
-                      : status == 415 ? "; it does not accept Protocol Buffers"
+                      : status == 415 ? "; the receiver does not accept Protocol Buffers"
                                       : "");
 }
 

@@ -73,7 +73,7 @@ static void target_send_packet(struct nomad_instance *in, struct target *t, cons
         t->fd = -1;
     }
     if (!t->logged)
-        nomad_warn(in, "metrics do not reach %s: %s", t->address,
+        nomad_warn(in, "cannot send metrics to %s: %s", t->address,
                    strerror(t->fd < -1 ? -t->fd : errno));
     t->logged = 1;
     if (t->fd < 0)

@@ -37,7 +37,7 @@ static const struct nomad_field settings_rows[] = {
     NOMAD_FIELD(struct settings, timeout, .dflt = "\"2s\"",
                 .doc = "Time limit for a request, at most 4s."),
     NOMAD_FIELD(struct settings, ca_file,
-                .doc = "PEM file with trusted authorities. Empty: those of the system."),
+                .doc = "PEM file with CA certificates. Empty: the CAs of the system."),
 };
 static const struct nomad_schema settings_schema =
     NOMAD_SCHEMA(struct settings, settings_rows);
@@ -118,11 +118,10 @@ int opa_send(struct nomad_instance *in, const char *method, const char *url,
     r = (int)rs.status;
     in->host->http_free(&rs);
     if (r == 200 && !json_is_object(*ret))
-        return nomad_fail(
-            in, -EBADMSG,
-            "the response of %s is not one of Open Policy Agent; check that "
-            "the address is the one of its data API (.../v1/data)",
-            url);
+        return nomad_fail(in, -EBADMSG,
+                          "the response of %s is not an Open Policy Agent response; "
+                          "check that url points to the data API (.../v1/data)",
+                          url);
     return r;
 }
 
@@ -192,7 +191,7 @@ static void result_read_object(const json_t *v, const char *path,
 
     if (!result_for_each(json_object_get(v, "deny"), out->ref, out->deny) &&
         json_is_false(allow)) {
-        snprintf(text, sizeof text, "%s does not allow it", path);
+        snprintf(text, sizeof text, "the rule %s does not allow this request", path);
         out->deny(out->ref, text);
     }
     result_for_each(json_object_get(v, "warn"), out->ref, out->warn);
@@ -212,7 +211,8 @@ static int result_read(struct nomad_instance *in, const char *path, const json_t
     if (!v || json_is_null(v)) {
         if (strcmp(s->default_action, "allow")) {
             snprintf(text, sizeof text,
-                     "Open Policy Agent has no rule '%s' that decides this", path);
+                     "Open Policy Agent has no rule '%s' that decides this request",
+                     path);
             out->deny(out->ref, text);
         }
     } else if (json_is_array(v)) {
@@ -220,7 +220,7 @@ static int result_read(struct nomad_instance *in, const char *path, const json_t
     } else if (json_is_object(v)) {
         result_read_object(v, path, out);
     } else if (json_is_false(v)) {
-        snprintf(text, sizeof text, "%s does not allow it", path);
+        snprintf(text, sizeof text, "the rule %s does not allow this request", path);
         out->deny(out->ref, text);
     } else if (!json_is_true(v)) {
         return nomad_fail(

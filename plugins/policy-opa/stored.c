@@ -167,7 +167,8 @@ static int module_provide(struct module *m)
     } else if (r == 200) {
         r = module_read(m);
         if (r == 0)
-            r = nomad_fail(m->in, -EAGAIN, "another program has changed %s", m->url);
+            r = nomad_fail(m->in, -EAGAIN, "another program has changed the policy at %s",
+                           m->url);
     } else if (r >= 0) {
         r = opa_fail_response(m->in, m->url, r, response);
     }
@@ -209,7 +210,8 @@ static int module_evaluate(const struct module *m)
     if (r == 200 && json_is_object(json_object_get(response, "result")))
         result_apply(m, json_object_get(response, "result"));
     else if (r == 200)
-        r = nomad_fail(m->in, -EAGAIN, "another program has changed %s", m->url);
+        r = nomad_fail(m->in, -EAGAIN, "another program has changed the policy at %s",
+                       m->url);
     else if (r >= 0 && !module_report_errors(m, response))
         r = opa_fail_response(m->in, m->query_url, r, response);
     json_decref(response);

@@ -27,7 +27,7 @@ static void lexer_skip_comment(struct lexer *l)
             return;
         }
     }
-    run_fail_at(l->run, line, column, "the comment has no end: add */");
+    run_fail_at(l->run, line, column, "the comment is not closed: add */");
 }
 
 static void lexer_skip_space(struct lexer *l)
@@ -102,7 +102,7 @@ static size_t lexer_read_number_escape(struct lexer *l, char *to)
     if (c == 'u' || c == 'U') {
         if (v > 0x10ffff || (v >= 0xd800 && v < 0xe000))
             run_fail_at(l->run, l->line, (uint32_t)(l->at - l->line_start),
-                        "\\%c does not name a character", c);
+                        "the \\%c escape is not a valid Unicode code point", c);
         return character_encode(to, v);
     }
     *to = (char)v;
@@ -134,7 +134,8 @@ static void lexer_read_string(struct lexer *l)
     while (close < l->end && *close != '"' && *close != '\n')
         close += *close == '\\' && close + 1 < l->end ? 2 : 1;
     if (close >= l->end || *close != '"')
-        run_fail_at(l->run, l->token.line, l->token.column, "the string has no end");
+        run_fail_at(l->run, l->token.line, l->token.column,
+                    "the string has no closing quotation mark");
     to = run_alloc(l->run, (size_t)(close - l->at) * 4 + 4);
     for (l->at++; l->at < close;) {
         if (*l->at == '\\') {

@@ -59,7 +59,8 @@ static struct value calculate_float(struct run *r, const struct node *at,
                                    : fmod(a, b);
 
     if (!isfinite(f))
-        run_fail(r, at, b == 0 ? "division by zero" : "the result is not a number");
+        run_fail(r, at,
+                 b == 0 ? "division by zero" : "the result is not a finite number");
     return (struct value){ FLOAT, { .f = f } };
 }
 
@@ -224,7 +225,7 @@ static struct value match_regex(struct run *r, const struct node *at,
     n = pcre2_match(code, (PCRE2_SPTR)text->s, text->n, 0, 0, d, m);
     if (n < 0 && n != PCRE2_ERROR_NOMATCH) {
         pcre2_get_error_message(n, reason, sizeof reason);
-        run_fail(r, at, "the regular expression cannot be compared: %s",
+        run_fail(r, at, "matching the regular expression failed: %s",
                  (const char *)reason);
     }
     return value_bool(n >= 0);

@@ -37,7 +37,7 @@ static void assign_member(struct run *r, struct scope *s, const struct node *to,
     if (key.i < 0)
         key.i += (int64_t)of.list->n;
     if (key.i < 0 || (uint64_t)key.i >= of.list->n)
-        run_fail(r, to, "the list has only %zu elements", of.list->n);
+        run_fail(r, to, "index out of range: the list has only %zu elements", of.list->n);
     of.list->v[key.i] = v;
 }
 

@@ -62,7 +62,10 @@ static int64_t time_parse(struct run *r, const struct node *at, const struct tex
             p++;
     if (!p || (strcmp(p, "Z") != 0 &&
                (sscanf(p, "%*1[+-]%2d:%2d%n", &hours, &minutes, &n) != 2 || p[n])))
-        run_fail(r, at, "\"%.60s\" is not a time such as \"2026-01-02T15:04:05Z\"", s->s);
+        run_fail(r, at,
+                 "\"%.60s\" is not a valid time; write a time such as "
+                 "\"2026-01-02T15:04:05Z\"",
+                 s->s);
     if (*p == '-')
         sign = -1;
     return (int64_t)timegm(&tm) - sign * (hours * 3600 + minutes * 60);

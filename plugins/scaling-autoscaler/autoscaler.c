@@ -65,7 +65,8 @@ static int target_value(struct nomad_instance *in, struct nomad_decide *d)
     int r = config_get_number(in, &d->config, "target", &target);
 
     if (r == 0)
-        return nomad_fail(in, -EINVAL, "the strategy target-value needs a target");
+        return nomad_fail(in, -EINVAL,
+                          "the strategy target-value needs the setting 'target'");
     if (r < 0 || config_get_number(in, &d->config, "threshold", &slack) < 0)
         return -EINVAL;
     factor = target != 0 ? metric / target : metric;
@@ -94,16 +95,17 @@ static int strategy_threshold(struct nomad_instance *in, struct nomad_decide *d)
     if (!given && enough > d->n) /* metrics of nodes have one sample */
         enough = d->n;
     if (a && b && low >= high)
-        return nomad_fail(in, -EINVAL, "lower_bound is not below upper_bound");
+        return nomad_fail(in, -EINVAL, "lower_bound must be less than upper_bound");
     if (!a && !b)
         return nomad_fail(in, -EINVAL,
                           "the strategy threshold needs lower_bound or upper_bound");
     if (by + part + to != 1)
-        return nomad_fail(in, -EINVAL,
-                          "the strategy threshold needs one of delta, percentage, value");
+        return nomad_fail(
+            in, -EINVAL,
+            "the strategy threshold needs exactly one of delta, percentage, value");
     for (uint32_t i = 0; i < d->n; i++)
         n += d->values[i] >= low && d->values[i] < high;
-    snprintf(d->reason, sizeof d->reason, "%u of %u samples are within its bounds", n,
+    snprintf(d->reason, sizeof d->reason, "%u of %u samples are within the bounds", n,
              d->n);
     if (n < enough)
         return 0;
@@ -122,7 +124,8 @@ static int fixed_value(struct nomad_instance *in, struct nomad_decide *d)
     int r = config_get_number(in, &d->config, "value", &value);
 
     if (r == 0)
-        return nomad_fail(in, -EINVAL, "the strategy fixed-value needs a value");
+        return nomad_fail(in, -EINVAL,
+                          "the strategy fixed-value needs the setting 'value'");
     if (r < 0)
         return r;
     d->new_count = number_round(value);

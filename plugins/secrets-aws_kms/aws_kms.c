@@ -112,7 +112,8 @@ static int kms_ask(struct nomad_instance *in, const struct nomad_secrets_questio
 
     if (q->verb != NOMAD_SECRETS_WRITE || *q->session->alloc_id ||
         (!encrypt && strcmp(q->path, "decrypt") != 0))
-        return nomad_fail(in, -ENOTSUP, "AWS KMS is only for the keyring of servers");
+        return nomad_fail(in, -ENOTSUP,
+                          "AWS KMS can only be used for the keyring of servers");
     body = json_pack("{s:s, s:s}", "KeyId", parameter_get(q, "key_id"),
                      encrypt ? "Plaintext" : "CiphertextBlob", parameter_get(q, given));
     r = kms_call(in, q, encrypt ? "TrentService.Encrypt" : "TrentService.Decrypt", body,

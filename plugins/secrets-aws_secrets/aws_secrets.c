@@ -176,8 +176,9 @@ static int secrets_ask(struct nomad_instance *in, const struct nomad_secrets_que
     if (r < 0)
         return r;
     if (w.parameter && versioned)
-        return nomad_fail(in, -EINVAL, "write the version into the name: %s:%s", q->path,
-                          q->version);
+        return nomad_fail(in, -EINVAL,
+                          "for a parameter, write the version into the name: %s:%s",
+                          q->path, q->version);
     body = w.parameter ? json_pack("{s:s, s:b}", "Name", w.name, "WithDecryption", true)
                        : json_pack("{s:s, s:s*}", "SecretId", w.name, "VersionId",
                                    versioned ? q->version : NULL);

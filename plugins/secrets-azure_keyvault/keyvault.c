@@ -106,9 +106,9 @@ static int secret_locate(struct nomad_instance *in, const char *path, const char
     } else if (*given) {
         snprintf(w->vault, sizeof w->vault, "https://%s.vault.azure.net", given);
     } else {
-        return nomad_fail(
-            in, -EINVAL,
-            "set vault in the settings of azure_keyvault, or write the complete address");
+        return nomad_fail(in, -EINVAL,
+                          "no Key Vault is selected: set vault in the settings of "
+                          "azure_keyvault, or write the complete URL");
     }
     dot = strchr(w->vault + 8, '.');
     snprintf(w->resource, sizeof w->resource, "https://%.*s",

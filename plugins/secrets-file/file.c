@@ -65,10 +65,9 @@ static int secret_file_open(struct nomad_instance *in, const char *path)
                           "the path '%s' leaves the folder of the "
                           "secrets",
                           path);
-    return nomad_fail(in, -code,
-                      "the secret '%s' does not exist: "
-                      "%s",
-                      path, strerror(code));
+    if (code == ENOENT || code == ENOTDIR)
+        return nomad_fail(in, -code, "the secret '%s' does not exist", path);
+    return nomad_fail(in, -code, "cannot open the secret '%s': %s", path, strerror(code));
 }
 
 /* Returns the content of an open file, or NULL with a reason. The caller wipes and frees

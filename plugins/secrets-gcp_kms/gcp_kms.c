@@ -81,7 +81,8 @@ static int kms_ask(struct nomad_instance *in, const struct nomad_secrets_questio
 
     if (q->verb != NOMAD_SECRETS_WRITE || *q->session->alloc_id ||
         (!encrypt && strcmp(q->path, "decrypt") != 0))
-        return nomad_fail(in, -ENOTSUP, "Cloud KMS is only for the keyring of servers");
+        return nomad_fail(in, -ENOTSUP,
+                          "Cloud KMS can only be used for the keyring of servers");
     r = kms_call(in, q, encrypt ? "plaintext" : "ciphertext", &answer);
     if (r < 0)
         return r;

@@ -60,8 +60,8 @@ static int secret_locate(struct nomad_instance *in, const struct gcp_identity *w
     if (!*q->path || q->path[strspn(q->path, NAME_CHARACTERS "/")] ||
         version[strspn(version, NAME_CHARACTERS)])
         return nomad_fail(in, -EINVAL,
-                          "'%s' is no name of Secret Manager: letters, digits, dashes "
-                          "and underscores",
+                          "'%s' is not a valid name in Secret Manager: use letters, "
+                          "digits, dashes and underscores",
                           q->path);
     if (!strncmp(q->path, "projects/", 9)) {
         snprintf(ret, size, strstr(q->path, "/versions/") ? "%s" : "%s/versions/%s",

@@ -32,7 +32,7 @@ static int path_add_part(struct nomad_instance *in, struct where *w, const char 
         k = snprintf(w->path, sizeof w->path, "%s%s%s%s", mount, part, *rest ? "/" : "",
                      rest);
     return k < 0 || (size_t)k >= sizeof w->path
-               ? nomad_fail(in, -ENAMETOOLONG, "the path is too long")
+               ? nomad_fail(in, -ENAMETOOLONG, "the path of the Vault secret is too long")
                : 0;
 }
 

@@ -153,9 +153,10 @@ static int revoke_lease(struct nomad_instance *in, const struct cluster *c,
     }
     in->host->secret_free(own);
     if (r == -EACCES)
-        return nomad_fail(in, r,
-                          "the policy of the task does not allow it: add \"update\" for "
-                          "sys/leases/revoke. The lease expires automatically");
+        return nomad_fail(
+            in, r,
+            "the task's Vault policy does not allow revoking the lease: add \"update\" "
+            "for sys/leases/revoke. The lease expires automatically");
     return r == -EINVAL || r == -ENOENT ? 0 : r;
 }
 

@@ -10,7 +10,9 @@
 
 #include "common/net/retry.h"
 
-#define TRY_NS 120000000000 /* timeout of one attempt; the default of other CSI clients */
+#define TRY_NS                                                                           \
+    120000000000 /* timeout of one attempt; the default of other CSI clients             \
+                  */
 /* delay before the second attempt, doubled for each further one */
 #define PAUSE_NS 100000000
 
@@ -192,9 +194,9 @@ int operation_fail(struct operation *t)
         const char *hint;
     } hints[] = {
         { GRPC_NOT_FOUND, "the object does not exist in the storage: " },
-        { GRPC_ALREADY_EXISTS, "an object with this name and other properties already "
-                               "exists: " },
-        { GRPC_RESOURCE_EXHAUSTED, "the storage has not enough free space: " },
+        { GRPC_ALREADY_EXISTS,
+          "an object with this name already exists with different properties: " },
+        { GRPC_RESOURCE_EXHAUSTED, "the storage does not have enough free space: " },
         { GRPC_FAILED_PRECONDITION, "the object is in use, or its state does not allow "
                                     "the operation: " },
         { GRPC_OUT_OF_RANGE, "the size is not supported: " },

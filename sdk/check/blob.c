@@ -125,7 +125,8 @@ void check_blob(struct world *w)
         w, keys[2], 100,
         "an object is unchanged after writing and reading, with any name");
     blob_check_round_trip(w, keys[2], 60, "an object can be replaced");
-    blob_check_round_trip(w, keys[0], 0, "an empty one too");
+    blob_check_round_trip(w, keys[0], 0,
+                          "an empty object is unchanged after writing and reading");
     blob_check_round_trip(w, keys[1], 20 << 20,
                           "an object of 20 MiB is unchanged after writing and reading");
     s = blob_list(w, FOLDER);

@@ -76,7 +76,7 @@ static void driver_on_stats(const struct nm_error *e, const struct nomad_stats *
 
     driver_set_done(s, e);
     if (!e && st->at_ns <= 0)
-        nm_fail(&s->e, -EINVAL, "at_ns is not set");
+        nm_fail(&s->e, -EINVAL, "at_ns is not set in the task's statistics");
 }
 
 static void driver_on_output(int stream, const void *p, size_t n, void *arg)

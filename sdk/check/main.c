@@ -85,10 +85,11 @@ static bool run_mode_in_child(const struct options *o, const char *mode, int kin
         exit(r);
     }
     if (pid < 0 || waitpid(pid, &status, 0) < 0)
-        return report_result(false, "the check runs", "no process for it");
+        return report_result(false, "the check runs",
+                             "cannot create or wait for its process");
     if (WIFSIGNALED(status))
-        return report_result(false, "the plugin does not end its process",
-                             "signal %d in mode %s", WTERMSIG(status), mode);
+        return report_result(false, "the plugin does not crash", "signal %d in mode %s",
+                             WTERMSIG(status), mode);
     return WEXITSTATUS(status) == 0;
 }
 

@@ -72,7 +72,7 @@ void check_metrics(struct world *w)
     if (plugin_has_function(w, "push")) {
         plugins_push(w->plugins, &full);
         world_wait(w, 500 * NM_MILLISECOND);
-        report_result(w->plugin->state == PLUGIN_RUNNING,
-                      "the plugin continues after a push", "it ended");
+        report_result(w->plugin->state == PLUGIN_RUNNING, "the plugin exited",
+                      "it ended");
     }
 }

@@ -74,7 +74,7 @@ void check_scaling(struct world *w)
         world_until(w, &s.done, 40 * NM_SECOND);
         if (scaling_check_answer(&s, "a source returns samples, or an error message"))
             report_result(s.ordered || s.e.code, "samples are sorted by time",
-                          "they do not");
+                          "the samples are in another order");
     }
     for (uint32_t i = 0; i < d->strategies.n; i++) {
         struct answer s = { 0 };

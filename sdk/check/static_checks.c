@@ -65,7 +65,7 @@ static void check_symbols(const struct map *m)
             snprintf(more + strlen(more), sizeof more - strlen(more), " %s", name);
     }
     report_result(found && !more[0], "the plugin exports only nomad_plugin", "%s%s",
-                  found ? "build with -fvisibility=hidden; exported too:"
+                  found ? "build with -fvisibility=hidden; also exported:"
                         : "nomad_plugin is not exported",
                   more);
 }

@@ -149,7 +149,8 @@ static int host_http(const void *ref, const struct nomad_http_request *rq,
     rs->fd = -1;
     rs->impl = NULL;
     if (!m->http)
-        return host_fail(ref, -ECONNREFUSED, "this test has no HTTP");
+        return host_fail(ref, -ECONNREFUSED,
+                         "the mock host has no HTTP handler in this test");
     r = m->http(m->http_arg, rq, rs);
     if (r == 0 && rq->write && (!rq->body_on_ok || rs->status / 100 == 2)) {
         if (rs->body_n && rq->write(rq->ref, rs->body, rs->body_n) != 0)
@@ -299,7 +300,8 @@ static struct mock_task *mock_task_find(struct nomad_task *t, const struct nomad
             found = x;
     pthread_mutex_unlock(&lock);
     if (!found)
-        host_fail(t, -ESRCH, "process %lld is not one of this task", (long long)e->pid);
+        host_fail(t, -ESRCH, "process %lld does not belong to this task",
+                  (long long)e->pid);
     return found;
 }
 

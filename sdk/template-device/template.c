@@ -64,7 +64,7 @@ static int template_reserve(struct nomad_instance *in, const nomad_strings *ids,
         globfree(&found);
     }
     if (!known)
-        return nomad_fail(in, -ENODEV, "the port '%s' no longer exists",
+        return nomad_fail(in, -ENODEV, "the serial port '%s' no longer exists",
                           ids->n ? ids->v[0] : "");
     for (uint32_t i = 0; i < ids->n; i++) {
         struct nomad_device_file f = { .size = sizeof f,

@@ -66,7 +66,7 @@ static int template_validate(struct nomad_instance *in, const void *task_config)
     const struct config *c = task_config;
 
     if (c->work_dir[0] && c->work_dir[0] != '/')
-        return nomad_fail(in, -EINVAL, "work_dir '%s' does not begin with a slash",
+        return nomad_fail(in, -EINVAL, "work_dir '%s' must be an absolute path",
                           c->work_dir);
     return 0;
 }

@@ -37,7 +37,8 @@ static int template_decide(struct nomad_instance *in, struct nomad_decide *d)
         return nomad_fail(in, -EAGAIN, "the query has returned no samples");
     wanted = ceil(d->values[d->n - 1] / each); /* the latest sample is the last one */
     if (!(wanted >= 0 && wanted < 1e9))
-        return nomad_fail(in, -ERANGE, "the query has returned %g", d->values[d->n - 1]);
+        return nomad_fail(in, -ERANGE, "the query result %g is out of range",
+                          d->values[d->n - 1]);
     d->new_count = (int64_t)wanted;
     snprintf(d->reason, sizeof d->reason, "%g requests, %g for each allocation",
              d->values[d->n - 1], each);

@@ -52,7 +52,8 @@ static int template_volume_path(struct nomad_instance *in, const char *id,
     const struct settings *s = in->config;
 
     if (!*id || *id == '.' || strchr(id, '/'))
-        return nomad_fail(in, -EINVAL, "'%s' cannot be the name of a folder", id);
+        return nomad_fail(in, -EINVAL, "'%s' is not a valid folder name for a volume",
+                          id);
     snprintf(path, PATH_MAX, "%s/%s", s->path, id);
     return 0;
 }

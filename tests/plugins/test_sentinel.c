@@ -124,7 +124,7 @@ static void limits_end_a_policy(void **state)
         { "main = rule { main }", "depends on itself" },
         { "main = rule { \"aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa!\" matches "
           "\"^(a+)+$\" }",
-          "cannot be compared" },
+          "matching the regular expression failed" },
     };
     char *report, *deep = malloc(200001);
 

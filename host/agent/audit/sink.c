@@ -148,11 +148,13 @@ static void sink_log_result(struct audit_sink *s)
 
     if (failed && !s->failing)
         log_error("audit",
-                  s->o.enforced ? "requests are refused: they cannot be recorded"
-                                : "requests are not recorded",
+                  s->o.enforced
+                      ? "requests are refused: they cannot be recorded in the audit log"
+                      : "requests are not recorded in the audit log",
                   "sink", s->o.name, "reason", s->e.what, NULL);
     else if (!failed && s->failing)
-        log_info("audit", "requests are recorded again", "sink", s->o.name, NULL);
+        log_info("audit", "requests are recorded again in the audit log", "sink",
+                 s->o.name, NULL);
     s->failing = failed;
 }
 

@@ -282,7 +282,7 @@ static const char *agent_refuses_machines(const struct agent *ag)
                                       "true }"
            : !t->http || !ag->tls   ? "machines join only over TLS: tls { http = true }"
            : nm_empty(t->issuer_file)
-               ? "this server signs no certificates: set tls { issuer_file, "
+               ? "this server cannot sign certificates: set tls { issuer_file, "
                  "issuer_key_file } as 'nomad cluster create' does"
                : NULL;
 }

@@ -47,11 +47,13 @@ int places_parse(const char *entry, struct nm_arena *a, const char **ret_plugin,
     while (*at) {
         const char *key = entry_parse_word(&at, "= ", a), *value;
 
-        if (!key || *at != '=')
+        if (!key)
+            return nm_fail(e, -EINVAL, "a closing quote is missing");
+        if (*at != '=')
             return nm_fail(e, -EINVAL,
                            "\"%s\" does not have the form key=value; put a value with "
                            "spaces in quotes",
-                           key ? key : "a closing quote is missing");
+                           key);
         at++;
         value = entry_parse_word(&at, " ", a);
         if (!value)

@@ -58,7 +58,7 @@ static int answer_read(const char *json, size_t n, struct nm_buf *ret, struct nm
     struct nm_value *v;
 
     if (nm_value_from_json(a, json, n, &v, e) < 0)
-        return nm_error_prepend(e, "the answer of the plugin");
+        return nm_error_prepend(e, "invalid response from the plugin of tls.cert_from");
     cert = nm_value_get_str(v, "certificate", nm_value_get_str(v, "value", ""));
     key = nm_value_get_str(v, "private_key", "");
     if (!strstr(cert, "-----BEGIN CERTIFICATE-----") ||
@@ -151,7 +151,8 @@ static int certificate_replace(struct agent *ag, const struct secret_answer *ans
         if (r == 0)
             r = secure_load(ag, t, e);
         if (r == 0)
-            log_info("agent", "the certificate was replaced by that of its store", "from",
+            log_info("agent",
+                     "the certificate was replaced by the one from tls.cert_from", "from",
                      t->cert_from, NULL);
         /* restore the old file: the next start must find a usable certificate */
         else if (old.n)

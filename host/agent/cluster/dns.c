@@ -403,7 +403,8 @@ static int dns_listen(struct responder *d, const char *host, struct nm_error *e)
     int r;
 
     if (d->bindings_n == BINDINGS_MAX)
-        return nm_fail(e, -EINVAL, "the limit is %d addresses", BINDINGS_MAX);
+        return nm_fail(e, -EINVAL, "the DNS server can listen on at most %d addresses",
+                       BINDINGS_MAX);
     snprintf(addr, sizeof addr, strchr(host, ':') && *host != '[' ? "[%s]:%d" : "%s:%d",
              host, (int)d->ag->cfg->dns->port);
     snprintf(tcp, sizeof tcp, "tcp://%s", addr);

@@ -241,8 +241,8 @@ static void exchange_on_closed(struct net_conn *c, int err, void *arg)
     if (!x->over && !x->error.code)
         nm_fail(&x->error, err ? err : -ECONNRESET, "%s: %s", x->address,
                 err ? nm_code_text(err)
-                    : "it closed the connection; check whether it uses the same gossip "
-                      "key");
+                    : "the peer closed the connection; check whether it uses the same "
+                      "gossip key");
     exchange_end(x);
 }
 

@@ -113,9 +113,9 @@ static const char *keys_check_change(const nomad_strings *l, const char *op,
     if (!text_is_gossip_key(key))
         return "a key must have 16, 24 or 32 bytes in base64";
     if (!strcmp(op, "use") && at == l->n)
-        return "the key is not installed: install it first";
+        return "the gossip key is not installed: install it first";
     if (!strcmp(op, "remove") && at == 0)
-        return "the key is in use: use another one first";
+        return "the key is in use as the primary gossip key: use another one first";
     return NULL;
 }
 

@@ -16,7 +16,8 @@ F("eventlog", "eventlog.enabled", BOOL, "Windows only.")
 F("eventlog-level", "eventlog.level", TEXT, "Windows only.")
 F("node", "name", TEXT, "Name of this agent. Default is the name of the host.")
 F("region", "region", TEXT, "Region of this agent. Default global.")
-F("dev", NULL, OWN, "Run server and client in one process on loopback, for trying things. Nothing is kept.")
+F("dev", NULL, OWN, "Run server and client in one process on loopback, for tests. No "
+                    "state is kept.")
 F("dev-connect", NULL, OWN,
   "As -dev, but services have an address that containers reach: that of the default "
   "route. The agent listens on all addresses, without access control.")
@@ -29,9 +30,12 @@ F("encrypt", "server.encrypt", TEXT, "Key of the gossip between servers, base64.
 F("join", "server.start_join", LIST, "Server to join at start. May be given several times.")
 F("raft-protocol", "server.raft_protocol", TEXT, "Must be 3.")
 F("retry-join", "server.server_join.retry_join", LIST, "Server to join, tried again until it works.")
-F("retry-max", "server.server_join.retry_max", TEXT, "Attempts to join before the agent gives up. Default 0: never.")
+F("retry-max", "server.server_join.retry_max", TEXT, "Attempts to join before the "
+                                                     "agent gives up. Default 0: no "
+                                                     "limit.")
 F("retry-interval", "server.server_join.retry_interval", TEXT, "Pause between attempts. Default 30s.")
-F("rejoin", "server.rejoin_after_leave", BOOL, "Join again after having left.")
+F("rejoin", "server.rejoin_after_leave", BOOL, "Rejoin the cluster at start, even "
+                                               "after leaving it.")
 G("Client Options")
 F("client", "client.enabled", BOOL, "Be a client.")
 F("state-dir", "client.state_dir", TEXT, "Folder of the client's state. Default <data-dir>/client.")
@@ -39,12 +43,14 @@ F("alloc-dir", "client.alloc_dir", TEXT, "Folder of allocations. Default <data-d
 F("alloc-mounts-dir", "client.alloc_mounts_dir", TEXT, "Folder of allocation mounts.")
 F("servers", "client.servers", COMMAS, "Servers to register with, with commas between them.")
 F("node-class", "client.node_class", TEXT, "Class of the node.")
-F("node-pool", "client.node_pool", TEXT, "Pool of the node. Default default.")
+F("node-pool", "client.node_pool", TEXT, "Node pool of this client. Default "
+                                         "\"default\".")
 F("meta", "client.meta", PAIR, "Metadata of the node, key=value. May be given several times.")
 F("network-interface", "client.network_interface", TEXT, "Interface whose address the node announces.")
 F("preferred-address-family", "client.preferred_address_family", TEXT, "ipv4 or ipv6.")
 F("network-speed", "client.network_speed", TEXT, "Speed of the network, MBit/s.")
-F("host-volumes-dir", "client.host_volumes_dir", TEXT, "Folder of volumes made on request.")
+F("host-volumes-dir", "client.host_volumes_dir", TEXT, "Folder of dynamic host "
+                                                       "volumes.")
 F("host-volume-plugin-dir", "client.host_volume_plugin_dir", TEXT, "Folder of volume plugins.")
 F("client-intro-token", NULL, OWN, "Token that introduces this client. Also NOMAD_CLIENT_INTRO_TOKEN.")
 G("ACL Options")
@@ -61,7 +67,8 @@ F("consul-client-auto-join", "consul.client_auto_join", BOOL, "Find servers thro
 F("consul-client-service-name", "consul.client_service_name", TEXT, "Service name of clients.")
 F("consul-client-http-check-name", "consul.client_http_check_name", TEXT, "Name of the client's check.")
 F("consul-client-failures-before-critical", "consul.client_failures_before_critical", TEXT, "Failures before the client's check is critical.")
-F("consul-client-failures-before-warning", "consul.client_failures_before_warning", TEXT, "Failures before it warns.")
+F("consul-client-failures-before-warning", "consul.client_failures_before_warning", TEXT, "Failures before the client's "
+                                                                                          "check has the status warning.")
 F("consul-key-file", "consul.key_file", TEXT, "Key for Consul.")
 F("consul-server-service-name", "consul.server_service_name", TEXT, "Service name of servers.")
 F("consul-server-http-check-name", "consul.server_http_check_name", TEXT, "Name of the server's HTTP check.")
@@ -69,7 +76,8 @@ F("consul-server-serf-check-name", "consul.server_serf_check_name", TEXT, "Name 
 F("consul-server-rpc-check-name", "consul.server_rpc_check_name", TEXT, "Name of the server's RPC check.")
 F("consul-server-auto-join", "consul.server_auto_join", BOOL, "Servers find each other through Consul.")
 F("consul-server-failures-before-critical", "consul.server_failures_before_critical", TEXT, "Failures before the server's check is critical.")
-F("consul-server-failures-before-warning", "consul.server_failures_before_warning", TEXT, "Failures before it warns.")
+F("consul-server-failures-before-warning", "consul.server_failures_before_warning", TEXT, "Failures before the server's "
+                                                                                          "check has the status warning.")
 F("consul-ssl", "consul.ssl", BOOL, "Speak TLS to Consul.")
 F("consul-token", "consul.token", TEXT, "Token for Consul.")
 F("consul-verify-ssl", "consul.verify_ssl", BOOL, "Check Consul's certificate.")
@@ -78,10 +86,12 @@ F("vault-enabled", "vault.enabled", BOOL, "Tasks may use Vault.")
 F("vault-address", "vault.address", TEXT, "Address of Vault.")
 F("vault-namespace", "vault.namespace", TEXT, "Namespace in Vault.")
 F("vault-token", "vault.token", TEXT, "Accepted, without effect.")
-F("vault-create-from-role", "vault.create_from_role", TEXT, "Role when a job names none.")
+F("vault-create-from-role", "vault.create_from_role", TEXT, "Vault role for jobs that do "
+                                                            "not specify one.")
 F("vault-allow-unauthenticated", "vault.allow_unauthenticated", BOOL, "Accepted, without effect.")
 F("vault-ca-file", "vault.ca_file", TEXT, "Authorities for Vault's certificate.")
-F("vault-ca-path", "vault.ca_path", TEXT, "Folder of authorities for Vault's certificate.")
+F("vault-ca-path", "vault.ca_path", TEXT, "Folder of CA certificates to verify "
+                                          "Vault's certificate.")
 F("vault-cert-file", "vault.cert_file", TEXT, "Certificate for Vault.")
 F("vault-key-file", "vault.key_file", TEXT, "Key for Vault.")
 F("vault-tls-skip-verify", "vault.tls_skip_verify", BOOL, "Do not check Vault's certificate.")

@@ -11,16 +11,18 @@ U("acl.token_ttl acl.policy_ttl acl.role_ttl", "")
 U("acl.token_replication", "")                           /* enabled by a replication_token */
 U("audit.sink.format audit.filter.type", "")              /* there is one format, and one type */
 U("sentinel", "policies use the built-in imports")
-U("eventlog", "the event log belongs to Windows")
+U("eventlog", "the event log exists only on Windows")
 /* all features are always available, and the agent sends no usage reports */
 U("reporting server.license_path server.non_production", "")
 U("client.alloc_mounts_dir", "")                         /* no driver needs such mounts */
 U("client.artifact.gcs_timeout client.artifact.git_timeout client.artifact.hg_timeout client.artifact.s3_timeout",
-  "there is no fetcher for these sources, or it has a limit of its own")
+  "these artifact sources are either not supported, or their plugin has its own "
+  "timeout")
 U("client.artifact.disable_artifact_inspection client.artifact.disable_filesystem_isolation "
   "client.artifact.filesystem_isolation_extra_paths",
   "the agent always downloads artifacts in a separate process, and unpacks them in a confined one")
-U("client.bind_wildcard_default_host_network", "ports belong to the addresses of the node")
+U("client.bind_wildcard_default_host_network", "ports are always bound to the "
+                                               "addresses of the node")
 U("client.cgroup_parent", "the control groups of tasks have a fixed parent")
 U("client.client_min_port client.client_max_port", "")   /* plugins need no ports */
 U("client.cpu_disable_dmidecode", "")                    /* dmidecode is never called */
@@ -32,11 +34,12 @@ U("client.no_host_uuid", "")                             /* the ID is random, as
 U("client.template.block_query_wait client.template.consul_retry "
   "client.template.max_stale "
   "client.template.nomad_retry client.template.vault_retry",
-  "templates repeat failed requests with growing pauses, without a limit")
+  "templates retry failed requests with increasing delays, without a limit")
 U("client.users", "the agent creates no users for tasks")
 /* nothing is sent to the vendor */
 U("disable_anonymous_signature disable_update_check", "")
-U("limits.https_handshake_timeout", "the agent closes silent connections after two minutes, with and without TLS")
+U("limits.https_handshake_timeout", "the agent closes idle connections after two "
+                                    "minutes, with and without TLS")
 U("node_pool", "create node pools with 'nomad node pool apply'")
 U("rpc", "connections between agents have fixed timeouts")
 U("serf", "")                                            /* gossip is always enabled */
@@ -47,7 +50,7 @@ U("server.deploy_query_rate_limit server.plan_apply_pipeline server.plan_rejecti
 U("server.protocol_version server.raft_protocol server.start_timeout", "")
 U("server.raft_boltdb server.raft_logstore.backend server.raft_logstore.boltdb "
   "server.raft_logstore.disable_log_cache server.raft_logstore.verification",
-  "the log has a format of its own, with checksums")
+  "the Raft log has its own format, with checksums")
 U("server.raft_snapshot_interval", "the servers create a snapshot when raft_snapshot_threshold is reached")
 /* keys of older versions */
 U("vault.allow_unauthenticated vault.task_token_ttl vault.token", "")

@@ -121,7 +121,9 @@ static void join_on_rights(const struct nm_error *e, void *resp, void *arg)
     }
     if (e) {
         j->warning = ANONYMOUS_JOIN;
-        log_warn("agent", "a caller without the right agent:write lets servers join",
+        log_warn("agent",
+                 "a caller without the permission agent:write requested a server join; "
+                 "this is deprecated",
                  "peer", http_peer(j->r), NULL);
     }
     join_next(j);

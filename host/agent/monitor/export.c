@@ -136,7 +136,8 @@ static void export_read_journal(struct agent *ag, struct export *x, const char *
 
     if (!ag->launcher) {
         nm_fail_http(&e, 501,
-                     "this agent has no launcher, which reads the journal; use on_disk");
+                     "this agent cannot read the journal, because it runs without a "
+                     "launcher; use on_disk");
         export_end(x, &e);
         return;
     }

@@ -19,7 +19,8 @@ N(RUNTIME_FREE, GAUGE, "nomad.runtime.free_count", "", "", "Free blocks of the a
 N(RUNTIME_THREADS, GAUGE, "nomad.runtime.num_goroutines", "", "", "Threads of the process.")
 N(PROCESS_CPU, GAUGE, "process_cpu_seconds_total", "s", "", "CPU time since the start.")
 N(PROCESS_FILES, GAUGE, "process_open_fds", "", "", "Open file descriptors.")
-N(PROCESS_FILES_MAX, GAUGE, "process_max_fds", "", "", "Largest number of file descriptors.")
+N(PROCESS_FILES_MAX, GAUGE, "process_max_fds", "", "", "Limit on open file "
+                                                       "descriptors.")
 N(PROCESS_RESIDENT, GAUGE, "process_resident_memory_bytes", "bytes", "", "Resident memory.")
 N(PROCESS_VIRTUAL, GAUGE, "process_virtual_memory_bytes", "bytes", "", "Size of the address space.")
 N(PROCESS_START, GAUGE, "process_start_time_seconds", "s", "", "Start of the process, as Unix time.")
@@ -37,13 +38,16 @@ N(RPC_ERROR, COUNTER, "nomad.nomad.rpc.request_error", "", "", "Calls that faile
 
 /* evaluations */
 N(BROKER_READY, GAUGE, "nomad.nomad.broker.total_ready", "", "", "Evaluations that are ready for a scheduler.")
-N(BROKER_UNACKED, GAUGE, "nomad.nomad.broker.total_unacked", "", "", "Evaluations that a scheduler processes.")
+N(BROKER_UNACKED, GAUGE, "nomad.nomad.broker.total_unacked", "", "", "Evaluations that a scheduler "
+                                                                     "is processing.")
 N(BROKER_PENDING, GAUGE, "nomad.nomad.broker.total_pending", "", "", "Evaluations that wait for another one of the same job.")
 N(BROKER_WAITING, GAUGE, "nomad.nomad.broker.total_waiting", "", "", "Evaluations whose delay has not passed.")
 N(BROKER_CANCELABLE, GAUGE, "nomad.nomad.broker.total_cancelable", "", "", "Evaluations that a later one has replaced.")
 N(BROKER_TYPE_READY, GAUGE, "nomad.nomad.broker.*.ready", "", "", "Ready evaluations, by scheduler.")
 N(BROKER_TYPE_UNACKED, GAUGE, "nomad.nomad.broker.*.unacked", "", "", "Evaluations in process, by scheduler.")
-N(BROKER_WAIT, SAMPLE, "nomad.nomad.broker.wait_time", "ms", "job, namespace, eval_type, triggered_by", "Time between ready and the start of the processing.")
+N(BROKER_WAIT, SAMPLE, "nomad.nomad.broker.wait_time", "ms", "job, namespace, eval_type, triggered_by", "Time that a ready evaluation "
+                                                                                                        "waits until its processing "
+                                                                                                        "starts.")
 N(BROKER_EVAL_WAITING, GAUGE, "nomad.nomad.broker.eval_waiting", "ms", "job, namespace", "Wait time of the last evaluation of the job.")
 N(BROKER_PROCESS, SAMPLE, "nomad.nomad.broker.process_time", "ms", "job, namespace, eval_type, triggered_by", "Time between the start and the end of the processing.")
 N(BROKER_RESPONSE, SAMPLE, "nomad.nomad.broker.response_time", "ms", "job, namespace, eval_type, triggered_by", "Time between the creation and the end of the processing.")
@@ -66,10 +70,12 @@ N(WORKER_INVOKE, SAMPLE, "nomad.nomad.worker.invoke_scheduler.*", "ms", "", "Dur
 N(WORKER_PLAN, SAMPLE, "nomad.nomad.worker.submit_plan", "ms", "", "Time until a plan is applied.")
 N(WORKER_UPDATE, SAMPLE, "nomad.nomad.worker.update_eval", "ms", "", "Time to write an evaluation without a plan.")
 N(WORKER_ACK, SAMPLE, "nomad.nomad.worker.send_ack", "ms", "", "Time to acknowledge an evaluation.")
-N(PLAN_DEPTH, GAUGE, "nomad.nomad.plan.queue_depth", "", "", "Plans that wait for the log.")
+N(PLAN_DEPTH, GAUGE, "nomad.nomad.plan.queue_depth", "", "", "Plans that wait for the Raft "
+                                                             "log.")
 N(PLAN_EVALUATE, SAMPLE, "nomad.nomad.plan.evaluate", "ms", "", "Time to create the log entry of a plan.")
 N(PLAN_SUBMIT, SAMPLE, "nomad.nomad.plan.submit", "ms", "", "Time until a plan is applied.")
-N(PLAN_APPLY, SAMPLE, "nomad.nomad.plan.apply", "ms", "", "Time that the log needs for a plan.")
+N(PLAN_APPLY, SAMPLE, "nomad.nomad.plan.apply", "ms", "", "Time to write a plan to the "
+                                                          "Raft log.")
 N(PLAN_WAIT, SAMPLE, "nomad.nomad.plan.wait_for_index", "ms", "", "Time until the state contains the index of the plan.")
 
 /* the cluster's state */
@@ -86,7 +92,9 @@ N(STATE_SNAPSHOT, GAUGE, "nomad.state.snapshotIndex", "", "", "Index of the last
 
 /* the Raft log */
 N(RAFT_APPLY, COUNTER, "nomad.raft.apply", "", "", "Entries that were added to the log.")
-N(RAFT_BARRIER, COUNTER, "nomad.raft.barrier", "", "", "Waits for all earlier entries.")
+N(RAFT_BARRIER, COUNTER, "nomad.raft.barrier", "", "", "Raft barriers: operations "
+                                                       "that wait for all earlier "
+                                                       "entries.")
 N(RAFT_DISPATCH, SAMPLE, "nomad.raft.leader.dispatchLog", "ms", "", "Time to write a batch of entries, and to send it to the followers.")
 N(RAFT_DISPATCHED, GAUGE, "nomad.raft.leader.dispatchNumLogs", "", "", "Entries in the last batch.")
 N(RAFT_COMMIT, SAMPLE, "nomad.raft.commitTime", "ms", "", "Time until an entry is committed.")
@@ -112,7 +120,10 @@ N(ALLOCS_MEMORY, GAUGE, "nomad.client.allocs.memory.*", "bytes", "[job]", "Memor
 N(CLIENT_ALLOCATIONS, GAUGE, "nomad.client.allocations.*", "", "[node]", "Allocations of the node, by state.")
 N(CLIENT_TASKS, GAUGE, "nomad.client.tasks.*", "", "[node]", "Tasks of the node, by state.")
 N(CLIENT_ALLOCATED, GAUGE, "nomad.client.allocated.*", "", "[node]", "Resources that allocations have reserved: cpu (MHz), memory and max_memory (MB), disk (MB).")
-N(CLIENT_UNALLOCATED, GAUGE, "nomad.client.unallocated.*", "", "[node]", "Resources that are not reserved, with the same names.")
+N(CLIENT_UNALLOCATED, GAUGE, "nomad.client.unallocated.*", "", "[node]", "Resources that are not "
+                                                                         "reserved, with the same names "
+                                                                         "as in "
+                                                                         "nomad.client.allocated.*.")
 N(CLIENT_UPTIME, GAUGE, "nomad.client.uptime", "s", "[node]", "Time since the start of the machine.")
 N(HOST_CPU, GAUGE, "nomad.client.host.cpu.*", "%", "[node], cpu", "Usage of a CPU core: total_percent, total, user, system, idle; total_ticks (MHz).")
 N(HOST_TICKS, COUNTER, "nomad.client.host.cpu.total_ticks_count", "MHz", "[node], cpu", "Sum of total_ticks.")

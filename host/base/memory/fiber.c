@@ -70,7 +70,7 @@ struct nm_fiber *nm_fiber_new(void)
     f->memory = mmap(NULL, f->guard + STACK_SIZE, PROT_READ | PROT_WRITE,
                      MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE | MAP_STACK, -1, 0);
     if (f->memory == MAP_FAILED || mprotect(f->memory, f->guard, PROT_NONE) < 0) {
-        fputs("nomad: no memory for a stack\n", stderr);
+        fputs("nomad: out of memory: cannot allocate a stack\n", stderr);
         abort();
     }
     return f;

@@ -412,7 +412,7 @@ static int read_config(struct cli *c, json_t *method)
         return cli_fail("Unable to parse config: line %d, column %d: %s", why.line,
                         why.column, why.text);
     cli_check_members(c, conf, &nm_acl_auth_method_config_schema,
-                      "the configuration of a method");
+                      "the configuration of an auth method");
     json_object_set_new(method, "Config", conf);
     return 0;
 }

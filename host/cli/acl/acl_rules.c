@@ -51,7 +51,7 @@ static void block_check(const struct block *b, const struct nm_value *v, bool in
         const struct block *below = inside ? block_find(v->k[i], b->name) : b;
 
         if (inside && !words_contain(b->keys, v->k[i]))
-            fprintf(stderr, "WARNING: '%s' has no effect in %s; there may be: %s\n",
+            fprintf(stderr, "WARNING: '%s' has no effect in %s; valid keys: %s\n",
                     v->k[i], b->name, b->keys);
         else if (below)
             block_check(below, v->v[i], !inside || !below->named);

@@ -159,7 +159,7 @@ static bool browser_accept(struct cli *c, int fd, const char **ret_query)
                             "close this window.");
     } else {
         browser_respond(fd, 404, "This page does not exist",
-                        "nomad login waits at " CALLBACK ".");
+                        "nomad login expects the provider's redirect at " CALLBACK ".");
     }
     nm_buf_done(&in);
     return ours;

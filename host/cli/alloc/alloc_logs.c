@@ -27,8 +27,8 @@ static void hint_last_run(struct cli *c, const char *job)
     }
     if (last)
         fprintf(stderr,
-                "\nEach run is a job with its own ID; the latest one is: "
-                "%s\n",
+                "\nEach run of this job is a child job with its own ID; the latest "
+                "one is: %s\n",
                 last);
     json_decref(list);
 }

@@ -161,8 +161,8 @@ static int start_agent(const struct cluster *k)
     if (!cli_flag(k->c, "start"))
         return 0;
     if (!nm_streq(k->dir, "/etc/nomad"))
-        return cli_fail("Not started: -start is for the configuration in /etc/nomad. "
-                        "Run: nomad agent -config %s",
+        return cli_fail("Not started: -start works only with the configuration in "
+                        "/etc/nomad. Run: nomad agent -config %s",
                         k->dir);
     if (access("/run/systemd/system", F_OK) < 0 ||
         posix_spawnp(&pid, argv[0], NULL, NULL, argv, environ) != 0)
@@ -209,8 +209,8 @@ int cli_cluster_create(struct cli *c)
         nm_streq(cli_value(c, "clients"), "0"))
         address = "127.0.0.1"; /* other machines do not need to reach it */
     if (!address)
-        return cli_fail("This machine has no default route from which its address "
-                        "follows: set -address");
+        return cli_fail("Cannot determine the address of this machine, because it has no "
+                        "default route: set -address");
     if (!*region || region[strspn(region, "abcdefghijklmnopqrstuvwxyz0123456789-")])
         return cli_fail(
             "-region may contain only lower-case letters, digits and dashes: it is "
@@ -338,8 +338,8 @@ static int join_fail(struct cli *c, const struct line *l, CURLcode code,
                      struct nm_buf *answer)
 {
     if (code == CURLE_SSL_PINNEDPUBKEYNOTMATCH)
-        return cli_fail("Not joined: %s did not create this join token; it has "
-                        "received no secret",
+        return cli_fail("Not joined: %s did not create this join token; the secret was "
+                        "not sent to it",
                         l->address);
     if (code == CURLE_COULDNT_CONNECT)
         return cli_fail(

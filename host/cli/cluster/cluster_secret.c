@@ -31,8 +31,8 @@ static int authority_read(struct cli *c, struct nm_buf *ret)
 
     path = nm_empty(path) ? getenv("NOMAD_CACERT") : path;
     if (nm_empty(path))
-        return cli_fail("New machines need the certificate of the cluster's authority: "
-                        "set NOMAD_CACERT ('. /etc/nomad/env' on the first machine)");
+        return cli_fail("New machines need the cluster's CA certificate: set "
+                        "NOMAD_CACERT ('. /etc/nomad/env' on the first machine)");
     r = cli_read_file(c, path, SECRET_MAX, ret);
     return r < 0 ? cli_fail("Error reading %s: %s", path, cli_errno(r)) : 0;
 }

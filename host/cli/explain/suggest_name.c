@@ -22,7 +22,9 @@ static bool hint_similar_job(struct cli *c, const json_t *jobs, const char *give
     for (size_t i = 0; i < all; i++) {
         job = json_array_get(jobs, i);
         if (!strcmp(json_text(job, "ID"), given)) {
-            fprintf(stderr, "\n==> It is in the namespace \"%s\": add -namespace %s\n",
+            fprintf(stderr,
+                    "\n==> The job is in the namespace \"%s\": add "
+                    "-namespace %s\n",
                     json_text(job, "Namespace"),
                     cli_shell_quote(c, json_text(job, "Namespace")));
             return true;
@@ -58,7 +60,7 @@ int cli_fail_no_job(struct cli *c, const char *kind, const char *given)
     json_decref(jobs);
     c->ns = ns;
     if (!logged)
-        fputs("\n==> nomad job status lists all jobs\n", stderr);
+        fputs("\n==> To list all jobs: nomad job status\n", stderr);
     return 1;
 }
 
@@ -268,12 +270,11 @@ static void check_name(const struct place *p, const char *name)
             return;
     near = nm_did_you_mean(wanted, p->ports.v, p->ports.n);
     fflush(stdout);
-    fprintf(
-        stderr,
-        "Warning: ${%s} in %s of task \"%s\" in group \"%s\" stays as it is: there is "
-        "no port \"%s\"%s%s%s\n",
-        name, p->what, json_text(p->task, "Name"), json_text(p->group, "Name"), label,
-        near ? "; did you mean \"" : "", nm_s(near), near ? "\"?" : "");
+    fprintf(stderr,
+            "Warning: ${%s} in %s of task \"%s\" in group \"%s\" is not replaced: there "
+            "is no port \"%s\"%s%s%s\n",
+            name, p->what, json_text(p->task, "Name"), json_text(p->group, "Name"), label,
+            near ? "; did you mean \"" : "", nm_s(near), near ? "\"?" : "");
 }
 
 static void check_text(const struct place *p, const char *text)

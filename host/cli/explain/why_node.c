@@ -65,7 +65,7 @@ static void hint_no_node(struct cli *c, const json_t *job, const json_t *nodes)
                                     : ""));
     fprintf(cli_hint_stream(c),
             "\n==> The job can run only in datacenter %s, node pool %s, and no node "
-            "there is ready. There are: %s.\n",
+            "there is ready. The cluster has: %s.\n",
             wanted.n ? wanted.text : "*",
             *json_text(job, "NodePool") ? json_text(job, "NodePool") : "default",
             there.n ? there.text : "no nodes");
@@ -267,8 +267,8 @@ static void hint_constraint(struct cli *c, const json_t *job, const json_t *grou
         fprintf(cli_hint_stream(c), "    Node %s\n", trouble);
     else if (l.n && nm_has_prefix(target, "attr.consul.") &&
              group_can_avoid_consul(group))
-        fputs("    A service is registered in Consul unless its block says otherwise. "
-              "Without Consul: service { provider = \"nomad\" }\n",
+        fputs("    Services are registered in Consul by default. Without Consul: service "
+              "{ provider = \"nomad\" }\n",
               cli_hint_stream(c));
 }
 
@@ -314,7 +314,7 @@ bool cli_hint_mesh(struct cli *c, const json_t *job, const json_t *group)
         fprintf(cli_hint_stream(c),
                 "\n==> No node can run a proxy, which a service with 'connect' needs, as "
                 "in " CLI_GROUPS ". Install the agent below /usr for the driver exec, or "
-                                 "add its folder to chroot_env; "
+                "add its folder to chroot_env; "
                 "'nomad node status -verbose NODE' then shows mesh.proxy.driver.\n");
     else if (none)
         fprintf(cli_hint_stream(c),

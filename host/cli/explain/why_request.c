@@ -130,11 +130,11 @@ static void hint_error_truncated(struct cli *c)
         return;
     if (job)
         fprintf(stderr,
-                "\n==> The error message is longer than this. To see all of it: nomad "
-                "job validate %s%s\n",
+                "\n==> The error message was truncated. To see all of it: nomad job "
+                "validate %s%s\n",
                 cli_given(c, "json") ? "-json " : "", cli_shell_quote(c, c->args[0]));
     else
-        fputs("\n==> The error message is longer than this\n", stderr);
+        fputs("\n==> The error message was truncated\n", stderr);
 }
 
 void cli_hint_refused(struct cli *c)

@@ -56,8 +56,8 @@ static void check_user(struct cli *c, const json_t *task)
         return;
     fflush(stdout);
     fprintf(stderr,
-            "Warning: user of task \"%s\" is a reference; write the name of a user in "
-            "quotes: \"%.*s\"\n",
+            "Warning: user of task \"%s\" is a variable reference; write the name of a "
+            "user in quotes: \"%.*s\"\n",
             json_text(task, "Name"), (int)(p - user) - 2, user + 2);
 }
 

@@ -21,7 +21,7 @@ static void check_one(struct cli *c, const json_t *group, const json_t *task,
         return;
     fflush(stdout);
     fprintf(stderr,
-            "Warning: a template of task \"%s\" in group \"%s\" cannot be read, the task "
+            "Warning: a template of task \"%s\" in group \"%s\" is invalid, so the task "
             "will fail: %s\n",
             json_text(task, "Name"), json_text(group, "Name"), e.what);
 }
@@ -133,7 +133,7 @@ static const char *policy_command_format(struct cli *c, const json_t *alloc,
 
     return nm_arena_printf(
         c->arena,
-        "The job does not have the right to read it. To allow it, run: echo %s | nomad "
+        "The job is not allowed to read the variable. To allow it, run: echo %s | nomad "
         "acl policy apply -namespace %s -job %s %s -",
         cli_shell_quote(c, rules), json_text(alloc, "Namespace"),
         cli_shell_quote(c, json_text(alloc, "JobID")), policy_name(c, m->path));
@@ -154,8 +154,9 @@ static const char *variable_hint_format(struct cli *c, const json_t *alloc,
     c->curl = at.curl;
     json_decref(found);
     if (r == 0)
-        return "It exists now: the task reads it within 30 seconds.";
-    return nm_arena_printf(c->arena, "Create it with: nomad var put %s%s%s%s KEY=VALUE",
+        return "The variable exists now: the task reads it within 30 seconds.";
+    return nm_arena_printf(c->arena,
+                           "Create the variable with: nomad var put %s%s%s%s KEY=VALUE",
                            other ? "-namespace " : "", other ? m->ns : "",
                            other ? " " : "", cli_shell_quote(c, m->path));
 }

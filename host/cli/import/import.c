@@ -300,8 +300,8 @@ struct import_group *import_find_group(struct import *im, struct import_job *j,
     if (at != &j->groups && !host_network)
         import_add_note(
             im, &g->notes,
-            "Its port is in use in the other group, so this group has a network "
-            "of its own. Others reach it with nomadService in a template.");
+            "A port of this group is in use in the other group, so this group has a "
+            "network of its own. Other groups reach it with nomadService in a template.");
     return *at = g;
 }
 
@@ -443,8 +443,10 @@ static int secrets_write(struct import *im)
 
     if (im->secrets.n && !cli_flag(im->c, "stdout")) {
         nm_buf_printf(&b,
-                      "# Secrets of the job. Delete this file when the cluster has "
-                      "them.\npath = \"nomad/jobs/%s\"\n\nitems {\n",
+                      "# Secrets of the job. Delete this file after you have stored "
+                      "them with 'nomad var put'.\n"
+                      "path = \"nomad/jobs/%s\"\n"
+                      "\nitems {\n",
                       im->name);
         for (uint32_t i = 0; i < im->secrets.n; i++)
             nm_buf_printf(&b, "%s = %s\n", im->secrets.k[i],
@@ -528,7 +530,7 @@ int cli_job_import(struct cli *c)
     im.name = import_make_name(&im, name ? name : folder_get_name(&im));
     if (r < 0)
         r = cli_fail("Failed to read %s: %s", path,
-                     r == -EILSEQ ? "it is not a text" : strerror(-r));
+                     r == -EILSEQ ? "it is not a text file" : strerror(-r));
     else
         r = import_convert(&im, path, nm_buf_cstr(&text));
     nm_buf_done(&text);

@@ -729,7 +729,8 @@ static void service_convert(struct import *im, const struct nm_value *file,
         p->check_path = s.check_path;
     if (!s.t->image) {
         s.t->image = "\"\"";
-        import_add_note(im, &s.t->notes, "The service has no image: name one.");
+        import_add_note(im, &s.t->notes,
+                        "The service has no image: set one in the config of this task.");
     }
     g = import_find_group(im, im->jobs, s.t->name, s.host_network, s.ports);
     import_add_task(im, g, s.t, s.ports);

@@ -177,8 +177,8 @@ static const char *ingress_find_obstacle(const struct import_group *g,
 {
     if (block->obstacle || !g->has_host_network)
         return block->obstacle;
-    return "the container has a fixed port in the network of the node. Remove static, "
-           "and let it listen on $NOMAD_PORT_<label>";
+    return "the container has a fixed port in the host network. Remove static, and make "
+           "the program listen on $NOMAD_PORT_<label>";
 }
 
 static bool port_has_ingress(const struct import_group *g, const struct import_port *p)
@@ -298,7 +298,9 @@ static void write_group(struct import *im, struct nm_buf *b, const struct import
         write_block(b, "restart {\ninterval = \"5m\"\nattempts = 10\ndelay = \"5s\"\n"
                        "mode = \"delay\"\n}\n");
     if (service && group_has_ingress(g))
-        write_block(b, "shutdown_delay = \"5s\" # for the proxy to stop its requests\n");
+        write_block(
+            b,
+            "shutdown_delay = \"5s\" # gives the proxy time to stop sending requests\n");
     write_network(b, g);
     for (const struct import_port *p = g->ports; p && service; p = p->next)
         if (p->is_published)

@@ -115,7 +115,7 @@ static int dispatch_wait_end(struct cli *c, const char *job)
     }
     if (stopped || !json_array_size(list)) {
         cli_warn("The job %s. To see the reason: nomad job status %s",
-                 stopped ? "was stopped before its end"
+                 stopped ? "was stopped before it finished"
                          : "has ended without an allocation",
                  cli_shell_quote(c, job));
         code = 2;

@@ -63,7 +63,8 @@ static void print_group(struct cli *c, const json_t *g)
     if (json_array_size(json_member(g, "Nodes")))
         print_nodes(c, json_member(g, "Nodes"));
     else if (all)
-        puts("The names of the nodes are omitted, because the token has no node:read.");
+        puts("The names of the nodes are omitted, because the token has no node:read "
+             "permission.");
 }
 
 /* Adds the explanation of one group to `groups`. */
@@ -133,7 +134,8 @@ int cli_job_explain(struct cli *c)
             print_group(c, g);
         }
         if (c->args_n < 2 && all > GROUPS_MAX)
-            printf("\n%zu more groups are not shown. Name one of them after the job.\n",
+            printf("\n%zu more groups are not shown. To see one of them, add its "
+                   "name after the job ID.\n",
                    all - GROUPS_MAX);
         hint_waiting(c, id, job);
     }

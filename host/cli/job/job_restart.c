@@ -96,7 +96,8 @@ static const char *alloc_wait_for(struct cli *c, const char *id, const char *key
         if (done(value))
             return value;
     }
-    nm_fail(&c->err, -ETIMEDOUT, "nothing happened for %d seconds", REPLACED_MAX_S);
+    nm_fail(&c->err, -ETIMEDOUT, "the allocation made no progress for %d seconds",
+            REPLACED_MAX_S);
     return NULL;
 }
 

@@ -522,8 +522,9 @@ static void hint_child_jobs(struct cli *c, const char *id, bool queue_ends)
     }
     json_decref(list);
     if (n)
-        fprintf(stderr, "    %zu of its runs %s on. To stop %s: nomad job stop%s%s\n", n,
-                n == 1 ? "goes" : "go", n == 1 ? "it" : "them", names,
+        fprintf(stderr,
+                "    %zu of its runs %s still active. To stop %s: nomad job stop%s%s\n",
+                n, n == 1 ? "is" : "are", n == 1 ? "it" : "them", names,
                 n > 5 ? " ..." : "");
 }
 

@@ -79,7 +79,9 @@ static void hint_placement(struct cli *c, const json_t *eval)
         cli_hint_unplaced(c, job, eval);
     json_decref(job);
     if (*json_text(eval, "BlockedEval") && cli_hints_enabled(c))
-        fprintf(stderr, "    It starts automatically as soon as that changes%s\n",
+        fprintf(stderr,
+                "    The remaining allocations start automatically as soon as they can "
+                "be placed%s\n",
                 *json_text(eval, "DeploymentID") && isatty(STDOUT_FILENO)
                     ? "; Ctrl+C stops this command, not the job"
                     : "");
@@ -286,8 +288,8 @@ static void hint_still_running(struct cli *c, const char *status, bool *logged)
         return;
     *logged = true;
     fflush(stdout);
-    fputs("    It continues until it is healthy or its deadline has passed; Ctrl+C stops "
-          "this command, not the job\n",
+    fputs("    The deployment continues until it is healthy or its deadline has passed; "
+          "Ctrl+C stops this command, not the job\n",
           stderr);
 }
 

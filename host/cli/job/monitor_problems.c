@@ -40,11 +40,11 @@ const char *cli_exit_advice(const json_t *event)
     if (strcmp(json_text(event, "Type"), "Terminated"))
         return NULL;
     if (!strcmp(nm_s(json_text(json_member(event, "Details"), "oom_killed")), "true"))
-        return "It used more memory than its limit: increase memory in its resources "
-               "block";
+        return "The task used more memory than its limit: increase memory in its "
+               "resources block";
     if (!event_is_failure(event))
-        return "It finished successfully, but a service must keep running; for work that "
-               "finishes, set type = \"batch\"";
+        return "The task finished successfully, but a service must keep running; for "
+               "work that finishes, set type = \"batch\"";
     return NULL;
 }
 

@@ -7,9 +7,9 @@ static const struct {
     const char *status, *remedy;
 } remedies[] = {
     { "no proxy",
-      "Run a job with an ingress_plugin, such as the example ingress.nomad.hcl. If it "
-      "exists, it is being updated, or 'nomad job status' shows why it does not run." },
-    { "proxy outdated", "A proxy does not load the newest routes. 'nomad alloc status' "
+      "Run a job with an ingress_plugin, such as the example ingress.nomad.hcl. If that "
+      "job exists, it is being updated or does not run: check 'nomad job status'." },
+    { "proxy outdated", "A proxy has not loaded the newest routes. 'nomad alloc status' "
                         "of the proxy shows the reason." },
     { "denied",
       "The host is not assigned to the namespace. 'nomad job plan' prints the remedy." },
@@ -88,6 +88,6 @@ void cli_print_job_ingress(struct cli *c, const json_t *job)
     else if (json_array_size(routes))
         routes_print(routes);
     else
-        puts("No routes: no allocation with an ingress block runs");
+        puts("No routes: no allocation with an ingress block is running");
     json_decref(routes);
 }

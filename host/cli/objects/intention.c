@@ -64,7 +64,7 @@ int cli_intention_create(struct cli *c)
                      "Source", p.source, "Destination", p.destination, "Action", action,
                      "Description", nm_s(cli_value(c, "description")));
     if (!body)
-        return cli_fail("The arguments are not texts in UTF-8");
+        return cli_fail("The arguments are not valid UTF-8");
     r = cli_request(c, "PUT", body, NULL, "/v1/intention");
     json_decref(body);
     if (r < 0)
@@ -148,7 +148,7 @@ static void bundle_print(struct cli *c, const json_t *bundle)
     size_t i;
 
     if (!json_array_size(json_member(bundle, "Roots"))) {
-        puts("No authority exists yet: no task has requested a certificate");
+        puts("No certificate authority exists yet: no task has requested a certificate");
         return;
     }
     printf("Trust Domain = %s\n\n", json_text(bundle, "TrustDomain"));
@@ -167,7 +167,7 @@ int cli_operator_authority_show(struct cli *c)
     int r = 0;
 
     if (cli_get(c, &bundle, "/v1/operator/authority") < 0)
-        return cli_fail("Error reading the authority: %s", c->err.what);
+        return cli_fail("Error reading the certificate authority: %s", c->err.what);
     if (cli_flag(c, "pem")) {
         json_array_foreach(json_member(bundle, "Roots"), i, root)
             fputs(json_text(root, "Certificate"), stdout);
@@ -184,7 +184,7 @@ int cli_operator_authority_rotate(struct cli *c)
 
     if (cli_request(c, "PUT", NULL, &bundle, "/v1/operator/authority/rotate%s",
                     cli_flag(c, "revoke") ? "?revoke=true" : "") < 0)
-        return cli_fail("Error rotating the authority: %s", c->err.what);
+        return cli_fail("Error rotating the certificate authority: %s", c->err.what);
     bundle_print(c, bundle);
     json_decref(bundle);
     return 0;

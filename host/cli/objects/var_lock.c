@@ -279,8 +279,8 @@ int cli_var_lock(struct cli *c)
     v = variable_parse(&l, &from);
     if (!v)
         return cli_fail("Failed to parse variable data: %s", c->err.what);
-    r = !*l.path ? cli_fail("The specification contains no path: write the path before "
-                            "it")
+    r = !*l.path ? cli_fail("The variable specification contains no path: give the path "
+                            "as the first argument")
         : from >= c->args_n
             ? cli_fail("Missing the command to run while the lock is held")
             : 0;

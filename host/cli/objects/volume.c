@@ -278,8 +278,7 @@ static void hint_volume_place(struct cli *c)
     if (hit && (*in || !cli_given(c, "type")))
         fprintf(stderr, "\n==> \"%s\" is a %s: nomad volume delete -type %s%s %s\n",
                 c->args[0],
-                strcmp(type, "host") != 0 ? "volume of another namespace"
-                                          : "volume of a node",
+                strcmp(type, "host") != 0 ? "volume of another namespace" : "host volume",
                 type, in, cli_shell_quote(c, c->args[0]));
     json_decref(hits);
     json_decref(all);

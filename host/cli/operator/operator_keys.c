@@ -270,7 +270,8 @@ int cli_operator_snapshot_restore(struct cli *c)
     if (cli_send(c, &raw, "/v1/operator/snapshot") < 0 ||
         (c->status != 200 && cli_set_response_error(c, &raw.answer) < 0)) {
         r = cli_fail("Failed to get restore snapshot: %s", c->err.what);
-        cli_hint_unsure(c, "job status (what is newer than the snapshot is gone then)");
+        cli_hint_unsure(
+            c, "job status (after a restore, changes newer than the snapshot are gone)");
     } else
         r = puts("Snapshot Restored") < 0;
     nm_buf_done(&raw.head);

@@ -71,7 +71,7 @@ int cli_sentinel_apply(struct cli *c)
                      nm_buf_cstr(&text));
     nm_buf_done(&text);
     if (!body)
-        return cli_fail("The policy in %s is not a text in UTF-8", path);
+        return cli_fail("The policy in %s is not valid UTF-8 text", path);
     r = cli_request(c, "PUT", body, NULL, "/v1/sentinel/policy/%s", cli_esc(c, name));
     json_decref(body);
     if (r < 0)

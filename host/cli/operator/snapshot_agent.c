@@ -74,8 +74,9 @@ static int config_apply_key(struct cli *c, const char *block, const char *key,
         if (!nm_streq(keys[i].block, block) || !nm_streq(keys[i].key, key))
             continue;
         if (!text)
-            return cli_fail("Error in %s: %s.%s must be a text, a whole number or a bool",
-                            c->args[0], block, key);
+            return cli_fail(
+                "Error in %s: %s.%s must be a string, a whole number or a bool",
+                c->args[0], block, key);
         if (*text && !cli_given(c, keys[i].option))
             cli_set_option(c, keys[i].option, text);
         return 0;
@@ -128,7 +129,8 @@ static const struct nm_agent_snapshot_storage *storage_from_options(struct cli *
     s->bucket = option_text(c, "aws-s3-bucket");
     s->container_name = option_text(c, "azure-blob-container-name");
     if (!!*s->bucket + !!*s->container_name + !!*path > 1) {
-        cli_fail("Error: more than one storage is set. Run one command for each of them");
+        cli_fail("Error: more than one storage is set. Run a separate snapshot agent for "
+                 "each storage");
         return NULL;
     }
     if (*s->bucket) {
@@ -280,7 +282,7 @@ int cli_operator_snapshot_agent(struct cli *c)
     struct cli_snapshot_agent_settings settings;
 
     if (!c->hooks->access_snapshots || !c->hooks->at_rest)
-        return cli_fail("Error: this program cannot run the plugins of storages");
+        return cli_fail("Error: this program cannot run snapshot storage plugins");
     if (cli_snapshot_agent_read_settings(c, &settings) != 0)
         return 1;
     s.storage = settings.storage;

@@ -233,7 +233,8 @@ static void screen_open_shell(struct screen *s)
          i++)
         task = task_after(t, task);
     if (strcmp(json_text(json_member(states, task), "State"), "running") != 0) {
-        snprintf(t->notice, sizeof t->notice, "A shell needs a task that runs.");
+        snprintf(t->notice, sizeof t->notice,
+                 "Cannot open a shell: the task is not running.");
         return;
     }
     tty_close();
@@ -362,7 +363,7 @@ static int top_read_options(struct cli *c, struct top *t)
         struct nm_buf b = { 0 };
         for (size_t k = 0; orders[k]; k++)
             nm_buf_printf(&b, "%s%s", k ? ", " : "", orders[k]);
-        cli_fail("-sort: %s cannot be sorted by \"%s\" but by: %s", v, by,
+        cli_fail("-sort: %s cannot be sorted by \"%s\"; use one of: %s", v, by,
                  nm_buf_cstr(&b));
         nm_buf_done(&b);
         return 1;

@@ -82,5 +82,5 @@ void top_action_run_shell(struct top *t, const char *task)
         snprintf(t->notice, sizeof t->notice, "Cannot start the shell: %s", strerror(r));
     else if (status != 0)
         snprintf(t->notice, sizeof t->notice,
-                 "The shell ended with an error. Its output is shown after q.");
+                 "The shell exited with an error. Press q to quit and see its output.");
 }

@@ -334,10 +334,10 @@ static void empty_list_draw(const struct top *t, struct nm_buf *out)
     for (struct nm_map_iter i = { 0 }; nm_map_next(t->rows[TOP_JOBS], &i);) {
         const struct top_row *r = i.val;
         if (!strcmp(r->name, t->filter) && !(r->running + r->waiting)) {
-            nm_buf_printf(out,
-                          "No allocation runs. To see the reason: nomad job status %s%s",
-                          strcmp(r->ns, "default") ? "-namespace " : "",
-                          strcmp(r->ns, "default") ? cli_printable(t->c, r->ns) : "");
+            nm_buf_printf(
+                out, "No allocation is running. To see the reason: nomad job status %s%s",
+                strcmp(r->ns, "default") ? "-namespace " : "",
+                strcmp(r->ns, "default") ? cli_printable(t->c, r->ns) : "");
             nm_buf_printf(out, "%s%s", strcmp(r->ns, "default") ? " " : "",
                           cli_shell_quote(t->c, cli_printable(t->c, r->name)));
             return;

@@ -132,7 +132,9 @@ static void disk_on_node_received(const struct nm_error *e, void *resp, void *ar
     d->call = NULL;
     if (e || !r->node || nm_empty(r->node->http_addr) ||
         nm_streq(r->node->status, "down")) {
-        disk_finish(d, e ? e->what : "its node no longer exists");
+        disk_finish(
+            d, e ? e->what
+                 : "the node of the previous allocation is down or no longer exists");
         return;
     }
     x->d = d;
@@ -156,12 +158,12 @@ static void disk_on_alloc_received(const struct nm_error *e, void *resp, void *a
 
     d->call = NULL;
     if (e || !r->alloc) {
-        disk_finish(d, e ? e->what : "the servers have deleted it");
+        disk_finish(d, e ? e->what : "the servers have deleted the previous allocation");
         return;
     }
     d->index = r->meta.index;
     if (nm_streq(r->alloc->client_status, "lost")) {
-        disk_finish(d, "its node is lost");
+        disk_finish(d, "the node of the previous allocation is lost");
         return;
     }
     if (!nm_streq(r->alloc->client_status, "complete") &&
@@ -170,7 +172,7 @@ static void disk_on_alloc_received(const struct nm_error *e, void *resp, void *a
         return;
     }
     if (nm_streq(r->alloc->node_id, d->a->c->node.id)) {
-        disk_finish(d, "its node has deleted it");
+        disk_finish(d, "this node has already deleted the previous allocation");
         return;
     }
     q = NM_MAKE(nm_node_specific_request);

@@ -164,9 +164,8 @@ static void volume_on_claimed(const struct nm_error *e, void *resp, void *arg)
         return;
     }
     if (e || !r->volume || !rq) {
-        volume_finish_mount(v, e ? e->what
-                                 : "the servers return no information about "
-                                   "it");
+        volume_finish_mount(
+            v, e ? e->what : "the servers returned no information about the volume");
         return;
     }
     nm_unref(v->claim);
@@ -397,7 +396,7 @@ static void volume_start_unmount(struct alloc_volume *v)
         return;
     }
     if (v->failures == 3) /* not earlier, because the plugin may still be starting */
-        log_warn(CLIENT_LOG, "a volume stays mounted until its plugin is back",
+        log_warn(CLIENT_LOG, "a volume stays mounted until its plugin is available again",
                  "alloc_id", v->all->a->id, "volume", v->id, "reason", e.what, NULL);
     volume_retry_unmount(v, e.what);
 }

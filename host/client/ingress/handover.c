@@ -73,10 +73,10 @@ static void handover_end(void *arg)
 
 static void handover_fail(struct handover *h, const char *reason)
 {
-    _cleanup_free_ char *text = nm_asprintf(
-        "The node refuses connections until the next proxy runs, because the ports "
-        "cannot be held: %s",
-        reason);
+    _cleanup_free_ char *text =
+        nm_asprintf("The node refuses connections until the next proxy runs, because the "
+                    "ports cannot be kept open: %s",
+                    reason);
 
     taskrun_message(h->t, INGRESS_EVENT_TYPE, text);
     handover_end(h);

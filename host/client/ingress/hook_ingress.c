@@ -36,7 +36,7 @@
 /* Each of the two files exists twice while it is replaced. */
 #define FILES_AT_ONCE 4
 #define FILE_MAX (64 << 20) /* fits into one request to the launcher */
-#define SPACE_REMEDY "raise secrets in the block resources of this task"
+#define SPACE_REMEDY "increase resources.secrets of this task"
 
 struct ingress_file {
     struct ingress *ingress;
@@ -53,7 +53,7 @@ struct ingress_file {
 struct ingress {
     struct taskrun *t;
     struct mesh_call watch;
-    uint64_t index;                 /* index of the last answer of Ingress.View */
+    uint64_t index;        /* index of the last answer of Ingress.View */
     uint64_t loaded_index; /* index of the last answer that the proxy has loaded */
     struct nm_timer outdated_timer; /* runs while loaded_index differs from index */
     bool is_outdated;
@@ -287,8 +287,7 @@ static void ingress_file_write(void *arg)
         struct nm_error e = { 0 };
 
         nm_fail(&e, -EFBIG,
-                "it would have more than %d MB. Use proxies in several "
-                "namespaces",
+                "the file would be larger than %d MB. Use proxies in several namespaces",
                 FILE_MAX >> 20);
         ingress_file_on_written(f, &e);
         return;
@@ -403,7 +402,8 @@ static void ingress_on_routes(const struct nm_error *e, void *resp, void *arg)
 
     in->watch.pending = NULL;
     if (e) {
-        mesh_call_retry(in->t, &in->watch, "The servers do not send the routes", e,
+        mesh_call_retry(in->t, &in->watch,
+                        "Cannot get the ingress routes from the servers", e,
                         ingress_watch, in);
         return;
     }

@@ -148,7 +148,7 @@ static void certificate_schedule_renewal(struct certificate *c)
 
 static void certificate_retry(struct certificate *c, const struct nm_error *e)
 {
-    mesh_call_retry(c->t, &c->sign, "The servers do not sign the certificate", e,
+    mesh_call_retry(c->t, &c->sign, "Cannot get a signed certificate from the servers", e,
                     certificate_request, c);
 }
 
@@ -163,7 +163,7 @@ static void certificate_on_signed(const struct nm_error *e, void *resp, void *ar
     c->sign.pending = NULL;
     certificate_pass_turn(c);
     if (!e && (!r->bundle || !r->bundle->roots.n || r->ttl.ns < NM_CERTIFICATE_TTL_MIN)) {
-        nm_fail(&empty, NM_EREMOTE, "the answer is incomplete");
+        nm_fail(&empty, NM_EREMOTE, "the response is incomplete");
         e = &empty;
     }
     if (e) {
@@ -244,7 +244,8 @@ static void certificate_on_roots(const struct nm_error *e, void *resp, void *arg
 
     c->watch.pending = NULL;
     if (e) {
-        mesh_call_retry(c->t, &c->watch, "The servers do not send the trusted roots", e,
+        mesh_call_retry(c->t, &c->watch,
+                        "Cannot get the trusted root certificates from the servers", e,
                         certificate_watch, c);
         return;
     }

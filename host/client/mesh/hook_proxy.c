@@ -210,7 +210,7 @@ static void proxy_on_view(const struct nm_error *e, void *resp, void *arg)
 
     p->watch.pending = NULL;
     if (e) {
-        mesh_call_retry(p->t, &p->watch, "The servers do not send the intentions", e,
+        mesh_call_retry(p->t, &p->watch, "Cannot get the intentions from the servers", e,
                         proxy_watch, p);
         return;
     }

@@ -42,7 +42,7 @@ static void drain_finish(struct drain *d)
 
 static void drain_on_timeout(void *arg)
 {
-    log_warn(CLIENT_LOG, "the drain was not complete in time", NULL);
+    log_warn(CLIENT_LOG, "the node drain was not complete in time", NULL);
     drain_finish(arg);
 }
 

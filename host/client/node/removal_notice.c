@@ -165,7 +165,8 @@ static void removal_drain(void *arg)
     q->drain_strategy = NM_NEW(a, nm_drain_strategy);
     q->drain_strategy->deadline.ns =
         NM_MAX(w->removal_ns - env_now(w->c->env) - STOP_MARGIN, NM_SECOND);
-    nm_map_set(a, &q->meta, "message", "the cloud removes this machine");
+    nm_map_set(a, &q->meta, "message",
+               "the cloud provider is about to remove this machine");
     node_write(w->c, &q->opt);
     w->call =
         rpc_call(w->c->servers, RPC_node_update_drain, q, removal_on_drain_started, w);
@@ -189,8 +190,9 @@ static void removal_on_answer(const struct nm_error *e, int status, const char *
         env_timer(w->c->env, &w->timer, POLL_INTERVAL, removal_poll, w);
         return;
     }
-    log_warn(CLIENT_LOG, "the cloud removes this machine; draining the node", "cloud",
-             w->source->cloud, NULL);
+    log_warn(CLIENT_LOG,
+             "the cloud provider is about to remove this machine; draining the node",
+             "cloud", w->source->cloud, NULL);
     removal_drain(w);
 }
 

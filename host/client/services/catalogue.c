@@ -48,8 +48,7 @@ static void catalogue_remove_wish(struct catalogue *k, const char *id)
 /* ---- wishes ------------------------------------------------------------------------ */
 void catalogue_schedule_run(struct catalogue *k)
 {
-    if (!k->busy && !k->stopped &&
-        !k->failures) /* otherwise a later callback runs it */
+    if (!k->busy && !k->stopped && !k->failures) /* otherwise a later callback runs it */
         env_timer(k->c->env, &k->timer, 0, catalogue_run, k);
 }
 
@@ -245,8 +244,8 @@ void catalogue_set_unavailable(struct catalogue *k, int code, const char *reason
     log_warn(CLIENT_LOG,
              refuses ? "the service catalog cannot be used; the client sends the changes "
                        "as soon as it can"
-                     : "the service catalog does not respond; existing "
-                       "there stays, changes are brought when it is back",
+                     : "the service catalog does not respond; existing registrations "
+                       "stay, and the client sends the changes when it responds again",
              "name", plugin_name(k->p), "reason", reason, NULL);
     node_event(k->c, "Discovery", text, "plugin", plugin_name(k->p));
 }

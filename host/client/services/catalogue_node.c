@@ -97,8 +97,9 @@ void catalogue_update(struct client *c, struct plugin *p, const nomad_map *attrs
         k->attrs_are_saved = false;
         catalogue_save(k);
         node_schedule_register(c);
-        log_info(CLIENT_LOG, "the service catalog has changed", "name", plugin_name(p),
-                 "health", health == NOMAD_HEALTHY ? "healthy" : "unhealthy", "reason",
+        log_info(CLIENT_LOG, "the status of the service catalog has changed", "name",
+                 plugin_name(p), "health",
+                 health == NOMAD_HEALTHY ? "healthy" : "unhealthy", "reason",
                  nm_s(description), NULL);
     }
     k->health_known = true;

@@ -37,7 +37,9 @@ static bool task_may_run(const struct taskrun *t, int64_t *ret_wait_ns)
     a = nm_arena_new();
     zone_name = nm_empty(s->cron->timezone) ? "Local" : s->cron->timezone;
     if (!nm_zone_load(zone_name, a, &zone)) {
-        log_warn(CLIENT_LOG, "a schedule uses UTC: this node does not know its time zone",
+        log_warn(CLIENT_LOG,
+                 "a task's schedule uses UTC, because this node cannot load the "
+                 "schedule's time zone",
                  "alloc_id", t->a->id, "task", t->task->name, "timezone", zone_name,
                  NULL);
         zone = NULL;

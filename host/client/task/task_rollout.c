@@ -66,10 +66,12 @@ void task_rollout_request(struct taskrun *t, const char *kind, bool is_restored,
                               index ? index : CHANGE_INDEX_UNKNOWN);
     t->changes.wants_rollout = true;
     taskrun_save(t);
-    taskrun_message(t, type,
-                    is_restored ? "The data is again that with which the task has started"
-                                : "The data has changed. The task keeps the previous "
-                                  "data until a deployment replaces the allocation");
+    taskrun_message(
+        t, type,
+        is_restored
+            ? "The data has changed back to the version with which the task started"
+            : "The data has changed. The task keeps the previous "
+              "data until a deployment replaces the allocation");
     /* Cancel a request in progress: its answer may not cover this change. */
     task_rollout_stop(t);
     task_rollout_send(t);

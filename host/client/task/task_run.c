@@ -486,7 +486,8 @@ void do_stop(struct taskrun *t)
         return;
     if (t->stop_tries++ >= STOP_TRIES) {
         if (!t->err.code)
-            nm_fail(&t->err, -ETIMEDOUT, "the driver did not report the end of the task");
+            nm_fail(&t->err, -ETIMEDOUT,
+                    "the driver did not report that the task exited");
         do_vanished(t);
         return;
     }

@@ -614,7 +614,7 @@ int tenv_check_size(const struct tenv *e, struct nm_error *reterr)
         return 0;
     return nm_fail(
         reterr, -E2BIG,
-        "the text of the task exceeds %u MiB after its references (${...}) are replaced",
+        "the task definition exceeds %u MiB after its references (${...}) are replaced",
         TENV_REFERENCES_MAX >> 20);
 }
 
@@ -629,7 +629,8 @@ int tenv_fail_unknown_secret(const struct tenv *e, const char *name,
     if (!b.n)
         return nm_fail(reterr, NM_EINVALID,
                        "${%s} is unknown: the task has no secret block", name);
-    return nm_fail(reterr, NM_EINVALID, "${%s} is unknown; the task has %s", name,
+    return nm_fail(reterr, NM_EINVALID,
+                   "${%s} is unknown; the task has these secrets: %s", name,
                    nm_buf_cstr(&b));
 }
 

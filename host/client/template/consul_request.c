@@ -267,7 +267,7 @@ static void consul_fail_unknown_cluster(void *arg)
 {
     struct consul_get *g = arg;
 
-    consul_fail(g, "the configuration of this node has no cluster with this name");
+    consul_fail(g, "the configuration of this node has no Consul cluster with this name");
     consul_get_free(g);
 }
 

@@ -291,7 +291,8 @@ const struct gt_value *tmpl_explode(struct gt_call *c)
                 gt_map_put(c->a, m, part, gt_map_get(l->v[i], "Value"));
             } else {
                 if (next && next->t != &gt_t_map)
-                    return gt_call_fail(c, "explode: \"%s\" is a key and a folder", part);
+                    return gt_call_fail(c, "explode: \"%s\" is both a key and a folder",
+                                        part);
                 if (!next) {
                     next = gt_value_new(c->a, &gt_t_map);
                     gt_map_put(c->a, m, part, next);

@@ -29,8 +29,8 @@ static bool secret_check_arguments(struct gt_call *c, const char *who)
         return gt_call_fail(c, "%s: missing path", who);
     for (size_t i = 0; i < c->n; i++)
         if (c->arg[i]->t->kind != GT_STRING || strchr(c->arg[i]->s, '\n'))
-            return gt_call_fail(c, "%s: expected text without line ends, got %s", who,
-                                c->arg[i]->t->name);
+            return gt_call_fail(c, "%s: expected a string without line breaks, got %s",
+                                who, c->arg[i]->t->name);
     for (size_t i = 1; i < c->n; i++)
         if (!strchr(c->arg[i]->s, '='))
             return gt_call_fail(c, "%s: not k=v pair \"%s\"", who, c->arg[i]->s);

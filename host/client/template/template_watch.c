@@ -16,8 +16,7 @@
 /* interval for data that does not support blocking queries */
 #define POLL (10 * NM_SECOND)
 #define MISSING_REPORT_DELAY (3 * NM_SECOND)
-#define MISSING_NAMES_MAX                                                                \
-    3 /* names that an event lists; the rest is only counted */
+#define MISSING_NAMES_MAX 3 /* names that an event lists; the rest is only counted */
 
 struct template_dep {
     struct templates *s;
@@ -644,7 +643,7 @@ void template_report_no_value(struct templates *s, struct template_file *f,
         return;
     f->no_value_reported = true;
     text = nm_asprintf(
-        "The template for %s wrote \"<no value>\": a member that it names does not "
+        "The template for %s wrote \"<no value>\": it refers to a key that does not "
         "exist%s. To fail instead, set error_on_missing_key",
         f->spec->dest_path,
         strstr(f->text, ".Data.") && !strstr(f->text, ".Data.data")

@@ -180,7 +180,7 @@ void storage_remove(struct storage *s)
     if (s->call)
         volume_call_cancel(nm_take(&s->call));
     if (s->description && !s->c->node.stopped)
-        storage_set_health(s, false, "its task has ended");
+        storage_set_health(s, false, "the plugin's task has stopped");
     else
         storage_free(s); /* it was never reported, or the node has stopped */
 }

@@ -148,8 +148,7 @@ static int assertion_add_key_id(struct nm_value *head,
         return e->code;
     if (nm_jws_thumbprint(cert, nm_streq(k->key_id_header, "x5t") ? NM_SHA1 : NM_SHA256,
                           &sum) < 0)
-        r = nm_fail(e, -EINVAL,
-                    "error parsing PemCert: it is no certificate in PEM form");
+        r = nm_fail(e, -EINVAL, "error parsing PemCert: not a PEM-encoded certificate");
     else
         nm_value_put(a, head, k->key_id_header, nm_value_str(a, nm_buf_cstr(&sum)));
     nm_buf_done(&sum);
@@ -206,7 +205,7 @@ static const char *assertion_sign(struct srv_call *c,
     nm_buf_putc(&text, '.');
     jwt_write_part(&text, assertion_make_payload(c, cfg));
     if (nm_jws_sign(key, x->key_algorithm, text.p, text.n, &sig) < 0) {
-        nm_fail(e, -EINVAL, "it cannot be signed with %s", x->key_algorithm);
+        nm_fail(e, -EINVAL, "the assertion cannot be signed with %s", x->key_algorithm);
     } else {
         nm_buf_putc(&text, '.');
         nm_base64(&text, sig.p, sig.n, true);
@@ -264,8 +263,9 @@ static void assertion_on_signed(void *arg, char **tokens, size_t n)
     exists = exists || NM_CONTAINER(it, struct sign_in, node) == w->s;
     if (exists)
         w->done(w->s, tokens && n ? nm_arena_str(w->s->c->a, tokens[0]) : NULL,
-                tokens && n ? NULL
-                            : "the servers have no key yet; try again in a moment");
+                tokens && n
+                    ? NULL
+                    : "the servers have no signing key yet; try again in a moment");
     free(w);
 }
 

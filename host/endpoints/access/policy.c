@@ -157,7 +157,9 @@ static int request_apply_patch(struct srv_call *c, const char *patch, struct nm_
     int r;
 
     if (!at || !*at)
-        return nm_fail(e, -EINVAL, "the policy wants to change what cannot be changed");
+        return nm_fail(
+            e, -EINVAL,
+            "the policy returned a patch, but this request contains no job to change");
     text = object_encode_json(c, &nm_job_schema, *at);
     r = nm_value_from_json(c->a, text, strlen(text), &old, e);
     if (r >= 0)
@@ -169,7 +171,7 @@ static int request_apply_patch(struct srv_call *c, const char *patch, struct nm_
     r = nm_json_decode(&nm_job_schema, j, nm_buf_cstr(&b), b.n, NM_JSON_HTTP, c->a, e);
     nm_buf_done(&b);
     if (r < 0)
-        return nm_error_prepend(e, "the job as the policy changed it");
+        return nm_error_prepend(e, "the job is invalid after the policy's change");
     req = nm_shallow_(c->rpc->method->req, c->req, c->a);
     *request_get_job_pointer(c->rpc->method->id, req) = j;
     c->req = req;

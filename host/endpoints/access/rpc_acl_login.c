@@ -69,7 +69,7 @@ void sign_in_fetch(struct sign_in *s, const struct nm_fetch *f, sign_in_next *ne
     if (by->fetch)
         s->pending = by->fetch(by->arg, f, sign_in_on_response, s);
     else
-        unheard(s, "this server asks nobody outside");
+        unheard(s, "this server cannot send requests to external services");
 }
 
 const char *sign_in_status_text(struct nm_arena *a, int status)

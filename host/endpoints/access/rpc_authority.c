@@ -9,8 +9,8 @@ bool srv_check_mesh_support(struct srv_call *c)
     if (server_all_speak(c->s, SERVER_SPEAKS_MESH))
         return true;
     srv_fail_http(c, 500,
-                  "a server of this region has a version without certificates for tasks "
-                  "and intentions; upgrade all servers first");
+                  "a server of this region does not support certificates for tasks and "
+                  "intentions; upgrade all servers first");
     return false;
 }
 
@@ -62,7 +62,8 @@ static void authority_on_rotated(struct srv_call *c, uint64_t index,
     struct nm_authority_rotate_response *r = c->resp;
 
     if (!res->flag) {
-        srv_fail_http(c, 409, "the authority changed during the rotation; try again");
+        srv_fail_http(c, 409,
+                      "the certificate authority changed during the rotation; try again");
         return;
     }
     r->bundle = authority_get_bundle(c->s, c->a);

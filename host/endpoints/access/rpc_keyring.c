@@ -100,7 +100,8 @@ static void keywatch_move_authority(struct server *s)
     if (authority_encrypt_again(s, a, &entry, &e) == 0)
         keywatch_propose(s, FSM_authority_set, entry);
     else
-        log_error("keyring", "cannot encrypt the authority of tasks with the new key",
+        log_error("keyring",
+                  "cannot encrypt the certificate authority for tasks with the new key",
                   "reason", e.what, NULL);
 }
 

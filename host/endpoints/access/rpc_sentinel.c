@@ -167,7 +167,8 @@ int sentinel_check_request(struct srv_call *c, struct nm_error *e)
     if ((id == RPC_csi_volume_create || id == RPC_csi_volume_register) &&
         request_get_csi_volumes(c)->n > 1)
         return nm_fail_http(
-            e, 400, "policies decide about volumes: send one volume in a request");
+            e, 400,
+            "policies check each volume separately: send only one volume per request");
     if (id != RPC_sentinel_upsert)
         return 0;
     if (in->policies.n == 0)

@@ -24,7 +24,8 @@ static int service_check_hosts(struct srv_call *c, const char *ns,
         for (uint32_t k = 0; k < rule->hosts.n; k++) {
             if (++*checked > HOSTS_CHECKED_MAX)
                 return nm_fail(reterr, NM_EVALIDATION,
-                               "a job can have %d hosts; divide it into several jobs",
+                               "a job can have at most %d ingress hosts; divide it into "
+                               "several jobs",
                                HOSTS_CHECKED_MAX);
             if (ingress_check_host(c->s, ns, rule->hosts.v[k],
                                    nm_ingress_tls_parse(rule->tls), reterr) < 0)
@@ -232,6 +233,6 @@ void job_check_ingress(struct srv_call *c, const struct nm_job *j, nomad_strings
         job_check_routes(c, j, errors, warnings);
     if (is_used && !server_all_speak(c->s, SERVER_SPEAKS_INGRESS))
         nm_strings_push(c->a, errors,
-                        "a server of this region does not know ingress and "
+                        "a server of this region does not support ingress and "
                         "ingress_plugin: upgrade all servers first");
 }

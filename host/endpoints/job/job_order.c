@@ -71,9 +71,8 @@ void job_check_order(struct srv_call *c, const struct nm_job *j, nomad_strings *
     if (!server_all_speak(c->s, SERVER_SPEAKS_ORDER))
         nm_strings_push(
             c->a, errors,
-            "a server of this region does not know depends_on, schedule, "
-            "max_running, all_or_nothing, catch_up and rebalance: upgrade all "
-            "servers first");
+            "a server of this region does not support depends_on, schedule, max_running, "
+            "all_or_nothing, catch_up and rebalance: upgrade all servers first");
     cycle = job_find_cycle(c, j);
     if (cycle)
         nm_strings_push(c->a, errors, cycle);

@@ -223,7 +223,8 @@ static int routes_run_view(struct srv_call *c, struct nm_error *e)
 
     if (!alloc || fsm_alloc_is_client_terminal(alloc) ||
         !ingress_find_proxy_task(alloc, in->task))
-        return nm_fail_http(e, 404, "the allocation has ended, or has no such proxy");
+        return nm_fail_http(e, 404,
+                            "the allocation has stopped, or has no such proxy task");
     /* Record the index only in the first run: an old query that the proxy has since
      * replaced may still be blocked here, and would record an outdated index. */
     if (!c->state)

@@ -149,8 +149,8 @@ static int intention_check_names(const struct nm_intention_request *req,
         return nm_fail_http(e, 400, "the destination must be in one namespace, not in *");
     if (is_wildcard(req->source_namespace) && !is_wildcard(req->source))
         return nm_fail_http(e, 400,
-                            "a source in all namespaces must be *; name the namespace of "
-                            "the service");
+                            "if the source namespace is *, the source must be * too; for "
+                            "one service, specify its namespace");
     return 0;
 }
 
@@ -195,9 +195,10 @@ static void intention_upsert(struct srv_call *c)
     else if (strlen(nm_s(req->description)) > DESCRIPTION_MAX)
         srv_fail_http(c, 400, "the description has more than %d bytes", DESCRIPTION_MAX);
     else if (intention_exceeds_limit(c, req))
-        srv_fail_http(c, 400,
-                      "a namespace can have %d intentions; delete some, or use wildcards",
-                      INTENTIONS_MAX);
+        srv_fail_http(
+            c, 400,
+            "a namespace can have at most %d intentions; delete some, or use wildcards",
+            INTENTIONS_MAX);
     else
         srv_propose(c, FSM_intention_upsert, req, srv_reply_index);
 }

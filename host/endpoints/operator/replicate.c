@@ -187,7 +187,8 @@ static void differences_get(struct srv_call *c)
     if (kind_find(in->kind))
         srv_read(c, &r->meta, differences_watch, differences_run);
     else
-        srv_fail_http(c, 400, "the regions do not replicate \"%s\"", in->kind);
+        srv_fail_http(c, 400, "objects of kind \"%s\" are not replicated between regions",
+                      in->kind);
 }
 
 /* ---- the region that copies -------------------------------------------------------- */

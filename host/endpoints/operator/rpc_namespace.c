@@ -197,7 +197,8 @@ static const char *namespace_find_ingress_fault(struct srv_call *c,
     if (!ingress)
         return NULL;
     if (!server_all_speak(c->s, SERVER_SPEAKS_INGRESS))
-        return "a server of this region does not know ingress; upgrade all servers first";
+        return "a server of this region does not support ingress; upgrade all servers "
+               "first";
     if (!nm_empty(ingress->proxy_namespace) &&
         !nm_name_is_valid(ingress->proxy_namespace, "-"))
         return "ingress: proxy_namespace must be the name of one namespace";

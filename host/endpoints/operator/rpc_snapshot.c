@@ -15,7 +15,7 @@
 
 /* bytes of the state that are encoded in one loop iteration */
 #define SLICE (24u << 10)
-#define PART (1u << 20) /* bytes in one buffer while saving */
+#define PART (1u << 20)          /* bytes in one buffer while saving */
 #define ENTRY_BYTES (128u << 10) /* bytes in one log entry while restoring */
 #define ENTRIES 8u               /* log entries in progress at a time */
 #define PADS_MAX 4000000
@@ -338,7 +338,7 @@ static void snapshot_on_unpacked(void *arg)
         j->pads = index > st.last_index ? index - st.last_index : 0; /* [R1] */
         if (j->pads > PADS_MAX) {
             nm_fail(&j->e, NM_EVALIDATION,
-                    "its index %llu is too far ahead of this cluster's index",
+                    "the snapshot's index %llu is too far ahead of this cluster's index",
                     (unsigned long long)index);
             snapshot_fail_restore(j);
         }

@@ -180,7 +180,7 @@ void child_become_user(const struct child *c)
     uint64_t caps = drop ? child_drop_bounding_caps(c) : 0;
 
     if (s->flags & NOMAD_NO_NEW_PRIVS && prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) < 0)
-        child_fail(c, errno, "cannot forbid new privileges: %s", strerror(errno));
+        child_fail(c, errno, "cannot set no_new_privs: %s", strerror(errno));
     /* Install the filter while the process still has the privilege to do so. The filter
      * allows the system calls that follow. */
     child_install_filter(c);

@@ -85,28 +85,26 @@ static int field_set_text(const struct nomad_schema *s, void *obj,
     switch ((int)f->kind) {
     case NM_K_BOOL:
         if (strcmp(text, "true") && strcmp(text, "false"))
-            return nm_fail(reterr, -EINVAL, "true or false is wanted, this is \"%s\"",
-                           text);
+            return nm_fail(reterr, -EINVAL, "expected true or false, got \"%s\"", text);
         *(bool *)p = *text == 't';
         return 0;
     case NM_K_INT:
         if (nm_parse_i64(text, p) < 0)
-            return nm_fail(reterr, -EINVAL, "a whole number is wanted, this is \"%s\"",
-                           text);
+            return nm_fail(reterr, -EINVAL, "expected a whole number, got \"%s\"", text);
         return 0;
     case NM_K_UINT:
         if (nm_parse_u64(text, p) < 0)
             return nm_fail(reterr, -EINVAL,
-                           "a number not below zero is wanted, this is \"%s\"", text);
+                           "expected a non-negative whole number, got \"%s\"", text);
         return 0;
     case NM_K_FLOAT:
         if (nm_parse_f64(text, p) < 0)
-            return nm_fail(reterr, -EINVAL, "a number is wanted, this is \"%s\"", text);
+            return nm_fail(reterr, -EINVAL, "expected a number, got \"%s\"", text);
         return 0;
     case NM_K_DURATION:
         if (nm_duration_parse(text, p) < 0)
             return nm_fail(reterr, -EINVAL,
-                           "a duration such as \"30s\" is wanted, this is \"%s\"", text);
+                           "expected a duration such as \"30s\", got \"%s\"", text);
         agent_duration_keep_text(s, obj, f, text, a);
         return 0;
     case NM_K_STRING:
@@ -116,7 +114,8 @@ static int field_set_text(const struct nomad_schema *s, void *obj,
         strings_parse(p, text, a);
         return 0;
     default:
-        return nm_fail(reterr, -EINVAL, "a block cannot be set so");
+        return nm_fail(reterr, -EINVAL,
+                       "a block cannot be set with a command-line option");
     }
 }
 

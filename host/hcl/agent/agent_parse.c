@@ -125,13 +125,15 @@ static int parse_escape(struct parse *s, struct nm_buf *out)
     cursor_advance(s);
     for (; digits; digits--, cursor_advance(s)) {
         if (s->p == s->end || !isxdigit((unsigned char)*s->p))
-            return parse_fail(s, "A hexadecimal digit is missing.");
+            return parse_fail(
+                s,
+                "A hexadecimal digit is missing: \\u needs 4 digits, and \\U needs 8.");
         cp = cp * 16 + (uint32_t)(isdigit((unsigned char)*s->p)
                                       ? *s->p - '0'
                                       : tolower((unsigned char)*s->p) - 'a' + 10);
     }
     if (cp > 0x10ffff || (cp >= 0xd800 && cp < 0xe000))
-        return parse_fail(s, "There is no such character.");
+        return parse_fail(s, "The escape sequence is not a valid Unicode character.");
     nm_buf_put(out, utf8, nm_utf8_put(utf8, cp));
     return 0;
 }
@@ -180,7 +182,8 @@ static int parse_heredoc(struct parse *s, struct nm_buf *out)
         n++;
     s->p += n;
     if (!n || !cursor_is_at(s, '\n'))
-        return parse_fail(s, "A word and the end of the line belong here.");
+        return parse_fail(
+            s, "Expected a heredoc marker and a line break after \"<<\", as in <<EOF.");
     cursor_advance(s);
     from = out->n;
     for (;;) {
@@ -289,8 +292,8 @@ static int parse_number(struct parse *s, struct hcl_node **ret)
     }
     d = strtod(digits, &end);
     if (*end || !n)
-        return parse_fail(
-            s, "A value belongs here: a text in quotes, a number, true or false.");
+        return parse_fail(s,
+                          "Expected a value: a quoted string, a number, true or false.");
     *ret = parse_node_new(s, nm_value_float(s->r->a, d));
     return 0;
 }
@@ -305,7 +308,7 @@ static int parse_list(struct parse *s, struct hcl_node **ret)
     cursor_advance(s);
     for (cursor_skip_blanks(s); !cursor_is_at(s, ']'); cursor_skip_blanks(s)) {
         if (s->p == s->end)
-            return parse_fail(s, "The list does not end.");
+            return parse_fail(s, "The list has no closing bracket (\"]\").");
         if (parse_value(s, &item) < 0)
             return -EINVAL;
         node_append(s, *ret, item);

@@ -19,7 +19,7 @@ static int node_report_type(struct hcl_run *r, const struct hcl_node *n,
     static const char *const is[] = { "null",   "a bool", "a number", "a number",
                                       "a text", "a list", "an object" };
 
-    return hcl_error(r, n->range, "Incorrect value", "%s: %s is wanted, this is %s.",
+    return hcl_error(r, n->range, "Incorrect value", "%s: expected %s, got %s.",
                      n->key ? n->key : "item", wanted, is[n->type]);
 }
 

@@ -151,7 +151,7 @@ int cfg_parse_nodes(const char *text, size_t n, const char *file, struct nm_aren
     if (n > NM_HCL_FILE_MAX)
         return nm_fail(reterr, -E2BIG, "more than %u bytes", NM_HCL_FILE_MAX);
     if (memchr(text, '\0', n))
-        return nm_fail(reterr, -EINVAL, "a zero byte in the text");
+        return nm_fail(reterr, -EINVAL, "the file contains a null byte");
     r = libconfig_check_text(text, n, file, reterr);
     if (r < 0)
         return r;

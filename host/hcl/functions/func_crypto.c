@@ -91,7 +91,8 @@ struct hcl_val *hcl_fn_rsadecrypt(struct hcl_call *c)
     if (code == -EINVAL)
         hcl_call_fail(c, "failed to parse key: no key found");
     else if (code < 0)
-        hcl_call_fail(c, "failed to decrypt: the text does not belong to this key");
+        hcl_call_fail(c, "failed to decrypt: the cipher text is damaged or was encrypted "
+                         "for another key");
     else if (!nm_utf8_valid(out.p ? (char *)out.p : "", out.n))
         hcl_call_fail(c, "the decrypted text is not valid UTF-8");
     else

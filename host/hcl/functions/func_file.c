@@ -315,7 +315,7 @@ struct hcl_val *hcl_fn_fileset(struct hcl_call *c)
     if (!dir)
         return NULL;
     if (!call_io(c) || !call_io(c)->list_dir)
-        return hcl_call_fail(c, "folders cannot be read here");
+        return hcl_call_fail(c, "listing directories is not supported in this context");
     fileset_walk(&w, dir, "", STR(1), 0);
     if (c->why)
         return NULL;

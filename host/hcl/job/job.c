@@ -155,7 +155,7 @@ int hcl_eval_text(const char *text, size_t n, const struct hcl_job_input *in,
         (struct hcl_source){ r.in->filename ? r.in->filename : "input.hcl", text, n };
     if (n > NM_HCL_FILE_MAX)
         return hcl_error(&r, (struct hcl_range){ 0 }, "Expression is too large",
-                         "It may have at most %u bytes.", NM_HCL_FILE_MAX);
+                         "An expression can have at most %u bytes.", NM_HCL_FILE_MAX);
     hcl_vars_declare_untyped(&r, &f.vars);
     if (job_file_create_scope(&r, &f, &scope) < 0 ||
         hcl_parse_expr(&r, text, n, (struct hcl_pos){ 1, 1, 0 }, &e) < 0)

@@ -138,8 +138,8 @@ static void vault_after_read(struct hcl_decoder *d, void *obj,
     if (attr && v->policies.n)
         job_warn(
             d, attr->name_range, "Argument without effect",
-            "The role decides which policies of Vault the token of a task has: name a "
-            "role with these policies in \"role\".");
+            "The role decides which policies a task's Vault token has, so \"policies\" "
+            "is ignored. Set \"role\" to a Vault role that has these policies.");
     attr = hcl_content_find_attr(c, "kubernetes_auth");
     if (!attr)
         return;
@@ -483,7 +483,7 @@ static void device_read_constraints(struct hcl_decoder *d, void *obj,
         if (strcmp(fb->block->type, "constraints") != 0)
             continue;
         job_warn(
-            d, block_header_range(fb->block), "Block read as another",
+            d, block_header_range(fb->block), "Block name corrected",
             "Nomad has no block \"constraints\" here; it was read as \"constraint\".");
         k = NM_NEW(d->r->a, nm_constraint);
         hcl_read_object(d, &nm_constraint_schema, k, fb->block, fb->block->body,

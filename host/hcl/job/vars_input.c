@@ -91,7 +91,7 @@ static void variables_read_arguments(struct hcl_run *r, struct hcl_vars *vs)
                       (int)(eq - s), s, (int)(eq - s), s);
         else
             hcl_error(r, (struct hcl_range){ 0 }, "Invalid -var option",
-                      "\"%s\" has no value: a name, \"=\" and the value are expected", s);
+                      "\"%s\" has no value: write -var NAME=VALUE", s);
     }
 }
 

@@ -70,7 +70,7 @@ const char *firewall_unsupported_reason(void)
     if (geteuid() != 0)
         return "the launcher is not root";
     if (!firewall_has_capabilities())
-        return "the launcher lacks CAP_NET_ADMIN or CAP_SYS_ADMIN";
+        return "the launcher does not have the capability CAP_NET_ADMIN or CAP_SYS_ADMIN";
     return firewall_find_tool() ? NULL : "neither iptables nor nft is installed";
 }
 

@@ -73,7 +73,9 @@ int op_hold(struct launcher_state *l, const struct op_request *a, struct nm_erro
 
     if (a->f.v[0] <= 0 || a->f.v[0] > PORT_MAX || h.seconds < 0 ||
         h.seconds > SECONDS_MAX)
-        return nm_fail(e, -EINVAL, "the port or the duration of a hold is not valid");
+        return nm_fail(
+            e, -EINVAL,
+            "cannot hold back new connections: the port or the duration is not valid");
     if (reason) /* no firewall support, so no hold to release */
         return h.seconds ? nm_fail(e, -ENOTSUP, "%s", reason) : 0;
     if (l->policy && h.seconds && ports_check_unused(l, &port, 1, e) < 0)

@@ -92,6 +92,7 @@ int port_check_exclusive(int port, struct nm_error *e)
         ports_match_listeners("/proc/net/tcp6", port, &uid))
         return 0;
     return nm_fail(e, -EADDRINUSE,
-                   "a program listens on port %d at a single address, or as another user",
+                   "a program listens on port %d at one address instead of all, or "
+                   "several users listen on it",
                    port);
 }

@@ -86,7 +86,8 @@ static int reference_read(struct msgpack_reader *m, const struct nomad_schema *s
     const struct referred *found;
 
     if (offset >= (size_t)(m->p - m->start))
-        return nm_fail(m->e, -EINVAL, "msgpack: a reference names no earlier value");
+        return nm_fail(m->e, -EINVAL,
+                       "msgpack: a reference does not point to an earlier value");
     found = referred_at(m, m->start + offset);
     if (!found->value) {
         earlier = *m;
@@ -97,7 +98,7 @@ static int reference_read(struct msgpack_reader *m, const struct nomad_schema *s
     }
     if (!found->value || found->schema != s)
         return nm_fail(m->e, -EINVAL,
-                       "msgpack: a reference names a value of another type");
+                       "msgpack: a reference points to a value of the wrong type");
     m->p += COMPACT_REFERENCE_BYTES;
     *ret = found->value;
     return 0;
@@ -119,7 +120,7 @@ static int msgpack_read_element(struct msgpack_reader *m, struct msgpack_head *h
 /* ---- members ----------------------------------------------------------------------- */
 static int msgpack_fail_type(struct msgpack_reader *m, const struct nomad_field *f)
 {
-    return nm_fail(m->e, -EINVAL, "msgpack: the value of '%s' has another type",
+    return nm_fail(m->e, -EINVAL, "msgpack: the value of '%s' has the wrong type",
                    f->api ? f->api : f->name);
 }
 

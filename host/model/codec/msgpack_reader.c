@@ -30,7 +30,7 @@ int msgpack_check_memory(struct msgpack_reader *m, size_t more)
 static int msgpack_fail_short(struct msgpack_reader *m)
 {
     m->cut = true;
-    return nm_fail(m->e, -EINVAL, "msgpack: the message ends early");
+    return nm_fail(m->e, -EINVAL, "msgpack: the message is truncated");
 }
 
 /* Returns the number of bytes after the tag that belong to the head: lengths and
@@ -92,7 +92,7 @@ static int msgpack_read_head(struct msgpack_reader *m, struct msgpack_head *h)
     }
     n = tag_head_size(t);
     if (n == 0xff)
-        return nm_fail(m->e, -EINVAL, "msgpack: byte 0x%02x begins no value", t);
+        return nm_fail(m->e, -EINVAL, "msgpack: 0x%02x is not a valid type byte", t);
     if (m->end - m->p < n)
         return msgpack_fail_short(m);
     v = msgpack_read_big_endian(m->p, n);

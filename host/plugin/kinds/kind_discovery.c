@@ -276,8 +276,11 @@ static void job_call_apply(struct job *j)
         const struct pw_change *x = m->v.v[i];
 
         if (!x->service) {
-            job_send_result(j, reason_set(-EBADMSG, "a change has no service"), NULL,
-                            NULL);
+            job_send_result(
+                j,
+                reason_set(-EBADMSG,
+                           "a request to change the service catalog contains no service"),
+                NULL, NULL);
             return;
         }
         service_set_sizes(x->service, j->arena);

@@ -151,15 +151,15 @@ static int task_migrate_state(struct wtask *t, uint32_t version, const uint8_t *
     int r;
 
     if (version > d->state_version)
-        return nm_fail(
-            e, -ENOTSUP,
-            "the state has version %u, but this driver supports only versions up to %u",
-            version, d->state_version);
+        return nm_fail(e, -ENOTSUP,
+                       "the saved task state has version %u, but this driver supports "
+                       "only versions up to %u",
+                       version, d->state_version);
     if (!d->migrate)
-        return nm_fail(
-            e, -ENOTSUP,
-            "the state has version %u, which this driver cannot convert to version %u",
-            version, d->state_version);
+        return nm_fail(e, -ENOTSUP,
+                       "the saved task state has version %u, which this driver cannot "
+                       "convert to version %u",
+                       version, d->state_version);
     r = nm_msgpack_value(p, n, t->arena, &v, NULL, e);
     if (r < 0)
         return r;

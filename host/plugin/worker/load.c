@@ -204,14 +204,17 @@ static int file_copy_sealed(int from, size_t size, const char *file, int *ret,
     while (done < size) {
         ssize_t k = read(from, buf, NM_MIN(sizeof buf, size - done));
         if (k <= 0)
-            return nm_fail(e, k < 0 ? -errno : -EIO, "cannot read the whole file");
+            return nm_fail(e, k < 0 ? -errno : -EIO, "cannot read the whole plugin file");
         if (write(fd, buf, (size_t)k) != k)
-            return nm_fail(e, -EIO, "there is not enough memory for a copy");
+            return nm_fail(e, -EIO,
+                           "there is not enough memory for a copy of the plugin file");
         done += (size_t)k;
     }
     if (fcntl(fd, F_ADD_SEALS, F_SEAL_WRITE | F_SEAL_SHRINK | F_SEAL_GROW | F_SEAL_SEAL) <
         0)
-        return nm_fail(e, -errno, "cannot seal the copy: %s", strerror(errno));
+        return nm_fail(e, -errno,
+                       "cannot make the in-memory copy of the plugin file read-only: %s",
+                       strerror(errno));
     *ret = fd;
     fd = -1;
     return 0;
@@ -254,7 +257,8 @@ int plugin_image_open(int dir, const char *file, struct plugin_image *ret,
     if (file_is_program(from, &st))
         return plugin_open_bridge(file, ret, reterr);
     if (st.st_size == 0 || (uint64_t)st.st_size > PLUGIN_FILE_MAX)
-        return nm_fail(reterr, -EFBIG, "a plugin cannot have a size of %lld bytes",
+        return nm_fail(reterr, -EFBIG,
+                       "the plugin file is empty or too large: %lld bytes",
                        (long long)st.st_size);
     r = file_copy_sealed(from, (size_t)st.st_size, file, &fd, reterr);
     if (r == 0)
@@ -293,8 +297,9 @@ static int plugin_check_descriptor(const struct nomad_plugin *p, const char *nam
                        "plugin '%s' has an invalid size of its operations: %u bytes",
                        name, *ops_size);
     if (p->state_size > 256u << 20)
-        return nm_fail(e, -ENOEXEC, "plugin '%s' requires too much state: %u bytes", name,
-                       p->state_size);
+        return nm_fail(e, -ENOEXEC,
+                       "plugin '%s' has a state_size of %u bytes; the limit is 256 MiB",
+                       name, p->state_size);
     return 0;
 }
 

@@ -263,7 +263,7 @@ static int http_fail(struct http_call *c, CURLcode r, const char *text)
         return reason_set(c->stop, what);
     }
     if (c->stop == -ETIMEDOUT)
-        text = "no data was received for too long";
+        text = "timed out while waiting for data";
     else if (c->stop)
         text = "given up";
     else if (nm_empty(text))
@@ -556,7 +556,9 @@ int service_http(const void *ref, const struct nomad_http_request *given,
     c.h = curl_easy_init();
     r = c.h ? http_check_request(&rq) : reason_set(-ENOMEM, "out of memory");
     if (r == 0 && !http_limit_timeout(&rq))
-        r = reason_set(-ETIMEDOUT, "no time remains after the previous attempts");
+        r = reason_set(
+            -ETIMEDOUT,
+            "timed out: earlier attempts used up the time limit of the request");
     else if (r == 0)
         r = rq.upgrade ? upgrade_perform(&c) : http_perform(&c);
     if (c.h)

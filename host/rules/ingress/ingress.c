@@ -141,8 +141,8 @@ const char *nm_ingress_find_fault(const nm_list *rules, struct nm_arena *a)
         routes += (uint64_t)rule->hosts.n * nm_ingress_get_paths(rule).n;
         if (routes > NM_INGRESS_ROUTES_MAX)
             return nm_arena_printf(a,
-                                   "a service can have %d combinations of host and path; "
-                                   "use shorter paths, or several services",
+                                   "a service can have at most %d combinations of host "
+                                   "and path; use shorter paths, or several services",
                                    NM_INGRESS_ROUTES_MAX);
         fault = rule_find_fault(rule, a);
         if (fault)

@@ -33,7 +33,8 @@ static char *text_vprintf(struct nm_arena *a, const char *fmt, va_list ap)
 static bool faults_have_space(struct faults *f)
 {
     if (f->v.n == FAULTS_MAX)
-        nm_strings_push(f->a, &f->v, "and more: correct these first, then try again");
+        nm_strings_push(f->a, &f->v,
+                        "more errors are not shown: correct these first, then try again");
     return f->v.n < FAULTS_MAX;
 }
 

@@ -61,14 +61,14 @@ static const char *service_find_ingress_fault(const struct nm_task_group *tg,
                                               struct nm_arena *a)
 {
     if (!nm_streq(s->provider, "nomad"))
-        return "only services in the catalog of the servers can have this block; write "
+        return "only services with the provider nomad can have this block; write "
                "provider = \"nomad\"";
     if (s->connect)
-        return "the proxy is not part of the service mesh; put the block into a second "
-               "service without connect";
+        return "the ingress proxy is not part of the service mesh; put the ingress block "
+               "into a second service without connect";
     if (!service_has_own_port(s))
-        return "the service must lead to a port of its group; set port to the label of "
-               "this port, and remove address";
+        return "the service must use a port of its group; set port to the label of this "
+               "port, and remove address";
     if (service_uses_alloc_address(s) && !group_has_own_network(tg))
         return "the group has no address of its own; remove address_mode, or write in "
                "the network block mode = \"bridge\"";

@@ -48,7 +48,7 @@ static void dependency_validate(const struct order_scope *in, const char *who,
     else if (nm_streq(d->condition, "complete") && !nm_job_is(in->j, "batch") &&
              !nm_job_is(in->j, "sysbatch"))
         faults_add(f,
-                   "%s: groups of a service are never complete: use the condition "
+                   "%s: groups of a service job are never complete: use the condition "
                    "healthy, or move group %s to a batch job",
                    who, nm_quoted(f->a, d->group));
 }
@@ -249,12 +249,11 @@ static void cron_add_warning(const char *spec, struct faults *f)
     launches = __builtin_popcountll(c.second) * __builtin_popcountll(c.minute) *
                __builtin_popcountll(c.hour);
     if (launches >= LAUNCHES_MANY)
-        faults_add(
-            f,
-            "The cron expression %s launches %d jobs in one day, because the first "
-            "of seven fields is the second. If that is intended, set max_running or "
-            "prohibit_overlap",
-            nm_quoted(f->a, spec), launches);
+        faults_add(f,
+                   "The cron expression %s launches %d jobs in one day, because the "
+                   "first of seven fields means seconds. If that is intended, set "
+                   "max_running or prohibit_overlap",
+                   nm_quoted(f->a, spec), launches);
 }
 
 void job_add_launch_warnings(const struct nm_job *j, struct faults *f)

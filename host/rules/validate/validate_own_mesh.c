@@ -133,7 +133,8 @@ static void upstream_validate(const struct nm_service *s,
                    s->name, nm_quoted(f->a, u->destination_name));
     if (!nm_empty(u->destination_namespace) &&
         !nm_name_is_valid(u->destination_namespace, "-"))
-        faults_add(f, "Service %s: destination_namespace %s is no name of a namespace",
+        faults_add(f,
+                   "Service %s: destination_namespace %s is not a valid namespace name",
                    s->name, nm_quoted(f->a, u->destination_namespace));
     if (u->local_bind_port < 1 || u->local_bind_port > PORT_MAX)
         faults_add(f, "Service %s: upstream %s needs a local_bind_port from 1 to %d",

@@ -28,8 +28,9 @@ void artifact_refresh_validate(const struct nm_task_artifact *t, struct faults *
         faults_add(f, "change_mode \"signal\" and change_signal need each other; set "
                       "both or none");
     if (!nm_empty(sum))
-        faults_add(f, "an artifact with a fixed checksum cannot change; remove it, and "
-                      "name a list of checksums in the source: ?checksum=file:URL");
+        faults_add(
+            f, "an artifact with a fixed checksum cannot change; remove the checksum, "
+               "and name a checksum file in the source: ?checksum=file:URL");
 }
 
 /* Checks that a deployment can roll out the changes of block `i` of this kind. */

@@ -268,7 +268,7 @@ static void dns_add_warnings(const struct nm_network_resource *n, struct faults 
 
         if (!strstr(s, "${") &&
             (strchr(s, '/') || nm_ip_parse(nm_arena_strn(f->a, s, zone), &ip) < 0))
-            faults_add(f, "DNS server %s is not an IP address: tasks will not ask it",
+            faults_add(f, "DNS server %s is not an IP address: tasks will not use it",
                        nm_quoted(f->a, s));
     }
 }

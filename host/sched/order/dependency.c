@@ -257,7 +257,8 @@ struct nm_dependency_status *dependency_check(struct ctx *c,
         (p->job->periodic || (p->job->parameterized_job && !p->job->dispatched)))
         return status_set(s, "failed", "the job only launches other jobs");
     if (!p->batch && nm_streq(s->condition, "complete"))
-        return status_set(s, "failed", "only batch work can be complete");
+        return status_set(s, "failed",
+                          "the condition \"complete\" applies only to batch jobs");
     groups = dependency_list_groups(c, p, d);
     if (!groups.n)
         return status_set(s, "waiting", "the job has no such group");

@@ -401,7 +401,7 @@ static void member_on_changed(void *arg, const struct nm_error *e, uint64_t inde
     else
         log_info("server",
                  x->add && x->role != CONSENSUS_VOTER
-                     ? "a server receives the state as a non-voter"
+                     ? "a server was added to the cluster as a non-voter"
                  : x->add ? "a server has joined the cluster"
                           : "a server has left the cluster",
                  "name", name, NULL);

@@ -324,8 +324,10 @@ static void periodic_launch_all(struct periodic *p, const struct nm_job *j, int6
         child_launch(p->s, j, child_find_free_second(p->s, j, last ? now : at), NULL,
                      NULL, NULL);
         if (last) {
-            log_warn("periodic", "further missed launches are skipped", "job", j->id,
-                     "namespace", j->namespace, NULL);
+            log_warn(
+                "periodic",
+                "too many periodic launches were missed; the remaining ones are skipped",
+                "job", j->id, "namespace", j->namespace, NULL);
             return;
         }
     }

@@ -215,7 +215,7 @@ int64_t scale_clamp_count(int64_t min, int64_t max, int64_t to, const char *reas
     if (in == to)
         snprintf(why, size, "%s", reason);
     else
-        snprintf(why, size, "%s%swithin the policy's %lld to %lld", reason,
+        snprintf(why, size, "%s%slimited to the policy's range of %lld to %lld", reason,
                  *reason ? "; " : "", (long long)min, (long long)max);
     return in;
 }

@@ -163,7 +163,8 @@ static int archive_find_files(const struct nm_buf *tar, struct parts *ret,
         at += ((size_t)n + BLOCK - 1) / BLOCK * BLOCK;
     }
     if (!ret->meta.p || !ret->state.p || !ret->sums.p)
-        return nm_fail(e, -EINVAL, READ "the archive lacks one of its files");
+        return nm_fail(e, -EINVAL,
+                       READ "a required file is missing from the snapshot archive");
     return 0;
 }
 

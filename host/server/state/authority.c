@@ -56,11 +56,11 @@ static int authority_decrypt_key(struct server *s, struct nm_buf *key,
 
     if (keyring_decrypt(s->keyring, stored->key_id, &stored->encrypted_key, key) == 0)
         return 0;
-    return nm_fail_http(reterr, 500,
-                        "the root key %s, which encrypts the authority of tasks, is not "
-                        "available; if it is lost, run 'nomad operator authority rotate "
-                        "-revoke'",
-                        stored->key_id);
+    return nm_fail_http(
+        reterr, 500,
+        "the root key %s, which encrypts the key of the certificate authority for tasks, "
+        "is not available; if it is lost, run 'nomad operator authority rotate -revoke'",
+        stored->key_id);
 }
 
 static int authority_encrypt_key(struct server *s, struct nm_authority *to,
@@ -116,8 +116,8 @@ static int authority_keep_roots(struct server *s, struct nm_authority *next,
 
     if (old->n >= ROOTS_MAX)
         return nm_fail_http(reterr, 400,
-                            "%d roots are still trusted; wait until the oldest has "
-                            "expired, or revoke them",
+                            "%d root certificates are still trusted; wait until the "
+                            "oldest has expired, or revoke them",
                             ROOTS_MAX);
     r = authority_decrypt_key(s, &key, reterr);
     if (r == 0)

@@ -163,7 +163,8 @@ static int import_read_all(struct import *m, const struct nm_buf *in)
         int64_t n = nm_msgpack_skip(in->p + at + 1, in->n - at - 1);
 
         if (n <= 0)
-            return nm_fail(m->e, -EINVAL, "the state ends unexpectedly at byte %zu", at);
+            return nm_fail(m->e, -EINVAL,
+                           "the state in the snapshot ends unexpectedly at byte %zu", at);
         r = import_read_record(m, in->p[at], in->p + at + 1, (size_t)n);
         at += (size_t)n + 1;
     }
@@ -226,7 +227,7 @@ int import_state(struct nm_buf *state, struct nm_error *reterr)
     r = import_read_all(&m, state);
     store_end(m.s);
     if (r == 0 && !m.latest)
-        r = nm_fail(reterr, -EINVAL, "it contains no index");
+        r = nm_fail(reterr, -EINVAL, "the state in the snapshot contains no Raft index");
     if (r == 0) {
         store_begin(m.s, m.latest);
         import_add_evals(&m);

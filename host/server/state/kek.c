@@ -116,7 +116,9 @@ static void kek_on_decrypted(const struct nm_error *e, const void *p, size_t n, 
 
     one->asked = false;
     if (!e && n != KEK_BYTES) {
-        nm_fail(&size, -EINVAL, "the service returned %zu bytes", n);
+        nm_fail(&size, -EINVAL,
+                "the key management service returned a key of the wrong size (%zu bytes)",
+                n);
         e = &size;
     }
     if (k->closed) {
@@ -144,8 +146,10 @@ static void kek_request(struct kek *one, const struct nm_wrapped_root_keys *root
     if (one->asked || one->retry.armed)
         return;
     if (!kms->call) {
-        log_error("keyring", "root key needs a keyring block of this provider", "key",
-                  one->id, "provider", wk->provider_id, NULL);
+        log_error("keyring",
+                  "the root key cannot be decrypted: the configuration needs a keyring "
+                  "block for this provider",
+                  "key", one->id, "provider", wk->provider_id, NULL);
         return;
     }
     one->asked = true;

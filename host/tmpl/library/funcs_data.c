@@ -47,7 +47,7 @@ static bool list_count_contained(struct gt_call *c, size_t *ret, size_t *ret_all
             return false;
         }
     if (v->n && l->n > NM_TMPL_STEPS_MAX / v->n) {
-        gt_call_fail(c, "%s: too much to compare", c->func->name);
+        gt_call_fail(c, "%s: the lists are too long to compare", c->func->name);
         return false;
     }
     for (size_t i = 0; i < v->n; i++)

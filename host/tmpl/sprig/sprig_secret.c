@@ -13,7 +13,7 @@ static bool call_get_random(struct gt_call *c, void *p, size_t n)
     const struct gt_options *o = c->run->set->o;
 
     if (!o->random)
-        return gt_call_fail(c, "random numbers are not there for this template");
+        return gt_call_fail(c, "random numbers are not available in this template");
     o->random(p, n);
     return true;
 }
@@ -236,7 +236,7 @@ gtv sp_decrypt_aes(struct gt_call *c)
         return &gt_empty;
     aes_key_from_password(c->arg[0], key);
     if (nm_unbase64(&b, c->arg[1]->s, c->arg[1]->len, false) < 0)
-        return gt_call_fail(c, "the encrypted text is no base64");
+        return gt_call_fail(c, "the encrypted text is not valid base64");
     if (b.n < 32 || b.n % 16 ||
         nm_aes_cbc(false, key, b.p, b.p + 16, b.n - 16, &out) < 0) {
         nm_buf_done(&out);

@@ -33,8 +33,7 @@ struct aws_identity {
         AWS_FIELD(T, m, session_token, .flags = NOMAD_SECRET,                            \
                   .doc = "Session token of a temporary key (AWS_SESSION_TOKEN)."),       \
         AWS_FIELD(T, m, ca_file,                                                         \
-                  .doc =                                                                 \
-                      "PEM file with trusted authorities. Empty: those of the system.")
+                  .doc = "PEM file with CA certificates. Empty: the CAs of the system.")
 
 struct aws_keys {
     pthread_mutex_t lock;

@@ -88,8 +88,7 @@ static char *assertion_read(struct nomad_instance *in, const char *path)
     if (fd >= 0)
         close(fd);
     if (n <= 0) {
-        nomad_fail(in, -EAGAIN, "cannot read the assertion of this workload from '%s'",
-                   path);
+        nomad_fail(in, -EAGAIN, "cannot read the federated token file '%s'", path);
         return NULL;
     }
     while (n && (buf[n - 1] == '\n' || buf[n - 1] == ' '))

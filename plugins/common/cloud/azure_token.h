@@ -44,9 +44,9 @@ struct azure_identity {
             .doc =                                                                       \
                 "URL of the service for managed identities "                             \
                 "(AZURE_POD_IDENTITY_AUTHORITY_HOST). Empty: http://169.254.169.254."),  \
-        AZURE_FIELD(                                                                     \
-            T, m, ca_file,                                                               \
-            .doc = "PEM file with trusted authorities. Empty: those of the system.")
+        AZURE_FIELD(T, m, ca_file,                                                       \
+                    .doc =                                                               \
+                        "PEM file with CA certificates. Empty: the CAs of the system.")
 
 #define AZURE_TOKENS 64
 struct azure_tokens {

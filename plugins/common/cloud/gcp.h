@@ -20,7 +20,7 @@ struct gcp_identity {
     "Empty: the service account of the machine."
 #define GCP_METADATA_DOC                                                                 \
     "Host of the metadata service (GCE_METADATA_HOST). Empty: metadata.google.internal."
-#define GCP_CA_DOC "PEM file with trusted authorities. Empty: those of the system."
+#define GCP_CA_DOC "PEM file with CA certificates. Empty: the CAs of the system."
 
 /* Sends a request with a new access token. The method is GET if `body` is NULL, otherwise
  * POST with a JSON body. Returns 0 and the response in *ret, or a negative code after

@@ -283,10 +283,10 @@ static void *box_follow_output(void *arg)
             char message[512];
 
             engine_read_error(rs.body, rs.body_n, message, sizeof message);
-            nomad_warn(b->t,
-                       "the engine does not return the output of this container: "
-                       "%s",
-                       message);
+            nomad_warn(
+                b->t,
+                "the container engine does not return the output of this container: %s",
+                message);
             last = true;
         }
         b->t->host->http_free(&rs);

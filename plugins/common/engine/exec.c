@@ -15,7 +15,7 @@
 #include "common/engine/frames.h"
 
 #define SECOND 1000000000LL
-#define INPUT_MAX (64u << 20)   /* bytes that the command has not read yet */
+#define INPUT_MAX (64u << 20) /* bytes that the command has not read yet */
 /* time to wait for the exit code after the output has ended */
 #define EXIT_WAIT (10 * SECOND)
 
@@ -176,8 +176,9 @@ static int output_read(struct session *s)
     if (n <= 0)
         return 1; /* also after an error: the exit code shows what happened */
     if (!exec_forward_output(s, buf, (size_t)n))
-        return nomad_fail(s->t, -EIO,
-                          "the response of the engine is not the output of a command");
+        return nomad_fail(
+            s->t, -EIO,
+            "the container engine sent the command's output in an invalid format");
     return 0;
 }
 
@@ -305,7 +306,9 @@ int engine_exec(struct nomad_task *t, const char *id, struct nomad_exec_io *io)
         r = nomad_fail(t, -EIO, "failed to start exec object: %s", message);
     }
     if (r == 0 && rs.fd < 0)
-        r = nomad_fail(t, -EIO, "the engine did not upgrade the connection");
+        r = nomad_fail(t, -EIO,
+                       "the container engine did not upgrade the HTTP connection to a "
+                       "stream for the command");
     if (r == 0) {
         s.fd = rs.fd;
         if (rs.body_n)

@@ -64,7 +64,8 @@ int download_close(struct nomad_instance *in, struct download *d, const char *wh
         d->error = -errno;
     if (d->error)
         r = nomad_fail(in, d->error, "%s: %s", what,
-                       d->error == -EFBIG ? "it exceeds the limits in client.artifact"
+                       d->error == -EFBIG
+                           ? "the download exceeds the limits in client.artifact"
                        : d->error == -ECANCELED ? "the download was canceled"
                                                 : strerror(-d->error));
     if (r < 0)

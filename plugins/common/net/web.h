@@ -30,7 +30,7 @@ struct web {
                   .doc = "Time limit for a request, at most " most "."),                 \
         WEB_FIELD(T, m, ca_file, NOMAD_STRING,                                           \
                   .doc =                                                                 \
-                      "PEM file with trusted authorities. Empty: those of the system."), \
+                      "PEM file with CA certificates. Empty: the CAs of the system."),   \
         WEB_FIELD(T, m, insecure, NOMAD_BOOL,                                            \
                   .doc = "Accept any certificate of the server.")
 

@@ -127,7 +127,8 @@ static json_t *yaml_convert_mapping(struct reading *r, const yaml_node_t *n, int
         if (v && !strcmp(key, "<<"))
             json_array_append_new(merged, v);
         else if (v && json_object_get(map, key))
-            ok = yaml_fail(r, &k->start_mark, "a key exists twice") != NULL ||
+            ok = yaml_fail(r, &k->start_mark,
+                           "a key appears twice in the same mapping") != NULL ||
                  (json_decref(v), false);
         else if (v)
             ok = json_object_set_new(map, key, v) == 0;

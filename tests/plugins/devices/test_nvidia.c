@@ -123,7 +123,8 @@ static void missing_library_is_no_error(void **state)
     m = nomad_mock_new(&nomad_plugin, &other);
     assert_string_equal(devices_read(m), "");
     assert_string_equal(devices_measure(m), "");
-    assert_string_equal(nomad_mock_log(m), "no GPUs: libnone.so.1: it is not installed");
+    assert_string_equal(nomad_mock_log(m),
+                        "no GPUs: libnone.so.1: the library is not installed");
     nomad_mock_free(m);
     other = settings;
     other.ignored_gpu_ids = (nomad_strings){ 1, ids };

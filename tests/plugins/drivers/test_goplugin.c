@@ -67,21 +67,22 @@ static void check_examples(const Go__Spec *s, const struct example *e, size_t n)
 static void arguments_are_converted_to_their_type(void **state)
 {
     (void)state;
-    CHECK(OBJECT(MEMBER("a", ATTR("string", false))),
-          ENCODES("{}", "\x81\xa1"
-                        "a\xc0"),
-          ENCODES("{\"a\":null}", "\x81\xa1"
-                                  "a\xc0"),
-          ENCODES("{\"a\":\"x\"}", "\x81\xa1"
-                                   "a\xa1x"),
-          ENCODES("{\"a\":12}", "\x81\xa1"
-                                "a\xa2"
-                                "12"),
-          ENCODES("{\"a\":true}", "\x81\xa1"
-                                  "a\xa4true"),
-          FAILS("{\"a\":[]}", "config.a: a string is expected here"),
-          FAILS("{\"b\":1}", "config: the driver knows no argument or block named 'b'"),
-          FAILS("[]", "config: a block is expected here"));
+    CHECK(
+        OBJECT(MEMBER("a", ATTR("string", false))),
+        ENCODES("{}", "\x81\xa1"
+                      "a\xc0"),
+        ENCODES("{\"a\":null}", "\x81\xa1"
+                                "a\xc0"),
+        ENCODES("{\"a\":\"x\"}", "\x81\xa1"
+                                 "a\xa1x"),
+        ENCODES("{\"a\":12}", "\x81\xa1"
+                              "a\xa2"
+                              "12"),
+        ENCODES("{\"a\":true}", "\x81\xa1"
+                                "a\xa4true"),
+        FAILS("{\"a\":[]}", "config.a: a string is expected here"),
+        FAILS("{\"b\":1}", "config: the driver supports no argument or block named 'b'"),
+        FAILS("[]", "config: a block is expected here"));
     CHECK(OBJECT(MEMBER("n", ATTR("number", true))),
           ENCODES("{\"n\":-3}", "\x81\xa1n\xfd"),
           ENCODES("{\"n\":\"0.5\"}", "\x81\xa1n\xcb\x3f\xe0\0\0\0\0\0\0"),
@@ -122,13 +123,14 @@ static void defaults_are_evaluated(void **state)
                       "container\xc3\xa3x y\x93\x01\xa3"
                       "a\"]\xcb\xc0\x04\0\0\0\0\0\0\xa2in\x80\xa1n\xc0"));
     CHECK(OBJECT(MEMBER("g", SPEC(DEFAULT, default_, &odd))),
-          FAILS("", "config: the driver's default for this is an expression"));
+          FAILS("", "config: the driver's default value is an expression, which is not "
+                    "supported"));
     CHECK(OBJECT(MEMBER("s", SPEC(DEFAULT, default_, &d))),
           ENCODES("", "\x81\xa1s\xa4"
                       "bash"),
           ENCODES("{\"shell\":\"sh\"}", "\x81\xa1s\xa2sh"),
           FAILS("{\"s\":\"sh\"}",
-                "config: the driver knows no argument or block named 's'"));
+                "config: the driver supports no argument or block named 's'"));
     CHECK(OBJECT(MEMBER("v", SPEC(DEFAULT, default_, &list))),
           ENCODES("{}", "\x81\xa1v\x90"));
 }
@@ -153,13 +155,12 @@ static void blocks_are_encoded(void **state)
           FAILS("{\"b\":[{\"p\":1},{\"p\":2}]}",
                 "config.b: there are 2 of these blocks, but only one is possible"),
           FAILS("{\"b\":[{\"q\":1}]}",
-                "config.b: the driver knows no argument or block named 'q'"));
+                "config.b: the driver supports no argument or block named 'q'"));
     CHECK(OBJECT(MEMBER("l", BLOCKS(BLOCK_LIST, block_list, 1, 2, port))),
           ENCODES("{\"l\":[{\"p\":1},{\"p\":2}]}",
                   "\x81\xa1l\x92\x81\xa1p\x01\x81\xa1p\x02"),
-          FAILS("{}",
-                "config.l: there are 0 of these blocks; the driver requires 1 "
-                "to 2"));
+          FAILS("{}", "config.l: there are 0 of these blocks; the driver requires 1 "
+                      "to 2"));
     CHECK(OBJECT(MEMBER("m", SPEC(BLOCK_MAP, block_map, &by_label))),
           ENCODES("{\"m\":[{\"x\":[{\"p\":1}]},{\"y\":[{\"p\":2}]}]}",
                   "\x81\xa1m\x82\xa1x\x81\xa1p\x01\xa1y\x81\xa1p\x02"),

@@ -307,13 +307,13 @@ static void privileged_pod_is_rejected(void **state)
           "the pod requires a privileged container, but allow_privileged of the plugin "
           "is disabled" },
         { "volumes: [{name: x, hostPath: {path: /}}]\ncontainers: [{}]",
-          "the pod requires a path of its node, but allow_privileged of the plugin is "
-          "disabled" },
+          "the pod requires a path of its node (hostPath), but allow_privileged of the "
+          "plugin is disabled" },
         { "containers: [{ports: [{containerPort: 80, hostPort: 2222}]}]",
           "the pod requires a port of its node (hostPort), but allow_privileged of the "
           "plugin is disabled" },
         { "containers: [{securityContext: {procMount: Unmasked}}]",
-          "the pod requires a /proc that shows its node (procMount), but "
+          "the pod requires an unmasked /proc (procMount), but "
           "allow_privileged of the plugin is disabled" },
         { "kind: Deployment\nspec: {}",
           "pod_spec is a Deployment: write objects other than the "

@@ -220,7 +220,8 @@ static void invalid_config_is_rejected(void **state)
     check_contains(task_run(&c, 200, NULL), "\"-drive\" is not in args_allowlist of");
     settings.emulators_allowlist = (nomad_strings){ 1, (const char **)arm };
     check_contains(task_run(&c, 200, NULL),
-                   "'riscv64' is not an allowed emulator: the agent's plugin");
+                   "'riscv64' is not an allowed emulator: it is not in "
+                   "emulators_allowlist of the agent's plugin");
     settings.args_allowlist = settings.emulators_allowlist = (nomad_strings){ 0, NULL };
 }
 
@@ -284,7 +285,8 @@ static void images_cannot_include_other_files(void **state)
     check_contains(task_run(&c, 200, NULL), "/top,if=ide");
     memcpy(vmdk + 600, "parentFileNameHint=\"/etc/shadow\"", 32);
     write_file("top", vmdk, sizeof vmdk, 0644);
-    check_contains(task_run(&c, 200, NULL), "it has a base image");
+    check_contains(task_run(&c, 200, NULL),
+                   "VMDK images with a base image are not supported");
 }
 
 static void on_attribute(void *ref, const char *key, const char *value)

@@ -146,7 +146,7 @@ static const struct {
       "service_completed_successfully}}}\n  job: {image: b}",
       { "sidecar = false" } },
     { "services: {a: {image: a, ports: [80]}, b: {image: b, expose: [80]}}",
-      { "group \"b\"", "Its port is in use in the other group" } },
+      { "group \"b\"", "this group is in use in the other group" } },
     { "services: {a: {image: a, environment: {DB_PASSWORD: x, DB_PASSWORD_FILE: /f, N: "
       "1}}}",
       { "DB_PASSWORD={{ with nomadVar \\\"nomad/jobs/shop\\\" }}{{ .a_db_password | "

@@ -96,7 +96,7 @@ static void paths_cannot_leave_the_allocation(void **state)
         place_task(w, id, text);
         UNTIL(w, alloc_has_status(w, id, "failed") || fake_task_find("t"));
         if (!ways[way].absolute &&
-            !events_contain(w, id, "leaves the allocation's folder"))
+            !events_contain(w, id, "outside the allocation's folder"))
             fail_msg("%s: %s", text, task_event_types(w, id, "t"));
         if (!file_has(w, "x", "outside") || !file_has(w, "alloc/x", "outside") ||
             file_has(w, read, "outside"))
@@ -211,8 +211,7 @@ static void volume_plugin_name_cannot_be_a_path(void **state)
 
     world_start_client(w);
     for (size_t i = 0; i < NM_COUNT(names); i++) {
-        struct nm_client_host_volume_request *rq =
-            NM_MAKE(nm_client_host_volume_request);
+        struct nm_client_host_volume_request *rq = NM_MAKE(nm_client_host_volume_request);
         struct nm_error e = { 0 };
 
         rq->id = "22222222-0000-4000-8000-000000000001";

@@ -304,7 +304,7 @@ static void unsupported_settings_are_refused(void **state)
           "does not support destination_peer" },
         { UPSTREAM("\"DestinationName\":\"*\""), "", "destination_name must be" },
         { UPSTREAM("\"DestinationName\":\"db\",\"DestinationNamespace\":\"*\""), "",
-          "is no name of a namespace" },
+          "is not a valid namespace name" },
         { CONNECT("\"SidecarService\":{},\"SidecarTask\":{\"Driver\":\"docker\"}"), "",
           "remove driver and config" },
         { CONNECT(

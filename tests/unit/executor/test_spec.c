@@ -120,18 +120,18 @@ static void errors_have_reasons(void **state)
 
     (void)state;
     assert_int_equal(exec_spec_decode("x", 1, a, &s, &e), -EINVAL);
-    assert_string_equal(e.what, "this is not a spec");
+    assert_string_equal(e.what, "the task specification has an invalid header");
     exec_spec_encode(&(struct exec_spec){ .root = "/" }, &b);
     assert_int_equal(exec_spec_decode(b.p, b.n, a, &s, &e), -EINVAL);
-    assert_string_equal(e.what, "the spec names no command");
+    assert_string_equal(e.what, "the task specification contains no command");
     nm_buf_put(&b, "\5\0limit\1\0\0\0001", 12);
     assert_int_equal(exec_spec_decode(b.p, b.n, a, &s, &e), -EINVAL);
-    assert_string_equal(e.what, "the spec has an unknown key 'limit'");
+    assert_string_equal(e.what, "the task specification has an unknown key 'limit'");
     nm_buf_clear(&b);
     exec_spec_encode(&(struct exec_spec){ .command = "x" }, &b);
     nm_buf_put(&b, "\5\0flags\1\0\0\000x", 12);
     assert_int_equal(exec_spec_decode(b.p, b.n, a, &s, &e), -EINVAL);
-    assert_string_equal(e.what, "the spec's 'flags' is malformed");
+    assert_string_equal(e.what, "the task specification's 'flags' is malformed");
     nm_buf_done(&b);
     nm_arena_free(a);
 }

@@ -282,18 +282,18 @@ static void errors_have_positions(void **state)
         const char *text, *says;
     } cases[] = {
         { "ports { http = \"x\" }",
-          "a.hcl:1,16-19: Incorrect value; http: a whole number is wanted" },
+          "a.hcl:1,16-19: Incorrect value; http: expected a whole number" },
         { "region = true",
-          "a.hcl:1,10-14: Incorrect value; region: a text is wanted, this is a bool." },
+          "a.hcl:1,10-14: Incorrect value; region: expected a text, got a bool." },
         { "client { gc_interval = \"1x\" }", "a duration such as" },
-        { "client { gc_interval = 10 }", "a duration such as \"30s\" is wanted" },
+        { "client { gc_interval = 10 }", "expected a duration such as \"30s\"" },
         { "client { gc_interval = \"-1s\" }", "a duration such as" },
         { "consul { timeout = 5 }", "a duration such as" },
         { "vault { default_identity { ttl = 3600 } }", "a duration such as" },
         { "client {\n  enabled = true\n", "object expected closing RBRACE got: EOF" },
         { "a = \"b", "literal not terminated" },
-        { "a = ", "A value belongs here" },
-        { "a = [1, 2", "The list does not end." },
+        { "a = ", "Expected a value: a quoted string" },
+        { "a = [1, 2", "The list has no closing bracket (\"]\")." },
         { "= 1", "no object keys found!" },
     };
     struct world *w = *state;

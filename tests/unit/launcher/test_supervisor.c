@@ -64,7 +64,7 @@ static void log_files_are_not_written_through_links(void **state)
     s.log_dir = "a1/alloc/logs";
     s.log_name = "web";
     assert_true(task_start(f, &s) < 0);
-    assert_non_null(strstr(f->error, "cannot open the folder of logs"));
+    assert_non_null(strstr(f->error, "cannot open the log folder"));
     assert_return_code(unlink(path), errno);
     REQUEST_OK(f, mkdir, "a1/alloc/logs", 0777, "");
     snprintf(victim, sizeof victim, "%s/victim", f->alloc);

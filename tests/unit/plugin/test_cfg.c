@@ -136,8 +136,8 @@ static void all_config_errors_are_reported(void **state)
     assert_true(pw_config_decode(&outer_schema, v, a, &obj, &e) < 0);
     assert_string_equal(e.where, "");
     assert_string_equal(e.what, "(1) 'lst' is not known here; did you mean 'list'? "
-                                "(2) on: true or false is wanted, this is a number "
-                                "(3) one: (1) n: a whole number is wanted, this is \"x\" "
+                                "(2) on: expected true or false, got a number "
+                                "(3) one: (1) n: expected a whole number, got \"x\" "
                                 "(2) 'nme' is not known here; did you mean 'name'?");
     assert_int_equal(nm_value_from_json(a, later, strlen(later), &v, NM_UNREAD), 0);
     assert_int_equal(plugin_task_review(&outer_schema, v, a, &e), 0);

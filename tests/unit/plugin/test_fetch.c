@@ -189,7 +189,7 @@ static void http_download_follows_the_rules(void **state)
     assert_int_equal(g.e.code, -EFBIG);
     g = artifact_fetch(&w, &s, "/slow", 100 * NM_MILLISECOND, 0, CANCEL_NEVER);
     assert_int_equal(g.e.code, -ETIMEDOUT);
-    assert_non_null(strstr(g.e.what, "no data was received for too long"));
+    assert_non_null(strstr(g.e.what, "timed out while waiting for data"));
     /* the cancellation can arrive before the download has begun */
     g = artifact_fetch(&w, &s, "/slow", 0, 0, CANCEL_AT_ONCE);
     assert_int_equal(g.e.code, -ECANCELED);

@@ -194,9 +194,10 @@ static void unknown_servers_are_rejected(void **state)
         const char *region, *key_a, *key_b, *why;
     } cases[] = {
         { "global", "0123456789abcdef", "another key, too",
-          "it uses another gossip key" },
-        { "global", NULL, "another key, too", "it uses another gossip key" },
-        { "eu", "0123456789abcdef", "0123456789abcdef", "it belongs to another region" },
+          "the peer uses another gossip key" },
+        { "global", NULL, "another key, too", "the peer uses another gossip key" },
+        { "eu", "0123456789abcdef", "0123456789abcdef",
+          "the peer belongs to another region" },
     };
 
     (void)state;

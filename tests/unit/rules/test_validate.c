@@ -75,7 +75,7 @@ static void number_of_errors_is_limited(void **state)
     assert_int_equal(nm_job_validate(j, found, &w), -EINVAL);
     assert_int_equal(w.errors.n, FAULTS_MAX + 1);
     assert_string_equal(w.errors.v[FAULTS_MAX],
-                        "and more: correct these first, then try again");
+                        "more errors are not shown: correct these first, then try again");
     assert_in_range(nm_arena_size(found), 0, 1u << 20);
     nm_arena_unref(a);
     nm_arena_unref(found);

@@ -281,7 +281,7 @@ static void evaluation_ends_when_its_job_is_purged(void **state)
     in.rng = &w.rng;
     w.a = nm_arena_new();
     assert_int_equal(sched_process(w.s, &in, w.a, &w.out, &e), 0);
-    assert_string_equal(w.out.stale, "the job has gone");
+    assert_string_equal(w.out.stale, "the job was removed during scheduling");
     assert_false(w.out.inflight);
     assert_int_equal(w.s->stats.placed, 10);
     nm_unref(in.eval);

@@ -487,7 +487,7 @@ static void artifact_on_checksums_fetched(const struct nm_error *e,
     (void)r;
     f->fetch = NULL;
     if (n < 0)
-        nm_fail(&err, e ? e->code : -EIO, "the list of checksums: %s",
+        nm_fail(&err, e ? e->code : -EIO, "checksum file: %s",
                 e ? e->what : "cannot be read");
     else
         artifact_sum_from(text, f->arena, &f->src, &err);
@@ -527,8 +527,8 @@ static int artifact_set_destination(struct artifact *f, struct nm_error *reterr)
     if (nm_streq(f->spec->getter_mode, "dir") && nm_empty(f->src.archive) &&
         (f->src.digest >= 0 || f->src.sums_url))
         return nm_fail(reterr, NM_EINVALID,
-                       "a checksum is not possible, because the source is not an archive "
-                       "and the mode is \"dir\"");
+                       "the checksum cannot be verified, because the source is not an "
+                       "archive and the mode is \"dir\"");
     f->dest = hook_path(f->t, f->env, f->arena, d, true, reterr);
     if (!f->dest)
         return reterr->code;

@@ -145,7 +145,7 @@ void hook_consul_start(struct taskrun *t)
         return;
     }
     if (!plugins_find(t->a->c->plugins, NOMAD_DISCOVERY, "consul")) {
-        nm_fail(&e, -ENOENT, "this node has no Consul agent for the login");
+        nm_fail(&e, -ENOENT, "cannot log in to Consul: this node has no Consul agent");
         taskrun_hook_end(t, &e);
         return;
     }

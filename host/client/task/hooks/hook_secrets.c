@@ -37,7 +37,7 @@ struct secrets {
     /* monotonic; after this time, a server error fails the start of the task */
     int64_t retry_until_ns;
     struct secret_call *asked;
-    nomad_map found;            /* "name.key" -> value                            */
+    nomad_map found; /* "name.key" -> value                            */
     /* running: a provider program runs, and cannot be canceled */
     bool cancelled, running;
     bool is_watch;              /* the values are read for a watch, not for the hook */
@@ -47,8 +47,8 @@ struct secrets {
 struct secret_watch {
     struct secret_watch *next;
     struct taskrun *t;
-    uint32_t index;          /* of the block in the task */
-    struct secrets *read;    /* the read in progress, or NULL */
+    uint32_t index;       /* of the block in the task */
+    struct secrets *read; /* the read in progress, or NULL */
     /* index of the servers' last answer; 0: no answer yet, or an error */
     uint64_t variable_index;
     struct nm_timer timer;
@@ -357,7 +357,7 @@ static void secrets_fetch_next(struct secrets *s)
         secrets_call_plugin(s, store, path);
     else if (strchr(secrets_current(s)->provider, '/') ||
              nm_empty(s->t->a->c->o.common_plugin_dir))
-        secrets_finish(s, "this node does not have this provider");
+        secrets_finish(s, "the secret's provider is not installed on this node");
     else
         secrets_run_program(s, path);
 }
@@ -586,6 +586,6 @@ void secret_store_update(struct client *c, struct plugin *p, const nomad_map *at
         node_event(c, "Secrets",
                    health == NOMAD_HEALTHY ? "Secret store responds" : description,
                    "plugin", plugin_name(p));
-    log_info(CLIENT_LOG, "the secret store has changed", "name", plugin_name(p), "health",
-             now, "reason", nm_s(description), NULL);
+    log_info(CLIENT_LOG, "the status of the secret store has changed", "name",
+             plugin_name(p), "health", now, "reason", nm_s(description), NULL);
 }

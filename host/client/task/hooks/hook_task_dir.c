@@ -22,9 +22,7 @@ const char *hook_path(struct taskrun *t, const struct tenv *e, struct nm_arena *
 
     if (escapes || strncmp(abs, root, n) != 0 || abs[n] != '/') {
         nm_fail(reterr, NM_EINVALID,
-                "the path '%s' leaves the allocation's "
-                "folder",
-                path);
+                "the path '%s' points outside the allocation's folder", path);
         return NULL;
     }
     return abs + n + 1;

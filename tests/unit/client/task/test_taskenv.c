@@ -192,6 +192,7 @@ static void missing_secret_is_an_error(void **state)
     assert_int_equal(tenv_check_secrets(e, f->a, "${secret.a.user} $", &err), 0);
     assert_true(tenv_check_secrets(e, f->a, wrong, &err) < 0);
     assert_string_equal(err.what, "${secret.a.pasword} is unknown; the task has "
+                                  "these secrets: "
                                   "${secret.a.password}, ${secret.a.user}");
     assert_true(tenv_config(e, f->a, nm_value_str(f->a, wrong), &v, &other) < 0);
     assert_string_equal(other.what, err.what);
