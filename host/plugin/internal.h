@@ -27,7 +27,8 @@
 #include "plugin/plugin.h"
 #include "plugin/protocol.h"
 
-#define CALL_NS (30 * NM_SECOND) /* default of plugins_options.call_ns */
+#define CALL_NS (30 * NM_SECOND)       /* default of plugins_options.call_ns */
+#define WORKER_MEMORY_MAX (4ull << 30) /* bytes */
 #define FINGERPRINT_NS (30 * NM_SECOND)
 #define COLLECT_NS (5 * NM_MINUTE)
 #define CALL_TRIES 5 /* a call fails after this many workers have exited during it */
@@ -57,6 +58,7 @@ struct plugins {
     bool dev;
     uint32_t kinds; /* see plugins_options */
     int64_t call_ns;
+    uint64_t memory_max; /* resident bytes above which a worker is restarted */
     struct plugins_events ev;
     struct nm_list all;
     bool settled, closing;
@@ -114,7 +116,7 @@ struct plugin {
     struct plugin_image image;
     int kind;
     bool inline_;
-    nm_bytes config;    /* MessagePack */
+    nm_bytes config; /* MessagePack */
     /* arguments of a guest program, which uses Nomad's plugin protocol */
     nomad_strings args;
     enum plugin_state state;
@@ -212,7 +214,7 @@ struct proc {
     bool starting;           /* the launcher has not answered yet */
     bool never_ran;          /* only its directory exists */
     bool exited;
-    bool lost;              /* its supervisor died: the launcher cleans up */
+    bool lost; /* its supervisor died: the launcher cleans up */
     /* pointer to this struct that a pending launcher_clean() holds, or NULL */
     struct proc **cleaning;
     bool cleaned;

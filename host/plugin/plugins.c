@@ -448,6 +448,7 @@ int plugins_new(const struct plugins_options *o, const struct plugins_events *ev
     p->dev = o->dev;
     p->kinds = o->kinds;
     p->call_ns = o->call_ns > 0 ? o->call_ns : CALL_NS;
+    p->memory_max = WORKER_MEMORY_MAX;
     p->ev = ev ? *ev : (struct plugins_events){ 0 };
     nm_list_init(&p->all);
     nm_list_init(&p->links);

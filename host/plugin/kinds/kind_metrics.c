@@ -93,7 +93,9 @@ void plugins_push(struct plugins *all, const struct nomad_metrics_set *set)
 }
 
 /* Warns when the memory use of a plugin's worker reaches MEMORY_LARGE, and again each
- * time that the use has doubled: the plugin probably leaks memory. */
+ * time that the use has doubled: the plugin probably leaks memory. Restarts a worker
+ * that exceeds the limit. RLIMIT_AS cannot be the limit: the programs that a plugin
+ * starts would inherit it, and it also counts the unused stacks of threads. */
 static void plugin_check_memory(struct plugin *p)
 {
     unsigned long long pages = 0;
@@ -111,9 +113,16 @@ static void plugin_check_memory(struct plugin *p)
         pages = 0;
     fclose(f);
     bytes = (uint64_t)pages * (uint64_t)sysconf(_SC_PAGESIZE);
-    if (bytes < MEMORY_LARGE)
+    if (bytes > p->all->memory_max) {
+        char reason[100];
+
+        snprintf(reason, sizeof reason,
+                 "the worker process exceeded its memory limit of %llu MiB",
+                 (unsigned long long)(p->all->memory_max >> 20));
+        plugin_stop_and_retry(p, reason);
+    } else if (bytes < MEMORY_LARGE) {
         p->memory_told = 0;
-    else if (bytes >= 2 * p->memory_told) {
+    } else if (bytes >= 2 * p->memory_told) {
         p->memory_told = bytes;
         log_warn("plugin", "a plugin's worker process uses a lot of memory", "name",
                  p->name, "pid", LOG_INT(p->link->pid), "mib", LOG_INT(bytes >> 20),

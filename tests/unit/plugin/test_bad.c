@@ -113,6 +113,32 @@ static void hung_worker_is_stopped(void **state)
     world_done(&w);
 }
 
+static void worker_above_its_memory_limit_is_restarted(void **state)
+{
+    struct world w;
+
+    (void)state;
+    world_init(&w);
+    world_add(&w, NM_BUILD_DIR "/tests/plugins/driver-bad-hang.so", "driver-bad.so");
+    world_start(&w, NULL, 0);
+    while (w.health != NOMAD_HEALTHY)
+        net_loop_run_once(w.loop);
+    plugins_measure(w.plugins);
+    assert_true(world_plugin_info(&w, 0).running);
+    w.plugins->memory_max = 0;
+    plugins_measure(w.plugins);
+    while (world_plugin_info(&w, 0).running) { /* the launcher reports the pid later */
+        net_loop_run_once(w.loop);
+        plugins_measure(w.plugins);
+    }
+    assert_string_equal(world_plugin_info(&w, 0).error,
+                        "the worker process exceeded its memory limit of 0 MiB");
+    while (!world_plugin_info(&w, 0).running || w.health != NOMAD_HEALTHY)
+        net_loop_run_once(w.loop);
+    assert_int_equal(world_plugin_info(&w, 0).restarts, 1);
+    world_done(&w);
+}
+
 /* A command in a task never ends, and the driver ignores the cancellation. Other tasks of
  * the driver are not affected. */
 static void hung_command_fails_alone(void **state)
@@ -394,6 +420,7 @@ int main(void)
         cmocka_unit_test(faulty_plugin_is_rejected_with_a_reason),
         cmocka_unit_test(crash_fails_only_the_current_call),
         cmocka_unit_test(hung_worker_is_stopped),
+        cmocka_unit_test(worker_above_its_memory_limit_is_restarted),
         cmocka_unit_test(hung_command_fails_alone),
         cmocka_unit_test(rate_of_events_is_limited),
         cmocka_unit_test(files_that_are_no_plugins_are_reported),
