@@ -143,7 +143,12 @@ void nm_buf_done(struct nm_buf *b);
 void nm_buf_reserve(struct nm_buf *b, size_t more);
 void nm_buf_put(struct nm_buf *b, const void *p, size_t n);
 void nm_buf_puts(struct nm_buf *b, const char *s);
-void nm_buf_putc(struct nm_buf *b, int c);
+static inline void nm_buf_putc(struct nm_buf *b, int c)
+{
+    if (b->n + 1 >= b->cap)
+        nm_buf_reserve(b, 1);
+    b->p[b->n++] = (uint8_t)c;
+}
 void nm_buf_printf(struct nm_buf *b, const char *fmt, ...) NM_PRINTF(2, 3);
 void nm_buf_drop(struct nm_buf *b, size_t n); /* removes the first n bytes */
 const char *nm_buf_cstr(struct nm_buf *b);    /* terminated; the buffer owns it */
@@ -228,13 +233,16 @@ static inline const char *nm_s(const char *s) /* "" for NULL */
 {
     return s ? s : "";
 }
+static inline bool nm_empty(const char *s) /* NULL or "" */
+{
+    return !s || !*s;
+}
 int nm_text_compare(const void *a, const void *b); /* for qsort of const char * */
 bool nm_streq(const char *a, const char *b);       /* NULL equals "" */
 bool nm_strcaseeq(const char *a, const char *b);   /* ignores the case of ASCII letters */
 int nm_strcmp(const char *a, const char *b);       /* NULL sorts like "" */
 bool nm_has_prefix(const char *s, const char *prefix);
 bool nm_has_suffix(const char *s, const char *suffix);
-bool nm_empty(const char *s); /* NULL or "" */
 /* Returns true if the pattern matches the whole string. '*' stands for any characters,
  * also none (the rules of ryanuber/go-glob). */
 bool nm_glob(const char *pattern, const char *s);

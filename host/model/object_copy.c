@@ -13,16 +13,10 @@ void nm_member_init(const struct nomad_field *f, void *p)
         *(struct nm_time *)p = (struct nm_time){ NM_TIME_ZERO_SEC, 0, -1 };
 }
 
-void nm_object_init(const struct nomad_schema *s, void *obj, struct nm_arena *a)
+/* Completes an object that has the bytes of the blank object of its layout. */
+static void blank_object_complete(const struct nomad_schema *s, const struct nm_layout *l,
+                                  void *obj, struct nm_arena *a)
 {
-    const struct nm_layout *l = nm_layout_of(s);
-
-    if (!l) {
-        for (uint32_t i = 0; i < s->n; i++)
-            nm_member_init(nm_row(s, i), NM_AT_OFFSET(obj, nm_row(s, i)));
-        return;
-    }
-    memcpy(obj, l->blank, s->object_size);
     ((struct nm_head *)obj)->arena = a;
     NM_FOR_EACH_ROW (i, l->nested) {
         const struct nomad_field *f = &s->fields[i];
@@ -34,22 +28,34 @@ void nm_object_init(const struct nomad_schema *s, void *obj, struct nm_arena *a)
     }
 }
 
+void nm_object_init(const struct nomad_schema *s, void *obj, struct nm_arena *a)
+{
+    const struct nm_layout *l = nm_layout_of(s);
+
+    if (l) {
+        blank_object_complete(s, l, memcpy(obj, l->blank, s->object_size), a);
+        return;
+    }
+    for (uint32_t i = 0; i < s->n; i++)
+        nm_member_init(nm_row(s, i), NM_AT_OFFSET(obj, nm_row(s, i)));
+}
+
 void *nm_new_(const struct nomad_schema *s, struct nm_arena *a)
 {
-    void *obj = nm_arena_get(a, s->object_size);
+    const struct nm_layout *l = nm_layout_of(s);
+    void *obj =
+        l ? nm_arena_mem(a, l->blank, s->object_size) : nm_arena_get(a, s->object_size);
 
-    nm_object_init(s, obj, a);
+    if (l)
+        blank_object_complete(s, l, obj, a);
+    else
+        nm_object_init(s, obj, a);
     return obj;
 }
 
 void *nm_make_(const struct nomad_schema *s)
 {
     return nm_new_(s, nm_arena_new());
-}
-
-struct nm_arena *nm_arena_of(const void *obj)
-{
-    return ((const struct nm_head *)obj)->arena;
 }
 
 const void *nm_ref_(const void *obj)

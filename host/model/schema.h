@@ -88,7 +88,10 @@ void *nm_new_(const struct nomad_schema *s, struct nm_arena *a);
 /* Creates an object in a new arena. Release it with nm_unref. */
 #define NM_MAKE(T) ((struct T *)nm_make_(&T##_schema))
 void *nm_make_(const struct nomad_schema *s);
-struct nm_arena *nm_arena_of(const void *obj);
+static inline struct nm_arena *nm_arena_of(const void *obj)
+{
+    return ((const struct nm_head *)obj)->arena;
+}
 const void *nm_ref_(const void *obj);
 #define nm_ref(obj) ((__typeof__(obj))nm_ref_(obj))
 void nm_unref(const void *obj); /* NULL is allowed */

@@ -129,6 +129,7 @@ static void loop_on_iteration_end(uv_prepare_t *h)
 {
     struct net_loop *l = h->data;
 
+    nm_heap_advise_growth();
     if (nm_heap_settle())
         uv_idle_start(&l->heap_pending, loop_on_heap_pending);
     else

@@ -4,8 +4,9 @@
  *
  * An arena is a list of chunks that are filled from the front. The size of the chunks
  * doubles up to 64 KiB. A large object gets a chunk of its own, behind the current one.
- * Large arenas use chunks so large that malloc maps them separately: their memory returns
- * to the system when the arena is freed, however fragmented the heap is. */
+ * Large arenas use chunks so large that malloc maps them separately, unless the heap
+ * has space for them. Mapped chunks return to the system when the arena is freed, however
+ * fragmented the heap is. */
 #include "base/base.h"
 #include "base/sanitizer.h"
 #include "base/crypto/secret.h"
@@ -116,6 +117,73 @@ static _Thread_local struct {
     size_t n, cap;
 } gone;
 
+/* ---- spare chunks ------------------------------------------------------------------
+ * Each request and each log entry fills and frees several arenas. For chunks above
+ * CACHED_MAX, malloc searches its bins, and with M_PERTURB it also overwrites the whole
+ * chunk twice. So the loop's thread keeps some freed chunks of each usual size. */
+#define SPARE_MIN 1024u
+#define SPARE_SIZES 7u           /* the powers of two from SPARE_MIN to CHUNK_MAX */
+#define SPARE_BYTES (128u << 10) /* limit for each size */
+_Static_assert(SPARE_MIN << (SPARE_SIZES - 1) == CHUNK_MAX,
+               "every usual size has a list");
+
+static _Thread_local struct spares {
+    struct chunk *first;
+    size_t bytes;
+} spares[SPARE_SIZES];
+
+/* Returns the list for chunks of this size, or NULL if such chunks are not kept. */
+static struct spares *spares_of_size(size_t size)
+{
+#ifdef NM_SANITIZED
+    size = 0; /* so that the sanitizers report every use of a freed arena */
+#endif
+    if (!gone.settles || size < SPARE_MIN || size > CHUNK_MAX || (size & (size - 1)))
+        return NULL;
+    return &spares[__builtin_ctzll(size / SPARE_MIN)];
+}
+
+static struct chunk *chunk_new(size_t size)
+{
+    struct spares *s = spares_of_size(size);
+    struct chunk *c = s ? s->first : NULL;
+
+    if (c) {
+        s->first = c->next;
+        s->bytes -= size;
+    } else {
+        c = heap_check(malloc(sizeof *c + size));
+    }
+    *c = (struct chunk){ .size = size };
+    return c;
+}
+
+static void chunk_free(struct chunk *c)
+{
+    struct spares *s = spares_of_size(c->size);
+
+    if (!s || s->bytes >= SPARE_BYTES) {
+        heap_free(c);
+        return;
+    }
+    if (atomic_load_explicit(&nm_guarded, memory_order_relaxed))
+        explicit_bzero(c->data, c->used);
+    c->next = s->first;
+    s->first = c;
+    s->bytes += c->size;
+}
+
+void nm_heap_free_spares(void)
+{
+    for (struct spares *s = spares; s < spares + SPARE_SIZES; s++) {
+        for (struct chunk *c = s->first, *next; c; c = next) {
+            next = c->next;
+            free(c);
+        }
+        *s = (struct spares){ 0 };
+    }
+}
+
 /* Returns the cost of freeing a chunk, counted in pieces (see PIECES). Large chunks cost
  * more, because the kernel reclaims each page. */
 static uint32_t chunk_free_cost(const struct chunk *c)
@@ -139,7 +207,7 @@ static bool arena_free_part(struct nm_arena *a, size_t *left)
 
         *left -= NM_MIN(*left, chunk_free_cost(c));
         a->head = c->next;
-        heap_free(c);
+        chunk_free(c);
     }
     if (a->head)
         return false;
@@ -294,38 +362,52 @@ static size_t chunk_next_position(const struct chunk *c, size_t align)
     return (c->used + align - 1) & ~(align - 1);
 }
 
-static void *arena_take(struct nm_arena *a, size_t size, size_t align)
+/* Returns the size of the chunk that follows `last`, for an object of `need` bytes. */
+static size_t chunk_next_size(const struct chunk *last, size_t need)
 {
-    size_t need = (size + ALIGN - 1) & ~(size_t)(ALIGN - 1), at, cap;
-    struct chunk *c = a->head;
-    size_t chunk_max = a->total >= LARGE ? CHUNK_MAPPED : CHUNK_MAX;
-    bool alone = c && need > chunk_max / 4; /* gets a chunk of exactly its size */
+    size_t size = SPARE_MIN;
 
-    if (need < size)
+    /* The first chunk has extra space, because a few short strings usually follow the
+     * first object. */
+    if (!last)
+        return need <= CHUNK_FIRST ? CHUNK_FIRST : need + NM_MIN(need, 2 * CHUNK_FIRST);
+    while (size < CHUNK_MAX && (size <= last->size || size < need))
+        size *= 2;
+    return size;
+}
+
+/* Takes memory from a new chunk. */
+__attribute__((noinline)) static void *arena_grow(struct nm_arena *a, size_t size)
+{
+    size_t need = (size + ALIGN - 1) & ~(size_t)(ALIGN - 1), cap;
+    size_t chunk_max = a->total >= LARGE ? CHUNK_MAPPED : CHUNK_MAX;
+    bool alone = a->head && need > chunk_max / 4; /* gets a chunk of exactly its size */
+    struct chunk *c;
+
+    if (need < size || need > SIZE_MAX / 2)
         heap_check(NULL);
-    at = c ? chunk_next_position(c, align) : 0;
-    if (!c || at > c->size || c->size - at < size) {
-        /* The first chunk has extra space, because a few short strings usually follow the
-         * first object. */
-        cap = c                     ? NM_MIN(c->size * 2, chunk_max)
-              : need <= CHUNK_FIRST ? CHUNK_FIRST
-                                    : need + NM_MIN(need, 2 * CHUNK_FIRST);
-        cap = chunk_max == CHUNK_MAPPED ? chunk_max : cap;
-        cap = alone ? need : NM_MAX(cap, need);
-        c = heap_check(malloc(sizeof *c + cap));
-        c->used = 0;
-        c->size = cap;
-        a->total += sizeof *c + cap;
-        a->pieces += chunk_free_cost(c);
-        if (alone) { /* continue to fill the current chunk */
-            c->next = a->head->next;
-            a->head->next = c;
-        } else {
-            c->next = a->head;
-            a->head = c;
-        }
-        at = 0;
+    cap = chunk_max == CHUNK_MAPPED ? chunk_max : chunk_next_size(a->head, need);
+    c = chunk_new(alone ? need : NM_MAX(cap, need));
+    a->total += sizeof *c + c->size;
+    a->pieces += chunk_free_cost(c);
+    if (alone) { /* continue to fill the current chunk */
+        c->next = a->head->next;
+        a->head->next = c;
+    } else {
+        c->next = a->head;
+        a->head = c;
     }
+    c->used = size;
+    return c->data;
+}
+
+static inline void *arena_take(struct nm_arena *a, size_t size, size_t align)
+{
+    struct chunk *c = a->head;
+    size_t at = c ? chunk_next_position(c, align) : 0;
+
+    if (!c || at > c->size || c->size - at < size)
+        return arena_grow(a, size);
     c->used = at + size;
     return c->data + at;
 }
@@ -454,11 +536,7 @@ char *nm_arena_str(struct nm_arena *a, const char *s)
 
 void *nm_arena_mem(struct nm_arena *a, const void *p, size_t n)
 {
-    void *q = nm_arena_get(a, n ? n : 1);
-
-    if (n)
-        memcpy(q, p, n);
-    return q;
+    return n ? memcpy(arena_take(a, n, ALIGN), p, n) : nm_arena_get(a, 1);
 }
 
 char *nm_arena_printf(struct nm_arena *a, const char *fmt, ...)
@@ -514,7 +592,8 @@ void nm_buf_put(struct nm_buf *b, const void *p, size_t n)
 {
     if (!n)
         return;
-    nm_buf_reserve(b, n);
+    if (n >= b->cap - b->n)
+        nm_buf_reserve(b, n);
     memcpy(b->p + b->n, p, n);
     b->n += n;
 }
@@ -522,13 +601,6 @@ void nm_buf_put(struct nm_buf *b, const void *p, size_t n)
 void nm_buf_puts(struct nm_buf *b, const char *s)
 {
     nm_buf_put(b, s, strlen(s));
-}
-
-void nm_buf_putc(struct nm_buf *b, int c)
-{
-    if (b->n + 1 >= b->cap)
-        nm_buf_reserve(b, 1);
-    b->p[b->n++] = (uint8_t)c;
 }
 
 void nm_buf_printf(struct nm_buf *b, const char *fmt, ...)

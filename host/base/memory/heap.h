@@ -5,6 +5,7 @@
 #define NM_HEAP_H
 
 #include <stdbool.h>
+#include <stddef.h>
 
 /* Does a bounded part of the heap's pending work. Call it at the end of each loop
  * iteration. It sorts the freed pieces of the heap, which malloc would otherwise do in
@@ -12,5 +13,15 @@
  * after the first call, nm_arena_unref() on this thread only queues them. Returns true if
  * there is more to free, so that the caller runs another iteration soon. */
 bool nm_heap_settle(void);
+/* Frees the chunks that this thread keeps for new arenas, as it does after its first call
+ * of nm_heap_settle(). */
+void nm_heap_free_spares(void);
+
+/* Requests huge pages for the memory by which a large heap has grown since the last call.
+ * Call it at the end of each loop iteration, on the main thread. */
+void nm_heap_advise_growth(void);
+/* Returns the free pages of the heap to the system, except for `keep` bytes at its end.
+ * This can take many milliseconds. Call it on the main thread. */
+void nm_heap_trim(size_t keep);
 
 #endif

@@ -8,7 +8,10 @@
 
 bool nm_streq(const char *a, const char *b)
 {
-    return strcmp(nm_s(a), nm_s(b)) == 0;
+    a = nm_s(a);
+    b = nm_s(b);
+    /* Most comparisons are decided by the address or by the first character. */
+    return a == b || (*a == *b && strcmp(a, b) == 0);
 }
 
 bool nm_strcaseeq(const char *a, const char *b)
@@ -18,7 +21,7 @@ bool nm_strcaseeq(const char *a, const char *b)
 
 int nm_strcmp(const char *a, const char *b)
 {
-    return strcmp(nm_s(a), nm_s(b));
+    return a == b ? 0 : strcmp(nm_s(a), nm_s(b));
 }
 
 bool nm_has_prefix(const char *s, const char *prefix)
@@ -31,11 +34,6 @@ bool nm_has_suffix(const char *s, const char *suffix)
     size_t n = strlen(s), m = strlen(suffix);
 
     return n >= m && memcmp(s + n - m, suffix, m) == 0;
-}
-
-bool nm_empty(const char *s)
-{
-    return !s || !*s;
 }
 
 int nm_text_compare(const void *a, const void *b)
