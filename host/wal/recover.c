@@ -408,7 +408,7 @@ static int segment_continue(struct scan *s, uint64_t end)
         return recover_fail_io(s->e, r, "cannot truncate", path);
     }
     d->fd = fd;
-    d->offset = end;
+    d->offset = d->written = end;
     d->size = size;
     return 0;
 }

@@ -17,13 +17,16 @@
  * most half of the free space: snapshots, which free space, need the other half.
  *
  * Writes are buffered, and fdatasync makes them durable in space that was reserved
- * before. Batches begin and end on block boundaries, so that O_DIRECT can be enabled here
- * without a change of the format. */
+ * before. The first write to reserved space changes the metadata of the file, which makes
+ * its sync several times slower. So a small batch also writes zeros to the space of the
+ * next batches. Batches begin and end on block boundaries, so that O_DIRECT can be
+ * enabled here without a change of the format. */
 #include "wal/wal_internal.h"
 
 #include <fcntl.h>
 
 #define SEGMENT_LEAST (1u << 20) /* smallest segment, on a disk that is nearly full */
+#define AHEAD_MAX (256u << 10)   /* bytes of zeros that are written after a batch */
 
 int wal_disk_set_error(struct wal_disk *d, int r, const char *what, const char *path)
 {
@@ -169,7 +172,7 @@ static int segment_new(struct wal_disk *d, uint64_t batch_bytes, uint64_t reset)
         e->fs.close(e, d->fd);
     }
     d->fd = fd;
-    d->offset = WAL_BLOCK;
+    d->offset = d->written = WAL_BLOCK;
     d->size = size;
     wal_disk_segment_add(d, d->next_number++);
     return 0;
@@ -189,6 +192,24 @@ static int meta_mark_begun(struct wal_disk *d)
     return error_is_disk_full(r)
                ? 0
                : r; /* disk full: the entry is durable; the next batch retries */
+}
+
+/* Writes zeros after a batch of `n` bytes that has reached unwritten space. A large batch
+ * gets none, because few batches of its size would benefit from them. */
+static int segment_write_ahead(struct wal_disk *d, uint64_t n)
+{
+    static const uint8_t zeros[WAL_BLOCK];
+    uint64_t end = d->offset + n, ahead = NM_MIN(AHEAD_MAX, d->size / 8);
+    int r = 0;
+
+    ahead = NM_MIN(ahead, d->size - end) / WAL_BLOCK * WAL_BLOCK;
+    if (end <= d->written || n > ahead / 16)
+        return 0;
+    /* One large write would create a large folio in the page cache, and each later batch
+     * would make all of it dirty. */
+    for (d->written = end; d->written < end + ahead && r >= 0; d->written += WAL_BLOCK)
+        r = wal_write_all(d->env, d->fd, zeros, WAL_BLOCK, d->written);
+    return error_is_disk_full(r) ? 0 : r;
 }
 
 int wal_disk_write_batch(struct wal_disk *d, struct wal_step *s)
@@ -212,6 +233,8 @@ int wal_disk_write_batch(struct wal_disk *d, struct wal_step *s)
     memset(s->buf.p + s->buf.n, 0, whole - s->buf.n);
     r = wal_write_all(e, d->fd, s->buf.p, whole, d->offset);
     s->buf.n = keep;
+    if (r >= 0)
+        r = segment_write_ahead(d, whole);
     if (r < 0)
         return wal_disk_set_error(d, r, "cannot write the log in", d->dir);
     r = e->fs.sync(e, d->fd);

@@ -25,6 +25,7 @@ struct wal_disk {
     size_t seg_n, seg_cap;
     int fd;                /* the last segment; -1: create one before the next batch */
     uint64_t offset, size; /* offset of the next batch; reserved size of the segment */
+    uint64_t written;      /* end of the batches, or of the zeros after them */
     uint64_t next_number, next_seq;
     struct wal_meta meta;
     char error[256]; /* description of the last error, for the error message */

@@ -674,13 +674,13 @@ static void model_check_recovered(struct model *m)
     m->next_term = NM_MAX(m->next_term, r->term) + 1;
 }
 
-static void check_random_crashes(uint64_t seed)
+static void check_random_crashes(uint64_t seed, uint64_t segment_bytes)
 {
     struct model m = { .next_term = 1, .a = nm_arena_new() };
     int lives = 0;
 
     fixture_init(&m.f, seed);
-    m.f.segment_bytes = 4096u << (seed % 3);
+    m.f.segment_bytes = segment_bytes;
     while (lives < 12) {
         int r = fixture_open(&m.f);
 
@@ -717,7 +717,10 @@ static void acknowledged_writes_survive_crashes(void **state)
     (void)state;
 
     for (uint64_t seed = 1; seed <= n; seed++)
-        check_random_crashes(seed);
+        check_random_crashes(seed, 4096u << (seed % 3));
+    /* Only a larger segment gets zeros ahead of its batches. */
+    for (uint64_t seed = 1; seed <= n / 8; seed++)
+        check_random_crashes(seed, 512u << 10);
 }
 
 int main(void)
