@@ -22,11 +22,21 @@
 #endif
 #define PACK_COST 8u /* budget that closing costs if the record must be packed first */
 
+/* The members of an allocation that a record holds, besides the ID. */
+#define TEXTS(X)                                                                         \
+    X(namespace) X(job_id) X(node_id) X(eval_id) X(deployment_id) X(task_group)
+#define NUMBERS(X) X(create_index) X(modify_index) X(alloc_modify_index)
+#define HEAD_MEMBERS 10
+
 struct alloc_heap {
     struct nm_slab *slab; /* memory of the records; its owner is this heap */
     struct nm_pool *pool;
-    /* Empty allocation, the template for the part that a record holds. */
-    struct nm_alloc *blank;
+    /* The members of an allocation that a record holds, in the order of their rows. */
+    struct head_member {
+        uint32_t row;
+        bool is_text;
+        size_t offset; /* in the record */
+    } head[HEAD_MEMBERS];
     /* The open records in the order of opening: a ring buffer whose positions ("seats")
      * are numbered from `first` to `next` - 1. A slot is NULL if its record was closed
      * since. */
@@ -36,13 +46,32 @@ struct alloc_heap {
     bool orphaned; /* the store is freed: the last record frees the heap */
 };
 
+static void heap_list_head_members(struct alloc_heap *h)
+{
+    size_t n = 0;
+
+    for (uint32_t row = 0; row < nm_alloc_schema.n; row++) {
+        const struct nomad_field *f = &nm_alloc_schema.fields[row];
+
+#define X(m)                                                                             \
+    if (f->offset == offsetof(struct nm_alloc, m))                                       \
+        h->head[n++] = (struct head_member){ row, f->kind == NOMAD_STRING,               \
+                                             offsetof(struct store_alloc, m) };
+        X(id)
+        TEXTS(X)
+        NUMBERS(X)
+#undef X
+    }
+    assert(n == HEAD_MEMBERS);
+}
+
 struct alloc_heap *alloc_heap_new(void)
 {
     struct alloc_heap *h = nm_alloc(sizeof *h);
 
     h->slab = nm_slab_new(h);
     h->pool = nm_pool_new();
-    h->blank = NM_MAKE(nm_alloc);
+    heap_list_head_members(h);
     return h;
 }
 
@@ -52,7 +81,6 @@ void alloc_heap_free(struct alloc_heap *h)
     if (h->records)
         return;
     free(h->open);
-    nm_unref(h->blank);
     nm_pool_free(h->pool);
     nm_slab_free(h->slab);
     free(h);
@@ -111,10 +139,6 @@ static void record_remove_open(struct store_alloc *r)
 }
 
 /* ---- packing ----------------------------------------------------------------------- */
-#define TEXTS(X)                                                                         \
-    X(namespace) X(job_id) X(node_id) X(eval_id) X(deployment_id) X(task_group)
-#define NUMBERS(X) X(create_index) X(modify_index) X(alloc_modify_index)
-
 /* Copies the members that the record holds from `head`. Strings are interned in the pool:
  * equal strings of two records have the same address, so the indexes can compare them
  * without reading them. */
@@ -411,19 +435,23 @@ void store_alloc_save(const struct store_alloc *r, struct nm_pack_saver *sv,
                       struct nm_buf *out)
 {
     struct alloc_heap *h = record_heap(r);
-    struct nm_alloc head = *h->blank;
-    uint8_t *block, tail[TAIL];
+    struct nm_pack_member head[HEAD_MEMBERS];
+    uint8_t tail[TAIL];
 
     if (!r->packed)
         record_pack(record_mutable(r));
-    head.id = r->id;
-#define X(m) head.m = r->m;
-    TEXTS(X)
-    NUMBERS(X)
-#undef X
-    block = nm_pack(h->pool, &nm_alloc_schema, &head);
-    nm_pack_save(sv, block, out);
-    nm_pack_free(h->pool, block);
+    assert(r->owns_texts);
+    for (size_t i = 0; i < HEAD_MEMBERS; i++) {
+        const void *member = (const char *)r + h->head[i].offset;
+
+        head[i] = (struct nm_pack_member){ .row = h->head[i].row };
+        if (h->head[i].is_text)
+            head[i].text = *(const char *const *)member;
+        else
+            head[i].number = *(const uint64_t *)member;
+        head[i].is_pooled = head[i].text != r->own_id;
+    }
+    nm_pack_save_members(sv, head, HEAD_MEMBERS, out);
     nm_pack_save(sv, r->packed, out);
     memcpy(tail, (int32_t[]){ r->cpu, r->memory, r->disk }, TAIL - 1);
     tail[TAIL - 1] =

@@ -361,10 +361,11 @@ void nm_pack_save_begin(struct nm_pack_saver *sv, struct nm_pool *p)
 
 static uint32_t saver_number_text(struct nm_pack_saver *sv, struct pool_text *t)
 {
-    size_t n = strlen(t->s);
+    size_t n;
 
     if (t->saved == sv->mark)
         return t->saved_at;
+    n = strlen(t->s);
     t->saved = sv->mark;
     t->saved_at = sv->n++;
     buf_put_varint(&sv->texts, n);
@@ -385,6 +386,54 @@ void nm_pack_save(struct nm_pack_saver *sv, const uint8_t *packed, struct nm_buf
     buf_put_varint(out, b->n + (size_t)(u.end - u.p));
     nm_buf_put(out, b->p, b->n);
     nm_buf_put(out, u.p, (size_t)(u.end - u.p));
+}
+
+static void buf_put_unshared_text(struct nm_buf *b, const char *s)
+{
+    size_t n = strlen(s);
+    uint8_t id[16];
+
+    if (n == NM_UUID_LEN && uuid_parse(s, id)) {
+        buf_put_varint(b, TEXT_UUID);
+        nm_buf_put(b, id, sizeof id);
+        return;
+    }
+    buf_put_varint(b, TEXT_PLAIN);
+    buf_put_varint(b, n);
+    nm_buf_put(b, s, n);
+}
+
+void nm_pack_save_members(struct nm_pack_saver *sv, const struct nm_pack_member *members,
+                          size_t n, struct nm_buf *out)
+{
+    struct nm_buf *list = &sv->one, *body = &sv->pool->body;
+    uint32_t last = 0;
+    uint8_t count = 0;
+
+    assert(n < 0x80); /* the number of texts takes one byte */
+    nm_buf_clear(list);
+    nm_buf_clear(body);
+    for (const struct nm_pack_member *m = members; m < members + n; m++) {
+        if (m->text ? !*m->text : !m->number)
+            continue;
+        assert(m->row >= last);
+        buf_put_varint(body, (uint64_t)(m->row + 1 - last) << 2);
+        last = m->row + 1;
+        if (!m->text) {
+            buf_put_varint(body, m->number);
+        } else if (m->is_pooled) {
+            buf_put_varint(
+                list, saver_number_text(sv, NM_CONTAINER(m->text, struct pool_text, s)));
+            buf_put_varint(body, TEXT_SHARED + count++);
+        } else {
+            buf_put_unshared_text(body, m->text);
+        }
+    }
+    nm_buf_putc(body, 0);
+    buf_put_varint(out, 1 + list->n + body->n);
+    nm_buf_putc(out, count);
+    nm_buf_put(out, list->p, list->n);
+    nm_buf_put(out, body->p, body->n);
 }
 
 void nm_pack_save_end(struct nm_pack_saver *sv)

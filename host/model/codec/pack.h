@@ -44,6 +44,16 @@ struct nm_pack_saver {
 };
 void nm_pack_save_begin(struct nm_pack_saver *sv, struct nm_pool *p);
 void nm_pack_save(struct nm_pack_saver *sv, const uint8_t *packed, struct nm_buf *out);
+/* Like nm_pack_save(), for an object that has only the given members. They are strings
+ * or unsigned numbers, in the order of their rows. */
+struct nm_pack_member {
+    uint32_t row;
+    bool is_pooled;   /* `text` is from nm_pool_ref() */
+    const char *text; /* NULL: the member is `number` */
+    uint64_t number;
+};
+void nm_pack_save_members(struct nm_pack_saver *sv, const struct nm_pack_member *members,
+                          size_t n, struct nm_buf *out);
 void nm_pack_save_end(struct nm_pack_saver *sv);
 void nm_pack_shape(const struct nomad_schema *s, struct nm_buf *out);
 
