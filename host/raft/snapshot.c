@@ -23,14 +23,13 @@
 
 #define PIECE (256u << 10)
 #define SNAPSHOT_SMALL (4u << 20) /* bytes; a snapshot of this size costs little */
-/* after a larger snapshot, the log must reach 1/SNAPSHOT_SHARE of its size before the
- * next one */
-#define SNAPSHOT_SHARE 4u
-#define TRIM_MAX 64u /* entries that are freed in one loop iteration */
+#define TRIM_MAX 64u              /* entries that are freed in one loop iteration */
 /* A server is idle if it applies fewer than IDLE_BYTES within IDLE_NS. */
 #define IDLE_NS (3 * NM_SECOND)
 #define IDLE_BYTES (32u << 10)
-#define IDLE_SHARE 16u /* SNAPSHOT_SHARE of an idle server */
+/* An idle server takes a snapshot if the log has 1/IDLE_SHARE of the size of the state.
+ */
+#define IDLE_SHARE 16u
 /* The default of snapshot_entries. With a higher value, an idle server takes no early
  * snapshots, because the operator wants to keep the log. */
 #define IDLE_THRESHOLD_MAX 8192u
@@ -187,15 +186,14 @@ static void creation_begin(struct consensus *c)
 }
 
 /* Returns true if the log since the last snapshot is long enough for a new one. If the
- * state is large, the log must also reach 1/SNAPSHOT_SHARE of its size. Otherwise the
+ * state is large, the log must also reach half of its size. Otherwise the
  * whole state would be written every few thousand entries, and the cost per entry would
  * grow with the state. */
 static bool snapshot_is_due(const struct consensus *c)
 {
     return (c->applied - c->snap_index >= c->o.snapshot_entries ||
             c->bytes_since >= c->o.snapshot_bytes) &&
-           (c->snap_bytes <= SNAPSHOT_SMALL ||
-            c->bytes_since >= c->snap_bytes / SNAPSHOT_SHARE);
+           (c->snap_bytes <= SNAPSHOT_SMALL || c->bytes_since >= c->snap_bytes / 2);
 }
 
 /* The log since the last snapshot is in memory, and is applied again at each start. After

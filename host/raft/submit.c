@@ -61,7 +61,7 @@ static int submit_error_code(int engine)
 /* Passes the first n entries to the engine; their callbacks move to the log. */
 static int submit_entries(struct consensus *c, struct c_entry *e, size_t n)
 {
-    struct raft_entry es[QUEUE_MAX];
+    _cleanup_free_ struct raft_entry *es = nm_realloc(NULL, n, sizeof *es);
     struct raft_event ev = { .type = RAFT_SUBMIT };
     uint64_t first = raft_last_index(&c->raft) + 1;
     int r;

@@ -272,7 +272,12 @@ static void large_state_is_saved_less_often(void **state)
     fixture_run(f, NM_SECOND);
     consensus_get_stats(f->c, &st);
     assert_int_equal(st.snapshot_index, first);
-    for (int i = 0; i < 6; i++)
+    for (int i = 0; i < 6; i++) /* a third of the state */
+        fixture_submit(f, large, 1 << 20, submit_on_done);
+    fixture_run(f, NM_SECOND / 2);
+    consensus_get_stats(f->c, &st);
+    assert_int_equal(st.snapshot_index, first);
+    for (int i = 0; i < 5; i++)
         fixture_submit(f, large, 1 << 20, submit_on_done);
     fixture_run(f, NM_SECOND);
     consensus_get_stats(f->c, &st);
