@@ -72,9 +72,12 @@ static const char *stale_check_basis(const struct ctx *c)
 /* ---- nodes ------------------------------------------------------------------------- */
 static bool lists_new_alloc(const struct ctx *c, const nm_list *l)
 {
-    for (uint32_t i = 0; i < l->n; i++)
-        if (!store_alloc_record(c->st, NM_AT(nm_alloc, *l, i)->id))
+    for (uint32_t i = 0; i < l->n; i++) {
+        const struct nm_alloc *a = l->v[i];
+
+        if (!a->create_index || !store_alloc_record(c->st, a->id))
             return true;
+    }
     return false;
 }
 
@@ -106,7 +109,20 @@ static const char *node_find_conflict(const struct view_node *n)
     return devices_are_distinct(&devices) ? NULL : "devices";
 }
 
-static const char *stale_check_node(const struct ctx *c, const char *node_id)
+/* Returns true if one of the planned allocations reserves ports, devices or cores. */
+static bool list_has_exclusive(const struct ctx *c, const nm_list *l)
+{
+    for (uint32_t i = 0; i < l->n; i++) {
+        const struct store_alloc *r = view_find_alloc(c->v, NM_AT(nm_alloc, *l, i)->id);
+
+        if (!r || r->is_exclusive)
+            return true;
+    }
+    return false;
+}
+
+static const char *stale_check_node(const struct ctx *c, const char *node_id,
+                                    const nm_list *planned)
 {
     uint32_t slot = view_find_slot(c->v, node_id);
     const struct view_node *n = slot == VIEW_NONE ? NULL : &c->v->node[slot];
@@ -120,7 +136,7 @@ static const char *stale_check_node(const struct ctx *c, const char *node_id)
     if (n->node->node_max_allocs > 0 && (int64_t)n->n > n->node->node_max_allocs)
         return "has reached its limit of allocations (node_max_allocs)";
     reason = view_exhausted_dimension(c->v, slot, &none);
-    if (!reason)
+    if (!reason && (n->ports_error || list_has_exclusive(c, planned)))
         reason = node_find_conflict(n);
     return reason ? nm_arena_printf(c->a, "has no more %s", reason) : NULL;
 }
@@ -135,7 +151,7 @@ const char *stale_check_plan(struct ctx *c, const struct nm_plan *plan)
         if (!nm_map_get(c->s->touched_nodes, nodes->k[i]) ||
             !lists_new_alloc(c, &nodes->v[i]))
             continue;
-        reason = stale_check_node(c, nodes->k[i]);
+        reason = stale_check_node(c, nodes->k[i], &nodes->v[i]);
         if (reason)
             reason = nm_arena_printf(c->a, "node %s %s", nodes->k[i], reason);
     }

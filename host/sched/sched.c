@@ -240,6 +240,7 @@ static void ctx_write_output(struct ctx *c, struct sched_output *ret)
     ret->plan = empty && !c->in->annotate ? NULL : c->plan;
     ret->evals = c->evals;
     ret->claims = c->claims;
+    ret->placed = c->placed;
     ret->order = c->order;
     ret->order_due = c->order_due;
 }

@@ -141,6 +141,7 @@ struct sched_output {
     struct nm_job_order *order;
     bool order_due;
     nm_list evals, claims;
+    nm_list placed; /* the new allocations of the plan, in the order of their placement */
     bool reblock, inflight;
     uint64_t index, work;
     const char *stale;

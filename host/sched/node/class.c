@@ -15,8 +15,17 @@
 
 static void class_add_text(struct nm_buf *b, const char *s)
 {
-    s = nm_s(s);
-    nm_buf_printf(b, "%zu:%s", strlen(s), s);
+    size_t n = strlen(nm_s(s));
+
+    /* The format is "%zu:%s". A node has dozens of short texts, and printf() is slow. */
+    if (n >= 100) {
+        nm_buf_printf(b, "%zu", n / 10);
+    } else if (n >= 10) {
+        nm_buf_putc(b, (int)('0' + n / 10));
+    }
+    nm_buf_putc(b, (int)('0' + n % 10));
+    nm_buf_putc(b, ':');
+    nm_buf_put(b, s, n);
 }
 
 static int map_compare_keys(const void *a, const void *b, void *arg)

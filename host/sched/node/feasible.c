@@ -130,6 +130,23 @@ static void request_sum_tasks(struct group_request *k)
     k->volumes_change = group_volumes_change(k->tg);
 }
 
+/* Returns the bits of the drivers of all tasks. Returns 0 if a driver has no bit, or if
+ * the node chooses it. */
+static uint64_t request_list_drivers(const struct group_request *k)
+{
+    uint64_t bits = 0;
+
+    for (uint32_t i = 0; i < k->tg->tasks.n; i++) {
+        const struct nm_task *t = NM_AT(nm_task, k->tg->tasks, i);
+        uint64_t bit = view_driver_bit(k->v, nm_s(t->driver));
+
+        if (!bit || nm_task_is_own_proxy(t) || nm_task_is_standard_proxy(t))
+            return 0;
+        bits |= bit;
+    }
+    return bits;
+}
+
 void group_request_init(struct group_request *k, const struct nm_job *job,
                         const struct nm_task_group *tg, struct eligibility *e,
                         bool oversubscribe, struct nm_arena *a)
@@ -161,6 +178,7 @@ void group_request_init(struct group_request *k, const struct nm_job *job,
     k->has_network = tg->networks.n > 0;
     k->distinct_job = constraints_have_operator(&job->constraints, "distinct_hosts");
     k->distinct_group = constraints_have_operator(&tg->constraints, "distinct_hosts");
+    k->drivers = request_list_drivers(k);
     request_sum_tasks(k);
 }
 
@@ -220,9 +238,12 @@ static const char *node_get_driver(const struct nm_node *node, const struct nm_t
     return driver ? driver : t->driver;
 }
 
-static const char *request_check_drivers(struct group_request *k,
-                                         const struct nm_node *node)
+static const char *request_check_drivers(struct group_request *k, uint32_t slot)
 {
+    const struct nm_node *node = k->v->node[slot].node;
+
+    if (k->drivers && (k->v->healthy_drivers[slot] & k->drivers) == k->drivers)
+        return NULL;
     for (uint32_t i = 0; i < k->tg->tasks.n; i++) {
         const char *driver = node_get_driver(node, NM_AT(nm_task, k->tg->tasks, i));
 
@@ -327,8 +348,9 @@ static const char *request_check_secrets(const struct group_request *k,
     return NULL;
 }
 
-static const char *request_check_job(struct group_request *k, const struct nm_node *node)
+static const char *request_check_job(struct group_request *k, uint32_t slot)
 {
+    const struct nm_node *node = k->v->node[slot].node;
     const char *reason = NULL;
 
     for (uint32_t i = 0; i < k->job->constraints.n && !reason; i++)
@@ -337,10 +359,10 @@ static const char *request_check_job(struct group_request *k, const struct nm_no
     return reason;
 }
 
-static const char *request_check_group(struct group_request *k,
-                                       const struct nm_node *node)
+static const char *request_check_group(struct group_request *k, uint32_t slot)
 {
-    const char *reason = request_check_drivers(k, node);
+    const struct nm_node *node = k->v->node[slot].node;
+    const char *reason = request_check_drivers(k, slot);
 
     for (size_t i = 0; i < k->n_constraints && !reason; i++)
         reason = constraint_check_node(k, node, k->constraint[i]);
@@ -357,22 +379,22 @@ static const char *request_check_group(struct group_request *k,
 
 /* ---- the check of a node ----------------------------------------------------------- */
 
-/* Runs one stage of the checks, or uses the cached answer of the class in *slot. Returns
- * NULL or the reason. */
+/* Runs one stage of the checks, or uses the cached answer of the class in *answer.
+ * Returns NULL or the reason. */
 static const char *
-request_check_cached(struct group_request *k, const struct nm_node *node, uint8_t *slot,
-                     const char *(*check)(struct group_request *, const struct nm_node *))
+request_check_cached(struct group_request *k, uint32_t slot, uint8_t *answer,
+                     const char *(*check)(struct group_request *, uint32_t))
 {
     const char *reason;
 
-    if (slot && *slot == ELIG_NO)
+    if (answer && *answer == ELIG_NO)
         return "computed class ineligible";
-    if (slot && *slot == ELIG_YES)
+    if (answer && *answer == ELIG_YES)
         return NULL;
     k->refusal_can_pass = false;
-    reason = check(k, node);
-    if (slot && !(reason && k->quiet))
-        *slot = reason ? ELIG_NO : ELIG_YES;
+    reason = check(k, slot);
+    if (answer && !(reason && k->quiet))
+        *answer = reason ? ELIG_NO : ELIG_YES;
     return reason;
 }
 
@@ -386,11 +408,11 @@ const char *group_request_check_node(struct group_request *k, uint32_t slot)
 
     assert(node); /* callers pass only nodes of the state */
     reason = request_check_cached(
-        k, node, known && !k->elig->job_escaped ? &k->elig->job[c] : NULL,
+        k, slot, known && !k->elig->job_escaped ? &k->elig->job[c] : NULL,
         request_check_job);
     if (reason)
         return reason;
-    reason = request_check_cached(k, node, cached ? &k->eg->cls[c] : NULL,
+    reason = request_check_cached(k, slot, cached ? &k->eg->cls[c] : NULL,
                                   request_check_group);
     if (cached && !seen)
         k->eg->refusal_can_pass[c] = reason && k->refusal_can_pass;
@@ -414,9 +436,9 @@ bool group_request_can_run_on(struct group_request *k, uint32_t slot)
 const char *group_request_explain_node(struct group_request *k, uint32_t slot)
 {
     const struct nm_node *node = k->v->node[slot].node;
-    const char *reason = request_check_job(k, node);
+    const char *reason = request_check_job(k, slot);
 
     if (!reason)
-        reason = request_check_group(k, node);
+        reason = request_check_group(k, slot);
     return reason || !k->has_volumes ? reason : volumes_check_node(k, node);
 }

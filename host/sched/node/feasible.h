@@ -60,6 +60,9 @@ struct group_request {
     struct res need;
     /* cores, and device instances, that all tasks request together */
     int64_t cores, devices;
+    /* The drivers of the tasks, as in view.healthy_drivers; 0: they are checked by name.
+     */
+    uint64_t drivers;
     bool oversubscribe;
     bool has_network, has_task_network, has_devices, has_volumes;
     /* placing one allocation changes which nodes can take the next */

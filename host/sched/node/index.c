@@ -9,7 +9,9 @@
 #include "sched/node/rank.h"
 #include "sched/node/view.h"
 
-#define SHARE_BITS 20 /* bits of precision of the free resources in the first sort key */
+#define SHARE_BITS                                                                       \
+    20                /* bits of precision of the free resources in the first sort key   \
+                       */
 #define ROUNDING 1e-9 /* larger than all rounding errors of a score */
 /* up to this many slots, a linear scan is faster than a tree search */
 #define SCAN_MAX 256u
@@ -301,13 +303,14 @@ static bool search_add(struct index_search *s, uint32_t slot, double score)
     return true;
 }
 
-/* Scores the node, if it fits, and adds it to the matches. Returns false if the matches
- * are full and all rank before this node. */
+/* Scores the node, if it fits and was not scanned, and adds it to the matches. Returns
+ * false if the matches are full and all rank before this node. */
 static bool search_visit(struct index_search *s, uint32_t slot)
 {
     double score;
 
-    if (!view_fits(s->v, slot, &s->need) || !view_has_devices(s->v, slot, s->devices))
+    if (slot_position(slot, s->from) < s->scanned || !view_fits(s->v, slot, &s->need) ||
+        !view_has_devices(s->v, slot, s->devices))
         return true;
     score = s->score(s->arg, slot);
     return isinf(score) || search_add(s, slot, score);
@@ -347,13 +350,13 @@ static double range_limit(const struct index_search *s, const struct index_membe
             (double)(m->most[INDEX_FREE_CPU] - s->need.cpu) / (double)m->least[INDEX_CPU];
         memory = (double)(m->most[INDEX_FREE_MEMORY] - s->need.memory) /
                  (double)m->least[INDEX_MEMORY];
-        fit = pow(10, cpu) + pow(10, memory) - 2;
+        fit = sched_pow10(cpu) + sched_pow10(memory) - 2;
     } else {
         cpu =
             (double)(m->least[INDEX_FREE_CPU] - s->need.cpu) / (double)m->most[INDEX_CPU];
         memory = (double)(m->least[INDEX_FREE_MEMORY] - s->need.memory) /
                  (double)m->most[INDEX_MEMORY];
-        fit = 20 - pow(10, fmax(cpu, 0)) - pow(10, fmax(memory, 0));
+        fit = 20 - sched_pow10(fmax(cpu, 0)) - sched_pow10(fmax(memory, 0));
     }
     return (fmin(fit, 18) / 18 + range_stranded_limit(s, m) + s->extra) / s->parts;
 }
@@ -383,6 +386,21 @@ static bool search_equals(struct index_search *s, uint32_t t, uint32_t first,
 
 static void search_tree(struct index_search *s, uint32_t t);
 
+/* Returns true if all members of a subtree have the score of the last match, and lose the
+ * tie because that match was found by the scan of the first slots. */
+static bool range_loses_tie(const struct index_search *s, const struct index_member *m)
+{
+    const size_t size = INDEX_SCORED * sizeof m->own[0];
+    uint32_t last;
+
+    if (!s->scores_only_resources || s->n < s->max)
+        return false;
+    last = s->match[s->n - 1].slot;
+    return slot_position(last, s->from) < s->scanned &&
+           !memcmp(m->least, m->most, size) &&
+           !memcmp(m->own, s->v->index.member[last].own, size);
+}
+
 /* Searches both subtrees, starting with the one that has the higher score limit, so that
  * the other can often be skipped. */
 static void search_children(struct index_search *s, const struct index_member *m)
@@ -393,7 +411,7 @@ static void search_children(struct index_search *s, const struct index_member *m
     for (int i = 0; i < 2; i++) {
         const struct index_member *c = member_get(&s->v->index, child[i]);
 
-        if (c && range_has_room(s, c))
+        if (c && range_has_room(s, c) && !range_loses_tie(s, c))
             limit[i] = range_limit(s, c);
         else
             child[i] = 0;
@@ -413,7 +431,7 @@ static void search_tree(struct index_search *s, uint32_t t)
     if (memcmp(m->least, m->most, INDEX_SCORED * sizeof m->least[0])) {
         search_visit(s, t - 1);
         search_children(s, m);
-    } else if (search_equals(s, t, s->from, UINT32_MAX) && s->from) {
+    } else if (search_equals(s, t, s->from + s->scanned, UINT32_MAX) && s->from) {
         search_equals(s, t, 0, s->from - 1);
     }
 }
@@ -432,13 +450,21 @@ static bool search_ties(struct index_search *s, uint32_t group)
     if (s->n < s->max || memcmp(m->least, m->most, INDEX_SCORED * sizeof m->least[0]))
         return false;
     last = s->match[s->n - 1];
-    if (slot_position(last.slot, s->from) > SCAN_MAX ||
+    if (slot_position(last.slot, s->from) > s->scanned + SCAN_MAX ||
         s->score(s->arg, root) != last.score)
         return false;
-    for (uint32_t slot = s->from; slot < last.slot; slot++)
+    for (uint32_t slot = s->from + s->scanned; slot < last.slot; slot++)
         if (x->group_of[slot] == group && x->member[slot].group && !search_visit(s, slot))
             break;
     return true;
+}
+
+void index_search_next_slot(struct index_search *s, bool is_eligible)
+{
+    assert(s->from + s->scanned < s->v->n);
+    if (is_eligible)
+        search_visit(s, s->from + s->scanned);
+    s->scanned++;
 }
 
 void index_search_group(struct index_search *s, uint32_t group)
@@ -447,7 +473,7 @@ void index_search_group(struct index_search *s, uint32_t group)
     const struct index_member *root = member_get(x, x->group[group].root);
 
     assert(!x->n_changed); /* [N1] */
-    if (root && range_has_room(s, root) && !search_can_skip(s, range_limit(s, root)) &&
-        !search_ties(s, group))
+    if (root && range_has_room(s, root) && !range_loses_tie(s, root) &&
+        !search_can_skip(s, range_limit(s, root)) && !search_ties(s, group))
         search_tree(s, x->group[group].root);
 }

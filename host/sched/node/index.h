@@ -83,16 +83,23 @@ struct index_search {
     int64_t devices; /* number of device instances that must be free */
     bool spread;     /* empty nodes have the best fit, not full ones */
     uint32_t from;
+    uint32_t scanned; /* number of slots from `from` on that were visited one by one */
     /* Called for each node that has enough free resources. Returns its score, or
      * -INFINITY to skip the node. The score is at most (fit + stranded devices + extra) /
      * parts; see rank.h. */
     double (*score)(void *arg, uint32_t slot);
     void *arg;
     double extra, parts;
+    /* Nodes with equal resources (INDEX_SCORED) have equal scores, in all groups. */
+    bool scores_only_resources;
     struct index_match *match; /* sorted; has space for `max` */
     uint32_t n, max;
 };
 
+/* Visits the slot from + scanned, or only skips it if it is not eligible. The first slots
+ * win all ties. If they are visited before the groups, most groups of equal nodes are
+ * therefore excluded by one comparison. */
+void index_search_next_slot(struct index_search *s, bool is_eligible);
 /* Searches one group and merges the result with that of the groups before. */
 void index_search_group(struct index_search *s, uint32_t group);
 /* Returns the position of a slot in the order that begins with slot `from`. */

@@ -207,13 +207,31 @@ bool sched_allocs_fit(const struct nm_node *node, const nm_list *allocs,
 
 /* ---- scores ------------------------------------------------------------------------ */
 
+double sched_pow10(double x)
+{
+    /* Equal nodes with equal allocations are frequent, and pow() is slow. */
+    static _Thread_local struct {
+        double x, power; /* power 0: unused */
+    } known[64];
+    uint64_t bits;
+    size_t i;
+
+    memcpy(&bits, &x, sizeof bits);
+    i = bits * UINT64_C(0x9e3779b97f4a7c15) >> 58;
+    if (known[i].x != x || known[i].power == 0) {
+        known[i].x = x;
+        known[i].power = pow(10, x);
+    }
+    return known[i].power;
+}
+
 static double score_free_powers(double node_cpu, double node_mem, double used_cpu,
                                 double used_mem)
 {
     double free_cpu = 1 - used_cpu / node_cpu;
     double free_mem = 1 - used_mem / node_mem;
 
-    return pow(10, free_cpu) + pow(10, free_mem);
+    return sched_pow10(free_cpu) + sched_pow10(free_mem);
 }
 
 static double score_clamp(double v)

@@ -39,4 +39,7 @@ int64_t res_first_core_mhz(const struct nm_node *node);
  */
 bool res_alloc_cores(const struct nm_allocated_resources *r, struct cores *c);
 
+/* Returns exactly pow(10, x). */
+double sched_pow10(double x);
+
 #endif

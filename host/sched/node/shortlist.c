@@ -8,6 +8,8 @@
 
 #define WANTED_FIRST 8u /* more than SCORE_TOP, for nodes that refuse the allocation */
 #define WANTED_GROWTH 4u
+#define WANTED_FIRST_MAX 1024u /* a search takes quadratic time to sort its matches */
+#define SCAN_PER_WANTED 4u     /* slots that are scanned at most for each candidate */
 /* a shortlist is worthwhile only with more than this many feasible nodes per candidate */
 #define NODES_MIN 4u
 
@@ -156,10 +158,25 @@ static double shortlist_score_node(void *arg, uint32_t slot)
     return isnan(v) ? 0 : v;
 }
 
+/* Visits the first slots of the order, until the search has enough matches. */
+static void shortlist_scan_first(struct selector *s, struct index_search *search)
+{
+    uint32_t slots = NM_MIN(s->c->v->n - search->from, search->max * SCAN_PER_WANTED);
+
+    while (search->scanned < slots && search->n < search->max) {
+        uint32_t slot = search->from + search->scanned;
+
+        search->need = selector_node_need(s, slot);
+        index_search_next_slot(search, slot_is_feasible(s, slot) &&
+                                           !distinct_find_violated(s, slot));
+    }
+}
+
 static void shortlist_search(struct selector *s, struct index_search *search)
 {
     struct ctx *c = s->c;
 
+    shortlist_scan_first(s, search);
     for (uint32_t i = 0; i < s->set->n_groups; i++) {
         uint32_t group = s->set->group[i], any = c->v->index.group[group].root - 1;
         double spread;
@@ -186,6 +203,20 @@ static int compare_positions(const void *a, const void *b, void *from)
     return (l > r) - (l < r);
 }
 
+/* Returns the size of the first shortlist. The allocations of a group avoid each other,
+ * so each of them needs a candidate. With spreads and distinct properties, each placement
+ * builds a new shortlist instead. */
+static uint32_t shortlist_first_size(struct selector *s)
+{
+    int64_t placements = queued_get(s->c, s->request.tg->name);
+
+    if (s->c->s->checked) /* The simulator has few nodes and must use shortlists, too. */
+        return 1;
+    if (s->rank.n_spreads || s->n_distinct || placements < 1)
+        return WANTED_FIRST;
+    return (uint32_t)NM_MIN(WANTED_FIRST - 1 + placements, (int64_t)WANTED_FIRST_MAX);
+}
+
 void shortlist_build(struct selector *s)
 {
     struct ctx *c = s->c;
@@ -199,14 +230,16 @@ void shortlist_build(struct selector *s)
                                    .score = shortlist_score_node,
                                    .arg = s };
 
-    /* The simulator has few nodes and must use shortlists, too. */
-    s->wanted = NM_MAX(s->wanted, c->s->checked ? 1 : WANTED_FIRST);
+    if (!s->wanted)
+        s->wanted = shortlist_first_size(s);
     if ((uint64_t)(s->wanted + own->used) * (c->s->checked ? 1 : NODES_MIN) >=
         s->feasible) {
         shortlist_use_all(s);
         return;
     }
     ctx_update_index(c);
+    search.scores_only_resources =
+        !s->rank.n_affinities && !s->rank.n_spreads && !s->request.cores;
     search.max = s->wanted;
     search.match = matches = nm_realloc(NULL, search.max, sizeof *matches);
     shortlist_search(s, &search);

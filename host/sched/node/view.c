@@ -70,6 +70,7 @@ static void view_grow(struct view *v)
     grow_u32(&v->class_id, v->cap, cap);
     grow_u32(&v->dc_id, v->cap, cap);
     grow_u32(&v->pool_id, v->cap, cap);
+    v->healthy_drivers = nm_realloc(v->healthy_drivers, cap, sizeof *v->healthy_drivers);
     v->ready = nm_realloc(v->ready, cap, 1);
     memset(v->ready + v->cap, 0, cap - v->cap);
     v->node = nm_realloc(v->node, cap, sizeof *v->node);
@@ -252,6 +253,29 @@ static uint32_t view_class_of_node(struct view *v, const struct nm_node *node)
     return intern_get(&v->classes, sched_state_class(node, a));
 }
 
+uint64_t view_driver_bit(const struct view *v, const char *name)
+{
+    uintptr_t found = v->drivers.map ? (uintptr_t)nm_map_get(v->drivers.map, name) : 0;
+
+    return found ? UINT64_C(1) << (found - 1) : 0;
+}
+
+static uint64_t view_list_healthy_drivers(struct view *v, const struct nm_node *node)
+{
+    uint64_t bits = 0;
+
+    for (uint32_t i = 0; i < node->drivers.n; i++) {
+        const struct nm_driver_info *d = node->drivers.v[i];
+
+        if (!d || !d->detected || !d->healthy)
+            continue;
+        if (v->drivers.n < sizeof bits * CHAR_BIT)
+            intern_get(&v->drivers, node->drivers.k[i]);
+        bits |= view_driver_bit(v, node->drivers.k[i]);
+    }
+    return bits;
+}
+
 void view_set_node(struct view *v, const struct nm_node *node)
 {
     uint32_t i = view_get_slot(v, node->id);
@@ -276,6 +300,7 @@ void view_set_node(struct view *v, const struct nm_node *node)
     v->n_ready += v->ready[i];
     assert(v->n_ready <= v->n);
     v->class_id[i] = view_class_of_node(v, node);
+    v->healthy_drivers[i] = view_list_healthy_drivers(v, node);
     v->dc_id[i] = intern_get(&v->dcs, nm_s(node->datacenter));
     v->pool_id[i] = intern_get(&v->pools, nm_s(node->node_pool));
     index_set_group(v, i);
@@ -620,6 +645,8 @@ void view_done(struct view *v)
     intern_done(&v->classes);
     intern_done(&v->dcs);
     intern_done(&v->pools);
+    intern_done(&v->drivers);
+    free(v->healthy_drivers);
     nm_map_free(v->slots);
     nm_map_free(v->dynamic_volumes);
     view_clear_quotas(v);

@@ -77,8 +77,10 @@ struct view {
     } with_devices; /* sums over the live allocations that use devices */
     uint8_t *ready;
     uint32_t *class_id, *dc_id, *pool_id;
+    /* Drivers that the node reports as healthy: one bit for each number in `drivers`. */
+    uint64_t *healthy_drivers;
     struct view_node *node;
-    struct intern classes, dcs, pools;
+    struct intern classes, dcs, pools, drivers;
     struct node_index index; /* finds nodes by their resources */
     /* name -> number of nodes that have a dynamic host volume with this name */
     struct nm_map *dynamic_volumes;
@@ -105,6 +107,8 @@ bool view_free_some(struct view *v, size_t n);
 /* Adds or replaces a node. The view holds a reference to it. */
 void view_set_node(struct view *v, const struct nm_node *node);
 void view_delete_node(struct view *v, const char *id);
+/* Returns the bit of a driver in healthy_drivers, or 0 if the driver has none. */
+uint64_t view_driver_bit(const struct view *v, const char *name);
 /* Returns VIEW_NONE if there is no such node. */
 uint32_t view_find_slot(const struct view *v, const char *node_id);
 /* Adds or replaces an allocation. A live one uses resources, a terminal one is removed.

@@ -18,6 +18,8 @@ struct writing {
     const struct sched_output *out;
     const nm_list *evals;
     struct place stopped, preempted, placed;
+    nm_dict_list
+        in_order; /* one list with all placements, instead of one for each node */
     nm_list preempted_jobs; /* evaluations for the jobs that lose allocations */
     int64_t now, each_ns;   /* each_ns: duration of the decision, per allocation */
     size_t part;
@@ -224,6 +226,13 @@ size_t plan_write(struct server *s, struct nm_arena *a, const struct sched_outpu
     w->part = plan_part(s);
     if (all <= w->part || p->all_at_once)
         w->part = 0; /* everything fits into one entry */
+    /* Consecutive placements share most of their scores, which an entry then contains
+     * only once. */
+    if (w->part && placed == out->placed.n) {
+        w->in_order =
+            (nm_dict_list){ .n = 1, .v = (nm_list *)(uintptr_t)&w->out->placed };
+        w->placed.nodes = &w->in_order;
+    }
     plan_write_entry(w, w->part ? w->part : all + 1);
     return placed;
 }
