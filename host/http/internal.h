@@ -14,11 +14,15 @@ typedef http_parser parser_t;
 #include "base/env.h"
 #include "http/http.h"
 
+/* The first 8 bytes of a route's pattern, and a mask that selects the bytes before the
+ * first parameter. One comparison rules out most routes, without reading them. */
+struct route_head {
+    uint64_t head, mask;
+    const struct route *route;
+};
+
 struct route {
     struct route *next;
-    /* The first 8 bytes of the pattern, and a mask that selects the bytes before the
-     * first parameter. One comparison rules out most routes. */
-    uint64_t head, head_mask;
     const char *method;
     char *pattern;
     /* number of characters outside of parameters; the route with the most is used */
@@ -40,6 +44,8 @@ struct http_server {
     int64_t refused_ns; /* time of the last rejection, monotonic */
     int64_t full_ns;    /* time when options.full was last called, monotonic; 0: never */
     struct route *routes;
+    struct route_head *heads; /* one for each route, in the same order */
+    size_t heads_n;
     struct nm_list conns, unix_listeners;
     size_t writing;          /* number of texts that worker threads are writing */
     size_t held;             /* number of requests that wait for http_continue() */

@@ -102,6 +102,8 @@ void http_route_with(struct http_server *s, const char *method, const char *patt
                      http_handler *fn, void *arg, const void *data)
 {
     struct route *r = nm_alloc(sizeof *r), **at = &s->routes;
+    size_t fixed = strcspn(pattern, ":"), position = 0;
+    struct route_head h = { .head = text_get_head(pattern, fixed), .route = r };
     bool param = false;
 
     r->method = method;
@@ -109,16 +111,19 @@ void http_route_with(struct http_server *s, const char *method, const char *patt
     r->fn = fn;
     r->arg = arg;
     r->data = data;
-    r->head = text_get_head(pattern, strcspn(pattern, ":"));
-    memset(&r->head_mask, 0xff, NM_MIN(strcspn(pattern, ":"), sizeof r->head_mask));
+    memset(&h.mask, 0xff, NM_MIN(fixed, sizeof h.mask));
     for (const char *p = pattern; *p; p++) {
         param = *p == ':' || (param && *p != '/');
         r->literal += !param;
     }
-    while (*at && (*at)->literal >= r->literal) /* longest first */
+    for (; *at && (*at)->literal >= r->literal; position++) /* longest first */
         at = &(*at)->next;
     r->next = *at;
     *at = r;
+    s->heads = nm_realloc(s->heads, s->heads_n + 1, sizeof h);
+    memmove(s->heads + position + 1, s->heads + position,
+            (s->heads_n++ - position) * sizeof h);
+    s->heads[position] = h;
 }
 
 /* Removes empty and dot segments: "/a//b/../c" becomes "/a/c". Returns true if the path
@@ -187,10 +192,25 @@ static bool path_lacks_slash(const struct http_request *r)
     return false;
 }
 
+/* Returns the first route that matches the path, or NULL. Sets the parameters of `r`. */
+static const struct route *request_find_route(struct http_request *r)
+{
+    const struct http_server *s = r->server;
+    uint64_t head = text_get_head(r->path, strlen(r->path));
+
+    for (size_t i = 0; i < s->heads_n; i++) {
+        const struct route_head *h = &s->heads[i];
+
+        r->params_n = 0;
+        if ((head & h->mask) == h->head && route_match(r, h->route->pattern, r->path, 0))
+            return h->route;
+    }
+    return NULL;
+}
+
 bool http_dispatch(struct http_request *r)
 {
-    const struct route *t = r->server->routes;
-    uint64_t head = text_get_head(r->path, strlen(r->path));
+    const struct route *t;
     char *clean;
 
     if (!strcmp(r->path, "*") && !strcmp(r->method, "OPTIONS")) {
@@ -205,11 +225,7 @@ bool http_dispatch(struct http_request *r)
         http_redirect(r, clean);
         return false;
     }
-    for (; t; t = t->next) {
-        r->params_n = 0;
-        if ((head & t->head_mask) == t->head && route_match(r, t->pattern, r->path, 0))
-            break;
-    }
+    t = request_find_route(r);
     if (!t && path_lacks_slash(r)) {
         http_redirect(r, nm_arena_printf(r->arena, "%s/", r->path));
         return false;

@@ -166,6 +166,7 @@ void server_free_if_closed(struct http_server *s)
         free(r->pattern);
         free(r);
     }
+    free(s->heads);
     if (s->closed)
         s->closed(s->closed_arg);
     net_limit_free(s->limit);
