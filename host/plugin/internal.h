@@ -130,6 +130,7 @@ struct plugin {
     struct nm_timer timer; /* end of the pause before a restart, or deadline of HELLO */
     struct nm_timer fingerprint_timer, collect_timer;
     bool fingerprinting, fingerprint_again, pushing;
+    bool lacks_destination; /* the exporter has nowhere to push metrics */
     struct nm_arena *desc_arena;
     struct pw_plugin *desc;
     const struct nomad_schema *task_schema, *config_schema;

@@ -498,6 +498,7 @@ static void plugin_on_init(const struct nm_error *e, const uint8_t *body, size_t
         return;
     }
     p->state = PLUGIN_RUNNING;
+    p->lacks_destination = false;
     nm_backoff_set_up(&p->backoff, env_mono(p->all->env));
     free(p->error);
     p->error = NULL;

@@ -237,6 +237,8 @@ typedef void plugin_render_cb(const struct nm_error *e, const char *type, const 
 void plugin_render(struct plugin *p, const struct nomad_metrics_set *set,
                    plugin_render_cb *cb, void *arg);
 void plugins_push(struct plugins *p, const struct nomad_metrics_set *set);
+/* Returns false if plugins_push() would send the metrics to no plugin. */
+bool plugins_accept_push(const struct plugins *p);
 /* Reports the state of the plugins as metrics (base/logging/metric.h). Called for each
  * collection. */
 void plugins_measure(const struct plugins *p);
@@ -255,7 +257,7 @@ struct secret_question {
     uint32_t verb;              /* enum nomad_secrets_verb */
     const char *path, *version; /* version NULL: the newest */
     nomad_map parameters;
-    bool plain;       /* return only the members, as text */
+    bool plain; /* return only the members, as text */
     /* mark (such as the version) of the value that the caller already has, or NULL */
     const char *have;
     /* longest wait for a value that differs from `have`, in nanoseconds */

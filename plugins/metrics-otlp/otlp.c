@@ -452,7 +452,9 @@ static int otlp_push(struct nomad_instance *in, const struct nomad_metrics_set *
     const struct exporter *x = in->state;
     int r = 0;
 
-    if (!*x->url || time(NULL) < x->quiet_until_s)
+    if (!*x->url)
+        return nomad_fail(in, -EDESTADDRREQ, "no endpoint is configured");
+    if (time(NULL) < x->quiet_until_s)
         return 0; /* the counters are cumulative, so the next interval includes them */
     for (uint32_t i = 0; r == 0 && i < set->n; i += POINTS_MAX) {
         struct protobuf b = { 0 };

@@ -249,8 +249,11 @@ static void push_to(struct nomad_instance *in, struct target *t,
 static int statsd_push(struct nomad_instance *in, const struct nomad_metrics_set *set)
 {
     struct sender *s = in->state;
-    double *grown = counters_get_growth(s, set);
+    double *grown;
 
+    if (!*s->targets[0].address && !*s->targets[1].address && !*s->targets[2].address)
+        return nomad_fail(in, -EDESTADDRREQ, "no address is configured");
+    grown = counters_get_growth(s, set);
     if (!grown)
         return nomad_fail(in, -ENOMEM, "not enough memory for %u metrics", set->n);
     for (int i = 0; i < 3; i++)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Tests the requests that metrics-otlp sends to an OpenTelemetry collector. */
+#include <errno.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -163,7 +164,7 @@ static void environment_variables_are_used(void **state)
     nomad_mock_free(mock);
     unsetenv("OTEL_EXPORTER_OTLP_ENDPOINT");
     mock = otlp_mock_new(&s);
-    assert_int_equal(metrics_push(mock), 0);
+    assert_int_equal(metrics_push(mock), -EDESTADDRREQ);
     assert_int_equal(received.count, 0); /* no endpoint is configured */
     nomad_mock_free(mock);
     setenv("OTEL_EXPORTER_OTLP_METRICS_ENDPOINT", "https://exact/path", 1);

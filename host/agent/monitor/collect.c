@@ -4,6 +4,7 @@
  * (base/logging/metric.h). */
 #include "agent/internal.h"
 #include "base/logging/metric.h"
+#include "base/memory/heap.h"
 #include "model/model.h"
 #include "rules/rules.h"
 #include "store/store.h"
@@ -288,7 +289,7 @@ static void memory_trim(struct agent *ag, size_t free_bytes, const struct rusage
 
     if (!trim_is_due(&ag->trim, free_bytes, cpu_ns, began))
         return;
-    malloc_trim(TRIM_PAD);
+    nm_heap_trim(TRIM_PAD);
     ag->collector->heap_skips = 0;
     ag->trim.free_least = heap_measure(ag->collector).fordblks;
     nm_duration_text(env_mono(ag->env) - began, took);
@@ -355,7 +356,8 @@ static void collect_metrics(void *arg)
         client_metrics(ag->client, &wish);
     if (plugins)
         plugins_measure(plugins);
-    if (++ag->collected % ag->collect_push == 0 && plugins) {
+    if (++ag->collected % ag->collect_push == 0 && plugins &&
+        plugins_accept_push(plugins)) {
         struct nm_arena *a = nm_arena_new();
         struct nomad_metrics_set set;
         metrics_set(ag->metrics, false, a, &set);

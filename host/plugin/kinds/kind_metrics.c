@@ -74,9 +74,28 @@ static void metrics_on_pushed(const struct nm_error *e, const uint8_t *body, siz
     (void)body;
     (void)n;
     p->pushing = false;
-    if (e && p->state == PLUGIN_RUNNING)
+    if (e && e->code == -EDESTADDRREQ)
+        p->lacks_destination = true;
+    else if (e && p->state == PLUGIN_RUNNING)
         log_warn("plugin", "cannot send metrics", "name", p->name, "reason", e->what,
                  NULL);
+}
+
+static bool plugin_accepts_push(const struct plugin *p)
+{
+    /* A slow plugin misses this collection. */
+    return p->kind == NOMAD_METRICS && p->state == PLUGIN_RUNNING && !p->pushing &&
+           !p->lacks_destination && plugin_has(p, "push");
+}
+
+bool plugins_accept_push(const struct plugins *all)
+{
+    NM_LIST_EACH(it, &all->all)
+    {
+        if (plugin_accepts_push(NM_CONTAINER(it, struct plugin, item)))
+            return true;
+    }
+    return false;
 }
 
 void plugins_push(struct plugins *all, const struct nomad_metrics_set *set)
@@ -84,9 +103,8 @@ void plugins_push(struct plugins *all, const struct nomad_metrics_set *set)
     NM_LIST_EACH(it, &all->all)
     {
         struct plugin *p = NM_CONTAINER(it, struct plugin, item);
-        if (p->kind != NOMAD_METRICS || p->state != PLUGIN_RUNNING || p->pushing ||
-            !plugin_has(p, "push"))
-            continue; /* a slow plugin misses this collection */
+        if (!plugin_accepts_push(p))
+            continue;
         p->pushing = true;
         metrics_send_set(p, PW_PUSH, set, metrics_on_pushed, p);
     }
