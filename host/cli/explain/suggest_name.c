@@ -180,7 +180,7 @@ static void hint_place(struct cli *c, const json_t *job)
         return;
     if (!*ns)
         ns = nm_empty(c->ns) ? "default" : c->ns;
-    if (c->status == 403 && *c->token)
+    if (c->status == 403 && *c->token && !strstr(what, "refused by policy"))
         fprintf(stderr,
                 "\n==> To run this job, a token needs a policy with: namespace \"%s\" { "
                 "policy = \"write\" }\n",
@@ -207,6 +207,8 @@ void cli_hint_not_taken(struct cli *c, const json_t *job)
     hint_place(c, job);
     cli_hint_unsure(c, nm_arena_printf(c->arena, "job status %s",
                                        cli_shell_quote(c, json_text(job, "ID"))));
+    if (c->status == 403) /* The job was refused for another reason than its values. */
+        return;
     cli_hint_value(c, "type", json_text(job, "Type"), "service batch system sysbatch");
     cli_hint_values(c, job, "");
 }

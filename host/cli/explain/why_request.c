@@ -165,6 +165,8 @@ void cli_hint_refused(struct cli *c)
     } else if (strstr(what, "No path to region")) {
         fputc('\n', stderr);
         cli_hint_region(c);
+    } else if (strstr(what, "refused by policy")) {
+        /* The message contains the reasons, and another token does not help. */
     } else if (c->status == 403 && !*c->token) {
         fputs("\nNo token was sent. Set NOMAD_TOKEN to your token; the first one of a "
               "cluster comes from: nomad acl bootstrap\n",
