@@ -280,8 +280,7 @@ static void agent_on_client_stopped(void *arg)
     struct agent *ag = arg;
 
     ag->client = NULL;
-    if (ag->server &&
-        ag->leave) { /* another server must lead to remove this server */
+    if (ag->server && ag->leave) { /* another server must lead to remove this server */
         server_hand_over_leadership(ag->server);
         gossip_leave(ag->gossip, agent_on_gossip_left, ag);
     } else if (ag->server)
@@ -355,7 +354,7 @@ void agent_stop(struct agent *ag, bool leave, int exit_code)
     ag->leave = leave;
     ag->exit_code = exit_code;
     notify_state("STOPPING=1");
-    seeking_free(nm_take(&ag->seeking));
+    server_discovery_free(nm_take(&ag->seeking));
     backup_stop(ag);
     external_keys_stop(ag);
     collect_stop(ag);
@@ -465,11 +464,11 @@ static int agent_start(struct agent *ag, struct nm_error *e)
     ag->rpc = rpc_server_new(ag->env);
     rpc_set_guard(ag->rpc, access_guard, ag);
     monitor_register(ag);
-    about_register(ag);
+    host_profile_register(ag);
     export_register(ag);
-    place_register(ag);
+    node_lookup_register(ag);
     ag->started_ns = env_now(ag->env);
-    r = secure_load(ag, ag->cfg->tls, e);
+    r = tls_files_load(ag, ag->cfg->tls, e);
     if (r == 0 && ag->set.server)
         r = agent_start_server(ag, e);
     if (r == 0)

@@ -183,7 +183,7 @@ struct agent {
     struct net_tls *tls; /* NULL: without TLS */
     struct metrics *metrics;
     struct announcing *announcing; /* registration of the agent in Consul, or NULL */
-    struct seeking
+    struct server_discovery
         *seeking; /* search for servers by a client (server_discovery.c), or NULL */
     struct renewal *renewal; /* renewal of the certificate (cert_renew.c), or NULL */
     struct cert_watch *cert_watch; /* NULL without TLS (cert_store.c) */
@@ -214,16 +214,16 @@ void agent_stop(struct agent *ag, bool leave, int exit_code);
 /* Returns the plugins of the client or of the server; NULL if there are none. */
 struct plugins *agent_plugins(const struct agent *ag);
 /* Does the same as flags_given() for a running agent. */
-bool agent_is_given(const struct agent *ag, const char *key);
+bool agent_has_flag(const struct agent *ag, const char *key);
 
 /* Registers the handlers that forward a node's RPC methods to the right node
  * (node_lookup.c). */
-void place_register(struct agent *ag);
+void node_lookup_register(struct agent *ag);
 /* Returns the rpc_caller for a method about `alloc_id` or, if that is NULL, about
  * `node_id` ("": the agent's own node). The rpc_caller calls either this process, or the
  * servers, which forward the call. */
-struct rpc_caller *place_caller(struct agent *ag, const char *alloc_id,
-                                const char *node_id);
+struct rpc_caller *node_lookup_get_caller(struct agent *ag, const char *alloc_id,
+                                          const char *node_id);
 
 /* Starts the DNS responder for service names if a dns block enables it (dns.c).
  * dns_stop() accepts NULL. */
@@ -238,14 +238,14 @@ int syslog_start(struct agent *ag, struct nm_error *e);
  * export.c).
  */
 void monitor_register(struct agent *ag);
-void about_register(struct agent *ag);
+void host_profile_register(struct agent *ag);
 void export_register(struct agent *ag);
 /* Handles a stream whose target is another agent: forwards it, or ends it with an error.
  * Returns false if it is for this agent. */
-bool about_stream(struct agent *ag, struct rpc_stream *st, const char *node,
-                  const char *server);
+bool host_profile_on_stream(struct agent *ag, struct rpc_stream *st, const char *node,
+                            const char *server);
 /* Returns the machine's data for Agent.Host, in `a`. */
-struct nm_host_data *about_host(struct nm_arena *a);
+struct nm_host_data *host_profile_on_host_call(struct nm_arena *a);
 
 /* Loads a server's gossip keys, from the configuration or from its folder. */
 int gossip_keys_load(struct agent *ag, struct nm_error *e);

@@ -162,7 +162,7 @@ static int server_get_bootstrap_expect(struct agent *ag)
     const struct nm_agent_server_join *j = s->server_join;
     bool joins = s->retry_join.n || s->start_join.n ||
                  (j && (j->retry_join.n || j->start_join.n)) ||
-                 places_of_consul(ag, false);
+                 consul_make_discovery_query(ag, false);
 
     return s->bootstrap_expect ? (int)s->bootstrap_expect : joins ? SERVER_JOINS : 0;
 }
@@ -460,7 +460,7 @@ static nomad_strings client_select_servers(const struct nm_agent_client *c, bool
 
     for (size_t i = 0; i < NM_COUNT(lists); i++)
         for (uint32_t k = 0; k < lists[i]->n; k++)
-            if (places_is(lists[i]->v[k]) == found)
+            if (discovery_is_query(lists[i]->v[k]) == found)
                 nm_strings_push(a, &l, lists[i]->v[k]);
     return l;
 }
@@ -472,7 +472,7 @@ int agent_get_client_servers(struct agent *ag, nomad_strings *servers,
 
     *servers = client_select_servers(cfg->client, false, ag->arena);
     *found = client_select_servers(cfg->client, true, ag->arena);
-    *seeks = !cfg->server->enabled && (found->n || places_of_consul(ag, true));
+    *seeks = !cfg->server->enabled && (found->n || consul_make_discovery_query(ag, true));
     if (cfg->server->enabled || servers->n || *seeks)
         return 0;
     return nm_fail(
@@ -504,11 +504,11 @@ static void *task_api_open(int fd, void *arg)
     return http_listen_fd(ag->http, fd);
 }
 
-static void task_api_close(void *door, void *arg)
+static void task_api_close(void *listener, void *arg)
 {
     struct agent *ag = arg;
 
-    http_unlisten(ag->http, door);
+    http_unlisten(ag->http, listener);
 }
 
 /* Returns the functions that templates cannot use. Nomad accepts the list as
@@ -596,7 +596,7 @@ int agent_start_client(struct agent *ag, struct nm_error *e)
     if (ag->server)
         servers = server_get_local_address(ag);
     ag->client_caller = rpc_caller_dial(ag->loop, &servers, ag->rpc);
-    secure_rpc(ag);
+    tls_files_apply_to_rpc(ag);
     o.servers = ag->client_caller;
     r = env_open_dir(ag, ag->set.client_dir, &o.env, e);
     if (r == 0)
@@ -604,6 +604,6 @@ int agent_start_client(struct agent *ag, struct nm_error *e)
     if (r == 0 && c->drain_before_removal)
         client_enable_removal_notices(ag->client);
     if (r == 0 && seeks)
-        ag->seeking = seeking_new(ag, &found);
+        ag->seeking = server_discovery_new(ag, &found);
     return r < 0 ? r : client_start(ag->client, e);
 }

@@ -36,12 +36,13 @@ int agent_start_client(struct agent *ag, struct nm_error *e);
  * servers. Returns an error if there are none. */
 int agent_get_client_servers(struct agent *ag, nomad_strings *servers,
                              nomad_strings *found, bool *seeks, struct nm_error *e);
-/* secure_read() and secure_load() read the files of the tls block. If a file is invalid,
- * nothing changes. */
+/* tls_files_read() and tls_files_load() read the files of the tls block. If a file is
+ * invalid, nothing changes. */
 /* Reads the files; *ret is NULL if TLS is disabled. */
-int secure_read(const struct nm_agent_tls *t, struct net_tls **ret, struct nm_error *e);
-int secure_load(struct agent *ag, const struct nm_agent_tls *t, struct nm_error *e);
-void secure_rpc(struct agent *ag); /* requires the client's caller */
+int tls_files_read(const struct nm_agent_tls *t, struct net_tls **ret,
+                   struct nm_error *e);
+int tls_files_load(struct agent *ag, const struct nm_agent_tls *t, struct nm_error *e);
+void tls_files_apply_to_rpc(struct agent *ag); /* requires the client's caller */
 /* Renewal of certificates by the cluster (cert_renew.c). */
 void renew_register(struct agent *ag); /* for servers, which sign the certificates */
 void renew_start(struct agent *ag);

@@ -11,7 +11,7 @@
 
 #include "agent/modules.h"
 
-struct asked {
+struct policy_query {
     struct nm_arena *a;
     size_t waiting;
     struct policy_verdict v;
@@ -21,8 +21,8 @@ struct asked {
     policy_verdict_cb *cb;
     void *arg;
 };
-struct one {
-    struct asked *all;
+struct plugin_query {
+    struct policy_query *all;
     struct plugin *p;
 };
 
@@ -33,14 +33,14 @@ static bool policy_setting_is(const struct plugin *p, const char *name, const ch
     return !strcmp(plugin_setting(p, name, "", a), word);
 }
 
-static void verdict_add_texts(struct asked *w, nomad_strings *to,
+static void verdict_add_texts(struct policy_query *w, nomad_strings *to,
                               const nomad_strings *from)
 {
     for (uint32_t i = 0; i < from->n; i++)
         nm_strings_push(w->a, to, nm_arena_str(w->a, from->v[i]));
 }
 
-static void verdict_finish(struct asked *w)
+static void verdict_finish(struct policy_query *w)
 {
     if (--w->waiting)
         return;
@@ -51,8 +51,8 @@ static void verdict_finish(struct asked *w)
 static void policy_on_answer(const struct nm_error *e, const struct policy_answer *r,
                              void *arg)
 {
-    struct one *o = arg;
-    struct asked *w = o->all;
+    struct plugin_query *o = arg;
+    struct policy_query *w = o->all;
 
     if (!e) {
         verdict_add_texts(w, &w->v.refusals, &r->refusals);
@@ -116,12 +116,12 @@ static struct plugin *stored_find_plugin(struct plugins *all, const char *text,
     return p;
 }
 
-static void stored_ask_next(struct asked *w);
+static void stored_ask_next(struct policy_query *w);
 
 static void stored_on_answer(const struct nm_error *e, const struct policy_answer *r,
                              void *arg)
 {
-    struct asked *w = arg;
+    struct policy_query *w = arg;
     struct nm_buf why = { 0 };
 
     for (uint32_t i = 0; r && i < r->refusals.n; i++)
@@ -137,7 +137,7 @@ static void stored_on_answer(const struct nm_error *e, const struct policy_answe
 
 /* Evaluates one policy after the other, because each request to the plugin has a copy of
  * the job. */
-static void stored_ask_next(struct asked *w)
+static void stored_ask_next(struct policy_query *w)
 {
     const struct nm_sentinel_policy *p;
     struct nm_error e = { 0 };
@@ -160,7 +160,7 @@ static void stored_ask_next(struct asked *w)
 
 /* Copies the data of `q`, which is valid only until policy_ask_plugins() returns, and
  * starts to evaluate the stored policies. */
-static void stored_ask_first(struct asked *w, const struct policy_question *q)
+static void stored_ask_first(struct policy_query *w, const struct policy_question *q)
 {
     for (uint32_t i = 0; i < q->stored.n; i++)
         nm_list_push(w->a, &w->stored, NM_COPY(w->a, nm_sentinel_policy, q->stored.v[i]));
@@ -201,7 +201,7 @@ static void policy_ask_plugins(const struct policy_question *q, policy_verdict_c
 {
     struct plugins *all = agent_plugins(arg);
     struct nm_arena *a = nm_arena_new();
-    struct asked *w = nm_arena_get(a, sizeof *w);
+    struct policy_query *w = nm_arena_get(a, sizeof *w);
     const struct nomad_policy_request rq = {
         .size = sizeof rq,
         .operation = q->operation,
@@ -219,20 +219,20 @@ static void policy_ask_plugins(const struct policy_question *q, policy_verdict_c
     };
     struct plugin *p;
 
-    *w = (struct asked){ .a = a,
-                         .waiting = 1,
-                         .v = { .may_override = true },
-                         .plugins = all,
-                         .cb = cb,
-                         .arg = cb_arg };
+    *w = (struct policy_query){ .a = a,
+                                .waiting = 1,
+                                .v = { .may_override = true },
+                                .plugins = all,
+                                .cb = cb,
+                                .arg = cb_arg };
     for (size_t i = 0; policy_is_interested(q->operation, arg) &&
                        (p = plugins_configured(all, NOMAD_POLICY, i));
          i++) {
-        struct one *o = nm_arena_get(a, sizeof *o);
+        struct plugin_query *o = nm_arena_get(a, sizeof *o);
 
         if (!plugin_policy_wants(p, q->operation))
             continue;
-        *o = (struct one){ w, p };
+        *o = (struct plugin_query){ w, p };
         w->waiting++;
         plugin_policy_ask(p, &rq, policy_on_answer, o);
     }

@@ -15,7 +15,7 @@ static const char *tls_find_missing_key(const struct nm_agent_tls *t)
                                               : NULL;
 }
 
-int secure_read(const struct nm_agent_tls *t, struct net_tls **ret, struct nm_error *e)
+int tls_files_read(const struct nm_agent_tls *t, struct net_tls **ret, struct nm_error *e)
 {
     const struct net_tls_options o = {
         .ca_file = t->ca_file,
@@ -41,7 +41,7 @@ int secure_read(const struct nm_agent_tls *t, struct net_tls **ret, struct nm_er
     return net_tls_new(&o, ret, e) < 0 ? nm_error_prepend(e, "tls") : 0;
 }
 
-int secure_load(struct agent *ag, const struct nm_agent_tls *t, struct nm_error *e)
+int tls_files_load(struct agent *ag, const struct nm_agent_tls *t, struct nm_error *e)
 {
     struct nm_agent_tls use = *t;
     const char *renewed = renew_file(ag, t);
@@ -51,7 +51,7 @@ int secure_load(struct agent *ag, const struct nm_agent_tls *t, struct nm_error 
 
     if (renewed)
         use.cert_file = use.key_file = renewed;
-    r = secure_read(&use, &tls, e);
+    r = tls_files_read(&use, &tls, e);
     if (r < 0 || !tls)
         return r;
     if (t->rpc && cert_is_trusted(use.cert_file, use.ca_file, &err) < 0) {
@@ -70,11 +70,11 @@ int secure_load(struct agent *ag, const struct nm_agent_tls *t, struct nm_error 
     ag->tls = tls;
     if (ag->http && t->http)
         http_set_tls(ag->http, tls);
-    secure_rpc(ag);
+    tls_files_apply_to_rpc(ag);
     return 0;
 }
 
-void secure_rpc(struct agent *ag)
+void tls_files_apply_to_rpc(struct agent *ag)
 {
     const struct nm_agent_tls *t = ag->cfg->tls;
 

@@ -105,7 +105,7 @@ static bool path_matches_words(const char *path, int argc, char **argv, int long
     return rest && !*rest;
 }
 
-static const struct cli_command *by_path(const char *path)
+static const struct cli_command *command_find_by_path(const char *path)
 {
     for (size_t i = 0; i < NM_COUNT(commands); i++)
         if (!strcmp(commands[i].path, path))
@@ -129,7 +129,7 @@ static const struct cli_command *find_command(int argc, char **argv, int *ret_wo
         if (path_matches_words(aliases[i].path, argc, argv, *ret_words)) {
             *ret_alias = &aliases[i];
             *ret_words = path_count_words(aliases[i].path);
-            best = by_path(aliases[i].target);
+            best = command_find_by_path(aliases[i].target);
         }
     return best;
 }
@@ -154,7 +154,7 @@ static const struct {
     { "restart", "job restart" },
 };
 
-static const char *foreign_command(const char *word)
+static const char *command_for_foreign_word(const char *word)
 {
     for (size_t i = 0; i < NM_COUNT(foreign_words); i++)
         if (!strcmp(foreign_words[i].word, word))
@@ -184,7 +184,7 @@ static void hint_unknown_command(int argc, char **argv)
         names[n] = next[n];
         n++;
     }
-    near = at == 0 ? foreign_command(argv[0]) : NULL;
+    near = at == 0 ? command_for_foreign_word(argv[0]) : NULL;
     if (!near)
         near = nm_did_you_mean(argv[at], names, n);
     fflush(stdout);
@@ -215,7 +215,8 @@ static void alias_warn_deprecated(const struct cli_alias *a)
     fputs("\n\n", stderr);
 }
 
-static const char *or_env(const struct cli *c, const char *option, const char *name)
+static const char *option_or_env_get(const struct cli *c, const char *option,
+                                     const char *name)
 {
     const char *v = cli_value(c, option);
 
@@ -226,14 +227,14 @@ static int command_run(struct cli *c)
 {
     int r;
 
-    c->address = or_env(c, "address", "NOMAD_ADDR");
+    c->address = option_or_env_get(c, "address", "NOMAD_ADDR");
     if (!*c->address)
         c->address = "http://127.0.0.1:4646";
-    c->region = or_env(c, "region", "NOMAD_REGION");
+    c->region = option_or_env_get(c, "region", "NOMAD_REGION");
     c->ns = c->cmd->common == CLI_CLIENT_NO_NAMESPACE && !cli_given(c, "namespace")
                 ? ""
-                : or_env(c, "namespace", "NOMAD_NAMESPACE");
-    c->token = or_env(c, "token", "NOMAD_TOKEN");
+                : option_or_env_get(c, "namespace", "NOMAD_NAMESPACE");
+    c->token = option_or_env_get(c, "token", "NOMAD_TOKEN");
     cli_color_init(c);
     if (c->cmd->common != CLI_LOCAL && cli_check_tls(c) < 0) {
         cli_fail("Error initializing client: %s", c->err.what);
@@ -252,7 +253,7 @@ static int command_run(struct cli *c)
 
 /* Handles options before the command. Returns true with the exit code in *ret if there is
  * nothing else to do. */
-static bool before_commands(int argc, char **argv, int *ret)
+static bool global_options_handle(int argc, char **argv, int *ret)
 {
     static char version[] = "version";
     const char *w = argc ? argv[0] : "";
@@ -288,7 +289,7 @@ int cli_main(int argc, char **argv, const struct cli_hooks *hooks)
     signal(SIGPIPE, SIG_IGN);
     if (line)
         return cli_complete(line);
-    if (before_commands(argc, argv, &r))
+    if (global_options_handle(argc, argv, &r))
         return r;
     c.cmd = find_command(argc, argv, &words, &alias);
     if (!c.cmd) {

@@ -531,9 +531,9 @@ json_t *cli_json_rename_members(const json_t *spec, const char *const (*names)[2
                                 size_t n);
 /* Checks the keys of a block, or of each block in a list. A key is invalid if it is
  * neither in `names` nor one of the words in `also`. CLI_REFUSE and CLI_UNEXPECTED return
- * -EINVAL with the message of Nomad's older or newer parser. CLI_TELL prints a hint where
+ * -EINVAL with the message of Nomad's older or newer parser. CLI_HINT prints a hint where
  * Nomad ignores the key. where: "the volume". */
-enum cli_wrong_key { CLI_REFUSE, CLI_UNEXPECTED, CLI_TELL };
+enum cli_wrong_key { CLI_REFUSE, CLI_UNEXPECTED, CLI_HINT };
 int cli_check_keys(struct cli *c, const json_t *spec, const char *const (*names)[2],
                    size_t n, const char *also, enum cli_wrong_key how, const char *where);
 void cli_print_version(void);

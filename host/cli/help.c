@@ -117,7 +117,7 @@ static void list_words(FILE *f, char **argv, int words)
         }
 }
 
-static bool is_common(const char *word, size_t len)
+static bool command_is_common(const char *word, size_t len)
 {
     static const char *const words[] = { "run", "stop", "status", "alloc",
                                          "job", "node", "agent" };
@@ -133,7 +133,7 @@ struct top {
     int len;
 };
 
-static int by_word(const void *a, const void *b)
+static int command_compare_by_word(const void *a, const void *b)
 {
     const struct top *x = a, *y = b;
     int d = strncmp(x->word, y->word, (size_t)NM_MIN(x->len, y->len));
@@ -163,14 +163,14 @@ void cli_top_help(FILE *f)
                 if (!strcmp(cmds[j].path, aliases[i].target))
                     rows[k++] = (struct top){ aliases[i].path, cmds[j].synopsis,
                                               (int)strlen(aliases[i].path) };
-    qsort(rows, k, sizeof *rows, by_word);
+    qsort(rows, k, sizeof *rows, command_compare_by_word);
     fputs(
         "Usage: nomad [-version] [-help] [-autocomplete-(un)install] <command> [args]\n",
         f);
     for (int common = 1; common >= 0; common--) {
         fprintf(f, "\n%s commands:\n", common ? "Common" : "Other");
         for (size_t i = 0; i < k; i++)
-            if (is_common(rows[i].word, (size_t)rows[i].len) == common)
+            if (command_is_common(rows[i].word, (size_t)rows[i].len) == common)
                 list_row(f, rows[i].word, rows[i].len, 16, rows[i].text);
     }
 }

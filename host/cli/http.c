@@ -98,7 +98,7 @@ const char *cli_esc(struct cli *c, const char *s)
     return out;
 }
 
-static size_t on_body(char *p, size_t size, size_t n, void *arg)
+static size_t request_on_body(char *p, size_t size, size_t n, void *arg)
 {
     struct request *a = arg;
     long status = 0;
@@ -121,7 +121,7 @@ static size_t on_body(char *p, size_t size, size_t n, void *arg)
     return n;
 }
 
-static size_t on_header(char *p, size_t size, size_t n, void *arg)
+static size_t request_on_header(char *p, size_t size, size_t n, void *arg)
 {
     struct request *a = arg;
     struct cli *c = a->c;
@@ -443,9 +443,9 @@ const char *request_prepare(struct cli *c, const char *method, const char *path,
     curl_easy_setopt(h, CURLOPT_PATH_AS_IS, 1L);
     curl_easy_setopt(h, CURLOPT_HTTPHEADER, headers);
     curl_easy_setopt(h, CURLOPT_ACCEPT_ENCODING, a->data ? NULL : "gzip");
-    curl_easy_setopt(h, CURLOPT_WRITEFUNCTION, on_body);
+    curl_easy_setopt(h, CURLOPT_WRITEFUNCTION, request_on_body);
     curl_easy_setopt(h, CURLOPT_WRITEDATA, a);
-    curl_easy_setopt(h, CURLOPT_HEADERFUNCTION, on_header);
+    curl_easy_setopt(h, CURLOPT_HEADERFUNCTION, request_on_header);
     curl_easy_setopt(h, CURLOPT_HEADERDATA, a);
     if (nm_has_prefix(c->address, "unix://"))
         curl_easy_setopt(h, CURLOPT_UNIX_SOCKET_PATH, c->address + 7);
@@ -581,7 +581,7 @@ int cli_get(struct cli *c, json_t **ret, const char *fmt, ...)
     return request_decode(c, &a, request_run(c, "GET", path, NULL, &a), ret);
 }
 
-static int by_index_down(const void *a, const void *b)
+static int object_compare_newest_first(const void *a, const void *b)
 {
     int64_t x = json_int(*(json_t *const *)a, "CreateIndex"),
             y = json_int(*(json_t *const *)b, "CreateIndex");
@@ -607,7 +607,7 @@ int cli_get_newest(struct cli *c, json_t **ret, const char *fmt, ...)
     v = nm_alloc((n + 1) * sizeof *v);
     for (size_t i = 0; i < n; i++)
         v[i] = json_incref(json_array_get(*ret, i));
-    qsort(v, n, sizeof *v, by_index_down);
+    qsort(v, n, sizeof *v, object_compare_newest_first);
     for (size_t i = 0; i < n; i++)
         json_array_set_new(*ret, i, v[i]);
     free(v);

@@ -6,8 +6,8 @@
 /* ---- several streams at once ------------------------------------------------------- */
 /* Runs the requests in m until all have ended. Returns false if the callback `more` has
  * stopped them. */
-static bool run_all(CURLM *m, CURLcode *code, struct request *a, size_t n,
-                    bool (*more)(void *arg), void *arg)
+static bool requests_run_all(CURLM *m, CURLcode *code, struct request *a, size_t n,
+                             bool (*more)(void *arg), void *arg)
 {
     int running = 1, remaining, ready = 0;
     CURLMsg *msg;
@@ -47,7 +47,7 @@ int cli_streams(struct cli *c, const struct cli_source *src, size_t n,
         url[i] = request_prepare(c, "GET", src[i].path, NULL, &a[i], &headers[i]);
         curl_multi_add_handle(m, a[i].h);
     }
-    over = !run_all(m, code, a, n, more, arg);
+    over = !requests_run_all(m, code, a, n, more, arg);
     for (size_t i = 0; i < n; i++) {
         a[i].stopped = a[i].stopped || over;
         if (r == 0) /* only the first failure is reported */

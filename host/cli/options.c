@@ -85,7 +85,7 @@ static void option_set(struct cli *c, const struct cli_option *o, const char *v)
     c->given[i].v = grown;
 }
 
-static bool is_bool(const char *v)
+static bool text_is_bool(const char *v)
 {
     static const char *const words[] = {
         "1", "0", "t", "f", "T", "F", "true", "false", "TRUE", "FALSE", "True", "False"
@@ -105,11 +105,12 @@ int cli_usage_error(const struct cli *c, const char *what)
 }
 
 /* Returns the error of Go's parser for an invalid value, or NULL if it is valid. */
-static const char *bad_value(struct cli *c, const struct cli_option *o, const char *v)
+static const char *option_find_value_error(struct cli *c, const struct cli_option *o,
+                                           const char *v)
 {
     int64_t n;
 
-    if (o->kind == CLI_SWITCH && !is_bool(v))
+    if (o->kind == CLI_SWITCH && !text_is_bool(v))
         return nm_arena_printf(c->arena,
                                "strconv.ParseBool: parsing \"%s\": invalid syntax", v);
     if (o->kind == CLI_DURATION && nm_duration_parse(v, &n) < 0)
@@ -141,7 +142,7 @@ static void hint_similar_option(struct cli *c, const char *word, size_t len)
 }
 
 /* Parses the option at argv[*at]. Returns 0 or an exit code. */
-static int parse_one(struct cli *c, int argc, char **argv, int *at)
+static int option_parse(struct cli *c, int argc, char **argv, int *at)
 {
     const char *word = argv[*at] + (argv[*at][1] == '-' ? 2 : 1), *eq = strchr(word, '=');
     size_t len = eq ? (size_t)(eq - word) : strlen(word);
@@ -155,7 +156,7 @@ static int parse_one(struct cli *c, int argc, char **argv, int *at)
         return c->cmd->misuse;
     }
     if (o->kind == CLI_FLAG) {
-        if (eq && !is_bool(eq + 1)) {
+        if (eq && !text_is_bool(eq + 1)) {
             cli_fail("invalid boolean value \"%s\" for -%s: parse error", eq + 1,
                      o->name);
             cli_print_help(c->cmd);
@@ -170,7 +171,7 @@ static int parse_one(struct cli *c, int argc, char **argv, int *at)
         return c->cmd->misuse;
     }
     const char *v = eq ? eq + 1 : argv[++*at];
-    const char *reason = bad_value(c, o, v);
+    const char *reason = option_find_value_error(c, o, v);
     if (reason) {
         cli_fail("invalid value \"%s\" for flag -%s: %s", v, o->name, reason);
         /* Nomad prints this error twice for its custom option types, such as durations.
@@ -187,7 +188,7 @@ static int parse_one(struct cli *c, int argc, char **argv, int *at)
 
 /* Returns the error for the wrong number of arguments; args_text is "too few / too many",
  * or one sentence. */
-static const char *wrong_number(struct cli *c)
+static const char *arguments_format_count_error(struct cli *c)
 {
     const char *text = c->cmd->args_text, *cut = strstr(text, " / ");
 
@@ -216,7 +217,7 @@ int cli_parse_options(struct cli *c, int argc, char **argv)
             cli_print_help(c->cmd);
             return -1;
         }
-        r = parse_one(c, argc, argv, &at);
+        r = option_parse(c, argc, argv, &at);
         if (r)
             return r;
     }
@@ -224,7 +225,7 @@ int cli_parse_options(struct cli *c, int argc, char **argv)
     c->args_n = argc - at;
     if (c->args_n < c->cmd->args_min ||
         (c->cmd->args_max >= 0 && c->args_n > c->cmd->args_max))
-        return cli_usage_error(c, wrong_number(c));
+        return cli_usage_error(c, arguments_format_count_error(c));
     return 0;
 }
 

@@ -102,7 +102,7 @@ struct client_options {
      * ownership of the descriptor; its result is passed to api_close when the task has
      * ended. NULL: tasks have no such socket. */
     void *(*api_open)(int fd, void *arg);
-    void (*api_close)(void *door, void *arg);
+    void (*api_close)(void *listener, void *arg);
     void *api_arg;
     /* Templates of tasks: disabled functions [the client's own list], whether templates
      * may read any file, and how long changes are collected before a template is rendered

@@ -72,7 +72,7 @@ void client_note_change(struct client *c);
 struct node {
     struct nm_node *desc; /* the last registered description; frozen */
     char id[NM_UUID_LEN + 1], secret[NM_UUID_LEN + 1];
-    char *identity; /* JWT of the node; NULL before the first registration */
+    char *identity;            /* JWT of the node; NULL before the first registration */
     unsigned early_heartbeats; /* heartbeats still to send at EARLY_INTERVAL */
     /* `known` is true if an earlier run of the agent registered the node. */
     bool registered, dirty, ready, known;
@@ -524,7 +524,7 @@ void alloc_request_begin(struct allocrun *a);
 void alloc_request_end(struct allocrun *a, int code, const char *error);
 
 void alloc_health_start(struct allocrun *a);
-void alloc_health_poke(struct allocrun *a); /* tasks or checks have changed */
+void alloc_health_update(struct allocrun *a); /* tasks or checks have changed */
 void alloc_health_stop(struct allocrun *a);
 
 /* The network namespace of the group. (alloc_network.c) */
@@ -623,9 +623,9 @@ enum task_st {
 enum task_ev {
     TASK_EV_GO,
     TASK_EV_HOOKS_OK,
-    TASK_EV_HOOKS_BAD,
+    TASK_EV_HOOKS_FAILED,
     TASK_EV_STARTED,
-    TASK_EV_START_BAD,
+    TASK_EV_START_FAILED,
     TASK_EV_EXITED,
     TASK_EV_CLEANED,
     TASK_EV_TIMER,

@@ -40,7 +40,7 @@ struct batch {
 struct events {
     struct server *s;
     struct batch *ring;
-    size_t size;         /* capacity of the ring */
+    size_t size; /* capacity of the ring */
     /* sequence number of the first batch, and one past the last batch */
     uint64_t first, end;
     struct nm_list subs;
@@ -555,7 +555,7 @@ static bool subscriber_check_rights(struct sub *sub)
 {
     struct nm_error e = { 0 };
 
-    if (srv_who_is_current(sub->ev->s, &sub->caller) ||
+    if (srv_caller_is_current(sub->ev->s, &sub->caller) ||
         subscriber_authorize(sub, &e) == 0)
         return true;
     subscriber_end(sub, &e);

@@ -265,7 +265,7 @@ int srv_resolve_token(struct server *s, const char *token, struct nm_arena *a,
 /* Returns false if the token has expired, its workload has terminated, or any policy,
  * role or token has changed since `caller` was resolved. The caller then resolves the
  * token again. */
-bool srv_who_is_current(struct server *s, const struct srv_who *caller);
+bool srv_caller_is_current(struct server *s, const struct srv_who *caller);
 /* Adds the policies of the caller to *ret, ordered by name. A management token has all
  * policies. */
 void srv_get_policies(struct server *s, const struct srv_who *caller, struct nm_arena *a,

@@ -328,7 +328,7 @@ static void query_run(void *arg)
     c->waiting = false;
     /* Check the token again: it can have expired or lost rights while the query was
      * blocked. */
-    if ((!srv_who_is_current(c->s, &c->caller) && srv_authorize(c, &e) < 0) ||
+    if ((!srv_caller_is_current(c->s, &c->caller) && srv_authorize(c, &e) < 0) ||
         query_run_once(c, a, &e) < 0) {
         srv_fail(c, &e);
         return;

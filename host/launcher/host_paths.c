@@ -12,7 +12,7 @@
 #include "launcher/serve.h"
 
 /* Removes "//" and "/./", which would hide a folder from an exclusion in a list. */
-static const char *shown_clean_path(struct nm_arena *a, const char *path)
+static const char *host_path_clean(struct nm_arena *a, const char *path)
 {
     char *out = nm_arena_str(a, path), *to = out;
 
@@ -35,10 +35,10 @@ static const char *shown_clean_path(struct nm_arena *a, const char *path)
  * are not trusted: anyone who can write in a visible folder could have created them. Only
  * paths that the policy allows are resolved. A missing path stays as it is; the executor
  * follows no links. */
-static const char *shown_resolve_path(const struct policy *p, struct nm_arena *a,
-                                      const char *path)
+static const char *host_path_resolve(const struct policy *p, struct nm_arena *a,
+                                     const char *path)
 {
-    const char *name = shown_clean_path(a, path);
+    const char *name = host_path_clean(a, path);
     char real[PATH_MAX];
 
     return *name == '/' && policy_check_folder(p, name, false, NM_UNREAD) == 0 &&
@@ -47,27 +47,27 @@ static const char *shown_resolve_path(const struct policy *p, struct nm_arena *a
                : name;
 }
 
-void shown_normalize_paths(const struct policy *p, struct exec_spec *s,
-                           struct nm_arena *a)
+void host_paths_normalize(const struct policy *p, struct exec_spec *s, struct nm_arena *a)
 {
-    s->root = shown_clean_path(a, nm_s(s->root));
+    s->root = host_path_clean(a, nm_s(s->root));
     for (uint32_t i = 0; i < s->chroot.n; i++)
-        s->chroot.k[i] = shown_resolve_path(p, a, nm_s(s->chroot.k[i]));
+        s->chroot.k[i] = host_path_resolve(p, a, nm_s(s->chroot.k[i]));
     for (uint32_t i = 0; i < s->mounts.n; i++) {
         struct nomad_mount *m = s->mounts.v[i];
 
-        m->host_path = shown_clean_path(a, nm_s(m->host_path));
+        m->host_path = host_path_clean(a, nm_s(m->host_path));
     }
     for (uint32_t i = 0; i < s->devices.n; i++) {
         struct nomad_device_file *d = s->devices.v[i];
 
-        d->host_path = shown_clean_path(a, nm_s(d->host_path));
+        d->host_path = host_path_clean(a, nm_s(d->host_path));
     }
 }
 
 /* Returns true if the agent's user can open `path`, starting from a folder that the
  * operator has listed. Uses the file system permissions of that user. */
-static bool shown_agent_can_reach(const char *folder, const char *path, const void *arg)
+static bool host_path_agent_can_reach(const char *folder, const char *path,
+                                      const void *arg)
 {
     struct open_how how = { .flags = O_PATH | O_CLOEXEC,
                             .resolve = RESOLVE_BENEATH | RESOLVE_NO_SYMLINKS };
@@ -88,12 +88,12 @@ static bool shown_agent_can_reach(const char *folder, const char *path, const vo
     return code != -EACCES;
 }
 
-static int shown_check_path(const struct launcher_state *l, const char *path, bool write,
-                            struct nm_error *e)
+static int host_path_check(const struct launcher_state *l, const char *path, bool write,
+                           struct nm_error *e)
 {
-    if (policy_find_folder(l->policy->writable, path, shown_agent_can_reach, l) ||
+    if (policy_find_folder(l->policy->writable, path, host_path_agent_can_reach, l) ||
         (!write &&
-         policy_find_folder(l->policy->folders, path, shown_agent_can_reach, l)))
+         policy_find_folder(l->policy->folders, path, host_path_agent_can_reach, l)))
         return 0;
     return nm_fail(e, -EACCES,
                    "'%s' is in a folder that the agent's user cannot read. To allow it, "
@@ -101,21 +101,21 @@ static int shown_check_path(const struct launcher_state *l, const char *path, bo
                    path, write ? "writable" : "folders");
 }
 
-int shown_check_access(const struct launcher_state *l, const struct exec_spec *s,
-                       struct nm_error *e)
+int host_path_check_access(const struct launcher_state *l, const struct exec_spec *s,
+                           struct nm_error *e)
 {
     int code = 0;
 
     for (uint32_t i = 0; code == 0 && i < s->chroot.n; i++)
-        code = shown_check_path(l, s->chroot.k[i], false, e);
+        code = host_path_check(l, s->chroot.k[i], false, e);
     for (uint32_t i = 0; code == 0 && i < s->mounts.n; i++) {
         const struct nomad_mount *m = s->mounts.v[i];
 
         if (!path_is_below(m->host_path, l->alloc_path))
-            code = shown_check_path(l, m->host_path, !m->readonly, e);
+            code = host_path_check(l, m->host_path, !m->readonly, e);
     }
     for (uint32_t i = 0; code == 0 && i < s->devices.n; i++)
-        code = shown_check_path(
+        code = host_path_check(
             l, ((const struct nomad_device_file *)s->devices.v[i])->host_path, true, e);
     return code;
 }

@@ -44,7 +44,7 @@ struct launcher_state {
     struct nm_buf in;
     struct nm_list out;       /* list of struct outframe */
     struct rlimit file_limit; /* the agent's limit of open files, for child processes */
-    int answer; /* in a CHILD_JOB process: descriptor for its answer */
+    int answer;               /* in a CHILD_JOB process: descriptor for its answer */
     int fds[LAUNCHER_FDS_MAX];
     size_t fds_n;
     struct cgroup reserved_cores; /* processors that are reserved for containers */
@@ -119,12 +119,12 @@ int tmpfs_mount(int parent, int dir, int64_t bytes, unsigned mode, const struct 
 
 /* host_paths.c, used with a policy. Replaces the host paths that a task wants to see by
  * their normalized forms, so that each path is unambiguous. */
-void shown_normalize_paths(const struct policy *p, struct exec_spec *s,
-                           struct nm_arena *a);
+void host_paths_normalize(const struct policy *p, struct exec_spec *s,
+                          struct nm_arena *a);
 /* Returns -EACCES if one of the task's host paths is in a folder that the agent's user
  * cannot access. */
-int shown_check_access(const struct launcher_state *l, const struct exec_spec *s,
-                       struct nm_error *e);
+int host_path_check_access(const struct launcher_state *l, const struct exec_spec *s,
+                           struct nm_error *e);
 
 /* ports.c, used with a policy. Returns -EADDRINUSE if another user's service listens on
  * one of the ports. */

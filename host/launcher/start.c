@@ -96,10 +96,10 @@ static int spec_complete(struct launcher_state *l, struct exec_spec *s,
     }
     policy_restrict_task(l->policy, s);
     if (l->policy)
-        shown_normalize_paths(l->policy, s, a);
+        host_paths_normalize(l->policy, s, a);
     code = policy_check_task(l->policy, s, l->alloc_path, l->owner, e);
     if (code == 0 && l->policy)
-        code = shown_check_access(l, s, e);
+        code = host_path_check_access(l, s, e);
     if (code == 0 && l->policy && !nm_empty(s->netns) &&
         !network_is_recorded(l, strrchr(s->netns, '/') + 1))
         code = nm_fail(e, -EACCES, "the network '%s' was not created for this agent",

@@ -242,15 +242,15 @@ static void fetch_on_handle_closed(uv_handle_t *h)
     free(h);
 }
 
-static void fetch_on_done(uv_async_t *door)
+static void fetch_on_done(uv_async_t *wakeup)
 {
-    struct job *j = door->data;
+    struct job *j = wakeup->data;
 
     under_way--;
     /* The thread has sent this wake-up with the lock held and does not use the handle any
      * more. */
     fetch_job_leave(j, false);
-    uv_close((uv_handle_t *)door, fetch_on_handle_closed);
+    uv_close((uv_handle_t *)wakeup, fetch_on_handle_closed);
     j->done(j->error.code ? &j->error : NULL, (int)j->status, nm_buf_cstr(&j->body),
             j->body.n, j->arg);
     fetch_job_free(j);
@@ -317,10 +317,10 @@ void *net_fetch(void *loop, const struct nm_fetch *f, nm_fetch_done *done, void 
 void net_fetch_cancel(void *pending)
 {
     struct job *j = pending;
-    uv_async_t *door = j->wakeup;
+    uv_async_t *wakeup = j->wakeup;
 
     under_way--;
     if (fetch_job_leave(j, false))
         fetch_job_free(j);
-    uv_close((uv_handle_t *)door, fetch_on_handle_closed);
+    uv_close((uv_handle_t *)wakeup, fetch_on_handle_closed);
 }

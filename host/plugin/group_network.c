@@ -53,7 +53,7 @@ void plugin_driver_network_end(struct plugin *p, const char *alloc_id)
                 driver_ignore_response, NULL);
 }
 
-bool plugin_driver_places(const struct plugin *p)
+bool plugin_driver_sets_cores(const struct plugin *p)
 {
     return plugin_has(p, "cores");
 }
@@ -62,7 +62,7 @@ void plugin_driver_cores(struct plugin *p, const char *shared)
 {
     struct pw_text m = { .type = shared };
 
-    if (plugin_driver_places(p))
+    if (plugin_driver_sets_cores(p))
         plugin_call(p, PW_CORES, &pw_text_schema, &m, NETWORK_NS, driver_ignore_response,
                     NULL);
 }

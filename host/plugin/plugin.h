@@ -134,7 +134,7 @@ void plugin_driver_network_end(struct plugin *p, const char *alloc_id);
  * nothing for drivers that do not support this call. */
 void plugin_driver_cores(struct plugin *p, const char *shared);
 /* Returns true if the driver supports plugin_driver_cores(). */
-bool plugin_driver_places(const struct plugin *p);
+bool plugin_driver_sets_cores(const struct plugin *p);
 /* Decodes a task's configuration with the driver's schema. Errors name the field. The
  * worker checks the rules across fields (validate) when it starts the task. */
 int plugin_check_config(struct plugin *p, const struct nm_value *config,
@@ -291,7 +291,7 @@ struct secret_call *plugin_secret_revoke(struct plugin *p,
                                          const char *lease, secret_cb *cb, void *arg);
 void secret_call_cancel(struct secret_call *c); /* `cb` is not called */
 /* Returns true if the plugin reports the health of its provider (ev.fingerprint). */
-bool plugin_secret_tells(const struct plugin *p);
+bool plugin_secret_has_fingerprint(const struct plugin *p);
 
 /* ---- service catalogs -------------------------------------------------------------- */
 /* The client computes the differences between wanted and registered services
@@ -336,8 +336,9 @@ void plugin_catalogue_logout(struct plugin *p, const struct nomad_entry *e,
 bool plugin_catalogue_logs_in(const struct plugin *p);
 /* Finds the addresses of other agents, and returns them as the keys of f->items. A plugin
  * that does not support this returns -ENOTSUP. */
-struct catalogue_call *plugin_places(struct plugin *p, const struct nomad_places *q,
-                                     catalogue_cb *cb, void *arg);
+struct catalogue_call *plugin_find_addresses(struct plugin *p,
+                                             const struct nomad_places *q,
+                                             catalogue_cb *cb, void *arg);
 /* Returns true if the plugin has a service catalog. Returns true also if it has not run
  * yet. */
 bool plugin_is_catalogue(const struct plugin *p);

@@ -115,7 +115,7 @@ static void connection_on_closed(uv_handle_t *handle)
     free(handle->data);
 }
 
-static void connection_leave_strangers(struct connection *c)
+static void connection_unlist_unauthenticated(struct connection *c)
 {
     c->p->strangers_n -= c->stranger_link.next != NULL;
     nm_list_del(&c->stranger_link);
@@ -123,7 +123,7 @@ static void connection_leave_strangers(struct connection *c)
 
 static void connection_close(struct connection *c, bool reset)
 {
-    connection_leave_strangers(c);
+    connection_unlist_unauthenticated(c);
     nm_list_del(&c->link);
     SSL_free(c->ssl);
     socket_close(c->plain, reset);
@@ -366,7 +366,7 @@ static void connection_authorize(struct connection *c)
         else
             connection_fail(c, "the peer has the certificate of another service");
     } else if (proxy_config_allows(c->p->config, c->peer)) {
-        connection_leave_strangers(c);
+        connection_unlist_unauthenticated(c);
         socket_wait(c->secure, 0);
         connection_connect(c);
     } else {

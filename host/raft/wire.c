@@ -149,12 +149,12 @@ void raft_message_encode_snapshot(struct nm_buf *out, const struct c_message *m,
 }
 
 /* ---- decoding ---------------------------------------------------------------------- */
-struct in {
+struct wire_reader {
     const uint8_t *p, *end;
     bool failed;
 };
 
-static uint64_t message_read_uint(struct in *in, unsigned bytes)
+static uint64_t message_read_uint(struct wire_reader *in, unsigned bytes)
 {
     uint64_t v = 0;
 
@@ -168,7 +168,7 @@ static uint64_t message_read_uint(struct in *in, unsigned bytes)
     return v;
 }
 
-static const uint8_t *message_read_bytes(struct in *in, size_t n)
+static const uint8_t *message_read_bytes(struct wire_reader *in, size_t n)
 {
     const uint8_t *p = in->p;
 
@@ -197,7 +197,7 @@ static bool entry_is_valid(const struct raft_entry *e, uint64_t term_max)
     return true;
 }
 
-static void message_read_entries(struct in *in, struct c_message *ret)
+static void message_read_entries(struct wire_reader *in, struct c_message *ret)
 {
     struct raft_append_entries *a = &ret->m.append_entries;
     uint64_t n = message_read_uint(in, 4), at = 0, total = 0;
@@ -233,7 +233,7 @@ static void message_read_entries(struct in *in, struct c_message *ret)
     a->n_entries = (unsigned)n;
 }
 
-static void message_read_append(struct in *in, struct c_message *ret)
+static void message_read_append(struct wire_reader *in, struct c_message *ret)
 {
     struct raft_append_entries *a = &ret->m.append_entries;
 
@@ -248,7 +248,7 @@ static void message_read_append(struct in *in, struct c_message *ret)
     message_read_entries(in, ret);
 }
 
-static void message_read_fields(struct in *in, struct c_message *ret)
+static void message_read_fields(struct wire_reader *in, struct c_message *ret)
 {
     struct raft_message *m = &ret->m;
     uint64_t features;
@@ -291,7 +291,7 @@ static void message_read_fields(struct in *in, struct c_message *ret)
     }
 }
 
-static void message_read_snapshot(struct in *in, struct c_message *ret)
+static void message_read_snapshot(struct wire_reader *in, struct c_message *ret)
 {
     ret->snap.term = message_read_uint(in, 8);
     ret->snap.index = message_read_uint(in, 8);
@@ -309,8 +309,8 @@ static void message_read_snapshot(struct in *in, struct c_message *ret)
 int raft_message_decode(const void *bytes, size_t n, struct c_message *ret)
 {
     const uint8_t *p = bytes;
-    struct in in = { p + HEAD, p + n, false };
-    struct in crc = { p + 4, p + HEAD, false };
+    struct wire_reader in = { p + HEAD, p + n, false };
+    struct wire_reader crc = { p + 4, p + HEAD, false };
     size_t address_n;
 
     memset(ret, 0, sizeof *ret);

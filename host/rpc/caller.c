@@ -55,7 +55,7 @@ struct waiter {
     struct rpc_caller *c; /* NULL: a call to a node */
     struct rpc_local *local;
     struct rpc_pending *call;
-    struct seek *seek;             /* search for the server that has the node */
+    struct node_locator *seek;     /* search for the server that has the node */
     struct rpc_pending *forwarded; /* the call to the server that has the node */
     enum rpc_method_id id;
     const void *req;
@@ -423,7 +423,7 @@ void rpc_call_cancel(struct rpc_pending *p)
     else if (w->forwarded)
         rpc_call_cancel(w->forwarded);
     else if (w->seek)
-        seek_cancel(w->seek);
+        node_locator_cancel(w->seek);
     waiter_free(w);
 }
 
@@ -488,7 +488,7 @@ struct rpc_pending *rpc_call_node(struct rpc_server *s, const char *node_id,
 
     w = waiter_new(NULL, id, req, cb, arg);
     if (!here && !session) {
-        w->seek = seek_start(s, node_id, waiter_on_node_found, w);
+        w->seek = node_locator_start(s, node_id, waiter_on_node_found, w);
         if (w->seek)
             return (struct rpc_pending *)w;
         waiter_free(w);

@@ -2,15 +2,15 @@
 /* Finds the server to which a node is connected: asks all other servers at once. */
 #include "rpc/wire.h"
 
-#define PATIENCE (2 * NM_SECOND)
+#define ANSWER_TIMEOUT_NS (2 * NM_SECOND)
 
 struct question {
-    struct seek *search;
+    struct node_locator *search;
     struct rpc_pending *call;
     struct rpc_caller *to;
 };
 
-struct seek {
+struct node_locator {
     struct rpc_server *s;
     struct question q[RPC_OTHERS_MAX];
     size_t n, answered;
@@ -19,7 +19,7 @@ struct seek {
     void *arg;
 };
 
-void seek_cancel(struct seek *k)
+void node_locator_cancel(struct node_locator *k)
 {
     for (size_t i = 0; i < k->n; i++)
         if (k->q[i].call)
@@ -28,41 +28,42 @@ void seek_cancel(struct seek *k)
     free(k);
 }
 
-static void seek_finish(struct seek *k, struct rpc_caller *to)
+static void node_locator_finish(struct node_locator *k, struct rpc_caller *to)
 {
     void (*done)(struct rpc_caller *, void *) = k->done;
     void *arg = k->arg;
 
-    seek_cancel(k);
+    node_locator_cancel(k);
     done(to, arg);
 }
 
-static void seek_on_answer(const struct nm_error *e, void *resp, void *arg)
+static void node_locator_on_answer(const struct nm_error *e, void *resp, void *arg)
 {
     struct question *q = arg;
-    struct seek *k = q->search;
+    struct node_locator *k = q->search;
     const struct nm_node_conn_query_response *r = resp;
 
     q->call = NULL;
     if (!e && r->connected)
-        seek_finish(k, q->to);
+        node_locator_finish(k, q->to);
     else if (++k->answered == k->n)
-        seek_finish(k, NULL);
+        node_locator_finish(k, NULL);
 }
 
-static void seek_on_timeout(void *arg)
+static void node_locator_on_timeout(void *arg)
 {
-    seek_finish(arg, NULL);
+    node_locator_finish(arg, NULL);
 }
 
-struct seek *seek_start(struct rpc_server *s, const char *node_id,
-                        void (*done)(struct rpc_caller *to, void *arg), void *arg)
+struct node_locator *node_locator_start(struct rpc_server *s, const char *node_id,
+                                        void (*done)(struct rpc_caller *to, void *arg),
+                                        void *arg)
 {
     const char *others[RPC_OTHERS_MAX];
     size_t n =
         s->links && s->links->o.others ? s->links->o.others(others, s->links->o.arg) : 0;
     struct nm_node_specific_request *req;
-    struct seek *k;
+    struct node_locator *k;
 
     if (!n || !s->listeners_n)
         return NULL;
@@ -77,10 +78,10 @@ struct seek *seek_start(struct rpc_server *s, const char *node_id,
     for (size_t i = 0; i < n; i++) {
         k->q[i].search = k;
         k->q[i].to = rpc_link_caller(s, others[i]);
-        k->q[i].call =
-            rpc_call(k->q[i].to, RPC_status_has_node_conn, req, seek_on_answer, &k->q[i]);
+        k->q[i].call = rpc_call(k->q[i].to, RPC_status_has_node_conn, req,
+                                node_locator_on_answer, &k->q[i]);
     }
     nm_unref(req);
-    env_timer(s->env, &k->timer, PATIENCE, seek_on_timeout, k);
+    env_timer(s->env, &k->timer, ANSWER_TIMEOUT_NS, node_locator_on_timeout, k);
     return k;
 }

@@ -106,7 +106,7 @@ void rpc_call_forward(struct rpc_call *c, struct rpc_caller *to)
 struct pipe {
     struct rpc_stream *from;
     struct rpc_stream_call *to;
-    struct seek *seek;
+    struct node_locator *seek;
     struct rpc_caller *target;
     struct rpc_pending *ping; /* opens the connection to the server */
 };
@@ -148,7 +148,7 @@ static void pipe_on_close(struct rpc_stream *st, void *arg)
     else if (x->ping)
         rpc_call_cancel(x->ping);
     else
-        seek_cancel(x->seek);
+        node_locator_cancel(x->seek);
     free(x);
 }
 
@@ -196,7 +196,7 @@ bool node_forward_stream(struct rpc_server *s, struct rpc_stream *st)
     st->arg = x;
     st->on_close = pipe_on_close;
     x->to = rpc_stream_node(s, node, st->method->id, st->req, &events, x);
-    x->seek = x->to ? NULL : seek_start(s, node, pipe_on_server_found, x);
+    x->seek = x->to ? NULL : node_locator_start(s, node, pipe_on_server_found, x);
     if (!x->seek)
         pipe_start(x);
     return true;

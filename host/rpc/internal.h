@@ -51,7 +51,7 @@ struct call {
     struct nm_error *error;
     /* session over which the call arrived; NULL: inside the process */
     struct wire_session *session;
-    int64_t began;                /* monotonic time, nanoseconds */
+    int64_t began; /* monotonic time, nanoseconds */
     bool running, answered, cancelled, guarded;
 };
 
@@ -91,10 +91,11 @@ void rpc_stream_wake(struct rpc_stream *st);
 
 /* Finds the server to which a node is connected (find_node.c). Calls `done` once, later,
  * with NULL if there is none. Returns NULL if there are no other servers. */
-struct seek;
-struct seek *seek_start(struct rpc_server *s, const char *node_id,
-                        void (*done)(struct rpc_caller *to, void *arg), void *arg);
-void seek_cancel(struct seek *k);
+struct node_locator;
+struct node_locator *node_locator_start(struct rpc_server *s, const char *node_id,
+                                        void (*done)(struct rpc_caller *to, void *arg),
+                                        void *arg);
+void node_locator_cancel(struct node_locator *k);
 
 void rpc_report_metrics(const struct call *c); /* call it when the call is answered */
 

@@ -283,8 +283,8 @@ static int request_send_simple(struct nomad_instance *in, const struct blob_requ
 }
 
 /* ---- upload ------------------------------------------------------------------------ */
-static int in_blocks(struct nomad_instance *in, const struct nomad_blob_put *rq,
-                     char *buf, size_t size)
+static int blob_upload_blocks(struct nomad_instance *in, const struct nomad_blob_put *rq,
+                              char *buf, size_t size)
 {
     char *list = NULL, name[16];
     int64_t n = (int64_t)size;
@@ -336,7 +336,7 @@ static int azure_blob_put(struct nomad_instance *in, const struct nomad_blob_put
         r = nomad_fail(in, (int)n, "object '%s' cannot be read: %s", rq->key,
                        strerror((int)-n));
     else if (n == (int64_t)size)
-        r = in_blocks(in, rq, buf, size);
+        r = blob_upload_blocks(in, rq, buf, size);
     else
         r = request_send_simple(in, &(struct blob_request){ .method = "PUT",
                                                             .key = rq->key,

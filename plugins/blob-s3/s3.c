@@ -213,8 +213,9 @@ static int object_put_parts(struct nomad_instance *in, const struct nomad_blob_p
     return r;
 }
 
-static int in_parts(struct nomad_instance *in, const struct nomad_blob_put *rq, char *buf,
-                    size_t size)
+static int object_upload_multipart(struct nomad_instance *in,
+                                   const struct nomad_blob_put *rq, char *buf,
+                                   size_t size)
 {
     struct nomad_http_response rs;
     char id[1200], *upload, query[1500];
@@ -262,7 +263,7 @@ static int blob_s3_put(struct nomad_instance *in, const struct nomad_blob_put *r
         r = nomad_fail(in, -EEXIST, "the object '%s' already exists", rq->key);
     else if (r == 0)
         r = n < (int64_t)size ? object_put_whole(in, rq->key, buf, (size_t)n)
-                              : in_parts(in, rq, buf, size);
+                              : object_upload_multipart(in, rq, buf, size);
     free(buf);
     return r;
 }

@@ -152,7 +152,7 @@ static bool card_read(struct nomad_instance *in, const char *node, struct card *
     return true;
 }
 
-static int by_node(const void *a, const void *b)
+static int card_compare_by_node(const void *a, const void *b)
 {
     const struct card *x = a, *y = b;
 
@@ -185,7 +185,7 @@ static size_t cards_find(struct nomad_instance *in, struct card v[CARDS_MAX])
     }
     if (d)
         closedir(d);
-    qsort(v, n, sizeof *v, by_node);
+    qsort(v, n, sizeof *v, card_compare_by_node);
     return n;
 }
 

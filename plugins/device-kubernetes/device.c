@@ -39,7 +39,7 @@ struct group {
     uint32_t n;
 };
 
-static bool is_ready(const json_t *node)
+static bool node_is_ready(const json_t *node)
 {
     const json_t *conditions =
         json_object_get(json_object_get(node, "status"), "conditions");
@@ -69,7 +69,7 @@ static void group_add_node(struct group *g, const json_t *node)
     const char *memory =
         json_text(json_object_get(meta, "labels"), sorts[g->sort].memory);
     int64_t n = atoll(json_text(can, sorts[g->sort].resource));
-    bool ready = is_ready(node);
+    bool ready = node_is_ready(node);
 
     if (*memory)
         snprintf(g->memory, sizeof g->memory, "%lld MiB", atoll(memory));

@@ -112,8 +112,8 @@ static struct azure_identity query_get_identity(const struct settings *s,
     return identity;
 }
 
-static void first_url(const struct settings *s, const struct query *q, char *url,
-                      size_t cap)
+static void query_format_url(const struct settings *s, const struct query *q, char *url,
+                             size_t cap)
 {
     char *sub = text_url(q->subscription), *group = text_url(q->group),
          *set = text_url(q->set);
@@ -215,7 +215,7 @@ static int discovery_azure_find(struct nomad_instance *in,
     if (r < 0)
         return r;
     identity = query_get_identity(s, &q);
-    first_url(s, &q, url, sizeof url);
+    query_format_url(s, &q, url, sizeof url);
     azure_tokens_init(&tokens);
     bearer = azure_token_get(in, &tokens, &identity, s->endpoint, &r);
     for (int page = 0; r == 0 && *url && page < PAGES_MAX; page++) {

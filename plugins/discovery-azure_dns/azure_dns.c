@@ -83,7 +83,7 @@ static json_t *instance_format(const struct nomad_instance *in,
     return json_pack("{s:[s,s,s]}", "value", node, s->id, at);
 }
 
-static bool is_ip(const char *address)
+static bool address_is_ip(const char *address)
 {
     return strchr(address, ':') || strspn(address, "0123456789.") == strlen(address);
 }
@@ -127,7 +127,7 @@ static json_t *record_set_derive(const struct nomad_instance *in, const char *ty
 
         if (!instance_parse(record, &x))
             continue;
-        ip = is_ip(x.address);
+        ip = address_is_ip(x.address);
         six = strchr(x.address, ':') != NULL;
         record_host_format(x.address, service, host, sizeof host);
         snprintf(target, sizeof target, "%s.%s", host, s->zone);
@@ -161,7 +161,7 @@ static int host_records_update(struct nomad_instance *in, const char *service,
     {
         bool six;
 
-        if (r < 0 || !instance_parse(record, &x) || !is_ip(x.address))
+        if (r < 0 || !instance_parse(record, &x) || !address_is_ip(x.address))
             continue;
         six = strchr(x.address, ':') != NULL;
         record_host_format(x.address, service, path, sizeof path);
@@ -268,7 +268,7 @@ static int txt_records_put(struct nomad_instance *in, const struct nomad_changes
     want = record_set_change(in, all, service, now);
     etag = json_string_value(json_object_get(set, "etag"));
     snprintf(path, sizeof path, "TXT/%s", service);
-    if (zone_same(now, want)) {
+    if (zone_records_are_equal(now, want)) {
         json_decref(want);
     } else if (json_array_size(want) == 0) {
         json_decref(want);
@@ -376,8 +376,8 @@ static int zone_read_all(struct nomad_instance *in, json_t *to)
     return r;
 }
 
-static bool is_whole(struct nomad_instance *in, const json_t *zone, const char *service,
-                     const json_t *txt)
+static bool service_has_all_records(struct nomad_instance *in, const json_t *zone,
+                                    const char *service, const json_t *txt)
 {
     static const char *const types[] = { "A", "AAAA", "SRV" };
     bool whole = true;
@@ -387,7 +387,8 @@ static bool is_whole(struct nomad_instance *in, const json_t *zone, const char *
         char key[400];
 
         snprintf(key, sizeof key, i == 2 ? "%s/_%s._tcp" : "%s/%s", types[i], service);
-        whole &= zone_same(zone_records(json_object_get(zone, key), types[i]), want);
+        whole &= zone_records_are_equal(
+            zone_records(json_object_get(zone, key), types[i]), want);
         json_decref(want);
     }
     return whole;
@@ -462,7 +463,7 @@ static int azure_dns_list(struct nomad_instance *in, struct nomad_found *out)
             {
                 if (!instance_parse(record, &x) || strcmp(x.node, in->node_id) != 0)
                     continue;
-                if (!is_whole(in, zone, key + 4, txt))
+                if (!service_has_all_records(in, zone, key + 4, txt))
                     /* an invalid port, so that the host registers the instance again */
                     x.port = -1;
                 instance_report(in, out, key + 4, &x);
@@ -476,8 +477,8 @@ static int azure_dns_list(struct nomad_instance *in, struct nomad_found *out)
 
 /* Returns true if the SRV records contain the instance. Clients look up SRV records, so
  * they cannot find the instance until then. */
-static bool is_found(const struct nomad_instance *in, const char *service,
-                     const json_t *record, const json_t *srv)
+static bool instance_is_resolvable(const struct nomad_instance *in, const char *service,
+                                   const json_t *record, const json_t *srv)
 {
     json_t *one = json_pack("[O]", record),
            *want = record_set_derive(in, "SRV", service, one), *x;
@@ -510,7 +511,7 @@ static int azure_dns_ask(struct nomad_instance *in, const struct nomad_query *q,
     json_array_foreach(zone_records(txt, "TXT"), i, record)
     {
         if (r == 0 && instance_parse(record, &x) &&
-            is_found(in, q->name, record, zone_records(srv, "SRV")))
+            instance_is_resolvable(in, q->name, record, zone_records(srv, "SRV")))
             instance_report(in, out, q->name, &x);
     }
     json_decref(txt);

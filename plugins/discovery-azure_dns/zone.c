@@ -48,7 +48,7 @@ static char *zone_url_format(const struct settings *s, const char *path)
 
 /* Returns true if the response is complete: a record set has an ETag, and a page has a
  * list. */
-static bool is_whole(const json_t *answer)
+static bool response_is_complete(const json_t *answer)
 {
     return json_is_string(json_object_get(answer, "etag")) ||
            json_is_array(json_object_get(answer, "value"));
@@ -71,7 +71,7 @@ static int zone_request_once(struct nomad_instance *in, struct nomad_http_reques
     secret_json_free(auth);
     if (r == 0 && status / 100 != 2)
         r = zone_fail(in, what, status, a);
-    else if (r == 0 && (a ? !is_whole(a) : ret != NULL))
+    else if (r == 0 && (a ? !response_is_complete(a) : ret != NULL))
         r = peer_fail_format(in, "Azure DNS");
     if (status == 401) {
         azure_token_invalidate(&st->tokens, &s->azure, s->endpoint);
@@ -131,7 +131,7 @@ json_t *zone_records(const json_t *set, const char *type)
     return json_object_get(json_object_get(set, "properties"), zone_member(type));
 }
 
-bool zone_same(const json_t *a, const json_t *b)
+bool zone_records_are_equal(const json_t *a, const json_t *b)
 {
     size_t i, k;
     json_t *x, *y;
@@ -181,7 +181,7 @@ static int record_set_put_once(struct nomad_instance *in, const char *type,
     } else if (r == 0 && empty) {
         r = zone_call(in, "DELETE", path, etag, NULL, NULL);
         r = r == -ENOENT ? 0 : r;
-    } else if (r == 0 && !zone_same(zone_records(now, type), records)) {
+    } else if (r == 0 && !zone_records_are_equal(zone_records(now, type), records)) {
         r = zone_call(in, "PUT", path, etag,
                       record_set_create(in->config, type, service, records), NULL);
     }

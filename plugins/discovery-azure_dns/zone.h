@@ -34,6 +34,6 @@ const char *zone_member(const char *type);
 /* Returns the records of a response, or NULL. The response keeps ownership. */
 json_t *zone_records(const json_t *set, const char *type);
 /* Returns true if both lists have the same records in any order. */
-bool zone_same(const json_t *a, const json_t *b);
+bool zone_records_are_equal(const json_t *a, const json_t *b);
 
 #endif

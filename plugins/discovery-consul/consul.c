@@ -69,7 +69,7 @@ const struct cluster *cluster_find(struct nomad_instance *in, const char *name)
 }
 
 /* ---- requests ---------------------------------------------------------------------- */
-static const char *or_null(const char *s)
+static const char *text_or_null(const char *s)
 {
     return s && *s ? s : NULL;
 }
@@ -80,9 +80,9 @@ static int request_format_url(const struct call *q, char *url, size_t cap,
                               const char **ret_socket)
 {
     const char *at = q->c->address, *scheme = q->c->ssl ? "https://" : "http://";
-    bool none = !or_null(q->ns) || (!*q->c->ns && !strcmp(q->ns, "default"));
+    bool none = !text_or_null(q->ns) || (!*q->c->ns && !strcmp(q->ns, "default"));
     /* Consul editions without namespaces reject every namespace, even "default" */
-    const char *ns = none ? or_null(q->c->ns) : q->ns;
+    const char *ns = none ? text_or_null(q->c->ns) : q->ns;
     char *escaped = text_url(ns ? ns : "");
     int n;
 
@@ -106,7 +106,7 @@ static int request_format_url(const struct call *q, char *url, size_t cap,
  * token, which is renewed without the operator. */
 static const char *error_get_advice(const struct call *q, int code, const char *token)
 {
-    if (or_null(q->token))
+    if (text_or_null(q->token))
         return "";
     return code == -EKEYEXPIRED
                ? "; this Consul does not accept the agent's token: set a valid one in "
@@ -150,25 +150,25 @@ static struct peer *cluster_get_peer(const struct nomad_instance *in,
 
 int consul_call(struct nomad_instance *in, const struct call *q, json_t **ret)
 {
-    const char *token = or_null(q->token)      ? q->token
-                        : or_null(q->c->token) ? q->c->token
-                                               : getenv("CONSUL_HTTP_TOKEN");
+    const char *token = text_or_null(q->token)      ? q->token
+                        : text_or_null(q->c->token) ? q->c->token
+                                                    : getenv("CONSUL_HTTP_TOKEN");
     const char *keys[] = { "X-Consul-Token" }, *vals[] = { token };
     char *body = q->body_take ? json_dumps(q->body_take, JSON_COMPACT) : NULL;
-    const char *colon = or_null(q->c->auth) ? strchr(q->c->auth, ':') : NULL;
+    const char *colon = text_or_null(q->c->auth) ? strchr(q->c->auth, ':') : NULL;
     char *user = colon ? strndup(q->c->auth, (size_t)(colon - q->c->auth)) : NULL;
     struct nomad_http_request rq = {
         .size = sizeof rq,
         .method = q->method,
-        .headers = { or_null(token) ? 1 : 0, keys, vals },
+        .headers = { text_or_null(token) ? 1 : 0, keys, vals },
         .body = body,
         .body_n = body ? strlen(body) : 0,
         .connect_timeout = q->c->timeout,
         .timeout = q->c->timeout,
         .insecure = q->c->insecure,
-        .ca_file = or_null(q->c->ca_file),
-        .cert_file = or_null(q->c->cert_file),
-        .key_file = or_null(q->c->key_file),
+        .ca_file = text_or_null(q->c->ca_file),
+        .cert_file = text_or_null(q->c->cert_file),
+        .key_file = text_or_null(q->c->key_file),
         .username = user,
         .password = colon ? colon + 1 : NULL,
         .secret = true,
@@ -188,7 +188,7 @@ int consul_call(struct nomad_instance *in, const struct call *q, json_t **ret)
     free(body);
     free(user);
     if (r == 0 && status / 100 != 2)
-        r = consul_fail(in, q, or_null(token), status, answer);
+        r = consul_fail(in, q, text_or_null(token), status, answer);
     else if (r == 0 && ret && !json_is_object(answer) && !json_is_array(answer))
         r = peer_fail_format(in, who);
     if (r == 0 && ret)

@@ -46,7 +46,7 @@ static void put_time(json_t *to, const char *key, nomad_duration d)
 /* ---- checks ------------------------------------------------------------------------ */
 /* Returns true if the host runs the check itself and reports the result to Consul. A
  * result is valid until the next one is overdue. */
-static bool is_told(const struct nomad_check *k)
+static bool check_is_run_by_host(const struct nomad_check *k)
 {
     return strcmp(k->type, "http") && strcmp(k->type, "tcp") && strcmp(k->type, "grpc");
 }
@@ -82,7 +82,7 @@ static json_t *check_to_json(const struct nomad_check *k)
     put_int(o, "SuccessBeforePassing", k->success_before_passing);
     put_int(o, "FailuresBeforeWarning", k->failures_before_warning);
     put_int(o, "FailuresBeforeCritical", k->failures_before_critical);
-    if (is_told(k)) {
+    if (check_is_run_by_host(k)) {
         put_time(o, "TTL",
                  (nomad_duration){ k->interval.ns + k->timeout.ns + 30000000000 });
         return o;
@@ -172,7 +172,7 @@ static int service_send_checks(struct nomad_instance *in, const struct cluster *
         const struct nomad_check *k = s->checks.v[i];
         char *path;
 
-        if (!is_told(k) || !*check_status_text(k->status))
+        if (!check_is_run_by_host(k) || !*check_status_text(k->status))
             continue;
         path = text_url_format("agent/check/update/%s", k->id);
         r = consul_call(
@@ -354,7 +354,7 @@ static void service_report(const struct cluster *c, const json_t *s, const json_
 
 /* Returns true for services that this node has registered. Consul itself adds and removes
  * sidecar proxies together with their service. */
-static bool is_ours(const struct nomad_instance *in, const json_t *s)
+static bool service_is_of_this_node(const struct nomad_instance *in, const json_t *s)
 {
     return strcmp(json_text(s, "Kind"), "connect-proxy") != 0 &&
            !strcmp(json_text(json_object_get(s, "Meta"), OWNER), in->node_id);
@@ -380,7 +380,7 @@ int consul_list(struct nomad_instance *in, struct nomad_found *out)
         json_object_foreach(all, id, s) if (r == 0 && strcmp(json_text(s, "ID"), id) != 0)
             r = peer_fail_format(in, "Consul");
         if (r == 0)
-            json_object_foreach(all, id, s) if (is_ours(in, s))
+            json_object_foreach(all, id, s) if (service_is_of_this_node(in, s))
                 service_report(c, s, checks, out);
         json_decref(all);
         json_decref(checks);

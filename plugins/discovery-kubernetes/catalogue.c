@@ -97,7 +97,7 @@ static void service_report_endpoints(struct nomad_found *out, const char *ns,
 }
 
 /* Aborts the watch request when the first change arrives. */
-static int on_change(void *ref, const void *p, size_t n)
+static int watch_on_change(void *ref, const void *p, size_t n)
 {
     (void)p;
     (void)n;
@@ -111,7 +111,7 @@ static void service_wait_for_change(struct nomad_instance *in, const char *ns,
 {
     bool changed = false;
     struct nomad_http_request rq = { .method = "GET",
-                                     .write = on_change,
+                                     .write = watch_on_change,
                                      .body_on_ok = true,
                                      .ref = &changed,
                                      .timeout = { q->wait.ns + 10000000000 } };

@@ -68,7 +68,7 @@ static int64_t pod_get_port(const json_t *pod, bool host)
     return -1;
 }
 
-static bool is_ready(const json_t *status)
+static bool pod_is_ready(const json_t *status)
 {
     json_t *c;
     size_t i;
@@ -89,7 +89,7 @@ static void pod_report(const json_t *pod, bool host, bool ready, struct nomad_fo
     char text[300];
 
     if (strcmp(json_text(status, "phase"), "Running") != 0 || !*at || port < 0 ||
-        is_ready(status) != ready)
+        pod_is_ready(status) != ready)
         return;
     snprintf(text, sizeof text,
              !port             ? "%s"

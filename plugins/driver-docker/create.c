@@ -19,15 +19,16 @@ static bool create_list_contains(const nomad_strings *l, const char *s)
 }
 
 /* ---- capabilities ------------------------------------------------------------------ */
-static const char *bare_cap(const char *c)
+static const char *capability_strip_prefix(const char *c)
 {
     return strncasecmp(c, "cap_", 4) ? c : c + 4;
 }
 
-static bool has_cap(const nomad_strings *l, const char *cap)
+static bool capabilities_contain(const nomad_strings *l, const char *cap)
 {
     for (uint32_t i = 0; i < l->n; i++)
-        if (!strcasecmp(bare_cap(l->v[i]), bare_cap(cap)) || !strcasecmp(l->v[i], "all"))
+        if (!strcasecmp(capability_strip_prefix(l->v[i]), capability_strip_prefix(cap)) ||
+            !strcasecmp(l->v[i], "all"))
             return true;
     return false;
 }
@@ -50,19 +51,20 @@ static int body_set_capabilities(struct nomad_task *t, const struct config *c,
     for (uint32_t i = 0; i < c->cap_add.n; i++) {
         const char *cap = c->cap_add.v[i];
 
-        if (!has_cap(&s->allow_caps, cap))
+        if (!capabilities_contain(&s->allow_caps, cap))
             return nomad_fail(t, -EPERM,
                               "driver does not allow the following capabilities: %s "
                               "(allow_caps of the agent's plugin \"docker\")",
-                              bare_cap(cap));
-        json_array_append_new(add, json_string(bare_cap(cap)));
+                              capability_strip_prefix(cap));
+        json_array_append_new(add, json_string(capability_strip_prefix(cap)));
     }
     for (uint32_t i = 0; i < c->cap_drop.n; i++)
-        json_array_append_new(drop, json_string(bare_cap(c->cap_drop.v[i])));
+        json_array_append_new(drop,
+                              json_string(capability_strip_prefix(c->cap_drop.v[i])));
     /* Drops default capabilities that the operator does not allow. */
     for (size_t i = 0; i < sizeof docker_caps / sizeof *docker_caps; i++)
-        if (!has_cap(&s->allow_caps, docker_caps[i]) &&
-            !has_cap(&c->cap_drop, docker_caps[i]))
+        if (!capabilities_contain(&s->allow_caps, docker_caps[i]) &&
+            !capabilities_contain(&c->cap_drop, docker_caps[i]))
             json_array_append_new(drop, json_string(docker_caps[i]));
     return 0;
 }
@@ -205,7 +207,7 @@ static bool bind_task_folder(struct nomad_task *t, const struct mount *m,
     return true;
 }
 
-static int one_mount(struct nomad_task *t, const struct mount *m, json_t *binds,
+static int mount_add(struct nomad_task *t, const struct mount *m, json_t *binds,
                      json_t *list)
 {
     char path[4096];
@@ -290,9 +292,9 @@ static int body_set_mounts(struct nomad_task *t, const struct config *c, json_t 
     binds_add(t, binds, t->secrets_dir, "/secrets", "");
     r = binds_add_volumes(t, c, binds);
     for (uint32_t i = 0; r == 0 && i < c->mount.n; i++)
-        r = one_mount(t, c->mount.v[i], binds, list);
+        r = mount_add(t, c->mount.v[i], binds, list);
     for (uint32_t i = 0; r == 0 && i < c->mounts.n; i++)
-        r = one_mount(t, c->mounts.v[i], binds, list);
+        r = mount_add(t, c->mounts.v[i], binds, list);
     for (uint32_t i = 0; r == 0 && i < t->mounts.n; i++)
         group_volume(t->mounts.v[i], binds, list);
     return r;

@@ -165,7 +165,7 @@ static void dangling_collect(struct nomad_instance *in)
             const char *alloc = json_text(json_object_get(o, "Labels"), KEEPER_LABEL);
 
             if (!container_is_known(p, json_text(o, "Id")) &&
-                (!*alloc || !keeper_known(in, alloc)) &&
+                (!*alloc || !keeper_is_known(in, alloc)) &&
                 time(NULL) - json_int(o, "Created") > g->creation_grace.ns / 1000000000)
                 dangling_container_remove(in, json_text(o, "Id"), g->dry_run);
         }

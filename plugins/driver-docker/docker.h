@@ -214,7 +214,7 @@ int keeper_get(struct nomad_task *t);
 void keeper_use(struct nomad_task *t);
 void keeper_release(struct nomad_task *t, bool remove);
 void keeper_name(const struct nomad_task *t, char name[KEEPER_NAME]);
-bool keeper_known(struct nomad_instance *in, const char *alloc_id);
+bool keeper_is_known(struct nomad_instance *in, const char *alloc_id);
 
 /* watch.c */
 int container_watch(struct container *c);

@@ -348,7 +348,7 @@ static int64_t pull_timeout(const struct settings *s, const struct config *c)
 /* Returns true if the engine's message says that the registry could not be reached. All
  * other failures are responses of the registry: wrong credentials, no such image, too
  * many requests. */
-static bool registry_is_away(const char *message)
+static bool registry_is_unreachable(const char *message)
 {
     static const char *const texts[] = {
         "dial tcp",
@@ -417,11 +417,11 @@ static int image_pull(struct nomad_task *t, const struct config *c,
                 c->image);
         } else if (ret == 0 && rs.status >= 300) {
             engine_read_error(rs.body, rs.body_n, message, sizeof message);
-            *ret_away = rs.status >= 500 && registry_is_away(message);
+            *ret_away = rs.status >= 500 && registry_is_unreachable(message);
             ret = nomad_fail(t, rs.status == 404 ? -ENOENT : -EIO,
                              "Failed to pull `%s`: %s", c->image, message);
         } else if (ret == 0 && *p.error) {
-            *ret_away = registry_is_away(p.error);
+            *ret_away = registry_is_unreachable(p.error);
             ret = nomad_fail(t, -EIO, "Failed to pull `%s`: %s", c->image, p.error);
         }
         t->host->http_free(&rs);

@@ -69,7 +69,7 @@ static uint8_t *pause_image_build_archive(size_t *ret_n)
     return p;
 }
 
-static int have_image(struct nomad_task *t, const char *tag)
+static int keeper_ensure_image(struct nomad_task *t, const char *tag)
 {
     static const char *keys[] = { "Content-Type" }, *values[] = { "application/x-tar" };
     struct nomad_http_request rq = { .method = "POST", .headers = { 1, keys, values } };
@@ -132,7 +132,7 @@ static bool pause_container_is_running(struct nomad_task *t, const char *name)
 }
 
 /* Waits until the keeper prints that it has joined the network. */
-static int await_ready(struct nomad_task *t, const char *name)
+static int keeper_wait_ready(struct nomad_task *t, const char *name)
 {
     struct timespec pause = { 0, 10000000 };
     int r = 0;
@@ -193,10 +193,10 @@ static int keeper_create(struct nomad_task *t)
 
     keeper_name(t, name);
     if (pause_container_is_running(t, name))
-        return await_ready(t, name);
+        return keeper_wait_ready(t, name);
     engine_remove(t, name);
     image_tag(tag);
-    r = have_image(t, tag);
+    r = keeper_ensure_image(t, tag);
     if (r < 0)
         return r;
     body = pause_container_body(t, tag);
@@ -206,7 +206,7 @@ static int keeper_create(struct nomad_task *t)
                                     name);
         if (r == -EEXIST && pause_container_is_running(t, name)) {
             json_decref(body);
-            return await_ready(t, name);
+            return keeper_wait_ready(t, name);
         }
         if (r == -EEXIST)
             engine_remove(t, name);
@@ -214,7 +214,7 @@ static int keeper_create(struct nomad_task *t)
     json_decref(body);
     if (r == 0)
         r = pause_container_request(t, NULL, "start", "/containers/%s/start", name);
-    return r < 0 ? r : await_ready(t, name);
+    return r < 0 ? r : keeper_wait_ready(t, name);
 }
 
 /* ---- additional host names --------------------------------------------------------- */
@@ -276,7 +276,7 @@ static struct keeper *keeper_find(struct plugin_state *p, const char *alloc_id)
     return k;
 }
 
-bool keeper_known(struct nomad_instance *in, const char *alloc_id)
+bool keeper_is_known(struct nomad_instance *in, const char *alloc_id)
 {
     struct plugin_state *p = plugin_of(in);
     bool known;

@@ -350,7 +350,7 @@ static void shims_record_root(struct shims *s, pid_t pid)
         close(root);
 }
 
-static int connect_by(int root, int folder, const char *address)
+static int shim_connect_by_address_file(int root, int folder, const char *address)
 {
     int file = openat(folder, address, O_RDONLY | O_CLOEXEC);
     char text[4096];
@@ -373,7 +373,7 @@ static int supervisor_connect_known(struct shims *s, const char *container)
     root = s->root;
     pthread_mutex_unlock(&s->lock);
     snprintf(address, sizeof address, "%s/address", container);
-    return folders < 0 ? -1 : connect_by(root, folders, address);
+    return folders < 0 ? -1 : shim_connect_by_address_file(root, folders, address);
 }
 
 static int supervisor_connect(struct shims *s, const char *container)
@@ -385,7 +385,7 @@ static int supervisor_connect(struct shims *s, const char *container)
         return fd;
     folder = proc_open(pid, "cwd");
     root = proc_open(pid, "root");
-    fd = connect_by(root, folder, "address");
+    fd = shim_connect_by_address_file(root, folder, "address");
     if (fd >= 0)
         shims_record_root(s, pid);
     if (folder >= 0)
@@ -414,7 +414,7 @@ static bool shim_request(struct shims *s, const char *container, const char *met
     return good;
 }
 
-enum shim_says shim_ask(struct shims *s, const char *container, int64_t *ret_code)
+enum shim_state shim_get_state(struct shims *s, const char *container, int64_t *ret_code)
 {
     struct message m;
 
@@ -456,28 +456,28 @@ int shim_wait_early(struct shims *s, const char *container)
     return shim_request_exit(supervisor_connect_known(s, container), container);
 }
 
-enum shim_word shim_hear(int fd, int timeout_ms, int64_t *ret_code)
+enum shim_exit shim_read_exit(int fd, int timeout_ms, int64_t *ret_code)
 {
     struct pollfd p = { .fd = fd, .events = POLLIN };
     struct message m;
 
     if (fd < 0)
-        return SHIM_NO_WORD;
+        return SHIM_EXIT_UNKNOWN;
     if (poll(&p, 1, timeout_ms) <= 0)
-        return SHIM_LATER;
+        return SHIM_EXIT_PENDING;
     if (!ttrpc_read_response(fd, &m))
-        return SHIM_NO_WORD;
+        return SHIM_EXIT_UNKNOWN;
     *ret_code = (int64_t)message_get_number(&m, 1);
-    return SHIM_TOLD;
+    return SHIM_EXIT_REPORTED;
 }
 
-bool shim_told(int fd, int timeout_ms, int64_t *ret_code)
+bool shim_has_exited(int fd, int timeout_ms, int64_t *ret_code)
 {
-    return shim_hear(fd, timeout_ms, ret_code) == SHIM_TOLD;
+    return shim_read_exit(fd, timeout_ms, ret_code) == SHIM_EXIT_REPORTED;
 }
 
 /* ---- start of the program ---------------------------------------------------------- */
-static int64_t changed_ns(const struct stat *st)
+static int64_t file_get_change_ns(const struct stat *st)
 {
     return st->st_mtim.tv_sec * 1000000000LL + st->st_mtim.tv_nsec;
 }
@@ -508,14 +508,14 @@ void shim_gate(struct shims *s, const char *container, struct shim_gate *ret)
         return;
     snprintf(path, sizeof path, "/proc/%d/cwd/init.pid", (int)pid);
     if (stat(path, &made) == 0)
-        ret->made_ns = changed_ns(&made);
+        ret->made_ns = file_get_change_ns(&made);
     ret->fd = openat(folder, "exec.fifo", O_PATH | O_NOFOLLOW | O_CLOEXEC);
     if (ret->fd < 0 && errno == ENOENT)
         ret->without = ret->made_ns < INT64_MAX ? BEGUN_YES : BEGUN_NO;
     /* The process is still being created, so record the pipe's modification time: a later
      * change of it means that the program has started. */
     if (ret->fd >= 0 && ret->made_ns == INT64_MAX && fstat(ret->fd, &made) == 0)
-        ret->made_ns = changed_ns(&made);
+        ret->made_ns = file_get_change_ns(&made);
     close(folder);
 }
 
@@ -525,7 +525,7 @@ enum shim_begun shim_begun(const struct shim_gate *g)
 
     if (g->fd < 0 || fstat(g->fd, &st) < 0)
         return g->without;
-    return changed_ns(&st) > g->made_ns ? BEGUN_YES : BEGUN_NO;
+    return file_get_change_ns(&st) > g->made_ns ? BEGUN_YES : BEGUN_NO;
 }
 
 void shim_end(struct shims *s, const char *container)

@@ -36,7 +36,7 @@ struct shims {
 void shims_init(struct shims *s);
 void shims_done(struct shims *s);
 
-enum shim_says {
+enum shim_state {
     SHIM_SILENT,  /* there is no supervisor, or it does not respond */
     SHIM_CREATED, /* the process was created, but not started */
     SHIM_RUNS,
@@ -44,7 +44,7 @@ enum shim_says {
 };
 /* Returns the state of the container's process. *ret_code is the exit code of a process
  * that has ended. */
-enum shim_says shim_ask(struct shims *s, const char *container, int64_t *ret_code);
+enum shim_state shim_get_state(struct shims *s, const char *container, int64_t *ret_code);
 
 /* Returns a descriptor on which the supervisor reports the end of the process, or -1. */
 int shim_wait(struct shims *s, const char *container);
@@ -52,15 +52,15 @@ int shim_wait(struct shims *s, const char *container);
  * called repeatedly, but finds nothing until the supervisor of another container of this
  * engine has been found. */
 int shim_wait_early(struct shims *s, const char *container);
-enum shim_word {
-    SHIM_LATER,
-    SHIM_TOLD,
-    SHIM_NO_WORD /* the supervisor does not know the process */
+enum shim_exit {
+    SHIM_EXIT_PENDING,
+    SHIM_EXIT_REPORTED,
+    SHIM_EXIT_UNKNOWN /* the supervisor does not know the process */
 };
-enum shim_word shim_hear(int fd, int timeout_ms, int64_t *ret_code);
+enum shim_exit shim_read_exit(int fd, int timeout_ms, int64_t *ret_code);
 /* Waits up to timeout_ms for the supervisor to report the exit. Returns true and the exit
  * code if it does. */
-bool shim_told(int fd, int timeout_ms, int64_t *ret_code);
+bool shim_has_exited(int fd, int timeout_ms, int64_t *ret_code);
 
 /* The pipe that blocks a new process until it can execute the container's program. If an
  * engine dies during a start, the process can still be blocked, can have ended before it

@@ -62,7 +62,7 @@ struct previous_start {
         .shim = -1, .gate = {.fd = -1 }                                                  \
     }
 
-static void before_done(struct previous_start *b)
+static void previous_start_done(struct previous_start *b)
 {
     if (b->shim >= 0)
         close(b->shim);
@@ -73,7 +73,7 @@ static void before_done(struct previous_start *b)
 
 /* Returns true if the engine has recorded a start or an end. "0001-01-01T00:00:00Z" means
  * never. A container that ran while the engine was down can lack one of these times. */
-static bool has_run(const json_t *state)
+static bool container_has_run(const json_t *state)
 {
     return json_is_true(json_object_get(state, "Running")) ||
            strncmp(json_text(state, "StartedAt"), "0001-", 5) != 0 ||
@@ -109,7 +109,7 @@ static int container_check_created(struct nomad_task *t, struct previous_start *
         b->image = strdup(json_text(a.json, "Image"));
         b->runs = json_is_true(json_object_get(now, "Running"));
         b->refused = *json_text(now, "Error") != '\0';
-        r = has_run(now);
+        r = container_has_run(now);
     }
     answer_done(&a);
     return r;
@@ -133,7 +133,7 @@ static bool container_announce(struct nomad_task *t, const struct previous_start
         if (!sent && (b->shim < 0 || poll(&supervisor, 1, 0) != 0))
             return false; /* the process or its supervisor has ended */
         r = engine_request(t, t->instance, "GET", NULL, &a, "/containers/%s/json", b->id);
-        runs = r == 0 && has_run(json_object_get(a.json, "State"));
+        runs = r == 0 && container_has_run(json_object_get(a.json, "State"));
         answer_done(&a);
         if (runs)
             return true;
@@ -145,7 +145,7 @@ static bool container_announce(struct nomad_task *t, const struct previous_start
 
 /* Returns true if the container's program was never executed, and then kills the process
  * that was waiting to execute it. */
-static bool never_began(struct nomad_task *t, struct previous_start *b)
+static bool container_kill_if_unstarted(struct nomad_task *t, struct previous_start *b)
 {
     struct shims *s = &plugin_of(t->instance)->shims;
 
@@ -193,7 +193,7 @@ static int container_recover(struct nomad_task *t, struct previous_start *b)
         b->shim = shim_wait(s, b->id);
     known = container_announce(t, b);
     /* The container can have ended before the engine received the event. */
-    b->exited = shim_told(b->shim, 0, &b->code);
+    b->exited = shim_has_exited(b->shim, 0, &b->code);
     if (known || b->exited)
         return 1;
     if (engine_was_lost()) /* The caller waits for the next engine, and tries again. */
@@ -212,12 +212,12 @@ static int start_find_container(struct nomad_task *t, struct previous_start *b)
 
     if (r < 0)
         return r;
-    if (!b->runs && never_began(t, b))
+    if (!b->runs && container_kill_if_unstarted(t, b))
         return 0;
-    b->exited = b->exited || shim_told(b->shim, 0, &b->code);
+    b->exited = b->exited || shim_has_exited(b->shim, 0, &b->code);
     if (b->exited || r > 0)
         return 1;
-    switch (shim_ask(s, b->id, &b->code)) {
+    switch (shim_get_state(s, b->id, &b->code)) {
     case SHIM_ENDED:
         b->exited = true;
         return 1;
@@ -289,24 +289,25 @@ static void *container_wait_early_exit(void *arg)
     while (!atomic_load(&a->over) && !b->exited) {
         if (b->shim < 0)
             b->shim = shim_wait_early(a->shims, b->id);
-        switch (shim_hear(b->shim, EARLY_MS, &b->code)) {
-        case SHIM_TOLD:
+        switch (shim_read_exit(b->shim, EARLY_MS, &b->code)) {
+        case SHIM_EXIT_REPORTED:
             b->exited = true;
             break;
-        case SHIM_NO_WORD: /* the process does not exist yet */
+        case SHIM_EXIT_UNKNOWN: /* the process does not exist yet */
             if (b->shim >= 0)
                 close(b->shim);
             b->shim = -1;
             nanosleep(&pause, NULL);
             break;
-        case SHIM_LATER:
+        case SHIM_EXIT_PENDING:
             break;
         }
     }
     return NULL;
 }
 
-static int order_start(struct nomad_task *t, struct previous_start *b, struct answer *ret)
+static int container_request_start(struct nomad_task *t, struct previous_start *b,
+                                   struct answer *ret)
 {
     struct exit_watcher a = { .shims = &plugin_of(t->instance)->shims, .b = b };
     pthread_t thread;
@@ -337,7 +338,7 @@ static int container_run(struct nomad_task *t, struct previous_start *b)
     for (int i = 0; i < 5; i++) {
         struct timespec pause = { 0, 200000000 };
 
-        r = order_start(t, b, &a);
+        r = container_request_start(t, b, &a);
         if (r < 0 || a.status != 500 || strstr(a.message, "executable file not found") ||
             strstr(a.message, "port is already allocated"))
             break;
@@ -467,7 +468,7 @@ static int container_start_once(struct nomad_task *t, struct nomad_network *ret,
 
 /* Waits until the engine responds again. Returns false on timeout, or if the task was
  * stopped meanwhile. */
-static bool engine_back(struct nomad_task *t)
+static bool engine_wait_available(struct nomad_task *t)
 {
     for (int i = 0; i < ENGINE_POLLS_MAX && !t->host->driver->unwanted(t); i++) {
         struct timespec pause = { 0, 500000000 };
@@ -487,7 +488,7 @@ static int start_wait_result(struct nomad_task *t, struct previous_start *b)
     int64_t code;
     int r = -EAGAIN;
 
-    while (r == -EAGAIN && engine_back(t)) {
+    while (r == -EAGAIN && engine_wait_available(t)) {
         engine_lost_clear();
         r = start_find_container(t, b);
         if (r == -EAGAIN && !engine_was_lost())
@@ -495,10 +496,10 @@ static int start_wait_result(struct nomad_task *t, struct previous_start *b)
     }
     if (r != -EAGAIN)
         return r;
-    b->exited = b->exited || shim_told(b->shim, 0, &b->code);
+    b->exited = b->exited || shim_has_exited(b->shim, 0, &b->code);
     if (*b->id && shim_begun(&b->gate) != BEGUN_NO &&
         (b->exited ||
-         shim_ask(&plugin_of(t->instance)->shims, b->id, &code) == SHIM_RUNS))
+         shim_get_state(&plugin_of(t->instance)->shims, b->id, &code) == SHIM_RUNS))
         return 1;
     return nomad_fail(t, -EAGAIN,
                       "Failed to connect to docker daemon; check that dockerd is "
@@ -540,7 +541,7 @@ int docker_start(struct nomad_task *t, struct nomad_network *ret)
                 r = container_watch_again(container_from_start(t, &b));
             }
         }
-        before_done(&b);
+        previous_start_done(&b);
     } while (r == -EALREADY);
     return r;
 }
@@ -586,7 +587,7 @@ static int recover_start(struct nomad_task *t)
             engine_remove(t, b.id);
         r = nomad_fail(t, -ENOENT, "no container was started for this task");
     }
-    before_done(&b);
+    previous_start_done(&b);
     return r;
 }
 

@@ -39,7 +39,7 @@ static bool container_read_exit(struct container *c, const json_t *state)
 
     if (runs && !(c->away && c->reported))
         return false;
-    c->reported = c->reported || shim_told(c->shim, LAST_WORD_MS, &c->told_code);
+    c->reported = c->reported || shim_has_exited(c->shim, LAST_WORD_MS, &c->told_code);
     if (!strcmp(status, "created") &&
         !strncmp(json_text(state, "FinishedAt"), "0001-", 5) && !c->reported)
         return false;
@@ -73,7 +73,7 @@ static enum outcome container_inspect(struct container *c)
     return o;
 }
 
-static int poll_closing(void *ref)
+static int container_is_closing(void *ref)
 {
     return box_is_closing(&((struct container *)ref)->box);
 }
@@ -91,7 +91,9 @@ static void watch_connect_supervisor(struct container *c)
  * stops before. */
 static bool container_wait_end(struct container *c)
 {
-    struct nomad_http_request rq = { .method = "POST", .ref = c, .poll = poll_closing };
+    struct nomad_http_request rq = { .method = "POST",
+                                     .ref = c,
+                                     .poll = container_is_closing };
     struct nomad_http_response rs = { 0 };
     int r = engine_request_raw(c->box.t, c->box.t->instance, &rq, &rs,
                                "/containers/%s/wait?condition=not-running", c->box.id);

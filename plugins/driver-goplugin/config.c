@@ -221,7 +221,7 @@ static bool coder_put_bool(struct coder *c, const json_t *v)
 
 /* Returns true if the type has this name. Types are written as "list(map(string))";
  * *ret_inside is the part in brackets. */
-static bool is_type(const char *type, const char *name, const char **ret_inside)
+static bool type_has_name(const char *type, const char *name, const char **ret_inside)
 {
     size_t n = strlen(name);
 
@@ -281,15 +281,15 @@ static bool coder_put_typed(struct coder *c, const char *type, const json_t *v)
 
     if (json_is_null(v))
         return coder_put_null(c);
-    if (is_type(type, "string", &inside))
+    if (type_has_name(type, "string", &inside))
         return coder_put_text_value(c, v);
-    if (is_type(type, "number", &inside))
+    if (type_has_name(type, "number", &inside))
         return coder_put_number_value(c, v);
-    if (is_type(type, "bool", &inside))
+    if (type_has_name(type, "bool", &inside))
         return coder_put_bool(c, v);
-    if (is_type(type, "list", &inside) || is_type(type, "set", &inside))
+    if (type_has_name(type, "list", &inside) || type_has_name(type, "set", &inside))
         return coder_put_list(c, inside, v);
-    if (is_type(type, "map", &inside))
+    if (type_has_name(type, "map", &inside))
         return coder_put_map(c, inside, v);
     return coder_put_any(c, v);
 }
@@ -360,7 +360,7 @@ static bool spec_has_name(const Go__Spec *s, const char *implied, const char *na
     return false;
 }
 
-static bool whole_block(struct coder *c, const Go__Spec *s, const json_t *body)
+static bool coder_put_block_body(struct coder *c, const Go__Spec *s, const json_t *body)
 {
     const char *key;
     json_t *one;
@@ -393,7 +393,7 @@ static bool list_of_blocks(struct coder *c, const Go__Blocks *s, const json_t *b
             (unsigned long long)s->min_items, (unsigned long long)s->max_items);
     put_list(c, n);
     for (size_t i = 0; i < n; i++)
-        if (!whole_block(c, s->nested, block_at(blocks, i)))
+        if (!coder_put_block_body(c, s->nested, block_at(blocks, i)))
             return false;
     return true;
 }
@@ -408,7 +408,7 @@ static bool map_of_blocks(struct coder *c, const Go__BlockMap *s, size_t level,
     json_t *one;
 
     if (level == s->n_labels)
-        return n == 1 ? whole_block(c, s->nested, block_at(blocks, 0))
+        return n == 1 ? coder_put_block_body(c, s->nested, block_at(blocks, 0))
                       : coder_fail(c, "there are %zu blocks with the same label", n);
     for (size_t i = 0; i < n; i++) {
         if (!json_is_object(block_at(blocks, i)))
@@ -442,7 +442,8 @@ static bool coder_put_attribute(struct coder *c, const Go__Attr *s, const json_t
                                  : coder_put_typed(c, s->type, v);
 }
 
-static bool one_block(struct coder *c, const Go__Spec *s, const json_t *blocks)
+static bool coder_put_single_block(struct coder *c, const Go__Spec *s,
+                                   const json_t *blocks)
 {
     bool attrs = s->kind_case == GO__SPEC__KIND_BLOCK_ATTRS;
     size_t n = blocks_count(blocks);
@@ -456,7 +457,7 @@ static bool one_block(struct coder *c, const Go__Spec *s, const json_t *blocks)
                           "possible",
                           n);
     return attrs ? coder_put_map(c, s->block_attrs->type, block_at(blocks, 0))
-                 : whole_block(c, s->block->nested, block_at(blocks, 0));
+                 : coder_put_block_body(c, s->block->nested, block_at(blocks, 0));
 }
 
 /* ---- literals ---------------------------------------------------------------------- */
@@ -577,7 +578,7 @@ static bool coder_put_member(struct coder *c, const Go__Spec *s, const json_t *v
     case GO__SPEC__KIND_BLOCK_SET:
         return list_of_blocks(c, s->block_list, v);
     default:
-        return one_block(c, s, v);
+        return coder_put_single_block(c, s, v);
     }
 }
 
@@ -662,7 +663,7 @@ bool config_encode(const Go__Spec *spec, const char *json, ProtobufCBinaryData *
 {
     struct coder c = { .why = reason, .why_n = why_n };
     json_t *body = json_loads(json && *json ? json : "{}", 0, NULL);
-    bool ok = body ? spec ? whole_block(&c, spec, body) : coder_put_null(&c)
+    bool ok = body ? spec ? coder_put_block_body(&c, spec, body) : coder_put_null(&c)
                    : coder_fail(&c, "the configuration is not valid JSON");
 
     if (ok && !spec && json_object_size(body))

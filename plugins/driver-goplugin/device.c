@@ -17,7 +17,7 @@ void devices_listen(struct nomad_instance *in)
     latest_start(&readings, in);
 }
 
-void devices_silence(void)
+void devices_stop_listening(void)
 {
     latest_end(&groups);
     latest_end(&readings);

@@ -75,7 +75,7 @@ static bool goplugin_on_fingerprint(void *ref, const void *message)
     return true;
 }
 
-static void *listen_on(void *arg)
+static void *fingerprint_run_stream(void *arg)
 {
     const struct grpc_call c =
         peer_call("/plugin.GRPCStdio/StreamStdio", &go__output__descriptor, 0);
@@ -130,7 +130,7 @@ static int goplugin_init(struct nomad_instance *in)
     r = peer_watch(in);
     if (r < 0)
         return nomad_fail(in, r, "cannot create a thread that reads the plugin's log");
-    ear_on = pthread_create(&ear, NULL, listen_on, in) == 0;
+    ear_on = pthread_create(&ear, NULL, fingerprint_run_stream, in) == 0;
     if (peer.info->type == TYPE_DEVICE) {
         devices_listen(in);
     } else {
@@ -145,11 +145,11 @@ static void goplugin_fini(struct nomad_instance *in)
     (void)in;
     peer_leave();
     latest_end(&fingerprints);
-    devices_silence();
+    devices_stop_listening();
     if (ear_on)
         pthread_join(ear, NULL);
-    tasks_silence();
-    peer_close(tasks_left() > 0);
+    tasks_stop_listening();
+    peer_close(tasks_count_left_behind() > 0);
 }
 
 static struct nomad_driver driver = {
@@ -165,7 +165,7 @@ static struct nomad_driver driver = {
     .forget = task_forget,
 };
 
-static void use_abilities(const Go__Capabilities *can)
+static void driver_set_capabilities(const Go__Capabilities *can)
 {
     driver.isolation = (uint32_t)can->fs_isolation;
     if (can->send_signals) {
@@ -201,7 +201,7 @@ static int goplugin_become(const struct nomad_guest *g, struct nomad_plugin *as)
     }
     task_rows[0].doc = config_words(peer.task->spec);
     as->ops = &driver;
-    use_abilities(peer.can);
+    driver_set_capabilities(peer.can);
     return 0;
 }
 

@@ -100,7 +100,7 @@ char *attribute_text(const Go__Attribute *a);
 /* ---- devices (device.c) ------------------------------------------------------------ */
 extern const struct nomad_device device;
 void devices_listen(struct nomad_instance *in);
-void devices_silence(void);
+void devices_stop_listening(void);
 
 /* ---- blocks (config.c) ------------------------------------------------------------- */
 /* Encodes a block. json: the block, or "" for an empty one. The caller frees ret->data.
@@ -143,10 +143,11 @@ int task_exec(struct nomad_task *t, struct nomad_exec_io *io);
 int task_stats(struct nomad_task *t, struct nomad_stats *ret);
 void task_destroy(struct nomad_task *t);
 void task_forget(struct nomad_task *t);
-unsigned tasks_left(void); /* returns how many tasks were released while they ran */
+/* Returns how many tasks were released while they ran. */
+unsigned tasks_count_left_behind(void);
 /* Starts and stops reading the driver's events about its tasks. */
 void tasks_listen(void);
-void tasks_silence(void);
+void tasks_stop_listening(void);
 
 /* Output of a task (output.c). output_start() is called before the start of the task.
  * output_path() returns the path for its stdout or stderr, which the caller frees. The

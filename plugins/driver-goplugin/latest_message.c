@@ -36,7 +36,7 @@ static bool latest_on_message(void *ref, const void *message)
     return true;
 }
 
-static void *listen_on(void *arg)
+static void *latest_run_stream(void *arg)
 {
     struct latest *l = arg;
     const struct grpc_call c = peer_call(l->method, l->type, 0);
@@ -61,7 +61,7 @@ void latest_start(struct latest *l, struct nomad_instance *in)
     pthread_mutex_init(&l->lock, NULL);
     pthread_cond_init(&l->changed, NULL);
     snprintf(l->error, sizeof l->error, "the plugin has not sent a report yet");
-    l->running = pthread_create(&l->thread, NULL, listen_on, l) == 0;
+    l->running = pthread_create(&l->thread, NULL, latest_run_stream, l) == 0;
 }
 
 const void *latest_hold(struct latest *l)

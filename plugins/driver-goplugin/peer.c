@@ -225,7 +225,7 @@ static void log_read_last_line(char *out, size_t size)
     snprintf(out, size, "%s", line ? line + 1 : text);
 }
 
-static void how_it_ended(char *out, size_t size)
+static void guest_describe_exit(char *out, size_t size)
 {
     int status = 0;
 
@@ -275,7 +275,7 @@ static int guest_wait_for_line(const struct nomad_guest *g, int out)
             return guest_parse_address(g, line);
         if (!ended)
             continue;
-        how_it_ended(how, sizeof how);
+        guest_describe_exit(how, sizeof how);
         log_read_last_line(words, sizeof words);
         return guest_fail(
             g, -ENOEXEC,
@@ -482,7 +482,7 @@ static void *guest_watch(void *arg)
     log_lines(in, &at);
     close(notes);
     if (!__atomic_load_n(&peer.leaving, __ATOMIC_ACQUIRE)) {
-        how_it_ended(how, sizeof how);
+        guest_describe_exit(how, sizeof how);
         log_read_last_line(words, sizeof words);
         fprintf(stderr, "the program %s %s%s%s\n", peer.path, how,
                 *words && *words != '{' ? ": " : "", *words != '{' ? words : "");

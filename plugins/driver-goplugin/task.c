@@ -116,7 +116,7 @@ void task_forget(struct nomad_task *t)
     running_free(t);
 }
 
-unsigned tasks_left(void)
+unsigned tasks_count_left_behind(void)
 {
     return left_behind;
 }
@@ -270,7 +270,7 @@ int task_recover(struct nomad_task *t)
 }
 
 /* ---- stop, signal, destroy --------------------------------------------------------- */
-static bool await_end(struct running *r)
+static bool task_wait_end(struct running *r)
 {
     struct timespec until;
     bool exited;
@@ -304,7 +304,7 @@ int task_stop(struct nomad_task *t, nomad_duration timeout, const char *signal)
     m.signal = (char *)(uintptr_t)signal;
     answer = task_request(t, &c, &m, "stop");
     grpc_free(answer);
-    if (await_end(r))
+    if (task_wait_end(r))
         return 0;
     return answer ? nomad_fail(t, -EBUSY,
                                "the driver reports that it stopped the task, but the "
@@ -358,7 +358,7 @@ static bool task_on_event(void *ref, const void *message)
     return true;
 }
 
-static void *listen_on(void *arg)
+static void *events_run_stream(void *arg)
 {
     const struct grpc_call c = peer_call(DRIVER "TaskEvents", &go__event__descriptor, 0);
     Go__Nothing nothing = GO__NOTHING__INIT;
@@ -370,10 +370,10 @@ static void *listen_on(void *arg)
 
 void tasks_listen(void)
 {
-    listening = pthread_create(&listener, NULL, listen_on, NULL) == 0;
+    listening = pthread_create(&listener, NULL, events_run_stream, NULL) == 0;
 }
 
-void tasks_silence(void)
+void tasks_stop_listening(void)
 {
     if (listening)
         pthread_join(listener, NULL);

@@ -50,7 +50,7 @@ MADE(Go__Network, go__network)
 MADE(Go__Hosts, go__hosts)
 MADE(Go__Dns, go__dns)
 
-static char **texts(const nomad_strings *l, size_t *ret_n)
+static char **strings_to_array(const nomad_strings *l, size_t *ret_n)
 {
     char **v = memory_allocate(l->n * sizeof *v);
 
@@ -175,9 +175,9 @@ static void task_set_network(const struct nomad_task *t, Go__Task *m)
     }
     if (n->dns_servers.n || n->dns_searches.n || n->dns_options.n) {
         m->dns = M(Go__Dns, go__dns);
-        m->dns->servers = texts(&n->dns_servers, &m->dns->n_servers);
-        m->dns->searches = texts(&n->dns_searches, &m->dns->n_searches);
-        m->dns->options = texts(&n->dns_options, &m->dns->n_options);
+        m->dns->servers = strings_to_array(&n->dns_servers, &m->dns->n_servers);
+        m->dns->searches = strings_to_array(&n->dns_searches, &m->dns->n_searches);
+        m->dns->options = strings_to_array(&n->dns_options, &m->dns->n_options);
     }
 }
 

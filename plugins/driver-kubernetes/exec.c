@@ -257,7 +257,7 @@ int kube_exec(struct nomad_task *t, struct nomad_exec_io *io)
     char *path;
     int r;
 
-    if (!key || !p || pod_now(p).life != POD_RUNS) {
+    if (!key || !p || pod_get_known_status(p).life != POD_RUNS) {
         free(key);
         return nomad_fail(t, -ESRCH, "the pod is not running");
     }

@@ -29,7 +29,7 @@
 #define NO_SHELL_S 5 /* the wait if the container has no shell to check the files */
 
 /* ---- environment ------------------------------------------------------------------- */
-static bool is_name(const char *s, size_t n)
+static bool variable_name_is_valid(const char *s, size_t n)
 {
     if (!n || isdigit((unsigned char)*s))
         return false;
@@ -59,7 +59,8 @@ json_t *files_env(struct nomad_task *t)
         if (!eq)
             continue;
         snprintf(name, sizeof name, "%.*s", (int)(eq - *e), *e);
-        if (is_name(*e, (size_t)(eq - *e)) && (size_t)(eq - *e) < sizeof name)
+        if (variable_name_is_valid(*e, (size_t)(eq - *e)) &&
+            (size_t)(eq - *e) < sizeof name)
             json_object_set_new(data, name, json_from_base64(eq + 1, strlen(eq + 1)));
         else
             nomad_warn(t,
@@ -255,7 +256,7 @@ json_t *files_read(struct nomad_task *t, json_t *volumes, json_t *mounts,
 /* Changes an annotation of the pod. The kubelet checks changed pods at once, and others
  * once a minute. If the account cannot patch pods, the update waits for that periodic
  * check. */
-static void hurry_kubelet(const struct pod *p, uint64_t hash)
+static void pod_trigger_sync(const struct pod *p, uint64_t hash)
 {
     char text[20];
     struct answer a;
@@ -282,7 +283,7 @@ static void pod_refresh_files(struct pod *p)
                          p->name) == 0 &&
             a.status < 300) {
             p->files = hash;
-            hurry_kubelet(p, hash);
+            pod_trigger_sync(p, hash);
         } else {
             nomad_warn(
                 p->t,
@@ -305,7 +306,7 @@ void files_refresh(struct pod *p)
 enum shown { SHOWN, OTHER, UNKNOWN };
 
 /* Reads the revision that the container has, with a shell in it. */
-static enum shown files_look(const struct pod *p, uint64_t hash)
+static enum shown files_read_revision(const struct pod *p, uint64_t hash)
 {
     char line[160], text[20];
     const char *shell[] = { "/bin/sh", "-c", line };
@@ -334,12 +335,12 @@ void files_wait(struct pod *p)
     pthread_mutex_unlock(&p->files_lock);
     if (what == SHOWN)
         return;
-    what = files_look(p, hash);
+    what = files_read_revision(p, hash);
     until = watch_now_ns() + (what == UNKNOWN ? NO_SHELL_S : SHOW_S) * SECOND;
     while (what != SHOWN && watch_now_ns() < until &&
            !p->t->host->driver->unwanted(p->t) &&
            pod_wait(p, POD_RUNS, SECOND / 2) < POD_ENDED)
-        if (what == OTHER && files_look(p, hash) == SHOWN)
+        if (what == OTHER && files_read_revision(p, hash) == SHOWN)
             what = SHOWN; /* failed checks are retried: the first check found a shell */
     pthread_mutex_lock(&p->files_lock);
     if (what != OTHER)

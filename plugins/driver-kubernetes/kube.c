@@ -34,7 +34,8 @@ static void kubernetes_fini(struct nomad_instance *in)
 
 /* Checks the permissions that the driver needs. Returns the first missing one, or NULL.
  */
-static const char *missing_right(struct nomad_instance *in, const char *namespace)
+static const char *permission_find_missing(struct nomad_instance *in,
+                                           const char *namespace)
 {
     static const struct {
         const char *verb, *resource;
@@ -87,7 +88,7 @@ static int kubernetes_fingerprint(struct nomad_instance *in,
         return 0;
     }
     r = kube_request(in, in, "GET", NULL, &v, "/version");
-    missing = r == 0 && v.status < 300 ? missing_right(in, a->namespace) : NULL;
+    missing = r == 0 && v.status < 300 ? permission_find_missing(in, a->namespace) : NULL;
     if (r < 0 || v.status >= 300 || missing) {
         snprintf(text, sizeof text, "Kubernetes at %s: %s", a->server,
                  missing ? missing : v.message);
@@ -216,7 +217,7 @@ static int kubernetes_stop(struct nomad_task *t, nomad_duration timeout,
         return r;
     return nomad_fail(t, -ETIMEDOUT,
                       "the node '%s' did not report that the pod has terminated",
-                      pod_now(p).node);
+                      pod_get_known_status(p).node);
 }
 
 static int kubernetes_signal(struct nomad_task *t, const char *signal)
@@ -236,7 +237,7 @@ void kube_destroy(struct nomad_task *t)
 
     if (!p)
         return;
-    if (pod_now(p).life != POD_GONE)
+    if (pod_get_known_status(p).life != POD_GONE)
         pod_delete(t, p, 1);
     objects_remove(t, p->namespace, p->name);
     pod_free(p);

@@ -185,11 +185,11 @@ struct pod *pod_new(struct nomad_task *t, const char *namespace, const char *nam
 void pod_objects(struct pod *p, const char *const *paths, uint32_t n);
 void pod_free(struct pod *p); /* stops the pod's thread without reporting an exit */
 /* Updates the status from a response; NULL: the pod does not exist any more. */
-void pod_seen(struct pod *p, const json_t *pod);
+void pod_update_state(struct pod *p, const json_t *pod);
 /* Waits until the pod is beyond this phase of its life, the timeout has passed (0: does
  * not wait) or the pod is released. Returns the current phase. */
 enum life pod_wait(struct pod *p, enum life life, int64_t timeout_ns);
-struct pod_status pod_now(struct pod *p);
+struct pod_status pod_get_known_status(struct pod *p);
 /* Marks the task as lost if the cluster has deleted its pod and the pod's node does not
  * confirm the termination within lost_after. Also reports a node that does not respond.
  */
@@ -198,7 +198,7 @@ void watches_end(struct plugin_state *s);
 int64_t watch_now_ns(void);
 
 /* output.c: starts the thread that forwards the output and reports the exit. */
-int pod_tell(struct pod *p);
+int pod_start_reporter(struct pod *p);
 bool pod_is_closing(struct pod *p);
 
 /* exec.c, stats.c */

@@ -178,8 +178,8 @@ static int object_path_format(struct nomad_task *t, const char *namespace,
 
 /* Checks that the object does not exist, or was created by this driver: the driver does
  * not change objects that others created. */
-static int is_free(struct nomad_task *t, const char *path, const char *kind,
-                   const char *name)
+static int object_check_owner(struct nomad_task *t, const char *path, const char *kind,
+                              const char *name)
 {
     struct answer a;
     int r = kube_request(t, t->instance, "GET", NULL, &a, "%-s", path);
@@ -215,7 +215,7 @@ static int object_apply(struct nomad_task *t, const char *namespace, const json_
                        "'%s'",
                        kind, name, json_text(meta, "namespace"), namespace);
     if (r == 0)
-        r = is_free(t, path, kind, name);
+        r = object_check_owner(t, path, kind, name);
     if (r == 0) {
         object_set_labels(t, meta);
         service_complete(o);

@@ -14,7 +14,7 @@
 #define SAVE_S 5
 /* seconds without output, after the exit, before a stream is closed */
 #define DRAIN_S 10
-#define TRIES_MAX 8 /* attempts to read the rest of the output after the exit */
+#define TRIES_MAX 8  /* attempts to read the rest of the output after the exit */
 #define REFRESH_S 20 /* interval of the check for changed secrets */
 #define HEAD_MAX 48  /* size of a time stamp with the following space */
 
@@ -165,7 +165,7 @@ static int poll_output(void *ref)
     if (pod_is_closing(f->p))
         return 1;
     pod_do_periodic_work(f->p);
-    if (pod_now(f->p).lost)
+    if (pod_get_known_status(f->p).lost)
         return 1;
     pthread_mutex_lock(&f->p->lock);
     ended = f->p->ended_at;
@@ -215,12 +215,12 @@ static void output_follow(struct pod *p)
     int tries = 0;
 
     while (!pod_is_closing(p)) {
-        bool ended = pod_now(p).life >= POD_ENDED;
+        bool ended = pod_get_known_status(p).life >= POD_ENDED;
         struct answer why = { 0 };
         long status;
 
         pod_do_periodic_work(p);
-        if (pod_now(p).lost)
+        if (pod_get_known_status(p).lost)
             break; /* the rest of the output is on the lost node */
         output_request(p, ended, &status, &why);
         if (ended &&
@@ -238,7 +238,7 @@ static void output_follow(struct pod *p)
 
 static void pod_report_exit(struct pod *p)
 {
-    struct pod_status now = pod_now(p);
+    struct pod_status now = pod_get_known_status(p);
     struct nomad_exit e = {
         .size = sizeof e,
         .code = now.code,
@@ -276,7 +276,7 @@ static void *pod_run_reporter(void *arg)
     return NULL;
 }
 
-int pod_tell(struct pod *p)
+int pod_start_reporter(struct pod *p)
 {
     p->teller_on = pthread_create(&p->teller, NULL, pod_run_reporter, p) == 0;
     if (p->teller_on)

@@ -14,7 +14,7 @@
 /* ---- names ------------------------------------------------------------------------- */
 /* Converts text to a valid name of an object: lower case letters, digits and dashes, at
  * most max characters. */
-static void plain_name(const char *s, char *out, size_t max)
+static void object_name_make(const char *s, char *out, size_t max)
 {
     size_t n = 0;
 
@@ -36,10 +36,10 @@ void pod_name(const struct nomad_task *t, char ret[NAME_MAX_])
     uint64_t h = text_hash(0, t->id, strlen(t->id));
     char task[30];
 
-    plain_name(t->name, task, sizeof task - 1);
+    object_name_make(t->name, task, sizeof task - 1);
     snprintf(ret, NAME_MAX_, "%s-%.8s-%08x", task, t->alloc_id, (unsigned)(h ^ h >> 32));
     /* in tests an ID can contain any character */
-    plain_name(strdupa(ret), ret, NAME_MAX_ - 8);
+    object_name_make(strdupa(ret), ret, NAME_MAX_ - 8);
 }
 
 /* Converts text to a valid label value, which is short and begins and ends with a letter
@@ -205,7 +205,8 @@ static json_t *pod_create_base(struct nomad_task *t, const struct config *c,
 }
 
 /* Returns the container that is the task. */
-static json_t *own_container(struct nomad_task *t, const struct config *c, json_t *spec)
+static json_t *pod_get_task_container(struct nomad_task *t, const struct config *c,
+                                      json_t *spec)
 {
     json_t *list = json_get_or_add(spec, "containers", true), *v;
     size_t i;
@@ -263,7 +264,7 @@ static int container_set_ports(struct nomad_task *t, const struct config *c, jso
         if (!p)
             return nomad_fail(t, -EINVAL, "the group's network has no port '%s'",
                               c->ports.v[i]);
-        plain_name(p->label, name, sizeof name - 1);
+        object_name_make(p->label, name, sizeof name - 1);
         json_array_append_new(list,
                               json_pack("{s:s,s:I}", "name", name, "containerPort",
                                         (json_int_t)(p->to > 0 ? p->to : p->value)));
@@ -375,7 +376,7 @@ static int pod_fill_container(struct nomad_task *t, const struct config *c,
     char own[NAME_MAX_];
     int r;
 
-    plain_name(t->name, own, sizeof own - 1);
+    object_name_make(t->name, own, sizeof own - 1);
     if (!*json_text(box, "name"))
         json_put_text(box, "name", own);
     json_put_text(box, "image",
@@ -464,7 +465,7 @@ static bool is_host_process(const json_t *security)
         json_object_get(json_object_get(security, "windowsOptions"), "hostProcess"));
 }
 
-static const char *power_of_container(const json_t *box)
+static const char *container_find_privilege(const json_t *box)
 {
     const json_t *s = json_object_get(box, "securityContext");
     const char *proc = json_text(s, "procMount");
@@ -504,7 +505,7 @@ static const char *pod_find_privilege(const json_t *spec)
         "a path of its node (hostPath)";
     for (size_t k = 0; k < 2; k++)
         json_array_foreach(json_object_get(spec, lists[k]), i, v) if (!what) what =
-            power_of_container(v);
+            container_find_privilege(v);
     return what;
 }
 
@@ -610,7 +611,7 @@ static int pod_fill(struct nomad_task *t, struct plan *p)
     if (r < 0)
         return r;
     pod_set_scheduling(t, c, spec);
-    box = own_container(t, c, spec);
+    box = pod_get_task_container(t, c, spec);
     r = box ? pod_fill_container(t, c, p->name, spec, box) : -EINVAL;
     if (r == 0)
         r = container_set_volumes(t, c, spec, box);

@@ -121,7 +121,7 @@ struct reported {
     bool denied;
 };
 
-static bool is_new(struct reported *told, const char *text)
+static bool event_mark_reported(struct reported *told, const char *text)
 {
     uint64_t h = text_hash(0, text, strlen(text));
 
@@ -159,7 +159,7 @@ static void pod_report_events(struct pod *p, struct reported *told)
             continue;
         snprintf(text, sizeof text, "%s%s%s", bad ? reason : "", bad ? ": " : "",
                  message);
-        if (is_new(told, text))
+        if (event_mark_reported(told, text))
             p->t->host->driver->event(p->t, text);
     }
     answer_done(&a);
@@ -187,7 +187,7 @@ static int pod_get_start_failure(struct nomad_task *t, const struct pod_status *
     return 0;
 }
 
-static int until_runs(struct pod *p)
+static int pod_wait_running(struct pod *p)
 {
     const struct kube_settings *s = p->t->instance->config;
     int64_t until = watch_now_ns() + s->start_timeout.ns, look = 0, pause = SECOND;
@@ -195,7 +195,7 @@ static int until_runs(struct pod *p)
     char reason[64] = "";
 
     for (;;) {
-        struct pod_status now = pod_now(p);
+        struct pod_status now = pod_get_known_status(p);
         int r = pod_get_start_failure(p->t, &now);
 
         if (now.life > POD_WAITS || r < 0 || watch_now_ns() >= look ||
@@ -224,7 +224,7 @@ static int until_runs(struct pod *p)
     }
 }
 
-static bool declares_port(const json_t *pod, int64_t number)
+static bool pod_declares_port(const json_t *pod, int64_t number)
 {
     json_t *box, *port;
     size_t i, k;
@@ -246,7 +246,7 @@ static void pod_get_address(struct pod *p, const json_t *pod, struct nomad_netwo
     static _Thread_local const char *k[64], *v[64];
     const struct nomad_task *t = p->t;
 
-    snprintf(ip, sizeof ip, "%s", pod_now(p).ip);
+    snprintf(ip, sizeof ip, "%s", pod_get_known_status(p).ip);
     ret->ip = ip;
     ret->auto_advertise = true;
     for (uint32_t i = 0; i < t->ports.n && ret->ports.n < 64; i++) {
@@ -254,7 +254,7 @@ static void pod_get_address(struct pod *p, const json_t *pod, struct nomad_netwo
         int64_t number = port->to > 0 ? port->to : port->value;
         uint32_t at = ret->ports.n;
 
-        if (!declares_port(pod, number))
+        if (!pod_declares_port(pod, number))
             continue;
         ret->ports.n++;
         snprintf(values[at], sizeof values[at], "%lld", (long long)number);
@@ -284,14 +284,14 @@ int kube_start(struct nomad_task *t, struct nomad_network *ret)
     if (r == 0)
         r = pod_create(t, &plan, &pod);
     if (r == 0) {
-        pod_seen(p, pod);
+        pod_update_state(p, pod);
         t->host->driver->save(t);
         objects_own(p, made);
-        r = until_runs(p);
+        r = pod_wait_running(p);
     }
     if (r == 0) {
         pod_get_address(p, plan.pod, ret);
-        r = pod_tell(p);
+        r = pod_start_reporter(p);
     }
     json_decref(pod);
     json_decref(made);
@@ -315,10 +315,10 @@ static int pod_take_over(struct pod *p, const json_t *pod)
     struct nomad_task *t = p->t;
     int r;
 
-    pod_seen(p, pod);
-    r = until_runs(p);
+    pod_update_state(p, pod);
+    r = pod_wait_running(p);
     if (r == 0)
-        return pod_tell(p);
+        return pod_start_reporter(p);
     kube_destroy(t);
     return r == -ECANCELED ? r : -ENOENT;
 }
@@ -339,7 +339,7 @@ static int pod_finish_start(struct nomad_task *t)
         output_set_start(t, pod);
         p = pod_new(t, plan.namespace, plan.name, plan.container);
         p->files = plan.files_hash;
-        pod_seen(p, pod);
+        pod_update_state(p, pod);
         if (pod_prepare_objects(t, &plan, made) < 0)
             nomad_warn(t, "cannot create the Kubernetes objects that the pod needs; some "
                           "may be missing");

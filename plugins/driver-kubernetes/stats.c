@@ -84,7 +84,7 @@ int kube_stats(struct nomad_task *t, struct nomad_stats *ret)
 
     if (!p)
         return nomad_fail(t, -ESRCH, "the pod is not running");
-    now = pod_now(p);
+    now = pod_get_known_status(p);
     if (!p->no_summary && *now.node) {
         if (kube_request(t, t->instance, "GET", NULL, &a,
                          "/api/v1/nodes/%s/proxy/stats/summary", now.node) == 0)

@@ -41,7 +41,7 @@ int64_t watch_now_ns(void)
 /* ---- one pod ----------------------------------------------------------------------- */
 /* Returns true if this state of the pod is older than the known one. Responses, lists and
  * watches can arrive in another order; versions of a pod are increasing numbers. */
-static bool is_past(struct pod *p, const json_t *pod)
+static bool pod_state_is_outdated(struct pod *p, const json_t *pod)
 {
     uint64_t version = strtoull(
         json_text(json_object_get(pod, "metadata"), "resourceVersion"), NULL, 10);
@@ -52,7 +52,7 @@ static bool is_past(struct pod *p, const json_t *pod)
     return false;
 }
 
-void pod_seen(struct pod *p, const json_t *pod)
+void pod_update_state(struct pod *p, const json_t *pod)
 {
     const char *uid = json_text(json_object_get(pod, "metadata"), "uid");
     struct pod_status now = { .life = POD_GONE, .code = -1, .unclear = true };
@@ -69,7 +69,8 @@ void pod_seen(struct pod *p, const json_t *pod)
         snprintf(p->uid, sizeof p->uid, "%s", uid);
     }
     /* The state of an ended pod does not change any more. */
-    if (now.life >= p->now.life && p->now.life < POD_ENDED && !(pod && is_past(p, pod))) {
+    if (now.life >= p->now.life && p->now.life < POD_ENDED &&
+        !(pod && pod_state_is_outdated(p, pod))) {
         if (now.life >= POD_ENDED)
             p->ended_at = watch_now_ns();
         if (now.deleted &&
@@ -101,7 +102,7 @@ enum life pod_wait(struct pod *p, enum life life, int64_t timeout_ns)
     return now;
 }
 
-struct pod_status pod_now(struct pod *p)
+struct pod_status pod_get_known_status(struct pod *p)
 {
     struct pod_status now;
 
@@ -162,14 +163,14 @@ static void watch_dispatch_pod(struct watch *w, const json_t *pod, bool gone)
         ;
     if (p) {
         p->round = w->round;
-        pod_seen(p, pod);
+        pod_update_state(p, pod);
         if (gone)
-            pod_seen(p, NULL);
+            pod_update_state(p, NULL);
     }
     pthread_mutex_unlock(&s->lock);
 }
 
-static bool was_seen(struct pod *p)
+static bool pod_was_seen(struct pod *p)
 {
     bool seen;
 
@@ -191,7 +192,7 @@ static bool watch_request_missing(struct watch *w)
 
     pthread_mutex_lock(&s->lock);
     for (p = s->list; p && (p->round == w->round || strcmp(p->namespace, w->namespace) ||
-                            !was_seen(p));
+                            !pod_was_seen(p));
          p = p->next)
         ;
     if (p) {
@@ -259,7 +260,7 @@ static void watch_handle_event(struct watch *w, const char *line, size_t n)
     json_decref(e);
 }
 
-static int on_piece(void *ref, const void *p, size_t n)
+static int watch_on_data(void *ref, const void *p, size_t n)
 {
     struct watch *w = ref;
     char *nl;
@@ -281,7 +282,7 @@ static int on_piece(void *ref, const void *p, size_t n)
 }
 
 /* The caller must hold the plugin's lock. */
-static bool has_pods(const struct watch *w)
+static bool watch_has_pods(const struct watch *w)
 {
     const struct pod *p;
 
@@ -290,13 +291,13 @@ static bool has_pods(const struct watch *w)
     return p != NULL;
 }
 
-static int poll_watch(void *ref)
+static int watch_is_unneeded(void *ref)
 {
     struct watch *w = ref;
     bool needed;
 
     pthread_mutex_lock(&plugin_of(w->in)->lock);
-    needed = has_pods(w) && !w->closing;
+    needed = watch_has_pods(w) && !w->closing;
     pthread_mutex_unlock(&plugin_of(w->in)->lock);
     return !needed;
 }
@@ -306,9 +307,9 @@ static void watch_wait_for_pods(struct watch *w)
     struct plugin_state *s = plugin_of(w->in);
 
     pthread_mutex_lock(&s->lock);
-    if (!has_pods(w))
+    if (!watch_has_pods(w))
         w->version[0] = '\0'; /* will be too old after the wait */
-    while (!has_pods(w) && !w->closing)
+    while (!watch_has_pods(w) && !w->closing)
         pthread_cond_wait(&s->wake, &s->lock);
     pthread_mutex_unlock(&s->lock);
 }
@@ -318,10 +319,10 @@ static void watch_wait_for_pods(struct watch *w)
 static bool watch_follow_changes(struct watch *w)
 {
     struct nomad_http_request rq = { .method = "GET",
-                                     .write = on_piece,
+                                     .write = watch_on_data,
                                      .body_on_ok = true,
                                      .ref = w,
-                                     .poll = poll_watch,
+                                     .poll = watch_is_unneeded,
                                      .idle_timeout = { SILENCE_S * SECOND } };
     struct nomad_http_response rs = { 0 };
     int r;
@@ -388,8 +389,8 @@ static void *watch_run(void *arg)
 
 /* ---- the plugin's list ------------------------------------------------------------- */
 /* The caller must hold the plugin's lock. */
-static void watch_for(struct plugin_state *s, const struct nomad_task *t,
-                      const char *namespace)
+static void watch_ensure(struct plugin_state *s, const struct nomad_task *t,
+                         const char *namespace)
 {
     struct watch *w;
 
@@ -477,7 +478,7 @@ struct pod *pod_new(struct nomad_task *t, const char *namespace, const char *nam
     pthread_mutex_lock(&s->lock);
     p->next = s->list;
     s->list = p;
-    watch_for(s, t, namespace);
+    watch_ensure(s, t, namespace);
     pthread_cond_broadcast(&s->wake);
     pthread_mutex_unlock(&s->lock);
     return p;

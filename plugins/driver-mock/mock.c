@@ -363,7 +363,7 @@ static int mock_stop(struct nomad_task *t, nomad_duration timeout, const char *s
     return 0;
 }
 
-static int signal_(struct nomad_task *t, const char *signal)
+static int mock_signal(struct nomad_task *t, const char *signal)
 {
     const struct config *c = t->config;
 
@@ -436,7 +436,7 @@ static const struct nomad_driver driver = {
     .start = mock_start,
     .recover = mock_recover,
     .stop = mock_stop,
-    .signal = signal_,
+    .signal = mock_signal,
     .exec = mock_exec,
     .stats = mock_stats,
     .destroy = mock_destroy,

@@ -231,7 +231,8 @@ static int body_set_ports(struct nomad_task *t, const struct config *c, json_t *
     return r;
 }
 
-static void set_ns(json_t *body, const char *key, const char *mode, const char *value)
+static void body_set_namespace(json_t *body, const char *key, const char *mode,
+                               const char *value)
 {
     json_object_set_new(body, key,
                         json_pack("{s:s,s:s}", "nsmode", mode, "value", value));
@@ -250,18 +251,19 @@ static int body_set_network(struct nomad_task *t, const struct config *c, json_t
     json_put_strings(body, "hostadd", &c->extra_hosts);
     json_put_text(body, "hostname", *c->hostname ? c->hostname : n->hostname);
     if (!*mode && *n->netns) {
-        set_ns(body, "netns", "path", n->netns); /* ports belong to the group's network */
+        body_set_namespace(body, "netns", "path",
+                           n->netns); /* ports belong to the group's network */
     } else if (!strncmp(mode, "task:", 5)) {
         name = container_name(t, mode + 5);
-        set_ns(body, "netns", "container", name);
+        body_set_namespace(body, "netns", "container", name);
         free(name);
     } else if (!strncmp(mode, "container:", 10)) {
-        set_ns(body, "netns", "container", mode + 10);
+        body_set_namespace(body, "netns", "container", mode + 10);
     } else if (!*mode || !strcmp(mode, "bridge") || !strncmp(mode, "slirp4netns", 11)) {
-        set_ns(body, "netns", *mode ? mode : "bridge", "");
+        body_set_namespace(body, "netns", *mode ? mode : "bridge", "");
         return body_set_ports(t, c, body, image);
     } else if (!strcmp(mode, "host") || !strcmp(mode, "none")) {
-        set_ns(body, "netns", mode, "");
+        body_set_namespace(body, "netns", mode, "");
     } else {
         return nomad_fail(t, -EINVAL, "Unknown/Unsupported network mode: %s", mode);
     }
@@ -303,7 +305,7 @@ static int body_set_security(struct nomad_task *t, const struct config *c, json_
         char kind[32];
 
         snprintf(kind, sizeof kind, "%.*s", (int)n, mode);
-        set_ns(body, "userns", kind, mode[n] ? mode + n + 1 : "");
+        body_set_namespace(body, "userns", kind, mode[n] ? mode + n + 1 : "");
     }
     return 0;
 }

@@ -31,7 +31,7 @@ static int image_load_archive(struct nomad_task *t, const char *file, char **ret
     return r;
 }
 
-static bool is_here(struct nomad_task *t, const char *image)
+static bool image_exists(struct nomad_task *t, const char *image)
 {
     struct answer a;
     bool here = engine_request(t, t->instance, "GET", NULL, &a, "/images/%s/exists",
@@ -69,7 +69,7 @@ static int image_check_pull(struct nomad_task *t, const char *image,
     return r;
 }
 
-static int pull_with(struct nomad_task *t, const char *image, const struct auth *auth)
+static int image_pull(struct nomad_task *t, const char *image, const struct auth *auth)
 {
     const struct config *c = t->config;
     struct nomad_http_request rq = { .method = "POST", .timeout = c->image_pull_timeout };
@@ -114,11 +114,11 @@ int image_get(struct nomad_task *t, char **ret)
     if (file)
         return image_load_archive(t, file, ret);
     name = name ? name : c->image;
-    if (c->force_pull || !is_here(t, name)) {
+    if (c->force_pull || !image_exists(t, name)) {
         t->host->driver->event(t, "Pulling image");
-        r = pull_with(t, name, c->auth);
+        r = image_pull(t, name, c->auth);
         if (r < 0 && c->auth && c->auth_soft_fail)
-            r = pull_with(t, name, NULL);
+            r = image_pull(t, name, NULL);
     }
     if (r == 0 && !(*ret = strdup(name)))
         abort();

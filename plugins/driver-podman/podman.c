@@ -108,7 +108,7 @@ static int podman_validate(struct nomad_instance *in, const void *task_config)
 /* ---- exit and removal -------------------------------------------------------------- */
 enum outcome { RUNS, ENDED, GONE, AWAY, UNNOTED };
 
-static bool was_started(const json_t *state)
+static bool container_was_started(const json_t *state)
 {
     return strncmp(json_text(state, "StartedAt"), "0001-", 5) != 0;
 }
@@ -117,7 +117,7 @@ static bool was_started(const json_t *state)
  * container and before it recorded the start, so its state shows only a process ID. */
 static bool container_may_have_run(const json_t *state)
 {
-    return !was_started(state) && json_int(state, "Pid") != 0;
+    return !container_was_started(state) && json_int(state, "Pid") != 0;
 }
 
 static enum outcome container_inspect(struct box *b)
@@ -148,7 +148,7 @@ static enum outcome container_inspect(struct box *b)
     return o;
 }
 
-static int poll_closing(void *ref)
+static int container_is_closing(void *ref)
 {
     return box_is_closing(ref);
 }
@@ -163,7 +163,7 @@ static void *container_wait_exit(void *arg)
     while (!box_is_closing(b)) {
         struct nomad_http_request rq = { .method = "POST",
                                          .ref = b,
-                                         .poll = poll_closing };
+                                         .poll = container_is_closing };
         struct nomad_http_response rs = { 0 };
         enum outcome o = container_inspect(b);
 
@@ -312,7 +312,7 @@ static int start_find_container(struct nomad_task *t, char *id, size_t size)
     if (r < 0 || (a.status >= 300 && !answer_is_not_found(&a)))
         r = nomad_fail(t, -EAGAIN, "Podman does not answer");
     else if (a.status >= 300 || strcmp(json_text(labels, TASK_LABEL), t->id) != 0 ||
-             (!was_started(state) && !container_may_have_run(state)))
+             (!container_was_started(state) && !container_may_have_run(state)))
         r = nomad_fail(t, -ENOENT, "no container was started for this task");
     else
         snprintf(id, size, "%s", json_text(a.json, "Id"));

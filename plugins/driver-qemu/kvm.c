@@ -55,7 +55,7 @@ static const char *kvm_run_test(int kvm, int vm, int cpu)
 
 /* Returns true if the processor has the features that guests need. Without them, a guest
  * can start but hang later, as on some nested virtual machines. */
-static bool processor_can(void)
+static bool cpu_supports_guests(void)
 {
     char line[8192];
     FILE *f = fopen("/proc/cpuinfo", "re");
@@ -77,7 +77,7 @@ static const char *kvm_run_test(int kvm, int vm, int cpu)
     return NULL;
 }
 
-static bool processor_can(void)
+static bool cpu_supports_guests(void)
 {
     return true;
 }
@@ -90,7 +90,7 @@ const char *kvm_missing(void)
 
     if (kvm < 0)
         return errno == ENOENT ? "/dev/kvm does not exist" : "/dev/kvm cannot be opened";
-    if (!processor_can())
+    if (!cpu_supports_guests())
         reason = "the processor does not support virtualization";
     else if (ioctl(kvm, KVM_GET_API_VERSION, 0) != KVM_API_VERSION ||
              (vm = ioctl(kvm, KVM_CREATE_VM, 0)) < 0 ||

@@ -524,7 +524,7 @@ static bool monitor_ready(int s)
 
 /* Presses the virtual power button. The guest then shuts down, if its system supports
  * that. */
-static bool power_down(const struct nomad_task *t)
+static bool guest_power_down(const struct nomad_task *t)
 {
     static const char command[] = "system_powerdown\n";
     struct sockaddr_un at = { .sun_family = AF_UNIX };
@@ -554,7 +554,7 @@ static int qemu_stop(struct nomad_task *t, nomad_duration timeout, const char *s
 
     /* Send SIGCONT, which QEMU ignores, so that the guest can shut down. The supervisor
      * waits for the exit, and kills QEMU after the timeout. */
-    if (c->graceful_shutdown && timeout.ns > 0 && power_down(t))
+    if (c->graceful_shutdown && timeout.ns > 0 && guest_power_down(t))
         signal = "SIGCONT";
     return t->host->driver->exec_stop(t, exec, timeout, signal);
 }

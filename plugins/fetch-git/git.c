@@ -86,7 +86,7 @@ static char *url_remove_option(char *url, const char *name)
 }
 
 /* ---- programs ---------------------------------------------------------------------- */
-static char *last_words(const struct work *w)
+static char *program_get_last_output(const struct work *w)
 {
     static const char hint[] = "git printed no reason";
     char buf[1024], *line;
@@ -184,7 +184,7 @@ static int program_wait(struct work *w, pid_t pid, const char *what)
         return r;
     if (WIFEXITED(status) && WEXITSTATUS(status) == 0)
         return 0;
-    reason = last_words(w);
+    reason = program_get_last_output(w);
     r = nomad_fail(w->in, -EIO, "%s: %s", what,
                    WIFSIGNALED(status) && WTERMSIG(status) == SIGXFSZ
                        ? "the download exceeds the limits in client.artifact"

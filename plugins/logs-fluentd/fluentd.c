@@ -22,7 +22,7 @@
 #include "common/text/log_words.h"
 #include "common/text/text.h"
 
-#define PATIENCE 25 /* timeout of each step in seconds; the host's is 60 */
+#define TIMEOUT_S 25 /* timeout of each step in seconds; the host's is 60 */
 #define ANSWER_MAX 65536
 #define DIGEST (2 * 64 + 1)
 
@@ -152,7 +152,7 @@ static const msgpack_object *msgpack_get_member(const msgpack_object *o, const c
 }
 
 /* Returns true for a list [name, ...] with at least n items. */
-static bool is_message(const msgpack_object *o, const char *name, uint32_t n)
+static bool message_has_type(const msgpack_object *o, const char *name, uint32_t n)
 {
     const char *s;
     size_t k;
@@ -238,7 +238,7 @@ static int sink_check_pong(struct nomad_instance *in, const struct greeting *g,
     size_t why_n = 0, host_n = 0, n = 0;
     char key[DIGEST];
 
-    if (!is_message(o, "PONG", 5) || v[1].type != MSGPACK_OBJECT_BOOLEAN)
+    if (!message_has_type(o, "PONG", 5) || v[1].type != MSGPACK_OBJECT_BOOLEAN)
         return nomad_fail(in, -EAGAIN, "the server is not Fluentd");
     msgpack_get_bytes(&v[2], &reason, &why_n);
     msgpack_get_bytes(&v[3], &host, &host_n);
@@ -271,7 +271,7 @@ static int sink_log_in(struct nomad_instance *in, struct sink *k)
         snprintf(g.salt + 2 * i, 3, "%02x", salt[i]);
     gethostname(g.host, sizeof g.host - 1);
     r = sink_read_message(in, k, &m);
-    nonce = r == 0 && is_message(&m.data, "HELO", 2)
+    nonce = r == 0 && message_has_type(&m.data, "HELO", 2)
                 ? msgpack_get_member(&m.data.via.array.ptr[1], "nonce")
                 : NULL;
     if (r == 0 && (!nonce || !msgpack_get_bytes(nonce, &text, &g.nonce_n) ||
@@ -293,8 +293,8 @@ static int sink_log_in(struct nomad_instance *in, struct sink *k)
 }
 
 /* ---- lines ------------------------------------------------------------------------- */
-static uint32_t put_facts(msgpack_packer *p, const struct settings *s,
-                          const struct nomad_log_source *from)
+static uint32_t record_put_source(msgpack_packer *p, const struct settings *s,
+                                  const struct nomad_log_source *from)
 {
     char name[256];
     uint32_t n = 0;
@@ -330,7 +330,7 @@ static void put_time(msgpack_packer *p, int64_t ns)
 static void batch_encode(msgpack_packer *p, const struct settings *s,
                          const struct nomad_log_batch *b, const char *chunk)
 {
-    uint32_t facts = put_facts(NULL, s, b->source);
+    uint32_t facts = record_put_source(NULL, s, b->source);
     char tag[1024];
 
     snprintf(tag, sizeof tag, "%s.%s.%s", s->tag, b->source->job_id, b->source->task);
@@ -352,7 +352,7 @@ static void batch_encode(msgpack_packer *p, const struct settings *s,
             put_word(p, "partial");
             msgpack_pack_true(p);
         }
-        put_facts(p, s, b->source);
+        record_put_source(p, s, b->source);
     }
     msgpack_pack_map(p, 2);
     put_word(p, "chunk");
@@ -377,9 +377,9 @@ static int sink_wait_ack(struct nomad_instance *in, struct sink *k, const char *
         r = nomad_fail(in, -EAGAIN,
                        "Fluentd confirmed another chunk than the one that "
                        "was sent%s",
-                       is_message(&m.data, "HELO", 1) ? ": it requires a "
-                                                        "shared_key"
-                                                      : "");
+                       message_has_type(&m.data, "HELO", 1) ? ": it requires a "
+                                                              "shared_key"
+                                                            : "");
     msgpack_unpacked_destroy(&m);
     return r;
 }
@@ -395,7 +395,7 @@ static int sink_send_all(struct nomad_instance *in, const struct nomad_log_batch
     int r = 0;
 
     if (k->to.fd < 0) {
-        if (dial_open(in, s->address, PATIENCE, &k->to) < 0)
+        if (dial_open(in, s->address, TIMEOUT_S, &k->to) < 0)
             return -EAGAIN;
         r = *s->shared_key ? sink_log_in(in, k) : 0;
     }

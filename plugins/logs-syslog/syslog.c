@@ -18,7 +18,7 @@
 #include "common/net/dial.h"
 #include "common/text/log_words.h"
 
-#define PATIENCE 10 /* timeout in seconds */
+#define TIMEOUT_S 10 /* timeout in seconds */
 #define HEADER 1024
 
 struct settings {
@@ -269,7 +269,7 @@ static int sink_send_all(struct nomad_instance *in, const struct nomad_log_batch
     int r;
 
     headers_format(s, b->source, &h);
-    if (k->to.fd < 0 && dial_open(in, s->address, PATIENCE, &k->to) < 0)
+    if (k->to.fd < 0 && dial_open(in, s->address, TIMEOUT_S, &k->to) < 0)
         return -EAGAIN;
     for (uint32_t i = 0; i < b->n; i++) {
         const struct nomad_log_line *l =

@@ -24,7 +24,7 @@ struct out {
     size_t n;
 };
 
-static void flush_(struct out *o)
+static void out_flush(struct out *o)
 {
     if (o->n)
         o->to->write(o->to->ref, o->buf, o->n);
@@ -42,11 +42,11 @@ static void out_append(struct out *o, const char *s, size_t n)
         s += k;
         n -= k;
         if (o->n == sizeof o->buf)
-            flush_(o);
+            out_flush(o);
     }
 }
 
-static void puts_(struct out *o, const char *s)
+static void out_append_text(struct out *o, const char *s)
 {
     out_append(o, s, strlen(s));
 }
@@ -72,11 +72,11 @@ static void out_append_escaped(struct out *o, const char *s)
 {
     for (; *s; s++) {
         if (*s == '\\')
-            puts_(o, "\\\\");
+            out_append_text(o, "\\\\");
         else if (*s == '"')
-            puts_(o, "\\\"");
+            out_append_text(o, "\\\"");
         else if (*s == '\n')
-            puts_(o, "\\n");
+            out_append_text(o, "\\n");
         else
             out_append(o, s, 1);
     }
@@ -90,11 +90,11 @@ static void out_append_number(struct out *o, double v)
     int digits, exponent;
 
     if (isnan(v)) {
-        puts_(o, "NaN");
+        out_append_text(o, "NaN");
         return;
     }
     if (isinf(v)) {
-        puts_(o, v > 0 ? "+Inf" : "-Inf");
+        out_append_text(o, v > 0 ? "+Inf" : "-Inf");
         return;
     }
     for (digits = 0; digits < 17; digits++) {
@@ -106,7 +106,7 @@ static void out_append_number(struct out *o, double v)
     exponent = e ? atoi(e + 1) : 0;
     if (exponent >= -4 && exponent < 6)
         snprintf(text, sizeof text, "%.*f", digits > exponent ? digits - exponent : 0, v);
-    puts_(o, text);
+    out_append_text(o, text);
 }
 
 static void out_append_labels(struct out *o, const nomad_map *labels,
@@ -117,33 +117,33 @@ static void out_append_labels(struct out *o, const nomad_map *labels,
 
     for (uint32_t i = 0; i < labels->n; i++) {
         name_sanitize(name, sizeof name, labels->k[i]);
-        puts_(o, sep);
-        puts_(o, name);
-        puts_(o, "=\"");
+        out_append_text(o, sep);
+        out_append_text(o, name);
+        out_append_text(o, "=\"");
         out_append_escaped(o, labels->v[i]);
-        puts_(o, "\"");
+        out_append_text(o, "\"");
         sep = ",";
     }
     if (quantile) {
-        puts_(o, sep);
-        puts_(o, "quantile=\"");
-        puts_(o, quantile);
-        puts_(o, "\"");
+        out_append_text(o, sep);
+        out_append_text(o, "quantile=\"");
+        out_append_text(o, quantile);
+        out_append_text(o, "\"");
         sep = ",";
     }
     if (*sep == ',')
-        puts_(o, "}");
+        out_append_text(o, "}");
 }
 
 static void out_append_line(struct out *o, const struct row *r, const char *suffix,
                             const char *quantile, double v)
 {
-    puts_(o, r->name);
-    puts_(o, suffix);
+    out_append_text(o, r->name);
+    out_append_text(o, suffix);
     out_append_labels(o, &r->m->labels, quantile);
-    puts_(o, " ");
+    out_append_text(o, " ");
     out_append_number(o, v);
-    puts_(o, "\n");
+    out_append_text(o, "\n");
 }
 
 /* ---- families ---------------------------------------------------------------------- */
@@ -159,15 +159,15 @@ static void out_append_header(struct out *o, const struct row *r)
 {
     static const char *const types[] = { "gauge", "counter", "summary" };
 
-    puts_(o, "# HELP ");
-    puts_(o, r->name);
-    puts_(o, " ");
-    puts_(o, r->name);
-    puts_(o, "\n# TYPE ");
-    puts_(o, r->name);
-    puts_(o, " ");
-    puts_(o, types[r->m->type]);
-    puts_(o, "\n");
+    out_append_text(o, "# HELP ");
+    out_append_text(o, r->name);
+    out_append_text(o, " ");
+    out_append_text(o, r->name);
+    out_append_text(o, "\n# TYPE ");
+    out_append_text(o, r->name);
+    out_append_text(o, " ");
+    out_append_text(o, types[r->m->type]);
+    out_append_text(o, "\n");
 }
 
 static void out_append_metric(struct out *o, const struct row *r)
@@ -219,7 +219,7 @@ static int prometheus_render(struct nomad_instance *in,
             continue;
         out_append_metric(o, &rows[i]);
     }
-    flush_(o);
+    out_flush(o);
     free(rows);
     free(o);
     return 0;

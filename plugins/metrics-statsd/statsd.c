@@ -148,7 +148,7 @@ static size_t line_format(char *to, const struct target *t, const struct nomad_m
 }
 
 /* ---- counters ---------------------------------------------------------------------- */
-static int by_key(const void *a, const void *b)
+static int counter_compare_by_key(const void *a, const void *b)
 {
     return strcmp(((const struct counted *)a)->key, ((const struct counted *)b)->key);
 }
@@ -179,7 +179,7 @@ static double *counters_get_growth(struct sender *s, const struct nomad_metrics_
             continue;
         metric_name_format(key, m, 1);
         old = s->last ? bsearch(&(struct counted){ .key = key }, s->last, s->last_n,
-                                sizeof *old, by_key)
+                                sizeof *old, counter_compare_by_key)
                       : NULL;
         v[i] = old && m->value >= old->sum ? m->value - old->sum : m->value;
         now[n].key = strdup(key);
@@ -190,7 +190,7 @@ static double *counters_get_growth(struct sender *s, const struct nomad_metrics_
         free(now);
         return v;
     }
-    qsort(now, n, sizeof *now, by_key);
+    qsort(now, n, sizeof *now, counter_compare_by_key);
     counters_free(s->last, s->last_n);
     s->last = now;
     s->last_n = n;
@@ -223,8 +223,8 @@ static void statsd_fini(struct nomad_instance *in)
     counters_free(s->last, s->last_n);
 }
 
-static void push_to(struct nomad_instance *in, struct target *t,
-                    const struct nomad_metrics_set *set, const double *grown)
+static void target_push(struct nomad_instance *in, struct target *t,
+                        const struct nomad_metrics_set *set, const double *grown)
 {
     const struct settings *c = in->config;
     char packet[PACKET + LINE], line[LINE];
@@ -258,7 +258,7 @@ static int statsd_push(struct nomad_instance *in, const struct nomad_metrics_set
         return nomad_fail(in, -ENOMEM, "not enough memory for %u metrics", set->n);
     for (int i = 0; i < 3; i++)
         if (*s->targets[i].address)
-            push_to(in, &s->targets[i], set, grown);
+            target_push(in, &s->targets[i], set, grown);
     free(grown);
     return 0;
 }

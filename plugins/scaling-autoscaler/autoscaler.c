@@ -40,7 +40,7 @@ static int64_t number_round(double v)
 }
 
 /* Limits the change to the configured maximum. */
-static int within_steps(struct nomad_instance *in, struct nomad_decide *d)
+static int change_apply_limits(struct nomad_instance *in, struct nomad_decide *d)
 {
     double up = 0, down = 0;
 
@@ -75,7 +75,7 @@ static int target_value(struct nomad_instance *in, struct nomad_decide *d)
     if (fabs(factor - 1) <= slack)
         return 0;
     d->new_count = number_round(ceil(d->count ? (double)d->count * factor : factor));
-    return within_steps(in, d);
+    return change_apply_limits(in, d);
 }
 
 static int strategy_threshold(struct nomad_instance *in, struct nomad_decide *d)
@@ -140,7 +140,7 @@ static int pass_through(struct nomad_instance *in, struct nomad_decide *d)
 {
     d->new_count = number_round(ceil(d->values[d->n - 1]));
     snprintf(d->reason, sizeof d->reason, "the source returned %g", d->values[d->n - 1]);
-    return within_steps(in, d);
+    return change_apply_limits(in, d);
 }
 
 static const struct {

@@ -44,13 +44,14 @@ static void secrets_fini(struct nomad_instance *in)
     aws_keys_done(in->state);
 }
 
-struct where {
+struct secret_location {
     bool parameter; /* a parameter of Systems Manager, not a secret */
     const char *name;
     char region[64];
 };
 
-static int secret_locate(struct nomad_instance *in, const char *path, struct where *w)
+static int secret_locate(struct nomad_instance *in, const char *path,
+                         struct secret_location *w)
 {
     const struct settings *s = in->config;
     char service[32] = "";
@@ -87,7 +88,7 @@ static int response_fail(struct nomad_instance *in, const char *path, int status
                       text ? ": " : "", text ? text : "");
 }
 
-static int secret_request(struct nomad_instance *in, const struct where *w,
+static int secret_request(struct nomad_instance *in, const struct secret_location *w,
                           const json_t *body, json_t **ret)
 {
     static const char *const name[] = { "x-amz-target" };
@@ -134,7 +135,7 @@ static int secret_request(struct nomad_instance *in, const struct where *w,
 }
 
 static int answer_write(struct nomad_instance *in, const struct nomad_secrets_question *q,
-                        const struct where *w, const json_t *answer,
+                        const struct secret_location *w, const json_t *answer,
                         struct nomad_secrets_answer *out)
 {
     const json_t *parameter = json_object_get(answer, "Parameter");
@@ -167,7 +168,7 @@ static int secrets_ask(struct nomad_instance *in, const struct nomad_secrets_que
     struct nomad_lease l = { .size = sizeof l, .id = "", .duration = s->refresh };
     bool versioned = q->version && *q->version;
     json_t *body, *answer = NULL;
-    struct where w;
+    struct secret_location w;
     int r;
 
     if (q->verb != NOMAD_SECRETS_READ)

@@ -56,7 +56,7 @@ static void keyvault_fini(struct nomad_instance *in)
 }
 
 /* ---- location of a secret ---------------------------------------------------------- */
-struct where {
+struct secret_location {
     char vault[300]; /* "https://name.vault.azure.net" */
     /* "https://vault.azure.net", the resource that the token is issued for */
     char resource[300];
@@ -69,7 +69,7 @@ struct where {
  * with no fallback to the plugin's credentials. */
 static void secret_set_identity(struct nomad_instance *in,
                                 const struct nomad_secrets_session *session,
-                                struct where *w)
+                                struct secret_location *w)
 {
     const struct settings *s = in->config;
     const char *jwt = session->identity ? in->host->reveal(session->identity, NULL) : "";
@@ -85,7 +85,7 @@ static void secret_set_identity(struct nomad_instance *in,
 }
 
 static int secret_locate(struct nomad_instance *in, const char *path, const char *version,
-                         struct where *w)
+                         struct secret_location *w)
 {
     const struct settings *s = in->config;
     const char *given = s->vault, *dot;
@@ -127,8 +127,9 @@ static int secret_locate(struct nomad_instance *in, const char *path, const char
 }
 
 /* ---- requests ---------------------------------------------------------------------- */
-static int keyvault_response_fail(struct nomad_instance *in, const struct where *w,
-                                  int status, const json_t *answer)
+static int keyvault_response_fail(struct nomad_instance *in,
+                                  const struct secret_location *w, int status,
+                                  const json_t *answer)
 {
     const json_t *e = json_object_get(answer, "error");
     const char *code = json_string_value(json_object_get(e, "code"));
@@ -144,7 +145,7 @@ static int keyvault_response_fail(struct nomad_instance *in, const struct where 
 
 /* Sends a request with a token: POST if there is a body, otherwise GET. If the token is
  * rejected, retries once with a new token. */
-static int secret_request(struct nomad_instance *in, const struct where *w,
+static int secret_request(struct nomad_instance *in, const struct secret_location *w,
                           const char *url, const char *body, json_t **ret)
 {
     const struct settings *s = in->config;
@@ -278,7 +279,7 @@ static json_t *secret_value_to_json(const json_t *answer, bool cert, bool plain)
 }
 
 static int secret_read(struct nomad_instance *in, const struct nomad_secrets_question *q,
-                       struct where *w, struct nomad_secrets_answer *out)
+                       struct secret_location *w, struct nomad_secrets_answer *out)
 {
     bool cert = !strncmp(w->path, "certificates/", 13);
     char url[1000];
@@ -312,7 +313,7 @@ static int secret_read(struct nomad_instance *in, const struct nomad_secrets_que
     return 0;
 }
 
-static int secret_list_names(struct nomad_instance *in, struct where *w,
+static int secret_list_names(struct nomad_instance *in, struct secret_location *w,
                              struct nomad_secrets_answer *out)
 {
     json_t *names = json_array(), *a = NULL, *item;
@@ -358,7 +359,7 @@ static int secret_list_names(struct nomad_instance *in, struct where *w,
 /* Encrypts or decrypts another key with a key of the vault: keys/NAME/wrapkey,
  * keys/NAME/VERSION/unwrapkey. Only the agent itself may do that, for its keyring. */
 static int key_use(struct nomad_instance *in, const struct nomad_secrets_question *q,
-                   const struct where *w, struct nomad_secrets_answer *out)
+                   const struct secret_location *w, struct nomad_secrets_answer *out)
 {
     const char *what = strrchr(w->path, '/');
     json_t *body = json_object(), *a = NULL;
@@ -389,7 +390,7 @@ static int keyvault_ask(struct nomad_instance *in, const struct nomad_secrets_qu
 {
     const struct settings *s = in->config;
     struct nomad_lease l = { .size = sizeof l, .id = "", .duration = s->refresh };
-    struct where w;
+    struct secret_location w;
     int r = secret_locate(in, q->path, q->version, &w);
 
     if (r < 0)

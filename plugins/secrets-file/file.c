@@ -94,7 +94,7 @@ static char *secret_file_read(struct nomad_instance *in, int fd, const char *pat
 
 /* Returns true if the file is probably being written: it is empty, or contains a JSON
  * object without its closing brace. */
-static bool is_half(const char *text, size_t n)
+static bool file_is_incomplete(const char *text, size_t n)
 {
     size_t at = strspn(text, " \t\r\n"), next;
     json_t *v;
@@ -113,7 +113,7 @@ static json_t *secret_file_to_json(struct nomad_instance *in, int fd, const char
 {
     size_t n;
     char *text = secret_file_read(in, fd, path, &n);
-    bool half = text && is_half(text, n);
+    bool half = text && file_is_incomplete(text, n);
     json_t *v = text && !half ? secret_json_parse(text, n) : NULL;
 
     if (half)

@@ -12,15 +12,15 @@
 
 #include "vault.h"
 
-struct where {
+struct secret_location {
     char path[1024]; /* path of the request */
     bool versioned;  /* key-value engine of version 2 */
 };
 
 /* Inserts a part after the mount: "secret/db" on the mount "secret/" becomes
  * "secret/data/db". */
-static int path_add_part(struct nomad_instance *in, struct where *w, const char *path,
-                         const char *mount, const char *part)
+static int path_add_part(struct nomad_instance *in, struct secret_location *w,
+                         const char *path, const char *mount, const char *part)
 {
     const char *rest = strncmp(path, mount, strlen(mount)) ? "" : path + strlen(mount);
     size_t n = strlen(part);
@@ -37,7 +37,7 @@ static int path_add_part(struct nomad_instance *in, struct where *w, const char 
 }
 
 /* Returns true if the member is text or missing. */
-static bool is_text(const json_t *o, const char *key)
+static bool member_is_text(const json_t *o, const char *key)
 {
     const json_t *v = json_object_get(o, key);
 
@@ -45,7 +45,8 @@ static bool is_text(const json_t *o, const char *key)
 }
 
 static int path_resolve(struct nomad_instance *in, const struct cluster *c,
-                        const struct nomad_secrets_question *q, struct where *ret)
+                        const struct nomad_secrets_question *q,
+                        struct secret_location *ret)
 {
     char path[1024], at[1100];
     json_t *answer = NULL, *data, *options;
@@ -70,7 +71,7 @@ static int path_resolve(struct nomad_instance *in, const struct cluster *c,
     mount = json_string_value(json_object_get(data, "path"));
     version = json_string_value(json_object_get(options, "version"));
     /* A client that cannot read the mount's version must write the whole path. */
-    r = r == 0 && !(json_is_object(data) && is_text(data, "path"))
+    r = r == 0 && !(json_is_object(data) && member_is_text(data, "path"))
             ? peer_fail_format(in, "Vault")
             : 0;
     if (r == 0 && mount && version && !strcmp(version, "2")) {
@@ -120,7 +121,8 @@ static bool answer_set_version(const json_t *data, const char *have,
 
 static int secret_list_names(struct nomad_instance *in, const struct cluster *c,
                              const struct nomad_secrets_question *q,
-                             const struct where *w, struct nomad_secrets_answer *out)
+                             const struct secret_location *w,
+                             struct nomad_secrets_answer *out)
 {
     struct nomad_lease none = { .size = sizeof none, .id = "" };
     char path[1100];
@@ -146,7 +148,8 @@ static int secret_list_names(struct nomad_instance *in, const struct cluster *c,
 }
 
 /* Adds "?version=2" from the path, or the requested version. */
-static void path_set_version(const struct nomad_secrets_question *q, struct where *w)
+static void path_set_version(const struct nomad_secrets_question *q,
+                             struct secret_location *w)
 {
     const char *query = strchr(q->path, '?');
     size_t n = strlen(w->path);
@@ -169,12 +172,13 @@ static json_t *request_parameters(const struct nomad_secrets_question *q)
 /* Returns true if the response has the format of Vault. An incomplete response is an
  * error, so that a task does not lose a secret that it already has. Responses to
  * operations have no data. */
-static bool is_whole(const json_t *answer, const struct where *w, bool write)
+static bool response_is_valid(const json_t *answer, const struct secret_location *w,
+                              bool write)
 {
     const json_t *data = json_object_get(answer, "data");
     bool signed_ = json_is_string(json_object_get(answer, "request_id"));
 
-    if (!is_text(answer, "request_id") || !is_text(answer, "lease_id"))
+    if (!member_is_text(answer, "request_id") || !member_is_text(answer, "lease_id"))
         return false;
     if (w->versioned && !write)
         return json_is_object(json_object_get(data, "data"));
@@ -187,7 +191,7 @@ int vault_ask(struct nomad_instance *in, const struct nomad_secrets_question *q,
     const struct cluster *c = cluster_find(in, q->session->cluster);
     bool write = q->verb == NOMAD_SECRETS_WRITE;
     json_t *answer = NULL, *data;
-    struct where w;
+    struct secret_location w;
     int status = 0, r = c ? path_resolve(in, c, q, &w) : -ENOENT;
 
     if (r < 0)
@@ -203,7 +207,7 @@ int vault_ask(struct nomad_instance *in, const struct nomad_secrets_question *q,
                    &answer, &status);
     if (r < 0)
         return r;
-    if (!is_whole(answer, &w, write)) {
+    if (!response_is_valid(answer, &w, write)) {
         json_decref(answer);
         return peer_fail_format(in, "Vault");
     }

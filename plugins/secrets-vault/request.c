@@ -113,7 +113,7 @@ static int vault_fail(struct nomad_instance *in, const struct call *q, const cha
 }
 
 /* ---- requests ---------------------------------------------------------------------- */
-static const char *or_null(const char *s)
+static const char *text_or_null(const char *s)
 {
     return s && *s ? s : NULL;
 }
@@ -147,9 +147,9 @@ int vault_call(struct nomad_instance *in, const struct call *q, json_t **ret,
         keys[n] = "X-Vault-Token";
         vals[n++] = in->host->reveal(q->token, NULL);
     }
-    if (or_null(q->ns) || or_null(c->ns)) {
+    if (text_or_null(q->ns) || text_or_null(c->ns)) {
         keys[n] = "X-Vault-Namespace";
-        vals[n++] = or_null(q->ns) ? q->ns : c->ns;
+        vals[n++] = text_or_null(q->ns) ? q->ns : c->ns;
     }
     if (q->body_take)
         body = json_dumps(q->body_take, JSON_COMPACT);
@@ -166,11 +166,11 @@ int vault_call(struct nomad_instance *in, const struct call *q, json_t **ret,
                          .connect_timeout = { 5000000000 },
                          .timeout = { 30000000000 },
                          .insecure = c->insecure,
-                         .ca_file = or_null(c->ca_file),
-                         .cert_file = or_null(c->cert_file),
-                         .key_file = or_null(c->key_file),
-                         .ca_path = or_null(c->ca_path),
-                         .server_name = or_null(c->server_name),
+                         .ca_file = text_or_null(c->ca_file),
+                         .cert_file = text_or_null(c->cert_file),
+                         .key_file = text_or_null(c->key_file),
+                         .ca_path = text_or_null(c->ca_path),
+                         .server_name = text_or_null(c->server_name),
                          .secret = true,
                      },
                      ret_status, &answer);

@@ -24,7 +24,7 @@ static void volume_report(struct operation *t, const Csi__Volume *v, const Csi__
                                      .status = "",
                                      .topologies = { 0, list } };
 
-    is.context = map_of(v->n_context, v->context);
+    is.context = map_from_pairs(v->n_context, v->context);
     if (v->source && v->source->volume)
         is.clone_of = v->source->volume->id;
     if (v->source && v->source->snapshot)
@@ -32,7 +32,8 @@ static void volume_report(struct operation *t, const Csi__Volume *v, const Csi__
     while (is.topologies.n < v->n_topologies && is.topologies.n < TOPOLOGIES_MAX) {
         uint32_t i = is.topologies.n++;
 
-        maps[i] = map_of(v->topologies[i]->n_segments, v->topologies[i]->segments);
+        maps[i] =
+            map_from_pairs(v->topologies[i]->n_segments, v->topologies[i]->segments);
         all[i] = (struct nomad_topology){ sizeof all[i], maps[i] };
         list[i] = &all[i];
     }
@@ -122,7 +123,7 @@ STEP(remove)
 }
 
 /* ---- validation -------------------------------------------------------------------- */
-static bool has_flag(const Csi__Mount *m, const char *flag)
+static bool mount_has_flag(const Csi__Mount *m, const char *flag)
 {
     for (size_t i = 0; i < m->n_flags; i++)
         if (!strcmp(m->flags[i], flag))
@@ -141,14 +142,14 @@ static int capability_compare(const Csi__Use *want, const Csi__Use *got)
     if (!want->mount || strcmp(want->mount->fs_type, got->mount->fs_type) != 0)
         return -1;
     for (size_t i = 0; i < want->mount->n_flags; i++)
-        if (!has_flag(got->mount, want->mount->flags[i]))
+        if (!mount_has_flag(got->mount, want->mount->flags[i]))
             return -1;
     return 1;
 }
 
 /* Returns true if the response contradicts the request. Plugins seldom confirm
  * everything, so missing parts are accepted. */
-static bool is_refused(const Csi__Use *want, const Csi__Confirmed *got)
+static bool capability_is_refused(const Csi__Use *want, const Csi__Confirmed *got)
 {
     bool refused = false;
 
@@ -179,7 +180,7 @@ STEP(check)
     if (!got)
         r = operation_fail(&t);
     for (size_t i = 0; got && got->confirmed && r == 0 && i < rq.n_uses; i++)
-        if (is_refused(rq.uses[i], got->confirmed))
+        if (capability_is_refused(rq.uses[i], got->confirmed))
             r = nomad_fail(
                 in, -EINVAL,
                 "the storage plugin does not support volume '%s' with access mode %d as "

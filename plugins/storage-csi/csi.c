@@ -135,7 +135,8 @@ static STEP(describe)
         s.provider = info->name;
         s.version = info->version;
         if (node && node->topology)
-            s.topology = map_of(node->topology->n_segments, node->topology->segments);
+            s.topology =
+                map_from_pairs(node->topology->n_segments, node->topology->segments);
         out->store(out->ref, &s);
     }
     map_done(&s.topology);

@@ -35,7 +35,7 @@ char *operation_text(const char *s);
 
 /* Converts pairs to a nomad_map, which points to their strings. map_done() frees the map.
  */
-nomad_map map_of(size_t n, Csi__Pair **v);
+nomad_map map_from_pairs(size_t n, Csi__Pair **v);
 void map_done(nomad_map *m);
 
 /* Sends a request. Retries with pauses while the plugin reports a temporary error.

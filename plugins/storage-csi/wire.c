@@ -146,7 +146,7 @@ Csi__Range *operation_range(struct operation *t)
     return r;
 }
 
-nomad_map map_of(size_t n, Csi__Pair **v)
+nomad_map map_from_pairs(size_t n, Csi__Pair **v)
 {
     const char **all = calloc(2 * n + 1, sizeof *all);
 

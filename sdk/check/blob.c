@@ -38,7 +38,7 @@ static void blob_on_list(const struct nm_error *e, const nm_list *all, void *arg
 
 static struct answer blob_wait(struct world *w, struct answer *s)
 {
-    if (!world_until(w, &s->done, 2 * NM_MINUTE))
+    if (!world_wait_until(w, &s->done, 2 * NM_MINUTE))
         nm_fail(&s->e, -ETIMEDOUT, "no answer");
     return *s;
 }

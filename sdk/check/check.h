@@ -54,7 +54,8 @@ int world_open(struct world *w, const struct options *o, const char *mode);
 bool world_start(struct world *w);
 void world_stop(struct world *w);
 void world_close(struct world *w);
-bool world_until(struct world *w, const bool *done, int64_t ns); /* false: timed out */
+/* Returns false after a timeout. */
+bool world_wait_until(struct world *w, const bool *done, int64_t ns);
 void world_wait(struct world *w, int64_t ns);
 char *check_find_program(const char *name); /* path of a helper program, or NULL */
 

@@ -30,7 +30,7 @@ static struct found device_fingerprint(struct world *w)
     struct found f = { 0 };
 
     plugin_call(w->plugin, PW_DEVICES, NULL, NULL, 30 * NM_SECOND, device_on_found, &f);
-    world_until(w, &f.done, 40 * NM_SECOND);
+    world_wait_until(w, &f.done, 40 * NM_SECOND);
     return f;
 }
 
@@ -83,7 +83,7 @@ static struct found device_reserve(struct world *w, const char *id)
     const char *ids[] = { id };
 
     plugin_device_reserve(w->plugin, &(nomad_strings){ 1, ids }, device_on_grant, &f);
-    world_until(w, &f.done, 40 * NM_SECOND);
+    world_wait_until(w, &f.done, 40 * NM_SECOND);
     return f;
 }
 
@@ -150,9 +150,9 @@ void check_device(struct world *w)
     }
     if (plugin_device_measures(w->plugin)) {
         plugin_device_values(w->plugin, device_on_values, &m);
-        report_result(world_until(w, &m.done, 40 * NM_SECOND) && !m.e.code && m.complete,
-                      "each statistic has a name and belongs to a device", "%s",
-                      m.e.what);
+        report_result(
+            world_wait_until(w, &m.done, 40 * NM_SECOND) && !m.e.code && m.complete,
+            "each statistic has a name and belongs to a device", "%s", m.e.what);
     }
     nm_arena_unref(first.a);
     nm_arena_unref(again.a);

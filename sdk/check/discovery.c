@@ -56,7 +56,7 @@ static struct registered discovery_apply(struct world *w, int64_t port, bool rem
     struct registered r = { 0 };
 
     plugin_catalogue_apply(w->plugin, &c, 1, discovery_on_applied, &r);
-    world_until(w, &r.done, 70 * NM_SECOND);
+    world_wait_until(w, &r.done, 70 * NM_SECOND);
     return r;
 }
 
@@ -65,7 +65,7 @@ static struct registered discovery_list(struct world *w)
     struct registered r = { 0 };
 
     plugin_catalogue_list(w->plugin, discovery_on_listed, &r);
-    world_until(w, &r.done, 70 * NM_SECOND);
+    world_wait_until(w, &r.done, 70 * NM_SECOND);
     return r;
 }
 
@@ -76,8 +76,8 @@ static void check_finding_agents(struct world *w)
     const struct nomad_places q = { sizeof q, { 1, keys, values }, "global", false };
     struct registered r = { 0 };
 
-    plugin_places(w->plugin, &q, discovery_on_listed, &r);
-    world_until(w, &r.done, 70 * NM_SECOND);
+    plugin_find_addresses(w->plugin, &q, discovery_on_listed, &r);
+    world_wait_until(w, &r.done, 70 * NM_SECOND);
     if (r.e.code == -ENOTSUP && plugin_is_catalogue(w->plugin))
         return;
     report_result(r.done && r.e.code && r.e.what[0] && r.e.code != -EPIPE,
@@ -100,9 +100,9 @@ static void check_service_lookup(struct world *w)
     for (int i = 0; i < 100 && !r.found && !r.e.code; i++) {
         r = (struct registered){ 0 };
         plugin_catalogue_ask(w->plugin, &q, NULL, discovery_on_listed, &r);
-        world_until(w, &r.done, 70 * NM_SECOND);
+        world_wait_until(w, &r.done, 70 * NM_SECOND);
         if (!r.found && !r.e.code)
-            world_until(w, &never, 100 * NM_MILLISECOND);
+            world_wait_until(w, &never, 100 * NM_MILLISECOND);
     }
     if (r.e.code != -ENOTSUP)
         report_result(r.found, "the service can be found by its name", "%s",

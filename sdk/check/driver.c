@@ -98,7 +98,7 @@ static void driver_on_end(const struct nm_error *e, const struct nomad_exit *x, 
 
 static bool driver_wait(struct seen *s, int64_t ns)
 {
-    bool r = world_until(s->w, &s->done, ns);
+    bool r = world_wait_until(s->w, &s->done, ns);
 
     s->done = false;
     return r;
@@ -258,19 +258,19 @@ static void check_exec(struct seen *s, struct driver_task *t)
     x = driver_task_exec(t, &command, false, 0, &ev);
     driver_exec_input(x, "hello\n", 6);
     driver_exec_input(x, NULL, 0);
-    if (report_result(world_until(s->w, &s->end, 30 * NM_SECOND),
+    if (report_result(world_wait_until(s->w, &s->end, 30 * NM_SECOND),
                       "a command ends at the end of its input", "it did not end in 30 s"))
         report_result(!s->e.code && s->out_n, "the output of a command is returned", "%s",
                       s->e.code ? s->e.what : "there was no output");
     else
         driver_exec_cancel(x);
     if (!s->end)
-        world_until(s->w, &s->end, 40 * NM_SECOND);
+        world_wait_until(s->w, &s->end, 40 * NM_SECOND);
     s->end = false;
     x = driver_task_exec(t, &command, false, 0, &ev);
     driver_exec_cancel(x);
-    report_result(world_until(s->w, &s->end, 20 * NM_SECOND), "a canceled command ends",
-                  "it still runs");
+    report_result(world_wait_until(s->w, &s->end, 20 * NM_SECOND),
+                  "a canceled command ends", "it still runs");
 }
 
 static void check_stats(struct seen *s, struct driver_task *t)

@@ -29,7 +29,7 @@ static struct got fetch_download(struct world *w, const char *url, const char *d
     struct got g = { 0 };
 
     plugin_fetch(w->plugin, &rq, fetch_on_done, &g);
-    world_until(w, &g.done, 60 * NM_SECOND);
+    world_wait_until(w, &g.done, 60 * NM_SECOND);
     return g;
 }
 

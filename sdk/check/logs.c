@@ -54,7 +54,7 @@ void check_logs(struct world *w)
     struct answer s = { 0 };
 
     plugin_logs_send(w->plugin, &b, logs_on_answer, &s);
-    world_until(w, &s.done, 70 * NM_SECOND);
+    world_wait_until(w, &s.done, 70 * NM_SECOND);
     report_result(s.done && !s.e.code, "lines with any bytes are accepted or rejected",
                   "%s", s.done ? s.e.what : "no response in time");
     report_result(!s.code || s.why[0], "a rejection contains an error message", "code %d",

@@ -59,11 +59,11 @@ void check_metrics(struct world *w)
 
     if (plugin_has_function(w, "render")) {
         plugin_render(w->plugin, &none, metrics_on_rendered, &t);
-        report_result(world_until(w, &t.done, 40 * NM_SECOND) && !t.e.code,
+        report_result(world_wait_until(w, &t.done, 40 * NM_SECOND) && !t.e.code,
                       "an empty list of metrics can be rendered", "%s", t.e.what);
         t = (struct text){ 0 };
         plugin_render(w->plugin, &full, metrics_on_rendered, &t);
-        report_result(world_until(w, &t.done, 40 * NM_SECOND) && !t.e.code && t.n,
+        report_result(world_wait_until(w, &t.done, 40 * NM_SECOND) && !t.e.code && t.n,
                       "metrics of each type are rendered", "%s", t.e.what);
         report_result(t.typed, "the text has a content type", "there is none");
         report_result(!nm_empty(w->plugin->desc->format),

@@ -46,7 +46,7 @@ static struct answer policy_decide(struct world *w, const char *operation,
     struct answer s = { 0 };
 
     plugin_policy_ask(w->plugin, &rq, policy_on_verdict, &s);
-    world_until(w, &s.done, 10 * NM_SECOND);
+    world_wait_until(w, &s.done, 10 * NM_SECOND);
     return s;
 }
 

@@ -71,7 +71,7 @@ void check_scaling(struct world *w)
                                      .from_ns = at - NM_MINUTE,
                                      .to_ns = at },
             scaling_on_measured, &s);
-        world_until(w, &s.done, 40 * NM_SECOND);
+        world_wait_until(w, &s.done, 40 * NM_SECOND);
         if (scaling_check_answer(&s, "a source returns samples, or an error message"))
             report_result(s.ordered || s.e.code, "samples are sorted by time",
                           "the samples are in another order");
@@ -87,7 +87,7 @@ void check_scaling(struct world *w)
                                                       .at_ns = &at,
                                                       .values = &value },
                               scaling_on_decided, &s);
-        world_until(w, &s.done, 40 * NM_SECOND);
+        world_wait_until(w, &s.done, 40 * NM_SECOND);
         if (scaling_check_answer(
                 &s, "a strategy without settings decides, or returns an error message"))
             report_result(s.new_count >= 0, "a count is not negative", "%lld",
@@ -97,7 +97,7 @@ void check_scaling(struct world *w)
         struct answer s = { 0 };
 
         plugin_scaling_status(w->plugin, d->targets.v[i], &none, scaling_on_status, &s);
-        world_until(w, &s.done, 40 * NM_SECOND);
+        world_wait_until(w, &s.done, 40 * NM_SECOND);
         scaling_check_answer(&s, "a target returns its size, or an error message");
     }
 }

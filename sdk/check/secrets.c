@@ -35,7 +35,7 @@ static struct shown secrets_read(struct world *w, const char *path, bool plain)
     struct shown s = { 0 };
 
     plugin_secret_ask(w->plugin, &session, &q, secrets_on_answer, &s);
-    world_until(w, &s.done, 70 * NM_SECOND);
+    world_wait_until(w, &s.done, 70 * NM_SECOND);
     return s;
 }
 

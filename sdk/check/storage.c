@@ -53,7 +53,7 @@ static struct step storage_call(struct world *w, enum volume_step what,
     struct step s = { .a = w->attrs_arena, .id = "" };
 
     plugin_volume(w->plugin, what, v, NULL, at, storage_on_answer, &s);
-    if (!world_until(w, &s.done, 40 * NM_SECOND))
+    if (!world_wait_until(w, &s.done, 40 * NM_SECOND))
         nm_fail(&s.e, -ETIMEDOUT, "no answer");
     return s;
 }

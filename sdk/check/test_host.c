@@ -63,7 +63,7 @@ static void world_on_pulse(void *arg)
     env_timer(net_loop_env(w->loop), &w->pulse, 10 * NM_MILLISECOND, world_on_pulse, w);
 }
 
-bool world_until(struct world *w, const bool *done, int64_t ns)
+bool world_wait_until(struct world *w, const bool *done, int64_t ns)
 {
     w->until_ns = nm_mono_ns() + ns;
     w->timed_out = false;
@@ -78,7 +78,7 @@ void world_wait(struct world *w, int64_t ns)
 {
     bool never = false;
 
-    world_until(w, &never, ns);
+    world_wait_until(w, &never, ns);
 }
 
 static void world_on_launcher(void *arg)
@@ -198,7 +198,7 @@ bool world_start(struct world *w)
     set.config = config;
     set.name = check_plugin_name(w->file, name, sizeof name);
     if (worker && plugins_new(&o, &ev, &w->plugins, &e) == 0) {
-        world_until(w, &w->settled, 40 * NM_SECOND);
+        world_wait_until(w, &w->settled, 40 * NM_SECOND);
         if (plugins_info(w->plugins, 0, &info) &&
             (info.running ||
              nm_empty(info.error)) /* some plugins start on their first call */)
@@ -216,10 +216,10 @@ void world_stop(struct world *w)
         return;
     w->closed = false;
     plugins_close(w->plugins, world_on_closed, w);
-    report_result(world_until(w, &w->closed, 4 * NM_SECOND),
+    report_result(world_wait_until(w, &w->closed, 4 * NM_SECOND),
                   "the plugin ends when the host stops it", "it still runs after 4 s");
     if (!w->closed)
-        world_until(w, &w->closed, 10 * NM_SECOND);
+        world_wait_until(w, &w->closed, 10 * NM_SECOND);
     w->plugins = NULL;
 }
 

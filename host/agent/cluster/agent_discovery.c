@@ -9,7 +9,7 @@
 #define PROVIDER "provider"
 
 /* ---- entries ----------------------------------------------------------------------- */
-bool places_is(const char *entry)
+bool discovery_is_query(const char *entry)
 {
     const char *at = strstr(entry, PROVIDER "=");
 
@@ -38,8 +38,8 @@ static char *entry_parse_word(const char **at, const char *end, struct nm_arena 
     return quote ? NULL : out;
 }
 
-int places_parse(const char *entry, struct nm_arena *a, const char **ret_plugin,
-                 nomad_map *ret_args, struct nm_error *e)
+int discovery_parse_query(const char *entry, struct nm_arena *a, const char **ret_plugin,
+                          nomad_map *ret_args, struct nm_error *e)
 {
     const char *at = entry + strspn(entry, " "), *provider = NULL;
 
@@ -74,7 +74,7 @@ int places_parse(const char *entry, struct nm_arena *a, const char **ret_plugin,
 }
 
 /* ---- search ------------------------------------------------------------------------ */
-struct places {
+struct discovery {
     struct agent *ag;
     struct nm_arena *arena;
     nomad_strings entries;
@@ -87,14 +87,14 @@ struct places {
     uint32_t next;
     struct catalogue_call *call;
     struct nm_timer retry;
-    places_cb *cb;
+    discovery_cb *cb;
     void *arg;
 };
 
-struct places *places_new(struct agent *ag, const nomad_strings *entries,
-                          const char *implied, bool for_client)
+struct discovery *discovery_new(struct agent *ag, const nomad_strings *entries,
+                                const char *implied, bool for_client)
 {
-    struct places *p = nm_alloc(sizeof *p);
+    struct discovery *p = nm_alloc(sizeof *p);
 
     p->ag = ag;
     p->arena = nm_arena_new();
@@ -105,11 +105,11 @@ struct places *places_new(struct agent *ag, const nomad_strings *entries,
     if (implied)
         nm_strings_push(p->arena, &p->entries, nm_arena_str(p->arena, implied));
     for (uint32_t i = 0; i < p->entries.n; i++)
-        p->may_change = p->may_change || places_is(p->entries.v[i]);
+        p->may_change = p->may_change || discovery_is_query(p->entries.v[i]);
     return p;
 }
 
-void places_free(struct places *p)
+void discovery_free(struct discovery *p)
 {
     if (!p)
         return;
@@ -121,15 +121,16 @@ void places_free(struct places *p)
     free(p);
 }
 
-bool places_may_change(const struct places *p)
+bool discovery_may_change(const struct discovery *p)
 {
     return p->may_change;
 }
 
-static void places_continue(void *arg);
+static void discovery_continue(void *arg);
 
 /* Logs an error unless it equals the last one logged, because the search is repeated. */
-static void places_log_error(struct places *p, const char *plugin, const char *reason)
+static void discovery_log_error(struct discovery *p, const char *plugin,
+                                const char *reason)
 {
     if (p->next == p->implied) {
         log_debug("agent", "no servers were found", "provider", plugin, "reason", reason,
@@ -144,18 +145,19 @@ static void places_log_error(struct places *p, const char *plugin, const char *r
     snprintf(p->logged, sizeof p->logged, "%s", reason);
 }
 
-static void places_on_answer(const struct nm_error *e, const struct catalogue_found *f,
-                             void *arg)
+static void discovery_on_answer(const struct nm_error *e, const struct catalogue_found *f,
+                                void *arg)
 {
-    struct places *p = arg;
+    struct discovery *p = arg;
 
     p->call = NULL;
     if (e) {
         const char *plugin = "";
         nomad_map args;
 
-        places_parse(p->entries.v[p->next], p->found_arena, &plugin, &args, NM_UNREAD);
-        places_log_error(p, plugin, e->what);
+        discovery_parse_query(p->entries.v[p->next], p->found_arena, &plugin, &args,
+                              NM_UNREAD);
+        discovery_log_error(p, plugin, e->what);
     } else {
         *p->logged = '\0';
     }
@@ -163,10 +165,10 @@ static void places_on_answer(const struct nm_error *e, const struct catalogue_fo
         nm_strings_push(p->found_arena, &p->found,
                         nm_arena_str(p->found_arena, f->items.k[i]));
     p->next++;
-    places_continue(p);
+    discovery_continue(p);
 }
 
-static void places_call_plugin(struct places *p)
+static void discovery_call_plugin(struct discovery *p)
 {
     struct nomad_places q = { .size = sizeof q,
                               .region = p->ag->set.region,
@@ -176,10 +178,11 @@ static void places_call_plugin(struct places *p)
     struct plugin *plugin = NULL;
     struct nm_error e = { 0 };
 
-    if (places_parse(p->entries.v[p->next], p->found_arena, &name, &q.args, &e) == 0)
+    if (discovery_parse_query(p->entries.v[p->next], p->found_arena, &name, &q.args,
+                              &e) == 0)
         plugin = all ? plugins_find(all, NOMAD_DISCOVERY, name) : NULL;
     if (plugin) {
-        p->call = plugin_places(plugin, &q, places_on_answer, p);
+        p->call = plugin_find_addresses(plugin, &q, discovery_on_answer, p);
         return;
     }
     if (!e.code)
@@ -188,27 +191,27 @@ static void places_call_plugin(struct places *p)
             "the plugin '%s' of kind discovery is not installed: copy discovery-%s.so to "
             "plugin_dir, or write the addresses of the servers",
             name, name);
-    places_log_error(p, name, e.what);
+    discovery_log_error(p, name, e.what);
     p->next++;
-    env_timer(p->ag->env, &p->retry, 0, places_continue, p);
+    env_timer(p->ag->env, &p->retry, 0, discovery_continue, p);
 }
 
-static void places_continue(void *arg)
+static void discovery_continue(void *arg)
 {
-    struct places *p = arg;
-    places_cb *cb = p->cb;
+    struct discovery *p = arg;
+    discovery_cb *cb = p->cb;
 
-    while (p->next < p->entries.n && !places_is(p->entries.v[p->next]))
+    while (p->next < p->entries.n && !discovery_is_query(p->entries.v[p->next]))
         nm_strings_push(p->found_arena, &p->found, p->entries.v[p->next++]);
     if (p->next < p->entries.n) {
-        places_call_plugin(p);
+        discovery_call_plugin(p);
         return;
     }
     p->cb = NULL;
     cb(&p->found, p->arg);
 }
 
-void places_look(struct places *p, places_cb *cb, void *arg)
+void discovery_start_search(struct discovery *p, discovery_cb *cb, void *arg)
 {
     assert(!p->cb);
     nm_arena_free(p->found_arena);
@@ -217,5 +220,5 @@ void places_look(struct places *p, places_cb *cb, void *arg)
     p->next = 0;
     p->cb = cb;
     p->arg = arg;
-    env_timer(p->ag->env, &p->retry, 0, places_continue, p);
+    env_timer(p->ag->env, &p->retry, 0, discovery_continue, p);
 }

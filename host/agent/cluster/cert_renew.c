@@ -121,7 +121,7 @@ static void renewal_store_certificate(struct renewal *w, const char *cert,
     r = replace_file(path, both.p, both.n, 0600, e);
     pem_wipe(&both);
     if (r == 0)
-        r = secure_load(ag, ag->cfg->tls, e);
+        r = tls_files_load(ag, ag->cfg->tls, e);
     if (r < 0)
         return;
     log_info("agent", "the certificate was renewed", "file", path, NULL);

@@ -149,7 +149,7 @@ static int certificate_replace(struct agent *ag, const struct secret_answer *ans
     if (r == 0 && (pem.n != old.n || memcmp(pem.p, old.p, old.n) != 0)) {
         r = replace_file(t->cert_file, pem.p, pem.n, 0600, e);
         if (r == 0)
-            r = secure_load(ag, t, e);
+            r = tls_files_load(ag, t, e);
         if (r == 0)
             log_info("agent",
                      "the certificate was replaced by the one from tls.cert_from", "from",

@@ -4,7 +4,7 @@
 #include "agent/internal.h"
 #include "agent/cluster/agent_discovery.h"
 
-bool agent_is_given(const struct agent *ag, const char *key)
+bool agent_has_flag(const struct agent *ag, const char *key)
 {
     return flags_given(&ag->flags, key);
 }
@@ -24,11 +24,11 @@ static bool server_uses_consul(const struct agent *ag)
     bool named = s->retry_join.n || s->start_join.n || j->retry_join.n || j->start_join.n;
 
     return s->bootstrap_expect > 1
-               ? !named || agent_is_given(ag, "consul")
-               : !s->bootstrap_expect && agent_is_given(ag, "consul.server_auto_join");
+               ? !named || agent_has_flag(ag, "consul")
+               : !s->bootstrap_expect && agent_has_flag(ag, "consul.server_auto_join");
 }
 
-const char *places_of_consul(struct agent *ag, bool for_client)
+const char *consul_make_discovery_query(struct agent *ag, bool for_client)
 {
     const struct nm_agent_consul *c = agent_get_consul(ag);
     bool off = for_client
@@ -37,7 +37,7 @@ const char *places_of_consul(struct agent *ag, bool for_client)
     struct nm_buf b = { 0 };
     const char *text;
 
-    if (off || !(for_client ? agent_is_given(ag, "consul") : server_uses_consul(ag)))
+    if (off || !(for_client ? agent_has_flag(ag, "consul") : server_uses_consul(ag)))
         return NULL;
     nm_buf_puts(&b, "provider=consul service=");
     nm_json_string(&b, c->server_service_name, strlen(c->server_service_name));

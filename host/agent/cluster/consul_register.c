@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Registers the agent in Consul (consul.auto_advertise), as Nomad does: servers as
  * "nomad" with one service each for the tags http, rpc and serf, clients as
- * "nomad-client" with http. Other agents find it there (places_of_consul).
+ * "nomad-client" with http. Other agents find it there (consul_make_discovery_query).
  *
  *   list the registered services -> compare -> add missing ones, and remove those
  *        ^                                     of an earlier run of this agent
@@ -197,7 +197,7 @@ static void announce_schedule_check(struct announcing *an, int64_t ns)
 static void announce_retry_later(struct announcing *an, const char *reason)
 {
     if (strncmp(an->logged, reason, sizeof an->logged - 1) != 0 &&
-        (an->registered || agent_is_given(an->ag, "consul")))
+        (an->registered || agent_has_flag(an->ag, "consul")))
         log_warn("agent",
                  "this agent was not registered with Consul; the registration "
                  "is retried",

@@ -144,7 +144,7 @@ static void gossip_on_news(const struct swim_member *m, enum swim_news what, voi
         gossip_report_member(g, m);
     rpc_regions_changed(g->ag->rpc);
     if (g->finder)
-        finder_news(g->finder);
+        finder_update_regions(g->finder);
 }
 
 static void gossip_on_entropy(void *p, size_t n, void *arg)
@@ -345,10 +345,10 @@ static size_t agent_get_gossip_keys(const struct agent *ag,
     return n;
 }
 
-void gossip_look_again(struct gossip *g)
+void gossip_retry_join(struct gossip *g)
 {
     if (g->joining)
-        joining_again(g->joining);
+        joining_retry(g->joining);
 }
 
 void gossip_rekey(struct gossip *g)
@@ -425,12 +425,12 @@ void gossip_prove(void *agent, const char *region, const char *address)
     rpc_link_verify(((struct agent *)agent)->rpc, region, address);
 }
 
-static void link_lost(uint64_t id, void *arg)
+static void link_on_outgoing_closed(uint64_t id, void *arg)
 {
     server_outgoing_closed(((struct agent *)arg)->server, id);
 }
 
-static void link_gone(uint64_t id, void *arg)
+static void link_on_incoming_closed(uint64_t id, void *arg)
 {
     server_incoming_closed(((struct agent *)arg)->server, id);
 }
@@ -453,8 +453,8 @@ void gossip_link(struct agent *ag)
                                          .may_call = link_may_call,
                                          .message = link_message,
                                          .proved = link_proved,
-                                         .lost = link_lost,
-                                         .disconnected = link_gone,
+                                         .lost = link_on_outgoing_closed,
+                                         .disconnected = link_on_incoming_closed,
                                          .others = link_others,
                                          .region_others = link_region_others,
                                          .region_of = link_region_of,
@@ -583,7 +583,7 @@ void gossip_leave(struct gossip *g, void (*done)(void *arg), void *arg)
     env_timer(g->ag->env, &g->leaving, 0, gossip_check_left, g);
 }
 
-size_t gossip_others(const struct gossip *g)
+size_t gossip_count_others(const struct gossip *g)
 {
     return g->members;
 }

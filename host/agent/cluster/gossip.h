@@ -27,7 +27,7 @@ typedef void gossip_cb(const struct nm_error *e, void *arg);
 void gossip_join(struct gossip *g, const char *address, enum gossip_why why,
                  gossip_cb *done, void *arg);
 /* Returns the number of other members. */
-size_t gossip_others(const struct gossip *g);
+size_t gossip_count_others(const struct gossip *g);
 /* Returns the name of a failed member, or NULL. */
 const char *gossip_failed(const struct gossip *g);
 void gossip_leave(struct gossip *g, void (*done)(void *arg), void *arg);
@@ -42,7 +42,7 @@ void gossip_name_address(struct agent *ag, const char *address); /* "host[:port]
 void named_load(struct agent *ag);
 /* Resolves the configured names again, because a server on an unknown host has appeared.
  */
-void gossip_look_again(struct gossip *g);
+void gossip_retry_join(struct gossip *g);
 
 /* Returns whether members that claim to be servers must prove it
  * (server_options.must_prove). */
@@ -57,7 +57,7 @@ void gossip_stats(const struct gossip *g, struct nm_buf *out);
 /* server_join.c: joins this server to its first peer, using the configured addresses. */
 struct joining;
 struct joining *joining_new(struct agent *ag);
-void joining_again(struct joining *j); /* has no effect within 30 s after the last call */
+void joining_retry(struct joining *j); /* has no effect within 30 s after the last call */
 void joining_stop(struct joining *j);  /* answers of servers can still arrive */
 void joining_free(struct joining *j);
 
@@ -66,7 +66,7 @@ void joining_free(struct joining *j);
 struct finder;
 struct swim;
 struct finder *finder_new(struct agent *ag, const struct swim *swim, const char *self);
-void finder_news(struct finder *f); /* call it when members have changed */
+void finder_update_regions(struct finder *f); /* call it when members have changed */
 void finder_leave(struct finder *f);
 void finder_free(struct finder *f);
 

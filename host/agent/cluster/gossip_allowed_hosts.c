@@ -85,7 +85,7 @@ bool gossip_named(void *agent, const char *host)
     if (host_is_named(ag, host))
         return true;
     if (ag->gossip)
-        gossip_look_again(ag->gossip); /* configured names can have new addresses */
+        gossip_retry_join(ag->gossip); /* configured names can have new addresses */
     return false;
 }
 

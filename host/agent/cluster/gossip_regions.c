@@ -131,7 +131,7 @@ static bool strings_are_equal(const nomad_strings *a, const nomad_strings *b)
 
 /* Updates the addresses of regions that have members, and keeps those of other regions.
  */
-void finder_news(struct finder *f)
+void finder_update_regions(struct finder *f)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *a = nm_arena_new();
     struct round r = { .f = f, .a = a };

@@ -12,14 +12,14 @@
 /* Interval for checking whether a server answers. Discovery resumes when none does. */
 #define SERVER_POLL_NS (10 * NM_SECOND)
 
-struct seeking {
+struct server_discovery {
     struct agent *ag;
-    struct places *places;
+    struct discovery *places;
     struct nm_timer timer;
     int64_t pause;
 };
 
-static void seeking_check(void *arg);
+static void server_discovery_check(void *arg);
 
 /* Sets the servers of the client. An address without a port gets this cluster's RPC port.
  */
@@ -42,43 +42,44 @@ static void caller_set_servers(struct agent *ag, const nomad_strings *l)
         rpc_caller_set_learned(ag->client_caller, &all);
 }
 
-static void seeking_on_places(const nomad_strings *l, void *arg)
+static void server_discovery_on_addresses(const nomad_strings *l, void *arg)
 {
-    struct seeking *s = arg;
+    struct server_discovery *s = arg;
 
     caller_set_servers(s->ag, l);
-    env_timer(s->ag->env, &s->timer, s->pause, seeking_check, s);
+    env_timer(s->ag->env, &s->timer, s->pause, server_discovery_check, s);
     s->pause = nm_backoff_double(s->pause, PAUSE_FIRST, PAUSE_MAX);
 }
 
-static void seeking_check(void *arg)
+static void server_discovery_check(void *arg)
 {
-    struct seeking *s = arg;
+    struct server_discovery *s = arg;
 
     if (rpc_caller_server(s->ag->client_caller)) {
         s->pause = PAUSE_FIRST;
-        env_timer(s->ag->env, &s->timer, SERVER_POLL_NS, seeking_check, s);
+        env_timer(s->ag->env, &s->timer, SERVER_POLL_NS, server_discovery_check, s);
     } else {
-        places_look(s->places, seeking_on_places, s);
+        discovery_start_search(s->places, server_discovery_on_addresses, s);
     }
 }
 
-struct seeking *seeking_new(struct agent *ag, const nomad_strings *entries)
+struct server_discovery *server_discovery_new(struct agent *ag,
+                                              const nomad_strings *entries)
 {
-    struct seeking *s = nm_alloc(sizeof *s);
+    struct server_discovery *s = nm_alloc(sizeof *s);
 
     s->ag = ag;
     s->pause = PAUSE_FIRST;
-    s->places = places_new(ag, entries, places_of_consul(ag, true), true);
-    env_timer(ag->env, &s->timer, 0, seeking_check, s);
+    s->places = discovery_new(ag, entries, consul_make_discovery_query(ag, true), true);
+    env_timer(ag->env, &s->timer, 0, server_discovery_check, s);
     return s;
 }
 
-void seeking_free(struct seeking *s)
+void server_discovery_free(struct server_discovery *s)
 {
     if (!s)
         return;
     env_timer_cancel(s->ag->env, &s->timer);
-    places_free(s->places);
+    discovery_free(s->places);
     free(s);
 }

@@ -17,13 +17,13 @@
 
 struct joining {
     struct agent *ag;
-    struct places *places;
+    struct discovery *places;
     struct nm_arena *arena;
     nomad_strings found;
     uint32_t next, answered;
     struct nm_timer retry;
     int64_t pause, pause_max, give_up;
-    int64_t again_at; /* time before which joining_again() has no effect */
+    int64_t again_at; /* time before which joining_retry() has no effect */
     bool busy;        /* a round is in progress */
     bool required;    /* start_join: the agent stops if this fails */
     bool over;
@@ -33,9 +33,9 @@ static void joining_start_round(void *arg);
 
 static bool joining_is_complete(const struct joining *j)
 {
-    size_t others = gossip_others(j->ag->gossip);
+    size_t others = gossip_count_others(j->ag->gossip);
 
-    return others && (!places_may_change(j->places) ||
+    return others && (!discovery_may_change(j->places) ||
                       (int64_t)others + 1 >= j->ag->cfg->server->bootstrap_expect);
 }
 
@@ -49,7 +49,7 @@ static void joining_finish_round(struct joining *j)
         j->required = false;
         j->give_up = 0;
     }
-    if (!gossip_others(j->ag->gossip) &&
+    if (!gossip_count_others(j->ag->gossip) &&
         (j->required || (j->give_up && env_mono(j->ag->env) > j->give_up))) {
         log_error(
             "gossip",
@@ -61,7 +61,7 @@ static void joining_finish_round(struct joining *j)
         agent_stop(j->ag, false, 1);
         return;
     }
-    if (j->answered == j->found.n && !places_may_change(j->places))
+    if (j->answered == j->found.n && !discovery_may_change(j->places))
         return; /* all addresses are this server: others will join it */
     env_timer(j->ag->env, &j->retry, j->pause, joining_start_round, j);
     j->pause = nm_backoff_double(j->pause, PAUSE_FIRST, j->pause_max);
@@ -112,7 +112,7 @@ static void joining_start_round(void *arg)
     struct joining *j = arg;
 
     j->busy = true;
-    places_look(j->places, joining_on_places, j);
+    discovery_start_search(j->places, joining_on_places, j);
 }
 
 static void strings_append(struct agent *ag, nomad_strings *to, const nomad_strings *l)
@@ -137,8 +137,8 @@ struct joining *joining_new(struct agent *ag)
     j->required = all.n;
     strings_append(ag, &all, &w->retry_join);
     strings_append(ag, &all, &s->retry_join);
-    implied = j->required ? NULL : places_of_consul(ag, false);
-    j->places = places_new(ag, &all, implied, false);
+    implied = j->required ? NULL : consul_make_discovery_query(ag, false);
+    j->places = discovery_new(ag, &all, implied, false);
     j->pause = PAUSE_FIRST;
     j->pause_max = NM_MAX(every ? every : 30 * NM_SECOND, PAUSE_FIRST);
     j->give_up = times ? env_mono(ag->env) + times * j->pause_max : 0;
@@ -147,7 +147,7 @@ struct joining *joining_new(struct agent *ag)
     return j;
 }
 
-void joining_again(struct joining *j)
+void joining_retry(struct joining *j)
 {
     int64_t now = env_mono(j->ag->env);
 
@@ -164,7 +164,7 @@ void joining_stop(struct joining *j)
 {
     j->over = true;
     env_timer_cancel(j->ag->env, &j->retry);
-    places_free(nm_take(&j->places));
+    discovery_free(nm_take(&j->places));
 }
 
 void joining_free(struct joining *j)

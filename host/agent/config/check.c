@@ -246,8 +246,8 @@ static int config_check_joins(const struct nm_agent_config *cfg, struct nm_error
 
     for (size_t i = 0; i < NM_COUNT(all); i++)
         for (uint32_t k = 0; k < all[i].l->n; k++)
-            if (places_is(all[i].l->v[k]) &&
-                places_parse(all[i].l->v[k], a, &plugin, &args, e) < 0)
+            if (discovery_is_query(all[i].l->v[k]) &&
+                discovery_parse_query(all[i].l->v[k], a, &plugin, &args, e) < 0)
                 return nm_error_prepend(e, all[i].key);
     return 0;
 }

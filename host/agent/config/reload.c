@@ -126,8 +126,8 @@ config_make_reloaded(const struct nm_agent_config *old,
     c->acl = NM_SHALLOW(a, nm_agent_acl, old->acl);
     c->acl->replication_token = from->acl->replication_token;
     if (nm_streq(from->tls->cert_from, old->tls->cert_from)) {
-        /* secure_load() already uses the new TLS files; certificate renewal must read the
-         * same files */
+        /* tls_files_load() already uses the new TLS files; certificate renewal must read
+         * the same files */
         c->tls = NM_SHALLOW(a, nm_agent_tls, old->tls);
         c->tls->ca_file = from->tls->ca_file;
         c->tls->cert_file = from->tls->cert_file;
@@ -185,7 +185,7 @@ int agent_reload(struct agent *ag, struct nm_error *reterr)
     if (r == 0)
         cert_store_settle(cfg, ag->set.data_dir, a);
     if (r == 0 && nm_streq(cfg->tls->cert_from, ag->cfg->tls->cert_from))
-        r = secure_load(ag, cfg->tls, reterr);
+        r = tls_files_load(ag, cfg->tls, reterr);
     if (r == 0) {
         if (nm_log_level_parse(cfg->log_level, &level) == 0) {
             nm_log_set_level(level);

@@ -158,7 +158,7 @@ static nomad_strings config_get_local_doubts(struct nm_agent_config *cfg,
     if (!cfg->server->enabled && !cfg->client->enabled)
         return l; /* a partial configuration: the other files define the rest */
     doubts_add(&l, a, config_check_advertise(cfg, &e), &e);
-    doubts_add(&l, a, secure_read(cfg->tls, &tls, &e), &e);
+    doubts_add(&l, a, tls_files_read(cfg->tls, &tls, &e), &e);
     net_tls_free(tls);
     doubts_add(&l, a,
                settings_resolve_local(cfg, settings_find_missing_advertise(cfg) != NULL,

@@ -12,12 +12,12 @@ A(alloc_snapshot, NONE)            /* uses a token of its own */
 A(event_stream, NONE)              /* checked for each topic */
 A(volumes_serve, NONE)                   /* the method of each kind checks the rights */
 A(csi_plugins, NONE)               /* its method checks the rights */
-A(no_volume, CSI_READ)
+A(refuse_volume, CSI_READ)
 A(var_put, NONE)                   /* the method checks the rights */
 A(var_delete, NONE)
-A(var_method, NONE)
+A(refuse_variable_method, NONE)
 A(upgrade_check, OPERATOR_READ)
-A(no_upgrade_check, OPERATOR_READ)
+A(refuse_upgrade_check, OPERATOR_READ)
 A(features_route, NONE) /* the answer is the same in every cluster */
 A(acl_rights, NONE) /* returns what the caller's own token allows */
 A(agent_self, AGENT_READ)
@@ -40,11 +40,11 @@ A(agent_pprof, AGENT_WRITE)
 A(monitor_export, AGENT_READ)
 A(agent_monitor, AGENT_READ)
 A(metrics_route, NONE)
-A(no_method, NONE)
-A(wrong_method, NONE)
-A(no_namespace, NONE)
-A(no_variable, NONE)
-A(not_a_resource, NONE)
-A(not_a_method, NONE)
+A(refuse_method, NONE)
+A(refuse_wrong_method, NONE)
+A(refuse_namespace, NONE)
+A(refuse_variable, NONE)
+A(refuse_resource, NONE)
+A(refuse_method_as_not_found, NONE)
 A(ui_redirect, NONE)
 A(ui_page, NONE)

@@ -71,7 +71,7 @@ static void session_open_stream(struct session *s)
                                                      session_on_stream_end };
     struct nm_error e = { 0 };
 
-    s->call = rpc_stream(place_caller(s->ag, s->req->alloc_id, NULL),
+    s->call = rpc_stream(node_lookup_get_caller(s->ag, s->req->alloc_id, NULL),
                          RPC_allocations_exec, s->req, &events, s);
     if (s->call)
         return;

@@ -67,7 +67,7 @@ static int request_find_node(const struct rpc_method *m, const void *req,
     return nm_empty(id) ? 0 : node_check_exists(arg, m, id, ret, e);
 }
 
-void place_register(struct agent *ag)
+void node_lookup_register(struct agent *ag)
 {
     if (ag->set.server)
         rpc_set_node_lookup(ag->rpc, request_find_node, ag);
@@ -80,8 +80,8 @@ static bool alloc_is_here(const struct agent *ag, const char *alloc_id)
            client_awaits_alloc(ag->client, alloc_id);
 }
 
-struct rpc_caller *place_caller(struct agent *ag, const char *alloc_id,
-                                const char *node_id)
+struct rpc_caller *node_lookup_get_caller(struct agent *ag, const char *alloc_id,
+                                          const char *node_id)
 {
     bool here = ag->client && !ag->server &&
                 (alloc_id ? alloc_is_here(ag, alloc_id)

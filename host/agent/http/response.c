@@ -95,7 +95,8 @@ static bool answer_write(const struct route_row *row, const struct rpc_method *m
 }
 
 /* ---- long answers ------------------------------------------------------------------ */
-#define MANY 200 /* with this many rows or more, a worker thread encodes the answer */
+/* With this many rows or more, a worker thread encodes the answer. */
+#define WORKER_ROWS_MIN 200
 
 /* Returns the number of rows in the lists of an object and of its blocks. */
 static size_t object_count_rows(const struct nomad_schema *s, const void *obj, int depth)
@@ -121,14 +122,14 @@ struct answer_text {
     const void *resp; /* counted reference */
 };
 
-static void text_put(struct nm_buf *out, void *arg)
+static void answer_on_write(struct nm_buf *out, void *arg)
 {
     const struct answer_text *t = arg;
 
     answer_write(t->row, t->method, t->resp, out);
 }
 
-static void text_over(void *arg)
+static void answer_on_done(void *arg)
 {
     struct answer_text *t = arg;
 
@@ -180,7 +181,7 @@ void route_answer(struct route_call *c, const void *resp)
 {
     uint32_t rows = 0;
     const void *shared = answer_get_shared(c, resp, &rows);
-    bool brief = object_count_rows(c->method->resp, resp, 1) < MANY;
+    bool brief = object_count_rows(c->method->resp, resp, 1) < WORKER_ROWS_MIN;
     struct nm_buf out = { 0 };
 
     if (!brief || shared) {
@@ -189,11 +190,11 @@ void route_answer(struct route_call *c, const void *resp)
 
         *t = (struct answer_text){ c->row, c->method, nm_ref_(resp) };
         if (!shared) {
-            http_reply_async(c->r, text_put, text_over, t);
+            http_reply_async(c->r, answer_on_write, answer_on_done, t);
             return;
         }
         snprintf(key, sizeof key, "%p %p %u", (const void *)c->row, shared, rows);
-        http_reply_shared(c->r, key, brief, text_put, text_over, t);
+        http_reply_shared(c->r, key, brief, answer_on_write, answer_on_done, t);
     } else if (answer_write(c->row, c->method, resp, &out)) {
         route_reply_json(c->r, &out);
     } else {

@@ -418,10 +418,11 @@ static const char *request_get_member(const struct route_call *c, const char *ap
 
 static void route_call_row_method(struct route_call *c)
 {
-    struct rpc_caller *to = c->method->mode == RPC_CLIENT
-                                ? place_caller(c->ag, request_get_member(c, "AllocID"),
-                                               request_get_member(c, "NodeID"))
-                                : c->ag->caller;
+    struct rpc_caller *to =
+        c->method->mode == RPC_CLIENT
+            ? node_lookup_get_caller(c->ag, request_get_member(c, "AllocID"),
+                                     request_get_member(c, "NodeID"))
+            : c->ag->caller;
 
     c->pending = rpc_call(to, c->method->id, c->req, route_on_response, c);
 }

@@ -223,14 +223,14 @@ HANDLER(event_stream);
 HANDLER(agent_monitor);
 HANDLER(monitor_export);
 /* routes_unsupported.c */
-HANDLER(wrong_method);
-HANDLER(no_namespace);
-HANDLER(no_variable);
-HANDLER(not_a_resource);
-HANDLER(not_a_method);
-HANDLER(no_upgrade_check);
-HANDLER(var_method);
-HANDLER(no_method);
+HANDLER(refuse_wrong_method);
+HANDLER(refuse_namespace);
+HANDLER(refuse_variable);
+HANDLER(refuse_resource);
+HANDLER(refuse_method_as_not_found);
+HANDLER(refuse_upgrade_check);
+HANDLER(refuse_variable_method);
+HANDLER(refuse_method);
 /* routes_variable.c */
 PREPARE(prepare_var);
 HANDLER(var_put);
@@ -238,7 +238,7 @@ HANDLER(var_delete);
 /* routes_volume.c */
 HANDLER(volumes_serve);
 HANDLER(csi_plugins);
-HANDLER(no_volume);
+HANDLER(refuse_volume);
 PREPARE(prepare_volume_force);
 PREPARE(prepare_volume_secrets);
 PREPARE(prepare_detach);

@@ -56,8 +56,8 @@ static void agent_call_send(struct agent *ag, struct http_request *r,
 
     k->r = r;
     http_on_close(r, agent_call_on_disconnect, k);
-    k->pending =
-        rpc_call(*server ? ag->caller : place_caller(ag, NULL, node), id, q, cb, k);
+    k->pending = rpc_call(*server ? ag->caller : node_lookup_get_caller(ag, NULL, node),
+                          id, q, cb, k);
 }
 
 /* ---- /v1/agent/host ---------------------------------------------------------------- */
@@ -85,7 +85,7 @@ void agent_host(struct agent *ag, struct http_request *r)
         agent_call_send(ag, r, RPC_agent_host, q, q->node_id, q->server_id,
                         agent_call_on_host);
     else
-        route_reply(r, &nm_host_data_schema, about_host(http_arena(r)));
+        route_reply(r, &nm_host_data_schema, host_profile_on_host_call(http_arena(r)));
 }
 
 /* ---- the process ------------------------------------------------------------------- */

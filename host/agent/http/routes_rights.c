@@ -33,7 +33,7 @@ static void rights_reply(struct rights *q)
 
 static void rights_ask_next(struct rights *q);
 
-static void rights_answered(const struct nm_error *e, void *resp, void *arg)
+static void rights_on_answer(const struct nm_error *e, void *resp, void *arg)
 {
     struct rights *q = arg;
 
@@ -47,7 +47,7 @@ static void rights_answered(const struct nm_error *e, void *resp, void *arg)
     rights_ask_next(q);
 }
 
-static void rights_client_gone(void *arg)
+static void rights_on_disconnect(void *arg)
 {
     struct rights *q = arg;
 
@@ -64,8 +64,8 @@ static void rights_ask_next(struct rights *q)
         return;
     }
     q->req->need = need;
-    http_on_close(q->r, rights_client_gone, q);
-    q->pending = rpc_call(q->ag->caller, RPC_acl_allows, q->req, rights_answered, q);
+    http_on_close(q->r, rights_on_disconnect, q);
+    q->pending = rpc_call(q->ag->caller, RPC_acl_allows, q->req, rights_on_answer, q);
 }
 
 void acl_rights(struct agent *ag, struct http_request *r)

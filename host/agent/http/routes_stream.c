@@ -119,7 +119,8 @@ static void stream_open(struct stream *s, enum rpc_method_id id, const void *req
 {
     const char *alloc = http_param(s->r, "AllocID");
 
-    stream_open_at(s, alloc ? place_caller(s->ag, alloc, NULL) : s->ag->caller, id, req);
+    stream_open_at(s, alloc ? node_lookup_get_caller(s->ag, alloc, NULL) : s->ag->caller,
+                   id, req);
 }
 
 /* ---- arguments --------------------------------------------------------------------- */
@@ -439,7 +440,8 @@ void agent_monitor(struct agent *ag, struct http_request *r)
     if (!route_query_options(ag, r, &q->opt))
         return;
     stream_open_at(stream_new(ag, r, q->plain_text ? "text/plain" : "application/json"),
-                   *q->server_id ? ag->caller : place_caller(ag, NULL, q->node_id),
+                   *q->server_id ? ag->caller
+                                 : node_lookup_get_caller(ag, NULL, q->node_id),
                    RPC_agent_monitor, q);
 }
 
@@ -470,6 +472,7 @@ void monitor_export(struct agent *ag, struct http_request *r)
     if (!route_query_options(ag, r, &q->opt))
         return;
     stream_open_at(stream_new(ag, r, q->plain_text ? "text/plain" : "application/json"),
-                   *q->server_id ? ag->caller : place_caller(ag, NULL, q->node_id),
+                   *q->server_id ? ag->caller
+                                 : node_lookup_get_caller(ag, NULL, q->node_id),
                    RPC_agent_monitor_export, q);
 }

@@ -3,50 +3,50 @@
  */
 #include "agent/http/route.h"
 
-void not_a_resource(struct agent *ag, struct http_request *r)
+void refuse_resource(struct agent *ag, struct http_request *r)
 {
     (void)ag;
     http_reply_text(r, 404, "resource not found");
 }
 
-void not_a_method(struct agent *ag, struct http_request *r)
+void refuse_method_as_not_found(struct agent *ag, struct http_request *r)
 {
     (void)ag;
     http_reply_text(r, 404, "Invalid method");
 }
 
-void var_method(struct agent *ag, struct http_request *r)
+void refuse_variable_method(struct agent *ag, struct http_request *r)
 {
     (void)ag;
     http_reply_text(r, 400, "Invalid method");
 }
 
 /* Reports the missing namespace name, whatever the HTTP method is. */
-void no_namespace(struct agent *ag, struct http_request *r)
+void refuse_namespace(struct agent *ag, struct http_request *r)
 {
     (void)ag;
     http_reply_text(r, 400, "Missing Namespace Name");
 }
 
-void no_variable(struct agent *ag, struct http_request *r)
+void refuse_variable(struct agent *ag, struct http_request *r)
 {
     (void)ag;
     http_reply_text(r, 400, "missing variable path");
 }
 
-void no_method(struct agent *ag, struct http_request *r)
+void refuse_method(struct agent *ag, struct http_request *r)
 {
     (void)ag;
     http_reply(r, 405, NULL, NULL, 0);
 }
 
-void wrong_method(struct agent *ag, struct http_request *r)
+void refuse_wrong_method(struct agent *ag, struct http_request *r)
 {
     (void)ag;
     http_reply_text(r, 405, "Invalid method");
 }
 
-void no_upgrade_check(struct agent *ag, struct http_request *r)
+void refuse_upgrade_check(struct agent *ag, struct http_request *r)
 {
     char text[600];
 

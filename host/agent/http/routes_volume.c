@@ -61,7 +61,7 @@ void csi_plugins(struct agent *ag, struct http_request *r)
 
 /* Answers GET /v1/volume/host/create and .../register with "volume not found", as if the
  * last word were a volume ID. */
-void no_volume(struct agent *ag, struct http_request *r)
+void refuse_volume(struct agent *ag, struct http_request *r)
 {
     struct nm_query_meta m = { .known_leader = true, .next_token = "", .index = 1 };
 

@@ -191,7 +191,7 @@ static void export_open(struct rpc_stream *st, void *arg)
     struct export *x;
     int64_t since;
 
-    if (about_stream(ag, st, q->node_id, q->server_id))
+    if (host_profile_on_stream(ag, st, q->node_id, q->server_id))
         return;
     if (export_check_request(ag, q, &since, &e) < 0) {
         rpc_stream_end(st, &e);

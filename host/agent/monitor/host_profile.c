@@ -128,7 +128,7 @@ static void host_get_disks(struct nm_arena *a, nm_dict *to)
         endmntent(f);
 }
 
-struct nm_host_data *about_host(struct nm_arena *a)
+struct nm_host_data *host_profile_on_host_call(struct nm_arena *a)
 {
     struct nm_host_data *h = NM_NEW(a, nm_host_data);
     struct utsname u = { 0 };
@@ -146,10 +146,10 @@ struct nm_host_data *about_host(struct nm_arena *a)
 /* ---- choice of the agent ----------------------------------------------------------- */
 /* Returns the server that must answer instead of this agent. Returns NULL if this agent
  * answers, or with an error in *e. */
-static struct rpc_caller *about_find_server(struct agent *ag, const char *node,
-                                            const char *server,
-                                            const struct rpc_peer *peer, bool stream,
-                                            struct nm_error *e)
+static struct rpc_caller *host_profile_find_server(struct agent *ag, const char *node,
+                                                   const char *server,
+                                                   const struct rpc_peer *peer,
+                                                   bool stream, struct nm_error *e)
 {
     const char *address = ag->server ? server_address(ag->server, server) : NULL;
     struct rpc_caller *to = NULL;
@@ -166,11 +166,12 @@ static struct rpc_caller *about_find_server(struct agent *ag, const char *node,
     return to;
 }
 
-bool about_stream(struct agent *ag, struct rpc_stream *st, const char *node,
-                  const char *server)
+bool host_profile_on_stream(struct agent *ag, struct rpc_stream *st, const char *node,
+                            const char *server)
 {
     struct nm_error e = { 0 };
-    struct rpc_caller *to = about_find_server(ag, node, server, &st->peer, true, &e);
+    struct rpc_caller *to =
+        host_profile_find_server(ag, node, server, &st->peer, true, &e);
 
     if (to)
         rpc_stream_forward(st, to);
@@ -181,11 +182,12 @@ bool about_stream(struct agent *ag, struct rpc_stream *st, const char *node,
 
 /* Forwards or refuses a call, and returns true if it did. Without access control, an
  * agent answers only with enable_debug. */
-static bool about_call(struct agent *ag, struct rpc_call *c, const char *node,
-                       const char *server)
+static bool host_profile_forward_or_refuse(struct agent *ag, struct rpc_call *c,
+                                           const char *node, const char *server)
 {
     struct nm_error e = { 0 };
-    struct rpc_caller *to = about_find_server(ag, node, server, &c->peer, false, &e);
+    struct rpc_caller *to =
+        host_profile_find_server(ag, node, server, &c->peer, false, &e);
 
     if (to) {
         rpc_call_forward(c, to);
@@ -203,16 +205,16 @@ static const char *agent_get_id(const struct agent *ag)
     return ag->client ? client_node_id(ag->client) : server_node_id(ag->server);
 }
 
-static void about_reply_host(struct rpc_call *c, void *arg)
+static void host_profile_reply_host(struct rpc_call *c, void *arg)
 {
     const struct nm_host_data_request *q = c->req;
     struct nm_host_data_response *r = c->resp;
     struct agent *ag = arg;
 
-    if (about_call(ag, c, q->node_id, q->server_id))
+    if (host_profile_forward_or_refuse(ag, c, q->node_id, q->server_id))
         return;
     r->agent_id = nm_arena_str(c->arena, agent_get_id(ag));
-    r->host_data = about_host(c->arena);
+    r->host_data = host_profile_on_host_call(c->arena);
     rpc_reply(c);
 }
 
@@ -229,14 +231,14 @@ static bool profile_is_known(const char *type, const char *name)
 }
 
 /* Answers with the command line. Profiles of Go's runtime do not exist here. */
-static void about_reply_profile(struct rpc_call *c, void *arg)
+static void host_profile_reply(struct rpc_call *c, void *arg)
 {
     const struct nm_agent_pprof_request *q = c->req;
     struct nm_agent_pprof_response *r = c->resp;
     struct agent *ag = arg;
     struct nm_error e = { 0 };
 
-    if (about_call(ag, c, q->node_id, q->server_id))
+    if (host_profile_forward_or_refuse(ag, c, q->node_id, q->server_id))
         return;
     if (!strcmp(q->req_type, "cmdline")) {
         struct nm_buf text = { 0 };
@@ -262,8 +264,8 @@ static void about_reply_profile(struct rpc_call *c, void *arg)
     rpc_fail(c, &e);
 }
 
-void about_register(struct agent *ag)
+void host_profile_register(struct agent *ag)
 {
-    rpc_handle(ag->rpc, RPC_agent_host, about_reply_host, ag);
-    rpc_handle(ag->rpc, RPC_agent_profile, about_reply_profile, ag);
+    rpc_handle(ag->rpc, RPC_agent_host, host_profile_reply_host, ag);
+    rpc_handle(ag->rpc, RPC_agent_profile, host_profile_reply, ag);
 }

@@ -19,7 +19,7 @@
 #define RESERVOIR 128 /* number of samples stored for quantiles */
 #define LABELS_MAX 32
 /* time after which a counter or sample that was not recorded is removed, as in Nomad */
-#define FORGET NM_MINUTE
+#define ENTRY_IDLE_MAX NM_MINUTE
 
 struct entry {
     enum nm_metric_type type;
@@ -160,7 +160,8 @@ static void metrics_start_interval(struct metrics *m, int64_t now)
     for (struct nm_map_iter it = { 0 }; nm_map_next(m->now.entries, &it);) {
         struct entry *old = it.val, *e;
         const char *l[2 * LABELS_MAX];
-        if (now - old->set_at > (old->type == NM_GAUGE ? 2 * m->interval_ns : FORGET))
+        if (now - old->set_at >
+            (old->type == NM_GAUGE ? 2 * m->interval_ns : ENTRY_IDLE_MAX))
             continue;
         e = nm_alloc(sizeof *e);
         e->type = old->type;

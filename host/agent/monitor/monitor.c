@@ -108,7 +108,7 @@ static void monitor_open(struct rpc_stream *st, void *arg)
     enum nm_log_level level = NM_LOG_INFO;
     struct monitor *m;
 
-    if (about_stream(ag, st, q->node_id, q->server_id))
+    if (host_profile_on_stream(ag, st, q->node_id, q->server_id))
         return;
     nm_log_level_parse(q->log_level, &level);
     m = nm_alloc(sizeof *m);

@@ -5,7 +5,7 @@
 #include "base/clock.h"
 
 /* ---- tokens ------------------------------------------------------------------------ */
-static bool is_set(const char *rfc3339)
+static bool time_is_set(const char *rfc3339)
 {
     struct nm_time t;
 
@@ -41,7 +41,7 @@ void cli_print_token(struct cli *c, const json_t *t)
     cli_row(&k, "Global|%s", json_bool(t, "Global") ? "true" : "false");
     cli_row(&k, "Create Time|%s", cli_go_time(c, json_text(t, "CreateTime")));
     cli_row(&k, "Expiry Time|%s",
-            is_set(json_text(t, "ExpirationTime"))
+            time_is_set(json_text(t, "ExpirationTime"))
                 ? cli_go_time(c, json_text(t, "ExpirationTime"))
                 : "");
     cli_row(&k, "Create Index|%lld", (long long)json_int(t, "CreateIndex"));
@@ -255,7 +255,7 @@ int cli_acl_token_list(struct cli *c)
         json_array_foreach(list, i, t)
         {
             struct nm_time end;
-            bool expires = is_set(json_text(t, "ExpirationTime"));
+            bool expires = time_is_set(json_text(t, "ExpirationTime"));
             bool over = expires &&
                         nm_time_parse(json_text(t, "ExpirationTime"), &end) == 0 &&
                         nm_time_to_ns(end) < nm_now_ns();
@@ -274,7 +274,7 @@ int cli_acl_token_list(struct cli *c)
 }
 
 /* ---- policies ---------------------------------------------------------------------- */
-static json_t *job_acl(struct cli *c)
+static json_t *job_acl_from_options(struct cli *c)
 {
     const char *job = nm_s(cli_value(c, "job")), *group = nm_s(cli_value(c, "group"));
     const char *ns = cli_value(c, "namespace");
@@ -302,7 +302,7 @@ int cli_acl_policy_apply(struct cli *c)
         return cli_fail("Failed to read file: open %s: %s", c->args[1], cli_errno(r));
     body = json_pack("{s:s, s:s, s:s, s:o}", "Name", c->args[0], "Description",
                      nm_s(cli_value(c, "description")), "Rules", nm_buf_cstr(&text),
-                     "JobACL", job_acl(c));
+                     "JobACL", job_acl_from_options(c));
     cli_check_rules(c, nm_buf_cstr(&text));
     nm_buf_done(&text);
     c->ns = "";

@@ -417,7 +417,7 @@ static int read_config(struct cli *c, json_t *method)
     return 0;
 }
 
-static int fill_method(struct cli *c, json_t *m)
+static int method_apply_options(struct cli *c, json_t *m)
 {
     static const char *const names[][2] = { { "type", "Type" },
                                             { "token-locality", "TokenLocality" },
@@ -452,7 +452,7 @@ int cli_acl_auth_method_create(struct cli *c)
     if (!cli_given(c, "config"))
         return cli_fail("Must provide ACL auth method config in JSON format");
     m = json_pack("{s:s}", "Name", name);
-    r = fill_method(c, m);
+    r = method_apply_options(c, m);
     if (r == 0 && cli_put(c, m, &made, "/v1/acl/auth-method") < 0)
         r = cli_fail("Error creating ACL auth method: %s", c->err.what);
     json_decref(m);
@@ -480,7 +480,7 @@ int cli_acl_auth_method_update(struct cli *c)
 
     if (get_method(c, &m) < 0)
         return cli_fail("Error when retrieving ACL auth method: %s", c->err.what);
-    r = fill_method(c, m);
+    r = method_apply_options(c, m);
     if (r == 0 &&
         cli_put(c, m, &changed, "/v1/acl/auth-method/%s", cli_esc(c, c->args[0])) < 0)
         r = cli_fail("Error updating ACL auth method: %s", c->err.what);

@@ -22,7 +22,7 @@ static const char page[] =
 
 /* Listens at host:port. Returns a descriptor, or -1 with the message of Go's client in
  * c->err. */
-static int listen_at(struct cli *c, const char *address)
+static int callback_listen(struct cli *c, const char *address)
 {
     const struct addrinfo hints = { .ai_socktype = SOCK_STREAM, .ai_flags = AI_PASSIVE };
     const char *colon = strrchr(address, ':');
@@ -165,7 +165,7 @@ static bool browser_accept(struct cli *c, int fd, const char **ret_query)
     return ours;
 }
 
-static const char *wait_for_it(struct cli *c, int listener)
+static const char *callback_wait(struct cli *c, int listener)
 {
     struct pollfd p = { .fd = listener, .events = POLLIN };
     const char *query = NULL;
@@ -229,7 +229,7 @@ static int oidc_run_steps(struct cli *c, const char *method, const char *back,
         return r;
     open_page(json_text(url, "AuthURL"));
     json_decref(url);
-    query = wait_for_it(c, listener);
+    query = callback_wait(c, listener);
     if (!query)
         return c->err.code;
     body =
@@ -248,7 +248,7 @@ int cli_login_oidc(struct cli *c, const char *method, json_t **ret)
 
     if (nm_empty(address))
         address = "localhost:4649";
-    listener = listen_at(c, address);
+    listener = callback_listen(c, address);
     if (listener < 0)
         return c->err.code;
     r = oidc_run_steps(c, method,

@@ -229,7 +229,7 @@ struct followed {
     int quiet; /* seconds without data since the allocation ended */
 };
 
-static bool still_runs(void *arg)
+static bool alloc_is_still_running(void *arg)
 {
     struct followed *f = arg;
     json_t *a = NULL;
@@ -271,7 +271,7 @@ static int logs_print(struct cli *c, const char *alloc, const char *const *route
         src[i].path = nm_arena_printf(c->arena, "%s&follow=%s%s", routes[i],
                                       follow ? "true" : "false", from);
     }
-    r = cli_streams(c, src, n, follow ? still_runs : NULL, &followed);
+    r = cli_streams(c, src, n, follow ? alloc_is_still_running : NULL, &followed);
     for (size_t i = 0; i < n; i++) {
         nm_buf_done(&f[i].text);
         *ret += f[i].written;

@@ -6,7 +6,7 @@
 
 #include "base/clock.h"
 
-static void many_allocs(struct cli *c, json_t *list)
+static void allocs_print_list(struct cli *c, json_t *list)
 {
     cli_print_allocs(c, list, cli_flag(c, "verbose"));
 }
@@ -17,7 +17,7 @@ int cli_find_alloc(struct cli *c, const char *id, json_t **ret)
 {
     json_t *stub = NULL;
     int r = cli_find_id(c, "querying allocation", "allocation", "/v1/allocations", id,
-                        many_allocs, &stub);
+                        allocs_print_list, &stub);
 
     if (r) {
         cli_hint_no_alloc(c, id);
@@ -104,7 +104,7 @@ static void alloc_print_summary(struct cli *c, const json_t *a)
     cli_kv_print(&t);
 }
 
-static bool is_dynamic(const json_t *a, const char *label)
+static bool port_is_dynamic(const json_t *a, const char *label)
 {
     const json_t *nets = json_member(
         json_member(json_member(a, "AllocatedResources"), "Shared"), "Networks");
@@ -144,7 +144,7 @@ static void alloc_print_addresses(struct cli *c, const json_t *a)
         if (json_int(p, "To") > 0)
             snprintf(to, sizeof to, " -> %lld", (long long)json_int(p, "To"));
         cli_row(&t, "*%s|%s|%s%s%s:%lld%s", json_text(p, "Label"),
-                is_dynamic(a, json_text(p, "Label")) ? "yes" : "no", v6 ? "[" : "",
+                port_is_dynamic(a, json_text(p, "Label")) ? "yes" : "no", v6 ? "[" : "",
                 json_text(p, "HostIP"), v6 ? "]" : "", (long long)json_int(p, "Value"),
                 to);
     }
@@ -320,7 +320,7 @@ static void task_print_events(struct cli *c, const json_t *state)
     cli_table_print(&t, "");
 }
 
-static void short_tasks(struct cli *c, const json_t *a)
+static void alloc_print_short(struct cli *c, const json_t *a)
 {
     struct cli_table t = { 0 };
     const json_t *states = json_member(a, "TaskStates");
@@ -403,7 +403,7 @@ int cli_alloc_status(struct cli *c)
     cli_web_set_link(c, "View allocation details",
                      nm_arena_printf(c->arena, "/ui/allocations/%s", json_text(a, "ID")));
     if (cli_flag(c, "short")) {
-        short_tasks(c, a);
+        alloc_print_short(c, a);
         json_decref(a);
         return 0;
     }

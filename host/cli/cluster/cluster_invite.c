@@ -78,7 +78,7 @@ static void request_refuse(struct invite_server *d, struct http_request *r,
     http_reply_text(r, 403, reason);
 }
 
-static bool knows_secret(const struct invite_server *d, const json_t *asked)
+static bool request_has_secret(const struct invite_server *d, const json_t *asked)
 {
     uint8_t given[CLUSTER_SECRET] = { 0 };
 
@@ -137,7 +137,7 @@ static void on_join(struct http_request *r, void *arg)
     const char *body = http_body(r, &n);
     json_t *asked = json_loadb(body ? body : "", n, 0, NULL);
 
-    if (!knows_secret(d, asked))
+    if (!request_has_secret(d, asked))
         request_refuse(
             d, r,
             "the join token is wrong, or belongs to an earlier invitation: copy the "

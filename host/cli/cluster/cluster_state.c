@@ -58,7 +58,7 @@ static void aliases_add(json_t *list, const char *names)
 /* Returns the secret of the ACL bootstrap token, or "". The text must be a UUID, because
  * it comes from a folder that the agent can write to, and is copied to a file that shells
  * read. */
-static const char *first_token(const struct cluster *k)
+static const char *bootstrap_token_read(const struct cluster *k)
 {
     const char *path =
         nm_arena_printf(k->c->arena, "%s/server/acl-bootstrap-token", k->data);
@@ -92,9 +92,9 @@ static int state_rebuild(struct cluster *k)
                          json_member(json_member(server, "server_join"), "retry_join"),
                          "Names", cluster_host_name(k->c), address, "Expect",
                          json_member(server, "bootstrap_expect"), "Encrypt",
-                         json_member(server, "encrypt"), "Token", first_token(k), "Jobs",
-                         json_bool(json_member(cfg, "client"), "enabled"), "Valid",
-                         (json_int_t)(own.not_after - own.not_before));
+                         json_member(server, "encrypt"), "Token", bootstrap_token_read(k),
+                         "Jobs", json_bool(json_member(cfg, "client"), "enabled"),
+                         "Valid", (json_int_t)(own.not_after - own.not_before));
     json_decref(cfg);
     return k->state ? 0
                     : cli_fail("%s/cluster.json does not belong to a server: only "
@@ -118,7 +118,7 @@ static json_t *agent_list_read(const struct cluster *k, const char *name)
 
 /* Returns the address of a server of this region: "10.0.0.12" for "global
  * 10.0.0.12:4648". */
-static const char *host_in(const struct cluster *k, const char *member)
+static const char *member_get_host(const struct cluster *k, const char *member)
 {
     const char *space = strrchr(member, ' '), *port = strrchr(member, ':');
     const char *region = json_text(k->state, "Region");
@@ -152,7 +152,7 @@ static void state_update(const struct cluster *k)
         json_object_set_new(k->state, "Encrypt", json_string(key));
     json_array_foreach(members, i, v)
     {
-        host = json_is_string(v) ? host_in(k, json_string_value(v)) : NULL;
+        host = json_is_string(v) ? member_get_host(k, json_string_value(v)) : NULL;
         if (host)
             cluster_add_server(k, host);
     }

@@ -80,7 +80,7 @@ void cli_hint_values(struct cli *c, const json_t *o, const char *in)
 }
 
 /* ---- blocks ------------------------------------------------------------------------ */
-static bool has_row(const struct nomad_schema *s, const char *name)
+static bool schema_has_field(const struct nomad_schema *s, const char *name)
 {
     for (uint32_t i = 0; i < s->n; i++) {
         const struct nomad_field *f =
@@ -105,7 +105,7 @@ const char *cli_find_place(struct cli *c, const char *name)
     if (!strcmp(name, "id") || !strcmp(name, "name")) /* every object has them */
         return NULL;
     for (size_t i = 0; i < NM_COUNT(blocks); i++)
-        if (has_row(blocks[i].of, name))
+        if (schema_has_field(blocks[i].of, name))
             text = text ? nm_arena_printf(c->arena, "%s or %s", text, blocks[i].what)
                         : blocks[i].what;
     return text;

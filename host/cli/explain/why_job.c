@@ -8,8 +8,8 @@
 #include "rules/rules.h"
 
 /* tasks that were restarted longer ago count as healthy */
-#define LATELY (10 * NM_MINUTE)
-#define MOST 5 /* limit of printed problems */
+#define RECENT_NS (10 * NM_MINUTE)
+#define PROBLEMS_MAX 5 /* limit of printed problems */
 
 /* ---- tasks ------------------------------------------------------------------------- */
 /* Returns true if the task should run, but does not, or was restarted recently. */
@@ -25,7 +25,7 @@ static bool task_is_failing(const json_t *alloc, const json_t *state)
            (strcmp(json_text(state, "State"), "running") ||
             json_is_false(
                 json_member(json_member(alloc, "DeploymentStatus"), "Healthy")) ||
-            (json_int(state, "Restarts") && nm_now_ns() - last < LATELY));
+            (json_int(state, "Restarts") && nm_now_ns() - last < RECENT_NS));
 }
 
 static void hint_task(struct cli *c, const json_t *alloc, const char *task,
@@ -67,7 +67,7 @@ static void hint_tasks(struct cli *c, const json_t *allocs)
         const char *key =
             nm_arena_printf(c->arena, "%s/%s", task, json_text(e, "DisplayMessage"));
 
-        if (!e || nm_map_get(reported, key) || nm_map_count(reported) == MOST)
+        if (!e || nm_map_get(reported, key) || nm_map_count(reported) == PROBLEMS_MAX)
             continue;
         nm_map_put(reported, key, c);
         hint_task(c, a, task, e);

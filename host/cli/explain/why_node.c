@@ -5,7 +5,7 @@
 #include "cli/cli_internal.h"
 #include "model/model.h"
 
-#define MOST 5 /* limit of names */
+#define NAMES_MAX 5 /* limit of names */
 
 /* A list of different names, "a, b, c ...". */
 struct names {
@@ -21,9 +21,9 @@ static void names_add(struct names *l, const char *name)
     for (const char *at = l->text; (at = strstr(at, name)); at += len)
         if ((at == l->text || at[-1] == ' ') && (!at[len] || at[len] == ','))
             return;
-    if (l->n < MOST)
+    if (l->n < NAMES_MAX)
         l->text = nm_arena_printf(l->c->arena, "%s%s%s", l->text, l->n ? ", " : "", name);
-    else if (l->n == MOST)
+    else if (l->n == NAMES_MAX)
         l->text = nm_arena_printf(l->c->arena, "%s ...", l->text);
     l->n++;
 }
@@ -73,7 +73,8 @@ static void hint_no_node(struct cli *c, const json_t *job, const json_t *nodes)
 
 /* ---- constraints ------------------------------------------------------------------ */
 /* Returns the value of "${...}" on a node, or NULL if it is not set. */
-static const char *value_on(struct cli *c, const json_t *node, const char *target)
+static const char *node_resolve_target(struct cli *c, const json_t *node,
+                                       const char *target)
 {
     static const char *const members[][2] = {
         { "node.unique.name", "Name" },      { "node.unique.id", "ID" },
@@ -205,7 +206,7 @@ static void hint_secret_stores(struct cli *c, const json_t *job, const char *tar
     {
         json_t *node = NULL;
 
-        if (asked == MOST || !cli_job_allows_node(job, stub) ||
+        if (asked == NAMES_MAX || !cli_job_allows_node(job, stub) ||
             cli_get(c, &node, "/v1/node/%s", json_text(stub, "ID")) < 0)
             continue;
         asked++;
@@ -242,10 +243,10 @@ static void hint_constraint(struct cli *c, const json_t *job, const json_t *grou
     {
         const char *value;
 
-        if (l.n == MOST || !cli_job_allows_node(job, stub) ||
+        if (l.n == NAMES_MAX || !cli_job_allows_node(job, stub) ||
             cli_get(c, &node, "/v1/node/%s", json_text(stub, "ID")) < 0)
             continue;
-        value = value_on(c, node, target);
+        value = node_resolve_target(c, node, target);
         names_add(&l, nm_arena_printf(c->arena, "%s%s%s on \"%s\"",
                                       value ? "\"" : "not set", nm_s(value),
                                       value ? "\"" : "", json_text(stub, "Name")));

@@ -85,7 +85,7 @@ void cli_hint_empty(struct cli *c)
 
 /* Returns the command that lists the objects on which the running command acts: "job
  * status" for "job stop", "acl token list" for "acl token create"; or "". */
-static const char *shown_by(struct cli *c)
+static const char *command_find_list_command(struct cli *c)
 {
     static const char *const words[] = { "status", "list" };
     const char *path = c->cmd->path, *last = strrchr(path, ' ');
@@ -108,7 +108,7 @@ void cli_hint_unsure(struct cli *c, const char *look)
         return;
     c->unsure = false; /* already reported */
     if (!*look)
-        look = shown_by(c);
+        look = command_find_list_command(c);
     fprintf(stderr,
             "\n==> The connection was lost before the server answered, but the change "
             "may have been made. Check this before you repeat the command%s%s\n",

@@ -4,7 +4,7 @@
  * instances. */
 #include "cli/cli_internal.h"
 
-#define MOST 3 /* limit of printed nodes */
+#define NODES_MAX 3 /* limit of printed nodes */
 
 /* Returns the node's error about the plugin, or NULL if it is healthy there. */
 static const char *plugin_get_error(struct cli *c, const json_t *node, const char *plugin)
@@ -58,11 +58,11 @@ static void hint_plugin_job(struct cli *c, const char *ns, const char *job,
             if (strcmp(json_text(a, "ClientStatus"), "running"))
                 continue;
             lives = true;
-            if (*told < MOST)
+            if (*told < NODES_MAX)
                 hint_plugin_alloc(&at, a, plugin, told);
         }
     c->curl = at.curl;
-    if (!lives && *told < MOST) {
+    if (!lives && *told < NODES_MAX) {
         fprintf(cli_hint_stream(c),
                 "\n==> Storage plugin \"%s\": no task of its job \"%s\" is running. To "
                 "see the reason: nomad job status -namespace %s %s\n",

@@ -9,8 +9,8 @@
 
 /* ---- validation ------------------------------------------------------------------- */
 
-static void check_one(struct cli *c, const json_t *group, const json_t *task,
-                      const json_t *t)
+static void template_check_syntax(struct cli *c, const json_t *group, const json_t *task,
+                                  const json_t *t)
 {
     struct nm_error e = { 0 };
     const char *text = json_text(t, "EmbeddedTmpl");
@@ -80,7 +80,7 @@ void cli_check_tasks(struct cli *c, const json_t *job)
             check_config(c, group, task);
         if (c->hooks->check_template)
             json_array_foreach(json_member(task, "Templates"), n, t)
-                check_one(c, group, task, t);
+                template_check_syntax(c, group, task, t);
     }
     json_decref(complete);
 }
@@ -93,7 +93,8 @@ struct missing {
     bool denied;
 };
 
-static const char *next_missing(struct cli *c, const char *text, struct missing *ret)
+static const char *missing_variable_parse_next(struct cli *c, const char *text,
+                                               struct missing *ret)
 {
     static const char begin[] = "nomad.var.block(";
     const char *at = strstr(text, begin), *end;
@@ -167,7 +168,7 @@ const char *cli_variable_advice(struct cli *c, const json_t *alloc, const char *
     const char *all = "";
     struct missing m;
 
-    while ((text = next_missing(c, text, &m)))
+    while ((text = missing_variable_parse_next(c, text, &m)))
         all = nm_arena_printf(c->arena, "%s%s%s", all, *all ? lead : "",
                               variable_hint_format(c, alloc, &m));
     return *all ? all : NULL;

@@ -122,7 +122,7 @@ static bool diff_is_edited(const json_t *d)
     return !strcmp(json_text(d, "Type"), "Edited");
 }
 
-static bool has_body(const json_t *d)
+static bool diff_has_members(const json_t *d)
 {
     return json_array_size(json_member(d, "Fields")) ||
            json_array_size(json_member(d, "Objects"));
@@ -172,7 +172,7 @@ static void diff_put_group(struct out *o, const json_t *d, size_t mark)
     diff_get_widths(json_member(d, "Fields"), json_member(d, "Objects"), &name, &inner);
     json_array_foreach(json_member(d, "Tasks"), i, t) inner =
         NM_MAX(inner, strlen(diff_marker(t)));
-    if ((diff_is_edited(d) || o->verbose) && has_body(d)) {
+    if ((diff_is_edited(d) || o->verbose) && diff_has_members(d)) {
         diff_put_block(o, json_member(d, "Fields"), json_member(d, "Objects"), indent,
                        name, inner, 0);
         nm_buf_putc(o->b, '\n');
@@ -191,7 +191,7 @@ void cli_diff_text(const json_t *d, bool color, bool verbose, struct nm_buf *out
     diff_get_widths(json_member(d, "Fields"), json_member(d, "Objects"), &name, &mark);
     json_array_foreach(json_member(d, "TaskGroups"), i, g) mark =
         NM_MAX(mark, strlen(diff_marker(g)));
-    if ((diff_is_edited(d) || verbose) && has_body(d)) {
+    if ((diff_is_edited(d) || verbose) && diff_has_members(d)) {
         diff_put_block(&o, json_member(d, "Fields"), json_member(d, "Objects"), 0, name,
                        mark, 0);
         nm_buf_putc(out, '\n');

@@ -198,7 +198,7 @@ int cli_eval_status(struct cli *c)
 /* ---- eval delete ------------------------------------------------------------------- */
 /* Checks that the evaluation broker is paused, because it could process an evaluation
  * while it is deleted. */
-static int broker_paused(struct cli *c)
+static int broker_check_paused(struct cli *c)
 {
     json_t *answer = NULL;
     bool paused;
@@ -230,7 +230,7 @@ int cli_eval_delete(struct cli *c)
         return cli_fail("Error validating command args and flags: evaluation ID and "
                         "filter flag can't "
                         "be used together");
-    if ((r = broker_paused(c)))
+    if ((r = broker_check_paused(c)))
         return r;
     if (filter &&
         cli_get(c, &answer, "/v1/evaluations/count?filter=%s", cli_esc(c, filter)) < 0)

@@ -47,7 +47,7 @@ static bool is_url(const char *path)
     return nm_has_prefix(path, "http://") || nm_has_prefix(path, "https://");
 }
 
-static int cannot_read(struct cli *c, const char *path, int code)
+static int job_file_fail_read(struct cli *c, const char *path, int code)
 {
     struct hcl_io io = cli_io(c);
 
@@ -136,13 +136,13 @@ static json_t *job_from_json(struct cli *c, const struct nm_buf *text, int *ret_
 /* Escapes "%{" as "%%{" again in a driver's configuration, because the node parses it as
  * a template a second time. The job file wrote %%{ and meant literal text, not a
  * directive. A file that escapes it twice (%%%{) is accepted, too. */
-static void keep_percent(struct nm_arena *a, struct nm_value *v)
+static void value_escape_directives(struct nm_arena *a, struct nm_value *v)
 {
     struct nm_buf b = { 0 };
 
     if (v->type == NM_LIST || v->type == NM_MAP) {
         for (size_t i = 0; i < v->n; i++)
-            keep_percent(a, v->v[i]); /* the parser limits the depth */
+            value_escape_directives(a, v->v[i]); /* the parser limits the depth */
     } else if (v->type == NM_STRING && strstr(v->s, "%{")) {
         for (size_t i = 0; i < v->len; i++) {
             if (v->s[i] == '%' && v->s[i + 1] == '{' && (!i || v->s[i - 1] != '%'))
@@ -154,14 +154,14 @@ static void keep_percent(struct nm_arena *a, struct nm_value *v)
     }
 }
 
-static void keep_texts(struct nm_arena *a, const struct nm_job *job)
+static void job_escape_driver_configs(struct nm_arena *a, const struct nm_job *job)
 {
     for (uint32_t i = 0; i < job->task_groups.n; i++) {
         const struct nm_task_group *tg = NM_AT(nm_task_group, job->task_groups, i);
 
         for (uint32_t k = 0; k < tg->tasks.n; k++)
             if (NM_AT(nm_task, tg->tasks, k)->config)
-                keep_percent(a, NM_AT(nm_task, tg->tasks, k)->config);
+                value_escape_directives(a, NM_AT(nm_task, tg->tasks, k)->config);
     }
 }
 
@@ -239,7 +239,7 @@ static json_t *job_from_hcl(struct cli *c, const char *name, const struct nm_buf
             fputs(nm_buf_cstr(&out), stderr);
             nm_buf_clear(&out);
         }
-        keep_texts(c->arena, job);
+        job_escape_driver_configs(c->arena, job);
         nm_json_encode(&nm_job_schema, job, NM_JSON_CLIENT, &out);
         ret = json_loadb((const char *)out.p, out.n, 0, NULL);
     }
@@ -274,7 +274,7 @@ json_t *cli_read_job_file(struct cli *c, const char *path, int *ret_exit)
     r = is_url(path) ? cli_download(c, path, NM_HCL_FILE_MAX, &text)
                      : cli_read_text(c, path, NM_HCL_FILE_MAX, &text);
     if (r < 0)
-        *ret_exit = cannot_read(c, path, r);
+        *ret_exit = job_file_fail_read(c, path, r);
     else if (cli_flag(c, "json"))
         job = job_from_json(c, &text, ret_exit);
     else

@@ -105,7 +105,7 @@ static const char mesh_example[] =
     "  }\n"
     "}\n";
 
-static const char *without_comments(struct cli *c, const char *text)
+static const char *text_remove_comments(struct cli *c, const char *text)
 {
     struct nm_buf b = { 0 };
     const char *s;
@@ -189,7 +189,7 @@ int cli_job_init(struct cli *c)
     if (!text)
         return 1;
     if (cli_flag(c, "short"))
-        text = without_comments(c, text);
+        text = text_remove_comments(c, text);
     fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0660);
     if (fd < 0)
         return cli_fail("Failed to write '%s': %s", path, strerror(errno));

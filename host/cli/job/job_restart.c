@@ -106,7 +106,7 @@ static bool text_is_set(const char *id)
     return *id != '\0';
 }
 
-static bool is_decided(const char *status)
+static bool status_is_decided(const char *status)
 {
     return strcmp(status, "pending") != 0;
 }
@@ -150,7 +150,7 @@ static void alloc_wait_replaced(struct restart *r, const json_t *a)
         c, "    ",
         "Allocation \"%s\" replaced by \"%s\", waiting for \"%s\" to start running",
         cli_id(c, id), cli_id(c, next), cli_id(c, next));
-    status = alloc_wait_for(c, next, "ClientStatus", is_decided);
+    status = alloc_wait_for(c, next, "ClientStatus", status_is_decided);
     if (status)
         cli_print_event(c, "    ", "Allocation \"%s\" is \"%s\"", cli_id(c, next),
                         status);
@@ -197,7 +197,7 @@ static bool restart_confirm_next(struct restart *r, const char *reason)
     }
 }
 
-static bool next_batch(struct restart *r, size_t errors_before)
+static bool restart_may_continue(struct restart *r, size_t errors_before)
 {
     if (r->errors_n > errors_before && !cli_flag(r->c, "yes")) {
         if (!r->ask_error)
@@ -277,7 +277,7 @@ static int restart_all(struct restart *r, const char *job, json_t *list)
             cli_print_event(r->c, "==> ", "Restarting %zu%s batch of %zu allocations",
                             i / batch + 1, ordinal_format(i / batch + 1), to - i);
         restart_batch(r, list, i, to);
-        if (to < n && !next_batch(r, errors_before)) {
+        if (to < n && !restart_may_continue(r, errors_before)) {
             cli_print_event(
                 r->c, "==> ",
                 "Job restart stopped: %zu of %zu allocations were not restarted", n - to,

@@ -18,12 +18,12 @@ static void response_print_warnings(const json_t *answer)
         printf("Job Warnings:\n%s\n\n", json_text(answer, "Warnings"));
 }
 
-static bool is_periodic(const json_t *job)
+static bool job_json_is_periodic(const json_t *job)
 {
     return json_is_object(json_member(job, "Periodic"));
 }
 
-static bool is_parameterized(const json_t *job)
+static bool job_json_is_parameterized(const json_t *job)
 {
     return json_is_object(json_member(job, "ParameterizedJob"));
 }
@@ -108,14 +108,14 @@ static json_t *job_regions(const json_t *job)
     return (json_t *)(uintptr_t)json_member(json_member(job, "Multiregion"), "Regions");
 }
 
-static int after_register(struct cli *c, const json_t *job, const json_t *answer)
+static int registration_report(struct cli *c, const json_t *job, const json_t *answer)
 {
     const char *eval = json_text(answer, "EvalID");
     int r;
 
-    if (!*eval || is_periodic(job) || is_parameterized(job)) {
+    if (!*eval || job_json_is_periodic(job) || job_json_is_parameterized(job)) {
         puts("Job registration successful");
-        if (is_periodic(job) && !is_parameterized(job)) {
+        if (job_json_is_periodic(job) && !job_json_is_parameterized(job)) {
             json_t *plan = NULL, *body = json_pack("{s:O, s:b}", "Job", job, "Diff", 0);
             if (cli_put(c, body, &plan, "/v1/job/%s/plan",
                         cli_esc(c, json_text(job, "ID"))) == 0 &&
@@ -187,7 +187,7 @@ int cli_job_run(struct cli *c)
             /* Print the link before the monitor starts, because the user can watch the
              * web page instead. */
             cli_web_print_hint(c);
-        r = after_register(c, job, answer);
+        r = registration_report(c, job, answer);
         cli_hint_still_dead(c, json_text(job, "ID"));
     }
     json_decref(answer);
@@ -202,7 +202,7 @@ static const char plan_hint[] =
     "this plan. Otherwise the command fails, and you can create a new plan.\n";
 
 /* Returns 1 if the plan creates or destroys an allocation. */
-static int plan_code(const json_t *plan)
+static int plan_get_exit_code(const json_t *plan)
 {
     static const char *const keys[] = { "Stop", "Place", "Migrate", "DestructiveUpdate",
                                         "Canary" };
@@ -217,7 +217,7 @@ static int plan_code(const json_t *plan)
     return 0;
 }
 
-static void dry_run(const json_t *plan)
+static void plan_print_dry_run(const json_t *plan)
 {
     json_t *e;
     size_t i;
@@ -267,7 +267,7 @@ static void print_plan(struct cli *c, const json_t *plan, const char *path)
         fwrite(b.p, 1, b.n, stdout);
         nm_buf_done(&b);
     }
-    dry_run(plan);
+    plan_print_dry_run(plan);
     cli_print_order(c, json_member(plan, "Order"));
     putchar('\n');
     response_print_warnings(plan);
@@ -323,7 +323,7 @@ static void print_later_steps(struct cli *c, const json_t *job, const json_t *pl
     }
 }
 
-static int plan_one(struct cli *c, json_t *job)
+static int job_plan_in_region(struct cli *c, json_t *job)
 {
     json_t *body, *plan = NULL;
     int r;
@@ -336,7 +336,7 @@ static int plan_one(struct cli *c, json_t *job)
         cli_hint_not_taken(c, job);
         r = 255;
     } else {
-        r = plan_code(plan);
+        r = plan_get_exit_code(plan);
         json_object_del(plan, "Index");
         if (cli_value(c, "t"))
             r = cli_print_template(c, plan, cli_value(c, "t")) ? 255 : r;
@@ -381,7 +381,7 @@ int cli_job_plan(struct cli *c)
         return 255;
     job_set_target(c, job);
     if (!json_array_size(job_regions(job))) {
-        worst = plan_one(c, job);
+        worst = job_plan_in_region(c, job);
         json_decref(job);
         return worst;
     }
@@ -396,7 +396,7 @@ int cli_job_plan(struct cli *c)
                     c->region, c->err.what);
             continue;
         }
-        r = plan_one(c, job);
+        r = job_plan_in_region(c, job);
         worst = NM_MAX(worst, r);
     }
     json_decref(job);
@@ -405,7 +405,7 @@ int cli_job_plan(struct cli *c)
 
 /* Validates a job locally, without an agent. The drivers' configuration is not checked.
  */
-static int validate_here(struct cli *c, json_t *job)
+static int job_validate_locally(struct cli *c, json_t *job)
 {
     _cleanup_free_ char *text = json_dumps(job, JSON_COMPACT);
     struct nm_job *j = NM_NEW(c->arena, nm_job);
@@ -449,7 +449,7 @@ int cli_job_validate(struct cli *c)
     json_decref(body);
     /* no agent responded, or it is in another region or needs another token */
     if (r < 0) {
-        r = validate_here(c, job);
+        r = job_validate_locally(c, job);
         json_decref(job);
         return r;
     }
@@ -528,7 +528,7 @@ static void hint_child_jobs(struct cli *c, const char *id, bool queue_ends)
                 n > 5 ? " ..." : "");
 }
 
-static int stop_one(struct cli *c, const char *arg)
+static int job_stop_by_argument(struct cli *c, const char *arg)
 {
     const char *id, *ns, *eval, *prio = cli_value(c, "eval-priority");
     json_t *answer = NULL, *job = NULL;
@@ -586,7 +586,7 @@ int cli_job_stop(struct cli *c)
     int worst = 0;
 
     for (int i = 0; i < c->args_n; i++) {
-        int r = stop_one(c, c->args[i]);
+        int r = job_stop_by_argument(c, c->args[i]);
         worst = worst ? worst : r;
     }
     return worst;

@@ -84,7 +84,7 @@ static void hint_pending_jobs(struct cli *c, const json_t *jobs)
             names, n > 5 ? ", ..." : "", first);
 }
 
-static int by_id(const void *a, const void *b)
+static int job_compare_by_id(const void *a, const void *b)
 {
     const json_t *x = *(json_t *const *)a, *y = *(json_t *const *)b;
     int r = strcmp(json_text(x, "ID"), json_text(y, "ID"));
@@ -100,7 +100,7 @@ static void sort_jobs(struct cli *c, json_t *jobs)
 
     for (size_t i = 0; i < n; i++)
         v[i] = json_incref(json_array_get(jobs, i));
-    qsort(v, n, sizeof(json_t *), by_id);
+    qsort(v, n, sizeof(json_t *), job_compare_by_id);
     for (size_t i = 0; i < n; i++)
         json_array_set_new(jobs, i, v[i]);
 }
@@ -146,7 +146,7 @@ static const char *list_join(struct cli *c, const json_t *list)
 }
 
 /* Returns the next launch of a periodic job in its own time zone, or "none". */
-static const char *next_launch(struct cli *c, const json_t *job)
+static const char *job_format_next_launch(struct cli *c, const json_t *job)
 {
     const json_t *periodic = json_member(job, "Periodic"),
                  *dates = json_member(job, "Schedule");
@@ -208,7 +208,7 @@ static void job_print_head(struct cli *c, const json_t *job)
                 : "false");
     if (json_member(job, "Periodic") && !json_member(job, "ParameterizedJob") &&
         !json_bool(job, "Stop"))
-        cli_row(&t, "Next Periodic Launch|%s", next_launch(c, job));
+        cli_row(&t, "Next Periodic Launch|%s", job_format_next_launch(c, job));
     cli_kv_print(&t);
 }
 

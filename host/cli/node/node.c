@@ -87,7 +87,7 @@ int cli_print_nodes(struct cli *c)
 }
 
 /* Returns the ID of the agent's own node, or NULL after an error message. */
-static const char *self_id(struct cli *c)
+static const char *node_get_own_id(struct cli *c)
 {
     json_t *self = NULL;
     const char *id;
@@ -112,7 +112,7 @@ int cli_find_node(struct cli *c, const char *doing, json_t **ret)
     json_t *stub = NULL;
     int r;
 
-    if (cli_flag(c, "self") && !(id = self_id(c)))
+    if (cli_flag(c, "self") && !(id = node_get_own_id(c)))
         return 1;
     if (!id)
         return cli_usage_error(c, c->cmd->args_text);

@@ -16,7 +16,7 @@ struct watch {
     struct nm_map *seen; /* maps allocation ID to its last state */
 };
 
-struct was {
+struct alloc_state {
     const char *status;
     bool migrating, stopping;
 };
@@ -30,10 +30,10 @@ static bool alloc_is_running(const json_t *a)
 /* Prints changes of an allocation. Returns true while it runs. */
 static bool watch_update_alloc(struct watch *w, const json_t *a)
 {
-    struct was now = { nm_arena_str(w->c->arena, json_text(a, "ClientStatus")),
-                       json_bool(json_member(a, "DesiredTransition"), "Migrate"),
-                       !strcmp(json_text(a, "DesiredStatus"), "stop") };
-    struct was *old = nm_map_get(w->seen, json_text(a, "ID"));
+    struct alloc_state now = { nm_arena_str(w->c->arena, json_text(a, "ClientStatus")),
+                               json_bool(json_member(a, "DesiredTransition"), "Migrate"),
+                               !strcmp(json_text(a, "DesiredStatus"), "stop") };
+    struct alloc_state *old = nm_map_get(w->seen, json_text(a, "ID"));
 
     if (!old && !alloc_is_running(a))
         return false; /* it ended before the drain */

@@ -222,7 +222,7 @@ static void node_print_allocated(struct cli *c, const json_t *n, const json_t *a
 }
 
 /* Prints the measured usage of the allocations, which are requested one by one. */
-static void used_by_allocs(struct cli *c, const json_t *n, const json_t *allocs)
+static void node_print_alloc_usage(struct cli *c, const json_t *n, const json_t *allocs)
 {
     const json_t *res = json_member(n, "NodeResources");
     struct cli_table t = { 0 };
@@ -251,7 +251,7 @@ static void used_by_allocs(struct cli *c, const json_t *n, const json_t *allocs)
     cli_table_print(&t, "");
 }
 
-static void used_by_host(struct cli *c, const json_t *n, const json_t *stats)
+static void node_print_host_usage(struct cli *c, const json_t *n, const json_t *stats)
 {
     const json_t *mem = json_member(stats, "Memory"),
                  *disk = json_member(stats, "AllocDirStats");
@@ -329,10 +329,10 @@ static void node_print_details(struct cli *c, const json_t *n, const json_t *sta
     }
     node_print_events(c, n);
     node_print_allocated(c, n, allocs);
-    used_by_allocs(c, n, allocs);
+    node_print_alloc_usage(c, n, allocs);
     if (!stats)
         return;
-    used_by_host(c, n, stats);
+    node_print_host_usage(c, n, stats);
     cli_print_node_devices(c, n, json_member(stats, "DeviceStats"));
     if (cli_flag(c, "stats")) {
         node_print_statistics(c, stats);

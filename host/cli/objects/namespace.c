@@ -21,7 +21,7 @@ static void print_names(json_t *list, FILE *to)
 }
 
 /* Sorts the newest first, which is the order of Nomad's client for -json and -t. */
-static json_t *newest_first(const json_t *list)
+static json_t *list_sort_newest_first(const json_t *list)
 {
     json_t *out = json_array(), *n, *m;
     size_t i, k;
@@ -45,7 +45,7 @@ int cli_namespace_list(struct cli *c)
     if (cli_get(c, &list, "/v1/namespaces") < 0)
         return cli_fail("Error retrieving namespaces: %s", c->err.what);
     cli_json_remove_internal(list);
-    sorted = newest_first(list);
+    sorted = list_sort_newest_first(list);
     if (!cli_print_formatted(c, sorted, &r)) {
         r = 0;
         print_names(list, stdout);
@@ -97,7 +97,7 @@ int cli_namespace_inspect(struct cli *c)
     return r;
 }
 
-static const char *or_all(const char *list)
+static const char *list_or_wildcard(const char *list)
 {
     return *list ? list : "*";
 }
@@ -116,7 +116,7 @@ static void print_choice(struct cli *c, const char *title, const json_t *choice)
         cli_row(&t, "Denied|%s", cli_join(c, json_member(choice, "Denied"), ","));
     else
         cli_row(&t, "Allowed|%s",
-                or_all(cli_join(c, json_member(choice, "Allowed"), ",")));
+                list_or_wildcard(cli_join(c, json_member(choice, "Allowed"), ",")));
     cli_kv_print(&t);
 }
 
@@ -148,11 +148,11 @@ int cli_namespace_status(struct cli *c)
     cli_row(&t, "Description|%s", json_text(n, "Description"));
     cli_row(&t, "Quota|%s", json_text(n, "Quota"));
     cli_row(&t, "Enabled Drivers|%s",
-            or_all(cli_join(c, json_member(can, "EnabledTaskDrivers"), ",")));
+            list_or_wildcard(cli_join(c, json_member(can, "EnabledTaskDrivers"), ",")));
     cli_row(&t, "Disabled Drivers|%s",
             cli_join(c, json_member(can, "DisabledTaskDrivers"), ","));
     cli_row(&t, "Enabled Network Modes|%s",
-            or_all(cli_join(c, json_member(can, "EnabledNetworkModes"), ",")));
+            list_or_wildcard(cli_join(c, json_member(can, "EnabledNetworkModes"), ",")));
     cli_row(&t, "Disabled Network Modes|%s",
             cli_join(c, json_member(can, "DisabledNetworkModes"), ","));
     cli_kv_print(&t);
@@ -180,7 +180,7 @@ static void namespace_copy_ingress(struct cli *c, json_t *ns, const json_t *spec
 
     if (!json_is_object(block))
         return;
-    cli_check_keys(c, block, names, NM_COUNT(names), "", CLI_TELL, "ingress");
+    cli_check_keys(c, block, names, NM_COUNT(names), "", CLI_HINT, "ingress");
     json_object_set_new(ns, "IngressConfiguration",
                         cli_json_rename_members(block, names, NM_COUNT(names)));
 }
@@ -219,12 +219,12 @@ static json_t *namespace_from_file(struct cli *c, const char *path)
             ? "Capabilities NodePoolConfiguration IngressConfiguration "
               "VaultConfiguration ConsulConfiguration CreateIndex ModifyIndex Hash"
             : "capabilities node_pool_config vault consul ingress",
-        CLI_TELL, "the namespace");
+        CLI_HINT, "the namespace");
     cli_check_keys(c, json_member(spec, "capabilities"), capabilities,
-                   NM_COUNT(capabilities), "", CLI_TELL, "capabilities");
+                   NM_COUNT(capabilities), "", CLI_HINT, "capabilities");
     for (size_t i = 0; i < NM_COUNT(parts); i++)
         cli_check_keys(c, json_member(spec, parts[i][0]), lists, NM_COUNT(lists), "",
-                       CLI_TELL, parts[i][0]);
+                       CLI_HINT, parts[i][0]);
     ns = cli_json_rename_members(spec, names, NM_COUNT(names));
     if (json_member(spec, "capabilities"))
         json_object_set_new(ns, "Capabilities",

@@ -252,7 +252,7 @@ static json_t *read_json(struct cli *c, json_t *in)
     return json_incref(spec);
 }
 
-static bool is_among(const json_t *names, const char *name)
+static bool names_contain(const json_t *names, const char *name)
 {
     const json_t *v;
     size_t i;
@@ -275,7 +275,7 @@ static void hint_unknown_regions(struct cli *c, const json_t *spec)
     json_array_foreach(json_member(spec, "Limits"), i, l)
     {
         name = json_text(l, "Region");
-        if (!is_among(there, name))
+        if (!names_contain(there, name))
             fprintf(stderr,
                     "Warning: the region \"%s\" does not exist yet, so its limit has no "
                     "effect. Existing regions: %s\n",

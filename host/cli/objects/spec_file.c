@@ -79,7 +79,7 @@ struct known {
     nomad_strings words;
 };
 
-static bool is_known(const struct known *k, const char *key)
+static bool key_is_known(const struct known *k, const char *key)
 {
     for (uint32_t i = 0; i < k->words.n; i++)
         if (nm_strcaseeq(k->words.v[i], key))
@@ -121,7 +121,7 @@ int cli_check_keys(struct cli *c, const json_t *spec, const char *const (*names)
     {
         const char *near;
 
-        if (is_known(&k, key))
+        if (key_is_known(&k, key))
             continue;
         near = nm_did_you_mean(key, k.words.v, k.words.n);
         if (how == CLI_UNEXPECTED)
@@ -130,12 +130,12 @@ int cli_check_keys(struct cli *c, const json_t *spec, const char *const (*names)
                            "expected here.%s%s%s",
                            c->args[0], key, near ? " Did you mean \"" : "", nm_s(near),
                            near ? "\"?" : "");
-        if (how == CLI_TELL || near) /* otherwise the error message is sufficient */
+        if (how == CLI_HINT || near) /* otherwise the error message is sufficient */
             hint_unknown_key(key, near, where);
         nm_strings_push(c->arena, &wrong,
                         nm_arena_printf(c->arena, "invalid key: %s", key));
     }
-    if (!wrong.n || how == CLI_TELL)
+    if (!wrong.n || how == CLI_HINT)
         return r;
     return nm_fail(&c->err, -EINVAL, "%s", nm_multierror(c->arena, &wrong));
 }

@@ -19,8 +19,8 @@ static const char *schema_list_names(struct cli *c, const struct nomad_schema *s
     return names;
 }
 
-static void check_each(struct cli *c, const json_t *v, const struct nomad_schema *s,
-                       const char *where)
+static void members_check_elements(struct cli *c, const json_t *v,
+                                   const struct nomad_schema *s, const char *where)
 {
     const char *key;
     json_t *item;
@@ -29,7 +29,7 @@ static void check_each(struct cli *c, const json_t *v, const struct nomad_schema
     json_array_foreach((json_t *)(uintptr_t)v, i, item)
         cli_check_members(c, item, s, where);
     json_object_foreach((json_t *)(uintptr_t)v, key, item) json_is_array(item)
-        ? check_each(c, item, s, where)
+        ? members_check_elements(c, item, s, where)
         : cli_check_members(c, item, s, where);
 }
 
@@ -44,17 +44,18 @@ static const json_t *object_find_member(const json_t *o, const char *name)
     return NULL;
 }
 
-static void check_parts(struct cli *c, const json_t *o, const struct nomad_schema *s)
+static void members_check_nested(struct cli *c, const json_t *o,
+                                 const struct nomad_schema *s)
 {
     for (uint32_t i = 0; i < s->n; i++) {
         const struct nomad_field *f = &s->fields[i];
 
         if (f->kind == NM_K_EMBED)
-            check_parts(c, o, f->sub);
+            members_check_nested(c, o, f->sub);
         else if (f->kind == NM_K_BLOCK)
             cli_check_members(c, object_find_member(o, f->api), f->sub, f->api);
         else if (f->sub)
-            check_each(c, object_find_member(o, f->api), f->sub, f->api);
+            members_check_elements(c, object_find_member(o, f->api), f->sub, f->api);
     }
 }
 
@@ -63,6 +64,6 @@ void cli_check_members(struct cli *c, const json_t *o, const struct nomad_schema
 {
     if (!json_is_object(o) || cli_hints_disabled())
         return;
-    cli_check_keys(c, o, NULL, 0, schema_list_names(c, s, ""), CLI_TELL, where);
-    check_parts(c, o, s);
+    cli_check_keys(c, o, NULL, 0, schema_list_names(c, s, ""), CLI_HINT, where);
+    members_check_nested(c, o, s);
 }

@@ -295,7 +295,7 @@ int cli_var_purge(struct cli *c)
 }
 
 /* Returns true if the argument is a specification: "@file" or "-". */
-static bool is_spec(const char *arg)
+static bool argument_is_spec(const char *arg)
 {
     return *arg == '@' || !strcmp(arg, "-");
 }
@@ -318,7 +318,7 @@ json_t *cli_read_var_spec(struct cli *c, const char *arg)
         return NULL;
     if (spec && cli_check_keys(c, spec, names, NM_COUNT(names),
                                "create_index create_time modify_time",
-                               json ? CLI_TELL : CLI_REFUSE, "the variable") < 0) {
+                               json ? CLI_HINT : CLI_REFUSE, "the variable") < 0) {
         json_decref(spec);
         nm_fail(&c->err, -EINVAL, "error parsing hcl: %s",
                 nm_arena_str(c->arena, c->err.what));
@@ -340,7 +340,7 @@ static json_t *value_from_text(struct cli *c, const char *key, const char *text)
     json_t *v = NULL;
     int r = 0;
 
-    if (is_spec(text))
+    if (argument_is_spec(text))
         r = cli_read_file(c, *text == '@' ? text + 1 : text, NM_HCL_FILE_MAX, &b);
     else
         nm_buf_puts(&b, text);
@@ -385,7 +385,7 @@ static int add_items(struct cli *c, json_t *v, int from)
 
 /* Returns the characters of a key that prevent its use as {{ .key }}, sorted: [" ","-"],
  * or "" if there are none. Letters and digits of any script are allowed. */
-static const char *odd_characters(struct cli *c, const char *key)
+static const char *key_list_invalid_characters(struct cli *c, const char *key)
 {
     bool seen[128] = { false };
     const char *list = "";
@@ -408,7 +408,7 @@ static void warn_of_names(struct cli *c, const json_t *items)
 
     cli_sorted_keys(items, &keys, &n, c->arena);
     for (size_t i = 0; i < n; i++) {
-        const char *odd = odd_characters(c, keys[i]);
+        const char *odd = key_list_invalid_characters(c, keys[i]);
 
         if (*odd && ++found)
             nm_buf_printf(&b,
@@ -430,7 +430,7 @@ static int check_put(struct cli *c, const char *out)
         return cli_usage_error(c,
                                "A template must be supplied using '-template' when using "
                                "go-template formatting");
-    if (c->args_n == 1 && !is_spec(c->args[0]))
+    if (c->args_n == 1 && !argument_is_spec(c->args[0]))
         return cli_usage_error(c, "Must supply data");
     return 0;
 }
@@ -448,7 +448,7 @@ int cli_var_put(struct cli *c)
     index = cli_value(c, "check-index");
     if (index && cli_parse_uint(c, index, &n) < 0)
         return cli_fail("Error parsing check-index value \"%s\": %s", index, c->err.what);
-    if (is_spec(c->args[0]))
+    if (argument_is_spec(c->args[0]))
         v = cli_read_var_spec(c, c->args[0]);
     else
         v = json_pack("{s:s}", "Path", cli_var_name(c, c->args[0]));

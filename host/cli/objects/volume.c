@@ -212,7 +212,7 @@ static int volume_print(struct cli *c, bool host, const char *doing, const char 
 
 /* Searches the host volumes, then the CSI volumes. Reports an error only if neither list
  * contains the volume. */
-static int show_any(struct cli *c)
+static int volume_show_any_type(struct cli *c)
 {
     static const char host[] = "Error listing host volumes",
                       csi[] = "Error listing CSI volumes";
@@ -240,7 +240,7 @@ int cli_volume_status(struct cli *c)
     if (type && strcmp(type, "host") && strcmp(type, "csi"))
         return cli_fail("No such volume type \"%s\"", type);
     if (c->args_n)
-        return show_any(c);
+        return volume_show_any_type(c);
     if (host_is_selected(c))
         r = volumes_print_list(c, true);
     if (!type)

@@ -79,10 +79,10 @@ static json_t *host_volume(struct cli *c, const json_t *spec)
     if (!strcmp(json_text(spec, "plugin_id"),
                 "mkdir")) /* other plugins have their own parameters */
         cli_check_keys(c, json_member(spec, "parameters"), folder, NM_COUNT(folder), "",
-                       CLI_TELL, "the parameters of \"mkdir\"");
+                       CLI_HINT, "the parameters of \"mkdir\"");
     cli_check_keys(c, spec, names, NM_COUNT(names),
                    "type capability constraint capacity capacity_min capacity_max",
-                   CLI_TELL, "the volume");
+                   CLI_HINT, "the volume");
     if (spec_check_block(c, spec, "constraint", constraint, NM_COUNT(constraint),
                          "regexp version semver set_contains "
                          "distinct_hosts distinct_property",
@@ -171,10 +171,10 @@ static json_t *csi_volume(struct cli *c, const json_t *spec)
     cli_check_keys(c, spec, names, NM_COUNT(names),
                    "type capability mount_options topology_request capacity_min "
                    "capacity_max secrets parameters context",
-                   CLI_TELL, "the volume");
+                   CLI_HINT, "the volume");
     for (size_t i = 0; i < NM_COUNT(topologies); i++)
         cli_check_keys(c, json_member(request, topologies[i][0]), NULL, 0,
-                       "topology segments", CLI_TELL, topologies[i][0]);
+                       "topology segments", CLI_HINT, topologies[i][0]);
     if (spec_check_block(c, spec, "capability", capability, NM_COUNT(capability), "",
                          "") < 0 ||
         spec_check_block(c, spec, "mount_options", mount, NM_COUNT(mount), "", "") < 0 ||

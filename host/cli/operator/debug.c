@@ -42,7 +42,7 @@ struct debug {
 
 static volatile sig_atomic_t stopped;
 
-static void on_stop(int signum)
+static void debug_on_stop(int signum)
 {
     (void)signum;
     stopped = 1;
@@ -141,7 +141,7 @@ static bool debug_fetch(struct debug *d, struct cli *who, const char *name, bool
 }
 
 /* ---- streams ----------------------------------------------------------------------- */
-static bool on_stream(const char *p, size_t n, void *arg)
+static bool debug_on_stream(const char *p, size_t n, void *arg)
 {
     return write(*(int *)arg, p, n) == (ssize_t)n;
 }
@@ -162,7 +162,7 @@ static void debug_stream(struct debug *d, const char *name, const char *path)
         signal(SIGTERM, SIG_DFL);
         signal(SIGINT, SIG_IGN); /* the parent stops the child */
         d->c->curl = NULL;       /* the child needs its own connection */
-        if (cli_stream(d->c, on_stream, &fd, "%s", path) < 0)
+        if (cli_stream(d->c, debug_on_stream, &fd, "%s", path) < 0)
             dprintf(fd, "monitor: %s\n", d->c->err.what);
         _exit(0);
     }
@@ -278,8 +278,8 @@ static void agents_for_each(struct debug *d, agent_fn *fn, int number)
         fn(d, "server", "server_id", d->servers.v[i], number);
 }
 
-static void host_and_log(struct debug *d, const char *folder, const char *key,
-                         const char *id, int number)
+static void debug_capture_agent(struct debug *d, const char *folder, const char *key,
+                                const char *id, int number)
 {
     struct cli *c = d->c;
 
@@ -518,7 +518,7 @@ static void debug_collect(struct debug *d)
     int64_t end, next, next_pprof;
 
     start_events(d);
-    agents_for_each(d, host_and_log, 0);
+    agents_for_each(d, debug_capture_agent, 0);
     debug_get_cluster(d);
     debug_get_consul(d);
     debug_get_vault(d);
@@ -702,7 +702,7 @@ static int read_times(struct debug *d)
 
 int cli_operator_debug(struct cli *c)
 {
-    const struct sigaction act = { .sa_handler = on_stop };
+    const struct sigaction act = { .sa_handler = debug_on_stop };
     struct debug d = { .c = c };
     int r = read_times(&d);
 

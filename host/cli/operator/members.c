@@ -19,7 +19,7 @@ static const char *tags_text(struct cli *c, const json_t *tags)
     return s;
 }
 
-static int by_place(const void *a, const void *b)
+static int member_compare_by_location(const void *a, const void *b)
 {
     static const char *const order[] = { "region", "dc" };
     const json_t *x = *(json_t *const *)a, *y = *(json_t *const *)b;
@@ -40,7 +40,7 @@ static void sort_members(struct cli *c, json_t *members)
     json_t **all = nm_arena_get_n(c->arena, n + 1, sizeof *all), *m;
 
     json_array_foreach(members, i, m) all[i] = json_incref(m);
-    qsort(all, n, sizeof *all, by_place);
+    qsort(all, n, sizeof *all, member_compare_by_location);
     json_array_clear(members);
     for (i = 0; i < n; i++)
         json_array_append_new(members, all[i]);

@@ -2,7 +2,7 @@
 /* Commands operator scheduler, autopilot and raft. */
 #include "cli/cli_internal.h"
 
-static const char *yes_no(bool b)
+static const char *bool_to_text(bool b)
 {
     return b ? "true" : "false";
 }
@@ -27,8 +27,8 @@ static void print_scheduler(const json_t *conf)
     cli_row(&t, "Scheduler Algorithm|%s", json_text(conf, "SchedulerAlgorithm"));
     for (size_t i = 0; i < NM_COUNT(rows); i++)
         cli_row(&t, "%s|%s", rows[i][0],
-                yes_no(json_bool(*rows[i][1] ? json_member(conf, rows[i][1]) : conf,
-                                 rows[i][2])));
+                bool_to_text(json_bool(*rows[i][1] ? json_member(conf, rows[i][1]) : conf,
+                                       rows[i][2])));
     cli_row(&t, "Node Limit For Feasibility Checks|%lld",
             (long long)json_int(conf, "NodeLimitForFeasibilityChecks"));
     if (json_bool(conf, "FairShare")) /* Nomad does not have this setting */
@@ -160,7 +160,7 @@ int cli_operator_autopilot_get_config(struct cli *c)
             if (json_is_string(v))
                 printf("%s = %s\n", keys[i], json_string_value(v));
             else if (json_is_boolean(v))
-                printf("%s = %s\n", keys[i], yes_no(json_is_true(v)));
+                printf("%s = %s\n", keys[i], bool_to_text(json_is_true(v)));
             else
                 printf("%s = %lld\n", keys[i], (long long)json_int(conf, keys[i]));
         }
@@ -216,7 +216,7 @@ static void print_health(struct cli *c, const json_t *h)
 
     printf(
         "Healthy: %s\nFailureTolerance: %lld\nLeader: %s\nVoters:  \n\t%s\nServers: \n",
-        yes_no(json_bool(h, "Healthy")), (long long)json_int(h, "FailureTolerance"),
+        bool_to_text(json_bool(h, "Healthy")), (long long)json_int(h, "FailureTolerance"),
         json_text(h, "Leader"), cli_join(c, json_member(h, "Voters"), "\n"));
     cli_row(
         &t,
@@ -225,14 +225,14 @@ static void print_health(struct cli *c, const json_t *h)
     json_array_foreach(json_member(h, "Servers"), i, s) cli_row(
         &t, "%s|%s|%s|%s|%s|%s|%s|%s|%s|%lld|%lld|%s", json_text(s, "ID"),
         json_text(s, "Name"), json_text(s, "Address"), json_text(s, "SerfStatus"),
-        json_text(s, "Version"), yes_no(json_bool(s, "Leader")),
-        yes_no(json_bool(s, "Voter")), yes_no(json_bool(s, "Healthy")),
+        json_text(s, "Version"), bool_to_text(json_bool(s, "Leader")),
+        bool_to_text(json_bool(s, "Voter")), bool_to_text(json_bool(s, "Healthy")),
         json_text(s, "LastContact"), (long long)json_int(s, "LastTerm"),
         (long long)json_int(s, "LastIndex"), cli_go_time(c, json_text(s, "StableSince")));
     cli_table_print(&t, "");
 }
 
-static json_t *ordered_health(json_t *h)
+static json_t *health_order_members(json_t *h)
 {
     static const char *const own[] = { "Healthy", "FailureTolerance", "Servers", "Leader",
                                        "Voters" };
@@ -263,7 +263,7 @@ int cli_operator_autopilot_health(struct cli *c)
     h = json_loadb((const char *)raw.answer.p, raw.answer.n, 0, NULL);
     if (!json_is_object(h) && cli_set_response_error(c, &raw.answer) < 0)
         r = cli_fail("Error querying Autopilot configuration: %s", c->err.what);
-    else if (h = ordered_health(h), !cli_print_formatted_line(c, h, &r)) {
+    else if (h = health_order_members(h), !cli_print_formatted_line(c, h, &r)) {
         r = 0;
         print_health(c, h);
     }
@@ -287,7 +287,7 @@ int cli_operator_raft_list_peers(struct cli *c)
     json_array_foreach(json_member(conf, "Servers"), i, s) cli_row(
         &t, "%s|%s|%s|%s|%s|%s", json_text(s, "Node"), json_text(s, "ID"),
         json_text(s, "Address"), json_bool(s, "Leader") ? "leader" : "follower",
-        yes_no(json_bool(s, "Voter")),
+        bool_to_text(json_bool(s, "Voter")),
         json_is_integer(json_member(s, "RaftProtocol"))
             ? nm_arena_printf(c->arena, "%lld", (long long)json_int(s, "RaftProtocol"))
             : json_text(s, "RaftProtocol"));

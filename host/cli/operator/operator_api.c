@@ -57,7 +57,8 @@ static const char *api_path_get(struct cli *c)
     return path;
 }
 
-static int dry_run(struct cli *c, const struct cli_raw *raw, const char *path, bool input)
+static int request_print_as_curl(struct cli *c, const struct cli_raw *raw,
+                                 const char *path, bool input)
 {
     puts("curl \\");
     if (strcmp(raw->method, "GET"))
@@ -101,7 +102,7 @@ int cli_operator_api(struct cli *c)
     raw.headers_n = cli_list(c, "H", &raw.headers);
     path = api_path_get(c);
     if (cli_flag(c, "dryrun"))
-        return dry_run(c, &raw, path, input);
+        return request_print_as_curl(c, &raw, path, input);
     if (input)
         r = input_read(c, &body);
     if (body.n) {

@@ -201,7 +201,7 @@ static const char *snapshot_name(struct cli *c)
     return nm_arena_printf(c->arena, "nomad-state-%s-%lld.snap", day, (long long)now);
 }
 
-static int write_new(const char *path, const struct nm_buf *b)
+static int snapshot_write_file(const char *path, const struct nm_buf *b)
 {
     /* mode 0600, because the archive contains keys */
     int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
@@ -231,7 +231,7 @@ static int write_redacted(struct cli *c, const struct nm_buf *archive)
     if (!c->hooks->at_rest ||
         c->hooks->at_rest(CLI_SNAPSHOT_REDACT, &o, &bare, &c->err) < 0)
         return cli_fail("Error redacting snapshot: %s", c->err.what);
-    return write_new(snapshot_name(c), &bare);
+    return snapshot_write_file(snapshot_name(c), &bare);
 }
 
 int cli_operator_snapshot_save(struct cli *c)
@@ -250,7 +250,7 @@ int cli_operator_snapshot_save(struct cli *c)
         r = cli_fail("Failed to get snapshot file: %s", c->err.what);
     else
         r = cli_flag(c, "redact") ? write_redacted(c, &raw.answer)
-                                  : write_new(snapshot_name(c), &raw.answer);
+                                  : snapshot_write_file(snapshot_name(c), &raw.answer);
     nm_buf_done(&raw.head);
     nm_buf_done(&raw.answer);
     return r;

@@ -79,7 +79,7 @@ static int service_request(struct setup *s, const char *method, const char *path
     return r;
 }
 
-static bool thing_exists(struct setup *s, const struct setup_object *t)
+static bool setup_object_exists(struct setup *s, const struct setup_object *t)
 {
     _cleanup_(nm_buf_done) struct nm_buf answer = { 0 };
 
@@ -87,11 +87,11 @@ static bool thing_exists(struct setup *s, const struct setup_object *t)
            (!t->marker || strstr(nm_buf_cstr(&answer), t->marker));
 }
 
-static int thing_create(struct setup *s, const struct setup_object *t)
+static int setup_object_create(struct setup *s, const struct setup_object *t)
 {
     int r;
 
-    if (thing_exists(s, t)) {
+    if (setup_object_exists(s, t)) {
         printf("[" TICK "] %s already exists.\n", t->title);
         return 0;
     }
@@ -111,7 +111,7 @@ static int thing_create(struct setup *s, const struct setup_object *t)
     return 0;
 }
 
-static int thing_remove(struct setup *s, const struct setup_object *t, size_t n)
+static int setup_object_remove(struct setup *s, const struct setup_object *t, size_t n)
 {
     int r = cli_confirm(s->c, "[?] Delete all objects that this command creates?");
 
@@ -135,9 +135,9 @@ static int setup_run(struct setup *s, const struct setup_object *t, size_t n)
     int r = 0;
 
     if (cli_flag(s->c, "destroy"))
-        return thing_remove(s, t, n);
+        return setup_object_remove(s, t, n);
     for (size_t i = 0; i < n && r == 0; i++)
-        r = thing_create(s, &t[i]);
+        r = setup_object_create(s, &t[i]);
     return r;
 }
 
@@ -159,7 +159,7 @@ static int setup_read_keys(struct setup *s)
     return 0;
 }
 
-static const char *env_or(const char *name, const char *dflt)
+static const char *env_get_or_default(const char *name, const char *dflt)
 {
     const char *v = getenv(name);
 
@@ -209,8 +209,8 @@ int cli_setup_consul(struct cli *c)
 
     if (r)
         return r;
-    s.service = cli_service_open(c, "CONSUL",
-                                 env_or("CONSUL_HTTP_ADDR", "http://localhost:8500"));
+    s.service = cli_service_open(
+        c, "CONSUL", env_get_or_default("CONSUL_HTTP_ADDR", "http://localhost:8500"));
     if (!cli_flag(c, "destroy"))
         printf("\nThis command configures Consul at %s, so that services and tasks can "
                "log in\n"
@@ -319,8 +319,8 @@ int cli_setup_vault(struct cli *c)
     r = setup_read_keys(&s);
     if (r)
         return r;
-    s.service =
-        cli_service_open(c, "VAULT", env_or("VAULT_ADDR", "https://127.0.0.1:8200"));
+    s.service = cli_service_open(
+        c, "VAULT", env_get_or_default("VAULT_ADDR", "https://127.0.0.1:8200"));
     if (!cli_flag(c, "destroy"))
         printf("\nThis command configures Vault at %s, so that tasks can log in with "
                "their\n"

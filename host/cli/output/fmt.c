@@ -11,7 +11,7 @@
 /* ---- fmt --------------------------------------------------------------------------- */
 static const char *const suffixes[] = { ".nomad", ".hcl", ".nomad.hcl", ".nv.hcl" };
 
-static bool is_ours(const char *name)
+static bool file_has_hcl_suffix(const char *name)
 {
     for (size_t i = 0; i < NM_COUNT(suffixes); i++)
         if (nm_has_suffix(name, suffixes[i]))
@@ -103,7 +103,7 @@ static void fmt_walk_folder(struct fmt *f, const char *path, int depth, bool wri
             below[strlen(below) - 1] = '\0';
             if (cli_flag(f->c, "recursive") && depth < NM_DEPTH_MAX)
                 fmt_walk_folder(f, below, depth + 1, write_back);
-        } else if (is_ours(below)) {
+        } else if (file_has_hcl_suffix(below)) {
             fmt_process_file(f, below, write_back);
         }
     }

@@ -50,7 +50,7 @@ void cli_warn(const char *fmt, ...)
     va_end(ap);
 }
 
-static bool colour_on(const struct cli *c, int fd)
+static bool color_is_wanted(const struct cli *c, int fd)
 {
     const char *no = getenv("NOMAD_CLI_NO_COLOR"),
                *force = getenv("NOMAD_CLI_FORCE_COLOR");
@@ -62,13 +62,13 @@ static bool colour_on(const struct cli *c, int fd)
 
 bool cli_color_enabled(const struct cli *c)
 {
-    return colour_on(c, STDOUT_FILENO);
+    return color_is_wanted(c, STDOUT_FILENO);
 }
 
 void cli_color_init(const struct cli *c)
 {
-    painted.out = colour_on(c, STDOUT_FILENO);
-    painted.err = colour_on(c, STDERR_FILENO);
+    painted.out = color_is_wanted(c, STDOUT_FILENO);
+    painted.err = color_is_wanted(c, STDERR_FILENO);
 }
 
 void cli_heading(const char *text)

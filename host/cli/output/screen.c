@@ -26,7 +26,7 @@ struct screen {
 static struct screen standard[2]; /* filters of stdout and stderr, never closed */
 static FILE *real_stdout, *real_stderr;
 
-static bool is_harmless(uint32_t cp)
+static bool character_is_safe(uint32_t cp)
 {
     return (cp >= 0x20 || cp == '\n' || cp == '\t') && (cp < 0x7f || cp >= 0xa0) &&
            (cp < 0x202a || cp > 0x202e) && (cp < 0x2066 || cp > 0x2069);
@@ -47,7 +47,7 @@ static void character_put(FILE *to, const char *p, size_t n)
         for (size_t i = 0; i < n; i++)
             fprintf(to, (uint8_t)p[i] >= 0x80 && (uint8_t)p[i] < 0xa0 ? "\\x%02x" : "%c",
                     (uint8_t)p[i]);
-    else if (is_harmless(cp))
+    else if (character_is_safe(cp))
         fwrite(p, 1, n, to);
     else
         fprintf(to, cp < 0x100 ? "\\x%02x" : "\\u%04x", cp);
@@ -75,7 +75,7 @@ static void byte_put(struct screen *s, char c)
     s->part_n = 0;
 }
 
-static ssize_t on_write(void *cookie, const char *p, size_t n)
+static ssize_t screen_on_write(void *cookie, const char *p, size_t n)
 {
     struct screen *s = cookie;
 
@@ -100,7 +100,8 @@ static FILE *screen_open(struct screen *s, FILE *to, cookie_close_function_t *cl
     FILE *f;
 
     s->to = to;
-    f = fopencookie(s, "w", (cookie_io_functions_t){ .write = on_write, .close = close });
+    f = fopencookie(s, "w",
+                    (cookie_io_functions_t){ .write = screen_on_write, .close = close });
     if (!f)
         abort(); /* out of memory */
     return f;

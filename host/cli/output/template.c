@@ -77,7 +77,7 @@ static const char *const maps[] = {
     "stats",
 };
 
-static bool is_map(const char *name)
+static bool member_is_map(const char *name)
 {
     for (size_t i = 0; i < NM_COUNT(maps); i++)
         if (!strcmp(maps[i], name))
@@ -113,7 +113,7 @@ static const struct gt_value *template_value_from_object(struct nm_arena *a,
 
     t->kind = GT_STRUCT;
     t->name = type;
-    m = gt_value_new(a, !*type || is_map(name) ? &gt_t_map : t);
+    m = gt_value_new(a, !*type || member_is_map(name) ? &gt_t_map : t);
     json_object_foreach((json_t *)(uintptr_t)v, key, item)
     {
         char *k = nm_arena_str(a, key);

@@ -19,7 +19,7 @@ struct screen {
 };
 
 /* ---- cursor ----------------------------------------------------------------------- */
-static void keep_in_sight(struct screen *s)
+static void cursor_scroll_into_view(struct screen *s)
 {
     struct top *t = &s->t;
     size_t visible = top_list_rows(s->rows);
@@ -38,13 +38,13 @@ static void cursor_move(struct screen *s, long by)
     long to = (long)s->t.cursor + by;
 
     s->t.cursor = to < 0 ? 0 : (size_t)to;
-    keep_in_sight(s);
+    cursor_scroll_into_view(s);
 }
 
 static void screen_reset(struct screen *s)
 {
     top_sort(&s->t);
-    keep_in_sight(s);
+    cursor_scroll_into_view(s);
     s->sorted = nm_mono_ns();
 }
 
@@ -65,7 +65,7 @@ static void screen_set_view(struct screen *s, enum top_view v, const char *filte
 
 /* ---- opening and closing rows ----------------------------------------------------- */
 /* Returns the task after this one, cyclically. */
-static const char *task_after(const struct top *t, const char *name)
+static const char *task_get_next(const struct top *t, const char *name)
 {
     const char *key, *first = "", *next = "";
     json_t *v;
@@ -103,7 +103,7 @@ static void screen_open_row(struct screen *s)
         top_open_job(t, ns, name);
 }
 
-static void log_key(struct screen *s, uint32_t key)
+static void log_on_key(struct screen *s, uint32_t key)
 {
     struct top *t = &s->t;
     const char *type = key == 'e' && !nm_streq(t->log, "stderr") ? "stderr" : "stdout";
@@ -111,8 +111,8 @@ static void log_key(struct screen *s, uint32_t key)
 
     if (key == 't' && t->log)
         type = t->log;
-    task =
-        nm_strdup(t->log && key != 't' ? t->task : task_after(t, t->log ? t->task : ""));
+    task = nm_strdup(t->log && key != 't' ? t->task
+                                          : task_get_next(t, t->log ? t->task : ""));
     if (*task)
         top_open_log(t, task, type);
 }
@@ -156,7 +156,7 @@ static void screen_edit_filter(struct screen *s, uint32_t key)
     screen_reset(s);
 }
 
-static void in_list(struct screen *s, uint32_t key)
+static void list_on_key(struct screen *s, uint32_t key)
 {
     struct top *t = &s->t;
     long page = (long)top_list_rows(s->rows);
@@ -226,12 +226,12 @@ static void screen_open_shell(struct screen *s)
 {
     struct top *t = &s->t;
     const json_t *states = json_member(t->detail, "TaskStates");
-    const char *task = t->log ? t->task : task_after(t, "");
+    const char *task = t->log ? t->task : task_get_next(t, "");
 
     for (size_t i = 0; !t->log && i < json_object_size(states) &&
                        strcmp(json_text(json_member(states, task), "State"), "running");
          i++)
-        task = task_after(t, task);
+        task = task_get_next(t, task);
     if (strcmp(json_text(json_member(states, task), "State"), "running") != 0) {
         snprintf(t->notice, sizeof t->notice,
                  "Cannot open a shell: the task is not running.");
@@ -254,9 +254,9 @@ static void screen_on_key(struct screen *s, uint32_t key)
     else if (key == 27)
         screen_go_back(s);
     else if (!*s->t.alloc)
-        in_list(s, key);
+        list_on_key(s, key);
     else if (key == 'l' || key == 'e' || key == 't')
-        log_key(s, key);
+        log_on_key(s, key);
     else if (key == 'R' || key == 'S')
         top_action_ask(&s->t, key == 'R' ? TOP_RESTART : TOP_STOP);
     else if (key == 'x')
@@ -280,7 +280,7 @@ static void screen_run(struct screen *s)
                 top_open_alloc(t, t->alloc);
         }
         if (s->wish && t->detail) {
-            log_key(s, s->wish);
+            log_on_key(s, s->wish);
             s->wish = 0;
         }
         top_send_requests(t, now, top_list_rows(s->rows));

@@ -19,7 +19,7 @@
     "ClientStatus%20%3D%3D%20%22running%22%20or%20ClientStatus%20%3D%3D%20%22pending%"   \
     "22%20or%20ClientStatus%20%3D%3D%20%22unknown%22"
 
-#define AILING                                                                           \
+#define WAITING_EVALS_PATH                                                               \
     "/v1/evaluations?per_page=500&filter=Status%20%3D%3D%20%22blocked%22%20or%20"        \
     "Status%20%3D%3D%20%22pending%22"
 
@@ -134,7 +134,7 @@ static void rows_remove_missing(struct top *t, enum top_view v, uint64_t seen)
             row_remove(t, v, i.key);
 }
 
-static void on_allocs(struct cli *c, int r, const json_t *answer, void *arg);
+static void top_on_allocs(struct cli *c, int r, const json_t *answer, void *arg);
 
 static void allocs_request(struct top *t, const char *next)
 {
@@ -142,26 +142,26 @@ static void allocs_request(struct top *t, const char *next)
         nm_asprintf("/v1/allocations?resources=true&per_page=%d&filter=%s%s%s", PAGE,
                     LIVE, *next ? "&next_token=" : "", next);
 
-    cli_pool_get(t->pool, path, NULL, on_allocs, t);
+    cli_pool_get(t->pool, path, NULL, top_on_allocs, t);
 }
 
-static void on_event(struct top *t, const char *text, size_t n);
+static void top_on_event(struct top *t, const char *text, size_t n);
 
-static bool on_stream(const char *p, size_t n, void *arg)
+static bool top_on_stream(const char *p, size_t n, void *arg)
 {
     struct top *t = arg;
     const char *end;
 
     for (; n && (end = memchr(p, '\n', n)); n -= (size_t)(end + 1 - p), p = end + 1) {
         nm_buf_put(&t->line, p, (size_t)(end - p));
-        on_event(t, (const char *)t->line.p, t->line.n);
+        top_on_event(t, (const char *)t->line.p, t->line.n);
         nm_buf_clear(&t->line);
     }
     nm_buf_put(&t->line, p, n);
     return true;
 }
 
-static void stream_over(struct cli *c, int r, const json_t *answer, void *arg)
+static void events_on_end(struct cli *c, int r, const json_t *answer, void *arg)
 {
     struct top *t = arg;
 
@@ -182,10 +182,10 @@ static void events_open(struct top *t)
     if (t->watching || !t->events)
         return;
     t->watching = true;
-    cli_pool_get(t->pool, path, on_stream, stream_over, t);
+    cli_pool_get(t->pool, path, top_on_stream, events_on_end, t);
 }
 
-static void on_allocs(struct cli *c, int r, const json_t *answer, void *arg)
+static void top_on_allocs(struct cli *c, int r, const json_t *answer, void *arg)
 {
     struct top *t = arg;
     json_t *a;
@@ -208,7 +208,7 @@ static void on_allocs(struct cli *c, int r, const json_t *answer, void *arg)
     events_open(t);
 }
 
-static void on_nodes(struct cli *c, int r, const json_t *answer, void *arg)
+static void top_on_nodes(struct cli *c, int r, const json_t *answer, void *arg)
 {
     struct top *t = arg;
     json_t *n;
@@ -225,7 +225,7 @@ static void on_nodes(struct cli *c, int r, const json_t *answer, void *arg)
 }
 
 /* ---- failed allocations of the opened job ------------------------------------------ */
-static void on_failed(struct cli *c, int r, const json_t *answer, void *arg)
+static void top_on_failed(struct cli *c, int r, const json_t *answer, void *arg)
 {
     struct top *t = arg;
     json_t *a;
@@ -258,7 +258,7 @@ static void failed_allocs_request(struct top *t, int64_t now)
         "/v1/allocations?reverse=true&per_page=20&filter=%s", cli_esc(t->c, filter));
 
     t->failed_at = now;
-    cli_pool_get(t->pool, path, NULL, on_failed, t);
+    cli_pool_get(t->pool, path, NULL, top_on_failed, t);
 }
 
 void top_open_job(struct top *t, const char *ns, const char *job)
@@ -269,7 +269,7 @@ void top_open_job(struct top *t, const char *ns, const char *job)
     rows_remove_missing(t, TOP_FAILED, UINT64_MAX);
 }
 
-static void on_count(struct cli *c, int r, const json_t *answer, void *arg)
+static void top_on_count(struct cli *c, int r, const json_t *answer, void *arg)
 {
     struct top *t = arg;
 
@@ -280,7 +280,7 @@ static void on_count(struct cli *c, int r, const json_t *answer, void *arg)
 
 /* Reads which jobs need more allocations than are running: the missing allocations are
  * not placed yet, or have failed and are retried. */
-static void on_ailing(struct cli *c, int r, const json_t *answer, void *arg)
+static void top_on_waiting_jobs(struct cli *c, int r, const json_t *answer, void *arg)
 {
     struct top *t = arg;
     char key[512];
@@ -304,7 +304,7 @@ static void on_ailing(struct cli *c, int r, const json_t *answer, void *arg)
 }
 
 /* ---- events ------------------------------------------------------------------------ */
-static void on_event(struct top *t, const char *text, size_t n)
+static void top_on_event(struct top *t, const char *text, size_t n)
 {
     json_error_t e;
     json_t *o = n > 2 ? json_loadb(text, n, 0, &e) : NULL, *v;
@@ -332,7 +332,7 @@ struct top_request {
     char id[NM_UUID_LEN + 1];
 };
 
-static void on_use(struct cli *c, int r, const json_t *s, void *arg)
+static void top_on_usage(struct cli *c, int r, const json_t *s, void *arg)
 {
     struct top_request *q = arg;
     struct top_row *row = nm_map_get(q->t->rows[q->view], q->id);
@@ -367,7 +367,7 @@ static void usage_request(struct top *t, enum top_view v, struct top_row *r, int
              r->id);
     r->requested_ns = now;
     r->asking = true;
-    cli_pool_get(t->pool, path, NULL, on_use, q);
+    cli_pool_get(t->pool, path, NULL, top_on_usage, q);
 }
 
 static bool row_is_due(const struct top_row *r, int64_t now, int64_t age)
@@ -386,14 +386,14 @@ void top_send_requests(struct top *t, int64_t now, size_t seen)
         t->listed = now;
         t->lists++;
         t->index = 0;
-        cli_pool_get(t->pool, "/v1/nodes?resources=true", NULL, on_nodes, t);
+        cli_pool_get(t->pool, "/v1/nodes?resources=true", NULL, top_on_nodes, t);
     }
     if (now - t->counted > AGAIN) {
         t->counted = now;
         cli_pool_get(t->pool,
                      "/v1/evaluations/count?filter=Status%20%3D%3D%20%22blocked%22", NULL,
-                     on_count, t);
-        cli_pool_get(t->pool, AILING, NULL, on_ailing, t);
+                     top_on_count, t);
+        cli_pool_get(t->pool, WAITING_EVALS_PATH, NULL, top_on_waiting_jobs, t);
     }
     if (t->job && now - t->failed_at > AGAIN)
         failed_allocs_request(t, now);
@@ -434,7 +434,7 @@ static void add_use(struct top_use *to, const struct top_use *u)
         to->mem = fmax(to->mem, 0) + u->mem;
 }
 
-static void count_in(struct top_row *r, const struct top_row *a)
+static void row_add_alloc(struct top_row *r, const struct top_row *a)
 {
     r->running += !strcmp(a->status, "running");
     r->waiting += strcmp(a->status, "running") != 0;
@@ -457,7 +457,7 @@ static struct top_row *job_row(struct top *t, const char *key, const char *ns,
     return job;
 }
 
-static void add_ailing(struct top *t)
+static void top_add_waiting_jobs(struct top *t)
 {
     for (struct nm_map_iter i = { 0 }; t->ailing && nm_map_next(t->ailing, &i);) {
         const char *name = strchr(i.key, '/') + 1;
@@ -472,7 +472,7 @@ static void add_ailing(struct top *t)
     }
 }
 
-static void sum_up(struct top *t)
+static void top_update_totals(struct top *t)
 {
     struct top_row *job = NULL, *node;
     const char *name = NULL;
@@ -492,12 +492,12 @@ static void sum_up(struct top *t)
             name = a->job;
         }
         add_use(&job->use, &a->use);
-        count_in(job, a);
+        row_add_alloc(job, a);
         job->status = job->waiting ? "pending" : "running";
         if ((node = nm_map_get(t->rows[TOP_NODES], a->node)))
-            count_in(node, a);
+            row_add_alloc(node, a);
     }
-    add_ailing(t);
+    top_add_waiting_jobs(t);
     rows_remove_missing(t, TOP_JOBS, t->sums);
 }
 
@@ -518,7 +518,7 @@ static struct {
     bool reversed;
 } order; /* used by the running sort */
 
-static int by_order(const void *a, const void *b)
+static int row_compare(const void *a, const void *b)
 {
     const struct top_row *x = *(struct top_row *const *)a,
                          *y = *(struct top_row *const *)b;
@@ -571,21 +571,21 @@ static void add_rows(struct top *t, enum top_view v)
 
 void top_sort(struct top *t)
 {
-    sum_up(t);
+    top_update_totals(t);
     t->n = 0;
     add_rows(t, t->view);
     if (t->view == TOP_ALLOCS)
         add_rows(t, TOP_FAILED);
     order.by = orders[t->view][t->sort[t->view]];
     order.reversed = t->reversed;
-    qsort(t->sorted, t->n, sizeof *t->sorted, by_order);
+    qsort(t->sorted, t->n, sizeof *t->sorted, row_compare);
     for (size_t i = 0; *t->selected && i < t->n; i++)
         if (!strcmp(t->sorted[i]->id, t->selected))
             t->cursor = i;
 }
 
 /* ---- allocation and log ------------------------------------------------------------ */
-static void on_detail(struct cli *c, int r, const json_t *answer, void *arg)
+static void top_on_detail(struct cli *c, int r, const json_t *answer, void *arg)
 {
     struct top *t = arg;
 
@@ -607,7 +607,7 @@ void top_open_alloc(struct top *t, const char *alloc)
     }
     memmove(t->alloc, alloc, NM_MIN(strlen(alloc) + 1, sizeof t->alloc));
     if (*t->alloc)
-        cli_pool_get(t->pool, path, NULL, on_detail, t);
+        cli_pool_get(t->pool, path, NULL, top_on_detail, t);
 }
 
 static void end_line(struct top_lines *l)
@@ -619,7 +619,7 @@ static void end_line(struct top_lines *l)
     nm_buf_clear(&l->part);
 }
 
-static bool on_log(const char *p, size_t n, void *arg)
+static bool top_on_log(const char *p, size_t n, void *arg)
 {
     struct top_lines *l = &((struct top *)arg)->lines;
 
@@ -631,7 +631,7 @@ static bool on_log(const char *p, size_t n, void *arg)
     return true;
 }
 
-static void log_over(struct cli *c, int r, const json_t *answer, void *arg)
+static void log_on_end(struct cli *c, int r, const json_t *answer, void *arg)
 {
     struct top *t = arg;
 
@@ -661,7 +661,7 @@ void top_open_log(struct top *t, const char *task, const char *type)
         nm_asprintf("/v1/client/fs/logs/"
                     "%s?task=%s&type=%s&follow=true&plain=true&origin=end&offset=50000",
                     t->alloc, cli_esc(t->c, task), type);
-    t->following = cli_pool_get(t->pool, path, on_log, log_over, t);
+    t->following = cli_pool_get(t->pool, path, top_on_log, log_on_end, t);
 }
 
 /* ---- start and end ----------------------------------------------------------------- */

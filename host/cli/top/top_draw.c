@@ -165,7 +165,7 @@ static const char *cell_format(const struct top_row *r, enum cell c, char out[16
     }
 }
 
-static const char *status_colour(const char *status)
+static const char *status_get_color(const char *status)
 {
     static const char *const tones[][2] = {
         { "running", "\033[32m" },      { "ready", "\033[32m" },
@@ -210,7 +210,7 @@ static void row_draw(const struct top *t, const struct top_row *r, int cols, boo
     for (const struct column *c = columns[t->view]; c->title; c++) {
         int width = column_width(t->view, c, cols);
         const char *s = r ? nm_s(cell_format(r, c->cell, text)) : c->title;
-        const char *tone = r && c->cell == STATUS && !plain ? status_colour(s) : "";
+        const char *tone = r && c->cell == STATUS && !plain ? status_get_color(s) : "";
         if (!width)
             continue;
         nm_buf_puts(out, tone);
@@ -374,10 +374,10 @@ static void task_draw(const struct top *t, const char *name, const json_t *state
 
     nm_buf_puts(out, "\n\033[1m");
     tty_append_text(out, name, NM_MIN(cols, 30));
-    nm_buf_printf(
-        out, "\033[0m %s%s\033[0m  %lld restarts\n",
-        status_colour(json_bool(state, "Failed") ? "failed" : json_text(state, "State")),
-        json_text(state, "State"), (long long)json_int(state, "Restarts"));
+    nm_buf_printf(out, "\033[0m %s%s\033[0m  %lld restarts\n",
+                  status_get_color(
+                      json_bool(state, "Failed") ? "failed" : json_text(state, "State")),
+                  json_text(state, "State"), (long long)json_int(state, "Restarts"));
     for (size_t i = json_array_size(events), n = 0; i > 0 && n < 6; i--, n++) {
         const json_t *e = json_array_get(events, i - 1);
         _cleanup_free_ char *text =
@@ -404,7 +404,7 @@ static void alloc_draw(const struct top *t, int cols, struct nm_buf *out)
 
     nm_buf_puts(out, "\033[1m");
     tty_append_text(out, text, cols);
-    nm_buf_printf(out, "\033[0m\n%s%s\033[0m", status_colour(status), status);
+    nm_buf_printf(out, "\033[0m\n%s%s\033[0m", status_get_color(status), status);
     if (known)
         nm_buf_printf(out, "  CPU %s of %s MHz, memory %s of %s",
                       mhz_format(r->use.cpu, a), mhz_format(r->use.cpu_want, b),

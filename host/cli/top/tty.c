@@ -58,7 +58,7 @@ static void terminal_restore(void)
     tcsetattr(0, TCSANOW, &saved);
 }
 
-static void on_signal(int sig)
+static void tty_on_signal(int sig)
 {
     /* NOLINTNEXTLINE(bugprone-signal-handler,cert-sig30-c): a handler must keep errno */
     int before = errno;
@@ -73,14 +73,14 @@ static void on_signal(int sig)
 }
 
 /* Handles signals that end the program because of an error. */
-static void on_crash(int sig)
+static void tty_on_crash(int sig)
 {
     terminal_restore();
     signal(sig, SIG_DFL);
     raise(sig);
 }
 
-static void on_stop(int sig)
+static void tty_on_stop(int sig)
 {
     /* NOLINTNEXTLINE(bugprone-signal-handler,cert-sig30-c): a handler must keep errno */
     int before = errno;
@@ -93,9 +93,9 @@ static void on_stop(int sig)
     sigaddset(&set, SIGTSTP);
     sigprocmask(SIG_UNBLOCK, &set, NULL);
     raise(SIGTSTP); /* returns after SIGCONT */
-    signal(SIGTSTP, on_stop);
+    signal(SIGTSTP, tty_on_stop);
     terminal_set_raw();
-    on_signal(SIGWINCH);
+    tty_on_signal(SIGWINCH);
     errno = before;
 }
 
@@ -110,11 +110,11 @@ int tty_open(void)
         return -errno;
     atexit(terminal_restore);
     for (size_t i = 0; i < NM_COUNT(ends); i++)
-        signal(ends[i], on_signal);
+        signal(ends[i], tty_on_signal);
     for (size_t i = 0; i < NM_COUNT(crashes); i++)
-        signal(crashes[i], on_crash);
-    signal(SIGWINCH, on_signal);
-    signal(SIGTSTP, on_stop);
+        signal(crashes[i], tty_on_crash);
+    signal(SIGWINCH, tty_on_signal);
+    signal(SIGTSTP, tty_on_stop);
     terminal_set_raw();
     return 0;
 }
@@ -200,7 +200,7 @@ uint32_t tty_key(void)
 
 /* ---- drawing ----------------------------------------------------------------------- */
 /* Returns the length of a line, and sets *p to the next one or NULL. */
-static size_t line_at(const char **p)
+static size_t line_next(const char **p)
 {
     size_t n = strcspn(*p, "\n");
 
@@ -232,7 +232,7 @@ void tty_draw(struct nm_buf *frame, int cols)
         nm_buf_puts(&out, "\033[2J");
     for (int row = 1; now; row++) {
         const char *line = now, *was = old;
-        size_t n = line_at(&now), m = old ? line_at(&old) : 0;
+        size_t n = line_next(&now), m = old ? line_next(&old) : 0;
         if (!was || m != n || memcmp(line, was, n)) {
             nm_buf_printf(&out, "\033[%d;1H", row);
             put_line(&out, line, n, cols);

@@ -227,7 +227,7 @@ static void alloc_enter_dead(struct allocrun *a)
     a->dead_ns = env_now(a->c->env);
     env_timer_cancel(a->c->env, &a->max_run);
     env_timer_cancel(a->c->env, &a->renew);
-    alloc_health_poke(a);
+    alloc_health_update(a);
     alloc_health_stop(a);
     alloc_limit_stop(a);
     ingress_drain_cancel(a);
@@ -262,7 +262,7 @@ static void alloc_process_changes(void *arg)
         if (a->phase == ALLOC_RUNNING || a->phase == ALLOC_STOPPING)
             alloc_order_apply(a);
         alloc_compute_status(a);
-        alloc_health_poke(a);
+        alloc_health_update(a);
         a->dirty = true;
         alloc_restarts_answer(a, false);
         if (a->phase == ALLOC_PRERUN && !a->prev_id && a->waiting)

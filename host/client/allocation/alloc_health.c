@@ -227,7 +227,7 @@ void alloc_health_start(struct allocrun *a)
     alloc_health_check(h);
 }
 
-void alloc_health_poke(struct allocrun *a)
+void alloc_health_update(struct allocrun *a)
 {
     alloc_services_update_proxies(a);
     if (a->health)

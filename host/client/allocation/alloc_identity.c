@@ -114,7 +114,7 @@ static void alloc_identity_on_signed(const struct nm_error *e, void *resp, void 
     if (done)
         done(a);
     if (changed && !e)
-        alloc_identity_more(a);
+        alloc_identity_request_missing(a);
     allocrun_unref(a);
 }
 
@@ -207,7 +207,7 @@ void alloc_identity_sign(struct allocrun *a, void (*done)(struct allocrun *a))
     alloc_identity_send_request(a, done, false);
 }
 
-void alloc_identity_more(struct allocrun *a)
+void alloc_identity_request_missing(struct allocrun *a)
 {
     if (a->phase == ALLOC_RUNNING && !a->detached)
         alloc_identity_send_request(a, NULL, true);

@@ -25,8 +25,8 @@ bool alloc_has_own_network(const struct allocrun *a)
 {
     const struct nm_network_resource *n = alloc_network_config(a);
 
-    return n &&
-           (nm_streq(n->mode, "none") || nm_streq(n->mode, "bridge") || cni_is(n->mode));
+    return n && (nm_streq(n->mode, "none") || nm_streq(n->mode, "bridge") ||
+                 network_mode_is_cni(n->mode));
 }
 
 /* ---- addresses --------------------------------------------------------------------- */
@@ -35,7 +35,8 @@ void alloc_network_add_address(struct allocrun *a, const char *ip)
     const struct nm_network_resource *n = alloc_network_config(a);
     struct nm_alloc_network_status *s = a->network;
 
-    if (nm_empty(ip) || !n || !(nm_streq(n->mode, "bridge") || cni_is(n->mode)))
+    if (nm_empty(ip) || !n ||
+        !(nm_streq(n->mode, "bridge") || network_mode_is_cni(n->mode)))
         return;
     if (!s) {
         s = a->network = NM_MAKE(nm_alloc_network_status);
@@ -163,7 +164,7 @@ static void alloc_network_on_created(const struct launcher_answer *r, void *arg)
     struct allocrun *a = arg;
 
     alloc_network_parse_addresses(a, r);
-    if (r->code == 0 && cni_is(alloc_network_config(a)->mode))
+    if (r->code == 0 && network_mode_is_cni(alloc_network_config(a)->mode))
         alloc_network_connect_cni(a);
     else
         alloc_request_end(a, r->code, r->error);
@@ -196,7 +197,7 @@ static void alloc_network_on_restored(const struct launcher_answer *r, void *arg
     alloc_network_parse_addresses(a, r);
     /* The namespace was created again because the machine has restarted. The CNI programs
      * must first delete their state for the old namespace. */
-    if (r->code == 0 && cni_is(alloc_network_config(a)->mode) &&
+    if (r->code == 0 && network_mode_is_cni(alloc_network_config(a)->mode) &&
         memmem(r->data, r->n, "made", 4))
         cni_disconnect(a->c, a->id, alloc_network_connect_cni, a);
     else
@@ -238,7 +239,7 @@ void alloc_network_remove(struct allocrun *a)
     if (!alloc_has_own_network(a))
         return;
     alloc_request_begin(a);
-    if (cni_is(alloc_network_config(a)->mode))
+    if (network_mode_is_cni(alloc_network_config(a)->mode))
         cni_disconnect(a->c, a->id, alloc_network_on_cni_disconnected, a);
     else
         alloc_network_on_cni_disconnected(a);

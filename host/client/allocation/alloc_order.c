@@ -36,7 +36,7 @@ static bool task_is_sidecar(const struct taskrun *t)
     return r == PRESTART_SIDECAR || r == POSTSTART_SIDECAR;
 }
 
-struct look {
+struct order_summary {
     bool prestart_done, main_started, main_dead; /* true for every task of this kind */
     /* These flags ignore poststop tasks; workers_alive also ignores sidecars. */
     bool others_alive, workers_alive, leader_alive;
@@ -44,7 +44,7 @@ struct look {
     const struct taskrun *failed, *leader_dead;
 };
 
-static void task_summary_add(const struct taskrun *t, struct look *l)
+static void task_summary_add(const struct taskrun *t, struct order_summary *l)
 {
     enum role r = task_role(t);
     bool dead = taskrun_is_dead(t);
@@ -74,16 +74,19 @@ static void task_summary_add(const struct taskrun *t, struct look *l)
     }
 }
 
-static struct look task_summary_of(const struct allocrun *a)
+static struct order_summary task_summary_of(const struct allocrun *a)
 {
-    struct look l = { .prestart_done = true, .main_started = true, .main_dead = true };
+    struct order_summary l = { .prestart_done = true,
+                               .main_started = true,
+                               .main_dead = true };
 
     for (size_t i = 0; i < a->tasks_n; i++)
         task_summary_add(a->tasks[i], &l);
     return l;
 }
 
-static bool task_may_start(const struct taskrun *t, const struct look *l, bool ending)
+static bool task_may_start(const struct taskrun *t, const struct order_summary *l,
+                           bool ending)
 {
     enum role r = task_role(t);
 
@@ -123,7 +126,7 @@ static void task_kill_if_alive(struct taskrun *t)
 
 /* Kills the leader first. When it is dead, kills all tasks but sidecars; then the
  * sidecars. */
-static void alloc_order_kill_tasks(struct allocrun *a, const struct look *l)
+static void alloc_order_kill_tasks(struct allocrun *a, const struct order_summary *l)
 {
     for (size_t i = 0; i < a->tasks_n; i++) {
         struct taskrun *t = a->tasks[i];
@@ -165,7 +168,7 @@ static void alloc_order_report_leader_dead(struct allocrun *a)
 
 /* Stops the allocation if one of its tasks has failed or exited in a way that must stop
  * the other tasks. */
-static void alloc_order_end_siblings(struct allocrun *a, const struct look *l)
+static void alloc_order_end_siblings(struct allocrun *a, const struct order_summary *l)
 {
     if (!l->others_alive)
         return;
@@ -222,7 +225,7 @@ static bool alloc_order_must_wait(struct allocrun *a)
 
 void alloc_order_apply(struct allocrun *a)
 {
-    struct look l = task_summary_of(a);
+    struct order_summary l = task_summary_of(a);
 
     if (a->phase == ALLOC_RUNNING && !a->ending)
         alloc_order_end_siblings(a, &l);

@@ -26,7 +26,7 @@ struct session {
     void *arg;
 };
 
-bool cni_is(const char *mode)
+bool network_mode_is_cni(const char *mode)
 {
     return nm_has_prefix(nm_s(mode), "cni/");
 }

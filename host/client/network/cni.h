@@ -21,7 +21,7 @@ const char *cni_program(const char *path, const char *type, struct nm_arena *a);
 void cni_watch(struct client *c);
 void cni_watch_stop(struct client *c);
 
-bool cni_is(const char *mode); /* begins with "cni/" */
+bool network_mode_is_cni(const char *mode); /* begins with "cni/" */
 
 /* Connects the namespace of an allocation to its network. Passes the addresses to
  * alloc_network_add_address, and calls `done` once. */

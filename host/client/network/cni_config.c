@@ -143,7 +143,7 @@ void cni_configs(const char *folder, const char *path, struct nm_arena *a,
 }
 
 /* ---- changes ----------------------------------------------------------------------- */
-struct look {
+struct folder_scan {
     struct client *c;
     uint64_t seen;
     bool tell;
@@ -151,7 +151,7 @@ struct look {
 
 static void cni_add_to_digest(const struct cni_config *f, void *arg)
 {
-    struct look *l = arg;
+    struct folder_scan *l = arg;
 
     l->seen = nm_hash64(f->name, strlen(f->name) + 1, l->seen);
     l->seen = nm_hash64(nm_s(f->why), strlen(nm_s(f->why)) + 1, l->seen);
@@ -205,7 +205,7 @@ static void cni_check_folder(void *arg)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *a = nm_arena_new();
     struct client *c = arg;
-    struct look l = { .c = c, .seen = 1 };
+    struct folder_scan l = { .c = c, .seen = 1 };
     bool watched = cni_watch_folders(c);
 
     cni_configs(c->o.cni_config_dir, c->o.cni_path, a, cni_add_to_digest, &l);

@@ -21,8 +21,8 @@ static int core_find_owner(const struct client *c, int64_t id)
                 continue;
             for (uint32_t n = 0; n < r->cpu->reserved_cores.n; n++)
                 if (r->cpu->reserved_cores.v[n] == id)
-                    return t->plugin && plugin_driver_places(t->plugin) ? OF_CONTAINER
-                                                                        : OF_PROCESS;
+                    return t->plugin && plugin_driver_sets_cores(t->plugin) ? OF_CONTAINER
+                                                                            : OF_PROCESS;
         }
     }
     return FREE;

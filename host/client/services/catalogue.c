@@ -297,7 +297,7 @@ static void wish_set_registered(struct wish *w, uint64_t version)
         return;
     r->registered = true;
     r->why = NULL;
-    alloc_health_poke(r->s->a);
+    alloc_health_update(r->s->a);
 }
 
 /* ---- applying changes -------------------------------------------------------------- */

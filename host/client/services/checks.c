@@ -153,7 +153,7 @@ void check_set_result(const struct probe_result *r, void *arg)
     if (k->status != was || k->failures != failures)
         allocrun_save(a);
     if (k->status != was)
-        alloc_health_poke(a);
+        alloc_health_update(a);
     if (k->r->outside && !catalogue_runs_check(k))
         catalogue_update_health(k->r);
     if (!r->ok && check_must_restart(k))

@@ -137,7 +137,7 @@ static void services_on_registered(const struct nm_error *e, void *resp, void *a
     } else if (s) {
         s->failures = 0;
         s->registered = true;
-        alloc_health_poke(k->a);
+        alloc_health_update(k->a);
     }
     service_call_free(k);
 }
@@ -552,7 +552,7 @@ static struct services *services_replace(struct services *old, struct services *
 
 void alloc_services_update(struct allocrun *a)
 {
-    alloc_identity_more(a);
+    alloc_identity_request_missing(a);
     a->services =
         services_replace(a->services, services_new(a, NULL, &a->tg->services), false);
     for (size_t i = 0; i < a->tasks_n; i++) {

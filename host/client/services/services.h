@@ -43,8 +43,8 @@ struct registration {
     int64_t port;
     struct check *checks;
     size_t checks_n;
-    uint64_t since; /* version of the first wish for this registration in the catalog */
-    bool registered;            /* registered in its current form */
+    uint64_t since;  /* version of the first wish for this registration in the catalog */
+    bool registered; /* registered in its current form */
     bool offers_proxy;          /* its last registration contains its proxy */
     const char *ingress_health; /* in its last registration, or NULL */
     const char *why;            /* why the last registration was refused, or NULL */
@@ -125,7 +125,7 @@ void alloc_services_repeat_removal(struct allocrun *a);
 /* Adds an event to the service's tasks: the catalog refuses the service. */
 void service_refused(struct registration *r, const char *reason);
 /* Requests identities that a newer version of the job has added. (alloc_identity.c) */
-void alloc_identity_more(struct allocrun *a);
+void alloc_identity_request_missing(struct allocrun *a);
 /* Returns the name of a service that is not registered yet, and the reason if it is
  * known. Returns NULL if all are registered. */
 const char *alloc_service_missing(const struct allocrun *a, const char **ret_why);

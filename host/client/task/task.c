@@ -8,7 +8,7 @@
 
 typedef void action(struct taskrun *t);
 
-static void do_ignore(struct taskrun *t)
+static void task_action_ignore(struct taskrun *t)
 {
     (void)t;
 }
@@ -19,7 +19,7 @@ static const char *const state_names[] = {
 #undef S
 };
 
-static void do_odd(struct taskrun *t)
+static void task_action_reject(struct taskrun *t)
 {
     log_error(CLIENT_LOG,
               "a task received an event that its state does not "
@@ -30,8 +30,10 @@ static void do_odd(struct taskrun *t)
 
 static action *const matrix[TASK_STATES_N][TASK_EVENTS_N] = {
 #define S(name, a, b, c, d, e, f, g, h, i, j, k)                                         \
-    [TASK_##name] = { do_##a, do_##b, do_##c, do_##d, do_##e, do_##f,                    \
-                      do_##g, do_##h, do_##i, do_##j, do_##k },
+    [TASK_##                                                                             \
+        name] = { task_action_##a, task_action_##b, task_action_##c, task_action_##d,    \
+                  task_action_##e, task_action_##f, task_action_##g, task_action_##h,    \
+                  task_action_##i, task_action_##j, task_action_##k },
 #include "client/task/task_states.tbl.h"
 #undef S
 };

@@ -76,7 +76,7 @@ void taskrun_hook_end(struct taskrun *t, const struct nm_error *e)
     if (e || t->killing) {
         if (e)
             t->err = *e;
-        taskrun_event(t, TASK_EV_HOOKS_BAD);
+        taskrun_event(t, TASK_EV_HOOKS_FAILED);
         return;
     }
     if (hook_table[t->hook].once) {

@@ -105,13 +105,13 @@ bool task_pause_after_end(struct taskrun *t)
     if (!t->pausing || t->killing)
         return false;
     if (task_may_run(t, &wait))
-        wait = 1; /* The task was resumed while it was stopping: do_resume() starts it. */
+        wait = 1; /* resumed while it was stopping: task_action_resume() starts it */
     task_wait_paused(t, wait);
     return true;
 }
 
 /* Handles the end of the scheduled time, or a changed override, in the state RUNNING. */
-void do_check_pause(struct taskrun *t)
+void task_action_check_pause(struct taskrun *t)
 {
     int64_t wait;
 
@@ -128,13 +128,13 @@ void do_check_pause(struct taskrun *t)
 }
 
 /* Handles the start of the scheduled time, or a changed override, in the state PAUSED. */
-void do_resume(struct taskrun *t)
+void task_action_resume(struct taskrun *t)
 {
     int64_t wait;
 
     if (task_may_run(t, &wait)) {
         task_report_pause(t, "Running");
-        do_begin_again(t);
+        task_action_prepare_again(t);
     } else if (wait) {
         task_set_timer(t, wait);
     }

@@ -22,7 +22,7 @@ static void task_on_recover_answer(const struct nm_error *e, void *arg)
 
     if (e)
         t->err = *e;
-    taskrun_event(t, e ? TASK_EV_START_BAD : TASK_EV_STARTED);
+    taskrun_event(t, e ? TASK_EV_START_FAILED : TASK_EV_STARTED);
     allocrun_unref(a);
 }
 
@@ -43,7 +43,7 @@ void task_resume(struct taskrun *t)
         return;
     }
     t->st = TASK_RECOVERING;
-    do_seek(t);
+    task_action_recover(t);
 }
 
 /* Schedules another attempt, and returns true, if the driver is still starting or is
@@ -86,11 +86,11 @@ static bool task_retry_recovery(struct taskrun *t)
     return true;
 }
 
-void do_seek(struct taskrun *t)
+void task_action_recover(struct taskrun *t)
 {
     memset(&t->err, 0, sizeof t->err);
     if (task_create_handle(t) < 0) {
-        do_lost(t);
+        task_action_recover_failed(t);
         return;
     }
     allocrun_ref(t->a);
@@ -112,7 +112,7 @@ static bool task_start_is_reported(const struct taskrun *t)
     return t->events_n == TASK_EVENTS_MAX; /* the event has been dropped from the list */
 }
 
-void do_recovered(struct taskrun *t)
+void task_action_recovered(struct taskrun *t)
 {
     t->seek_since_ns = 0;
     t->seek_reported = false;
@@ -160,7 +160,7 @@ static void task_on_supervisors_removed(void *arg)
 
 /* Handles a task that cannot be recovered. Kills any remains of the task [I5]. The task
  * then waits until the servers confirm that it must run. */
-void do_lost(struct taskrun *t)
+void task_action_recover_failed(struct taskrun *t)
 {
     struct nm_task_event *e;
 

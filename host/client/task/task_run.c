@@ -85,7 +85,7 @@ void task_finish_killed(struct taskrun *t)
 
 /* ---- start ------------------------------------------------------------------------- */
 
-void do_begin(struct taskrun *t)
+void task_action_prepare(struct taskrun *t)
 {
     if (task_pause_before_start(t))
         return;
@@ -97,20 +97,20 @@ void do_begin(struct taskrun *t)
     task_hooks_run(t);
 }
 
-void do_begin_now(struct taskrun *t)
+void task_action_prepare_now(struct taskrun *t)
 {
     task_cancel_timer(t);
-    do_begin(t);
+    task_action_prepare(t);
 }
 
 /* After a restart of the agent, no task starts before the servers have sent their list of
  * allocations. */
-void do_begin_again(struct taskrun *t)
+void task_action_prepare_again(struct taskrun *t)
 {
     if (t->a->is_mounting || (t->a->restored && !task_client(t)->watch.contacted))
         task_set_timer(t, SERVERS_CHECK_INTERVAL);
     else
-        do_begin(t);
+        task_action_prepare(t);
 }
 
 static void task_report_hook_failure(struct taskrun *t)
@@ -126,7 +126,7 @@ static void task_report_hook_failure(struct taskrun *t)
     taskrun_message(t, "Task hook failed", text);
 }
 
-void do_hooks_bad(struct taskrun *t)
+void task_action_hooks_failed(struct taskrun *t)
 {
     if (t->a->detached)
         return; /* the next run of the agent repeats the hooks that were not completed */
@@ -136,23 +136,23 @@ void do_hooks_bad(struct taskrun *t)
     }
     task_report_hook_failure(t);
     t->start_failed = true;
-    do_decide(t);
+    task_action_decide_restart(t);
 }
 
-void do_stop_hooks(struct taskrun *t)
+void task_action_cancel_hooks(struct taskrun *t)
 {
     if (t->hook_busy)
-        task_hooks_cancel(t); /* leads to the event HOOKS_BAD */
+        task_hooks_cancel(t); /* leads to the event HOOKS_FAILED */
     else
         task_finish_killed(t);
 }
 
-void do_never_ran(struct taskrun *t)
+void task_action_end_unstarted(struct taskrun *t)
 {
     task_finish(t);
 }
 
-void do_never_again(struct taskrun *t)
+void task_action_end_killed(struct taskrun *t)
 {
     task_finish_killed(t);
 }
@@ -253,7 +253,7 @@ static void task_on_start_answer(const struct nm_error *e,
         t->err = *e;
     else
         task_store_network(t, network);
-    taskrun_event(t, e ? TASK_EV_START_BAD : TASK_EV_STARTED);
+    taskrun_event(t, e ? TASK_EV_START_FAILED : TASK_EV_STARTED);
     allocrun_unref(a);
 }
 
@@ -280,9 +280,9 @@ static void task_on_start_saved(int code, void *arg)
     } else if (code < 0) {
         nm_fail(&t->err, -EAGAIN, "cannot record the start of the task: %s",
                 nm_code_text(code));
-        taskrun_event(t, TASK_EV_START_BAD);
+        taskrun_event(t, TASK_EV_START_FAILED);
     } else if (task_create_handle(t) < 0) {
-        taskrun_event(t, TASK_EV_START_BAD);
+        taskrun_event(t, TASK_EV_START_FAILED);
     } else {
         allocrun_ref(t->a);
         driver_task_start(t->handle, task_on_start_answer, t);
@@ -290,7 +290,7 @@ static void task_on_start_saved(int code, void *arg)
     taskrun_request_end(t);
 }
 
-void do_start(struct taskrun *t)
+void task_action_start(struct taskrun *t)
 {
     if (t->killing) {
         task_finish_killed(t);
@@ -315,16 +315,16 @@ void task_enter_running(struct taskrun *t)
     task_set_state(t, "running");
     task_hooks_running(t);
     if (t->early_exit)
-        do_exited(t);
+        task_action_exited(t);
     else if (t->killing)
         taskrun_event(t, TASK_EV_KILL);
     else if (t->restarting) /* an earlier run of the agent began the restart */
         taskrun_event(t, TASK_EV_RESTART);
     else
-        do_check_pause(t);
+        task_action_check_pause(t);
 }
 
-void do_started(struct taskrun *t)
+void task_action_started(struct taskrun *t)
 {
     t->started_ns = env_now(task_client(t)->env);
     task_hooks_started(t);
@@ -364,7 +364,7 @@ void task_start_cleanup(struct taskrun *t)
     task_cancel_timer(t);
     t->st = TASK_CLEANING;
     if (!t->handle) {
-        do_decide(t);
+        task_action_decide_restart(t);
         return;
     }
     t->ended = true;
@@ -373,7 +373,7 @@ void task_start_cleanup(struct taskrun *t)
     statedb_sync(task_client(t)->db, task_on_end_saved, t); /* [I4] */
 }
 
-void do_start_bad(struct taskrun *t)
+void task_action_start_failed(struct taskrun *t)
 {
     struct nm_task_event *e = task_event_new("Driver Failure");
     char reason[CLIENT_ERROR_MAX];
@@ -392,12 +392,12 @@ void do_start_bad(struct taskrun *t)
     task_start_cleanup(t);
 }
 
-void do_early_exit(struct taskrun *t)
+void task_action_early_exit(struct taskrun *t)
 {
     t->early_exit = true;
 }
 
-void do_exited(struct taskrun *t)
+void task_action_exited(struct taskrun *t)
 {
     struct nm_task_event *e = task_event_new("Terminated");
 
@@ -408,14 +408,14 @@ void do_exited(struct taskrun *t)
     task_start_cleanup(t);
 }
 
-void do_vanished(struct taskrun *t)
+void task_action_lost(struct taskrun *t)
 {
     memset(&t->exit, 0, sizeof t->exit);
     t->exit.size = sizeof t->exit;
     t->exit.code = -1;
     free(t->exit_error);
     t->exit.error = t->exit_error = nm_strdup(t->err.what);
-    do_exited(t);
+    task_action_exited(t);
 }
 
 /* ---- stop -------------------------------------------------------------------------- */
@@ -434,7 +434,7 @@ static void task_on_start_canceled(const struct nm_error *e, void *arg)
 /* Cancels a start that is in progress. If the driver completes the start anyway, it stops
  * the task afterwards. The client then sends the usual stop request, which has no effect.
  */
-void do_give_up(struct taskrun *t)
+void task_action_cancel_start(struct taskrun *t)
 {
     nomad_duration timeout = { task_kill_timeout(t) };
 
@@ -478,7 +478,7 @@ static void task_on_stop_saved(int code, void *arg)
     taskrun_request_end(t);
 }
 
-void do_stop(struct taskrun *t)
+void task_action_stop(struct taskrun *t)
 {
     task_cancel_timer(t);
     t->st = TASK_STOPPING;
@@ -488,7 +488,7 @@ void do_stop(struct taskrun *t)
         if (!t->err.code)
             nm_fail(&t->err, -ETIMEDOUT,
                     "the driver did not report that the task exited");
-        do_vanished(t);
+        task_action_lost(t);
         return;
     }
     taskrun_save(t);
@@ -506,7 +506,7 @@ static void task_stop_after_delay(struct taskrun *t)
     char d_text[40];
 
     if (delay <= 0) {
-        do_stop(t);
+        task_action_stop(t);
         return;
     }
     t->st = TASK_DELAY;
@@ -520,7 +520,7 @@ static void task_stop_after_delay(struct taskrun *t)
     task_set_timer(t, NM_MAX(t->wait_until_ns - now, 0));
 }
 
-void do_kill(struct taskrun *t)
+void task_action_kill(struct taskrun *t)
 {
     const struct nm_desired_transition *d = t->a->alloc->desired_transition;
 
@@ -530,7 +530,7 @@ void do_kill(struct taskrun *t)
         NM_HAS(nm_desired_transition, d, no_shutdown_delay) && d->no_shutdown_delay) {
         taskrun_message(t, "Skipping shutdown delay",
                         "Skipping shutdown_delay before killing the task.");
-        do_stop(t);
+        task_action_stop(t);
         return;
     }
     task_stop_after_delay(t);
@@ -541,12 +541,12 @@ void task_stop_for_restart(struct taskrun *t)
     task_hooks_prekill(t);
     /* failed checks cause this restart: no client needs the delay */
     if (t->restart_counts)
-        do_stop(t);
+        task_action_stop(t);
     else
         task_stop_after_delay(t);
 }
 
-void do_restart(struct taskrun *t)
+void task_action_restart(struct taskrun *t)
 {
     t->restarting = true;
     memset(&t->err, 0, sizeof t->err);
@@ -588,7 +588,7 @@ static void task_schedule_restart(struct taskrun *t, int64_t delay, const char *
     task_set_timer(t, delay);
 }
 
-static void task_fail_for_good(struct taskrun *t, const char *reason)
+static void task_fail_permanently(struct taskrun *t, const char *reason)
 {
     struct nm_task_event *e = task_event_new("Not Restarting");
 
@@ -635,7 +635,7 @@ static void task_read_result(struct taskrun *t)
     taskrun_emit(t, e);
 }
 
-void do_decide(struct taskrun *t)
+void task_action_decide_restart(struct taskrun *t)
 {
     struct client *c = task_client(t);
     bool success =
@@ -655,7 +655,7 @@ void do_decide(struct taskrun *t)
         task_schedule_restart(t, delay, reason);
         break;
     case RESTART_NEVER:
-        task_fail_for_good(t, reason);
+        task_fail_permanently(t, reason);
         break;
     case RESTART_FINISHED:
         if (success)

@@ -5,29 +5,29 @@
 
 #include "client/client_internal.h"
 
-void do_begin(struct taskrun *t);
-void do_begin_now(struct taskrun *t);
-void do_begin_again(struct taskrun *t);
-void do_start(struct taskrun *t);
-void do_hooks_bad(struct taskrun *t);
-void do_stop_hooks(struct taskrun *t);
-void do_started(struct taskrun *t);
-void do_start_bad(struct taskrun *t);
-void do_early_exit(struct taskrun *t);
-void do_give_up(struct taskrun *t);
-void do_recovered(struct taskrun *t);
-void do_seek(struct taskrun *t);
-void do_lost(struct taskrun *t);
-void do_vanished(struct taskrun *t);
-void do_exited(struct taskrun *t);
-void do_kill(struct taskrun *t);
-void do_restart(struct taskrun *t);
-void do_stop(struct taskrun *t);
-void do_decide(struct taskrun *t);
-void do_never_ran(struct taskrun *t);
-void do_never_again(struct taskrun *t);
-void do_check_pause(struct taskrun *t);
-void do_resume(struct taskrun *t);
+void task_action_prepare(struct taskrun *t);
+void task_action_prepare_now(struct taskrun *t);
+void task_action_prepare_again(struct taskrun *t);
+void task_action_start(struct taskrun *t);
+void task_action_hooks_failed(struct taskrun *t);
+void task_action_cancel_hooks(struct taskrun *t);
+void task_action_started(struct taskrun *t);
+void task_action_start_failed(struct taskrun *t);
+void task_action_early_exit(struct taskrun *t);
+void task_action_cancel_start(struct taskrun *t);
+void task_action_recovered(struct taskrun *t);
+void task_action_recover(struct taskrun *t);
+void task_action_recover_failed(struct taskrun *t);
+void task_action_lost(struct taskrun *t);
+void task_action_exited(struct taskrun *t);
+void task_action_kill(struct taskrun *t);
+void task_action_restart(struct taskrun *t);
+void task_action_stop(struct taskrun *t);
+void task_action_decide_restart(struct taskrun *t);
+void task_action_end_unstarted(struct taskrun *t);
+void task_action_end_killed(struct taskrun *t);
+void task_action_check_pause(struct taskrun *t);
+void task_action_resume(struct taskrun *t);
 
 /* Functions for several actions (task_run.c). */
 struct client *task_client(const struct taskrun *t);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The states of a task, and what each event does in them: S(state, one action for each event, in
- * the order of enum task_ev). The action `begin` is the function do_begin() in task_run.c.
+ * the order of enum task_ev). The action `prepare` is the function task_action_prepare().
  *
  *   WAITING     the order of tasks (lifecycle) does not allow the start yet, or the task could not
  *               be recovered and the servers must confirm that it has to run
@@ -15,17 +15,17 @@
  *   PAUSED      the task must not run at this time (task_pause.c)
  *   DEAD        the task has terminated and will not restart
  *
- * ignore: the event has no effect. odd: the event is impossible in this state; it is logged.
+ * ignore: the event has no effect. reject: the event is impossible in this state; it is logged.
  */
-/*            GO      HOOKS_OK HOOKS_BAD  STARTED    START_BAD   EXITED      CLEANED TIMER      KILL         RESTART    LOST  */
-S(WAITING,    begin,  odd,     odd,       odd,       odd,        odd,        odd,    odd,       never_ran,   ignore,    odd)
-S(PRESTART,   ignore, start,   hooks_bad, odd,       odd,        odd,        odd,    odd,       stop_hooks,  ignore,    odd)
-S(STARTING,   ignore, odd,     odd,       started,   start_bad,  early_exit, odd,    odd,       give_up,     ignore,    ignore)
-S(RECOVERING, ignore, odd,     odd,       recovered, lost,       early_exit, odd,    seek,      ignore,      ignore,    lost)
-S(RUNNING,    ignore, odd,     odd,       odd,       odd,        exited,     odd,    check_pause, kill,        restart,   vanished)
-S(DELAY,      ignore, odd,     odd,       odd,       odd,        exited,     odd,    stop,      ignore,      ignore,    vanished)
-S(STOPPING,   ignore, odd,     odd,       odd,       odd,        exited,     odd,    stop,      ignore,      ignore,    vanished)
-S(CLEANING,   ignore, odd,     odd,       odd,       odd,        ignore,     decide, odd,       ignore,      ignore,    ignore)
-S(BACKOFF,    ignore, odd,     odd,       odd,       odd,        ignore,     odd,    begin_again, never_again, begin_now, ignore)
-S(PAUSED,     ignore, odd,     odd,       odd,       odd,        ignore,     odd,    resume,    never_again, ignore,    ignore)
-S(DEAD,       ignore, ignore,  ignore,    ignore,    ignore,     ignore,     ignore, ignore,    ignore,      ignore,    ignore)
+/*            GO       HOOKS_OK  HOOKS_FAILED  STARTED    START_FAILED    EXITED      CLEANED         TIMER          KILL           RESTART      LOST */
+S(WAITING,    prepare, reject,   reject,       reject,    reject,         reject,     reject,         reject,        end_unstarted, ignore,      reject)
+S(PRESTART,   ignore,  start,    hooks_failed, reject,    reject,         reject,     reject,         reject,        cancel_hooks,  ignore,      reject)
+S(STARTING,   ignore,  reject,   reject,       started,   start_failed,   early_exit, reject,         reject,        cancel_start,  ignore,      ignore)
+S(RECOVERING, ignore,  reject,   reject,       recovered, recover_failed, early_exit, reject,         recover,       ignore,        ignore,      recover_failed)
+S(RUNNING,    ignore,  reject,   reject,       reject,    reject,         exited,     reject,         check_pause,   kill,          restart,     lost)
+S(DELAY,      ignore,  reject,   reject,       reject,    reject,         exited,     reject,         stop,          ignore,        ignore,      lost)
+S(STOPPING,   ignore,  reject,   reject,       reject,    reject,         exited,     reject,         stop,          ignore,        ignore,      lost)
+S(CLEANING,   ignore,  reject,   reject,       reject,    reject,         ignore,     decide_restart, reject,        ignore,        ignore,      ignore)
+S(BACKOFF,    ignore,  reject,   reject,       reject,    reject,         ignore,     reject,         prepare_again, end_killed,    prepare_now, ignore)
+S(PAUSED,     ignore,  reject,   reject,       reject,    reject,         ignore,     reject,         resume,        end_killed,    ignore,      ignore)
+S(DEAD,       ignore,  ignore,   ignore,       ignore,    ignore,         ignore,     ignore,         ignore,        ignore,        ignore,      ignore)

@@ -243,7 +243,7 @@ static void store_report_health(struct store_watch *w, const struct nm_error *e)
     char *rest;
     struct plugin *p = store_watch_plugin(w, a, &path, &rest, NM_UNREAD);
 
-    if (!p || plugin_secret_tells(p) || w->unavailable == (e != NULL))
+    if (!p || plugin_secret_has_fingerprint(p) || w->unavailable == (e != NULL))
         return;
     w->unavailable = e != NULL;
     secret_store_update(w->t->a->c, p, &none, e ? NOMAD_UNHEALTHY : NOMAD_HEALTHY,

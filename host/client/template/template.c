@@ -171,27 +171,27 @@ static const struct gt_value *var_items_list(struct gt_call *c, int what)
     return l;
 }
 
-static const struct gt_value *m_keys(struct gt_call *c)
+static const struct gt_value *var_method_keys(struct gt_call *c)
 {
     return var_items_list(c, 'k');
 }
 
-static const struct gt_value *m_values(struct gt_call *c)
+static const struct gt_value *var_method_values(struct gt_call *c)
 {
     return var_items_list(c, 'v');
 }
 
-static const struct gt_value *m_tuples(struct gt_call *c)
+static const struct gt_value *var_method_tuples(struct gt_call *c)
 {
     return var_items_list(c, 't');
 }
 
-static const struct gt_value *m_metadata(struct gt_call *c)
+static const struct gt_value *var_method_metadata(struct gt_call *c)
 {
     return c->arg[0]->own ? c->arg[0]->own : &gt_none;
 }
 
-static const struct gt_value *m_items_map(struct gt_call *c)
+static const struct gt_value *var_method_items_map(struct gt_call *c)
 {
     struct gt_value *m = gt_value_new(c->a, &gt_t_string_map);
 
@@ -203,9 +203,9 @@ static const struct gt_value *m_items_map(struct gt_call *c)
 }
 
 static const struct gt_func items_methods[] = {
-    { "Keys", "", m_keys },       { "Values", "", m_values },
-    { "Tuples", "", m_tuples },   { "Metadata", "", m_metadata },
-    { "Parent", "", m_metadata }, { "ItemsMap", "", m_items_map },
+    { "Keys", "", var_method_keys },       { "Values", "", var_method_values },
+    { "Tuples", "", var_method_tuples },   { "Metadata", "", var_method_metadata },
+    { "Parent", "", var_method_metadata }, { "ItemsMap", "", var_method_items_map },
 };
 
 static const struct gt_type meta_type = {

@@ -86,8 +86,8 @@ nm_list template_mounts(struct taskrun *t, const struct tenv *e, struct nm_arena
  * contain this text. */
 void template_report_no_value(struct templates *s, struct template_file *f,
                               const struct nm_buf *out);
-/* Adds an event that lists missing data if the task still waits for it after TELL_WAIT.
- */
+/* Adds an event that lists missing data if the task still waits for it after
+ * MISSING_REPORT_DELAY. */
 void template_schedule_missing_report(struct templates *s);
 
 #endif

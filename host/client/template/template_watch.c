@@ -14,7 +14,7 @@
 #define RETRY_MAX (30 * NM_SECOND)
 #define BLOCK_TIME (300 * NM_SECOND)
 /* interval for data that does not support blocking queries */
-#define POLL (10 * NM_SECOND)
+#define POLL_INTERVAL (10 * NM_SECOND)
 #define MISSING_REPORT_DELAY (3 * NM_SECOND)
 #define MISSING_NAMES_MAX 3 /* names that an event lists; the rest is only counted */
 
@@ -294,8 +294,8 @@ static void dep_on_consul_answer(const struct consul_answer *r, const struct nm_
     if (waited)
         dep_request(d);
     else
-        env_timer(d->s->t->a->c->env, &d->retry, r->index ? RETRY_MIN : POLL, dep_request,
-                  d);
+        env_timer(d->s->t->a->c->env, &d->retry, r->index ? RETRY_MIN : POLL_INTERVAL,
+                  dep_request, d);
     dep_set_value(d, a, v ? v : nm_value_null(a));
 }
 
@@ -318,7 +318,7 @@ static void dep_on_catalogue_answer(const struct nm_error *e,
     if (d->index)
         dep_request(d);
     else
-        env_timer(d->s->t->a->c->env, &d->retry, POLL, dep_request, d);
+        env_timer(d->s->t->a->c->env, &d->retry, POLL_INTERVAL, dep_request, d);
     dep_set_value(d, a, v);
 }
 

@@ -122,8 +122,8 @@ static void workload_add_policies(struct server *s, const struct srv_who *caller
     }
 }
 
-static void who_add_policies(struct server *s, const struct srv_who *caller,
-                             struct nm_arena *a, nomad_strings *ret)
+static void caller_add_policies(struct server *s, const struct srv_who *caller,
+                                struct nm_arena *a, nomad_strings *ret)
 {
     if (caller->token)
         token_add_policies(s, caller->token, a, ret);
@@ -142,7 +142,7 @@ void srv_get_policies(struct server *s, const struct srv_who *caller, struct nm_
     nomad_strings names = { 0 };
     bool all = acl_is_management(caller->acl);
 
-    who_add_policies(s, caller, a, &names);
+    caller_add_policies(s, caller, a, &names);
     while ((p = store_next(&it)) != NULL) {
         bool mine = all;
 
@@ -180,7 +180,7 @@ static bool claims_are_expired(struct server *s, const struct nm_value *claims)
     return exp && server_now(s) / NM_SECOND > exp;
 }
 
-bool srv_who_is_current(struct server *s, const struct srv_who *caller)
+bool srv_caller_is_current(struct server *s, const struct srv_who *caller)
 {
     const struct nm_alloc *a;
 
@@ -199,8 +199,8 @@ int srv_denied(struct nm_error *e)
     return nm_fail(e, NM_EDENIED, "%s", nm_code_text(NM_EDENIED));
 }
 
-static int who_resolve_secret(struct server *s, const char *secret, struct nm_arena *a,
-                              struct srv_who *ret, struct nm_error *e)
+static int caller_resolve_secret(struct server *s, const char *secret, struct nm_arena *a,
+                                 struct srv_who *ret, struct nm_error *e)
 {
     const struct nm_acl_token *t = store_acl_token_by_secret(server_store(s), secret);
 
@@ -228,8 +228,8 @@ static int64_t claims_get_renewal_time(const struct nm_value *claims)
     return exp ? iat + (exp - iat) * 2 / 3 : 0;
 }
 
-static int who_resolve_jwt(struct server *s, const char *token, struct nm_arena *a,
-                           struct srv_who *ret, struct nm_error *e)
+static int caller_resolve_jwt(struct server *s, const char *token, struct nm_arena *a,
+                              struct srv_who *ret, struct nm_error *e)
 {
     /* Use a temporary arena: each node has a blocking query open, which would otherwise
      * keep the claims in memory. */
@@ -268,7 +268,7 @@ struct srv_who srv_resolve_node(struct server *s, const char *token, struct nm_a
 
     if (nm_is_uuid(token))
         caller.node = store_node_by_secret(server_store(s), token);
-    else if (!nm_empty(token) && who_resolve_jwt(s, token, a, &caller, NM_UNREAD) < 0)
+    else if (!nm_empty(token) && caller_resolve_jwt(s, token, a, &caller, NM_UNREAD) < 0)
         return (struct srv_who){ 0 };
     if (!caller.node) /* for example the identity of a workload */
         return (struct srv_who){ 0 };
@@ -282,7 +282,7 @@ const struct nm_alloc *srv_alloc_by_token(struct server *s, const char *token,
     struct srv_who caller = { 0 };
 
     if (nm_empty(token) || nm_is_uuid(token) ||
-        who_resolve_jwt(s, token, a, &caller, NM_UNREAD) < 0)
+        caller_resolve_jwt(s, token, a, &caller, NM_UNREAD) < 0)
         return NULL;
     return caller.alloc;
 }
@@ -299,11 +299,11 @@ int srv_resolve_token(struct server *s, const char *token, struct nm_arena *a,
         return 0;
     }
     if (!ret->anonymous)
-        r = nm_is_uuid(token) ? who_resolve_secret(s, token, a, ret, e)
-                              : who_resolve_jwt(s, token, a, ret, e);
+        r = nm_is_uuid(token) ? caller_resolve_secret(s, token, a, ret, e)
+                              : caller_resolve_jwt(s, token, a, ret, e);
     if (r < 0)
         return r;
-    who_add_policies(s, ret, a, &names);
+    caller_add_policies(s, ret, a, &names);
     ret->index = access_get_index(s);
     ret->acl = ret->token && nm_streq(ret->token->type, "management")
                    ? acl_management

@@ -93,7 +93,7 @@ static void region_fail_call(struct srv_call *c, const struct srv_region *r)
     srv_fail(c, &e);
 }
 
-struct everywhere {
+struct multiregion_preview {
     const struct nm_job_register_request *in;
     uint64_t version; /* highest version of the other regions */
     bool changes;
@@ -101,7 +101,7 @@ struct everywhere {
 
 static void multiregion_on_local_preview(struct srv_call *c, const struct job_trial *t)
 {
-    const struct everywhere *x = c->state;
+    const struct multiregion_preview *x = c->state;
     uint64_t version = NM_MAX(t->version, x->version);
     bool changes = t->changes || x->changes;
 
@@ -114,7 +114,7 @@ static void multiregion_on_local_preview(struct srv_call *c, const struct job_tr
 static void multiregion_on_previews(struct srv_call *c, const struct srv_region *v,
                                     size_t n)
 {
-    struct everywhere *x = c->state;
+    struct multiregion_preview *x = c->state;
 
     for (size_t i = 0; i < n; i++)
         if (!v[i].resp) {
@@ -135,7 +135,7 @@ void job_register_in_all_regions(struct srv_call *c,
 {
     struct nm_job_register_request *req = NM_SHALLOW(c->a, nm_job_register_request, in);
     nomad_strings others = job_get_other_regions(c, in->job);
-    struct everywhere *x = NM_GET(c->a, struct everywhere);
+    struct multiregion_preview *x = NM_GET(c->a, struct multiregion_preview);
 
     regions_remove_replaced(c, in->job, &others);
     x->in = in;

@@ -155,7 +155,7 @@ static struct nm_eval *deployment_make_eval(struct srv_call *c,
                                             const struct nm_deployment *d)
 {
     struct nm_deployment_update_response *r = c->resp;
-    struct nm_eval *e = deploy_eval(c->s, c->a, d);
+    struct nm_eval *e = deploy_make_eval(c->s, c->a, d);
 
     r->eval_id = e->id;
     return e;
@@ -194,7 +194,7 @@ static void deployment_fail(struct srv_call *c)
     if (deployment_has_auto_revert(d))
         req->job = deploy_rollback(c->s, c->a, d, true, &desc);
     response_set_reverted_version(c, req->job);
-    req->deployment_update = deploy_status(c->s, c->a, d, "failed", desc);
+    req->deployment_update = deploy_make_status_update(c->s, c->a, d, "failed", desc);
     req->eval = deployment_make_eval(c, d);
     srv_propose(c, FSM_deployment_status, req, deployment_on_updated);
 }
@@ -213,10 +213,10 @@ static void deployment_pause(struct srv_call *c)
     req = NM_NEW(c->a, nm_deployment_status_update_request);
     if (in->pause) {
         req->deployment_update =
-            deploy_status(c->s, c->a, d, "paused", "Deployment is paused");
+            deploy_make_status_update(c->s, c->a, d, "paused", "Deployment is paused");
     } else {
         req->deployment_update =
-            deploy_status(c->s, c->a, d, "running", "Deployment is running");
+            deploy_make_status_update(c->s, c->a, d, "running", "Deployment is running");
         req->eval = deployment_make_eval(c, d);
     }
     srv_propose(c, FSM_deployment_status, req, deployment_on_updated);
@@ -256,8 +256,8 @@ static void deployment_unblock(struct srv_call *c)
         return;
     }
     req = NM_NEW(c->a, nm_deployment_status_update_request);
-    req->deployment_update =
-        deploy_status(c->s, c->a, d, "successful", "Deployment completed successfully");
+    req->deployment_update = deploy_make_status_update(
+        c->s, c->a, d, "successful", "Deployment completed successfully");
     req->eval = deployment_make_eval(c, d);
     srv_propose(c, FSM_deployment_status, req, deployment_on_updated);
 }
@@ -304,7 +304,7 @@ static void deployment_set_health(struct srv_call *c)
         if (allocs_have_auto_revert(c, d, &in->unhealthy_allocation_ids))
             req->job = deploy_rollback(c->s, c->a, d, false, &desc);
         response_set_reverted_version(c, req->job);
-        req->deployment_update = deploy_status(c->s, c->a, d, "failed", desc);
+        req->deployment_update = deploy_make_status_update(c->s, c->a, d, "failed", desc);
     }
     req->eval = deployment_make_eval(c, d);
     srv_propose(c, FSM_deployment_alloc_health, req, deployment_on_updated);

@@ -50,7 +50,7 @@ static int rollout_run_status(struct srv_call *c, struct nm_error *e)
     r->accepted = same && nm_streq(same->id, in->id);
     if (r->accepted)
         r->status = nm_arena_str(
-            c->a, rollout_status_here(s, in->namespace, in->job_id, in->version));
+            c->a, rollout_get_local_status(s, in->namespace, in->job_id, in->version));
     newest = store_rollout(s, in->namespace, in->job_id, j->version);
     r->newest_version = j->version;
     r->newest_id = newest ? nm_arena_str(c->a, newest->id) : "";

@@ -3,7 +3,7 @@
 #include "endpoints/internal.h"
 
 /* time after which a region counts as failed; the caller waits for all */
-#define PATIENCE (15 * NM_SECOND)
+#define ANSWER_TIMEOUT_NS (15 * NM_SECOND)
 
 struct srv_regions {
     struct srv_call *c;
@@ -107,7 +107,7 @@ void srv_call_regions(struct srv_call *c, const nomad_strings *regions,
             nm_fail(&x->error, NM_ENOREGION, "%s", nm_code_text(NM_ENOREGION));
         }
     }
-    env_timer(server_env(c->s), &r->timer, r->open ? PATIENCE : 0,
+    env_timer(server_env(c->s), &r->timer, r->open ? ANSWER_TIMEOUT_NS : 0,
               r->open ? regions_on_timeout : regions_on_finished, r);
 }
 

@@ -362,15 +362,15 @@ static void region_get_uses(struct srv_call *c)
 
 /* The reasons why a deletion is refused: one line for each use of the object, with the
  * regions in which this use occurs. */
-struct complaint {
+struct usage_report {
     const struct nm_region_use_request *req;
     nomad_strings uses, regions; /* parallel arrays */
     nomad_strings errors;
     enum fsm_command cmd;
 };
 
-static void complaint_add_uses(struct srv_call *c, struct complaint *x,
-                               const nomad_strings *uses, const char *region)
+static void usage_report_add(struct srv_call *c, struct usage_report *x,
+                             const nomad_strings *uses, const char *region)
 {
     for (uint32_t i = 0; i < uses->n; i++) {
         uint32_t k = 0;
@@ -406,17 +406,17 @@ static bool namespaces_check_no_quota(struct srv_call *c, const nomad_strings *n
 
 static void deletion_on_uses(struct srv_call *c, const struct srv_region *v, size_t n)
 {
-    struct complaint *x = c->state;
+    struct usage_report *x = c->state;
     nomad_strings here = { 0 };
 
     /* read again, because the state can have changed */
     region_add_uses(c, x->req, &here);
-    complaint_add_uses(c, x, &here, server_region(c->s));
+    usage_report_add(c, x, &here, server_region(c->s));
     for (size_t i = 0; i < n; i++) {
         const struct nm_region_use_response *r = v[i].resp;
 
         if (r)
-            complaint_add_uses(c, x, &r->uses, v[i].name);
+            usage_report_add(c, x, &r->uses, v[i].name);
         else
             nm_strings_push(
                 c->a, &x->errors,
@@ -435,7 +435,7 @@ static void deletion_on_uses(struct srv_call *c, const struct srv_region *v, siz
 static void deletion_start(struct srv_call *c, const struct nm_region_use_request *req,
                            enum fsm_command cmd)
 {
-    struct complaint *x = c->state = NM_GET(c->a, struct complaint);
+    struct usage_report *x = c->state = NM_GET(c->a, struct usage_report);
     nomad_strings others = { 0 };
 
     x->req = req;

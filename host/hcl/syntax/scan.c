@@ -368,12 +368,12 @@ static void scan_normal(struct scan *c)
 /* ---- invalid characters ------------------------------------------------------------ */
 /* Counts how often each kind of invalid character was found. Only the first quote of a
  * pair is reported, and other characters only a few times. */
-struct met {
+struct invalid_counts {
     int operators, quotes, ticks, semicolons;
 };
 
 static void scan_report_invalid(struct scan *c, const struct hcl_tok *t, const char *p,
-                                struct met *met)
+                                struct invalid_counts *met)
 {
     struct hcl_range range = { .file = c->r->source.file,
                                .start = t->start,
@@ -448,7 +448,7 @@ int hcl_tokenize(struct hcl_run *r, const char *text, size_t n, struct hcl_pos s
                  enum hcl_scan_mode mode, struct hcl_toks *ret)
 {
     struct scan *c = NM_GET(r->a, struct scan);
-    struct met met = { 0 };
+    struct invalid_counts met = { 0 };
     bool clean = true;
 
     if (hcl_utf8_check(r, text, n, start) < 0)

@@ -648,7 +648,7 @@ static int network_undo(struct launcher_state *l, const char *name, struct nm_ar
     return unlinkat(network_records_dir(l), path, 0) < 0 && errno != ENOENT ? -errno : 0;
 }
 
-static bool same_file(const char *a, const char *b)
+static bool file_is_same(const char *a, const char *b)
 {
     struct stat x, y;
 
@@ -667,7 +667,7 @@ static bool network_is_complete(struct launcher_state *l, struct plan *p,
 
     snprintf(path, sizeof path, NETNS_DIR "/%s", p->name);
     if (!path_is_netns(path) || record_read(l, p->name, a, &old) <= 0 ||
-        !nm_streq(old.bridge, p->bridge) || (*p->from && !same_file(path, p->from)))
+        !nm_streq(old.bridge, p->bridge) || (*p->from && !file_is_same(path, p->from)))
         return false;
     if (!*p->bridge)
         return true;

@@ -199,10 +199,10 @@ static void blob_describe(const struct worker *w, struct nm_arena *a, struct pw_
 {
     const struct nomad_blob *b = &w->ops.blob;
 
-    add_op(a, &m->ops, "put", b->put);
-    add_op(a, &m->ops, "get", b->get);
-    add_op(a, &m->ops, "list", b->list);
-    add_op(a, &m->ops, "remove", b->remove);
+    operations_add(a, &m->ops, "put", b->put);
+    operations_add(a, &m->ops, "get", b->get);
+    operations_add(a, &m->ops, "list", b->list);
+    operations_add(a, &m->ops, "remove", b->remove);
 }
 
 const struct kind kind_blob = {

@@ -209,9 +209,9 @@ static void device_describe(const struct worker *w, struct nm_arena *a,
 {
     const struct nomad_device *d = &w->ops.device;
 
-    add_op(a, &m->ops, "fingerprint", d->fingerprint);
-    add_op(a, &m->ops, "reserve", d->reserve);
-    add_op(a, &m->ops, "stats", d->stats);
+    operations_add(a, &m->ops, "fingerprint", d->fingerprint);
+    operations_add(a, &m->ops, "reserve", d->reserve);
+    operations_add(a, &m->ops, "stats", d->stats);
 }
 
 const struct kind kind_device = {

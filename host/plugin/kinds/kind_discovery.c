@@ -164,8 +164,9 @@ void catalogue_call_cancel(struct catalogue_call *c)
     c->cb = NULL;
 }
 
-struct catalogue_call *plugin_places(struct plugin *p, const struct nomad_places *q,
-                                     catalogue_cb *cb, void *arg)
+struct catalogue_call *plugin_find_addresses(struct plugin *p,
+                                             const struct nomad_places *q,
+                                             catalogue_cb *cb, void *arg)
 {
     struct catalogue_call *c = catalogue_call_new(cb, arg);
     struct pw_places m = { q->args, nm_s(q->region), q->for_client };
@@ -366,7 +367,7 @@ static void job_call_find(struct job *j)
     job_send_result(j, r, &pw_found_schema, &w.m);
 }
 
-static void job_call_places(struct job *j)
+static void job_call_find_addresses(struct job *j)
 {
     const struct pw_places *m = j->m;
     const struct nomad_places q = { sizeof q, m->args, m->region, m->for_client };
@@ -380,7 +381,7 @@ static void job_call_places(struct job *j)
     job_send_result(j, r, &pw_found_schema, &w.m);
 }
 
-static void job_call_enter(struct job *j)
+static void job_call_login_or_logout(struct job *j)
 {
     const struct pw_entry *m = j->m;
     const struct nomad_discovery *d = &j->w->ops.discovery;
@@ -413,8 +414,8 @@ static const struct route routes[] = {
     { PW_APPLY, ON_MAIN, &pw_changes_schema, job_call_apply },
     { PW_LIST, ON_MAIN, NULL, job_call_list },
     { PW_FIND, ON_APART, &pw_query_schema, job_call_find },
-    { PW_PLACES, ON_APART, &pw_places_schema, job_call_places },
-    { PW_ENTER, ON_APART, &pw_entry_schema, job_call_enter },
+    { PW_PLACES, ON_APART, &pw_places_schema, job_call_find_addresses },
+    { PW_ENTER, ON_APART, &pw_entry_schema, job_call_login_or_logout },
 };
 
 static int discovery_check(const struct worker *w, struct nm_error *e)
@@ -434,12 +435,12 @@ static void discovery_describe(const struct worker *w, struct nm_arena *a,
     const struct nomad_discovery *d = &w->ops.discovery;
 
     m->driver_flags = d->flags;
-    add_op(a, &m->ops, "apply", d->apply);
-    add_op(a, &m->ops, "list", d->list);
-    add_op(a, &m->ops, "ask", d->ask);
-    add_op(a, &m->ops, "fingerprint", d->fingerprint);
-    add_op(a, &m->ops, "find", d->find);
-    add_op(a, &m->ops, "login", d->login);
+    operations_add(a, &m->ops, "apply", d->apply);
+    operations_add(a, &m->ops, "list", d->list);
+    operations_add(a, &m->ops, "ask", d->ask);
+    operations_add(a, &m->ops, "fingerprint", d->fingerprint);
+    operations_add(a, &m->ops, "find", d->find);
+    operations_add(a, &m->ops, "login", d->login);
 }
 
 const struct kind kind_discovery = {

@@ -535,7 +535,7 @@ static void driver_describe(const struct worker *w, struct nm_arena *a,
     m->driver_flags = d->flags;
     m->for_programs = w->plugin.become != NULL;
     m->isolation = d->isolation;
-#define OP(name) add_op(a, &m->ops, #name, d->name)
+#define OP(name) operations_add(a, &m->ops, #name, d->name)
     OP(fingerprint);
     OP(validate);
     OP(start);

@@ -139,7 +139,7 @@ static void fetch_describe(const struct worker *w, struct nm_arena *a,
 {
     for (const char *const *s = w->ops.fetch.schemes; *s; s++)
         nm_strings_push(a, &m->schemes, *s);
-    add_op(a, &m->ops, "fetch", true);
+    operations_add(a, &m->ops, "fetch", true);
 }
 
 const struct kind kind_fetch = {

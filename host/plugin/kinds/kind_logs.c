@@ -162,7 +162,7 @@ static void logs_describe(const struct worker *w, struct nm_arena *a, struct pw_
 {
     m->lines_max = w->ops.logs.lines_max;
     m->bytes_max = w->ops.logs.bytes_max;
-    add_op(a, &m->ops, "send", true);
+    operations_add(a, &m->ops, "send", true);
 }
 
 const struct kind kind_logs = {

@@ -234,8 +234,8 @@ static void metrics_describe(const struct worker *w, struct nm_arena *a,
                              struct pw_plugin *m)
 {
     m->format = w->ops.metrics.format;
-    add_op(a, &m->ops, "render", w->ops.metrics.render);
-    add_op(a, &m->ops, "push", w->ops.metrics.push);
+    operations_add(a, &m->ops, "render", w->ops.metrics.render);
+    operations_add(a, &m->ops, "push", w->ops.metrics.push);
 }
 
 const struct kind kind_metrics = {

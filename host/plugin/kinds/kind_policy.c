@@ -129,7 +129,7 @@ static void policy_describe(const struct worker *w, struct nm_arena *a,
 {
     for (const char *const *s = w->ops.policy.operations; s && *s; s++)
         nm_strings_push(a, &m->schemes, *s);
-    add_op(a, &m->ops, "decide", true);
+    operations_add(a, &m->ops, "decide", true);
 }
 
 const struct kind kind_policy = {

@@ -301,9 +301,9 @@ static void scaling_describe(const struct worker *w, struct nm_arena *a,
     scaling_add_names(a, &m->schemes, o->sources);
     scaling_add_names(a, &m->strategies, o->strategies);
     scaling_add_names(a, &m->targets, o->targets);
-    add_op(a, &m->ops, "measure", o->measure);
-    add_op(a, &m->ops, "decide", o->decide);
-    add_op(a, &m->ops, "scale", o->scale);
+    operations_add(a, &m->ops, "measure", o->measure);
+    operations_add(a, &m->ops, "decide", o->decide);
+    operations_add(a, &m->ops, "scale", o->scale);
 }
 
 const struct kind kind_scaling = {

@@ -148,7 +148,7 @@ void secret_call_cancel(struct secret_call *c)
     c->cb = secret_ignore_response;
 }
 
-bool plugin_secret_tells(const struct plugin *p)
+bool plugin_secret_has_fingerprint(const struct plugin *p)
 {
     return plugin_has(p, "fingerprint");
 }
@@ -346,11 +346,11 @@ static void secrets_describe(const struct worker *w, struct nm_arena *a,
 {
     const struct nomad_secrets *s = &w->ops.secrets;
 
-    add_op(a, &m->ops, "login", s->login);
-    add_op(a, &m->ops, "ask", s->ask);
-    add_op(a, &m->ops, "renew", s->renew);
-    add_op(a, &m->ops, "revoke", s->revoke);
-    add_op(a, &m->ops, "fingerprint", s->fingerprint);
+    operations_add(a, &m->ops, "login", s->login);
+    operations_add(a, &m->ops, "ask", s->ask);
+    operations_add(a, &m->ops, "renew", s->renew);
+    operations_add(a, &m->ops, "revoke", s->revoke);
+    operations_add(a, &m->ops, "fingerprint", s->fingerprint);
 }
 
 void worker_init_secrets(struct worker *w)

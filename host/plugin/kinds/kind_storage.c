@@ -193,7 +193,7 @@ static void job_call_volume(struct job *j)
         storage_set_sizes(m->v);
         m->v->secrets = secret;
         volume_lock(m->v->id);
-        volume_places(&x);
+        volume_set_paths(&x);
         r = m->step == VOLUME_mount     ? volume_mount(&x)
             : m->step == VOLUME_unmount ? volume_unmount(&x)
                                         : step(&j->w->instance, m->v, &out);
@@ -224,7 +224,7 @@ static void storage_describe(const struct worker *w, struct nm_arena *a,
 
     m->driver_flags = s->for_tasks;
 #define S(name, member)                                                                  \
-    add_op(a, &m->ops, #name, VOLUME_##name < VOLUME_mount && s->member);
+    operations_add(a, &m->ops, #name, VOLUME_##name < VOLUME_mount && s->member);
 #include "plugin/kinds/volume_steps.tbl.h"
 #undef S
 }

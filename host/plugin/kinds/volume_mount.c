@@ -77,7 +77,7 @@ static const char *volume_get_target_path(const struct volume_work *x, const cha
     return nm_arena_printf(x->a, "%s/" VOLUME_TARGET, root, x->m->user, x->m->tail);
 }
 
-void volume_places(struct volume_work *x)
+void volume_set_paths(struct volume_work *x)
 {
     if (nm_empty(x->m->root))
         return;

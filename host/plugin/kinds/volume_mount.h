@@ -19,7 +19,7 @@ void volume_lock(const char *id);
 void volume_unlock(const char *id);
 
 /* Sets staging and target path, as the plugin sees them. */
-void volume_places(struct volume_work *x);
+void volume_set_paths(struct volume_work *x);
 /* These functions return 0. On failure they return a negative code and set the error text
  * of the current plugin call. */
 int volume_mount(struct volume_work *x);

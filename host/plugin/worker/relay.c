@@ -13,7 +13,7 @@
 
 #include "base/base.h"
 
-struct half {
+struct relay_buffer {
     char p[16384];
     size_t at, n;
     bool ended; /* end of the input */
@@ -23,7 +23,7 @@ struct tls_relay {
     CURL *h;
     struct curl_slist *to;
     int net, out;
-    struct half in, up; /* from the connection, and to it */
+    struct relay_buffer in, up; /* from the connection, and to it */
 };
 
 /* Returns false if the connection has ended. */

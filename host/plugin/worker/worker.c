@@ -103,7 +103,7 @@ int worker_call_agent(struct worker *w, enum pw_type type, const struct nomad_sc
 
 /* ---- the plugin ----------------------------------------------------------------------
  */
-const struct kind *kind_of(uint32_t kind)
+const struct kind *plugin_kind_get(uint32_t kind)
 {
     static const struct kind *const all[NOMAD_KINDS] = {
 #define K(name, text, side) [NOMAD_##name] = side,
@@ -116,7 +116,7 @@ const struct kind *kind_of(uint32_t kind)
 
 static int worker_check_ops(struct worker *w, struct nm_error *e)
 {
-    w->kind = kind_of(w->plugin.kind);
+    w->kind = plugin_kind_get(w->plugin.kind);
     if (!w->kind)
         return nm_fail(e, -ENOTSUP, "this version does not support plugins of kind '%s'",
                        plugin_kind_text((int)w->plugin.kind));
@@ -129,7 +129,7 @@ static int worker_check_ops(struct worker *w, struct nm_error *e)
     return w->kind->check(w, e);
 }
 
-void add_op(struct nm_arena *a, nomad_strings *l, const char *name, bool exists)
+void operations_add(struct nm_arena *a, nomad_strings *l, const char *name, bool exists)
 {
     if (exists)
         nm_strings_push(a, l, name);
@@ -146,8 +146,8 @@ static void worker_send_hello(struct worker *w)
                            .version = w->plugin.version };
 
     m.config = w->plugin.config ? pw_schema_pack(a, w->plugin.config) : NULL;
-    add_op(a, &m.ops, "init", w->plugin.init);
-    add_op(a, &m.ops, "fini", w->plugin.fini);
+    operations_add(a, &m.ops, "init", w->plugin.init);
+    operations_add(a, &m.ops, "fini", w->plugin.fini);
     w->kind->describe(w, a, &m);
     worker_send(w, PW_HELLO, 0, &pw_plugin_schema, &m);
     nm_arena_unref(a);

@@ -126,7 +126,8 @@ struct kind {
 extern const struct kind kind_driver, kind_metrics, kind_fetch, kind_secrets,
     kind_discovery, kind_device, kind_storage, kind_blob, kind_policy, kind_logs,
     kind_scaling;
-const struct kind *kind_of(uint32_t kind); /* NULL: this version does not use the kind */
+/* Returns NULL if this version does not use the kind. */
+const struct kind *plugin_kind_get(uint32_t kind);
 
 struct wtimer {
     struct wtimer *next;
@@ -203,7 +204,7 @@ void job_fingerprint(struct job *j,
  * "config". */
 int job_config(const struct nomad_schema *s, const nm_bytes *b, struct nm_arena *a,
                void **ret, struct nm_error *reterr);
-void add_op(struct nm_arena *a, nomad_strings *l, const char *name, bool exists);
+void operations_add(struct nm_arena *a, nomad_strings *l, const char *name, bool exists);
 
 /* kind_driver.c: the table of tasks */
 /* returns a reference, or NULL */

@@ -256,8 +256,8 @@ static struct nm_object_diff *diff_ui(struct differ *d,
         diff_object(d, &nm_job_ui_config_schema, old, now, NULL, "UI");
 
     if (o)
-        diff_placed(d, OR(old, links, no_list), OR(now, links, no_list), diff_link,
-                    &o->objects);
+        diff_by_position(d, OR(old, links, no_list), OR(now, links, no_list), diff_link,
+                         &o->objects);
     return o;
 }
 

@@ -65,8 +65,8 @@ uint32_t diff_pairs(struct differ *d, const nm_list *old, const nm_list *now,
 typedef struct nm_object_diff *(*diff_fn)(struct differ *d, const void *old,
                                           const void *now);
 /* Compares lists by position. */
-void diff_placed(struct differ *d, const nm_list *old, const nm_list *now, diff_fn fn,
-                 nm_list *out);
+void diff_by_position(struct differ *d, const nm_list *old, const nm_list *now,
+                      diff_fn fn, nm_list *out);
 void diff_named(struct differ *d, const nm_list *old, const nm_list *now,
                 size_t name_offset, diff_fn fn, nm_list *out);
 
@@ -79,8 +79,8 @@ struct diff_likeness {
     diff_fn fn;
     int weight[2], least;
 };
-void diff_alike(struct differ *d, const nm_list *old, const nm_list *now,
-                const struct diff_likeness *by, nm_list *out);
+void diff_by_similarity(struct differ *d, const nm_list *old, const nm_list *now,
+                        const struct diff_likeness *by, nm_list *out);
 
 /* ---- diff_service.c, diff_task.c --------------------------------------------------- */
 void diff_services(struct differ *d, const nm_list *old, const nm_list *now,

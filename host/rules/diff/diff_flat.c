@@ -429,8 +429,8 @@ void diff_named(struct differ *d, const nm_list *old, const nm_list *now,
         diff_push(d, out, found.v[i]);
 }
 
-void diff_placed(struct differ *d, const nm_list *old, const nm_list *now, diff_fn fn,
-                 nm_list *out)
+void diff_by_position(struct differ *d, const nm_list *old, const nm_list *now,
+                      diff_fn fn, nm_list *out)
 {
     nm_list found = { 0 };
 

@@ -27,7 +27,7 @@ struct match {
     bool *taken;
 };
 
-static const char *signs_key(struct differ *d, const char *const signs[2], int which)
+static const char *match_key_make(struct differ *d, const char *const signs[2], int which)
 {
     return which == BOTH
                ? nm_arena_printf(d->a, "%zu %s%s", strlen(signs[0]), signs[0], signs[1])
@@ -37,7 +37,7 @@ static const char *signs_key(struct differ *d, const char *const signs[2], int w
 static void chain_append(struct differ *d, struct match *m, int which, uint32_t i)
 {
     struct chain *c = &m->chain[which];
-    uint32_t head = nm_places_put(&c->heads, signs_key(d, m->signs[i], which), i);
+    uint32_t head = nm_places_put(&c->heads, match_key_make(d, m->signs[i], which), i);
 
     assert(head <= i);                      /* members are added in order */
     assert(head == i || c->last[head] < i); /* so that the chain has an end */
@@ -53,7 +53,7 @@ static uint32_t chain_first_free(struct differ *d, struct match *m, int which,
                                  const char *const signs[2])
 {
     struct chain *c = &m->chain[which];
-    uint32_t head = nm_places_get(&c->heads, signs_key(d, signs, which));
+    uint32_t head = nm_places_get(&c->heads, match_key_make(d, signs, which));
 
     if (head == NM_NOWHERE)
         return head;
@@ -117,8 +117,8 @@ static struct match match_init(struct differ *d, const nm_list *now,
     return m;
 }
 
-void diff_alike(struct differ *d, const nm_list *old, const nm_list *now,
-                const struct diff_likeness *by, nm_list *out)
+void diff_by_similarity(struct differ *d, const nm_list *old, const nm_list *now,
+                        const struct diff_likeness *by, nm_list *out)
 {
     nm_list found = { 0 };
     struct match m;

@@ -212,8 +212,8 @@ static struct nm_object_diff *diff_sidecar_task(struct differ *d,
     diff_push(d, &o->objects,
               diff_simple(d, &nm_log_config_schema, SUB(old, log_config),
                           SUB(now, log_config), NULL, "LogConfig"));
-    diff_placed(d, OR(old, volume_mounts, no_list), OR(now, volume_mounts, no_list),
-                diff_mount, &o->objects);
+    diff_by_position(d, OR(old, volume_mounts, no_list), OR(now, volume_mounts, no_list),
+                     diff_mount, &o->objects);
     return o;
 }
 
@@ -360,12 +360,12 @@ static struct nm_object_diff *diff_service(struct differ *d, const void *pold,
               diff_simple(d, &nm_service_weights_schema, SUB(old, weights),
                           SUB(now, weights), NULL, "Weights"));
     diff_push(d, &o->objects, diff_identity(d, SUB(old, identity), SUB(now, identity)));
-    diff_placed(d, OR(old, ingress, no_list), OR(now, ingress, no_list),
-                diff_ingress_rule, &o->objects);
+    diff_by_position(d, OR(old, ingress, no_list), OR(now, ingress, no_list),
+                     diff_ingress_rule, &o->objects);
     return o;
 }
 
-static void signs_of_service(struct differ *d, const void *obj, const char *ret[2])
+static void service_get_match_keys(struct differ *d, const void *obj, const char *ret[2])
 {
     const struct nm_service *s = obj;
 
@@ -377,8 +377,8 @@ static void signs_of_service(struct differ *d, const void *obj, const char *ret[
 void diff_services(struct differ *d, const nm_list *old, const nm_list *now, nm_list *out)
 {
     static const struct diff_likeness by = {
-        signs_of_service, diff_service, { 3, 2 }, 3
+        service_get_match_keys, diff_service, { 3, 2 }, 3
     };
 
-    diff_alike(d, old, now, &by, out);
+    diff_by_similarity(d, old, now, &by, out);
 }

@@ -166,7 +166,7 @@ static struct nm_object_diff *diff_template(struct differ *d, const void *pold,
     return o;
 }
 
-static void signs_of_template(struct differ *d, const void *obj, const char *ret[2])
+static void template_get_match_keys(struct differ *d, const void *obj, const char *ret[2])
 {
     const struct nm_template *t = obj;
 
@@ -179,10 +179,10 @@ static void diff_templates(struct differ *d, const nm_list *old, const nm_list *
                            nm_list *out)
 {
     static const struct diff_likeness by = {
-        signs_of_template, diff_template, { 2, 0 }, 2
+        template_get_match_keys, diff_template, { 2, 0 }, 2
     };
 
-    diff_alike(d, old, now, &by, out);
+    diff_by_similarity(d, old, now, &by, out);
 }
 
 static struct nm_object_diff *diff_artifact(struct differ *d, const void *old,
@@ -277,13 +277,13 @@ static void diff_parts(struct differ *d, const struct nm_task *old,
               diff_simple(d, &nm_consul_schema, SUB(old, consul), SUB(now, consul), NULL,
                           "Consul"));
     diff_templates(d, OR(old, templates, no_list), OR(now, templates, no_list), out);
-    diff_placed(d, OR(old, volume_mounts, no_list), OR(now, volume_mounts, no_list),
-                diff_mount, out);
+    diff_by_position(d, OR(old, volume_mounts, no_list), OR(now, volume_mounts, no_list),
+                     diff_mount, out);
     diff_push(d, out, diff_identity(d, SUB(old, identity), SUB(now, identity)));
     diff_named(d, OR(old, identities, no_list), OR(now, identities, no_list),
                offsetof(struct nm_workload_identity, name), diff_identity, out);
-    diff_placed(d, OR(old, actions, no_list), OR(now, actions, no_list), diff_action,
-                out);
+    diff_by_position(d, OR(old, actions, no_list), OR(now, actions, no_list), diff_action,
+                     out);
 }
 
 struct nm_task_diff *diff_task(struct differ *d, const struct nm_task *old,

@@ -442,13 +442,13 @@ static bool port_is_number(const char *s, int64_t *ret)
 }
 
 /* Names and ports of the services of a task that were checked so far. */
-struct heard {
+struct port_users {
     nm_dict ports;          /* port label -> names of the services that use it */
     struct nm_places asked; /* set of (port label, service name) pairs */
     struct nm_places names; /* set of (service name, port label) pairs */
 };
 
-static void heard_add_port(struct nm_arena *a, struct heard *h, const char *label,
+static void port_users_add(struct nm_arena *a, struct port_users *h, const char *label,
                            const char *service)
 {
     nomad_strings *l;
@@ -464,7 +464,7 @@ static void heard_add_port(struct nm_arena *a, struct heard *h, const char *labe
 }
 
 static void check_port_validate(const struct nm_service *s,
-                                const struct nm_service_check *c, struct heard *h,
+                                const struct nm_service_check *c, struct port_users *h,
                                 struct faults *f)
 {
     const char *port = nm_empty(c->port_label) ? s->port_label : c->port_label;
@@ -475,7 +475,7 @@ static void check_port_validate(const struct nm_service *s,
     if (nm_empty(port)) {
         faults_add(f, "check %s is missing a port", nm_quoted(f->a, c->name));
     } else if (!port_is_number(port, &n)) {
-        heard_add_port(f->a, h, port, s->name);
+        port_users_add(f->a, h, port, s->name);
     } else if (!nm_streq(c->address_mode, "driver")) {
         faults_add(f,
                    "check %s cannot use a numeric port %lld without setting "
@@ -487,8 +487,8 @@ static void check_port_validate(const struct nm_service *s,
     }
 }
 
-static void task_service_validate(const struct nm_task *t, uint32_t i, struct heard *h,
-                                  struct faults *f)
+static void task_service_validate(const struct nm_task *t, uint32_t i,
+                                  struct port_users *h, struct faults *f)
 {
     const struct nm_service *s = NM_AT(nm_service, t->services, i);
     struct faults inner = { .a = f->a, .admission = f->admission };
@@ -510,7 +510,7 @@ static void task_service_validate(const struct nm_task *t, uint32_t i, struct he
         faults_add(f, "service %s is duplicate", nm_quoted(f->a, s->name));
     if (!nm_empty(s->port_label) &&
         !(nm_streq(s->address_mode, "driver") && port_is_number(s->port_label, &n)))
-        heard_add_port(f->a, h, s->port_label, s->name);
+        port_users_add(f->a, h, s->port_label, s->name);
     if (s->connect)
         faults_add(f,
                    "service %s cannot have \"connect\" block, only services defined in a "
@@ -530,7 +530,7 @@ static const char *strings_join(struct nm_arena *a, const nomad_strings *l)
     struct nm_buf b = { 0 };
     const char *out;
 
-    assert(l->n > 0); /* heard_add_port() adds at least one */
+    assert(l->n > 0); /* port_users_add() adds at least one */
     for (uint32_t i = 0; i < l->n; i++)
         nm_buf_printf(&b, "%s%s", i ? ", " : "", l->v[i]);
     out = nm_arena_str(a, nm_buf_cstr(&b));
@@ -542,7 +542,7 @@ void task_services_validate(const struct scope *in, const struct nm_task *t,
                             struct faults *f)
 {
     struct nm_places own = { 0 };
-    struct heard h = { 0 };
+    struct port_users h = { 0 };
 
     for (uint32_t i = 0; i < t->services.n; i++)
         task_service_validate(t, i, &h, f);

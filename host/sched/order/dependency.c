@@ -37,7 +37,7 @@ static bool alloc_will_be_retried(const struct nm_alloc *a)
            (t->reschedule || !nm_streq(a->job->type, "sysbatch"));
 }
 
-static bool alloc_has_failed_for_good(const struct nm_alloc *a)
+static bool alloc_has_failed_permanently(const struct nm_alloc *a)
 {
     int64_t at;
 
@@ -88,7 +88,7 @@ static void progress_count_alloc(struct ctx *c, struct job_progress *p,
         g->complete++;
         progress_add_result(c, g, a);
     } else {
-        g->failed += alloc_has_failed_for_good(a);
+        g->failed += alloc_has_failed_permanently(a);
     }
 }
 

@@ -122,25 +122,25 @@ void group_classify_allocs(struct group *g)
 
 /* ---- rescheduling ------------------------------------------------------------------ */
 
-enum { KEEP, DROP, LOOK };
+enum alloc_fate { KEEP, DROP, APPLY_POLICY };
 
 /* Returns what to do about an allocation that may have ended. KEEP: it still counts for
- * its group. DROP: another one is needed. LOOK: its reschedule policy decides. A
+ * its group. DROP: another one is needed. APPLY_POLICY: its reschedule policy decides. A
  * terminated batch allocation counts only if its program completed the work. */
-static int alloc_check_ended(const struct nm_alloc *a, bool batch)
+static enum alloc_fate alloc_check_ended(const struct nm_alloc *a, bool batch)
 {
     if (sched_alloc_server_terminal(a)) {
         if (batch && sched_alloc_has_finished(a))
             return KEEP;
         if (batch && !nm_streq(a->desired_status, "stop"))
             return DROP;
-        return sched_last_reschedule_failed(a) ? LOOK : DROP;
+        return sched_last_reschedule_failed(a) ? APPLY_POLICY : DROP;
     }
     if (batch)
-        return alloc_has_client_status(a, "failed") ? LOOK : KEEP;
+        return alloc_has_client_status(a, "failed") ? APPLY_POLICY : KEEP;
     return alloc_has_client_status(a, "complete") || alloc_has_client_status(a, "lost")
                ? DROP
-               : LOOK;
+               : APPLY_POLICY;
 }
 
 /* If the allocation's job version is too old to be stored, and the servers have stopped
@@ -198,7 +198,7 @@ void group_find_reschedulable(struct group *g)
 {
     for (size_t i = 0; i < g->n; i++) {
         struct group_alloc *x = &g->v[i];
-        int look;
+        enum alloc_fate fate;
         unsigned w;
 
         if (!(x->marks & RA_UNTAINTED))
@@ -213,13 +213,13 @@ void group_find_reschedulable(struct group *g)
             x->marks &= ~(unsigned)RA_CLASSES;
             continue;
         }
-        look = alloc_check_ended(x->alloc, g->r->batch);
-        if (look == LOOK && alloc_has_client_status(x->alloc, "failed") &&
+        fate = alloc_check_ended(x->alloc, g->r->batch);
+        if (fate == APPLY_POLICY && alloc_has_client_status(x->alloc, "failed") &&
             job_was_stopped_since(g->r, x->alloc))
-            look = DROP;
-        if (look == DROP)
+            fate = DROP;
+        if (fate == DROP)
             x->marks &= ~(unsigned)RA_CLASSES;
-        if (look != LOOK)
+        if (fate != APPLY_POLICY)
             continue;
         w = alloc_next_attempt(g->r, x->alloc, &x->at_ns);
         if (w == RA_NOW)

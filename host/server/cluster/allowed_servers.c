@@ -30,7 +30,7 @@
 #define HEAD 10  /* bytes: MARK, type, number */
 #define HOST_MAX NAMED_HOST_MAX
 /* Interval for repeating the request: gossip messages can be lost. */
-#define ASK_EVERY (5 * NM_SECOND)
+#define REQUEST_INTERVAL (5 * NM_SECOND)
 
 enum { ASK, YES };
 
@@ -81,18 +81,18 @@ static bool server_may_ask_voters(const struct server *s)
     struct consensus_stats st;
 
     consensus_get_stats(s->consensus, &st);
-    return s->leader || st.last_contact_ns < 0 || st.last_contact_ns > ASK_EVERY;
+    return s->leader || st.last_contact_ns < 0 || st.last_contact_ns > REQUEST_INTERVAL;
 }
 
 /* Asks the voters whether they know the host of a stranger. */
-static void stranger_ask_voters(struct server *s, struct member *m,
-                                const struct consensus_server *in, size_t n)
+static void unknown_server_ask_voters(struct server *s, struct member *m,
+                                      const struct consensus_server *in, size_t n)
 {
     char host[HOST_MAX];
 
     if (!server_may_ask_voters(s) || env_mono(s->env) < m->ask_at)
         return;
-    m->ask_at = env_mono(s->env) + ASK_EVERY;
+    m->ask_at = env_mono(s->env) + REQUEST_INTERVAL;
     while (!m->question)
         s->env->entropy(s->env, &m->question, sizeof m->question);
     address_get_host(m->rpc_address, host);
@@ -101,7 +101,7 @@ static void stranger_ask_voters(struct server *s, struct member *m,
             named_send_message(s, in[i].id, in[i].address, ASK, m->question, host);
 }
 
-static void stranger_report(struct server *s, struct member *m)
+static void unknown_server_report(struct server *s, struct member *m)
 {
     uint64_t hidden;
 
@@ -132,8 +132,8 @@ bool member_check_host(struct server *s, struct member *m)
     m->foreign = !s->o.named(s->o.arg, address_get_host(m->rpc_address, host));
     if (m->foreign && !m->doubted) {
         n = consensus_get_servers(s->consensus, in);
-        stranger_ask_voters(s, m, in, n);
-        stranger_report(s, m);
+        unknown_server_ask_voters(s, m, in, n);
+        unknown_server_report(s, m);
     }
     return m->foreign != was;
 }

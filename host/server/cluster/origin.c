@@ -17,7 +17,7 @@
 #define MARK 'C'
 #define HEAD 9
 /* Interval for sending the origin to the other servers: gossip messages can be lost. */
-#define TELL_EVERY NM_MINUTE
+#define WARN_INTERVAL NM_MINUTE
 
 struct origin {
     struct server *s; /* NULL: the server has shut down while a write is still running */
@@ -105,7 +105,7 @@ static void origin_report_foreign_server(struct server *s, uint64_t from)
 {
     const struct member *m = member_by_id(s, from);
 
-    if (s->origin->logged_ns && env_mono(s->env) - s->origin->logged_ns < TELL_EVERY)
+    if (s->origin->logged_ns && env_mono(s->env) - s->origin->logged_ns < WARN_INTERVAL)
         return;
     s->origin->logged_ns = env_mono(s->env);
     log_error("server",

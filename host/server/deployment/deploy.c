@@ -35,10 +35,10 @@
 #define BATCH_WAIT (250 * NM_MILLISECOND)
 /* Delay before the watcher retries to take a job's lock. Another caller holds the lock
  * for about the time that one log entry takes. */
-#define TURN_WAIT (20 * NM_MILLISECOND)
+#define LOCK_RETRY_DELAY (20 * NM_MILLISECOND)
 #define FORGET_MAX 128 /* deployments removed in one loop iteration */
 
-enum why { LOOK, PUSH, DEADLINE };
+enum survey_purpose { SURVEY_CHECK, SURVEY_REPLACE, SURVEY_DEADLINE };
 
 struct watched {
     struct deploy *w;
@@ -46,9 +46,9 @@ struct watched {
     struct nm_timer check, batch, deadline;
     int64_t cutoff; /* deadline of the timer, Unix time in nanoseconds; 0: none */
     struct survey survey;
-    enum why why;       /* reason of the running survey */
-    bool busy, pending; /* [D1] */
-    bool removed;       /* removed while `busy`; freed when the proposal is applied */
+    enum survey_purpose purpose; /* reason of the running survey */
+    bool busy, pending;          /* [D1] */
+    bool removed; /* removed while `busy`; freed when the proposal is applied */
     struct object_lock *lock; /* lock of the job during a rollback */
 };
 
@@ -63,13 +63,13 @@ struct deploy {
 
 /* ---- shared with Deployment.* ------------------------------------------------------ */
 
-const struct nm_job *deploy_job(const struct server *s, const struct nm_deployment *d)
+const struct nm_job *deploy_get_job(const struct server *s, const struct nm_deployment *d)
 {
     return store_job_version(s->store, d->namespace, d->job_id, d->job_version);
 }
 
-struct nm_eval *deploy_eval(struct server *s, struct nm_arena *a,
-                            const struct nm_deployment *d)
+struct nm_eval *deploy_make_eval(struct server *s, struct nm_arena *a,
+                                 const struct nm_deployment *d)
 {
     const struct nm_job *j = store_job(s->store, d->namespace, d->job_id);
     int64_t priority = d->eval_priority ? d->eval_priority : j ? j->priority : 50;
@@ -80,9 +80,10 @@ struct nm_eval *deploy_eval(struct server *s, struct nm_arena *a,
     return e;
 }
 
-struct nm_deployment_status_update *deploy_status(struct server *s, struct nm_arena *a,
-                                                  const struct nm_deployment *d,
-                                                  const char *status, const char *desc)
+struct nm_deployment_status_update *
+deploy_make_status_update(struct server *s, struct nm_arena *a,
+                          const struct nm_deployment *d, const char *status,
+                          const char *desc)
 {
     struct nm_deployment_status_update *u = NM_NEW(a, nm_deployment_status_update);
 
@@ -112,7 +113,8 @@ struct nm_job *deploy_rollback(struct server *s, struct nm_arena *a,
                                const struct nm_deployment *d, bool tell_none,
                                const char **desc)
 {
-    const struct nm_job *stable = job_find_latest_stable(s, d), *now = deploy_job(s, d);
+    const struct nm_job *stable = job_find_latest_stable(s, d),
+                        *now = deploy_get_job(s, d);
     const struct nm_job *newest = store_job(s->store, d->namespace, d->job_id);
     struct nm_job *j;
 
@@ -141,7 +143,7 @@ struct nm_job *deploy_rollback(struct server *s, struct nm_arena *a,
 /* ---- proposals --------------------------------------------------------------------- */
 
 static void watched_check(void *arg);
-static void watched_start_survey(struct watched *x, enum why why);
+static void watched_start_survey(struct watched *x, enum survey_purpose purpose);
 static void watched_remove(struct watched *x);
 
 static void watched_free(struct watched *x)
@@ -209,13 +211,13 @@ static void deployment_fail(struct watched *x, const struct nm_deployment *d,
         x->lock = object_lock_try_job(x->w->s, d->namespace, d->job_id);
         if (!x->lock) {
             x->cutoff = 0;
-            env_timer(x->w->s->env, &x->check, TURN_WAIT, watched_check, x);
+            env_timer(x->w->s->env, &x->check, LOCK_RETRY_DELAY, watched_check, x);
             return;
         }
         req->job = deploy_rollback(x->w->s, a, d, true, &desc);
     }
-    req->deployment_update = deploy_status(x->w->s, a, d, "failed", desc);
-    req->eval = deploy_eval(x->w->s, a, d);
+    req->deployment_update = deploy_make_status_update(x->w->s, a, d, "failed", desc);
+    req->eval = deploy_make_eval(x->w->s, a, d);
     log_info("deployments", "failed", "deployment_id", x->id, "job", d->job_id, "reason",
              desc, NULL);
     watched_propose(x, FSM_deployment_status, req);
@@ -230,7 +232,7 @@ static void deployment_promote(struct watched *x, const struct nm_deployment *d)
     req->deployment_id = x->id;
     req->all = true;
     req->promoted_at = server_now(x->w->s);
-    req->eval = deploy_eval(x->w->s, a, d);
+    req->eval = deploy_make_eval(x->w->s, a, d);
     watched_propose(x, FSM_deployment_promote, req);
 }
 
@@ -269,7 +271,7 @@ static bool group_is_done(const struct watched *x, const char *name,
 {
     if (g->desired_canaries > 0 && !g->promoted)
         return false;
-    return survey_told(g) >= g->desired_total &&
+    return survey_count_reported(g) >= g->desired_total &&
            survey_healthy(&x->survey, name) >= g->desired_total;
 }
 
@@ -317,7 +319,7 @@ static bool deployment_lacks_progress(const struct watched *x,
 
 static void watched_on_deadline(void *arg)
 {
-    watched_start_survey(arg, DEADLINE);
+    watched_start_survey(arg, SURVEY_DEADLINE);
 }
 
 static void watched_schedule_deadline(struct watched *x, const struct nm_deployment *d)
@@ -347,13 +349,13 @@ static void deployment_replace_allocs(struct watched *x, const struct nm_deploym
     NM_SET(nm_desired_transition, t, reschedule);
     for (uint32_t i = 0; i < x->survey.to_replace.n; i++)
         nm_dict_put(a, &req->allocs, x->survey.to_replace.v[i], t);
-    nm_list_push(a, &req->evals, deploy_eval(x->w->s, a, d));
+    nm_list_push(a, &req->evals, deploy_make_eval(x->w->s, a, d));
     watched_propose(x, FSM_alloc_desired_transition, req);
 }
 
 static void watched_on_batch_timer(void *arg)
 {
-    watched_start_survey(arg, PUSH);
+    watched_start_survey(arg, SURVEY_REPLACE);
 }
 
 /* Returns true if the deployment has a failed allocation that the scheduler would replace
@@ -378,7 +380,7 @@ static void deployment_end_watch(struct watched *x, const struct nm_deployment *
     struct nm_eval_update_request *req = NM_NEW(a, nm_eval_update_request);
 
     if (d && nm_streq(d->status, "successful") && deployment_has_unreplaced_alloc(s, d)) {
-        nm_list_push(a, &req->evals, deploy_eval(s, a, d));
+        nm_list_push(a, &req->evals, deploy_make_eval(s, a, d));
         watched_propose(x, FSM_eval_update, req);
     }
     watched_remove(x);
@@ -409,11 +411,11 @@ static void watched_on_survey(void *arg)
 
     if (x->busy || !d || !fsm_deployment_is_active(d)) {
         x->pending = true;
-        if (x->why == DEADLINE)
+        if (x->purpose == SURVEY_DEADLINE)
             x->cutoff = 0; /* the next check sets the timer again */
-    } else if (x->why == PUSH) {
+    } else if (x->purpose == SURVEY_REPLACE) {
         deployment_replace_allocs(x, d);
-    } else if (x->why == LOOK) {
+    } else if (x->purpose == SURVEY_CHECK) {
         deployment_act_on_survey(x, d);
     } else if (deployment_get_deadline(x, d) != x->cutoff) {
         watched_schedule_deadline(x, d);
@@ -427,7 +429,7 @@ static void watched_on_survey(void *arg)
     }
 }
 
-static void watched_start_survey(struct watched *x, enum why why)
+static void watched_start_survey(struct watched *x, enum survey_purpose purpose)
 {
     struct server *s = x->w->s;
     const struct nm_deployment *d = store_deployment(s->store, x->id);
@@ -438,20 +440,21 @@ static void watched_start_survey(struct watched *x, enum why why)
      * loop iteration started it [D1]. */
     if (x->busy || x->survey.running) {
         x->pending = true;
-        if (why == DEADLINE)
+        if (purpose == SURVEY_DEADLINE)
             x->cutoff = 0;
     } else if (d && fsm_deployment_is_active(d)) {
-        x->why = why;
-        if (survey_begin(&x->survey, s, d, why == DEADLINE, watched_on_survey, x))
+        x->purpose = purpose;
+        if (survey_begin(&x->survey, s, d, purpose == SURVEY_DEADLINE, watched_on_survey,
+                         x))
             watched_on_survey(x);
-    } else if (why == LOOK) {
+    } else if (purpose == SURVEY_CHECK) {
         deployment_end_watch(x, d);
     }
 }
 
 static void watched_check(void *arg)
 {
-    watched_start_survey(arg, LOOK);
+    watched_start_survey(arg, SURVEY_CHECK);
 }
 
 /* ---- list of watched deployments --------------------------------------------------- */
@@ -568,9 +571,9 @@ bool deploy_move(struct server *s, const char *id, enum deploy_step to,
         return x->busy;
     }
     req = NM_NEW(a, nm_deployment_status_update_request);
-    req->deployment_update =
-        deploy_status(s, a, d, to == DEPLOY_RUNS ? "running" : "successful", reason);
-    req->eval = to == DEPLOY_RUNS ? deploy_eval(s, a, d) : NULL;
+    req->deployment_update = deploy_make_status_update(
+        s, a, d, to == DEPLOY_RUNS ? "running" : "successful", reason);
+    req->eval = to == DEPLOY_RUNS ? deploy_make_eval(s, a, d) : NULL;
     watched_propose(x, FSM_deployment_status, req);
     return true;
 }

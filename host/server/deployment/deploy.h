@@ -6,13 +6,15 @@
 #include "server/server.h"
 
 /* Returns the job version that the deployment rolls out, or NULL if it was deleted. */
-const struct nm_job *deploy_job(const struct server *s, const struct nm_deployment *d);
+const struct nm_job *deploy_get_job(const struct server *s,
+                                    const struct nm_deployment *d);
 /* Creates an evaluation that continues the deployment, in arena `a`. */
-struct nm_eval *deploy_eval(struct server *s, struct nm_arena *a,
-                            const struct nm_deployment *d);
-struct nm_deployment_status_update *deploy_status(struct server *s, struct nm_arena *a,
-                                                  const struct nm_deployment *d,
-                                                  const char *status, const char *desc);
+struct nm_eval *deploy_make_eval(struct server *s, struct nm_arena *a,
+                                 const struct nm_deployment *d);
+struct nm_deployment_status_update *
+deploy_make_status_update(struct server *s, struct nm_arena *a,
+                          const struct nm_deployment *d, const char *status,
+                          const char *desc);
 /* Returns a copy of the job version to roll back to, in arena `a`. Returns NULL if there
  * is none, or if it equals the current version. Appends an explanation to *desc. If there
  * is no stable version, appends one only if `tell_none` is true. */

@@ -87,8 +87,8 @@ static bool job_has_no_pending_eval(const struct store *s, const char *ns,
     return true;
 }
 
-const char *rollout_status_here(const struct store *s, const char *ns, const char *job_id,
-                                uint64_t version)
+const char *rollout_get_local_status(const struct store *s, const char *ns,
+                                     const char *job_id, uint64_t version)
 {
     const struct nm_deployment *d = rollout_find_deployment(s, ns, job_id, version);
 
@@ -348,7 +348,7 @@ static void rollout_check(void *arg)
         return;
     }
     snprintf(own->status, sizeof own->status, "%s",
-             rollout_status_here(s, x->ns, x->job_id, x->version));
+             rollout_get_local_status(s, x->ns, x->job_id, x->version));
     if (d && fsm_deployment_is_active(d)) {
         if (!rollout_advance_deployment(x, j, d))
             rollout_schedule_check(x, RETRY);

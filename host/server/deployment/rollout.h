@@ -10,8 +10,8 @@ struct server;
 
 /* Returns the status of this region's deployment of a job version; "" if there is nothing
  * to deploy. */
-const char *rollout_status_here(const struct store *s, const char *ns, const char *job_id,
-                                uint64_t version);
+const char *rollout_get_local_status(const struct store *s, const char *ns,
+                                     const char *job_id, uint64_t version);
 /* Returns the names of the regions that have not confirmed yet that they have the job, in
  * the arena; "" if there are none. */
 const char *rollout_missing(const struct server *s, const char *ns, const char *id,

@@ -3,7 +3,7 @@
 #include "server/internal.h"
 #include "server/deployment/survey.h"
 
-#define ROWS 256u                  /* rows visited in one loop iteration */
+#define ROWS 256u /* rows visited in one loop iteration */
 /* Pause before the next survey, per batch of the last one. A survey of only one batch
  * causes no pause. */
 #define PAUSE (4 * NM_MILLISECOND)
@@ -107,7 +107,7 @@ static void survey_visit_alloc(struct survey *v, const struct store_alloc *r)
 
     if (!g ||
         /* no allocation of the group has reported its health yet */
-        (!r->is_client_terminal && !survey_told(g) && !v->all))
+        (!r->is_client_terminal && !survey_count_reported(g) && !v->all))
         return;
     a = store_alloc_open(r);
     v->healthy[i] += !r->is_terminal && survey_is_healthy(a);

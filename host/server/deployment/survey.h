@@ -49,7 +49,7 @@ int64_t survey_pause(const struct survey *v);
 
 /* Returns the number of allocations that have ever reported their health. Each allocation
  * of the deployment counts once. */
-static inline int64_t survey_told(const struct nm_deployment_state *g)
+static inline int64_t survey_count_reported(const struct nm_deployment_state *g)
 {
     return g->healthy_allocs + g->unhealthy_allocs;
 }

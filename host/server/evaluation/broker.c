@@ -69,7 +69,7 @@ struct queue {
 /* Evaluations of an earlier leadership term. They are freed in batches, because there can
  * be tens of thousands. */
 #define PART 256
-struct past {
+struct old_term {
     struct nm_list link;
     struct nm_map *items, *jobs;
     const struct nm_eval **cancel;
@@ -653,7 +653,7 @@ struct broker *broker_new(struct nm_env *env, const struct broker_options *o)
 }
 
 /* Frees up to `n` objects. Returns true when nothing is left. */
-static bool old_term_free_some(struct past *p, size_t n)
+static bool old_term_free_some(struct old_term *p, size_t n)
 {
     for (struct nm_map_iter i = { 0 }; n && nm_map_next(p->items, &i); n--) {
         item_free(i.val);
@@ -686,17 +686,17 @@ static void broker_free_old_terms(void *arg)
 {
     struct broker *b = arg;
 
-    old_term_free_some(NM_CONTAINER(b->past.next, struct past, link), PART);
+    old_term_free_some(NM_CONTAINER(b->past.next, struct old_term, link), PART);
     if (!nm_list_empty(&b->past))
         env_timer(b->env, &b->forget, 0, broker_free_old_terms, b);
 }
 
 static void broker_end_term(struct broker *b)
 {
-    struct past *p = nm_alloc(sizeof *p);
+    struct old_term *p = nm_alloc(sizeof *p);
 
     env_timer_cancel(b->env, &b->ready);
-    *p = (struct past){ .items = b->items, .jobs = b->jobs };
+    *p = (struct old_term){ .items = b->items, .jobs = b->jobs };
     p->cancel = nm_take(&b->cancel);
     p->cancel_n = b->cancel_n;
     nm_list_add(&b->past, &p->link);
@@ -731,7 +731,7 @@ void broker_free(struct broker *b)
     broker_end_term(b);
     env_timer_cancel(b->env, &b->forget);
     while (!nm_list_empty(&b->past))
-        old_term_free_some(NM_CONTAINER(b->past.next, struct past, link), SIZE_MAX);
+        old_term_free_some(NM_CONTAINER(b->past.next, struct old_term, link), SIZE_MAX);
     nm_map_free(b->items);
     nm_map_free(b->jobs);
     for (size_t i = 0; i < b->queues_n; i++) {

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Runs a command inside a container: POST /exec, then a connection with its streams.
  *
- * The loop in streams_carry() never blocks in a read or write of the connection.
+ * The loop in session_relay_streams() never blocks in a read or write of the connection.
  * Therefore it reacts to cancellation and the deadline at any time: after the end of the
  * input, while the command does not read its input, and while it writes without pause. A
  * command is killed when its caller no longer waits for it. */
@@ -195,7 +195,7 @@ static int poll_timeout(const struct session *s)
                                         : (int)(remaining / 1000000) + 1;
 }
 
-static int streams_carry(struct session *s)
+static int session_relay_streams(struct session *s)
 {
     struct pollfd f[2] = { { s->fd, 0, 0 }, { s->io->event_fd, POLLIN, 0 } };
     int r = 0;
@@ -313,7 +313,7 @@ int engine_exec(struct nomad_task *t, const char *id, struct nomad_exec_io *io)
         s.fd = rs.fd;
         if (rs.body_n)
             exec_forward_output(&s, rs.body, rs.body_n);
-        r = streams_carry(&s);
+        r = session_relay_streams(&s);
         if (r < 0)
             command_kill(&s);
         close(s.fd);

@@ -359,7 +359,7 @@ static void new_container_is_found_at_once(void **state)
     assert_int_equal(shim_wait(&s, ID), -1);
     fake_shim_start(STOPPED, 3);
     fd = shim_wait(&s, ID);
-    assert_true(shim_told(fd, 5000, &code));
+    assert_true(shim_has_exited(fd, 5000, &code));
     assert_int_equal(code, 3);
     close(fd);
     fake_shim_kill();

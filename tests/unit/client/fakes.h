@@ -216,7 +216,7 @@ struct secret_call *plugin_secret_revoke(struct plugin *p,
     abort();
 }
 
-bool plugin_secret_tells(const struct plugin *p)
+bool plugin_secret_has_fingerprint(const struct plugin *p)
 {
     (void)p;
     return true;
@@ -254,7 +254,7 @@ void plugin_driver_network_end(struct plugin *p, const char *alloc_id)
     (void)alloc_id;
 }
 
-bool plugin_driver_places(const struct plugin *p)
+bool plugin_driver_sets_cores(const struct plugin *p)
 {
     (void)p;
     return false;

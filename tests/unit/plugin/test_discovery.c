@@ -111,8 +111,8 @@ static void hosts_file_follows_the_services(void **state)
     world_until(&w, &s.done);
     assert_int_equal(s.e.code, -ENOTSUP);
     s.done = false; /* this plugin was built before the call existed */
-    plugin_places(plugins_find(w.plugins, NOMAD_DISCOVERY, "template"), &where, on_found,
-                  &s);
+    plugin_find_addresses(plugins_find(w.plugins, NOMAD_DISCOVERY, "template"), &where,
+                          on_found, &s);
     world_until(&w, &s.done);
     assert_int_equal(s.e.code, -ENOTSUP);
     assert_true(

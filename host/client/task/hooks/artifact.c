@@ -160,12 +160,13 @@ static const char *url_unescape(struct nm_arena *a, const char *s, size_t n)
     return out;
 }
 
-struct ours {
+struct artifact_options {
     const char *archive, *checksum, *filename;
 };
 
 /* Returns false if the option belongs to the URL. */
-static bool artifact_set_option(struct ours *o, const char *key, const char *value)
+static bool artifact_set_option(struct artifact_options *o, const char *key,
+                                const char *value)
 {
     if (nm_streq(key, "archive"))
         o->archive = value;
@@ -179,7 +180,8 @@ static bool artifact_set_option(struct ours *o, const char *key, const char *val
 }
 
 /* Moves our options from the query to `o`. Returns the rest of the query. */
-static const char *artifact_parse_query(const char *q, struct nm_arena *a, struct ours *o)
+static const char *artifact_parse_query(const char *q, struct nm_arena *a,
+                                        struct artifact_options *o)
 {
     const char *rest = "";
 
@@ -233,7 +235,7 @@ int artifact_parse(const char *text, const nomad_map *options, struct nm_arena *
 {
     const char *s = artifact_expand_source(text, a), *forced = strstr(s, "::"),
                *rest = "";
-    struct ours o = { 0 };
+    struct artifact_options o = { 0 };
     char *url, *q, *colon;
 
     *ret = (struct artifact_source){ .digest = -1, .archive = "", .sum = "" };

@@ -72,8 +72,8 @@ void hook_api_recovered(struct taskrun *t)
 
 void hook_api_stop(struct taskrun *t)
 {
-    void *door = nm_take(&t->hook_data[HOOK_api]);
+    void *listener = nm_take(&t->hook_data[HOOK_api]);
 
-    if (door)
-        t->a->c->o.api_close(door, t->a->c->o.api_arg);
+    if (listener)
+        t->a->c->o.api_close(listener, t->a->c->o.api_arg);
 }

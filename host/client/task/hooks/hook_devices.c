@@ -11,7 +11,7 @@
 /* Time that the device plugin has to start after a restart of the agent. */
 #define PLUGIN_TIMEOUT NM_MINUTE
 
-struct grab {
+struct reservation {
     struct taskrun *t;
     struct nm_timer timer; /* end of PLUGIN_TIMEOUT */
     struct change_wait change;
@@ -73,7 +73,7 @@ static const char *device_used_by_any(const struct taskrun *t,
     return NULL;
 }
 
-static void devices_finish(struct grab *g, const struct nm_error *e)
+static void devices_finish(struct reservation *g, const struct nm_error *e)
 {
     struct taskrun *t = g->t;
 
@@ -134,7 +134,7 @@ static void devices_reserve_next(void *arg);
 static void devices_on_reserved(const struct nm_error *e, const struct device_grant *got,
                                 void *arg)
 {
-    struct grab *g = arg;
+    struct reservation *g = arg;
     struct taskrun *t = g->t;
     struct plugin *driver = plugins_find(t->a->c->plugins, NOMAD_DRIVER, t->task->driver);
     bool mounts = driver && !(plugin_driver_flags(driver) & NOMAD_NO_MOUNTS);
@@ -155,7 +155,7 @@ static void devices_on_reserved(const struct nm_error *e, const struct device_gr
 }
 
 /* Reserves all devices for this task if none of them is in use. */
-static bool devices_claim_all(struct grab *g)
+static bool devices_claim_all(struct reservation *g)
 {
     struct taskrun *t = g->t;
     const struct taskrun *by;
@@ -178,7 +178,7 @@ static bool devices_claim_all(struct grab *g)
 
 static void devices_reserve_next(void *arg)
 {
-    struct grab *g = arg;
+    struct reservation *g = arg;
     struct taskrun *t = g->t;
     struct client *c = t->a->c;
     const struct nm_allocated_device_resource *d = device_group_at(t, g->next);
@@ -211,7 +211,7 @@ static void devices_reserve_next(void *arg)
 
 void hook_devices_start(struct taskrun *t)
 {
-    struct grab *g;
+    struct reservation *g;
 
     nm_arena_free(nm_take(&t->device_arena));
     t->device_env = (nomad_map){ 0 };
@@ -229,7 +229,7 @@ void hook_devices_start(struct taskrun *t)
 
 void hook_devices_cancel(struct taskrun *t)
 {
-    struct grab *g = t->hook_data[HOOK_devices];
+    struct reservation *g = t->hook_data[HOOK_devices];
     struct nm_error e = { 0 };
 
     if (!g)

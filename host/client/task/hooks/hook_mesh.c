@@ -292,7 +292,7 @@ static void mesh_request(void *arg)
 }
 
 /* ---- readiness --------------------------------------------------------------------- */
-static void ready_ask(void *arg);
+static void ready_probe_start(void *arg);
 
 static void ready_finish(struct mesh *m)
 {
@@ -300,12 +300,12 @@ static void ready_finish(struct mesh *m)
     allocrun_changed(m->t->a);
 }
 
-static void ready_ask_again(struct mesh *m)
+static void ready_probe_retry(struct mesh *m)
 {
     struct client *c = m->t->a->c;
 
     if (env_mono(c->env) < m->ready_until_ns) {
-        env_timer(c->env, &m->timer, READY_INTERVAL, ready_ask, m);
+        env_timer(c->env, &m->timer, READY_INTERVAL, ready_probe_start, m);
         return;
     }
     taskrun_message(m->t, "Service mesh",
@@ -337,7 +337,7 @@ static void ready_on_closed(struct net_conn *c, int err, void *arg)
     if (m && m->conn == c) {
         m->conn = NULL;
         if (m->ready_until_ns)
-            ready_ask_again(m);
+            ready_probe_retry(m);
     }
     taskrun_request_end(t);
 }
@@ -352,7 +352,7 @@ static void ready_on_connected(struct net_conn *c, const struct nm_error *e, voi
     (void)e;
     m->dial = NULL;
     if (!c) {
-        ready_ask_again(m);
+        ready_probe_retry(m);
         return;
     }
     m->conn = c;
@@ -361,7 +361,7 @@ static void ready_on_connected(struct net_conn *c, const struct nm_error *e, voi
     net_write(c, request, sizeof request - 1);
 }
 
-static void ready_ask(void *arg)
+static void ready_probe_start(void *arg)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *a = nm_arena_new();
     struct mesh *m = arg;
@@ -448,7 +448,7 @@ void hook_mesh_running(struct taskrun *t)
     if (!m || m->ready_until_ns != INT64_MAX)
         return;
     m->ready_until_ns = env_mono(t->a->c->env) + READY_TIMEOUT;
-    ready_ask(m);
+    ready_probe_start(m);
 }
 
 void hook_mesh_stop(struct taskrun *t)
