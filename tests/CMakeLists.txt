@@ -40,6 +40,8 @@ add_test(NAME modules.environment COMMAND ${Python3_EXECUTABLE}
   ${CMAKE_CURRENT_SOURCE_DIR}/modules/environment.py ${CMAKE_SOURCE_DIR})
 add_test(NAME modules.names COMMAND ${Python3_EXECUTABLE}
   ${CMAKE_CURRENT_SOURCE_DIR}/modules/names.py ${CMAKE_SOURCE_DIR})
+add_test(NAME modules.unused COMMAND ${Python3_EXECUTABLE}
+  ${CMAKE_CURRENT_SOURCE_DIR}/modules/unused.py ${CMAKE_SOURCE_DIR})
 add_test(NAME modules.page COMMAND ${Python3_EXECUTABLE}
   ${CMAKE_CURRENT_SOURCE_DIR}/modules/page.py ${CMAKE_SOURCE_DIR})
 add_test(NAME modules.links COMMAND ${Python3_EXECUTABLE}
@@ -51,7 +53,7 @@ list(FILTER module_names EXCLUDE REGEX "\\.")
 list(TRANSFORM module_names REPLACE "(.+)" "$<TARGET_FILE:module_\\1>")
 add_test(NAME modules.symbols COMMAND ${Python3_EXECUTABLE}
   ${CMAKE_CURRENT_SOURCE_DIR}/modules/symbols.py $<TARGET_FILE:nomad> ${module_names})
-set_tests_properties(modules.includes modules.columns modules.errors modules.metrics modules.cites modules.messages modules.environment modules.names modules.page modules.links modules.license modules.symbols PROPERTIES LABELS "fast;modules")
+set_tests_properties(modules.includes modules.columns modules.errors modules.metrics modules.cites modules.messages modules.environment modules.names modules.unused modules.page modules.links modules.license modules.symbols PROPERTIES LABELS "fast;modules")
 
 file(GLOB folders CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*/CMakeLists.txt)
 foreach(f ${folders})

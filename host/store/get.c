@@ -548,38 +548,3 @@ struct store_iter store_services_by_job(const struct store *s, const char *ns,
 {
     return store_scan(s, STORE_SERVICES_BY_JOB, 2, ns, job, NULL);
 }
-
-/* ---- writes for tests -------------------------------------------------------------- */
-
-static void store_put_alone(struct store *s, uint64_t index, enum store_table t,
-                            const void *o)
-{
-    store_begin(s, index);
-    store_put(s, t, o);
-    store_end(s);
-}
-
-void store_put_node(struct store *s, uint64_t index, const struct nm_node *o)
-{
-    store_put_alone(s, index, STORE_NODES, o);
-}
-
-void store_put_job(struct store *s, uint64_t index, const struct nm_job *o)
-{
-    store_put_alone(s, index, STORE_JOBS, o);
-}
-
-void store_put_job_version(struct store *s, uint64_t index, const struct nm_job *o)
-{
-    store_put_alone(s, index, STORE_JOB_VERSIONS, o);
-}
-
-void store_put_alloc(struct store *s, uint64_t index, const struct nm_alloc *o)
-{
-    store_put_alone(s, index, STORE_ALLOCS, o);
-}
-
-void store_put_deployment(struct store *s, uint64_t index, const struct nm_deployment *o)
-{
-    store_put_alone(s, index, STORE_DEPLOYMENTS, o);
-}

@@ -124,12 +124,6 @@ void store_free(struct store *s)
     free(s);
 }
 
-void store_freep(struct store **s)
-{
-    store_free(*s);
-    *s = NULL;
-}
-
 size_t store_count(const struct store *s, enum store_table t)
 {
     return s->tree[t].count;

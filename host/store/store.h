@@ -57,7 +57,6 @@ void store_free(struct store *s); /* NULL is allowed */
  * into the state, so that all servers keep the same versions. */
 #define STORE_JOB_VERSIONS_DEFAULT 6
 uint64_t store_job_version_limit(const struct store *s);
-void store_freep(struct store **s);
 
 /* Return Nomad's name of a table, the schema of its objects, and the table with a name
  * (-1: none). */
@@ -293,13 +292,6 @@ void store_set_index(struct store *s, enum store_table t, uint64_t index);
 uint64_t store_entry_index(const struct store *s);
 /* Deletes all rows (for restores). The store must have no change hooks. */
 void store_clear(struct store *s);
-
-/* For tests: these functions store one object in an entry of its own. */
-void store_put_node(struct store *s, uint64_t index, const struct nm_node *o);
-void store_put_job(struct store *s, uint64_t index, const struct nm_job *o);
-void store_put_job_version(struct store *s, uint64_t index, const struct nm_job *o);
-void store_put_alloc(struct store *s, uint64_t index, const struct nm_alloc *o);
-void store_put_deployment(struct store *s, uint64_t index, const struct nm_deployment *o);
 
 /* ---- change hooks ------------------------------------------------------------------
  * A hook is called within every put and delete, after the indexes are updated. old_ is

@@ -18,6 +18,7 @@
 #include "fsm/fsm.h"
 #include "sched/sched.h"
 #include "store/store.h"
+#include "../unit/store/put.h"
 
 #define PIECE (1u << 16)
 

@@ -10,6 +10,7 @@
 
 #include "fsm/fsm.h"
 #include "store/usage.h"
+#include "../store/put.h"
 
 static struct store *s;
 static uint64_t index_;

@@ -14,6 +14,7 @@
 #include "model/model.h"
 #include "sched/sched.h"
 #include "store/store.h"
+#include "../store/put.h"
 
 #define WORLD_START (INT64_C(1700000000) * NM_SECOND)
 

@@ -10,6 +10,12 @@
 
 #include "store/store.h"
 #include "store/tree.h"
+#include "put.h"
+
+static void store_freep(struct store **s)
+{
+    store_free(*s);
+}
 
 static struct nm_node *node_new_in_pool(const char *id, const char *pool)
 {
