@@ -88,15 +88,23 @@ static bool jws_verify_with_alg(EVP_PKEY *key, const struct alg *alg, const void
     return ok;
 }
 
-static int jws_verify_with_key(EVP_PKEY *key, const char *alg, const void *text, size_t n,
-                               const void *sig, size_t sig_n)
+int nm_jws_verify_key(EVP_PKEY *key, const char *alg, const void *text, size_t n,
+                      const void *sig, size_t sig_n)
 {
-    int r = key ? -EBADMSG : -EINVAL;
-
-    for (size_t i = 0; key && i < NM_COUNT(algs); i++)
+    if (!key)
+        return -EINVAL;
+    for (size_t i = 0; i < NM_COUNT(algs); i++)
         if (!strcmp(algs[i].name, alg) && EVP_PKEY_base_id(key) == algs[i].type &&
             jws_verify_with_alg(key, &algs[i], text, n, sig, sig_n))
-            r = 0;
+            return 0;
+    return -EBADMSG;
+}
+
+static int jws_verify_and_free_key(EVP_PKEY *key, const char *alg, const void *text,
+                                   size_t n, const void *sig, size_t sig_n)
+{
+    int r = nm_jws_verify_key(key, alg, text, n, sig, sig_n);
+
     EVP_PKEY_free(key);
     return r;
 }
@@ -104,7 +112,7 @@ static int jws_verify_with_key(EVP_PKEY *key, const char *alg, const void *text,
 int nm_jws_verify(const char *pem, const char *alg, const void *text, size_t n,
                   const void *sig, size_t sig_n)
 {
-    return jws_verify_with_key(jws_read_public_key(pem), alg, text, n, sig, sig_n);
+    return jws_verify_and_free_key(jws_read_public_key(pem), alg, text, n, sig, sig_n);
 }
 
 /* ---- keys as JWK (RFC 7518, section 6; RFC 8037) ----------------------------------- */
@@ -187,7 +195,7 @@ int nm_jws_verify_jwk(const struct nm_jwk *k, const char *alg, const void *text,
         key = EVP_PKEY_new_raw_public_key(EVP_PKEY_ED25519, NULL, part[2].p, part[2].n);
     for (size_t i = 0; i < NM_COUNT(in); i++)
         nm_buf_done(&part[i]);
-    return jws_verify_with_key(key, alg, text, n, sig, sig_n);
+    return jws_verify_and_free_key(key, alg, text, n, sig, sig_n);
 }
 
 /* ---- signing ----------------------------------------------------------------------- */
@@ -209,10 +217,9 @@ int nm_jws_check_rsa_key(const char *pem)
     return r;
 }
 
-static int jws_sign_rsa(const char *pem, const struct alg *alg, const void *text,
-                        size_t n, struct nm_buf *out)
+static int jws_sign_rsa(EVP_PKEY *key, const struct alg *alg, const void *text, size_t n,
+                        struct nm_buf *out)
 {
-    EVP_PKEY *key = jws_read_private_key(pem);
     EVP_MD_CTX *c = EVP_MD_CTX_new();
     size_t len = key ? (size_t)EVP_PKEY_get_size(key) : 0;
     int r = !key ? -EINVAL : EVP_PKEY_base_id(key) != EVP_PKEY_RSA ? -ENOTSUP : 0;
@@ -223,6 +230,20 @@ static int jws_sign_rsa(const char *pem, const struct alg *alg, const void *text
         r = -EINVAL;
     out->n += r == 0 ? len : 0;
     EVP_MD_CTX_free(c);
+    return r;
+}
+
+int nm_jws_sign_rs256(EVP_PKEY *key, const void *text, size_t n, struct nm_buf *out)
+{
+    return jws_sign_rsa(key, &algs[0], text, n, out);
+}
+
+static int jws_sign_with_pem(const char *pem, const struct alg *alg, const void *text,
+                             size_t n, struct nm_buf *out)
+{
+    EVP_PKEY *key = jws_read_private_key(pem);
+    int r = jws_sign_rsa(key, alg, text, n, out);
+
     EVP_PKEY_free(key);
     return r;
 }
@@ -237,7 +258,7 @@ int nm_jws_sign(const char *key, const char *alg, const void *text, size_t n,
     for (size_t i = 0; i < NM_COUNT(shared);
          i++) { /* algs[0..2] are RS256 to RS512: HS256 to HS512 use the same digests */
         if (nm_streq(alg, algs[i].name))
-            return jws_sign_rsa(key, &algs[i], text, n, out);
+            return jws_sign_with_pem(key, &algs[i], text, n, out);
         if (nm_streq(alg, shared[i])) {
             if (!HMAC(algs[i].md(), key, (int)strlen(key), text, n, mac, &len))
                 return -EINVAL;

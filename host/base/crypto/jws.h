@@ -17,6 +17,14 @@ struct nm_jwk {
 int nm_jws_verify_jwk(const struct nm_jwk *k, const char *alg, const void *text, size_t n,
                       const void *sig, size_t sig_n);
 
+struct evp_pkey_st; /* EVP_PKEY of OpenSSL; pure modules cannot include its header */
+/* Verifies a signature like nm_jws_verify(), with a key that is already loaded. */
+int nm_jws_verify_key(struct evp_pkey_st *key, const char *alg, const void *text,
+                      size_t n, const void *sig, size_t sig_n);
+/* Signs a text like nm_jws_sign() with "RS256", with a key that is already loaded. */
+int nm_jws_sign_rs256(struct evp_pkey_st *key, const void *text, size_t n,
+                      struct nm_buf *out);
+
 /* Signs a text with a private RSA key in PEM form ("RS256", ...) or a shared secret
  * ("HS256", ...) and appends the signature to `out`. Returns 0, -EINVAL if the key is
  * invalid, or -ENOTSUP if the algorithm is not supported or does not fit the key. */

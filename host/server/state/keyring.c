@@ -17,6 +17,7 @@
 #include <openssl/x509.h>
 
 #include "base/crypto/entropy.h"
+#include "base/crypto/jws.h"
 #include "base/crypto/secret.h"
 #include "base/request_limits.h"
 #include "server/internal.h"
@@ -532,18 +533,14 @@ struct signing {
 
 static char *token_sign(EVP_PKEY *pair, const char *text)
 {
-    EVP_MD_CTX *c = EVP_MD_CTX_new();
-    uint8_t sig[RSA_BITS / 8];
-    size_t n = sizeof sig;
-    struct nm_buf b = { 0 };
+    struct nm_buf sig = { 0 }, b = { 0 };
 
-    if (EVP_DigestSignInit(c, NULL, EVP_sha256(), NULL, pair) <= 0 ||
-        EVP_DigestSign(c, sig, &n, (const uint8_t *)text, strlen(text)) <= 0)
-        n = 0;
-    EVP_MD_CTX_free(c);
+    /* After a failure the signature is empty, so the token is never accepted. */
+    nm_jws_sign_rs256(pair, text, strlen(text), &sig);
     nm_buf_puts(&b, text);
     nm_buf_putc(&b, '.');
-    nm_base64(&b, sig, n, true);
+    nm_base64(&b, sig.p, sig.n, true);
+    nm_buf_done(&sig);
     return nm_buf_steal(&b);
 }
 
@@ -659,14 +656,11 @@ static struct nm_value *token_decode_part(const char *p, size_t n, struct nm_are
 static bool signature_is_valid(EVP_PKEY *pair, const char *text, size_t n,
                                const char *sig)
 {
-    EVP_MD_CTX *c = EVP_MD_CTX_new();
     struct nm_buf b = { 0 };
     bool ok = nm_unbase64(&b, sig, strlen(sig), true) >= 0 &&
-              EVP_DigestVerifyInit(c, NULL, EVP_sha256(), NULL, pair) > 0 &&
-              EVP_DigestVerify(c, b.p, b.n, (const uint8_t *)text, n) == 1;
+              nm_jws_verify_key(pair, "RS256", text, n, b.p, b.n) == 0;
 
     nm_buf_done(&b);
-    EVP_MD_CTX_free(c);
     return ok;
 }
 
