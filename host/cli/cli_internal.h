@@ -369,6 +369,20 @@ struct hcl_io cli_io(struct cli *c);
 /* Downloads a URL of any server, without sending a Nomad token. Returns 0, or a code with
  * c->err. */
 int cli_download(struct cli *c, const char *url, size_t max, struct nm_buf *out);
+/* A POST request to a machine of a cluster that this machine has not joined yet. */
+struct cli_post {
+    const char *url, *body;
+    const char *key_pin; /* SHA-256 of the server's public key, in base64 */
+    const char *ca_pem;  /* authority of the server's certificate, if key_pin is NULL */
+    const char *connect_to; /* "host:port" that replaces the URL's address, or NULL */
+    const char *token;      /* ACL token, or NULL */
+    size_t answer_max;      /* in bytes */
+};
+/* Sends the request after the server has proved its identity. Returns 0 with c->status.
+ * Otherwise sets *ret_reason to a static text and returns -EKEYREJECTED (the key does not
+ * match the pin), -ECONNREFUSED or -EIO. */
+int cli_post_direct(struct cli *c, const struct cli_post *p, struct nm_buf *answer,
+                    const char **ret_reason);
 /* Reads a file or stdin ("-") of at most max bytes. Returns 0 or -errno. */
 int cli_read_file(struct cli *c, const char *path, size_t max, struct nm_buf *out);
 #define CLI_ARCHIVE_MAX (1u << 30) /* limit for the size of a snapshot file */

@@ -15,7 +15,6 @@
 #include <unistd.h>
 
 #include "base/crypto/authorities.h"
-#include "base/curl.h"
 
 #define ANSWER_MAX (512u << 20)
 #define CA_FILE_MAX (1u << 20)
@@ -697,51 +696,5 @@ int cli_stream(struct cli *c, bool (*data)(const char *p, size_t n, void *arg), 
     va_end(ap);
     r = request_run(c, "GET", path, NULL, &a);
     nm_buf_done(&a.body);
-    return r;
-}
-
-/* ---- downloads --------------------------------------------------------------------- */
-struct download {
-    struct nm_buf *out;
-    size_t max;
-};
-
-static size_t on_file(char *p, size_t size, size_t n, void *arg)
-{
-    struct download *d = arg;
-
-    if (d->out->n + size * n > d->max)
-        return 0;
-    nm_buf_put(d->out, p, size * n);
-    return size * n;
-}
-
-int cli_download(struct cli *c, const char *url, size_t max, struct nm_buf *out)
-{
-    struct request a = { .c = c, .h = curl_easy_init() };
-    struct download d = { out, max };
-    CURLcode code;
-    long status = 0;
-    int r = 0;
-
-    curl_easy_setopt(a.h, CURLOPT_URL, url);
-    curl_easy_setopt(a.h, CURLOPT_NOSIGNAL, 1L);
-    curl_easy_setopt(a.h, CURLOPT_ERRORBUFFER, a.detail);
-    curl_easy_setopt(a.h, CURLOPT_FOLLOWLOCATION, 1L);
-    curl_easy_setopt(a.h, CURLOPT_MAXREDIRS, 10L);
-    nm_curl_allow_http(a.h);
-    curl_easy_setopt(a.h, CURLOPT_LOW_SPEED_LIMIT, 1L);
-    curl_easy_setopt(a.h, CURLOPT_LOW_SPEED_TIME, 30L); /* seconds without data */
-    curl_easy_setopt(a.h, CURLOPT_WRITEFUNCTION, on_file);
-    curl_easy_setopt(a.h, CURLOPT_WRITEDATA, &d);
-    code = curl_easy_perform(a.h);
-    curl_easy_getinfo(a.h, CURLINFO_RESPONSE_CODE, &status);
-    if (code == CURLE_WRITE_ERROR)
-        r = nm_fail(&c->err, -EFBIG, "the download is larger than %zu MiB", max >> 20);
-    else if (code != CURLE_OK)
-        r = nm_fail(&c->err, -EIO, "%s", *a.detail ? a.detail : curl_easy_strerror(code));
-    else if (status != 200)
-        r = nm_fail(&c->err, -EIO, "bad response code: %ld", status);
-    curl_easy_cleanup(a.h);
     return r;
 }

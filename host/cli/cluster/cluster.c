@@ -7,7 +7,6 @@
 #include "net/net.h"
 
 #include <arpa/inet.h>
-#include <curl/curl.h>
 #include <spawn.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -15,7 +14,6 @@
 #define SERVERS_MAX 7
 #define CLIENTS_MAX 10000
 #define ANSWER_MAX (64u << 10)
-#define JOIN_SECONDS 30L
 
 /* ---- first machine ----------------------------------------------------------------- */
 /* Returns the address from which this machine reaches others. This function only looks up
@@ -294,61 +292,36 @@ static bool read_line(const char *text, struct line *ret)
            strchr(ret->address, ':') && !ret->address[strcspn(ret->address, "/?#@ ")];
 }
 
-static size_t response_append(char *p, size_t size, size_t n, void *arg)
-{
-    struct nm_buf *b = arg;
-
-    if (b->n + size * n > ANSWER_MAX)
-        return 0;
-    nm_buf_put(b, p, size * n);
-    return size * n;
-}
-
 /* Sends the join request. The secret is sent only after the server has proved that it has
- * the expected key. */
-static CURLcode join_request(struct cli *c, const struct line *l, const char *body,
-                             struct nm_buf *answer)
+ * the expected key. Returns 0 or an exit code. */
+static int join_request(struct cli *c, const struct line *l, const char *body,
+                        struct nm_buf *answer)
 {
+    struct cli_post post = {
+        .url = nm_arena_printf(c->arena, "https://%s/join", l->address),
+        .body = body,
+        .answer_max = ANSWER_MAX,
+    };
     struct nm_buf pin = { 0 };
-    CURLcode code;
-    CURL *h = c->curl ? c->curl : (c->curl = curl_easy_init());
+    const char *reason;
+    int r;
 
-    nm_buf_puts(&pin, "sha256//");
     nm_base64(&pin, l->pin, sizeof l->pin, false);
-    curl_easy_reset(h);
-    curl_easy_setopt(h, CURLOPT_URL,
-                     nm_arena_printf(c->arena, "https://%s/join", l->address));
-    curl_easy_setopt(h, CURLOPT_PINNEDPUBLICKEY, nm_buf_cstr(&pin));
-    curl_easy_setopt(h, CURLOPT_SSL_VERIFYPEER,
-                     0L); /* the key is pinned, so no certificate authority is needed */
-    curl_easy_setopt(h, CURLOPT_SSL_VERIFYHOST, 0L);
-    curl_easy_setopt(h, CURLOPT_PROXY, "");
-    curl_easy_setopt(h, CURLOPT_NOSIGNAL, 1L);
-    curl_easy_setopt(h, CURLOPT_TIMEOUT, JOIN_SECONDS);
-    curl_easy_setopt(h, CURLOPT_POSTFIELDS, body);
-    curl_easy_setopt(h, CURLOPT_WRITEFUNCTION, response_append);
-    curl_easy_setopt(h, CURLOPT_WRITEDATA, answer);
-    code = curl_easy_perform(h);
-    curl_easy_getinfo(h, CURLINFO_RESPONSE_CODE, &c->status);
+    post.key_pin = nm_buf_cstr(&pin);
+    r = cli_post_direct(c, &post, answer, &reason);
     nm_buf_done(&pin);
-    return code;
-}
-
-static int join_fail(struct cli *c, const struct line *l, CURLcode code,
-                     struct nm_buf *answer)
-{
-    if (code == CURLE_SSL_PINNEDPUBKEYNOTMATCH)
+    if (r == -EKEYREJECTED)
         return cli_fail("Not joined: %s did not create this join token; the secret was "
                         "not sent to it",
                         l->address);
-    if (code == CURLE_COULDNT_CONNECT)
+    if (r == -ECONNREFUSED)
         return cli_fail(
             "Not joined: %s does not answer. The join token was used or has expired "
             "('nomad cluster invite' on that machine prints a new one), or a firewall "
             "blocks the connection",
             l->address);
-    if (code != CURLE_OK)
-        return cli_fail("Not joined: %s: %s", l->address, curl_easy_strerror(code));
+    if (r < 0)
+        return cli_fail("Not joined: %s: %s", l->address, reason);
     return c->status == 200 ? 0 : cli_fail("Not joined: %s", nm_buf_cstr(answer));
 }
 
@@ -364,7 +337,7 @@ static int join_with_token(const struct cluster *k, const struct line *l, json_t
     int r;
 
     json_decref(asked);
-    r = body ? join_fail(c, l, join_request(c, l, body, &answer), &answer)
+    r = body ? join_request(c, l, body, &answer)
              : cli_fail("The host name of this machine is not valid UTF-8");
     if (r == 0 && !(*ret = json_loads(nm_buf_cstr(&answer), 0, NULL)))
         r = cli_fail("Not joined: the answer of the first machine is incomplete");

@@ -12,14 +12,12 @@
 #include "net/net.h"
 
 #include <arpa/inet.h>
-#include <curl/curl.h>
 #include <netdb.h>
 #include <unistd.h>
 
 #define PREFIX "nomad-join-"
 #define SECRET_MAX (64u << 10)
 #define ANSWER_MAX (256u << 10)
-#define JOIN_SECONDS 30L
 #define POLICY "join-%s"
 
 /* ---- creating a secret ------------------------------------------------------------- */
@@ -288,49 +286,23 @@ static const char *address_find_own(struct cli *c, const char *host, const char 
     return nm_arena_str(c->arena, text);
 }
 
-static size_t response_append(char *p, size_t size, size_t n, void *arg)
+/* Sends the request to `server`, which must have a certificate for the name that all
+ * servers of the region have. Returns the result of cli_post_direct(). */
+static int join_request_send(struct cli *c, const json_t *secret, const char *server,
+                             const char *body, struct nm_buf *answer,
+                             const char **ret_reason)
 {
-    struct nm_buf *b = arg;
+    const struct cli_post post = {
+        .url = nm_arena_printf(c->arena, "https://server.%s.nomad/v1/cluster/join/%s",
+                               json_text(secret, "Region"), json_text(secret, "Role")),
+        .body = body,
+        .ca_pem = json_text(secret, "CA"),
+        .connect_to = server,
+        .token = json_text(secret, "Token"),
+        .answer_max = ANSWER_MAX,
+    };
 
-    if (b->n + size * n > ANSWER_MAX)
-        return 0;
-    nm_buf_put(b, p, size * n);
-    return size * n;
-}
-
-/* Sends the request to one server. curl connects to `server` and expects a certificate
- * for the name that all servers of the region have. */
-static CURLcode join_request_send(struct cli *c, const json_t *secret, const char *server,
-                                  const char *body, struct nm_buf *answer)
-{
-    const char *role = json_text(secret, "Role"), *ca = json_text(secret, "CA");
-    const char *url =
-        nm_arena_printf(c->arena, "https://server.%s.nomad/v1/cluster/join/%s",
-                        json_text(secret, "Region"), role);
-    struct curl_blob blob = { .data = (void *)(uintptr_t)ca, .len = strlen(ca) };
-    struct curl_slist *to =
-        curl_slist_append(NULL, nm_arena_printf(c->arena, "::%s", server));
-    struct curl_slist *headers = curl_slist_append(
-        NULL, nm_arena_printf(c->arena, "X-Nomad-Token: %s", json_text(secret, "Token")));
-    CURL *h = c->curl ? c->curl : (c->curl = curl_easy_init());
-    CURLcode code;
-
-    curl_easy_reset(h);
-    curl_easy_setopt(h, CURLOPT_URL, url);
-    curl_easy_setopt(h, CURLOPT_CONNECT_TO, to);
-    curl_easy_setopt(h, CURLOPT_CAINFO_BLOB, &blob);
-    curl_easy_setopt(h, CURLOPT_HTTPHEADER, headers);
-    curl_easy_setopt(h, CURLOPT_PROXY, "");
-    curl_easy_setopt(h, CURLOPT_NOSIGNAL, 1L);
-    curl_easy_setopt(h, CURLOPT_TIMEOUT, JOIN_SECONDS);
-    curl_easy_setopt(h, CURLOPT_POSTFIELDS, body);
-    curl_easy_setopt(h, CURLOPT_WRITEFUNCTION, response_append);
-    curl_easy_setopt(h, CURLOPT_WRITEDATA, answer);
-    code = curl_easy_perform(h);
-    curl_easy_getinfo(h, CURLINFO_RESPONSE_CODE, &c->status);
-    curl_slist_free_all(headers);
-    curl_slist_free_all(to);
-    return code;
+    return cli_post_direct(c, &post, answer, ret_reason);
 }
 
 /* Splits "10.0.0.1:4646" or "[::1]:4646". The port is optional. Returns the host. */
@@ -355,7 +327,8 @@ static bool server_ask(const struct cluster *k, const json_t *secret, const char
     const char *port, *host = server_split(c->arena, server, &port);
     json_t *asked;
     char *body;
-    CURLcode code;
+    const char *reason = "the request contains text that is not valid UTF-8";
+    int r;
 
     asked =
         json_pack("{s:s, s:s, s:s}", "Name", cluster_host_name(c), "Address",
@@ -363,15 +336,16 @@ static bool server_ask(const struct cluster *k, const json_t *secret, const char
     body = asked ? json_dumps(asked, JSON_COMPACT) : NULL;
     json_decref(asked);
     answer->n = 0;
-    code = body ? join_request_send(c, secret, cli_host_port(c, host, port), body, answer)
-                : CURLE_FAILED_INIT;
+    r = body ? join_request_send(c, secret, cli_host_port(c, host, port), body, answer,
+                                 &reason)
+             : -EINVAL;
     free(body);
-    if (code != CURLE_OK)
-        nm_fail(&c->err, -EAGAIN, "%s: %s", server, curl_easy_strerror(code));
+    if (r < 0)
+        nm_fail(&c->err, -EAGAIN, "%s: %s", server, reason);
     else if (c->status != 200)
         nm_fail(&c->err, c->status == 403 ? -EACCES : -EINVAL, "%s: %s", server,
                 nm_buf_cstr(answer));
-    return code == CURLE_OK && c->status == 200;
+    return r == 0 && c->status == 200;
 }
 
 int cluster_join_with_secret(const struct cluster *k, const char *from, json_t **ret)
