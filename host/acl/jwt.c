@@ -2,6 +2,7 @@
 #include "acl/jwt.h"
 
 #include "base/crypto/jws.h"
+#include "base/text/strings.h"
 
 /* Longest accepted token, in bytes. Any client can send a token to log in. Tokens of
  * large organizations, which list the groups of a user, have several kilobytes. */
@@ -58,10 +59,7 @@ bool jwt_alg_is_supported(const char *alg)
     static const char *const known[] = { "RS256", "RS384", "RS512", "ES256", "ES384",
                                          "ES512", "PS256", "PS384", "PS512", "EdDSA" };
 
-    for (size_t i = 0; i < NM_COUNT(known); i++)
-        if (nm_streq(known[i], alg))
-            return true;
-    return false;
+    return nm_is_one_of(alg, known, NM_COUNT(known));
 }
 
 bool jwt_is_signed_by_pem(const struct jwt *t, const nomad_strings *keys)

@@ -2,6 +2,7 @@
 /* Parses the options of a command like Go's flag package: -name, --name, -name=v, -name
  * v. They precede the arguments, and "--" ends them. */
 #include "base/text/duration.h"
+#include "base/text/strings.h"
 #include "cli/cli_internal.h"
 #include "model/model.h"
 
@@ -91,10 +92,7 @@ static bool text_is_bool(const char *v)
         "1", "0", "t", "f", "T", "F", "true", "false", "TRUE", "FALSE", "True", "False"
     };
 
-    for (size_t i = 0; i < NM_COUNT(words); i++)
-        if (!strcmp(v, words[i]))
-            return true;
-    return false;
+    return nm_is_one_of(v, words, NM_COUNT(words));
 }
 
 int cli_usage_error(const struct cli *c, const char *what)

@@ -2,6 +2,7 @@
 /* Creates, copies and compares objects. */
 #include "model/layout.h"
 #include "model/walk.h"
+#include "base/text/strings.h"
 
 static const char empty[] = "";
 
@@ -315,16 +316,6 @@ bool nm_is_zero(const struct nomad_field *f, const void *p)
     }
 }
 
-static bool equal_strings(const nomad_strings *a, const nomad_strings *b)
-{
-    if (a->n != b->n)
-        return false;
-    for (uint32_t i = 0; i < a->n; i++)
-        if (strcmp(a->v[i], b->v[i]))
-            return false;
-    return true;
-}
-
 static bool equal_objects(const struct nomad_schema *s, const void *a, const void *b)
 {
     return a == b || (a && b && nm_equal(s, a, b));
@@ -355,8 +346,8 @@ static bool equal_member(const struct nomad_field *f, const void *a, uint32_t i,
         return equal_list(f->sub, &((const nm_dict_list *)a)->v[i],
                           &((const nm_dict_list *)b)->v[k]);
     case NM_K_STRINGSMAP:
-        return equal_strings(&((const nm_strings_map *)a)->v[i],
-                             &((const nm_strings_map *)b)->v[k]);
+        return nm_strings_equal(&((const nm_strings_map *)a)->v[i],
+                                &((const nm_strings_map *)b)->v[k]);
     default:
         return ((const nm_int_map *)a)->v[i] == ((const nm_int_map *)b)->v[k];
     }
@@ -415,7 +406,7 @@ bool nm_field_equal(const struct nomad_field *f, const void *a, const void *b)
                 !memcmp(((const nm_bytes *)a)->p, ((const nm_bytes *)b)->p,
                         ((const nm_bytes *)a)->n));
     case NOMAD_STRINGS:
-        return equal_strings(a, b);
+        return nm_strings_equal(a, b);
     case NM_K_INTS:
         return ((const nm_ints *)a)->n == ((const nm_ints *)b)->n &&
                (!((const nm_ints *)a)->n ||

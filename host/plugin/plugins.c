@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "base/logging/log.h"
+#include "base/text/strings.h"
 #include "plugin/internal.h"
 
 /* Default content of a task's own root directory. */
@@ -176,14 +177,6 @@ static bool plugin_starts_on_demand(const struct plugins *all, const struct plug
            (all->kinds && !(all->kinds & 1u << p->kind));
 }
 
-static bool strings_are_equal(const nomad_strings *a, const nomad_strings *b)
-{
-    for (uint32_t i = 0; a->n == b->n && i < a->n; i++)
-        if (strcmp(a->v[i], b->v[i]) != 0)
-            return false;
-    return a->n == b->n;
-}
-
 /* Restarts a running plugin if its settings have changed, or stops it until its next call
  * if it no longer has settings. Its tasks continue, and the new worker recovers them. */
 static void plugin_update_settings(struct plugin *p, int dir,
@@ -207,7 +200,7 @@ static void plugin_update_settings(struct plugin *p, int dir,
     }
     same = config.n == p->config.n && inline_ == p->inline_ &&
            (!config.n || !memcmp(config.p, p->config.p, config.n)) &&
-           strings_are_equal(&args, &p->args);
+           nm_strings_equal(&args, &p->args);
     /* A scaling plugin is stopped when its block is removed, even if the block had no
      * settings. Any other plugin without settings is running because it was called, and
      * continues. */

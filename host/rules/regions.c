@@ -14,6 +14,7 @@
  *       (fail_all), or none (fail_local).  A region that has succeeded stays successful.
  */
 #include "rules/validate/validate.h"
+#include "base/text/strings.h"
 
 bool nm_job_is_multiregion(const struct nm_job *j)
 {
@@ -56,20 +57,12 @@ void nm_job_for_region(struct nm_job *j, const char *region, struct nm_arena *a)
 }
 
 /* ---- the order of the regions ------------------------------------------------------ */
-static bool status_is_one_of(const char *status, const char *const *all, size_t n)
-{
-    for (size_t i = 0; i < n; i++)
-        if (nm_streq(status, all[i]))
-            return true;
-    return false;
-}
-
 /* Returns true if the region has finished its part, or has none. */
 static bool region_is_done(const struct nm_region_progress *r)
 {
     static const char *const done[] = { "", "blocked", "unblocking", "successful" };
 
-    return r->accepted && status_is_one_of(r->status, done, NM_COUNT(done));
+    return r->accepted && nm_is_one_of(r->status, done, NM_COUNT(done));
 }
 
 static bool region_has_ended(const struct nm_region_progress *r)
@@ -77,7 +70,7 @@ static bool region_has_ended(const struct nm_region_progress *r)
     static const char *const over[] = { "failed", "cancelled" };
 
     return region_is_done(r) ||
-           (r->accepted && status_is_one_of(r->status, over, NM_COUNT(over)));
+           (r->accepted && nm_is_one_of(r->status, over, NM_COUNT(over)));
 }
 
 static bool region_fails_with(const struct nm_multiregion *m, uint32_t failed,
@@ -132,8 +125,8 @@ void multiregion_validate(const struct nm_job *j, struct faults *f)
     if (!m || !m->regions.n)
         return;
     if (m->strategy &&
-        !status_is_one_of(m->strategy->on_failure,
-                          (const char *const[]){ "", "fail_all", "fail_local" }, 3))
+        !nm_is_one_of(m->strategy->on_failure,
+                      (const char *const[]){ "", "fail_all", "fail_local" }, 3))
         faults_add(
             f,
             "multiregion.strategy.on_failure must be \"fail_all\", \"fail_local\" or "

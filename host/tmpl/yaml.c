@@ -6,6 +6,7 @@
 #include <yaml.h>
 
 #include "tmpl/library/funcs.h"
+#include "base/text/strings.h"
 
 /* ---- scalars ----------------------------------------------------------------------- */
 
@@ -14,14 +15,6 @@ static const char *const yes[] = { "y",  "Y",  "yes",  "Yes",  "YES", "on",
 static const char *const no[] = { "n",   "N",   "no",    "No",    "NO",   "off",
                                   "Off", "OFF", "false", "False", "FALSE" };
 static const char *const null[] = { "", "~", "null", "Null", "NULL" };
-
-static bool text_is_in(const char *s, const char *const *set, size_t n)
-{
-    for (size_t i = 0; i < n; i++)
-        if (!strcmp(s, set[i]))
-            return true;
-    return false;
-}
 
 static gtv scalar_parse_number(struct nm_arena *a, const char *s)
 {
@@ -57,11 +50,11 @@ static gtv scalar_parse_number(struct nm_arena *a, const char *s)
  * Returns NULL if the scalar is a string. */
 static gtv scalar_resolve(struct nm_arena *a, const char *s)
 {
-    if (text_is_in(s, null, NM_COUNT(null)))
+    if (nm_is_one_of(s, null, NM_COUNT(null)))
         return &gt_nil;
-    if (text_is_in(s, yes, NM_COUNT(yes)))
+    if (nm_is_one_of(s, yes, NM_COUNT(yes)))
         return &gt_true;
-    if (text_is_in(s, no, NM_COUNT(no)))
+    if (nm_is_one_of(s, no, NM_COUNT(no)))
         return &gt_false;
     return scalar_parse_number(a, s);
 }

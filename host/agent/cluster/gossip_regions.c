@@ -10,6 +10,7 @@
  * Therefore `server join` is needed only once to connect regions, and not after a
  * restart. */
 #include "base/backoff.h"
+#include "base/text/strings.h"
 #include "agent/cluster/gossip.h"
 
 #include "agent/internal.h"
@@ -120,15 +121,6 @@ static bool regions_contain(const nomad_strings *regions, const char *entry)
     return false;
 }
 
-static bool strings_are_equal(const nomad_strings *a, const nomad_strings *b)
-{
-    uint32_t i = 0;
-
-    while (i < a->n && i < b->n && !strcmp(a->v[i], b->v[i]))
-        i++;
-    return i == a->n && i == b->n;
-}
-
 /* Updates the addresses of regions that have members, and keeps those of other regions.
  */
 void finder_update_regions(struct finder *f)
@@ -140,7 +132,7 @@ void finder_update_regions(struct finder *f)
     for (uint32_t i = 0; i < f->saved.l.n; i++)
         if (!regions_contain(&r.regions, f->saved.l.v[i]))
             nm_strings_push(a, &r.now, f->saved.l.v[i]);
-    if (strings_are_equal(&r.now, &f->saved.l))
+    if (nm_strings_equal(&r.now, &f->saved.l))
         return;
     kept_set(&f->saved, &r.now);
     finder_save(f);

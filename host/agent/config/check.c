@@ -9,6 +9,7 @@
 #include "agent/external_keys.h"
 #include "agent/cluster/agent_discovery.h"
 #include "base/ip.h"
+#include "base/text/strings.h"
 #include "dns/dns.h"
 #include "rules/rules.h"
 #include "sched/sched.h"
@@ -378,21 +379,13 @@ static bool words_cover_key(const char *words, const char *key)
     return false;
 }
 
-static bool strings_have(const nomad_strings *l, const char *s)
-{
-    for (uint32_t i = 0; i < l->n; i++)
-        if (!strcmp(l->v[i], s))
-            return true;
-    return false;
-}
-
 /* Adds to `to` each key of `given` that words_cover_key() matches, without duplicates.
  * Returns the number of keys. */
 static int keys_add_covered(const char *words, const nomad_strings *given,
                             nomad_strings *to, struct nm_arena *a)
 {
     for (uint32_t i = 0; i < given->n; i++)
-        if (words_cover_key(words, given->v[i]) && !strings_have(to, given->v[i]))
+        if (words_cover_key(words, given->v[i]) && !nm_strings_has(to, given->v[i]))
             nm_strings_push(a, to, given->v[i]);
     return (int)to->n;
 }

@@ -3,6 +3,7 @@
  * at run time are applied. Changes that need a restart are logged. */
 #include "agent/audit/audit.h"
 #include "agent/modules.h"
+#include "base/text/strings.h"
 
 /* Keys, or whole blocks, that take effect immediately. */
 static const char *const at_once[] = {
@@ -34,10 +35,7 @@ static const char *const at_once[] = {
 
 static bool key_is_reloadable(const char *path)
 {
-    for (size_t i = 0; i < NM_COUNT(at_once); i++)
-        if (!strcmp(at_once[i], path))
-            return true;
-    return false;
+    return nm_is_one_of(path, at_once, NM_COUNT(at_once));
 }
 
 /* Returns a copy of the object that has only this field. */

@@ -8,6 +8,7 @@
 
 #include "base/clock.h"
 #include "base/crypto/entropy.h"
+#include "base/text/strings.h"
 #include "tmpl/tmpl.h"
 
 /* The type of the template's dot for each command: of one object, or of the items of a
@@ -79,10 +80,7 @@ static const char *const maps[] = {
 
 static bool member_is_map(const char *name)
 {
-    for (size_t i = 0; i < NM_COUNT(maps); i++)
-        if (!strcmp(maps[i], name))
-            return true;
-    return false;
+    return nm_is_one_of(name, maps, NM_COUNT(maps));
 }
 
 static void show_nil(const struct gt_value *v, struct nm_buf *out)

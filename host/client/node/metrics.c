@@ -6,6 +6,7 @@
  * many tasks do not overload their drivers. metrics_count_event() counts events of tasks
  * when they happen. */
 #include "base/logging/metric.h"
+#include "base/text/strings.h"
 #include "client/serve/serve.h"
 #include "model/model.h"
 
@@ -40,14 +41,6 @@ static void metrics_add_node_labels(struct out *o)
 }
 
 /* ---- one task ---------------------------------------------------------------------- */
-static bool strings_have(const nomad_strings *l, const char *s)
-{
-    for (uint32_t i = 0; i < l->n; i++)
-        if (nm_streq(l->v[i], s))
-            return true;
-    return false;
-}
-
 /* Adds labels for the metadata of task, group and job. The task's value overrides the
  * group's, which overrides the job's. */
 static void metrics_add_metadata_labels(struct nm_labels *l, struct nm_arena *a,
@@ -62,7 +55,7 @@ static void metrics_add_metadata_labels(struct nm_labels *l, struct nm_arena *a,
     for (size_t i = 0; w->metadata && i < NM_COUNT(from); i++)
         for (uint32_t k = 0; from[i] && k < from[i]->n; k++)
             if (!w->metadata_keys || !w->metadata_keys->n ||
-                strings_have(w->metadata_keys, from[i]->k[k]))
+                nm_strings_has(w->metadata_keys, from[i]->k[k]))
                 nm_map_set(a, &all, from[i]->k[k], from[i]->v[k]);
     for (uint32_t i = 0; i < all.n; i++)
         nm_labels_add(l, all.k[i], all.v[i]);

@@ -10,6 +10,7 @@
  *               soft-mandatory   an error; a warning with -policy-override
  *               hard-mandatory   an error */
 #include "endpoints/access/sentinel.h"
+#include "base/text/strings.h"
 
 #define POLICY_MAX (1 << 20) /* bytes in the text of a policy */
 #define POLICIES_MAX 100     /* each one is evaluated for each job */
@@ -112,14 +113,6 @@ static bool scope_exists(const char *scope)
     return false;
 }
 
-static bool text_is_one_of(const char *s, const char *const *all, size_t n)
-{
-    for (size_t i = 0; i < n; i++)
-        if (nm_streq(s, all[i]))
-            return true;
-    return false;
-}
-
 static int sentinel_validate(struct srv_call *c, const struct nm_sentinel_policy *p,
                              struct nm_error *e)
 {
@@ -137,7 +130,7 @@ static int sentinel_validate(struct srv_call *c, const struct nm_sentinel_policy
                             "invalid scope '%s': use submit-job, submit-host-volume or "
                             "submit-csi-volume",
                             nm_s(p->scope));
-    if (!text_is_one_of(p->enforcement_level, levels, NM_COUNT(levels)))
+    if (!nm_is_one_of(p->enforcement_level, levels, NM_COUNT(levels)))
         return nm_fail_http(e, 400,
                             "invalid enforcement level '%s': use advisory, "
                             "soft-mandatory or hard-mandatory",

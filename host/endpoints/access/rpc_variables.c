@@ -11,6 +11,7 @@
  * expires, the leader releases the lock with a log entry. A renewal restarts the timer. A
  * new leader restarts the timers of all locks. */
 #include "base/text/duration.h"
+#include "base/text/strings.h"
 #include "acl/acl.h"
 #include "endpoints/internal.h"
 
@@ -302,11 +303,7 @@ static bool operation_is_known(const char *op)
     static const char *const ops[] = { "set",        "cas",          "delete",
                                        "delete-cas", "lock-acquire", "lock-release" };
 
-    for (size_t i = 0; i < NM_COUNT(ops); i++) {
-        if (nm_streq(op, ops[i]))
-            return true;
-    }
-    return false;
+    return nm_is_one_of(op, ops, NM_COUNT(ops));
 }
 
 static int64_t lock_parse_duration(const char *text)

@@ -14,6 +14,7 @@
 #include <inttypes.h>
 
 #include "sched/sched.h"
+#include "base/text/strings.h"
 
 /* A request to a node.
  *
@@ -153,14 +154,6 @@ static void host_volume_get(struct srv_call *c)
 
 /* ---- validation -------------------------------------------------------------------- */
 
-static bool text_is_one_of(const char *s, const char *const *of, size_t n)
-{
-    for (size_t i = 0; i < n; i++)
-        if (nm_streq(s, of[i]))
-            return true;
-    return false;
-}
-
 static const char *capability_get_error(struct nm_arena *a,
                                         const struct nm_host_volume_capability *cap)
 {
@@ -169,10 +162,10 @@ static const char *capability_get_error(struct nm_arena *a,
                                           "single-node-single-writer",
                                           "single-node-multi-writer" };
 
-    if (!text_is_one_of(cap->attachment_mode, attach, NM_COUNT(attach)))
+    if (!nm_is_one_of(cap->attachment_mode, attach, NM_COUNT(attach)))
         return nm_arena_printf(a, "invalid attachment mode: \"%s\"",
                                nm_s(cap->attachment_mode));
-    if (!text_is_one_of(cap->access_mode, access, NM_COUNT(access)))
+    if (!nm_is_one_of(cap->access_mode, access, NM_COUNT(access)))
         return nm_arena_printf(a, "invalid access mode: \"%s\"", nm_s(cap->access_mode));
     return NULL;
 }

@@ -78,14 +78,6 @@ const char *duration_text(struct nm_arena *a, nomad_duration d)
     return nm_arena_str(a, text);
 }
 
-bool string_is_one_of(const char *s, const char *const *names, size_t n)
-{
-    for (size_t i = 0; i < n; i++)
-        if (nm_streq(s, names[i]))
-            return true;
-    return false;
-}
-
 /* ---- the job itself ---------------------------------------------------------------- */
 static void job_names_validate(const struct nm_job *j, struct faults *f)
 {

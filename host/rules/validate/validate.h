@@ -5,6 +5,7 @@
 #define NM_RULES_VALIDATE_H
 
 #include "rules/internal.h"
+#include "base/text/strings.h"
 
 struct faults {
     struct nm_arena *a;
@@ -27,10 +28,9 @@ void faults_add_list_with_prefix(struct faults *f, const struct faults *inner,
 
 /* Formats a duration like Go. */
 const char *duration_text(struct nm_arena *a, nomad_duration d);
-bool string_is_one_of(const char *s, const char *const *names, size_t n);
 #define ONE_OF(s, ...)                                                                   \
-    string_is_one_of((s), (const char *const[]){ __VA_ARGS__ },                          \
-                     NM_COUNT(((const char *const[]){ __VA_ARGS__ })))
+    nm_is_one_of((s), (const char *const[]){ __VA_ARGS__ },                              \
+                 NM_COUNT(((const char *const[]){ __VA_ARGS__ })))
 
 /* policies: validate_policy.c, validate_target.c */
 void constraint_validate(const struct nm_constraint *c, struct faults *f);

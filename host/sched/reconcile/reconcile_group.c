@@ -9,17 +9,9 @@
 #include "sched/order/order.h"
 #include "sched/reconcile/reconcile.h"
 #include "sched/reconcile/reschedule.h"
+#include "base/text/strings.h"
 
 /* ---- canaries ---------------------------------------------------------------------- */
-
-static bool strings_have(const nomad_strings *l, const char *s)
-{
-    for (uint32_t i = 0; i < l->n; i++) {
-        if (nm_streq(l->v[i], s))
-            return true;
-    }
-    return false;
-}
 
 /* Returns the state of the group in a deployment that has canaries, or NULL. If
  * `unpromoted` is true, also returns NULL when the canaries are already promoted. */
@@ -47,8 +39,8 @@ static void group_stop_old_canaries(struct group *g)
     for (size_t i = 0; i < g->n && (old || bad); i++) {
         struct group_alloc *x = &g->v[i];
 
-        if (!(old && strings_have(&old->placed_canaries, x->alloc->id)) &&
-            !(bad && strings_have(&bad->placed_canaries, x->alloc->id)))
+        if (!(old && nm_strings_has(&old->placed_canaries, x->alloc->id)) &&
+            !(bad && nm_strings_has(&bad->placed_canaries, x->alloc->id)))
             continue;
         if (!sched_alloc_server_terminal(x->alloc)) {
             reconciler_stop_alloc(r, x->alloc, "", WHY_NOT_NEEDED, "");
@@ -63,7 +55,7 @@ static void group_stop_old_canaries(struct group *g)
         if (sched_alloc_server_terminal(x->alloc) &&
             !sched_last_reschedule_failed(x->alloc))
             continue;
-        if (!(x->marks & RA_GONE) && strings_have(&own->placed_canaries, x->alloc->id))
+        if (!(x->marks & RA_GONE) && nm_strings_has(&own->placed_canaries, x->alloc->id))
             x->marks |= RA_CANARY;
     }
 }

@@ -25,6 +25,7 @@
 
 #include "base/logging/log.h"
 #include "base/memory/hash.h"
+#include "base/text/strings.h"
 
 /* Interval for pinging another region, which cannot report that it is unreachable. */
 #define PING_EVERY NM_SECOND
@@ -254,14 +255,6 @@ static bool region_runs_job(struct watched *x, const char *region)
 }
 
 /* ---- jobs -------------------------------------------------------------------------- */
-static bool strings_contain(const nomad_strings *l, const char *s)
-{
-    for (uint32_t i = 0; l && i < l->n; i++)
-        if (!strcmp(l->v[i], s))
-            return true;
-    return false;
-}
-
 static const char *strings_join(struct nm_arena *a, const nomad_strings *l)
 {
     const char *all = "";
@@ -315,7 +308,7 @@ static nomad_strings watched_get_regions(struct watched *x, const struct nm_job 
 
     for (uint32_t i = 0; i < j->multiregion->regions.n; i++) {
         const char *name = NM_AT(nm_multiregion_region, j->multiregion->regions, i)->name;
-        bool runs = strings_contain(now, name);
+        bool runs = now && nm_strings_has(now, name);
         struct contact *c;
 
         if (nm_streq(name, server_region(x->w->s)))
@@ -353,7 +346,7 @@ static void watched_check(struct watched *x, struct nm_region_failover_request *
     if (active)
         need = watched_get_regions(x, j, now, a);
     for (uint32_t i = 0; i < need.n; i++)
-        same = same && strings_contain(now, need.v[i]);
+        same = same && now && nm_strings_has(now, need.v[i]);
     if (same && need.n == (now ? now->n : 0)) {
         if (!active)
             watched_remove(x);

@@ -8,6 +8,7 @@
 #include <ctype.h>
 
 #include "base/crypto/fips.h"
+#include "base/text/strings.h"
 #include "client/task/hooks/artifact.h"
 
 static const char *const archives[] = { "tar.gz", "tgz",     "tar.bz2", "tbz2", "tar.xz",
@@ -33,10 +34,7 @@ const char *artifact_archive(struct nm_arena *a, const char *name)
 
 static bool archive_format_is_known(const char *s)
 {
-    for (size_t i = 0; i < NM_COUNT(archives); i++)
-        if (nm_streq(s, archives[i]))
-            return true;
-    return false;
+    return nm_is_one_of(s, archives, NM_COUNT(archives));
 }
 
 /* ---- checksum ---------------------------------------------------------------------- */
