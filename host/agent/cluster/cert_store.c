@@ -16,7 +16,7 @@
 /* Interval for checking whether the certificate expires soon. The expiry is a time of the
  * wall clock, which timers do not follow. */
 #define WATCH_INTERVAL (24 * NM_HOUR)
-#define RETRY_INTERVAL NM_MINUTE
+#define RETRY_INTERVAL NM_MINUTE /* after a failed attempt */
 /* The agent warns when a fifth of the certificate's lifetime remains, at most 30 days
  * before it expires. */
 #define WARN_SHARE 5

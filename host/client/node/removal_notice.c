@@ -17,6 +17,7 @@
 
 #include <time.h>
 
+/* Interval for asking the metadata service for a notice; see the reason above. */
 #define POLL_INTERVAL (5 * NM_SECOND)
 #define ANSWER_WAIT (4 * NM_SECOND)
 #define RETRY_DELAY NM_SECOND

@@ -29,8 +29,10 @@
 #define STOP_TRIES 5
 #define STOP_RETRY_MIN (5 * NM_SECOND)
 #define STOP_RETRY_MAX (2 * NM_MINUTE)
-/* Interval for checking whether the servers have sent their list of allocations after a
- * restart of the agent. */
+/* Interval for checking, after a restart of the agent, whether the servers have sent
+ * their list of allocations and the disk is mounted again. Both events start only WAITING
+ * tasks. A task in BACKOFF or PAUSED cannot use them, because its own delay may not be
+ * over. */
 #define SERVERS_CHECK_INTERVAL NM_SECOND
 #define EXIT_TIMEOUT (5 * NM_SECOND) /* from a successful stop to the exit event */
 

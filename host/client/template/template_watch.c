@@ -13,7 +13,7 @@
 #define RETRY_MIN NM_SECOND
 #define RETRY_MAX (30 * NM_SECOND)
 #define BLOCK_TIME (300 * NM_SECOND)
-/* interval for data that does not support blocking queries */
+/* Interval for reading data again whose source does not support blocking queries. */
 #define POLL_INTERVAL (10 * NM_SECOND)
 #define MISSING_REPORT_DELAY (3 * NM_SECOND)
 #define MISSING_NAMES_MAX 3 /* names that an event lists; the rest is only counted */

@@ -16,7 +16,7 @@
 
 #define MARK 'C'
 #define HEAD 9
-/* Interval for sending the origin to the other servers: gossip messages can be lost. */
+/* Shortest time between two log lines about servers of another cluster. */
 #define WARN_INTERVAL NM_MINUTE
 
 struct origin {

@@ -15,6 +15,8 @@
  * older state is unblocked at once [K4]. */
 #include "server/evaluation/blocked.h"
 
+/* Interval for removing records of free capacity that are older than PRUNE_AGE. No event
+ * reports their age, and one timer costs less than a timer for each record. */
 #define PRUNE_EVERY (5 * NM_MINUTE)
 #define PRUNE_AGE (15 * NM_MINUTE)
 #define SWEEP_EVERY (100 * NM_MILLISECOND) /* shortest time between two sweeps [K6] */
