@@ -421,6 +421,7 @@ struct allocrun {
     bool leader_death_reported;       /* its tasks have the event "Leader Task Dead" */
     bool detached;                    /* the agent stops: callbacks do nothing */
     bool waiting;                     /* in PRERUN, for its predecessor */
+    size_t prerun_step;               /* current row of prerun_steps in alloc.c */
     struct nm_error failure;          /* the first error of PRERUN */
     const char *status, *description; /* client status; static texts */
     char *description_owned;

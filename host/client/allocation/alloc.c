@@ -5,9 +5,8 @@
  *                    |          `--- every task has ended ---^
  *                    `-- the setup fails: its tasks are marked as failed --^
  *
- * PRERUN waits until the predecessor is dead (alloc_migrate.c), creates the folder
- * (alloc_dir.c), moves data, requests identities (alloc_identity.c), creates the network
- * (alloc_network.c), and mounts volumes (alloc_volumes.c).
+ * PRERUN waits until the predecessor is dead (alloc_migrate.c), and then runs the rows of
+ * the table prerun_steps one after another.
  *
  * Each change of a task calls allocrun_changed, which schedules alloc_process_changes
  * once per loop iteration. That function updates status, order of tasks, health and
@@ -323,52 +322,54 @@ static bool alloc_prerun_continues(struct allocrun *a)
     return true;
 }
 
-static void alloc_on_volumes_mounted(struct allocrun *a)
-{
-    if (alloc_prerun_continues(a))
-        alloc_enter_running(a);
-}
-
-static void alloc_on_network_created(struct allocrun *a)
-{
-    if (alloc_prerun_continues(a))
-        alloc_volumes_mount(a, alloc_on_volumes_mounted);
-}
-
-static void alloc_on_identities_signed(struct allocrun *a)
-{
-    if (alloc_prerun_continues(a))
-        alloc_network_create(a, alloc_on_network_created);
-}
-
-static void alloc_on_data_moved(struct allocrun *a)
+static void alloc_mark_data_moved(struct allocrun *a)
 {
     struct allocrun *previous = client_alloc(a->c, a->alloc->previous_allocation);
 
     if (previous && a->migrated && !a->failure.code)
         previous->data_moved = true;
-    if (alloc_prerun_continues(a))
-        alloc_identity_sign(a, alloc_on_identities_signed);
 }
 
-static void alloc_on_dir_created(struct allocrun *a)
+/* The steps of PRERUN, in their order. A step calls `done` at most once, possibly before
+ * it returns, and reports an error in a->failure. */
+static const struct prerun_step {
+    void (*start)(struct allocrun *a, void (*done)(struct allocrun *a));
+    void (*finish)(struct allocrun *a); /* optional; also runs after a failure */
+} prerun_steps[] = {
+    { alloc_limit_mount, NULL },              /* disk with a size limit (alloc_limit.c) */
+    { alloc_dir_create, NULL },               /* folders (alloc_dir.c) */
+    { alloc_migrate, alloc_mark_data_moved }, /* predecessor's data (alloc_migrate.c) */
+    { alloc_identity_sign, NULL },            /* identities (alloc_identity.c) */
+    { alloc_network_create, NULL },           /* network (alloc_network.c) */
+    { alloc_volumes_mount, NULL },            /* CSI volumes (alloc_volumes.c) */
+};
+
+static void alloc_on_step_done(struct allocrun *a);
+
+static void alloc_start_step(struct allocrun *a, size_t step)
 {
-    if (alloc_prerun_continues(a))
-        alloc_migrate(a, alloc_on_data_moved);
+    if (!alloc_prerun_continues(a))
+        return;
+    if (step == NM_COUNT(prerun_steps)) {
+        alloc_enter_running(a);
+        return;
+    }
+    a->prerun_step = step;
+    prerun_steps[step].start(a, alloc_on_step_done);
 }
 
-static void alloc_on_disk_mounted(struct allocrun *a)
+static void alloc_on_step_done(struct allocrun *a)
 {
-    if (alloc_prerun_continues(a))
-        alloc_dir_create(a, alloc_on_dir_created);
+    if (prerun_steps[a->prerun_step].finish)
+        prerun_steps[a->prerun_step].finish(a);
+    alloc_start_step(a, a->prerun_step + 1);
 }
 
 static void alloc_start_prerun(struct allocrun *a)
 {
     a->waiting = false;
     alloc_prefetch_cancel(a);
-    if (alloc_prerun_continues(a))
-        alloc_limit_mount(a, alloc_on_disk_mounted);
+    alloc_start_step(a, 0);
 }
 
 static void alloc_on_max_run_expired(void *arg)
