@@ -4,9 +4,11 @@
 modules.txt does not permit, or a header that is not public (only tables and the headers of base are always public), if a
 pure module uses the operating system or a library, if a plugin includes the host or another plugin, or if a C file or a
 folder is larger than its limit. The limits apply to the whole source tree, and files of all kinds count for a folder.
+It is also an error if the folders of a module include each other in a cycle.
 
 usage: check.py modules.txt host/"""
 import collections
+import graphlib
 import pathlib
 import re
 import sys
@@ -18,6 +20,8 @@ PURE = {'model', 'rules', 'hcl', 'store', 'swim', 'fsm', 'sched', 'acl', 'tmpl'}
 OUTSIDE = re.compile(r'<(uv|curl/.*|openssl/.*|ltdl|sys/socket|pthread)\.h>'
                      r'|"base/(clock|log|entropy|rotate)\.h"')
 OPAQUE = {'server', 'client', 'agent'}  # the main struct of these modules has its name
+# The folders of these modules include each other (docs/internals/decisions.md, "Source tree").
+WITH_CYCLES = {'agent', 'client', 'hcl', 'plugin', 'sched'}
 FILE_LINES_MAX = 800
 FOLDER_FILES_MAX = 25
 
@@ -87,6 +91,25 @@ def opaque_problems(host):
             yield f'{header}: struct {module} is opaque outside its module: move it to an internal header'
 
 
+def cycle_problems(host, module):
+    """Yields a cycle of includes between the folders of a module. Includes between a folder and its parents do not count."""
+    includes = collections.defaultdict(set)
+    for path in sorted((host / module).rglob('*.[ch]')):
+        folder = path.parent.relative_to(host)
+        for name in re.findall(rf'^\s*#\s*include\s+"({module}/.*)"', path.read_text(), re.M):
+            other = pathlib.Path(name).parent
+            if not folder.is_relative_to(other) and not other.is_relative_to(folder):
+                includes[str(folder)].add(str(other))
+    try:
+        graphlib.TopologicalSorter(includes).prepare()
+    except graphlib.CycleError as e:
+        if module not in WITH_CYCLES:
+            yield f'{" <- ".join(e.args[1])}: the folders include each other: move the shared part to {module}/'
+    else:
+        if module in WITH_CYCLES:
+            yield f'the folders of {module} have no cycle: remove the module from WITH_CYCLES'
+
+
 def main(modules_txt, host):
     allowed = read_modules(pathlib.Path(modules_txt))
     problems = list(list_problems(allowed))
@@ -97,6 +120,8 @@ def main(modules_txt, host):
             problems.append(f'{path}: {module} is not a module of modules.txt')
             continue
         problems += file_problems(path, module, allowed)
+    for module in allowed:
+        problems += cycle_problems(host, module)
     problems += size_problems(host.parent)
     problems += opaque_problems(host)
     problems += plugin_problems(host.parent / 'plugins', allowed)
