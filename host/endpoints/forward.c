@@ -18,8 +18,8 @@
 /* Interval for checking whether the leader that got a call was replaced. An unreachable
  * leader cannot report that it was replaced. */
 #define LEADER_CHECK_INTERVAL (200 * NM_MILLISECOND)
-#define DEPOSED_CHECKS_MAX                                                               \
-    5 /* number of checks after which a deposed leader is given up */
+/* number of checks after which a deposed leader is given up */
+#define DEPOSED_CHECKS_MAX 5
 /* Delay before a call is sent to the same leader again, if no new leader is known by
  * then. */
 #define RETRY_DELAY (50 * NM_MILLISECOND)

@@ -11,8 +11,8 @@
 #include "base/logging/metric.h"
 #include "rules/rules.h"
 
-#define CLIENT_WAIT_NS                                                                   \
-    (5 * NM_SECOND) /* longest wait of a client while the disk is full */
+/* longest wait of a client while the disk is full */
+#define CLIENT_WAIT_NS (5 * NM_SECOND)
 /* Interval for checking whether clients have waited CLIENT_WAIT_NS for a full disk. One
  * timer for all pending proposals costs less than a timer for each of them. */
 #define FULL_DISK_CHECK_NS NM_SECOND

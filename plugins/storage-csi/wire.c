@@ -10,9 +10,8 @@
 
 #include "common/net/retry.h"
 
-#define TRY_NS                                                                           \
-    120000000000 /* timeout of one attempt; the default of other CSI clients             \
-                  */
+/* timeout of one attempt; the default of other CSI clients */
+#define TRY_NS 120000000000
 /* delay before the second attempt, doubled for each further one */
 #define PAUSE_NS 100000000
 

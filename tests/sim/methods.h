@@ -18,9 +18,8 @@
 #define BLOCKED_MAX (15 * NM_SECOND)       /* longer than a heartbeat interval */
 #define ITERATION_MAX (3 * NM_MILLISECOND) /* delay of the next loop iteration */
 #define FAULT_SECONDS 60
-#define SETTLE_SECONDS                                                                   \
-    700 /* longer than the default progress deadline of 600 seconds                      \
-         */
+/* longer than the default progress deadline of 600 seconds */
+#define SETTLE_SECONDS 700
 
 struct world;
 

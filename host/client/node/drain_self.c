@@ -10,8 +10,8 @@
  * passes, the agent stops anyway. The node stays ineligible, as after every drain. */
 #include "client/client_internal.h"
 
-#define TIMEOUT_MARGIN                                                                   \
-    (15 * NM_SECOND) /* added to the deadline, because tasks are killed then */
+/* added to the deadline, because tasks are killed then */
+#define TIMEOUT_MARGIN (15 * NM_SECOND)
 #define RETRY_DELAY (1 * NM_SECOND)
 
 struct drain {

@@ -8,8 +8,8 @@
 #include "client/services/services.h"
 
 #define OUTPUT_MAX 3072
-#define DRIVER_MARGIN                                                                    \
-    (10 * NM_SECOND) /* added to the timeout of the command, for the driver's answer */
+/* added to the timeout of the command, for the driver's answer */
+#define DRIVER_MARGIN (10 * NM_SECOND)
 
 struct script {
     struct nm_list item; /* in c->scripts */

@@ -11,8 +11,8 @@
 /* Interval for asking a driver that cannot reach the task yet. The SDK has no event for
  * it. */
 #define RECOVER_INTERVAL NM_SECOND
-#define UNREACHABLE_TIMEOUT                                                              \
-    NM_MINUTE /* while the driver answers that it cannot reach the task */
+/* while the driver answers that it cannot reach the task */
+#define UNREACHABLE_TIMEOUT NM_MINUTE
 #define DRIVER_TIMEOUT (5 * NM_MINUTE) /* while the driver is missing */
 
 static void task_on_recover_answer(const struct nm_error *e, void *arg)

@@ -10,8 +10,8 @@
 
 #define ANSWER_MAX (32u << 20)
 #define CONNECT_TIMEOUT (10 * NM_SECOND)
-#define ANSWER_MARGIN                                                                    \
-    (15 * NM_SECOND) /* Consul adds up to a sixteenth to the wait time */
+/* Consul adds up to a sixteenth to the wait time */
+#define ANSWER_MARGIN (15 * NM_SECOND)
 /* interval after which certificate files are read again */
 #define CERTIFICATES_MAX_AGE (10 * NM_MINUTE)
 

@@ -12,13 +12,13 @@
 
 #define RETRY_MIN (250 * NM_MILLISECOND)
 #define RETRY_MAX NM_MINUTE
-#define UNHEALTHY_FAILURES                                                               \
-    3 /* consecutive failures after which the plugin counts as unhealthy */
+/* consecutive failures after which the plugin counts as unhealthy */
+#define UNHEALTHY_FAILURES 3
 #define REFRESH_MIN NM_SECOND
-#define OLD_LEASE_TIME                                                                   \
-    (30 * NM_SECOND) /* time for which a task may still use the previous value */
-#define OLD_LEASE_RETRY                                                                  \
-    (10 * NM_SECOND) /* retry interval for revoking the previous lease */
+/* time for which a task may still use the previous value */
+#define OLD_LEASE_TIME (30 * NM_SECOND)
+/* retry interval for revoking the previous lease */
+#define OLD_LEASE_RETRY (10 * NM_SECOND)
 
 struct store_watch {
     struct taskrun *t;

@@ -9,9 +9,7 @@
 #include "sched/node/rank.h"
 #include "sched/node/view.h"
 
-#define SHARE_BITS                                                                       \
-    20                /* bits of precision of the free resources in the first sort key   \
-                       */
+#define SHARE_BITS 20 /* precision of the free resources in the first sort key */
 #define ROUNDING 1e-9 /* larger than all rounding errors of a score */
 /* up to this many slots, a linear scan is faster than a tree search */
 #define SCAN_MAX 256u

@@ -19,8 +19,8 @@
 
 #define RETRY_MIN (100 * NM_MILLISECOND)
 #define RETRY_MAX (5 * NM_SECOND)
-#define FAILURES_NOT_REPORTED                                                            \
-    5 /* the catalog learns about a new service within a second */
+/* the catalog learns about a new service within a second */
+#define FAILURES_NOT_REPORTED 5
 /* Interval for asking a proxy whether it is ready: it does not report this by itself. */
 #define READY_INTERVAL (100 * NM_MILLISECOND)
 /* Envoy waits 15 s for its configuration before it starts without one. */
