@@ -15,7 +15,9 @@
 #include "base/crypto/jws.h"
 #include "base/logging/log.h"
 
-#define LEEWAY (150 * NM_SECOND)
+/* Defaults of ExpirationLeeway and NotBeforeLeeway, and of ClockSkewLeeway. */
+#define LEEWAY_SECONDS 150
+#define CLOCK_SKEW_SECONDS 60
 
 /* ---- logins in progress ------------------------------------------------------------ */
 struct sign_in *sign_in_new(struct srv_call *c, const struct nm_acl_auth_method *m)
@@ -127,31 +129,63 @@ const nomad_strings *sign_in_get_algorithms(const struct nm_acl_auth_method_conf
 #define INVALID "unable to validate provided token: "
 #define REFUSED INVALID "unable to verify signature of JWT token: "
 
-static int sign_in_check_claims(const struct nm_acl_auth_method_config *cfg,
-                                const struct nm_value *claims, int64_t now,
-                                struct nm_error *e)
+/* Returns a leeway in seconds. Zero selects the default, and a negative one means none.
+ */
+static int64_t leeway_get_seconds(const char *text, int64_t default_seconds)
 {
-    int64_t late = nm_duration_text_ns(cfg->expiration_leeway)
-                       ? nm_duration_text_ns(cfg->expiration_leeway)
-                       : LEEWAY;
-    int64_t early = nm_duration_text_ns(cfg->not_before_leeway)
-                        ? nm_duration_text_ns(cfg->not_before_leeway)
-                        : LEEWAY;
-    int64_t exp = nm_value_get_int(claims, "exp", 0),
-            nbf = nm_value_get_int(claims, "nbf", 0);
-    int64_t iat = nm_value_get_int(claims, "iat", 0);
+    int64_t ns = nm_duration_text_ns(text);
+
+    return ns ? NM_MAX(ns, 0) / NM_SECOND : default_seconds;
+}
+
+/* Returns a time claim in seconds, limited so that sums cannot overflow; 0: absent. */
+static int64_t claims_get_time(const struct nm_value *claims, const char *name)
+{
+    int64_t seconds = nm_value_get_int(claims, name, 0);
+
+    return NM_MAX(NM_MIN(seconds, INT64_MAX / 2), INT64_MIN / 2);
+}
+
+/* Checks the claims exp, nbf and iat (RFC 7519, section 4.1). As in Nomad, a token
+ * without exp or nbf gets them from its other times, so that no token is valid forever.
+ */
+static int sign_in_check_times(const struct nm_acl_auth_method_config *cfg,
+                               const struct nm_value *claims, int64_t now_s,
+                               struct nm_error *e)
+{
+    int64_t skew = leeway_get_seconds(cfg->clock_skew_leeway, CLOCK_SKEW_SECONDS);
+    int64_t exp = claims_get_time(claims, "exp"), nbf = claims_get_time(claims, "nbf");
+    int64_t iat = claims_get_time(claims, "iat");
 
     if (!exp && !nbf && !iat)
         return nm_fail_http(
             e, 401,
             REFUSED "no issued at (iat), not before (nbf), or expiration time (exp) "
                     "claims in token");
-    if (exp && now > exp * NM_SECOND + NM_MAX(late, 0))
-        return nm_fail_http(
-            e, 401, REFUSED "invalid expiration time (exp) claim: token is expired");
-    if (nbf && now + NM_MAX(early, 0) < nbf * NM_SECOND)
+    if (!exp)
+        exp =
+            NM_MAX(iat, nbf) + leeway_get_seconds(cfg->expiration_leeway, LEEWAY_SECONDS);
+    if (!nbf)
+        nbf =
+            iat ? iat : exp - leeway_get_seconds(cfg->not_before_leeway, LEEWAY_SECONDS);
+    if (now_s + skew < nbf)
         return nm_fail_http(
             e, 401, REFUSED "invalid not before (nbf) claim: token not yet valid");
+    if (now_s - skew > exp)
+        return nm_fail_http(
+            e, 401, REFUSED "invalid expiration time (exp) claim: token is expired");
+    if (now_s + skew < iat)
+        return nm_fail_http(
+            e, 401, REFUSED "invalid issued at (iat) claim: token issued in the future");
+    return 0;
+}
+
+static int sign_in_check_claims(const struct nm_acl_auth_method_config *cfg,
+                                const struct nm_value *claims, int64_t now,
+                                struct nm_error *e)
+{
+    if (sign_in_check_times(cfg, claims, now / NM_SECOND, e) < 0)
+        return e->code;
     if (cfg->bound_issuer.n &&
         !jwt_claim_contains(nm_value_get(claims, "iss"), &cfg->bound_issuer))
         return nm_fail_http(e, 401, REFUSED "invalid issuer (iss) claim");
