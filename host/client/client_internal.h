@@ -570,8 +570,8 @@ bool alloc_retains_disk(const struct allocrun *a);
 /* Suffix of the folder <allocation ID>.download. If the allocation has its own file
  * system, the predecessor's data is downloaded into this folder. */
 #define ALLOC_DOWNLOAD_SUFFIX ".download"
-/* Fetches the data of the predecessor on another node. `done` is called once, at the
- * latest by alloc_disk_cancel(). (alloc_disk.c) */
+/* Fetches the data of the predecessor on another node. `done` is called exactly once,
+ * also after alloc_disk_cancel(), which does not wait for it. (alloc_disk.c) */
 void alloc_disk_fetch(struct allocrun *a, void (*done)(struct allocrun *a));
 void alloc_disk_cancel(struct allocrun *a);
 

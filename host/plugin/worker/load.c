@@ -270,7 +270,7 @@ int plugin_image_open(int dir, const char *file, struct plugin_image *ret,
     return 0;
 }
 
-/* ---- code -------------------------------------------------------------------------- */
+/* ---- loading the library ----------------------------------------------------------- */
 static int plugin_check_descriptor(const struct nomad_plugin *p, const char *name,
                                    struct nm_error *e)
 {

@@ -138,8 +138,9 @@ static void task_on_artifact_signal(const struct nm_error *e, void *arg)
     struct taskrun *t = arg;
 
     if (e)
-        log_warn(CLIENT_LOG, "a task did not receive its signal", "task", t->task->name,
-                 "reason", e->what, NULL);
+        log_warn(CLIENT_LOG,
+                 "cannot send change_signal to a task whose artifact has changed", "task",
+                 t->task->name, "reason", e->what, NULL);
     allocrun_unref(t->a);
 }
 

@@ -68,8 +68,7 @@ static void vault_on_signaled(const struct nm_error *e, void *arg)
 
     if (e)
         log_warn(CLIENT_LOG,
-                 "a task did not receive its "
-                 "signal",
+                 "cannot send change_signal to a task whose Vault token has changed",
                  "task", t->task->name, "reason", e->what, NULL);
     allocrun_unref(t->a);
 }
