@@ -48,12 +48,14 @@ add_test(NAME modules.links COMMAND ${Python3_EXECUTABLE}
   ${CMAKE_CURRENT_SOURCE_DIR}/modules/links.py ${CMAKE_SOURCE_DIR})
 add_test(NAME modules.license COMMAND ${Python3_EXECUTABLE}
   ${CMAKE_CURRENT_SOURCE_DIR}/modules/license.py ${CMAKE_SOURCE_DIR})
+add_test(NAME modules.file_map COMMAND ${Python3_EXECUTABLE}
+  ${CMAKE_CURRENT_SOURCE_DIR}/modules/file_map.py ${CMAKE_SOURCE_DIR})
 file(GLOB module_names LIST_DIRECTORIES true RELATIVE ${CMAKE_SOURCE_DIR}/host ${CMAKE_SOURCE_DIR}/host/*/)
 list(FILTER module_names EXCLUDE REGEX "\\.")
 list(TRANSFORM module_names REPLACE "(.+)" "$<TARGET_FILE:module_\\1>")
 add_test(NAME modules.symbols COMMAND ${Python3_EXECUTABLE}
   ${CMAKE_CURRENT_SOURCE_DIR}/modules/symbols.py $<TARGET_FILE:nomad> ${module_names})
-set_tests_properties(modules.includes modules.columns modules.errors modules.metrics modules.cites modules.messages modules.environment modules.names modules.unused modules.page modules.links modules.license modules.symbols PROPERTIES LABELS "fast;modules")
+set_tests_properties(modules.includes modules.columns modules.errors modules.metrics modules.cites modules.messages modules.environment modules.names modules.unused modules.page modules.links modules.license modules.file_map modules.symbols PROPERTIES LABELS "fast;modules")
 
 file(GLOB folders CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/*/CMakeLists.txt)
 foreach(f ${folders})

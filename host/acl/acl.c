@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Combines the rules of several policies into one set and answers questions about it
- * (acl.h).
+/* Combines the rules of several ACL policies into one set, and checks whether this set
+ * allows an operation (acl.h).
  *
  * [A1] Rules with the same name are combined. If one of them denies, the name is denied.
  * [A2] A rule with the exact name takes precedence over rules with wildcards. Of several
@@ -55,7 +55,7 @@ static void rules_add(struct nm_arena *a, struct set *s, const char *name, acl_c
         *e = (struct entry){ .name = name, .glob = strchr(name, '*') != NULL };
     }
     e->caps |= caps;
-    if (e->caps & ACL_BIT(0)) /* deny is bit 0 of every kind */
+    if (e->caps & ACL_BIT(0)) /* "deny" is bit 0 in every kind of capability */
         e->caps = ACL_BIT(0);
 }
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Access control. This module parses policies into rules, combines the rules of a
- * caller's policies into one set, and answers questions about the set, for example
- * whether the caller can read a variable.
+/* Public header of access control, which parses ACL policies and decides what they allow.
+ * The rules of a caller's policies are combined into one set. Functions check this set,
+ * for example whether the caller can read a variable.
  *
  * The module is pure and runs on any thread. All results live in the given arena and are
  * frozen. Everything that no rule allows is denied. A deny for exactly the name takes
@@ -89,7 +89,7 @@ struct nm_value *acl_policy_to_value(const struct acl_policy *p, struct nm_arena
 
 /* ---- the rights of a caller -------------------------------------------------------- */
 struct acl;
-/* Full access, and no access. */
+/* Predefined rights: acl_management has full access, acl_nothing has no access. */
 extern const struct acl *const acl_management, *const acl_nothing;
 /* Combines n policies. */
 const struct acl *acl_new(const struct acl_policy *const *v, size_t n,
@@ -117,7 +117,8 @@ bool acl_allows_any_variable(const struct acl *acl, const char *ns, enum acl_var
 bool acl_allows_pool(const struct acl *acl, const char *pool, enum acl_pool cap);
 bool acl_has_pools(const struct acl *acl); /* any capability in at least one pool */
 bool acl_allows_volume(const struct acl *acl, const char *volume, enum acl_volume cap);
-/* level: ACL_LIST, ACL_READ or ACL_WRITE. */
+/* Returns true if the rights for the area include `level`, which is ACL_LIST, ACL_READ or
+ * ACL_WRITE. */
 bool acl_allows_area(const struct acl *acl, enum acl_area area, enum acl_level level);
 bool acl_allows_operator(const struct acl *acl, enum acl_operator cap);
 
@@ -142,7 +143,8 @@ struct acl_need {
 const struct acl_need *acl_need_find(const char *name); /* NULL: unknown */
 /* Returns true if the caller has the required rights. `ns` is the namespace for
  * capabilities of namespaces. For a need of kind RULE, this function returns true only
- * with full access, because the RPC method does its own check. */
+ * with full access, because the RPC method does its own check. The exception is the need
+ * ANYTHING, which any right satisfies. */
 bool acl_meets_need(const struct acl *acl, const struct acl_need *need, const char *ns);
 
 /* The other public headers of the module. */

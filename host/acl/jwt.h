@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* JSON web tokens of other issuers: parses them and verifies them with given keys.
- * Pure. */
+/* Parses JSON web tokens of other issuers, and verifies their signatures with keys that
+ * the caller provides. The functions are pure. */
 #ifndef ACL_JWT_H
 #define ACL_JWT_H
 

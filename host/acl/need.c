@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The rights that methods and routes require (needs.tbl.h). */
+/* Looks up the rights that RPC methods and HTTP routes require (needs.tbl.h), and checks
+ * whether a caller has them. */
 #include "acl/acl.h"
 
 static const struct acl_need needs[] = {

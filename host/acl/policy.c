@@ -251,8 +251,8 @@ static bool name_is_valid(const char *s, const char *also)
     return true;
 }
 
-/* Rejects a rule because of its "name", "policy" or "capability". The message shows the
- * rule as Nomad does. */
+/* Rejects a rule. `what` names the invalid part: "name", "policy" or "capability". The
+ * message shows the rule as Nomad does. */
 static int rule_reject(struct policy_parser *r, const struct kind *k,
                        const struct acl_rule *rule, const struct nm_value *v,
                        const char *what, const char *cap)

@@ -40,7 +40,7 @@ static void admission_add_cluster(nm_dict *to, struct nm_admission *admission,
 
 /* Returns the workload identity for a Vault cluster. If the configuration sets no
  * identity or no audience, returns the identity that `nomad setup vault` prepares,
- * because a task cannot log in to Vault without one. */
+ * because a task cannot log in to Vault without an identity. */
 static const struct nm_agent_identity *vault_get_identity(const struct nm_agent_vault *v,
                                                           struct nm_arena *a)
 {

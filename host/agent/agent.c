@@ -8,9 +8,9 @@
  *   [I1] Modules stop in the reverse order of their dependencies: first the client, which
  *        calls the server, then the server, then HTTP, because client and server both
  *        fail pending HTTP requests when they stop.
- *   [I2] A second signal ends the process immediately; tasks do not depend on it.
- *        timeout(1) sends each signal twice, to the process and to its group, and this
- *        pair counts as one signal.
+ *   [I2] A second signal exits the process immediately; tasks keep running. timeout(1)
+ *        sends each signal twice, to the process and to its group, and this pair counts
+ *        as one signal.
  *   [I3] The data folder of a -dev agent is deleted however the agent ends, except after
  *        SIGKILL. */
 #include "agent/audit/audit.h"
@@ -280,7 +280,8 @@ static void agent_on_client_stopped(void *arg)
     struct agent *ag = arg;
 
     ag->client = NULL;
-    if (ag->server && ag->leave) { /* another server must lead to remove this server */
+    /* hand over the leadership: only another leader can remove this server */
+    if (ag->server && ag->leave) {
         server_hand_over_leadership(ag->server);
         gossip_leave(ag->gossip, agent_on_gossip_left, ag);
     } else if (ag->server)
@@ -359,7 +360,7 @@ void agent_stop(struct agent *ag, bool leave, int exit_code)
     external_keys_stop(ag);
     collect_stop(ag);
     if (!agent_drains_on_stop(ag, &ns) ||
-        ns) /* a drain without a deadline has no time limit */
+        ns) /* a drain without a deadline can take any time, so set no stop timeout */
         env_timer(ag->env, &ag->deadline, agent_get_stop_timeout(ag),
                   agent_on_stop_timeout, ag);
     if (ag->http)
@@ -584,7 +585,9 @@ int agent_main(int argc, char **argv)
         fflush(NULL);
         if (ag.set.temporary)
             remove_tree(ag.set.data_dir);
-        _exit(1); /* the modules are incomplete; the system releases locks and files */
+        /* startup is incomplete, so skip the cleanup; the kernel releases locks and files
+         */
+        _exit(1);
     }
     agent_free(&ag);
     nm_arena_unref(a);

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Public header of the module, which reads the configuration, creates all other modules
- * and connects them: launcher, loop, rpc, server, client and http. It maps HTTP requests
- * to RPC methods (routes.tbl.h) and stops everything in order. It contains no logic of
- * the other modules. */
+/* Public header of the module `agent`, which reads the configuration, and creates and
+ * connects the other modules: launcher, loop, rpc, server, client and http. The module
+ * maps HTTP requests to RPC methods (routes.tbl.h) and stops everything in order. It
+ * contains no logic of the other modules. */
 #ifndef NM_AGENT_H
 #define NM_AGENT_H
 

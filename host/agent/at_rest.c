@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads the files of an agent that is not running, for commands of the operator (cli hook
- * at_rest): finds the folder, checks that no agent uses it, and calls the module that
- * knows the format. */
+/* Reads the files of an agent that is not running, for operator commands (cli hook
+ * at_rest). Finds the folder, checks that no agent uses it, and calls the module that
+ * decodes the format. */
 #include "agent/internal.h"
 
 #include <fcntl.h>
@@ -99,7 +99,8 @@ static int client_state_inspect(const char *path, struct nm_buf *out, struct nm_
     _cleanup_free_ char *dir = state_dir_find(path, places, NM_COUNT(places), "journal"),
                         *data = NULL;
 
-    if (!dir) /* an earlier version has one file for each object */
+    /* earlier versions of this program wrote one file for each object, and no journal */
+    if (!dir)
         dir = state_dir_find(path, places, NM_COUNT(places), "node");
     if (!dir)
         return nm_fail(

@@ -221,7 +221,8 @@ static void backup_on_listed(const struct nm_error *e, const nm_list *all, void 
         backup_schedule_check(k, LEADER_POLL_NS);
         return;
     }
-    k->old = nm_arena_new(); /* [B2] deleted after the new one is stored */
+    /* [B2] the old snapshots listed here are deleted after the new one is stored */
+    k->old = nm_arena_new();
     k->remaining = 0;
     over = ours + 1 - k->retain;
     for (uint32_t i = 0; i < all->n && over > 0; i++) {

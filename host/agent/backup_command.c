@@ -53,8 +53,8 @@ static int storage_add(struct storage_access *s, struct cli_snapshot_access *rq)
     if (storage_wait(s) < 0)
         return s->e.code;
     rq->newest_ns = backup_name_get_time(rq->name);
-    /* A snapshot of the same state in the same second has the same name. It has
-     * overwritten the older one, so one less must be deleted. */
+    /* A snapshot of the same state in the same second has the same name. The new snapshot
+     * has then overwritten the older one, so delete one snapshot fewer. */
     for (uint32_t i = 0; i < s->names.n; i++)
         surplus -= nm_streq(s->names.v[i], rq->name);
     for (uint32_t i = 0; i < s->names.n && surplus > 0; i++) {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encrypts the keys that protect root keys with the services of the `keyring` blocks. The
- * requests go through plugins for secrets:
+/* Calls the key management services of the `keyring` blocks to encrypt and decrypt the
+ * keys that protect root keys. The requests go through plugins for secrets:
  *
  *   transit .......... vault           TRANSIT/encrypt/KEY, TRANSIT/decrypt/KEY
  *   azurekeyvault .... azure_keyvault  keys/KEY/wrapkey, keys/KEY/VERSION/unwrapkey
@@ -254,8 +254,9 @@ static void request_for_google(struct kms_request *r)
 static const struct {
     const char *provider;
     void (*fill)(struct kms_request *r);
-    const char *encrypted, *decrypted; /* members of the responses */
-    const char *required[2];           /* settings of the block */
+    /* names of the response members with the results */
+    const char *encrypted, *decrypted;
+    const char *required[2];           /* settings that the block must have */
 } providers[] = {
     { "transit", request_for_vault, "ciphertext", "plaintext", { "key_name" } },
     { "azurekeyvault",

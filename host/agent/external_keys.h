@@ -7,12 +7,14 @@
 
 /* Checks the blocks of a configuration. */
 int external_keys_check(const struct nm_agent_config *cfg, struct nm_error *reterr);
-/* Returns whether the server uses a service, and therefore plugins for secrets. */
+/* Returns whether the server uses an external key service, and therefore needs plugins
+ * for secrets. */
 bool external_keys_used(const struct nm_agent_config *cfg);
-/* Start and stop the renewal of tokens. */
+/* Start and stop the periodic renewal of the Vault tokens of `transit` blocks. */
 void external_keys_start(struct agent *ag);
 void external_keys_stop(struct agent *ag);
-/* Sets the server's options. */
+/* Fills *ret with the options through which the server calls the external key services.
+ */
 void external_keys_options(struct agent *ag, struct server_kms *ret);
 
 /* These two functions supply the plugins' settings. The first adds the Vault clusters of

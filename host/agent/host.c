@@ -128,7 +128,7 @@ static int tree_remove_entry(const char *path, const struct stat *st, int flag,
     (void)st;
     (void)flag;
     (void)ftw;
-    remove(path); /* entries that are in use stay */
+    remove(path); /* ignore errors: entries that are in use are not removed */
     return 0;
 }
 

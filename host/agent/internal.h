@@ -77,9 +77,9 @@ int config_check_required(const struct nm_agent_config *cfg, const struct agent_
                           struct nm_error *reterr);
 /* Sets only the folders of helper programs and plugins. */
 void settings_find_programs(struct nm_arena *a, struct agent_settings *ret);
-/* Returns the key of "advertise" that is missing because the agent listens on the
- * loopback address, which other agents cannot reach; or NULL. Do not call this for -dev.
- */
+/* Returns the key of the "advertise" block that must be set but is missing, or NULL. A
+ * key must be set if the agent listens on the loopback address, which other agents cannot
+ * reach. Do not call this for -dev. */
 const char *settings_find_missing_advertise(const struct nm_agent_config *cfg);
 /* Runs only the checks of settings_make(). */
 int settings_check(struct nm_agent_config *cfg, const struct agent_flags *f,
@@ -175,9 +175,10 @@ struct agent {
     struct server *server;
     struct gossip *gossip; /* set for servers */
     struct client *client;
-    struct plugins *plugins; /* only without a client, which has its own plugins */
+    struct plugins *plugins; /* set only without a client; a client has its own plugins */
     struct http_server *http;
-    struct token_renewal *renewals; /* of tokens for keyring blocks (external_keys.c) */
+    /* renewals of the tokens of keyring blocks (external_keys.c) */
+    struct token_renewal *renewals;
     struct audit *audit;            /* log of all requests, or NULL (audit/audit.h) */
     struct responder *dns;
     struct net_tls *tls; /* NULL: without TLS */
@@ -198,7 +199,7 @@ struct agent {
     void *syslog;            /* connection of the log to syslog, or NULL */
     struct kept gossip_keys; /* base64; the first key encrypts; empty: no encryption */
     struct kept
-        named; /* hosts that can have servers of this cluster (gossip_allowed_hosts.c) */
+        named; /* hosts whose servers may join this cluster (gossip_allowed_hosts.c) */
     struct schedulers schedulers;
     int lock_fd;
     bool stopping, leave;

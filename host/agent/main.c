@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The program `nomad`: command line and agent. */
+/* Entry point of the program `nomad`, which runs a command or the agent. */
 #include "agent/agent.h"
 #include "base/crypto/fips.h"
 #include "cli/cli.h"

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Decides when freed memory is returned to the system. Returning it takes milliseconds,
- * and getting it back later takes as long again (base/env.c). So memory is returned only
- * when much was freed, and the process has been almost idle for some seconds. */
+/* Decides when freed memory is returned to the system. Returning memory takes
+ * milliseconds, and so does allocating it again later (base/env.c). So memory is returned
+ * only when much was freed, and the process has been almost idle for some seconds. */
 #include "agent/memory_trim.h"
 
 #define RELEASE_MIN (16u << 20) /* bytes freed since the last trim */
-/* Bytes. Releasing more would stop the loop for too long (about 0.4 ms for each MiB);
- * the process reuses them. */
+/* No trim happens if more bytes than this are free, because it would block the loop for
+ * too long (about 0.4 ms for each MiB). The process reuses these bytes instead. */
 #define RELEASE_MAX (512u << 20)
 #define QUIET_SHARE 20  /* almost idle: less than 1/20 of one processor           */
 #define QUIET_SAMPLES 5 /* consecutive idle samples before a trim */

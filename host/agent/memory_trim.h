@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The decision when freed memory is returned to the system. */
+/* Decides when the agent returns freed memory to the system. */
 #ifndef AGENT_MEMORY_TRIM_H
 #define AGENT_MEMORY_TRIM_H
 

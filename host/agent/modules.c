@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Creates the other modules from the configuration, with one function for each. Their
- * options are set only here. */
+/* Creates the modules of an agent from the configuration, with one function for each
+ * module. Their options are set only here. */
 #include "agent/audit/audit.h"
 #include "agent/external_keys.h"
 #include "agent/cluster/agent_discovery.h"

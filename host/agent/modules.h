@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Functions that create the other modules from the settings (modules.c, plugins.c). */
+/* Declares the functions that create the modules of an agent from its settings
+ * (modules.c, plugins.c). */
 #ifndef AGENT_MODULES_H
 #define AGENT_MODULES_H
 
@@ -32,8 +33,9 @@ void capacity_set(struct http_options *o);
 void agent_set_rpc_limits(struct agent *ag);
 int agent_start_http(struct agent *ag, struct nm_error *e);
 int agent_start_client(struct agent *ag, struct nm_error *e);
-/* Returns the addresses of the client's servers, and the entries for plugins that find
- * servers. Returns an error if there are none. */
+/* Sets *servers to the configured server addresses, *found to the discovery entries, and
+ * *seeks to whether the client must search for servers. Returns -EINVAL if the client has
+ * no way to find a server. */
 int agent_get_client_servers(struct agent *ag, nomad_strings *servers,
                              nomad_strings *found, bool *seeks, struct nm_error *e);
 /* tls_files_read() and tls_files_load() read the files of the tls block. If a file is
@@ -42,7 +44,8 @@ int agent_get_client_servers(struct agent *ag, nomad_strings *servers,
 int tls_files_read(const struct nm_agent_tls *t, struct net_tls **ret,
                    struct nm_error *e);
 int tls_files_load(struct agent *ag, const struct nm_agent_tls *t, struct nm_error *e);
-void tls_files_apply_to_rpc(struct agent *ag); /* requires the client's caller */
+/* call it again after creating client_caller */
+void tls_files_apply_to_rpc(struct agent *ag);
 /* Renewal of certificates by the cluster (cert_renew.c). */
 void renew_register(struct agent *ag); /* for servers, which sign the certificates */
 void renew_start(struct agent *ag);

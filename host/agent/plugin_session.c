@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Runs plugins while no agent runs (plugin_session.h). */
+/* Starts and stops plugins outside a running agent, with a launcher and an event loop of
+ * their own (plugin_session.h). */
 #include "agent/plugin_session.h"
 
 static void session_on_readable(void *arg)

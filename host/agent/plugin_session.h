@@ -8,7 +8,8 @@
 
 struct plugin_session {
     struct nm_arena *a;
-    const char *dir; /* only this user can read it; removed at the end */
+    /* only the current user can read it; plugin_session_done() removes it */
+    const char *dir;
     struct net_loop *loop;
     struct launcher *launcher;
     struct net_watch *watch;

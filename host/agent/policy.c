@@ -188,7 +188,8 @@ static bool policy_is_interested(const char *operation, void *arg)
     struct plugins *all = agent_plugins(arg);
     struct plugin *p;
 
-    if (!strcmp(operation, "policy.check")) /* only the plugin of its language is asked */
+    /* only the plugin for the policy's language is asked */
+    if (!strcmp(operation, "policy.check"))
         return false;
     for (size_t i = 0; all && (p = plugins_configured(all, NOMAD_POLICY, i)); i++)
         if (plugin_policy_wants(p, operation))

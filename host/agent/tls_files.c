@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* TLS files of this agent, for everything that it serves and calls. They are read at the
- * start and at each reload, so that certificates can be renewed. Existing connections
- * keep their certificate. */
+/* Loads the TLS files of this agent, for all incoming and outgoing connections. The files
+ * are read at the start and at each reload, so that certificates can be renewed. Existing
+ * connections keep their certificate. */
 #include "agent/modules.h"
 #include "net/net.h"
 

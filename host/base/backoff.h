@@ -19,8 +19,8 @@ static inline int64_t nm_backoff_double(int64_t pause_ns, int64_t min_ns, int64_
     return NM_MIN(NM_MAX(2 * pause_ns, min_ns), max_ns);
 }
 
-/* Pauses before a process is started again. After the process has worked for some time,
- * the next pause is the shortest again. */
+/* State for calculating the pause before a process is restarted. If the process has run
+ * for long enough, the pause is reset to min_ns. */
 struct nm_backoff {
     int64_t min_ns, max_ns;
     int64_t pause_ns; /* the last pause; 0: none yet */
@@ -32,7 +32,7 @@ static inline void nm_backoff_set_up(struct nm_backoff *a, int64_t now_ns)
     a->up_ns = now_ns;
 }
 
-/* Returns the pause until the next start of a process that has ended. */
+/* Returns the pause until the next start of a process that has exited. */
 static inline int64_t nm_backoff_next(struct nm_backoff *a, int64_t now_ns)
 {
     bool worked = a->up_ns && now_ns - a->up_ns > NM_MIN(8 * a->pause_ns, a->max_ns);

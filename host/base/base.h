@@ -59,8 +59,9 @@ struct nm_error {
     char what[2048];
 };
 
-/* An error whose contents the caller ignores. Pass it instead of NULL: functions always
- * write to their error argument (tests/modules/errors.py finds calls that pass NULL). */
+/* An error argument whose contents the caller ignores. Pass it instead of NULL: functions
+ * always write to their error argument (tests/modules/errors.py finds calls that pass
+ * NULL). */
 #define NM_UNREAD (&(struct nm_error){ 0 })
 
 /* Fills *e with the code, made negative, and the message. Returns the negative code. */
@@ -323,9 +324,9 @@ int nm_unhex(const char *s, uint8_t *out, size_t cap); /* returns the length or 
 void nm_base64(struct nm_buf *out, const void *p, size_t n,
                bool url); /* url: the URL-safe alphabet without padding */
 int nm_unbase64(struct nm_buf *out, const char *s, size_t n, bool url);
-/* Decodes as strictly as Go's encoding/base64, which expects padding also with `url`.
- * Returns SIZE_MAX on success, else the offset of the invalid byte, as in Go's message
- * "illegal base64 data at input byte n". */
+/* Decodes base64 as strictly as Go's encoding/base64. Padding is required even if `url`
+ * is set. Returns SIZE_MAX on success, else the offset of the invalid byte, as in Go's
+ * message "illegal base64 data at input byte n". */
 size_t nm_unbase64_at(struct nm_buf *out, const char *s, size_t n, bool url);
 /* Snappy's block format, used for payloads of dispatched jobs. The decoder returns
  * -EINVAL for invalid data and -E2BIG if the result would exceed `max` bytes. It appends
@@ -338,7 +339,7 @@ int nm_rsa_decrypt(const char *pem, size_t pem_n, const void *in, size_t n,
                    struct nm_buf *out);
 /* Verifies a signature of JSON Web Signature (alg: "RS256", "ES384", "EdDSA", ...) with
  * the public key or certificate in `pem`. Returns 0, -EINVAL if `pem` has no key, or
- * -EBADMSG if the signature is not by this key. */
+ * -EBADMSG if the signature does not match this key. */
 int nm_jws_verify(const char *pem, const char *alg, const void *text, size_t n,
                   const void *sig, size_t sig_n);
 uint32_t nm_crc32c(uint32_t crc, const void *p, size_t n);

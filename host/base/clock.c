@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Clocks and random bytes of the kernel. */
+/* Reads the kernel's clocks and random bytes. */
 #include "base/clock.h"
 #include "base/base.h"
 #include "base/crypto/entropy.h"

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The clock of this machine. Impure: pure modules must not use it. */
+/* Reads the wall clock and the monotonic clock of this machine. Impure: pure modules must
+ * not use this header. */
 #ifndef NM_CLOCK_H
 #define NM_CLOCK_H
 

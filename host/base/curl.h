@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Differences between versions of libcurl. */
+/* Hides differences between versions of libcurl. */
 #ifndef NM_CURL_H
 #define NM_CURL_H
 

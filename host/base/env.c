@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Functions that are common to all environments. */
+/* Implements the helper functions of env.h, which the agent and the simulator share. */
 #include "base/env.h"
 #include "base/base.h"
 

@@ -18,7 +18,8 @@
 struct nm_env;
 
 /* A timer, embedded in the struct of its owner. Initialize it with zeros. Setting an
- * armed timer reschedules it. It may be freed when it has fired or was canceled. */
+ * armed timer reschedules it. The timer may be freed after it has fired or was canceled.
+ */
 struct nm_timer {
     void (*fn)(void *arg);
     void *arg;

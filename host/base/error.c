@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Errors: a code for programs, a path and a message for people. */
+/* Fills and formats struct nm_error, and maps error codes to texts and HTTP statuses. */
 #include "base/base.h"
 
 #include <unistd.h>
@@ -144,7 +144,7 @@ void nm_error_text(const struct nm_error *e, char *buf, size_t size)
     const char *what = *e->what ? e->what : nm_code_text(e->code);
     char place[192] = "", position[32] = "";
 
-    /* Some parsers know the line only. */
+    /* Some parsers report only the line, without a column. */
     if (e->line && e->col)
         snprintf(position, sizeof position, "%d:%d: ", e->line, e->col);
     else if (e->line)

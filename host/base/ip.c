@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* IP addresses, and the network interfaces of this machine from getifaddrs(3) and
- * /proc/net/route. */
+/* Parses and formats IP addresses, and reads the network interfaces of this machine from
+ * getifaddrs(3) and /proc/net/route. */
 #include "base/ip.h"
 
 #include <arpa/inet.h>

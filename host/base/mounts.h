@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The system calls that create mounts, also for C libraries without them: glibc
- * before 2.36 (Ubuntu 22.04). */
+/* Provides the system calls that create mounts, even if the C library lacks them, as
+ * glibc before 2.36 (Ubuntu 22.04) does. */
 #ifndef NM_MOUNTS_H
 #define NM_MOUNTS_H
 

@@ -12,7 +12,7 @@
 #define NM_DECODE_LOOP_MAX (64u << 10)
 
 /* Returns the memory limit, in bytes, for decoding n bytes of JSON or msgpack. The
- * smallest task groups that users write need 16 bytes for each byte
+ * smallest task groups that users write need 16 bytes of memory for each byte of input
  * (tests/bench/bench_decode.c). */
 static inline size_t nm_decode_memory_max(size_t n)
 {

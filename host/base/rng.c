@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The generator xoshiro256**, seeded by splitmix64 (Blackman and Vigna, public domain).
- */
+/* Implements the pseudorandom number generator xoshiro256**, seeded by splitmix64
+ * (Blackman and Vigna, public domain). */
 #include "base/base.h"
 
 static uint64_t rng_rotate_left(uint64_t x, int k)

@@ -2,8 +2,8 @@
 /* Finds the command in argv and runs it.
  *
  * The longest matching row of commands.tbl.h is used ("job run" before "job"). A word
- * that is not a command but begins commands ("job") is a group; running it lists these
- * commands. */
+ * such as "job", which is only the first word of several commands, is a group. Running a
+ * group lists its commands. */
 #include "cli/cli_internal.h"
 
 #include <curl/curl.h>

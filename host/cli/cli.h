@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The command line, which uses only the HTTP API of an agent.
+/* Public header of the command line (module `cli`), which uses only the HTTP API of an
+ * agent.
  *
  * A command is a row of commands.tbl.h: name, arguments, options with their help, and the
  * function that runs it. Parsing, help and completion use the row. Commands run on one
@@ -22,10 +23,10 @@ enum cli_at_rest {
     CLI_RAFT_INFO,
     CLI_RAFT_LOGS,
     CLI_RAFT_STATE,
-    CLI_CLIENT_STATE, /* the rows above and this one read the data directory `path` */
+    CLI_CLIENT_STATE, /* this and the previous values read the data directory `path` */
     CLI_SNAPSHOT_INSPECT,
     CLI_SNAPSHOT_STATE,
-    CLI_SNAPSHOT_REDACT, /* the rows from CLI_SNAPSHOT_INSPECT on read `archive` */
+    CLI_SNAPSHOT_REDACT, /* all CLI_SNAPSHOT_* values read `archive` */
     CLI_SNAPSHOT_EXPORT
 };
 struct cli_at_rest_options {
@@ -54,7 +55,8 @@ struct cli_snapshot_access {
     char name[64];     /* result: name under which the archive was stored */
 };
 
-/* Functions of modules that this one cannot include. The main program provides them. */
+/* Functions of other modules, whose headers the module `cli` must not include. The main
+ * program provides them. */
 struct cli_hooks {
     const struct hcl_io *io; /* access to files for the parsers */
     /* runs `nomad agent`; argv[0] is the first argument after "agent" */
@@ -68,8 +70,9 @@ struct cli_hooks {
      * for Go's defaults. */
     int (*check_template)(const char *name, const char *text, const char *left,
                           const char *right, struct nm_error *reterr);
-    /* Checks a task's configuration, which is JSON, with its driver. Returns 0 also if
-     * the driver is not available here; otherwise reterr lists all errors. */
+    /* Checks a task's configuration, which is JSON, with its driver. Returns 0 if the
+     * configuration is valid or the driver is not available here. On failure, reterr
+     * lists all errors. */
     int (*check_task)(const char *driver, const char *config, struct nm_error *reterr);
     /* Appends the content of the files as JSON to out; for CLI_SNAPSHOT_REDACT, appends
      * the new archive instead. */

@@ -124,8 +124,8 @@ void cli_screen_open(void);
 /* Returns a stream that applies the same filter and writes to `to`. Closing it also
  * closes `to`. */
 FILE *cli_screen(FILE *to);
-/* Returns the stream behind a filter, for content that must not change: logs, files,
- * JSON. */
+/* Returns the unfiltered stream to which `of` writes. Use it for content that must not
+ * change: logs, files, JSON. */
 FILE *cli_content(FILE *of);
 /* returns a copy in the arena with escaped control characters */
 const char *cli_printable(const struct cli *c, const char *text);
@@ -346,8 +346,8 @@ int cli_select_alloc(struct cli *c, json_t **ret);
 /* Selects the task that -task or `arg` names, or else the only task. Returns NULL after
  * printing an error. */
 const char *cli_select_task(struct cli *c, const json_t *alloc, const char *arg);
-/* Checks that the allocation has this task; NULL: any. Returns 0 or an exit code. doing
- * is the start of the error message. */
+/* Checks that the allocation has this task. If `task` is NULL, the check succeeds.
+ * Returns 0 or an exit code. doing is the start of the error message. */
 int cli_check_task(struct cli *c, const json_t *alloc, const char *doing,
                    const char *task);
 /* Checks that the files of the TLS options are readable. Returns 0, or a negative code
@@ -408,7 +408,7 @@ const json_t *cli_find_reason(const json_t *events);
 const json_t *cli_find_task_reason(const json_t *alloc, const char *task);
 /* Returns advice for a task that ended with this event, or NULL. */
 const char *cli_exit_advice(const json_t *event);
-/* Prints which allocations use the ports that a group could not get. */
+/* Prints which allocations use the ports that could not be assigned to a task group. */
 void cli_hint_ports(struct cli *c, const json_t *metric, const json_t *allocs);
 /* Prints the addresses of a job that was just deployed. */
 void cli_print_addresses(struct cli *c, const char *job);
@@ -425,7 +425,7 @@ const char *cli_variable_advice(struct cli *c, const json_t *alloc, const char *
  * rejects. */
 void cli_check_tasks(struct cli *c, const json_t *job);
 void cli_check_signals_and_user(struct cli *c, const json_t *task);
-/* Warns about drivers that no node has. */
+/* Warns about drivers of the job that are not available on any node. */
 void cli_check_drivers(struct cli *c, const json_t *job);
 /* Returns the sizes of a task's two logs, or false if they are unknown. */
 bool cli_get_log_sizes(struct cli *c, const char *alloc, const char *task,
@@ -440,8 +440,8 @@ void cli_hint_value(struct cli *c, const char *written, const char *value,
 /* Calls cli_hint_value() for the values of an API object, at any depth. `in` is the name
  * of the member that contains the object, or "". */
 void cli_hint_values(struct cli *c, const json_t *o, const char *in);
-/* Returns where a job file accepts this block or argument, "the job or a group", or NULL.
- */
+/* Returns a description of where this block or argument is allowed in a job file, for
+ * example "the job or a group", or NULL. */
 const char *cli_find_place(struct cli *c, const char *name);
 /* Warns about references to ports that the group does not have. */
 void cli_check_references(struct cli *c, const json_t *group, const json_t *task);
@@ -457,8 +457,8 @@ bool cli_job_allows_node(const json_t *job, const json_t *node);
  * `metric` is the allocation metric of the failed placement. */
 void cli_hint_filtered(struct cli *c, const json_t *job, const json_t *group,
                        const json_t *metric, const json_t *nodes);
-/* Prints a hint if the group needs a proxy of Consul's service mesh, which no node has.
- * Returns true if it did. */
+/* Prints a hint if the group needs a service mesh proxy (Consul's or the built-in one)
+ * and no node can run it. Returns true if it has printed the hint. */
 bool cli_hint_mesh(struct cli *c, const json_t *job, const json_t *group);
 /* If the deployment waits for promotion, prints the commands that promote or fail it.
  * Returns true if it has printed them. */
@@ -503,7 +503,8 @@ void cli_hint_unplaced(struct cli *c, const json_t *job, const json_t *eval);
 void cli_hint_alloc(struct cli *c, const json_t *alloc);
 void cli_hint_eval(struct cli *c, const json_t *eval);
 void cli_print_deployment(struct cli *c, const json_t *d, bool with_job);
-/* verbose: adds evaluation and node name, and prints times instead of ages. */
+/* Prints a table of allocations. `verbose` adds the evaluation and the node name, and
+ * prints times instead of ages. */
 void cli_print_allocs(struct cli *c, const json_t *allocs, bool verbose);
 void cli_print_jobs(struct cli *c, json_t *jobs);
 void cli_print_evals(struct cli *c, const json_t *evals);
@@ -531,8 +532,8 @@ struct nomad_schema;
 void cli_check_members(struct cli *c, const json_t *o, const struct nomad_schema *s,
                        const char *where);
 
-/* Ends a command that has created an evaluation: prints its ID, or monitors it. Frees
- * answer. */
+/* Completes a command that has created an evaluation: prints the evaluation's ID, or
+ * monitors the evaluation. Frees answer. */
 int cli_monitor_answer(struct cli *c, json_t *answer, const char *said);
 /* Converts a specification file ("-": stdin) in HCL or JSON to JSON with HCL names:
  * attributes by name, blocks as objects, and blocks with a label below the label. Returns
@@ -576,8 +577,8 @@ json_t *cli_read_var_spec(struct cli *c, const char *arg);
  * an error message if there was no answer. */
 int cli_confirm(struct cli *c, const char *question);
 void cli_hint_no_answer(struct cli *c);
-void cli_hint_bootstrapped(struct cli *c); /* how to reset the ACL bootstrap */
-void cli_hint_no_policy(struct cli *c);    /* policies of -policy that do not exist */
+void cli_hint_bootstrapped(struct cli *c); /* prints how to reset the ACL bootstrap */
+void cli_hint_no_policy(struct cli *c);    /* reports unknown policies in -policy */
 /* quota.c: prints limits and usage as a part of another command's output. Returns an exit
  * code. */
 int cli_print_quota(struct cli *c, const char *name);

@@ -235,7 +235,7 @@ int cli_complete_install(bool install)
     if (file_exists(bash))
         shells += shell_file_update(bash, line, install);
     if (file_exists(zsh)) {
-        if (install) /* not removed on uninstall, because other programs may need it */
+        if (install) /* uninstall keeps this line: other programs may need it */
             shell_file_update(zsh, "autoload -U +X bashcompinit && bashcompinit", true);
         shells += shell_file_update(zsh, line, install);
     }

@@ -97,7 +97,7 @@ const char *cli_id_prefix(struct nm_arena *a, const char *id)
     return n == NM_UUID_LEN || (n - dashes) % 2 == 0 ? id : nm_arena_strn(a, id, n - 1);
 }
 
-/* Prints the ID if the argument is the name of a node. */
+/* If `name` is the name of a node, prints that node's ID as a hint and returns true. */
 static bool hint_node_id(struct cli *c, const char *what, const char *name)
 {
     json_t *list = NULL, *one;

@@ -350,7 +350,8 @@ static void address_resolve(char *host, size_t size)
     freeaddrinfo(list);
 }
 
-/* Reports a failed connection with Go's wording, if there is one. */
+/* Reports a failed connection with the wording of Go's HTTP client, if Go has a message
+ * for this error. */
 static int transport_error(struct cli *c, const char *method, const char *url,
                            CURLcode code, const struct request *a)
 {
@@ -466,7 +467,7 @@ const char *request_prepare(struct cli *c, const char *method, const char *path,
     c->next_token = "";
     c->status = 0;
     c->writes = !c->service && request_is_write(method, path);
-    /* a new write resets the uncertainty about the previous write */
+    /* c->unsure refers to the latest write, so a new write clears it */
     c->unsure = c->unsure && !c->writes;
     *ret_headers = headers;
     return url;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sends requests to other servers than the configured agent. These requests must not use
- * the address, the token or the TLS options of the command, which http.c applies. */
+/* Sends HTTP requests to servers other than the configured agent. These requests must not
+ * use the address, the token or the TLS options of the command, which http.c applies. */
 #include "cli/cli_internal.h"
 
 #include "base/curl.h"

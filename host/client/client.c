@@ -272,7 +272,8 @@ static int options_check(const struct client_options *o, struct nm_error *reterr
     return client_check_volumes(o->host_volumes, reterr);
 }
 
-/* Copies the options for the lifetime of the client. c->o is const. */
+/* Copies the options into c->o, where they stay valid for the lifetime of the client.
+ * c->o is const for all other code. */
 static void client_set_options(struct client *c, const struct client_options *from)
 {
     struct client_options o = *from;
@@ -383,8 +384,9 @@ int client_new(const struct client_options *o, struct client **ret,
     return 0;
 }
 
-/* Must not be called before the drivers are running. Otherwise a task whose driver is not
- * running yet would count as lost, and would be started a second time. */
+/* Restores the allocations of the agent's last run. Must not be called before the drivers
+ * are running. Otherwise a task whose driver is not running yet would count as lost, and
+ * would be started a second time. */
 void client_restore_once(struct client *c)
 {
     client_restore(c);
@@ -424,7 +426,8 @@ static void client_on_state_flushed(void *arg)
     client_unref(arg);
 }
 
-/* Releases everything else after the tasks were stopped or left running. */
+/* Releases the client's remaining resources, after its tasks were stopped or left
+ * running. */
 static void client_release_all(struct client *c)
 {
     env_timer_cancel(c->env, &c->leave_timer);

@@ -92,11 +92,12 @@ struct client_options {
     /* family of the node's first address: "ipv4", "ipv6" [any] */
     const char *address_family;
     bool no_services; /* this node does not register services of provider "nomad" */
-    struct client_metrics_wish metrics; /* until client_metrics changes it */
+    /* used until the first call of client_metrics() replaces it */
+    struct client_metrics_wish metrics;
     bool no_exec;                       /* rejects commands inside tasks */
     bool ineligible; /* a new node stays ineligible until an operator changes it */
     const char
-        /* its folder secrets/ has programs that fetch secrets [none] */
+        /* contains the folder secrets/ with the programs that fetch secrets [none] */
         *common_plugin_dir;
     /* Serves the agent's HTTP API on a listening socket of a task. api_open takes
      * ownership of the descriptor; its result is passed to api_close when the task has
@@ -144,9 +145,9 @@ void client_check_cni(const char *folder, const char *path,
                       void (*fn)(const char *file, const char *reason, void *arg),
                       void *arg);
 const char *client_node_id(const struct client *c);
-/* Returns the state of the connection to the servers: the time after which they regard
- * the node as lost, the time since their last answer (0: none yet), and the number of
- * allocations on this node, including finished ones. */
+/* Returns the state of the connection to the servers: the time without contact after
+ * which the servers regard the node as lost, the time since the last answer of a server
+ * (0: none yet), and the number of allocations on this node, including finished ones. */
 void client_contact(const struct client *c, int64_t *ret_ttl_ns, int64_t *ret_since_ns,
                     size_t *ret_allocs);
 struct plugins *client_plugins(struct client *c);

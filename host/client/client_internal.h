@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Declarations that the files of the client share:
+/* Declares the structs and functions that the files of the client share:
  *
  *   client.c ...... creates, starts and stops the client
  *   node/ ......... registers the node and sends heartbeats; describes the machine
@@ -52,8 +52,8 @@ struct driver_seen {
     struct plugin *plugin;
 };
 
-/* A wait for a condition that only changes of this client can fulfill (changes.c). It is
- * embedded in the struct of its owner, which initializes it with zeros. */
+/* Waits for a condition that depends only on this client's state (changes.c). The owner
+ * embeds this struct in its own struct, and initializes it with zeros. */
 struct change_wait {
     struct nm_list item; /* in client->change_waits */
     void (*check)(void *arg);
@@ -122,7 +122,7 @@ struct report {
     struct rpc_pending *call;
     void *sent; /* struct sent: the allocations of the current call */
     struct nm_timer timer;
-    /* monotonic; the time up to which urgent reports used their rate limit */
+    /* monotonic; each urgent report advances this time, to limit their rate */
     int64_t rate_until_ns;
     int64_t at_ns; /* monotonic time of the next report */
     bool scheduled;
@@ -189,7 +189,7 @@ struct client {
     bool removal_notices; /* client_enable_removal_notices() */
 };
 void client_ref(struct client *c);
-void client_unref(struct client *c); /* The last call completes client_stop. */
+void client_unref(struct client *c); /* The last unref completes client_stop. */
 /* Returns the allocation with this ID, or NULL if it is not on this node. */
 struct allocrun *client_alloc(struct client *c, const char *id);
 
@@ -298,8 +298,8 @@ void servers_init(struct client *c);
 void servers_update(struct client *c, const struct nm_node_update_response *r);
 
 int node_init(struct client *c, struct nm_error *reterr);
-/* Registers the node after all plugins have answered once, or after a short time.
- * client_start calls node_await_plugins, which leads to node_start. */
+/* Starts a timer that calls node_start() if the plugins do not all answer in time.
+ * node_start() registers the node. */
 void node_await_plugins(struct client *c);
 void node_start(struct client *c);
 void node_stop(struct client *c);
@@ -344,7 +344,7 @@ void client_restore(struct client *c);
 /* Restores allocations, and removes leftovers that belong to no allocation. Called
  * exactly once, when the plugins are up. */
 void client_restore_once(struct client *c);
-/* Continues to leave the cluster, after an allocation has ended or was reported. */
+/* Continues client_stop() with `leave`, after an allocation ended or was reported. */
 void client_leave_continue(struct client *c);
 /* Registers the RPC methods and streams of a client. (serve.c) */
 void client_serve(struct client *c);
@@ -360,7 +360,7 @@ void gc_schedule(struct client *c);
 
 void report_schedule_alloc(struct allocrun *a);
 void report_schedule(struct client *c);
-/* Reports all allocations again: the servers lost a part of their state. */
+/* Reports all allocations again, because the servers lost a part of their state. */
 void report_repeat_all(struct client *c);
 void report_stop(struct client *c);
 
@@ -444,11 +444,11 @@ struct allocrun {
     bool is_mounting;              /* its own file system is being mounted again */
     bool data_moved;               /* a successor has taken the data of its disk */
     struct nm_timer delay;         /* shutdown_delay of the group */
-    struct change_wait users_wait; /* a storage plugin waits for its users */
+    struct change_wait users_wait; /* a storage plugin delays its stop for its users */
     struct nm_timer max_run;
     int64_t run_ns;         /* wall clock, when its tasks could start; 0: not yet */
     int64_t delay_until_ns; /* wall clock, end of shutdown_delay; 0: none */
-    /* monotonic; until then a storage plugin waits for its users */
+    /* monotonic; deadline of users_wait */
     int64_t hold_until_ns;
     char *prev_id;    /* the predecessor on this node that it waits for, or NULL */
     bool is_awaited;  /* another allocation has named it in prev_id */
@@ -494,8 +494,8 @@ void allocrun_save(struct allocrun *a);
 /* Returns the allocation as it is reported to the servers, in arena `a`. */
 struct nm_alloc *allocrun_view(struct allocrun *ar, struct nm_arena *a);
 
-/* Answers restart requests whose tasks run again; all of them if `over` is true.
- * (serve_restart.c) */
+/* Answers the restart requests whose tasks have finished restarting. If `over` is true,
+ * answers all restart requests. (serve_restart.c) */
 void alloc_restarts_answer(struct allocrun *a, bool over);
 
 /* Returns the client status for the states of n tasks. (alloc_status.c) */
@@ -510,7 +510,7 @@ const char *alloc_status_of(const struct task_summary *t, size_t n,
 void alloc_order_apply(struct allocrun *a);
 /* Returns true while tasks are still being stopped because another task has ended. */
 bool alloc_is_ending_siblings(const struct allocrun *a);
-/* Frees the allocation regardless of references, because the client ends. */
+/* Frees the allocation regardless of references, because the client is stopping. */
 void allocrun_free(struct allocrun *a);
 
 void alloc_dir_create(struct allocrun *a, void (*done)(struct allocrun *a));
@@ -528,7 +528,7 @@ void alloc_health_start(struct allocrun *a);
 void alloc_health_update(struct allocrun *a); /* tasks or checks have changed */
 void alloc_health_stop(struct allocrun *a);
 
-/* The network namespace of the group. (alloc_network.c) */
+/* Returns true if the group has its own network namespace. (alloc_network.c) */
 bool alloc_has_own_network(const struct allocrun *a);
 void alloc_network_create(struct allocrun *a, void (*done)(struct allocrun *a));
 /* Sets the IPv4 or the IPv6 address. */
@@ -561,7 +561,7 @@ void alloc_volumes_save(const struct allocrun *a, struct nm_arena *to,
 void alloc_volumes_load(struct allocrun *a, const struct nm_value *m);
 void alloc_volumes_free(struct allocrun *a);
 
-/* Moves the data of the predecessor on this node. (alloc_migrate.c) */
+/* Returns true if the predecessor on this node must stop first. (alloc_migrate.c) */
 bool alloc_migrate_must_wait(struct allocrun *a);
 void alloc_migrate(struct allocrun *a, void (*done)(struct allocrun *a));
 /* Returns true while the folder of a dead allocation is kept for a successor
@@ -596,8 +596,8 @@ struct nm_value *alloc_checks_save(struct allocrun *a, struct nm_arena *to);
 /* Adds the results of checks to `ret`, in the form of the API. */
 void alloc_checks_view(struct allocrun *a, struct nm_arena *to, nm_dict *ret);
 bool alloc_checks_pass(struct allocrun *a, int64_t *ret_since_ns);
-/* Registers the services of the group and of its tasks, and starts their checks.
- * (services.c) */
+/* alloc_services_start() registers the group's services and starts their checks.
+ * services_cancel_calls() cancels all pending registrations and removals. (services.c) */
 void services_cancel_calls(struct client *c);
 void alloc_services_start(struct allocrun *a);
 void alloc_services_update(struct allocrun *a);
@@ -736,7 +736,7 @@ void taskrun_signal(struct taskrun *t, const char *sig, const char *reason, driv
                     void *arg);
 void taskrun_restore(struct taskrun *t);
 void taskrun_save(struct taskrun *t);
-/* Returns the environment of the group, which has no task, in arena `ar`. (services.c) */
+/* Returns the group's environment, without any task, in arena `ar`. (services.c) */
 struct tenv *alloc_env(struct allocrun *a, struct nm_arena *ar);
 /* Returns the Vault token of the task, or NULL. (hook_vault.c) */
 const char *task_vault_token(const struct taskrun *t);

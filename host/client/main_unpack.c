@@ -97,7 +97,8 @@ static size_t path_count_parents(const char *name)
     return n;
 }
 
-/* Returns the part of a clean path below sub, or NULL if it is not in it. */
+/* Returns the part of a normalized path below the folder `sub`, or NULL if the path is
+ * outside of this folder. */
 static const char *path_strip_folder(const char *path, const char *sub)
 {
     size_t n = strlen(sub);

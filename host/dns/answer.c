@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes answers. The names of records are compressed: they point to the question, which
- * the message repeats. The name in the question starts at byte 12 and ends with the
- * domain. */
+/* Encodes DNS answers about services. The names of records are compressed: they point to
+ * the name in the question, which the answer repeats. The name in the question starts at
+ * byte 12 and ends with the domain. */
 #include "dns/dns.h"
 
 #define HEADER 12

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* dns: answers questions of the Domain Name System about services.
+/* Parses DNS queries about services, and encodes their answers.
  *
  * The module has no side effects: it converts bytes to bytes. The names have the form
  * that users of Consul know:

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses questions, classifies their names, and selects instances of a service. */
+/* Parses DNS questions, classifies their names, and selects the instances of a service
+ * for the answer. */
 #include "dns/dns.h"
 
 #define HEADER 12
@@ -215,9 +216,10 @@ size_t dns_instances_select(struct dns_instance *v, size_t n, const char *tag,
 
         if (!instance_has_tag(&one, tag))
             continue;
-        v[i] = v[chosen]; /* Shuffle: move the first instance without the tag up ... */
+        v[i] = v[chosen]; /* Move the first unselected instance to i ... */
         to = (size_t)nm_rng_below(rng, chosen + 1);
-        /* ... and put this one at a random position among the selected ones. */
+        /* ... and shuffle: put `one` at a random position among the selected instances.
+         */
         v[chosen++] = v[to];
         v[to] = one;
     }

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes that read the state, decide, and then propose a log entry. For each object, only
- * one of them runs at a time. T(method, kind of object, field of the request that names
- * the object, or "" for all objects of the kind). Writes whose command checks the state
- * again when it is applied are not listed (variables, namespaces, the scheduler's
- * configuration). */
+/* Lists the RPC methods that lock an object, because they read the state, decide, and
+ * then propose a log entry. For each object, only one of these calls runs at a time.
+ * T(method, kind of object, field of the request that names the object, or "" for all
+ * objects of the kind). Writes whose command checks the state again when it is applied
+ * are not listed (variables, namespaces, the scheduler's configuration). */
 T(job_register, JOB, "Job")
 T(job_deregister, JOB, "JobID")
 T(job_evaluate, JOB, "JobID")

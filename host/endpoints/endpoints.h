@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Public header of the module, which implements the RPC methods of a server. There is one
- * file per object, rpc_<object>.c, and one function per method. Methods read the store,
- * propose log entries, and call the functions of the module `server`. */
+/* Public header of the module `endpoints`, which implements the RPC methods of a server.
+ * There is one file per object, rpc_<object>.c, and one function per method. Methods read
+ * the store, propose log entries, and call the functions of the module `server`. */
 #ifndef ENDPOINTS_ENDPOINTS_H
 #define ENDPOINTS_ENDPOINTS_H
 
@@ -28,7 +28,7 @@ struct server_snapshot *server_snapshot(struct server *s, server_snapshot_cb *cb
 void server_snapshot_cancel(struct server_snapshot *j);
 
 /* ---- admission policy (policy.c) --------------------------------------------------- */
-/* The request on which a policy decides. The members are those of struct
+/* The request that a policy accepts or refuses. The members are the same as in struct
  * nomad_policy_request. */
 struct policy_question {
     const char *operation, *region, *namespace, *object, *before;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Names of the log's commands in the event stream: V(command, "Type"). Other commands
- * publish no events. */
+/* Maps the commands of the Raft log to their event types in the event stream: V(command,
+ * "Type"). Other commands publish no events. */
 V(node_register, "NodeRegistration")
 V(node_deregister, "NodeDeregistration")
 V(node_batch_deregister, "NodeDeregistration")

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The event stream: every server publishes the changes of each log entry to its
- * subscribers.
+/* Implements the event stream: every server publishes the changes of each log entry to
+ * its subscribers.
  *
  *   changes of an entry --> a batch in the ring --next loop iteration--> subscribers
  *

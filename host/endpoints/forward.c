@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Forwards calls to the leader if they need it, and returns the leader's answer to the
- * caller.
+/* Forwards RPC calls that only the leader can answer to the leader, and returns the
+ * leader's answer to the caller.
  *
  *   no leader: wait (5 s: "No cluster leader")
  *   a leader:  the same request, marked as forwarded, over the connection to it
@@ -18,7 +18,7 @@
 /* Interval for checking whether the leader that got a call was replaced. An unreachable
  * leader cannot report that it was replaced. */
 #define LEADER_CHECK_INTERVAL (200 * NM_MILLISECOND)
-/* number of checks after which a deposed leader is given up */
+/* number of checks after which the call stops waiting for a deposed leader */
 #define DEPOSED_CHECKS_MAX 5
 /* Delay before a call is sent to the same leader again, if no new leader is known by
  * then. */
@@ -58,7 +58,8 @@ static bool forward_may_repeat(const struct srv_call *c, const struct nm_error *
                     rpc_error_reason(e) == RPC_WHY_UNREACHED);
 }
 
-/* Assigns the caller's connection to its node, so that requests to the node use it. */
+/* Records that the caller's connection belongs to the calling node, so that requests to
+ * this node use the connection. */
 static void forward_set_node_of_connection(const struct srv_call *c)
 {
     const struct nm_node_register_request *r = c->req;

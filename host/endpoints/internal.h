@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Internal header of the module: struct srv_call, and the functions that all RPC methods
- * share.
+/* Declares struct srv_call, the state of one RPC call on a server, and the functions that
+ * all RPC methods share.
  *
  * A method is a function `void m(struct srv_call *c)` in the table of its file. It
  * answers exactly once, now or later, with srv_reply() or srv_fail(). Before a method
@@ -147,7 +147,7 @@ void srv_wait_until_ready(struct srv_call *c, int64_t until, void (*retry)(void 
 
 /* Asks the admission policy about the call. Returns false if no policy applies. Otherwise
  * returns true; go_on(c) then runs if the policy accepts the call, and the call fails if
- * not. */
+ * the policy refuses it. */
 bool policy_request_verdict(struct srv_call *c, void (*go_on)(void *arg));
 void policy_cancel(struct srv_call *c);
 void gateways_cancel(struct srv_call *c);
@@ -201,9 +201,9 @@ void query_free(struct server *s);
 
 /* ---- lists (pagination.c) ---------------------------------------------------------- */
 /* The state of a request that lists objects, with pagination and a filter. The method
- * sets the iterator and the callbacks, and calls srv_page_run(). That function reads rows
- * of a table from the iterator, and skips those that keep() or the filter rejects. It
- * calls add() for each other row, until the page is full. */
+ * sets the iterator and the callbacks, and calls srv_page_run(). srv_page_run() reads
+ * rows of a table from the iterator, and skips those that keep() or the filter rejects.
+ * It calls add() for each other row, until the page is full. */
 struct srv_page {
     struct srv_call *c;
     /* Iterator over an index of the table. The index defines the order of the rows, and
@@ -227,7 +227,7 @@ struct srv_page {
     int64_t n;
     bool off;
 };
-/* Fills the answer. A long list is filled in parts: srv_page_run() fills the first one
+/* Fills the answer. A long list is filled in parts: srv_page_run() fills the first part
  * and sets c->page, and query.c calls srv_page_continue() in the next loop iterations. */
 int srv_page_run(struct srv_page *p, struct nm_error *e);
 int srv_page_continue(struct srv_page *p, struct nm_error *e);
@@ -236,8 +236,8 @@ bool srv_ns_is_listed(const struct srv_call *c, const char *ns);
 size_t srv_count_locks(const struct server *s);
 
 /* ---- writes ------------------------------------------------------------------------ */
-/* Proposes a log entry and calls `next` when it is applied. If that fails, the call fails
- * with the same error. */
+/* Proposes a log entry and calls `next` when it is applied. If the proposal fails, the
+ * call fails with the same error. */
 void srv_propose(struct srv_call *c, enum fsm_command cmd, const void *obj,
                  void (*next)(struct srv_call *c, uint64_t index,
                               const struct fsm_result *res));
@@ -246,7 +246,8 @@ void srv_propose(struct srv_call *c, enum fsm_command cmd, const void *obj,
 void srv_propose_large(struct srv_call *c, enum fsm_command cmd, const void *obj,
                        void (*next)(struct srv_call *c, uint64_t index,
                                     const struct fsm_result *res));
-/* Answers with the index alone. Use it as `next` of srv_propose(). */
+/* Answers the call with only the index of the log entry. Pass this function as `next` to
+ * srv_propose(). */
 void srv_reply_index(struct srv_call *c, uint64_t index, const struct fsm_result *res);
 /* Creates a pending evaluation in the memory of the call. */
 struct nm_eval *srv_new_eval(struct srv_call *c, const char *ns, const char *type,
@@ -273,8 +274,9 @@ void srv_get_policies(struct server *s, const struct srv_who *caller, struct nm_
 void access_init(struct server *s);
 void admission_init(struct server *s);
 void access_free(struct server *s);
-/* Return whether the caller has a capability in a namespace: the capability that the
- * method requires (srv_may_see), or any capability in `any` (srv_may). */
+/* These functions return whether the caller has a capability in a namespace: the
+ * capability that the method requires (srv_may_see), or any capability in `any`
+ * (srv_may). */
 bool srv_may_see(const struct srv_call *c, const char *ns);
 bool srv_may(const struct srv_call *c, const char *ns, uint64_t any);
 bool srv_may_var(const struct srv_call *c, const char *ns, const char *path, int cap);
@@ -290,7 +292,8 @@ bool srv_may_quotas(const struct srv_call *c);
 /* Returns whether the caller can read events of a topic in a namespace; the topic "*"
  * means all topics. */
 bool srv_may_see_topic(const struct srv_who *caller, const char *topic, const char *ns);
-/* Replaces the secrets of an authentication method before it is shown. */
+/* Replaces the secrets of an authentication method with a placeholder before the API
+ * returns the method. */
 struct nm_acl_auth_method_config;
 void srv_hide_secrets(struct nm_acl_auth_method_config *cfg);
 /* Returns the BLAKE2b digest of the texts, concatenated. Nomad shows it as the hash of an
@@ -320,7 +323,7 @@ bool srv_check_mesh_support(struct srv_call *c);
 /* Returns the limit, in bytes, for the variables of all namespaces that share the quota
  * of `ns`. 0: no limit; negative: no variables are allowed. */
 int64_t srv_get_variables_limit(const struct srv_call *c, const char *ns);
-/* Returns the node pool of the node on which the volume is. */
+/* Returns the node pool of the node that holds the volume. */
 const char *srv_volume_pool(const struct server *s, const struct nm_host_volume *v);
 /* Fails if the quota of the volume's namespace has no capacity for `more` bytes of host
  * volumes, in the region or in the volume's node pool. `coming` returns the bytes of
@@ -337,8 +340,9 @@ struct nm_job_list_stub *srv_job_stub(struct srv_call *c, const struct nm_job *j
                                       bool with_meta);
 struct nm_alloc_list_stub *srv_alloc_stub(struct srv_call *c, const struct nm_alloc *a,
                                           bool resources, bool task_states);
-/* Sets *ret to the stubs of the allocations that the iterator `of` returns. Returns an
- * error if `id`, the ID of the object to which they belong, is malformed. */
+/* Sets *ret to the list stubs (short API forms) of the allocations that the iterator `of`
+ * returns. `id` is the ID of the object that the allocations belong to; returns an error
+ * if it is malformed. */
 int srv_alloc_stubs(struct srv_call *c, const char *id, struct store_iter of,
                     nm_list *ret, struct nm_error *e);
 /* Returns the whole allocation as the API shows it, in `a`. It shares memory with the

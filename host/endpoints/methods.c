@@ -14,8 +14,8 @@
 #include "endpoints/job/rollout.h"
 
 #define LEADER_WAIT (5 * NM_SECOND)
-/* how long calls wait for the cluster's first key, which takes long to create on a busy
- * machine */
+/* Longest time that a call waits for the cluster's first key. Creating this key is slow
+ * on a busy machine. */
 #define KEY_WAIT (30 * NM_SECOND)
 /* Interval at which a waiting call checks again even without an event. A few conditions
  * have no event, such as a connection to the leader that does not exist yet. */
@@ -348,8 +348,8 @@ static void call_on_request(struct rpc_call *rpc, void *arg)
     c->a = nm_arena_ref(rpc->arena);
     c->req = rpc->req;
     c->resp = rpc->resp;
-    /* Most methods use the options of their mode, but some writes have query options and
-     * some reads have write options. */
+    /* Do not derive the type of the options from the method's mode: some writes have
+     * query options, and some reads have write options. */
     c->w = rpc_get_write_options(rpc);
     c->q = c->w ? NULL : rpc_get_query_options(rpc);
     c->was_forwarded = forward_is_marked(c);

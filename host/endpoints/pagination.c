@@ -1,12 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Creates lists: checks rights, applies filters and orders, and splits lists into pages.
+/* Builds the answers of list methods: checks rights, applies filters and the sort order,
+ * and splits the result into pages.
  *
  * NextToken identifies the first row of the next page by the whole key of the index
  * (store_iter_token). Therefore each row is listed exactly once, even if many rows were
  * written with the same log entry. */
 #include "endpoints/internal.h"
 
-#define TURN_NS NM_MILLISECOND /* longest part of a list in one loop iteration */
+/* longest time for building a list in one loop iteration */
+#define TURN_NS NM_MILLISECOND
 #define KEY_ERROR "failed to create result paginator: failed to read filter expression: "
 #define ROW_ERROR "failed to read result page: "
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads and blocking queries (docs/internals/servers.md, "Ownership of fields"; measured
- * on Nomad 2.0.5).
+/* Runs read methods, and makes blocking queries wait until their result changes. The
+ * rules were measured on Nomad 2.0.5 (docs/internals/servers.md, "Ownership of fields").
  *
  *   [Q1] If MinQueryIndex is 0 or the index of the answer is greater, answer immediately.
  *   [Q2] Else wait for a write to the watched objects, run again, and repeat.
@@ -12,8 +12,8 @@
  *   [Q6] A long list is created in several loop iterations. It can contain later writes;
  *        its index is the state index at which the listing began.
  *   [Q7] When a snapshot is restored, all blocked reads are answered immediately: the new
- *        index can be lower than the known one, which shows the client that the state was
- *        replaced.
+ *        index can be lower than the index that the client has seen, which shows the
+ *        client that the state was replaced.
  *   [Q8] After a wait, a leader confirms that it still leads before it answers.
  *   [Q9] Reads with an index from before a restore do not block, either. */
 #include "endpoints/internal.h"

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Turns a new process into the task's program (child.h). */
+/* Prepares a newly cloned process (control group, namespaces, stdio, privileges) and
+ * executes the task's program in it (child.h). */
 #include "executor/child.h"
 #include "executor/isolation/root.h"
 
@@ -68,8 +69,9 @@ static void child_reset_signals(void)
     }; /* the kernel's struct sigaction, whatever its members are */
     sigset_t none;
 
-    /* signal() would skip two signals that the C library uses, and ignored signals stay
-     * ignored after exec. */
+    /* Reset all signals to their default action, because ignored signals stay ignored
+     * after exec. Use the system call directly: signal() would skip two signals that the
+     * C library uses. */
     for (int i = 1; i < NSIG; i++)
         (void)syscall(SYS_rt_sigaction, i, dfl, NULL, (NSIG - 1) / 8);
     sigemptyset(&none);
@@ -210,9 +212,9 @@ static void program_find(struct program *p)
                    name);
 }
 
-/* Makes a program below a folder of the task executable, because downloaded and rendered
- * files often are not. Changes nothing else: follows no links and enters no mount of
- * other folders. */
+/* Sets the execute bits of the program `path` if it is inside the task's `folder`,
+ * because downloaded and rendered files often lack them. Changes nothing else: follows no
+ * links and enters no mount of other folders. */
 static void program_make_executable_below(const char *folder, const char *path,
                                           uint64_t resolve, bool no_links)
 {

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The process that becomes the task's program, from clone to exec.
+/* Declares the steps that the supervisor's child process runs between clone and the exec
+ * of the task's program.
  *
- * It waits until the supervisor has written its state. Then it enters its control group,
- * its namespaces and its root, sets limits, gives up privileges, and executes the
- * program. It reports errors through a pipe as "<errno> <message>". */
+ * The child waits until the supervisor has written its state file. Then it enters its
+ * control group, its namespaces and its root, sets limits, gives up privileges, and
+ * executes the program. It reports errors through a pipe as "<errno> <message>". */
 #ifndef NM_EXECUTOR_CHILD_H
 #define NM_EXECUTOR_CHILD_H
 

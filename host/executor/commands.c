@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The clients of a supervisor and their commands. */
+/* Accepts connections on the supervisor's control socket, and runs the commands that
+ * arrive on them. */
 #define PEER_BACKLOG 16
 
 #include <fcntl.h>
@@ -38,7 +39,7 @@ int peers_listen(struct super *s)
         return -errno;
     (void)unlink("ctl");
     mask =
-        umask(0177); /* not with chmod(): the name could refer to another file by then */
+        umask(0177); /* not chmod(): by then the name could refer to another file */
     r = bind(fd, (struct sockaddr *)&sa, sizeof sa);
     (void)umask(mask);
     if (r < 0 || listen(fd, PEER_BACKLOG) < 0)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The agent's connection to a supervisor (control.h). */
+/* Implements the agent's side of the connection to a supervisor: sends commands, and
+ * reads answers and the task's exit (control.h). */
 #include "executor/control.h"
 
 #include <fcntl.h>

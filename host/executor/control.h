@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The agent's connection to a supervisor.
+/* The interface through which the agent controls a task's supervisor (nomad-executor) and
+ * receives the task's exit.
  *
  * The folder <data_dir>/executor/<id>/ of a supervisor contains:
  *
@@ -13,9 +14,9 @@
  *
  * Order of calls: launcher_exec -> control_open -> CONTROL_EXIT -> control_forget. When
  * the program has ended, the supervisor writes `exit` and sends CONTROL_EXIT to all
- * connections. It syncs the file half a second later, if the folder still exists. It
- * waits for control_forget() or for the last connection to close. Without connections it
- * exits at once; the file `exit` remains.
+ * connections. It syncs the file half a second later, if the folder still exists. The
+ * supervisor then waits for control_forget() or for the last connection to close. Without
+ * connections it exits at once; the file `exit` remains.
  *
  * A connection is a single non-blocking descriptor, and no function here blocks. If the
  * socket's buffer is full, the functions return -EAGAIN. Each command is answered by one
@@ -59,9 +60,9 @@ struct control_event {
 /* Connects to the supervisor of a folder (absolute path). pid and started, if not 0, must
  * match its task (struct nomad_exec). If the supervisor has exited, the call succeeds
  * without a descriptor, and the first event is CONTROL_EXIT with the contents of the exit
- * file. If there is neither a supervisor nor this file (it was killed, or the machine
- * restarted), exit.error is set. Returns -ENOENT if the folder does not exist, -ESTALE if
- * it belongs to another task. */
+ * file. If there is neither a supervisor nor this file (the supervisor was killed, or the
+ * machine restarted), exit.error is set. Returns -ENOENT if the folder does not exist,
+ * -ESTALE if it belongs to another task. */
 int control_open(const char *dir, int64_t pid, int64_t started, struct control **ret,
                  struct nm_error *reterr);
 void control_close(struct control *c);   /* the task continues; ignores NULL */

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The public header of the module. The program nomad-executor supervises one task and
- * outlives the agent. The launcher starts supervisors; the agent's plugin module controls
- * them. */
+/* The public header of the module executor, whose program nomad-executor supervises one
+ * task and outlives the agent. The launcher starts supervisors; the agent's plugin module
+ * controls them. */
 #ifndef EXECUTOR_EXECUTOR_H
 #define EXECUTOR_EXECUTOR_H
 

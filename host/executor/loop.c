@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The loop of the supervisor (supervisor.h). */
+/* The supervisor's event loop: waits for signals, task output and commands, stops the
+ * task, and records its exit (supervisor.h). */
 #include <fcntl.h>
 #include <signal.h>
 #include <sys/signalfd.h>
@@ -13,13 +14,15 @@
 #define KILL_AGAIN_NS (20 * NM_MILLISECOND)
 #define REMOVE_AGAIN_NS (100 * NM_MILLISECOND)
 #define SYNC_DELAY_NS (500 * NM_MILLISECOND)
-/* wait for output pipes that another process holds open */
+/* Longest wait, after the program has exited, for output pipes that another process holds
+ * open. */
 #define GIVE_UP_NS (2 * NM_SECOND)
 #define STUCK_NS (10 * NM_SECOND)  /* limit for processes that do not exit */
 /* stop timeout when the supervisor gets SIGTERM */
 #define TERM_TIMEOUT_NS (5 * NM_SECOND)
 /* A machine that shuts down sends SIGTERM to its processes one after another. This is the
- * longest expected delay between the program's signal and the supervisor's. */
+ * longest expected delay between the SIGTERM to the program and the SIGTERM to the
+ * supervisor. */
 #define SHUTDOWN_SPREAD_NS (500 * NM_MILLISECOND)
 
 /* ---- end of the task --------------------------------------------------------------- */
@@ -108,14 +111,15 @@ static void super_finish(struct super *s)
         s->out[i].files = NULL;
     }
     s->phase = OVER;
-    /* Count OOM kills of any process in the group, even if the main process has handled
+    /* Count OOM kills of any process in the group, even if the main process survived
      * them. */
     s->exit.oom = cgroup_count_ooms(&s->group) > s->ooms_before;
     (void)exit_write(s->dir, &s->exit);
     s->group_remains = cgroup_remove(&s->group) > 0;
     peers_send_exit(s);
     peers_answer_stops(s, *reason ? -ETIMEDOUT : 0, reason);
-    /* A connected agent usually saves the result itself and then deletes the folder. */
+    /* Delay the sync of the exit file if an agent is connected: the agent usually saves
+     * the result itself and then deletes the folder. */
     s->sync_at_ns = nm_mono_ns() + (s->peers_n ? SYNC_DELAY_NS : 0);
 }
 
@@ -215,7 +219,7 @@ static int super_run_once(struct super *s)
     for (int i = 0; i < 2; i++)
         if (p[AT_STDOUT + i].revents && s->out[i].fd >= 0)
             output_read(s, i);
-    /* From the last to the first: a removed client is replaced by the last one. */
+    /* Iterate backward, because removing a client moves the last client into its slot. */
     for (size_t i = (size_t)n - AT_PEERS; i-- > 0;)
         if (p[AT_PEERS + i].revents)
             peers_read(s, i);

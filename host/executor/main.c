@@ -9,8 +9,8 @@
  *   5  the folder, which belongs to the agent's user only after this program has started
  *   6  the task specification; the file in the folder could have been replaced
  *
- * It has a session of its own and keeps nothing from the process that has started it, so
- * that it outlives both launcher and agent. */
+ * The program has a session of its own and keeps nothing from the process that has
+ * started it, so that it outlives both launcher and agent. */
 #include <fcntl.h>
 #include <signal.h>
 #include <sys/prctl.h>
@@ -67,7 +67,8 @@ static int super_read_spec(struct super *s, struct nm_error *reterr)
                        "nomad-executor cannot read the task specification (command, "
                        "user, limits) from the launcher");
     n = exec_spec_decode(p, (size_t)n, s->arena, &s->spec, reterr);
-    /* A launcher of an earlier version has stored the complete specification. */
+    /* If the stored file is as large as the specification that was just read, a launcher
+     * of an earlier version stored it with the environment. Remove the environment. */
     if (n == 0 && fstatat(s->dir, "spec", &stored, AT_SYMLINK_NOFOLLOW) == 0 &&
         stored.st_size == st.st_size)
         spec_remove_environment(s);

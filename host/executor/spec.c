@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encodes and decodes specifications of tasks (spec.h). spec.tbl.h has the members. */
+/* Encodes and decodes the task specification that is passed to nomad-executor (spec.h).
+ * spec.tbl.h lists its members. */
 #include "executor/spec.h"
 
 static const char magic[] = "nomad-executor spec 1\n";

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The specification of a task, and its format on disk.
+/* Defines struct exec_spec, which describes to nomad-executor how to run a task, and its
+ * format on disk.
  *
  * host/plugin fills a struct exec_spec and encodes it; launcher_exec() sends the bytes.
  * The launcher resolves what a static program cannot (user names to IDs, the system call

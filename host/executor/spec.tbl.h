@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Members of struct exec_spec: R(kind, member). The name of the member is the key on
- * disk, so it must not change. Kinds: TEXT const char *, BOOL bool, INT int64_t, LIST
- * nomad_strings, MAP nomad_map, MOUNTS and DEVICES nomad_blocks, BYTES a pointer with a
- * member <name>_n. */
+/* Lists the members of struct exec_spec for its encoder and decoder: R(kind, member). The
+ * name of the member is the key on disk, so it must not change. Kinds: TEXT const char *,
+ * BOOL bool, INT int64_t, LIST nomad_strings, MAP nomad_map, MOUNTS and DEVICES
+ * nomad_blocks, BYTES a pointer with a member <name>_n. */
 R(TEXT, command)
 R(LIST, args)
 R(LIST, env)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Starts the task. */
+/* Starts the task in the supervisor: builds its arguments and environment, clones its
+ * process, and waits until the program runs. */
 #include <fcntl.h>
 #include <sched.h>
 #include <signal.h>

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads and writes the files of a supervisor. */
+/* Reads and writes the state and exit files of a supervisor, and reads information about
+ * processes from /proc (state.h). */
 #include "executor/state.h"
 
 #include <fcntl.h>

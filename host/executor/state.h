@@ -36,7 +36,8 @@ struct proc_stat {
 int proc_read_stat(int64_t pid, struct proc_stat *ret);
 /* Returns true if a process with this pid and start time exists. */
 bool proc_is_alive(int64_t pid, int64_t started);
-/* Sends a signal to this process only, even if its pid is reused meanwhile. */
+/* Sends a signal to the process with this pid and start time. Never signals another
+ * process that has reused the pid. */
 void proc_kill(int64_t pid, int64_t started, int signum);
 
 /* Reads a whole file into buf and appends a NUL byte. Returns its length, -errno, or

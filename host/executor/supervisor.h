@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The state of a supervisor. It has one thread and one loop (loop.c).
+/* Declares the state and the internal functions of the supervisor process,
+ * nomad-executor. The supervisor has one thread and one loop (loop.c).
  *
  *                task ended            all processes ended, or 2 s
  *   RUNNING --------------> ENDING ----------------------> OVER ---> (supervisor exits)

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds the descendants of this process in /proc. The kernel lists the children of each
- * process, so the cost depends on the task and not on the whole node. Such a list can
- * miss a child while others exit, and some kernels do not have it (CONFIG_PROC_CHILDREN).
- * In these cases all processes are read. */
+/* Finds the descendants of the supervisor in /proc, to kill them or to add up their
+ * resource usage. The kernel lists the children of each process, so the cost depends on
+ * the task's processes and not on all processes of the node. Such a list can miss a child
+ * while others exit, and some kernels do not have it (CONFIG_PROC_CHILDREN). In these
+ * cases all processes in /proc are read. */
 #include "executor/tree.h"
 
 #include <dirent.h>
@@ -152,7 +153,8 @@ int tree_kill(void)
     int killed;
 
     if (waitid(P_ALL, 0, &si, WEXITED | WNOHANG | WNOWAIT) < 0)
-        /* Without children there are no descendants: orphans become our children. */
+        /* A process without children has no descendants, because orphans become children
+         * of this process. */
         return 0;
     t = tree_read();
     killed = tree_kill_descendants(&t);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* All descendants of this process. The supervisor is a subreaper, so no process that a
- * task starts can leave the tree. */
+/* Kills and measures all descendants of the supervisor. The supervisor is a subreaper, so
+ * no process that a task starts can leave the tree. */
 #ifndef NM_EXECUTOR_TREE_H
 #define NM_EXECUTOR_TREE_H
 

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Messages on a supervisor's socket: a struct, then its strings with their terminators.
- * The agent and the executor can have different versions. Therefore each struct begins
- * with its size, grows only at its end, and is read up to the sender's or the reader's
- * size, whichever is smaller. */
+/* Defines the messages between the agent and a supervisor. A message is a struct, then
+ * its strings with their terminators. The agent and the executor can have different
+ * versions. Therefore each struct begins with its size, grows only at its end, and is
+ * read up to the sender's or the reader's size, whichever is smaller. */
 #ifndef NM_EXECUTOR_WIRE_H
 #define NM_EXECUTOR_WIRE_H
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Applies one committed entry: decodes it, changes the state, reports facts.
+/* Applies one committed log entry: decodes it, changes the state, and reports each change
+ * as a fact (struct fsm_facts).
  *
  * [F1] Nothing in this module reads a clock or creates an ID: equal logs produce equal
  *      states.

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Access control: policies, tokens, roles, auth methods, binding rules. The proposer has
- * chosen hashes, IDs and times; these functions set the indexes and replace existing
- * objects.
+/* Applies log entries for access control: policies, tokens, roles, auth methods and
+ * binding rules. The proposer has chosen hashes, IDs and times; these functions set the
+ * indexes and replace existing objects.
  *
  * A role, method or rule with an unchanged hash keeps its indexes. Policies and tokens
  * are always written again (as observed with Nomad 2.0.5). */

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Allocations: changes by plans, updates from clients, and transitions that servers
- * request. The servers own the desired state, and the client owns the client state; a
- * write by one side keeps the fields of the other side (docs/internals/servers.md,
- * "Ownership of fields"). */
+/* Applies changes of allocations to the state: changes by plans, updates from clients,
+ * and transitions that servers request. The servers own the desired state, and the client
+ * owns the client state; a write by one side keeps the fields of the other side
+ * (docs/internals/servers.md, "Ownership of fields"). */
 #include "fsm/internal.h"
 
 /* Sets next_allocation of the allocation that this one replaces. */
@@ -177,8 +177,8 @@ static void alloc_update_from_client(struct fsm_tx *tx, const struct nm_alloc *r
 }
 
 /* Records that the node has reported its allocations. After missed heartbeats a node
- * counts as connected again only when this index is higher than that of the missed
- * heartbeat. */
+ * counts as connected again only when the log index of its last report is higher than the
+ * index of the missed heartbeat. */
 static void node_set_alloc_update(struct fsm_tx *tx, const char *node_id)
 {
     const struct nm_node *old = store_node(tx->s, node_id);

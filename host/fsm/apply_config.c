@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Configuration of the scheduler and of autopilot, and the ID of the cluster. */
+/* Applies log entries that set the scheduler configuration, the autopilot configuration,
+ * and the ID of the cluster. */
 #include "fsm/internal.h"
 
 int apply_scheduler_config(struct fsm_tx *tx, struct nm_scheduler_set_config_request *req)

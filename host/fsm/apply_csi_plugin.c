@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Storage plugins (CSI). There is a row for each plugin that a node runs or that a job
- * should run. No command writes these rows; they are derived from
+/* Maintains the state's table of storage plugins (CSI). There is a row for each plugin
+ * that a node runs or that a job should run. No command writes these rows; they are
+ * derived from
  *
  *   nodes        whether a node runs the plugin, and whether it is healthy
  *   jobs         the expected number: the count of the group, or, for a system job, the

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* CSI volumes and the claims on them. rules/csi.h defines which claims and changes are
- * allowed. The health of the plugin is added when a volume is read; this file uses the
- * health only to accept or reject a claim. */
+/* Applies log entries for CSI volumes and the claims on them. rules/csi.h defines which
+ * claims and changes are allowed. The health of the plugin is added when a volume is
+ * read; this file uses the health only to accept or reject a claim. */
 #include "fsm/internal.h"
 #include "rules/rules.h"
 

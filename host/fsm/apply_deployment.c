@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Deployments: counters that follow the allocations, promotion, health set by users, and
- * the end of a deployment (docs/internals/servers.md, "Deployments"). */
+/* Applies changes of deployments to the state: allocation counters, promotion, health set
+ * by users, and the final status (docs/internals/servers.md, "Deployments"). */
 #include "base/text/strings.h"
 #include "fsm/shared_groups.h"
 

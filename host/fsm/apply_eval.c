@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Evaluations: stores them, and cancels blocked ones when another evaluation of the job
- * succeeds (docs/internals/servers.md, "Evaluations", "Blocked evaluations"). */
+/* Stores and deletes evaluations, and cancels a job's blocked evaluations when another
+ * evaluation of the job succeeds (docs/internals/servers.md, "Evaluations", "Blocked
+ * evaluations"). */
 #include "fsm/internal.h"
 
 static void eval_cancel_blocked(struct fsm_tx *tx, const struct nm_eval *done)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Dynamic host volumes, and the claims of task groups on them. */
+/* Applies log entries for dynamic host volumes, and for the claims of task groups on
+ * these volumes. */
 #include "fsm/internal.h"
 
 static const struct nm_host_volume *host_volume_find(struct fsm_tx *tx, const char *ns,

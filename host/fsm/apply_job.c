@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Jobs: registration, versions, stopping, purging, stability, tags, and the data that
- * belongs to a job: submissions, scaling policies, periodic launches
- * (docs/internals/servers.md). */
+/* Applies log entries for jobs: registration, versions, stopping, purging, stability and
+ * tags. Also maintains the data that belongs to a job: submissions, scaling policies,
+ * periodic launches (docs/internals/servers.md). */
 #include "base/memory/hash.h"
 #include "fsm/internal.h"
 
@@ -84,9 +84,9 @@ static bool scaling_policy_is_equal(const struct nm_scaling_policy *a,
     return same;
 }
 
-/* Stores a policy. If it is new or changed, its indexes are also written to the job. An
- * unchanged policy gets no indexes in the job, so two versions of a job can differ in
- * them (as in Nomad). */
+/* Stores the scaling policy `p` of a job if it is new or changed, and sets its indexes
+ * inside the job too. An unchanged policy gets no indexes inside the job, so the policy's
+ * indexes can differ between two versions of a job (as in Nomad). */
 static void scaling_policy_put(void *arg, struct nm_scaling_policy *p)
 {
     struct fsm_tx *tx = arg;
@@ -283,8 +283,8 @@ static void job_put_submission(struct fsm_tx *tx, const struct nm_job *j,
     tx_put_silent(tx, STORE_JOB_SUBMISSIONS, s);
 }
 
-/* Changes an internal field of one version, and of the current job if it is that
- * version. */
+/* Stores `j`, a job version in which only an internal field has changed. If `j` is the
+ * current version, also replaces `old` in the jobs table. */
 static void job_put_version(struct fsm_tx *tx, struct nm_job *j, const struct nm_job *old)
 {
     j->create_index = old->create_index;
@@ -301,7 +301,7 @@ void job_upsert(struct fsm_tx *tx, const struct nm_job *job,
                 const struct nm_job_submission *sub, bool keep_version)
 {
     const struct nm_job *old = store_job(tx->s, job->namespace, job->id);
-    /* The object belongs to this entry. */
+    /* The cast is safe: the job belongs to this log entry, so it can be modified. */
     struct nm_job *j = (struct nm_job *)(uintptr_t)job;
 
     if (old && keep_version) {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Namespaces and quotas, and the quota checks of writes that do not go through the
- * scheduler.
+/* Applies log entries for namespaces and quotas, and checks the quotas of writes that do
+ * not go through the scheduler.
  *
  * A quota that a namespace refers to always exists: a namespace cannot refer to an
  * unknown quota, and a quota in use cannot be deleted. Both rules are checked here, so

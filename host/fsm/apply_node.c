@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Nodes: registration, status, drain, eligibility, events, pools. See
- * docs/internals/servers.md, "Missed heartbeats", "Drains". Some fields belong to the
+/* Applies log entries for nodes: registration, status, drain, eligibility, events, pools.
+ * See docs/internals/servers.md, "Missed heartbeats", "Drains". Some fields belong to the
  * servers, and a registration must not overwrite them: events, drain, eligibility and the
  * two heartbeat indexes. */
 #include "fsm/internal.h"

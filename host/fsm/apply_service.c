@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Service registrations, the authority for certificates of tasks, and intentions. */
+/* Applies log entries for service registrations, for the certificate authority of tasks,
+ * and for mesh intentions. */
 #include "fsm/internal.h"
 
 static void service_put(struct fsm_tx *tx, const struct nm_service_registration *src)

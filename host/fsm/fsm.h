@@ -128,12 +128,12 @@ void fsm_entry_done(struct fsm_entry *e); /* frees an entry that is not applied 
  * "default". Every server does this before the first entry. */
 void fsm_init(struct store *s);
 
-/* Returns a hash of the whole state. Equal states have equal hashes; the simulator
- * compares the servers with it. */
+/* Returns a hash of the whole state. Equal states have equal hashes; the simulator uses
+ * the hash to compare the states of servers. */
 uint64_t fsm_hash(const struct store *s);
 
 /* ---- snapshots ---------------------------------------------------------------------
- * A snapshot has our own chunked format with a version: a header, records (table,
+ * A snapshot has this project's own versioned, chunked format: a header, records (table,
  * object), index numbers, and a trailer with a count and a CRC. See snapshot.c. */
 struct fsm_snapshot;
 struct fsm_snapshot *fsm_snapshot_begin(struct store *s, uint64_t index); /* cheap */

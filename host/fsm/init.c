@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The initial state of a cluster, and the hash of a state. */
+/* Creates the initial state of a cluster, and computes the hash of a state. */
 #include "fsm/internal.h"
 
 #define NODE_IDENTITY_TTL (24 * NM_HOUR)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private declarations of the module fsm. */
+/* Declares the context of a log entry that is being applied (struct fsm_tx), and the
+ * helpers that the files of the module fsm share. */
 #ifndef FSM_INTERNAL_H
 #define FSM_INTERNAL_H
 
@@ -84,7 +85,8 @@ struct nm_job *job_copy_sharing(const struct nm_job *j, const struct nm_job *oth
 /* Returns a copy of a job that shares `groups` as its task groups. The list must not be
  * empty. */
 struct nm_job *job_copy_with_groups(const struct nm_job *j, const nm_list *groups);
-/* Replaces an object by a copy whose arena has no unused space. */
+/* Returns a copy of `row` whose arena has no unused space, and drops the caller's
+ * reference to `row`. */
 void *row_take_compact(const struct nomad_schema *s, void *row);
 
 /* kept_variables.c */

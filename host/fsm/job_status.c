@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Job status: pending, running or dead. It is computed from the allocations and
- * evaluations of the job after each entry that changed one of them
+/* Computes the status of a job: pending, running or dead. The status is computed from the
+ * allocations and evaluations of the job after each entry that changed one of them
  * (docs/internals/servers.md, "Ownership of fields", "Evaluations"). A job also stays
  * pending while it waits in a queue or for its start order, and this file stores both the
  * queues and the start orders. */
@@ -37,7 +37,7 @@ const char *job_compute_status(struct store *s, const struct nm_job *j, bool eva
     const struct nm_eval *e;
     bool any = false;
 
-    /* These jobs run until a user stops them. */
+    /* System, parameterized and periodic jobs run until a user stops them. */
     if (nm_streq(j->type, "system") || fsm_job_is_parameterized(j) ||
         fsm_job_is_periodic(j))
         return j->stop ? "dead" : "running";
@@ -288,7 +288,7 @@ int apply_job_order(struct fsm_tx *tx, struct nm_job_order_update_request *req)
     const struct nm_job *j = o ? store_job(tx->s, o->namespace, o->job_id) : NULL;
 
     queue_apply_changes(tx, req);
-    /* An order is ignored if its job has changed since the proposal. */
+    /* A start order is ignored if its job has changed since the proposal. */
     if (j && j->job_modify_index == o->job_modify_index &&
         store_job_order(tx->s, j->namespace, j->id)) {
         struct nm_job_order *n = NM_COPY(NULL, nm_job_order, o);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Job summaries and deployments have a member for each group of their job. A job can have
+/* Lets successive versions of a job summary or deployment share the data of unchanged
+ * task groups. These objects have a member for each group of their job. A job can have
  * thousands of groups, but a log entry changes only a few dozen. The next version of the
  * object therefore shares the other groups with the previous one.
  *

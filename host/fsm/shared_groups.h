@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Objects that share the groups that an entry does not change. Private to the module
- * fsm. */
+/* Copies job summaries and deployments without copying the task groups that a log entry
+ * does not change. Private to the module fsm. */
 #ifndef FSM_SHARED_GROUPS_H
 #define FSM_SHARED_GROUPS_H
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes the state to bytes, in pieces, and reads it back.
+/* Encodes the whole state as a snapshot, in pieces, and restores a state from a snapshot.
  *
  *   "NMSNAP1\n"  u64 index
  *   records:  kind u8, length u32, payload

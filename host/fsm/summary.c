@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Job summaries: the number of allocations of each group in each state. As in Nomad, the
- * numbers are updated by the difference of each change, so an allocation stays counted
- * after it is garbage collected. The arithmetic is the same as Nomad's
+/* Maintains job summaries: the number of allocations of each group in each state. As in
+ * Nomad, the numbers are updated incrementally with each change, so an allocation stays
+ * counted after it is garbage collected. The arithmetic is the same as Nomad's
  * (docs/internals/servers.md, "Ownership of fields"). */
 #include "fsm/shared_groups.h"
 

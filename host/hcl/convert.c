@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Converts a value to another type. The caller has checked that the types permit it
- * (types.c). A conversion can still fail if a string is not a number or bool, or if
- * a map lacks an attribute that an object requires. */
+/* Converts an HCL value to another type. The caller has checked that the types permit it
+ * (types.c). A conversion can still fail if a string is not a number or bool, or if a map
+ * lacks an attribute that an object requires. */
 #include "hcl/value.h"
 
 static struct hcl_val *convert_fail(const char **ret_why, const char *reason)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Decodes bodies into objects of the model: the part that works for every schema.
+/* Decodes HCL bodies into objects of the model, with the rules that are common to all
+ * schemas.
  *
  * [I1] The presence bit of a member is set exactly if the text gives it a value other
  *      than null. null is an error for members that are not pointers in Nomad's Go client
@@ -632,7 +633,8 @@ static void decode_block(struct hcl_decoder *d, const struct nomad_schema *s, vo
     member_set_present(s, obj, i);
 }
 
-/* Decodes the blocks that the hook needs before all others, and marks them as done. */
+/* Decodes the blocks that the hook's `early` function reads, before the rest of the body,
+ * and marks them as done. */
 static void decode_early_blocks(struct hcl_decoder *d, const struct hcl_hook *hook,
                                 void *obj, struct wants *w, const struct hcl_body *body,
                                 const struct hcl_scope *scope)

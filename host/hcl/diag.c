@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Collects diagnostics and prints them in three forms; also counts what an evaluation
- * uses and enforces its limits.
+/* Collects HCL errors and warnings and prints them in three forms; also counts the
+ * resources that an evaluation uses and enforces their limits.
  *
  * [I1] A limit is reported once: r->stopped stays set, and all later hcl_spend_*() calls
  *      fail without a message.

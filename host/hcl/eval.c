@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Evaluates an expression in a scope to a value.
+/* Evaluates an HCL expression in a scope to a value.
  *
  * [I1] Evaluation always returns a value. After an error the value is unknown, and an
  *      expression that uses an unknown value is unknown without another message.
- * [I2] Each call spends a step and a level of nesting. Results that grow spend bytes, and
- *      values that are too heavy (value.c [I3]) are rejected.
+ * [I2] Each call counts against the limits for steps and nesting, and growing results
+ *      against the byte limit. Too heavy values (value.c [I3]) are rejected.
  * [I3] In job files, a root name that no scope defines is the text "${name...}": the
  *      client replaces it when the task runs. */
 #include "hcl/value.h"

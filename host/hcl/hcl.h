@@ -5,9 +5,9 @@
  *
  * Guarantees: The parsers have no side effects. Files, folders, random bytes and the home
  * folder are reached through struct hcl_io, so the same text with the same io gives the
- * same result. Malicious text costs bounded memory and time (NM_DEPTH_MAX and NM_HCL_* of
- * base/limits.h). Reaching a limit is an error with a position. No state is kept between
- * calls. Any thread can call these functions with its own arena.
+ * same result. Even malicious text uses only bounded memory and time (NM_DEPTH_MAX and
+ * NM_HCL_* of base/limits.h). Reaching a limit is an error with a position. No state is
+ * kept between calls. Any thread can call these functions with its own arena.
  *
  * Errors and warnings are collected in struct hcl_diags, several at once, with the
  * positions and wordings of HashiCorp's HCL ("line 3, column 14"; columns count grapheme

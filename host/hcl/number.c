@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Numbers: MPFR floats whose digits are allocated in the arena.
+/* Parses, stores and formats HCL numbers, which are MPFR floats whose digits are
+ * allocated in the arena.
  *
  * A number is never resized and never cleared, so it uses MPFR's custom interface on
  * plain memory. Precision follows Go's big.Float as HashiCorp's cty library uses it:

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Operators on values: && || ! == != < <= > >= + - * / % and unary minus.
+/* Evaluates the unary and binary operators of HCL. These are: && || ! == != < <= > >= + -
+ * * / % and unary minus.
  *
  * Operands are first converted to the operator's type ("1" + 1 is 2). The operators ==
  * and != convert nothing ("1" == 1 is false). Arithmetic is exact to 512 bits. */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Types: their names, and which type can be converted to which. The rules are those of
- * HashiCorp's cty library.
+/* Formats the names of HCL types, and decides which type can be converted to which. The
+ * rules are those of HashiCorp's cty library.
  *
  * Convertible types: bool and number to string; lists to sets and back. Tuples convert to
  * lists and sets, and objects to maps, if all their members do; structures convert member

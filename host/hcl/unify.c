@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds one type to which several types can be converted.
+/* Finds one type to which several HCL types can be converted.
  *
  * Types of the same kind are unified by member: lists, sets and maps by their elements.
  * Objects with equal names and tuples of equal length keep their kind; other objects

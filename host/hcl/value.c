@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Creates and compares values, and converts them to free-form values of the model.
+/* Creates and compares HCL values, and converts them to free-form values of the model.
  *
  * [I1] Members of maps and objects are sorted by key and unique; elements of sets are
  *      sorted by hcl_val_cmp() and unique. Therefore the order is the same everywhere.

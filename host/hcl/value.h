@@ -81,7 +81,7 @@ struct hcl_val *hcl_double(struct nm_arena *a, double d);
 struct hcl_val *hcl_num_new(struct nm_arena *a, mpfr_prec_t prec); /* zero */
 /* Parses a whole text as a decimal number. Returns NULL if it is not a number. */
 struct hcl_val *hcl_num_parse(struct nm_arena *a, const char *s, size_t n);
-/* shortest text that reads back as v */
+/* Returns the shortest text that parses back to v. */
 const char *hcl_num_text(struct nm_arena *a, const struct hcl_val *v);
 const char *hcl_num_digits(struct nm_arena *a, const struct hcl_val *v, long *ret_exp);
 /* false if v is not exactly an int64_t */
@@ -138,8 +138,8 @@ struct hcl_scope {
     bool no_refs;  /* report references: "Variables not allowed" */
     bool no_calls; /* report calls: "Function calls not allowed" */
 };
-/* Evaluate an expression. They never return NULL; after an error, which is added to
- * r->diags, the result is unknown. */
+/* These functions evaluate an expression. They never return NULL; after an error, which
+ * is added to r->diags, the result is unknown. */
 struct hcl_val *hcl_eval(struct hcl_run *r, const struct hcl_expr *e,
                          const struct hcl_scope *s);
 struct hcl_val *hcl_eval_call(struct hcl_run *r, const struct hcl_expr *e,

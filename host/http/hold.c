@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Lets the callbacks `received` and `answered` of the options delay a request, for
- * example until it is written to a log.
+/* Lets the callbacks `received` and `answered` of struct http_options delay an HTTP
+ * request or its response, for example until it is logged.
  *
  *   complete request -> received() -> handler -> answered() -> response is sent
  *                           \ http_continue() /      \ http_continue() /
@@ -77,8 +77,8 @@ void response_end(struct http_request *r)
         conn_finish_request(r);
 }
 
-/* Replaces the held response with an error. If the handler is still writing, its on_close
- * callback reports that the connection is closed. */
+/* Replaces the held response with an error. If the handler is still writing, closes the
+ * connection; the handler is notified through its on_close callback. */
 static void response_refuse(struct http_request *r, const char *refusal)
 {
     struct nm_buf out = { 0 };

@@ -8,9 +8,9 @@
  * order in the request; repeated slashes and dot segments get status 307; only the first
  * letter of each part of a header name is a capital.
  *
- * All functions run on the event loop. A request exists from the call of its handler
- * until its response is complete, and until http_on_close() has reported a client that is
- * gone. */
+ * All functions run on the event loop. A request is valid from the call of its handler
+ * until the handler completes the response, even if the client disconnects earlier (see
+ * http_on_close()). */
 #ifndef NM_HTTP_H
 #define NM_HTTP_H
 
@@ -89,8 +89,9 @@ int http_port(const struct http_server *s);
 void http_set_tls(struct http_server *s, struct net_tls *tls);
 /* Stops listening and closes idle connections. Requests in progress can finish. */
 void http_server_drain(struct http_server *s);
-/* Closes all connections. After the last one is closed, calls fn(arg) and frees the
- * server. */
+/* Closes all connections. Calls fn(arg) later and then frees the server: when all
+ * connections are closed, no request is held, and no worker thread generates a response.
+ */
 void http_server_close(struct http_server *s, void (*fn)(void *arg), void *arg);
 
 /* ---- routes ------------------------------------------------------------------------ */

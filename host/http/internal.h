@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private structures and functions of the http module. */
+/* Declares the structs of the HTTP server, its connections and requests, and the
+ * functions that the files of the http module share. */
 #ifndef HTTP_INTERNAL_H
 #define HTTP_INTERNAL_H
 

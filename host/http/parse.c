@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses requests. The library parses the headers; this file reads the body.
+/* Parses HTTP requests. The library (llhttp or http-parser) parses the headers; this file
+ * reads the body.
  *
  *   HEAD -> (checks) -> LENGTH -------------------> WHOLE
  *                   \-> SIZE -> DATA -> END -> SIZE ... -> TRAILER -> WHOLE
@@ -78,7 +79,7 @@ static void headers_add(struct conn *c)
 
     if (!c->field.n)
         return;
-    /* array full */
+    /* Grow the array if it is full, which it is at 0, 8, 16, 32, ... headers. */
     if (r->headers_n % 8 == 0 && (r->headers_n & (r->headers_n - 1)) == 0) {
         bigger = NM_GET_N(r->arena, r->headers_n ? r->headers_n * 2 : 8, struct header);
         if (r->headers_n)

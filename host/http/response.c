@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Functions with which a handler reads its request and sends the response. */
+/* Functions with which an HTTP handler reads its request and sends the response. */
 #include "base/clock.h"
 #include "base/text/decimal.h"
 #include "http/internal.h"
@@ -12,7 +12,8 @@
 /* bodies of at least this size are sent without a copy */
 #define BODY_NO_COPY_MIN (64u << 10)
 #define HEADERS_USUAL 400        /* bytes; more than the headers of most responses have */
-#define COMPRESS_MAX (16u << 20) /* larger responses are streamed by their routes */
+/* Larger responses are not compressed here; their routes stream them. */
+#define COMPRESS_MAX (16u << 20)
 
 void request_free(struct http_request *r)
 {
@@ -58,7 +59,7 @@ const char *http_query_at(const struct http_request *r, const char *name, size_t
         while (k < n && p[k] != '=')
             k++;
         if (!http_escapes_ok(p, n) || memchr(p, ';', n))
-            ; /* Go ignores such a pair */
+            ; /* like Go, ignore a pair with a bad escape or ";" */
         else if (k == len && !strncmp(p, name, len) && !skip--) {
             size_t from = k < n ? k + 1 : n;
             return http_decode(r->arena, p + from, n - from, true);

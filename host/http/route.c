@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Routes, whose patterns have parameters that can contain slashes.
+/* Finds the route of an HTTP request by matching its path against patterns, whose
+ * parameters can contain slashes.
  *
  * Nomad's job IDs can contain '/', as it is or as %2F. Therefore a parameter matches the
  * shortest text with which the rest of the pattern matches, and the pattern with the

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Connections: reads bytes, starts one request at a time (parsed by parse.c), and closes
- * idle connections.
+/* Manages the connections of the HTTP server: reads bytes, starts one request at a time
+ * (parsed by parse.c), and closes idle connections.
  *
  *   accept -> READING -> (request complete) -> ANSWERING -> READING ... -> closed
  *
@@ -15,7 +15,7 @@
  *      parsing is paused meanwhile.
  *
  * [I3] A connection starts at most one request in each call of conn_on_data(), and none
- *      while the client has not read NET_HIGH bytes of earlier responses. Otherwise one
+ *      while NET_HIGH or more bytes of earlier responses wait to be sent. Otherwise one
  *      client with many pipelined requests would block the event loop and fill the
  *      memory. */
 #include "http/internal.h"
@@ -126,7 +126,7 @@ static void conn_on_data(struct net_conn *net, struct nm_buf *in, void *arg)
         conn_parse_next(c, in);
     /* Leave further pipelined requests in the kernel. Reading must also be resumed here:
      * the call that empties the buffer can leave a request without the rest of its body,
-     * and no response follows that would resume it. */
+     * and then no response follows that would resume reading. */
     if (!c->socket && !c->ending)
         net_pause(c->net, in->n > NM_HTTP_HEADERS_MAX);
 }

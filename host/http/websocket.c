@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Websockets on a connection that was upgraded from HTTP: frames of the wslay library
- * over the net module.
+/* Implements websockets on connections that were upgraded from HTTP, with the wslay
+ * library for the frames and the net module for I/O.
  *
  *   request -> 101 -> OPEN
  *           -> (close frame sent or received, or connection lost) -> closed

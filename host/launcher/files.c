@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Operations on files and folders of allocations. */
+/* Performs the launcher's operations on files and folders of allocations, such as writing
+ * a file, changing its owner, and creating a socket. */
 #include <fcntl.h>
 #include <sys/socket.h>
 #include <sys/stat.h>

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The default system call filter. It is compiled here with libseccomp; the executor
+/* Compiles the default system call filter for tasks with libseccomp; the executor
  * receives the BPF program and installs it.
  *
- * In addition to filter.tbl.h it blocks new namespaces through clone, creating device
- * nodes (the default capabilities include mknod, for FIFOs), and simulated terminal input
- * (TIOCSTI). clone3 reports ENOSYS, because a filter cannot inspect its flags; libraries
- * then use clone. */
+ * In addition to the calls in filter.tbl.h, the filter blocks new namespaces through
+ * clone, creating device nodes (the default capabilities include mknod, for FIFOs), and
+ * simulated terminal input (TIOCSTI). clone3 reports ENOSYS, because a filter cannot
+ * inspect its flags; libraries then use clone. */
 #include <fcntl.h>
 #include <sched.h>
 #include <seccomp.h>

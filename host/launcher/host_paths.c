@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Checks which host paths a task may see if a policy restricts the agent. Paths are
- * normalized first, so that each path is unambiguous. A task sees no more of a protected
- * folder than the agent's own user can access. */
+ * normalized first, so that each path is unambiguous. Inside a protected folder, a task
+ * can see only paths that the agent's own user can access. */
 #include <fcntl.h>
 #include <linux/openat2.h>
 #include <stdlib.h>
@@ -11,7 +11,8 @@
 
 #include "launcher/serve.h"
 
-/* Removes "//" and "/./", which would hide a folder from an exclusion in a list. */
+/* Removes "//" and "/./" from a path. Otherwise the path would not match an exclusion in
+ * a list of the policy. */
 static const char *host_path_clean(struct nm_arena *a, const char *path)
 {
     char *out = nm_arena_str(a, path), *to = out;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The agent's side: starts and restarts the launcher, sends requests, delivers answers.
+/* Runs in the agent: starts and restarts the launcher, sends requests to it, and delivers
+ * its answers.
  *
  *            spawned          hello           it holds the lock
  *   DOWN --------------> UP ----------> WAITS -----------------> READY
@@ -9,8 +10,8 @@
  * [L1] Only launcher_new() and launcher_free() block; the loop does not call them. The
  *      owner watches a single descriptor, an epoll of the socket and a timer. Answers, a
  *      writable socket and the next start are therefore all handled by launcher_pump().
- * [L2] A request is in `waiting` until it was sent completely, then in `asked` until it
- *      is answered. Requests are sent only to a launcher that is ready.
+ * [L2] A request is in `waiting` until it was sent completely, then in `sent` until it is
+ *      answered. Requests are sent only to a launcher that is ready.
  * [L3] If the launcher terminates, its unanswered requests are sent to the next one, if
  *      repeating them is harmless (ops.tbl.h) and fewer than TRIES_MAX launchers have
  *      terminated while they handled them. */

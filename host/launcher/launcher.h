@@ -1,18 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The launcher is the only process that may need root. The agent starts it first and
- * sends it requests over a socket pair. The launcher starts supervisors (nomad-executor),
- * plugin workers and confined helper programs, and performs privileged operations on the
- * files of allocations. The set of requests is small and fixed, and the launcher checks
- * each one again: paths are relative to the data directory or the allocation directory
- * and are resolved with openat2(RESOLVE_BENEATH | RESOLVE_NO_SYMLINKS), so that a
- * symbolic link created by a task cannot lead outside.
+/* The agent's interface to the launcher, which is the only process that may need root.
+ * The agent starts the launcher first and sends it requests over a socket pair. The
+ * launcher starts supervisors (nomad-executor), plugin workers and confined helper
+ * programs, and performs privileged operations on the files of allocations. The set of
+ * requests is small and fixed, and the launcher checks each one again: paths are relative
+ * to the data directory or the allocation directory and are resolved with
+ * openat2(RESOLVE_BENEATH | RESOLVE_NO_SYMLINKS), so that a symbolic link created by a
+ * task cannot lead outside.
  *
  * When the agent terminates, the launcher sees the socket close, kills its workers and
  * helpers, and exits. Supervisors and their tasks continue.
  *
  * This header is the agent's side. Use it on the loop thread. Answers arrive from
- * launcher_pump(), never inside the function that sent the request, and no function
- * blocks. Strings are used during the call only.
+ * launcher_pump(), never inside the function that sent the request. Only launcher_new()
+ * and launcher_free() block. Strings are used during the call only.
  *
  * If the launcher terminates, it is restarted, with increasing pauses. Requests wait for
  * the next launcher. Tasks continue meanwhile; plugin workers terminate with the
@@ -49,9 +50,9 @@ struct launcher_options {
  * runs. */
 int launcher_new(const struct launcher_options *o, struct launcher **ret,
                  struct nm_error *reterr);
-/* Returns a descriptor. Watch it for reading as long as l exists and call launcher_pump()
- * when it is readable: that delivers answers, sends waiting requests and restarts the
- * launcher. */
+/* Returns the descriptor that signals work for launcher_pump(). Watch it for reading as
+ * long as l exists and call launcher_pump() when it is readable: that delivers answers,
+ * sends waiting requests and restarts the launcher. */
 int launcher_fd(const struct launcher *l);
 void launcher_pump(struct launcher *l);
 /* Returns true if the launcher accepts requests and no executor that an earlier launcher
@@ -68,9 +69,9 @@ void launcher_free(struct launcher *l);
 void launcher_exec(struct launcher *l, const char *id, const void *spec, size_t n,
                    launcher_cb *cb, void *arg);
 
-/* Kills what a dead supervisor has left (its task, its control group) and deletes its
- * folder. If the supervisor still runs, kills it and its task first. Succeeds if the
- * folder does not exist. */
+/* Cleans up after a dead supervisor: kills its task's remaining processes, and deletes
+ * its control group and its folder. If the supervisor still runs, kills it and its task
+ * first. Succeeds if the folder does not exist. */
 void launcher_clean(struct launcher *l, const char *id, launcher_cb *cb, void *arg);
 
 /* ---- workers and helper programs ------------------------------------------------------
@@ -157,8 +158,8 @@ void launcher_listen(struct launcher *l, const char *path, unsigned mode, launch
                      void *arg);
 
 /* Reserves processors ("0,2-3", "" for none) for containers: supervised tasks that run on
- * shared processors do not use the reserved processors. Valid as long as this launcher
- * runs. */
+ * shared processors do not use the reserved processors. The reservation lasts as long as
+ * this launcher runs. */
 void launcher_reserve_cores(struct launcher *l, const char *cpus, launcher_cb *cb,
                             void *arg);
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The program nomad-launcher <executor> <data dir> <alloc dir> (launcher.h).
+/* The main loop of nomad-launcher <executor> <data dir> <alloc dir>, which serves the
+ * agent's requests for privileged operations (launcher.h).
  *
  * The agent starts it with a stream socket as descriptor 3. It performs the operations of
  * ops.tbl.h and nothing else. It exits when the socket closes and then kills workers,
@@ -78,8 +79,8 @@ void child_reset_process(const struct launcher_state *l)
 {
     sigset_t none;
 
-    /* Leave the agent's terminal: its user could stop a root process there between a
-     * check and the action that relies on it. */
+    /* Leave the agent's terminal: otherwise its user could suspend this root process
+     * between a check and the action that relies on it. */
     (void)setsid();
     for (int i = 1; i < NSIG; i++)
         signal(i, SIG_DFL);
@@ -408,8 +409,8 @@ static int serve_process_requests(struct launcher_state *l)
             close(a.fds[i]);
         at += a.f.size;
     }
-    /* Drop the processed frames only once, after the loop: after a fork, the kernel
-     * copies each page that is written. */
+    /* Drop the processed frames only once, after the loop: dropping writes to the buffer,
+     * and after each fork a write causes page copies. */
     nm_buf_drop(&l->in, at);
     return 0;
 }
@@ -680,7 +681,7 @@ static int serve_apply_policy(struct launcher_state *l, struct nm_arena *a,
         close(fd);
     /* If SIGCHLD were ignored, the exit of a child process would not be reported. */
     signal(SIGCHLD, SIG_DFL);
-    /* no core dump of root in a folder that the agent has chosen */
+    /* prevent a core dump with root privileges in a folder that the agent has chosen */
     prctl(PR_SET_DUMPABLE, 0);
     if (chdir("/") < 0)
         return nm_fail(e, -errno, "cannot enter '/': %s", nm_code_text(-errno));

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Opens paths below a folder in which tasks can write. The kernel resolves them with
+/* Opens paths below a folder in which tasks can write. The kernel resolves the paths with
  * openat2(2): neither ".." nor any kind of link leads outside. */
 #include <fcntl.h>
 #include <linux/openat2.h>
@@ -29,7 +29,7 @@ int beneath_chmod(int fd, mode_t mode)
 {
     char self[32];
 
-    /* An O_PATH descriptor can only be changed through /proc. */
+    /* fchmod() does not accept an O_PATH descriptor, so change the mode through /proc. */
     snprintf(self, sizeof self, "/proc/self/fd/%d", fd);
     return chmod(self, mode) < 0 ? -errno : 0;
 }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* All operations of the launcher: O(op, again). again 1: repeating the operation is
- * harmless, so it is sent again if the launcher terminates while it handles it. */
+/* Lists all operations of the launcher: O(op, again). If `again` is 1, repeating the
+ * operation is harmless: the agent sends the request again if the launcher terminates
+ * before it answers. */
 O(NONE, 0)
 O(EXEC, 1)
 O(CLEAN, 1)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads the policy and checks requests against it (policy.h). */
+/* Reads the policy that restricts an agent without root privileges, and checks the
+ * agent's requests to the launcher against it (policy.h). */
 #include "launcher/policy.h"
 
 #include <fcntl.h>
@@ -372,8 +373,8 @@ int policy_check_task(const struct policy *p, const struct exec_spec *s,
           policy_list_allows(p->programs, s->command, NULL, path_is_below)))
         code = policy_refuse(reterr, "without file system isolation, the program",
                              nm_s(s->command), "programs");
-    /* Otherwise everyone who may run jobs could take over the agent with ptrace or
-     * /proc/PID/root. */
+    /* Without a private PID namespace, any user who may run jobs could take over the
+     * agent with ptrace or /proc/PID/root. */
     if (code == 0 && !nm_empty(s->root) && s->uid == agent && !(s->flags & NOMAD_NS_PID))
         code = nm_fail(reterr, -EACCES,
                        "a task that runs as the agent's user needs a private process "

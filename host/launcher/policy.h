@@ -2,10 +2,11 @@
 /* The policy restricts what an agent without root privileges can request from its
  * launcher.
  *
- * Such a launcher is installed set-user-ID root, executable only by the agent's group. A
- * file that only root can write restricts it; its keys are the rows of policy.tbl.h. An
- * agent that runs as root has no restrictions, because it could do everything itself. Use
- * these functions on the launcher's thread; texts are not copied. */
+ * The launcher of such an agent is installed set-user-ID root, executable only by the
+ * agent's group. The policy is a file that only root can write; its keys are the rows of
+ * policy.tbl.h. An agent that runs as root has no restrictions, because it could do
+ * everything itself. Use these functions on the launcher's thread; texts are not copied.
+ */
 #ifndef NM_LAUNCHER_POLICY_H
 #define NM_LAUNCHER_POLICY_H
 
@@ -23,7 +24,8 @@ struct policy {
  * The arena owns the values. Returns -EINVAL with the line in *reterr. */
 int policy_parse(const char *text, struct nm_arena *a, struct policy *ret,
                  struct nm_error *reterr);
-/* Reads the file. Only root may be able to write it. Returns -ENOENT and other errors. */
+/* Reads the policy file, which must be writable only by root. Returns -ENOENT if it does
+ * not exist, or another negative error. */
 int policy_read(const char *path, struct nm_arena *a, struct policy *ret,
                 struct nm_error *reterr);
 
@@ -38,8 +40,9 @@ struct policy_file {
 };
 int policy_reload(const char *path, struct policy_file *f, struct nm_error *reterr);
 
-/* Check a single permission. They return 0 if p is NULL or allows the request. Otherwise
- * they return -EACCES, and *reterr names the policy key that would allow the request. */
+/* Each of the following functions checks a single permission. They return 0 if p is NULL
+ * or allows the request. Otherwise they return -EACCES, and *reterr names the policy key
+ * that would allow the request. */
 int policy_check_user(const struct policy *p, const char *name, int64_t uid,
                       struct nm_error *reterr);
 /* `path` is absolute, without symbolic links and dots. */

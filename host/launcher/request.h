@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The agent's side of the launcher: state and requests. Only request_encode.c and
- * launcher.c include it. */
+/* Declares the agent's state of its connection to the launcher, and its pending requests.
+ * Only request_encode.c and launcher.c include it. */
 #ifndef LAUNCHER_REQUEST_H
 #define LAUNCHER_REQUEST_H
 

@@ -309,10 +309,10 @@ static void executor_kill(const struct launcher_state *l, const struct exec_stat
         (void)syscall(SYS_pidfd_send_signal, fd, SIGKILL, NULL, 0);
 }
 
-/* Kills what a dead supervisor has left. Its task has died with it, but processes that
- * the task had started may still run: they are in its control group. If the supervisor
- * has no state file, nothing is killed: it had no task, and the next start attempt may
- * already use the same control group. */
+/* Kills the processes that remain after a supervisor has died. The task's main process
+ * died with the supervisor, but its descendants may still run in the task's control
+ * group. If the supervisor has no state file, nothing is killed: it had no task, and the
+ * next start attempt may already use the same control group. */
 int op_clean(struct launcher_state *l, const struct op_request *a, struct nm_error *e)
 {
     _cleanup_free_ char *folder =

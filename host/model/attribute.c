@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses and compares typed attributes (recorded answers of Nomad: attribute_parse,
- * constraint_device).
+/* Parses and compares the typed attributes of devices, such as "8 GiB". The rules follow
+ * recorded answers of Nomad (attribute_parse, constraint_device).
  *
  * Two whole numbers with different units are compared as whole numbers of the base unit,
  * so 1500 mW equals 1 W. If one of them is a fraction, they are compared exactly: a long

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Features of the types of health checks. Pure. */
+/* Looks up the features that each type of health check supports. The functions are pure.
+ */
 #ifndef MODEL_CHECK_TYPES_H
 #define MODEL_CHECK_TYPES_H
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Kinds and flags of the rows in the .tbl.h files.
+/* Defines the kinds and flags of the rows that describe API objects in the tables of
+ * model/objects.
  *
  * Kinds and their C types:
  *   BOOL bool  INT int64_t  UINT uint64_t  FLOAT double  DURATION nomad_duration
@@ -125,10 +126,10 @@ struct nm_column {
     uint16_t sorted;
 };
 
-/* In objects of the host, the columns precede the rows, so the schema that a plugin
- * author sees does not contain them. A flag of the first row marks such objects. One
- * additional row ends the array, so that an object without members has a first row
- * too. */
+/* Flag of a schema's first row: the schema belongs to the host, not to a plugin, and its
+ * rows are part of a struct nm_rows. The host-only data precedes the rows, so that the
+ * schema that plugin authors see does not contain it. One additional row ends the array,
+ * so that an object without members has a first row too. */
 #define NM_ROW_OWN (1u << 15)
 struct nm_rows {
     const struct nm_layout *layout;  /* layout.h */

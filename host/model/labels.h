@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Labels of a metric, for env_measure (base/logging/metric.h). */
+/* Builds the list of labels of a metric, for env_measure (base/logging/metric.h). */
 #ifndef NM_LABELS_H
 #define NM_LABELS_H
 

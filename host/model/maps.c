@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Lists and maps in an arena.
+/* Implements the lists and maps that are members of model objects, allocated in an arena.
  *
  * [I1] The capacity of an array is not stored: it is the length, rounded up to a power of
  *      two. Every array that can grow later must therefore be allocated with

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The migration token lets the next node of an allocation read the allocation's disk from
- * the previous node. It is a digest of the allocation ID, keyed with the secret of the
- * previous node. Only the servers and that node know the secret. */
+/* Computes the migration token, which lets the next node of an allocation read the
+ * allocation's disk from the previous node. The token is a digest of the allocation ID,
+ * keyed with the secret of the previous node. Only the servers and that node know the
+ * secret. */
 #include "base/crypto/blake2b.h"
 #include "model/model.h"
 

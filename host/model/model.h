@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* All objects of the API. Each is described once, with one row per field in a .tbl.h
- * file. The C struct, JSON, msgpack, HCL names, defaults, copies, comparison, diff,
- * filter fields and the reference manual are derived from the rows. Pure.
+/* The public header of the module model, which defines all objects of the API. Each
+ * object is described once, with one row per field in a .tbl.h file. The C struct, JSON,
+ * msgpack, HCL names, defaults, copies, comparison, diff, filter fields and the reference
+ * manual are derived from the rows. Pure.
  *
  * Names. An object is `struct nm_<x>` with `nm_<x>_schema`, where <x> is the name of the
  * Go type in snake case (nm_job, nm_task_group, nm_alloc for Allocation, nm_eval for

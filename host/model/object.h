@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Generates code from the tables, one kind of code per inclusion: the C structs with
- * NM_PASS_STRUCT, the presence bits with NM_PASS_ENUM, the schemas with NM_PASS_COLUMNS,
- * _LAYOUTS, _FIELDS and _SCHEMAS (only in objects.c). There is no include guard. */
+/* Defines the macros that generate code from the object tables in model/objects. Each
+ * inclusion generates one kind of code: the C structs with NM_PASS_STRUCT, the presence
+ * bits with NM_PASS_ENUM, the schemas with NM_PASS_COLUMNS, _LAYOUTS, _FIELDS and
+ * _SCHEMAS (only in objects.c). There is no include guard. */
 #include "model/kinds.h"
 
 #if defined(NM_PASS_STRUCT)

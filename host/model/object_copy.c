@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Creates, copies and compares objects. */
+/* Creates, copies and compares model objects of any type, using their schemas. */
 #include "model/layout.h"
 #include "model/walk.h"
 #include "base/text/strings.h"
@@ -353,8 +353,8 @@ static bool equal_member(const struct nomad_field *f, const void *a, uint32_t i,
     }
 }
 
-/* Two maps usually have their keys in the same order. Only if they differ, the keys are
- * searched by hash. */
+/* Compares two maps. They usually have their keys in the same order; keys are searched by
+ * hash only if the order differs. */
 static bool equal_map(const struct nomad_field *f, const void *pa, const void *pb)
 {
     const nomad_map *a = pa, *b = pb;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The schemas of all objects, their layouts, and the order of their sorted members. */
+/* Defines the schemas of all objects, and computes their layouts and the sort order of
+ * their members at startup. */
 #include "model/layout.h"
 #include "model/walk.h"
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Includes all tables; embedded objects come before the objects that contain them. No
- * include guard: object.h includes this file several times. */
+/* Includes all object tables in model/objects; embedded objects come before the objects
+ * that contain them. No include guard: object.h includes this file several times. */
 #include "model/objects/options.tbl.h"
 #include "model/objects/job.tbl.h"
 #include "model/objects/node.tbl.h"

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Values of any type, in an arena. */
+/* Creates, looks up and compares free-form values (struct nm_value), which are allocated
+ * in an arena. */
 #include "model/value.h"
 
 #include <math.h>

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Certificates of a cluster: creates, renews, checks and describes them, and stores
- * nothing.
+/* Creates, renews, checks and describes the certificates of a cluster, without storing
+ * them.
  *
  * Keys are ECDSA P-256. Input and output are PEM texts. The functions share no state, so
  * worker threads can use them. Names, key usages and extensions are those of Nomad 2.0.5,

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Opens connections: resolves the name on a worker thread, then tries one address after
- * the other.
+/* Opens outgoing connections: resolves the host name on a worker thread, then tries one
+ * address after the other.
  *
  * [I1] `done` is called once, in an iteration of its own, unless the dial was canceled.
  * [I2] The struct lives until libuv has called back for all pending operations. */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Connections from descriptors that were opened elsewhere, for example a socket pair with
- * a child process. */
+/* Creates connections from descriptors that were opened elsewhere, for example a socket
+ * pair with a child process. */
 #include "net/internal.h"
 
 #include <unistd.h>

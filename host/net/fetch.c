@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Outgoing HTTP and gRPC requests with libcurl. Each runs on a thread of its own: neither
- * the loop nor the worker threads, which write the Raft log, may wait for a remote
- * server.
+/* Sends HTTP and gRPC requests to other servers with libcurl. Each request runs on a
+ * thread of its own: neither the loop nor the worker threads, which write the Raft log,
+ * may wait for a remote server.
  *
  * The thread and the loop share the request's struct job. Whichever of the two finishes
  * last frees it.
@@ -22,7 +22,8 @@
 #define SECONDS_MAX 15L
 #define AT_ONCE 32
 
-/* number of threads for which the loop waits; only the loop uses it */
+/* number of requests that are neither completed nor canceled; only the loop thread uses
+ * it */
 static size_t under_way;
 
 struct job {

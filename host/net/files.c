@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Files of the agent's environment, all below one root folder. */
+/* Implements the file operations of the agent's environment (struct nm_env), on the files
+ * below one root folder. */
 #include "net/internal.h"
 #include "net/lane.h"
 

@@ -51,7 +51,8 @@ struct net_loop {
     net_measure_fn *measure; /* NULL: metrics are not collected */
     void *measure_arg;
     struct net_workers *workers; /* NULL until the first net_lane_work() */
-    /* input buffer, lent to the connection that is read: [I3] of conn.c */
+    /* input buffer that the loop lends to whichever connection it is reading: [I3] of
+     * conn.c */
     struct nm_buf spare;
 };
 

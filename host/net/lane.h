@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Worker threads in separate groups (lanes) that do not delay each other. nm_env.work
  * uses the four threads of libuv, which are for short work. Work whose duration depends
- * on a client has threads of its own, and so do writes to the Raft log, because every
- * commit waits for them. */
+ * on the input of an API client runs in a lane. Writes to the Raft log also have a lane,
+ * because every commit waits for them. */
 #ifndef NET_LANE_H
 #define NET_LANE_H
 

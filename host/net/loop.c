@@ -20,7 +20,8 @@
 
 /* time budget for timers in one iteration; the last timer may exceed it */
 #define TIMERS_NS NM_MILLISECOND
-/* An iteration runs DEFERRED_MIN deferred calls, and more until DEFERRED_NS are over. */
+/* Each loop iteration runs up to DEFERRED_MIN deferred calls regardless of the time, then
+ * continues until DEFERRED_NS has elapsed. */
 #define DEFERRED_MIN 16
 #define DEFERRED_NS (NM_MILLISECOND / 2)
 /* At most this many deferred calls are postponed to a later iteration, so that a flood of

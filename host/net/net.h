@@ -30,9 +30,9 @@ int net_env(struct net_loop *l, const char *root, struct nm_env **ret,
 /* Makes sync() of an environment do nothing, for files that need not survive a crash of
  * the machine (`nomad agent -dev`). */
 void net_env_disable_sync(struct nm_env *env);
-/* Returns an environment with the files below `root` that cannot change them: writing,
- * renaming and removing report success and do nothing. Use it to inspect the files of
- * another process. */
+/* Returns a read-only environment for the files below `root`: writing, renaming and
+ * removing report success and do nothing. Use it to inspect the files of another process.
+ */
 struct nm_env *net_env_read_only(struct net_loop *l, const char *root);
 
 /* Creates a folder with this mode, and its missing parents. Succeeds if it exists. Needs
@@ -54,8 +54,8 @@ int net_file_save(const char *path, const void *p, size_t n, int mode);
 int net_signal(struct net_loop *l, int signum, void (*fn)(int signum, void *arg),
                void *arg);
 
-/* Calls fn(arg) whenever fd is readable. The caller keeps the descriptor and must stop
- * the watch before closing it; fn may do so. */
+/* Calls fn(arg) whenever fd is readable. The caller still owns the descriptor and must
+ * stop the watch before closing it. The callback may stop the watch. */
 struct net_watch;
 struct net_watch *net_watch(struct net_loop *l, int fd, void (*fn)(void *arg), void *arg);
 void net_watch_stop(struct net_watch *w); /* ignores NULL */
@@ -147,8 +147,8 @@ int net_tls_new(const struct net_tls_options *o, struct net_tls **ret,
                 struct nm_error *reterr);
 void net_tls_free(struct net_tls *t); /* ignores NULL */
 /* Switches a connection to TLS, as the server. Input that was received but not processed
- * is the start of the TLS data. `ask`: require a certificate from one of our authorities.
- */
+ * is the start of the TLS data. If `ask` is true, the client must present a certificate
+ * from one of our certificate authorities. */
 void net_tls_accept(struct net_conn *c, struct net_tls *t, bool ask);
 /* Switches a connection to TLS, as the client. The peer's certificate must come from one
  * of our authorities and be valid for this name ("": any name). */

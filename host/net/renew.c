@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Renews certificates. cert.h describes the proof. */
+/* Renews TLS certificates. cert.h describes how the requester proves that it may renew a
+ * certificate. */
 #include "net/cert.h"
 
 #include <openssl/err.h>
@@ -235,7 +236,7 @@ static bool renew_set_dates(X509 *x, const X509 *old, const X509 *issuer, int64_
     if (!ASN1_TIME_set(X509_getm_notBefore(x), now - life / SLACK_SHARE) ||
         !ASN1_TIME_set(X509_getm_notAfter(x), end))
         return false;
-    /* A certificate must not be valid for longer than its issuer's. */
+    /* The new certificate must not expire later than the certificate of its issuer. */
     return ASN1_TIME_compare(X509_get0_notAfter(x), X509_get0_notAfter(issuer)) <= 0 ||
            X509_set1_notAfter(x, X509_get0_notAfter(issuer)) == 1;
 }

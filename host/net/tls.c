@@ -69,8 +69,8 @@ static int tls_parse_version(const char *name)
 }
 
 /* Sets the cipher suites for versions before TLS 1.3 (those of 1.3 are always enabled).
- * `names` are separated by commas and are those of the standards
- * ("TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256") or OpenSSL's. */
+ * `names` is a comma-separated list of standard names
+ * ("TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256") or OpenSSL names. */
 static int tls_set_ciphers(SSL_CTX *ctx, const char *names, struct nm_error *e)
 {
     STACK_OF(SSL_CIPHER) *all = SSL_CTX_get_ciphers(ctx);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The worker threads of net/lane.h. The threads of a lane start when the lane receives
- * its first work item.
+/* Runs work items on separate groups of worker threads, the lanes of net/lane.h. The
+ * threads of a lane start when the lane receives its first work item.
  *
  * [W1] While work of other tenants waits, a tenant has at most one thread of a lane.
  * [W2] The lock protects struct net_workers, except `pending`, which only the loop uses.

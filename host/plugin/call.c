@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Calls to a worker: sent at once or when the worker is ready, and answered exactly once.
- */
+/* Sends calls to a plugin's worker process, at once or when the worker is ready, and
+ * enforces their deadlines. Each call is answered exactly once. */
 #include "plugin/internal.h"
 
 /* Removes the call from the list, reports its result, and frees it. */
@@ -32,9 +32,9 @@ static const bool may_repeat[] = {
 #undef M
 };
 
-/* A command inside a task has its own thread in the worker, and may wait for a program
- * that never ends. If the command misses its deadline, only this call fails: all other
- * tasks of the driver continue. The worker is told to cancel the command. */
+/* If the late call runs a command inside a task, fails only this call, so that all other
+ * tasks of the driver continue. Such a command has its own thread in the worker, and may
+ * wait for a program that never exits. The worker is told to cancel the command. */
 static bool call_fail_late_exec(struct pcall *c)
 {
     char reason[512], took[40];

@@ -108,7 +108,8 @@ static void cli_print_fields(const struct pw_schema *s, int depth)
 
 static void cli_print_plugin(const struct plugin_image *im, const struct pw_plugin *d)
 {
-    /* a bridge is never configured by its own name */
+    /* a bridge has no settings under its own name: they are given under the name of the
+     * external program */
     bool others = d->for_programs && !im->foreign;
 
     printf("Name     = %s\nKind     = %s\nVersion  = %s\n", d->name,

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Commands inside tasks, for the client: calls whose streams stay open. */
+/* Lets the client run a command inside a task through the task's driver, and streams the
+ * command's input and output. */
 #include "plugin/internal.h"
 
 struct driver_exec {

@@ -22,7 +22,7 @@ struct run {
     uint64_t id;
     struct proc *pr; /* NULL: the supervisor has ended */
     struct plugins *all;
-    int64_t seq;                  /* number of the command at the supervisor */
+    int64_t seq; /* sequence number that identifies the command to the supervisor */
     struct net_conn *in, *out[2]; /* a terminal is both `in` and out[0] */
     int master; /* descriptor of the terminal, used to resize it; -1: no terminal */
     bool started, ended, answered, timed_out, unwanted;

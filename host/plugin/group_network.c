@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Calls to drivers that affect all tasks of the node: networks of allocations, and the
- * shared processors. */
+/* Sends the driver calls that are not about a single task: creating and removing an
+ * allocation's network, and setting the shared CPU cores. */
 #include "plugin/internal.h"
 
 #define NETWORK_NS (2 * 60 * NM_SECOND)

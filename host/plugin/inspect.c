@@ -19,7 +19,8 @@
 #include "plugin/protocol.h"
 
 /* ---- files ------------------------------------------------------------------------- */
-/* Searches in the directories of a build tree first, then in those of an installation. */
+/* Tries `places` in order. Callers list the directories of a build tree before those of
+ * an installation. */
 char *program_find_file(const char *const *places, const char *name, int mode)
 {
     char dir[4096], *slash;
@@ -120,7 +121,8 @@ static int worker_receive_frame(int fd, struct nm_buf *in, struct pw_header *h,
     return k < 0 ? (int)k : 0;
 }
 
-/* Returns the description, or the reason why there is none. */
+/* Receives the plugin's description from the worker into *ret. On failure, returns a
+ * negative code and stores the reason in *e. */
 static int worker_receive_description(int fd, struct nm_arena *a, struct pw_plugin **ret,
                                       struct nm_error *e)
 {

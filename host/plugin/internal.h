@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The agent's side of plugins, for the files of this module. States of a plugin:
+/* Internal declarations of the module plugin: the agent's records of plugins, workers,
+ * calls and tasks. States of a plugin:
  *
  *             launcher answers        HELLO            INIT answered
  *    DOWN ------------------> HELLO ---------> INIT ----------------> RUNNING
@@ -92,7 +93,7 @@ struct pcall {
  * socket is closed and the process has exited. */
 struct link {
     struct nm_list item;
-    struct plugin *p; /* NULL: released by the plugin */
+    struct plugin *p; /* NULL after link_release() */
     struct plugins *all;
     struct net_conn *conn;
     struct net_watch *ended;
@@ -181,7 +182,7 @@ struct pcall *plugin_call(struct plugin *p, enum pw_type type,
 void call_send(struct pcall *c);
 /* Sets the deadline, counted from now. */
 void call_set_deadline(struct pcall *c, int64_t ns);
-/* Ignores the response: `done` is not called any more. */
+/* Abandons the call: its response is ignored, and `done` is not called. */
 void call_drop(struct pcall *c);
 void call_handle_response(struct plugin *p, const struct pw_header *h,
                           const uint8_t *body);

@@ -48,7 +48,8 @@ void link_kill(struct link *l)
     }
 }
 
-/* Releases the worker of a plugin. If `kill` is set, the worker is killed at once. */
+/* Detaches the worker from its plugin and closes the worker's socket. If `kill` is set,
+ * the worker is also killed at once. */
 void link_release(struct plugin *p, bool kill)
 {
     struct link *l = p->link;
@@ -594,7 +595,7 @@ static void plugin_release_worker(struct plugin *p, const char *reason)
     else if ((p->kind == NOMAD_DRIVER || plugin_has(p, "fingerprint") ||
               (p->kind == NOMAD_SECRETS && p->state == PLUGIN_BAD)) &&
              p->all->ev.fingerprint && !p->all->closing &&
-             (p->desc || !p->image.foreign) /* it has reported that it is a driver */)
+             (p->desc || !p->image.foreign) /* known to be a driver */)
         p->all->ev.fingerprint(p, &(nomad_map){ 0 },
                                p->state == PLUGIN_BAD ? NOMAD_UNDETECTED
                                                       : NOMAD_UNHEALTHY,
@@ -642,7 +643,7 @@ void plugin_disable(struct plugin *p, const char *reason)
     plugin_release_worker(p, reason);
 }
 
-/* Disables the plugin because another one with the same name comes first. */
+/* Disables `p` because the plugin `to` has the same name and takes precedence. */
 static void plugin_yield_name(struct plugin *p, const struct plugin *to)
 {
     struct nm_error e = { 0 };

@@ -7,9 +7,10 @@
  * of drivers are recovered. Calls about one task run one after another; different tasks
  * do not wait for each other.
  *
- * All functions run on the loop thread. Each callback is called exactly once, from the
- * loop, never from inside the call. docs/internals/decisions.md has the rules for
- * loading. */
+ * All functions run on the loop thread. The completion callback of a call runs exactly
+ * once, from the loop, never from inside the call. Functions that cancel a call or free a
+ * handle document the exceptions. docs/internals/decisions.md has the rules for loading.
+ */
 #ifndef NM_PLUGIN_H
 #define NM_PLUGIN_H
 
@@ -39,7 +40,8 @@ struct plugin_settings {
     const struct nm_value *config; /* a map, or NULL */
     const char *isolation;         /* "worker" (also NULL) or "inline" */
     nomad_strings args; /* arguments of a program that uses Nomad's plugin protocol */
-    bool by_name; /* the configuration names the plugin: a missing one is reported */
+    /* the configuration names the plugin, so it is reported if the plugin is missing */
+    bool by_name;
 };
 
 /* Returns true if a block with the name `given` configures the plugin. The block can use
@@ -50,7 +52,8 @@ bool plugin_settings_are_for(const char *given, int kind, const char *name);
 struct plugins_options {
     struct net_loop *loop;
     struct launcher *launcher;
-    /* directories of plugins, NULL-terminated; the first plugin of a name wins */
+    /* directories of plugins, NULL-terminated; if several plugins have the same name, the
+     * first is used */
     const char *const *dirs;
     const struct plugin_settings *settings;
     size_t settings_n;
@@ -77,7 +80,8 @@ struct plugins_events {
      * "driver.x.version" -> "1". */
     void (*fingerprint)(struct plugin *p, const nomad_map *attrs, int health,
                         const char *description, void *arg);
-    /* All plugins found at the start have sent their first fingerprint. */
+    /* Called once, when the agent no longer waits for the first fingerprint of any plugin
+     * found at the start. */
     void (*settled)(void *arg);
     /* Reports the devices of the node, struct nomad_device_group, valid during the call.
      * If they are unknown, `groups` is NULL and `reason` is the reason. */
@@ -107,7 +111,8 @@ struct plugin_info {
     const char *error; /* reason why the plugin cannot be used, or "" */
     uint64_t restarts;
 };
-/* Returns the i-th plugin, usable or not. Returns false after the last one. */
+/* Fills *ret with the description of the i-th plugin, usable or not. Returns false if `i`
+ * is past the last plugin. */
 bool plugins_info(const struct plugins *p, size_t i, struct plugin_info *ret);
 struct plugin *plugins_find(struct plugins *p, int kind, const char *name);
 const char *plugin_name(const struct plugin *p);
@@ -124,7 +129,7 @@ uint32_t plugin_driver_isolation(const struct plugin *p);
  * the task's image or of the node, not to the file at that path in the task directory. */
 bool plugin_driver_hides(const struct plugin *p, const char *path);
 /* For drivers with NOMAD_GROUP_NETWORK: creates the network namespace of an allocation.
- * The path is "" if there is none. */
+ * `fn` receives the path of the namespace, or "" if there is none. */
 void plugin_driver_network(struct plugin *p, const char *alloc_id, const char *hostname,
                            void (*fn)(const struct nm_error *e, const char *path,
                                       void *arg),
@@ -257,7 +262,9 @@ struct secret_question {
     uint32_t verb;              /* enum nomad_secrets_verb */
     const char *path, *version; /* version NULL: the newest */
     nomad_map parameters;
-    bool plain; /* return only the members, as text */
+    /* READ returns the members of the secret as strings, not the response of the store's
+     * own API */
+    bool plain;
     /* mark (such as the version) of the value that the caller already has, or NULL */
     const char *have;
     /* longest wait for a value that differs from `have`, in nanoseconds */
@@ -295,8 +302,8 @@ bool plugin_secret_has_fingerprint(const struct plugin *p);
 
 /* ---- service catalogs -------------------------------------------------------------- */
 /* The client computes the differences between wanted and registered services
- * (nomad/discovery.h). Objects are those of the header, with their sizes; identities are
- * passed as text. */
+ * (nomad/discovery.h). These functions use the structs of that header, with their `size`
+ * members set; identities are passed as text. */
 struct catalogue_change {
     bool remove;
     const struct nomad_service *service;
@@ -351,14 +358,15 @@ struct device_grant { /* valid during the call */
 typedef void device_grant_cb(const struct nm_error *e, const struct device_grant *g,
                              void *arg);
 struct device_call;
-/* Returns what a task needs to use these units of one device group. */
+/* Asks the plugin to reserve the units `ids` of one device group. `cb` receives what a
+ * task needs to use these units. */
 struct device_call *plugin_device_reserve(struct plugin *p, const nomad_strings *ids,
                                           device_grant_cb *cb, void *arg);
 void device_call_cancel(struct device_call *c); /* `cb` is not called */
 /* `values` has struct nomad_device_value, valid during the call. */
 typedef void device_values_cb(const struct nm_error *e, const nm_list *values, void *arg);
 void plugin_device_values(struct plugin *p, device_values_cb *cb, void *arg);
-/* Returns true if a measurement is possible now. */
+/* Returns true if the plugin is running and can report statistics of its devices. */
 bool plugin_device_measures(const struct plugin *p);
 
 /* ---- volumes --------------------------------------------------------------------------
@@ -427,7 +435,8 @@ struct logs_answer { /* valid during the call */
     uint32_t refused; /* rejected lines */
     const char *why;  /* explains `code`, or why the first line was rejected */
 };
-/* If `e` is set, the call did not reach the plugin. */
+/* If `e` is set, the plugin returned no result, for example because its worker exited or
+ * the deadline passed. The plugin may still have received the batch. */
 typedef void logs_cb(const struct nm_error *e, const struct logs_answer *r, void *arg);
 struct logs_call;
 struct logs_call *plugin_logs_send(struct plugin *p, const struct nomad_log_batch *b,

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Schemas of plugins: checked before use, sent from the worker to the agent, rebuilt
- * there with new offsets, and used to decode settings with defaults. */
+/* Handles the schemas of plugins: checks them, transfers them from the worker to the
+ * agent, and decodes settings with their defaults. The agent rebuilds each schema with
+ * new offsets. */
 #include "plugin/plugin.h"
 #include "plugin/protocol.h"
 
@@ -227,8 +228,9 @@ static const struct nomad_field *schema_get_label_field(const struct nomad_schem
     return NULL;
 }
 
-/* Adds defaults to a block, a list of blocks, or blocks by their label, { "/data": [ { }
- * ] }, as job files have them. The label becomes a member. */
+/* Adds defaults to a block, a list of blocks, or a map from labels to blocks, such as {
+ * "/data": [ { } ] }, which is how job files represent labeled blocks. The label becomes
+ * a member of its block. */
 static struct nm_value *value_add_defaults_to_blocks(const struct nomad_schema *s,
                                                      const struct nm_value *v,
                                                      struct nm_arena *a, int depth)

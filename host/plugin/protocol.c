@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Frames between the agent and a worker, and the schemas of their bodies. */
+/* Encodes and decodes the frames that the agent and a plugin's worker exchange, and
+ * defines the schemas of their bodies. */
 #include "plugin/protocol.h"
 
 _Static_assert(sizeof(struct pw_header) == 16,

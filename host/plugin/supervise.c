@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Processes of tasks: implements the exec_* services of the worker.
+/* Starts, stops and tracks the supervised processes of tasks: the agent's side of the
+ * exec_* services that drivers call.
  *
- * exec_start goes to the launcher, which starts a supervisor. From then on the agent has
- * the supervisor's socket (executor/control.h), so it sees an exit even while the
- * plugin's worker is being replaced. */
+ * For exec_start, the launcher starts a supervisor (nomad-executor). From then on the
+ * agent is connected to the supervisor's socket (executor/control.h), so it sees an exit
+ * even while the plugin's worker is being replaced. */
 #include <signal.h>
 
 #include "base/logging/log.h"
@@ -202,7 +203,7 @@ void proc_free(struct proc *pr)
 /* ---- exec_start -------------------------------------------------------------------- */
 struct proc_start {
     struct nm_list item; /* member of all->starts */
-    struct plugin *p;    /* NULL: the agent is ending */
+    struct plugin *p;    /* NULL: the agent is shutting down */
     struct link *link;   /* worker that sent the request */
     /* looked up again by its ID, because the task may have been freed */
     struct driver_task *t;
@@ -283,7 +284,8 @@ static void spec_set_limits(struct exec_spec *x, const struct pw_spec *s,
     x->cgroup_v1 = s->cgroup_v1;
     x->cgroup_v2 = s->cgroup_v2;
     x->cpuset = rs->cpuset;
-    /* always set, because a CPU weight does not limit other tasks */
+    /* The CPU weight is set even without NOMAD_CGROUP, because a weight is not a limit.
+     */
     x->cpu_shares = rs->cpu_mhz;
     if (!(s->flags & NOMAD_CGROUP))
         return;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tasks of drivers, for the client.
+/* Lets the client start, recover, signal, stop and destroy tasks through a driver plugin
+ * (the agent's side).
  *
  * [T1] After driver_task_free() or _destroy(), nothing about the task is reported any
  * more.
@@ -404,9 +405,9 @@ static void tcall_on_destroyed(const struct nm_error *e, const uint8_t *body, si
         tcall_send_start(c);
 }
 
-/* Continues a start whose worker has exited. The next worker has searched for the task
- * and reports that it runs, that its state is not known yet, or that it was never
- * started. */
+/* Continues the start of a task after the worker exited during that start. The next
+ * worker has searched for the task and reports that the task runs, that its state is not
+ * known yet, or that it was never started. */
 static void tcall_on_recovered(const struct nm_error *e, const uint8_t *body, size_t n,
                                void *arg)
 {

@@ -1,15 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* One connection through the proxy: a plain socket to the task, and a TLS socket to
- * another proxy.
+/* Relays one connection through the proxy, between a plain socket to the task and a TLS
+ * socket to another proxy.
  *
  *   inbound:   HANDSHAKE ── rules allow the peer ──► CONNECT ──► RELAY
  *   upstream:  CONNECT ──► HANDSHAKE ── the peer is the service ──► RELAY
  *                 ^───────────┴── failure: the next endpoint
  *
- * Each direction has one buffer, and reads only while that is empty: a slow receiver
- * slows its sender. End of file in one direction is forwarded, and the other direction
- * stays open. After an error both sockets are reset, so that neither side mistakes a
- * truncated stream for a complete one. */
+ * Each direction has one buffer, and reads only while this buffer is empty: a slow
+ * receiver slows its sender. End of file in one direction is forwarded, and the other
+ * direction stays open. After an error both sockets are reset, so that neither side
+ * mistakes a truncated stream for a complete one. */
 #include <netinet/tcp.h>
 #include <openssl/err.h>
 #include <openssl/x509v3.h>

@@ -17,7 +17,8 @@
 /* Decodes and checks the text of the file. The caller frees *ret with nm_unref(). */
 int proxy_config_parse(const char *text, size_t n, struct nm_proxy_config **ret,
                        struct nm_error *reterr);
-/* Returns true if the first rule that matches the SPIFFE ID allows its connections. */
+/* Finds the first rule that matches the SPIFFE ID `identity`, and returns true if that
+ * rule allows the connection. */
 bool proxy_config_allows(const struct nm_proxy_config *config, const char *identity);
 
 /* Serves connections. After SIGINT or SIGTERM it accepts no more, and returns when the

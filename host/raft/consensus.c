@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Drives the Raft engine and does what each of its steps requires (internal.h has a
- * picture and the list of guards; start_stop.c starts and stops it). */
+/* Drives the Raft engine (libraft): after each of its steps, writes the log, sends
+ * messages, and applies committed entries. internal.h has a picture and the list of
+ * guards; start_stop.c starts and stops the engine. */
 #include "raft/internal.h"
 
 #include "base/logging/log.h"
 
-#define APPLY_MAX 256u /* entries applied in one loop iteration ... */
-/* ... or for this time, which the last entry may exceed */
+#define APPLY_MAX 256u /* most entries that one loop iteration applies */
+/* time budget for applying entries in one loop iteration; the last entry may exceed it */
 #define APPLY_NS (NM_MILLISECOND / 2)
 #define SEND_BYTES (1u << 20) /* bytes of entries in one message */
 
@@ -178,7 +179,7 @@ static void consensus_on_entries_written(void *arg, int r)
 
     (void)r;
     nm_list_del(&w->link);
-    /* [G5] entries that were replaced in the meantime are not reported */
+    /* [G5] Do not report entries as durable if they were replaced during the write. */
     while (!c->installing && k < w->n &&
            consensus_term_at(c, w->index + k) == w->terms[k] &&
            clog_get(&c->log, w->index + k))
@@ -354,10 +355,10 @@ bool configuration_has_sole_voter(const struct raft_configuration *conf, uint64_
     return me && voters == 1;
 }
 
-/* [G7] A follower that is the only voter is about to make itself leader in a term in
- * which it may have led before. This function lets it vote for itself in the next term
- * first. After granting a vote, the engine would wait for the candidate to lead. Here the
- * candidate is this server, so the wait is skipped. */
+/* [G7] If this server is a follower and the only voter, makes it vote for itself in the
+ * next term. Otherwise the engine would make it leader in a term in which it may have led
+ * before. After granting a vote, the engine would wait for the candidate to lead. Here
+ * the candidate is this server, so the wait is skipped. */
 static void consensus_begin_own_term(struct consensus *c)
 {
     raft_time now = (raft_time)(env_mono(c->env) / NM_MILLISECOND);
@@ -386,9 +387,9 @@ static void consensus_begin_own_term(struct consensus *c)
 /* number of election timeouts without a leader after which the reason is logged */
 #define SILENT_ELECTIONS 10
 
-/* [G13] Lets a follower that lacks committed entries wait instead of becoming a
- * candidate. The follower forgets its leader, because the engine rejects vote requests as
- * long as it knows a leader. */
+/* [G13] Keeps a follower that lacks committed entries from becoming a candidate, and
+ * returns true in that case. The follower forgets its leader, because the engine rejects
+ * vote requests as long as it knows a leader. */
 static bool consensus_waits_for_committed(struct consensus *c, raft_time now)
 {
     struct raft *r = &c->raft;
@@ -413,7 +414,7 @@ static bool consensus_waits_for_committed(struct consensus *c, raft_time now)
     return true;
 }
 
-/* [G16] Returns a candidate to the pre-vote phase. */
+/* [G16] Moves a candidate back to the pre-vote phase. */
 static void candidate_repeat_pre_vote(struct consensus *c)
 {
     if (raft_state(&c->raft) == RAFT_CANDIDATE)
@@ -475,11 +476,12 @@ static unsigned consensus_election_place(const struct consensus *c, uint64_t lea
     return place;
 }
 
-/* The engine would wait for the election timeout, and rejects vote requests as long as it
- * knows a leader. So this function clears the leader and shortens the timeout. The first
- * server in the election order starts an election when the others have noticed the loss,
- * too. Each later server starts an eighth of an election timeout after the previous one,
- * if there is no leader by then. */
+/* If the leader has closed its connection, clears the engine's record of the leader and
+ * shortens the election timeout. The engine would wait for the full timeout, and rejects
+ * vote requests as long as it knows a leader. The first server in the election order
+ * starts an election when the others have noticed the loss, too. Each later server starts
+ * an eighth of an election timeout after the previous one, if there is no leader by then.
+ */
 void consensus_receive_closed(struct consensus *c, uint64_t id)
 {
     struct raft *r = &c->raft;
@@ -555,7 +557,7 @@ void consensus_finish_apply(struct consensus *c, const struct nm_error *e)
     nm_assert_loop();
     assert(c->delayed.running);
     if (c->dead || c->stopping)
-        return; /* consensus_free calls the callback */
+        return; /* consensus_free() calls the callback */
     if (e) {
         char text[sizeof e->what + 200];
 

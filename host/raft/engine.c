@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Checks the engine before it is used: whether its version is supported, and whether the
- * bytes that it will decode are complete. */
+/* Guards the use of the Raft engine (libraft): checks its version and struct layout, and
+ * checks encoded configurations before the engine decodes them. */
 #include "raft/internal.h"
 
 _Static_assert(RAFT_VERSION_NUMBER == 2201,
@@ -72,8 +72,8 @@ void engine_reset_progress(struct raft *r, raft_id id, raft_index index)
     p->snapshot_sent = UINT64_MAX;
 }
 
-/* Creates a test engine that leads three servers, and checks that its progress records
- * match struct engine_progress. */
+/* Creates a test engine that leads three servers, and returns true if its progress
+ * records match struct engine_progress. */
 static bool engine_check_progress_layout(void)
 {
     struct raft *r = nm_alloc(sizeof *r);

@@ -74,7 +74,7 @@
 #include "raft/raft.h"
 #include "wal/wal.h"
 
-/* Memory that several entries share. The last of them frees it. */
+/* Memory that several entries share. It is freed with the last of these entries. */
 struct c_batch {
     void *p;
     size_t entries;
@@ -106,8 +106,8 @@ void clog_append(struct c_log *l, const struct c_entry *e); /* Takes over e->dat
 void clog_entry_done(struct c_entry *e);
 /* Removes the entries from index `from` on. */
 void clog_truncate(struct c_log *l, uint64_t from);
-/* Removes at most `most` entries before `first`, fewer if they are large. Returns false
- * if more are left. */
+/* Removes at most `most` entries before the index `first`, fewer if they are large.
+ * Returns false if entries before `first` remain. */
 bool clog_remove_before(struct c_log *l, uint64_t first, size_t most);
 void clog_reset(struct c_log *l, uint64_t first);
 
@@ -274,7 +274,7 @@ struct consensus {
      * this server yet [G11] */
     int64_t began;
     /* monotonic time since which this server has been leader without requesting a
-     * transfer of leadership */
+     * transfer of leadership; after such a request it lies in the future */
     int64_t leader_since;
     /* The last entry that is known to be committed anywhere [G13]. The term is a lower
      * bound. */

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The part of the log that is in memory: from some entries before the last snapshot to
- * the end. The engine stores only terms; the entries that it sends are read here. */
+/* Stores the in-memory part of the Raft log, from some entries before the last snapshot
+ * to the newest entry. The engine stores only terms, so the entries that it sends are
+ * read from here. */
 #include "raft/internal.h"
 
 void clog_done(struct c_log *l)

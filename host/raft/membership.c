@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Changes the servers of the cluster. One change at a time, the others wait in a queue.
+/* Adds servers to the Raft configuration, removes them, and transfers leadership. One
+ * membership change runs at a time; the others wait in a queue.
  *
  *   voter    spare -> (catches up, in rounds) -> voter
  *   standby  at once; a voter is demoted
@@ -254,9 +255,9 @@ int consensus_transfer_leadership(struct consensus *c, uint64_t id)
     nm_assert_loop();
     ev.transfer.server_id = id;
     /* [G11] The other server is asked to start an election at once, even if it has
-     * received our messages recently. If it does not take over, the request may be
-     * delayed and still arrive, so this leader has no lease until that can no longer
-     * happen. */
+     * received our messages recently. Even if that server does not become leader now, a
+     * delayed request could still start an election. So this leader gives up its lease
+     * until the request can no longer arrive. */
     c->leader_since = env_mono(c->env) + 6 * c->o.election_ns;
     r = consensus_step(c, &ev);
     if (r != 0) /* no server was asked */

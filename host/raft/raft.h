@@ -112,7 +112,7 @@ int consensus_start(struct consensus *c, struct nm_error *reterr);
 /* Returns the percentage of the log found at startup that has been applied again, or -1
  * if all of it has been applied. Entries that a leader has replaced do not count. */
 int consensus_recovered_percent(const struct consensus *c);
-/* Returns the index of the last applied entry; 0: there is no state yet. */
+/* Returns the index of the last applied entry, or 0 if there is no state yet. */
 uint64_t consensus_get_applied(const struct consensus *c);
 /* Forms a cluster of these servers, which include this one. It does the same as
  * `bootstrap`, but later, when the servers are known. One server calls it; the others
@@ -135,13 +135,14 @@ typedef void consensus_cb(void *arg, const struct nm_error *e, uint64_t index);
  * proposed together. */
 void consensus_submit(struct consensus *c, struct nm_buf *take, consensus_cb *cb,
                       void *arg);
-/* Calls back once everything that was submitted before is applied, if this server is
- * still the leader. Linearizable reads are based on this. */
+/* Calls `cb` when all entries that were submitted earlier are applied. `cb` receives an
+ * error if this server is no longer the leader. Linearizable reads are based on this. */
 void consensus_barrier(struct consensus *c, consensus_cb *cb, void *arg);
 
-/* Delays the entries after the current one. Call it inside apply if the entry takes
- * seconds to apply, such as a whole state from a snapshot. Consensus continues in the
- * meantime, but nothing is applied until consensus_finish_apply() is called. */
+/* Delays applying the entries after the current one. Call it inside the `apply` callback
+ * if the entry takes seconds to apply, for example if it restores a whole state from a
+ * snapshot. Consensus continues in the meantime, but nothing is applied until
+ * consensus_finish_apply() is called. */
 void consensus_delay_apply(struct consensus *c);
 /* Reports that the delayed entry or snapshot has been applied; its submitter is then
  * called back. `e` is not NULL if the state could not be restored from a snapshot: the
@@ -163,12 +164,14 @@ void consensus_receive_closed(struct consensus *c, uint64_t id);
 int64_t consensus_peer_silence_ns(const struct consensus *c, uint64_t id);
 
 bool consensus_is_leader(const struct consensus *c);
-/* Returns true if this server is the leader and no other server can be. Every write whose
- * result a client has received is then applied here, or is among the entries known to be
- * committed. If the function returns false, this is not guaranteed: use a barrier. */
+/* Returns true if this server is the leader and no other server can have become leader.
+ * Every write whose result a client has received is then applied here, or is among the
+ * entries known to be committed. If the function returns false, this is not guaranteed:
+ * use a barrier. */
 bool consensus_has_lease(const struct consensus *c);
-/* Reports that the connection for messages to server `id` has closed: that server may
- * believe that this server is gone. */
+/* Reports that the connection for messages to server `id` has closed. That server may
+ * assume that this server is down, so its earlier answers no longer count for the lease.
+ */
 void consensus_send_closed(struct consensus *c, uint64_t id);
 /* Returns the ID of the leader, or 0 if it is unknown. *ret_address (can be NULL) is
  * valid until the next loop iteration. */
@@ -215,7 +218,7 @@ struct consensus_stats {
     uint64_t configuration_index; /* index of the current configuration */
     bool configuration_pending;   /* the current configuration is not committed yet */
     uint64_t bad_messages;
-    /* since the last message of the leader; 0 on the leader, -1: never */
+    /* time since the last message from the leader; 0 on the leader, -1: never */
     int64_t last_contact_ns;
 };
 void consensus_get_stats(const struct consensus *c, struct consensus_stats *ret);

@@ -300,7 +300,8 @@ static bool consensus_must_not_vote_yet(const struct consensus *c,
 bool consensus_has_lease(const struct consensus *c)
 {
     const struct raft_configuration *conf = &c->raft.configuration;
-    /* the clocks of two servers run at slightly different speeds */
+    /* Use only 7/8 of the election timeout, because the clocks of two servers run at
+     * slightly different speeds. */
     int64_t since = env_mono(c->env) - c->o.election_ns * 7 / 8;
     unsigned voters = 0, near = 0;
 

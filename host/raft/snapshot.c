@@ -27,8 +27,8 @@
 /* A server is idle if it applies fewer than IDLE_BYTES within IDLE_NS. */
 #define IDLE_NS (3 * NM_SECOND)
 #define IDLE_BYTES (32u << 10)
-/* An idle server takes a snapshot if the log has 1/IDLE_SHARE of the size of the state.
- */
+/* An idle server takes a snapshot if the log since the last snapshot has reached
+ * 1/IDLE_SHARE of the size of the state. */
 #define IDLE_SHARE 16u
 /* The default of snapshot_entries. With a higher value, an idle server takes no early
  * snapshots, because the operator wants to keep the log. */
@@ -38,7 +38,7 @@
 #define SNAPSHOT_RETRY_MAX_NS (5 * NM_MINUTE)
 /* If a transfer makes no progress for this long, another offer can replace it. */
 #define TRANSFER_STALE_NS (5 * NM_SECOND)
-/* the same, if the sender is no longer the leader */
+/* like TRANSFER_STALE_NS, but for a transfer whose sender is no longer the leader */
 #define TRANSFER_DEPOSED_NS NM_SECOND
 
 /* ---- creating ---------------------------------------------------------------------- */
@@ -76,7 +76,8 @@ static void creation_finish(struct consensus *c, int r)
     cb(c->snap_arg, r < 0 ? &e : NULL, r < 0 ? 0 : c->snap_index);
 }
 
-/* Frees thousands of entries in batches. */
+/* Frees one batch of obsolete log entries, and schedules itself again if more remain:
+ * there can be thousands. */
 static void log_trim_batch(void *arg)
 {
     struct consensus *c = arg;
@@ -186,9 +187,9 @@ static void creation_begin(struct consensus *c)
 }
 
 /* Returns true if the log since the last snapshot is long enough for a new one. If the
- * state is large, the log must also reach half of its size. Otherwise the
- * whole state would be written every few thousand entries, and the cost per entry would
- * grow with the state. */
+ * state is large, the log must also reach half the size of the last snapshot. Otherwise
+ * the whole state would be written every few thousand entries, and the cost per entry
+ * would grow with the state. */
 static bool snapshot_is_due(const struct consensus *c)
 {
     return (c->applied - c->snap_index >= c->o.snapshot_entries ||
@@ -196,8 +197,9 @@ static bool snapshot_is_due(const struct consensus *c)
            (c->snap_bytes <= SNAPSHOT_SMALL || c->bytes_since >= c->snap_bytes / 2);
 }
 
-/* The log since the last snapshot is in memory, and is applied again at each start. After
- * a burst of writes, an idle server therefore takes its next snapshot early. */
+/* Returns true if the log is large enough for an idle server to take its next snapshot
+ * early, as after a burst of writes. This is useful because the log since the last
+ * snapshot stays in memory, and is applied again at each start. */
 static bool snapshot_is_useful(const struct consensus *c)
 {
     return c->o.snapshot_entries <= IDLE_THRESHOLD_MAX &&

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Admission: decides which large requests are decoded. */
+/* Declares the callback that admits or refuses a large RPC request before it is decoded.
+ */
 #ifndef RPC_ADMISSION_H
 #define RPC_ADMISSION_H
 
@@ -12,10 +13,10 @@ struct rpc_envelope {
     const char *region, *token; /* "" if the request has none */
 };
 
-/* Decides about a request of more than NM_DECODE_LOOP_MAX bytes before it is decoded.
+/* Admits or refuses a request of more than NM_DECODE_LOOP_MAX bytes before it is decoded.
  * Calls `go` once, now or later, with NULL to admit the request or with the reason for
- * the refusal; the envelope lives until then. The method checks the caller's capabilities
- * afterwards. */
+ * the refusal; `env` stays valid until `go` is called. The method checks the caller's
+ * capabilities afterwards. */
 typedef void rpc_admit_fn(const struct rpc_envelope *env, rpc_guard_cb *go, void *go_arg,
                           void *arg);
 void rpc_set_admission(struct rpc_server *s, rpc_admit_fn *admit, void *arg);

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reports metrics of calls with Nomad's names: the time of "Job.List" is
- * nomad.nomad.job.list, its count is nomad.nomad.rpc.job.list. The names follow a rule
- * with the exceptions of these tables (taken from the metrics of 2.0.5 and its
- * reference). */
+/* Reports the count and duration of RPC calls under Nomad's metric names. The duration of
+ * "Job.List" is nomad.nomad.job.list, and its count is nomad.nomad.rpc.job.list. The
+ * tables below list the exceptions to this pattern (taken from the metrics of Nomad 2.0.5
+ * and its reference). */
 #include "base/logging/metric.h"
 #include "rpc/internal.h"
 

@@ -19,8 +19,8 @@
  * another server of that region */
 #define REGION_PING (5 * NM_SECOND)
 #define WAIT_MAX (10 * NM_SECOND) /* time for which a call waits for a session */
-/* "no leader" answers until the caller leaves a server that has active calls on the
- * session */
+/* number of "no leader" errors after which the caller switches servers even though the
+ * current server has active calls on the session */
 #define LEADERLESS_MAX 3
 
 struct rpc_caller {
@@ -78,8 +78,9 @@ static void caller_leave_session(struct rpc_caller *c);
 
 /* Switches to another server, because a server without a leader may be cut off from the
  * others, or no longer be part of the cluster. Switching would end the streams and logs
- * that the server forwards through this session. While there are any, the switch waits
- * for LEADERLESS_MAX such errors, to allow time for an election. */
+ * that the server forwards through this session. While any of them are open, the caller
+ * switches only after LEADERLESS_MAX "no leader" errors, to allow time for an election.
+ */
 static void caller_on_no_leader(struct rpc_caller *c)
 {
     if (c->is_server_link || !c->session || c->servers_n < 2 ||

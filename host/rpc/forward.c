@@ -41,7 +41,8 @@ static int node_find_target(struct rpc_server *s, const struct rpc_method *m,
 
 /* ---- calls ------------------------------------------------------------------------- */
 struct relay {
-    struct rpc_call *from; /* this struct lives in the arena of that call */
+    /* the call that is being forwarded; this struct lives in its arena */
+    struct rpc_call *from;
     struct rpc_pending *to;
 };
 

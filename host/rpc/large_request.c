@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Large requests. The client can make the decoding take long. Therefore a worker thread
- * decodes them, and only if the client has at least one permission.
+/* Decodes large RPC requests on a worker thread, because a caller can craft a request
+ * that is slow to decode. A request is decoded only if its caller has at least one
+ * permission.
  *
  *   scanned -> admit (region, token) -> decoded by a worker thread -> done
  *                 \-> refused                  \-> malformed, too large

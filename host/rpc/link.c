@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Messages and calls between servers. There is one connection per direction and purpose,
- * opened when needed.
+/* Maintains the connections over which a server sends Raft messages and RPC calls to
+ * other servers. There is one connection per direction and purpose, opened when needed.
  *
  *   rpc_link_send -> connected?  yes: send
  *                                no:  queue (bounded), connect, send the queue

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The table of methods, and access to members of requests. */
+/* Defines the table of RPC methods, finds methods by name, and reads members of their
+ * requests. */
 #include "model/model.h"
 #include "rpc/rpc.h"
 

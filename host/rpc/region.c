@@ -103,7 +103,8 @@ static void region_set_no_path(struct nm_error *e)
 /* ---- calls ------------------------------------------------------------------------- */
 struct hop {
     struct rpc_server *s;
-    struct rpc_call *from; /* this struct lives in the arena of that call */
+    /* the call that is being forwarded; this struct lives in its arena */
+    struct rpc_call *from;
     struct rpc_pending *to;
     const char *region;
     int tries;

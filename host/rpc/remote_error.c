@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Interprets error texts of other agents (remote_error.h). */
+/* Maps the error texts of other agents to codes that callers can test (remote_error.h).
+ */
 #include "rpc/remote_error.h"
 
 /* The first text of this table that occurs in the error determines the reason. Errors

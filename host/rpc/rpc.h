@@ -53,8 +53,9 @@ enum rpc_named_kind {
     RPC_NAMED_SCALING_POLICY, /* ID of a scaling policy */
     RPC_NAMED_VOLUME_CLAIM,   /* ID of a claim of a host volume */
     RPC_NAMED_RECOMMENDATION, /* ID of a recommendation */
-    /* The namespace of a source in an intention. The method reads and changes no objects
-     * in that namespace, so the caller needs no capability there. */
+    /* The namespace of a source service in an intention (a rule of the service mesh). The
+     * method reads and changes no objects in that namespace, so the caller needs no
+     * capability there. */
     RPC_NAMED_SOURCE_NS,
     /* Every caller is accepted; the response is filtered by the caller's capabilities. */
     RPC_NAMED_ROWS,
@@ -77,7 +78,8 @@ struct rpc_method {
     const char *capability; /* for example "SUBMIT_JOB"; "NONE" */
     enum rpc_audience audience;
     struct rpc_whose whose;
-    /* Terminated by RPC_NAMED_END. If empty, the namespace of the request decides. */
+    /* Terminated by RPC_NAMED_END. If the list is empty, the caller needs the capability
+     * only in the namespace of the request. */
     struct rpc_named names[RPC_NAMED_MAX + 1];
     bool open;
     bool local_only;     /* never forwarded to another region */
@@ -94,7 +96,7 @@ bool rpc_request_each_text(const struct nomad_schema *s, const void *obj,
                            const char *path, bool (*fn)(const char *text, void *arg),
                            void *arg);
 
-/* The caller. */
+/* The identity of the sender of an RPC call. */
 struct rpc_peer {
     const char *address; /* "127.0.0.1:50123"; "" inside the process */
     bool local;          /* this agent itself; its HTTP server has checked the token */
@@ -131,7 +133,7 @@ void rpc_conn_set_node(struct rpc_call *c, const char *node_id);
 
 struct rpc_server *rpc_server_new(struct nm_env *env);
 void rpc_server_free(struct rpc_server *s); /* the server must be idle */
-/* no call, stream or session is active */
+/* Returns true if no call, stream or session is active. */
 bool rpc_server_idle(const struct rpc_server *s);
 void rpc_handle(struct rpc_server *s, enum rpc_method_id id, rpc_handler *fn, void *arg);
 
@@ -209,8 +211,9 @@ struct rpc_stream_call *rpc_stream_local(struct rpc_server *s, enum rpc_method_i
                                          const void *req,
                                          const struct rpc_stream_events *ev, void *arg);
 void rpc_stream_input(struct rpc_stream_call *c, const void *p, size_t n);
-void rpc_stream_drained(struct rpc_stream_call *c); /* the receiver's backlog is gone */
-/* no callbacks after this; frees the handle */
+/* Call it when the receiver has processed its backlog, to resume the stream. */
+void rpc_stream_drained(struct rpc_stream_call *c);
+/* Cancels the stream and invalidates the handle. No callback runs afterward. */
 void rpc_stream_cancel(struct rpc_stream_call *c);
 
 /* ---- calling servers ------------------------------------------------------------------
@@ -262,7 +265,7 @@ struct rpc_stream_call *rpc_stream_node(struct rpc_server *s, const char *node_i
                                         enum rpc_method_id id, const void *req,
                                         const struct rpc_stream_events *ev, void *arg);
 
-/* Sets the function that finds the node for a request to a node's method. It sets
+/* Sets the callback that determines which node must handle a request. The callback sets
  * *ret_node to the node's ID, or to NULL for this process, or returns an error, for
  * example for an unknown allocation. The ID must stay valid until the call returns. */
 typedef int rpc_node_of(const struct rpc_method *m, const void *req,
@@ -283,7 +286,8 @@ struct rpc_link_key {
 };
 struct rpc_links_options {
     uint64_t id;        /* ID of this server, not 0 */
-    /* the caller keeps this string, and the strings that the callbacks return, alive */
+    /* The caller must keep this string alive, and also the strings that the callbacks
+     * return. */
     const char *region;
     /* Returns the gossip keys, the active one first, and their number. May be NULL. */
     size_t (*keys)(struct rpc_link_key out[RPC_LINK_KEYS], void *arg);

@@ -44,8 +44,8 @@ struct serve {
     bool end_after_answer; /* no more input: end after the response */
 };
 
-/* Counts the memory of a request while it arrives. Returns false if all requests together
- * use too much. */
+/* Adds this channel's buffered input to server->undecoded. Returns false if the total
+ * exceeds UNDECODED_MAX and this channel buffers more than SHORT_MAX bytes. */
 static bool serve_count_input(struct serve *v)
 {
     struct rpc_server *s = v->session->server;
@@ -491,8 +491,9 @@ static void serve_abort(struct serve *v)
     serve_free_if_done(v);
 }
 
-/* Marks n bytes of input as processed. Moves the rest only after at least as many bytes
- * were processed, so that many small requests in one buffer take linear time. */
+/* Marks n bytes of input as processed. Compacts the buffer only when the processed bytes
+ * are at least as many as the remaining bytes, so that many small requests in one buffer
+ * take linear time. */
 static void serve_consume_input(struct serve *v, size_t n)
 {
     v->consumed += n;

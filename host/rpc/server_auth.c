@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Servers prove their identity to each other.
+/* Implements the handshake in which two servers prove their identity to each other.
  *
  *   caller   4e, hello ->                         proof, purpose of the connection ->
  *   called                 <- hello, its proof

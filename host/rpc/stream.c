@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Streams inside the process. Payloads are copied from one side to the other in later
- * loop iterations.
+/* Implements streaming RPC calls, such as logs and exec, between a caller and a handler
+ * inside the process. Payloads are copied from one side to the other in later loop
+ * iterations.
  *
  *   caller  rpc_stream_local ---(next iteration)--> handler
  *           rpc_stream_input -----------payloads--> on_input
@@ -11,8 +12,8 @@
  * [I1] Payloads arrive in order, each in a later iteration than the one in which it was
  *      sent.
  * [I2] After `end` or a cancellation the caller's handle is invalid; after
- *      rpc_stream_end() or on_close() the handler's is. The memory is freed with the
- *      later of the two.
+ *      rpc_stream_end() or on_close() the handler's handle is invalid. The memory is
+ *      freed when both handles are invalid.
  * [I3] Authorization is repeated while a stream is open. If the guard refuses, the stream
  *      ends for both sides. */
 #include "net/net.h"

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encodes and decodes messages: where they end, headers, errors, plain responses. */
+/* Encodes and decodes the headers, errors and plain responses of msgpack-RPC messages,
+ * and finds where a message ends. */
 #include "rpc/wire.h"
 
 #include <strings.h>
@@ -76,8 +77,8 @@ static void scan_member(struct wire_scan *s, const uint8_t *p, struct wire_text 
     }
 }
 
-/* Returns true for a number, nil, a boolean or an empty value: no bytes follow the tag.
- */
+/* Returns true if the tag byte is the whole value: a small integer, nil, a boolean, or an
+ * empty map, list or string. */
 static inline bool tag_is_whole_value(uint8_t tag)
 {
     return tag < 0x81 || tag >= 0xe0 || tag == 0x90 || tag == 0xa0 || tag == 0xc0 ||

@@ -66,7 +66,8 @@ struct wire_session {
     struct nm_list item;       /* in server->sessions */
     struct rpc_server *server; /* answers calls from the other side; may be NULL */
     struct net_loop *loop;
-    /* until the first byte arrives, the session is responsible for closing it */
+    /* the connection; until its first byte arrives, the session is responsible for
+     * closing it */
     struct net_conn *conn;
     struct yamux *y;
     struct nm_timer handshake;
@@ -117,7 +118,7 @@ void wire_session_reread(struct wire_session *s, struct net_conn *c, struct nm_b
  * process. */
 struct wire_session *rpc_node_session(struct rpc_server *s, const char *node_id,
                                       bool *ret_here);
-/* Calls over a session that either side may have opened. */
+/* Sends a call over a session, regardless of which side opened the session. */
 struct rpc_pending *wire_call(struct wire_session *s, struct nm_env *env,
                               enum rpc_method_id id, const void *req, rpc_local_cb *cb,
                               void *arg);

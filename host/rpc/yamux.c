@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The yamux protocol. A frame has a header of 12 bytes: version 0, type, flags (16 bits),
- * stream (32), length (32), in big endian.
+/* Implements the yamux protocol, which carries many streams over one connection. A frame
+ * has a header of 12 bytes: version 0, type, flags (16 bits), stream (32), length (32),
+ * in big endian.
  *
  * [I1] window_in is the number of bytes that the other side may still send. If it sends
  *      more, the session closes.
@@ -196,8 +197,8 @@ void ystream_reset(struct ystream *s)
     ystream_free_if_done(s);
 }
 
-/* Notifies the owner that the other side has ended the stream. Also notifies of a reset
- * after an end: the other side then ignores our data. */
+/* Notifies the owner that the other side has ended the stream. If a reset follows that
+ * end, notifies the owner again, because the other side now ignores our data. */
 static void ystream_notify_end(struct ystream *s)
 {
     if (s->local_ended || s->notified > s->reset)

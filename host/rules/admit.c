@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Admission: adds the constraints that a job implies to its groups and tasks, and the
- * identities that the configuration of the server defines to its tasks and services. A
- * constraint that is already there is not added again. */
+/* Adds implied constraints to the groups and tasks of a submitted job, and adds the
+ * server's configured identities to its tasks and services. A constraint that is already
+ * there is not added again. */
 #include "rules/internal.h"
 
 /* ---- implied constraints ----------------------------------------------------------- */
@@ -138,8 +138,8 @@ static void needs_add_nomad_checks(const struct nm_service *s, struct needs *n)
         needs_add(n, "${attr.nomad.version}", "semver", ">= 1.4.0");
 }
 
-/* Requires the discovery plugin that the service names as its provider. The validation
- * refuses a provider that no node has. */
+/* Adds a constraint for the discovery plugin that the service names as its provider. The
+ * validation refuses a provider that no node has. */
 static void needs_add_catalogue(const struct nm_service *s, struct needs *n)
 {
     if (!nm_empty(s->provider) && !nm_streq(s->provider, "nomad") &&

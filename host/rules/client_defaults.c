@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Completes a job like Nomad's client library does before it sends the job: groups
- * inherit settings of the job, tasks those of the group, and absent fields get their
- * defaults (defaults.tbl.h). The presence bit of a field decides, so a zero that the user
- * has written stays zero. */
+/* Applies inheritance and defaults to a job, as Nomad's client library does before it
+ * sends the job. Groups inherit settings of the job, tasks inherit settings of the group,
+ * and absent fields get their defaults (defaults.tbl.h). A field is absent only if its
+ * presence bit is clear, so a zero that the user has written stays zero. */
 #include "rules/internal.h"
 
 /* ---- parts of tasks ---------------------------------------------------------------- */

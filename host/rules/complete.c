@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Completes a job that Nomad would reject, or whose tasks could not start, if the job
- * itself shows what its author means. Each addition produces a warning that shows the
- * line to add to the job file.
+/* Adds obviously missing settings to a job that Nomad would reject, or whose tasks could
+ * not start. A setting is added only if the job itself shows what its author means. Each
+ * addition produces a warning that shows the line to add to the job file.
  *
  *   ports of tasks and services that no network block defines   (ports.c)
  *   a check without a timeout          the timeout of Consul, at most the interval

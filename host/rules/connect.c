@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Admits jobs to Consul's service mesh. A service with a sidecar gets a proxy task and a
- * port for it, a gateway gets its task and its addresses; a check with `expose` gets a
- * path through the proxy. Existing parts do not change, so that a job that is submitted
- * again does not get a second proxy. */
+/* Adds the tasks and ports that Consul's service mesh needs to a submitted job. A service
+ * with a sidecar gets a proxy task and a port for it, a gateway gets its task and its
+ * addresses; a check with `expose` gets a path through the proxy. Existing parts do not
+ * change, so that a job that is submitted again does not get a second proxy. */
 #include "rules/internal.h"
 #include "model/model.h"
 
@@ -159,7 +159,8 @@ static struct nm_task *proxy_task_new(const char *prefix, const char *service,
     return t;
 }
 
-/* Copies settings of the user's sidecar_task block over the generated ones. */
+/* Copies the entries of `from`, the config of the user's sidecar_task block, into the
+ * generated config *to. Entries with the same key are replaced. */
 static void config_merge(struct nm_value **to, const struct nm_value *from,
                          struct nm_arena *a)
 {

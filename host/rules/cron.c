@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Cron expressions. Parser and search follow the behavior of Nomad's library around clock
- * changes:
+/* Parses cron expressions and finds their next matching time. Parser and search follow
+ * the behavior of Nomad's library around clock changes:
  *
  *  [C1] On a day without a clock change nearby, the next time is computed field by
  *       field. Up to one day before or after a change the search steps through the
@@ -62,7 +62,8 @@ static int parse_digits(const char *s, size_t n)
     return v;
 }
 
-/* Returns the value of the field, or -1. */
+/* Parses one number or name in the cron field `f`. Returns its value, or -1 if it is
+ * invalid. */
 static int field_parse_value(enum field f, const char *s, size_t n)
 {
     int v = parse_digits(s, n);
@@ -75,7 +76,7 @@ static int field_parse_value(enum field f, const char *s, size_t n)
         return n == 4 && v >= fields[YEAR].min && v <= fields[YEAR].max ? v : -1;
     if (v < 0 || n > 2 || (f == WEEKDAY && v > 7))
         return -1;
-    if (f == WEEKDAY) /* 7 and all numbers with two digits, such as 05, mean Sunday */
+    if (f == WEEKDAY) /* 7 and the two-digit forms 00 to 07 all mean Sunday */
         return v == 7 || n == 2 ? 0 : v;
     return v >= fields[f].min && v <= fields[f].max ? v : -1;
 }

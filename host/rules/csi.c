@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* CSI volumes: see csi.h.
+/* Implements the rules for CSI volumes (csi.h): access modes, claims, validation, and
+ * which settings can change.
  *
  * The capabilities of a volume say which modes are possible. The first claim selects the
  * volume's mode for as long as the volume is in use. When the last claim is freed, the

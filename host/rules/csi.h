@@ -39,8 +39,8 @@ const char *nm_csi_remote_id(const struct nm_csi_volume *v);
 int nm_csi_claim(struct nm_csi_volume *v, const struct nm_csi_volume_claim *c, bool known,
                  struct nm_error *reterr);
 
-/* Checks a volume that a client wants to register. The error text lists everything that
- * is wrong. */
+/* Validates a volume before it is registered. The error text lists everything that is
+ * wrong. */
 int nm_csi_volume_check(const struct nm_csi_volume *v, struct nm_arena *a,
                         struct nm_error *reterr);
 /* Copies the settings that can change from `wanted`. Sizes are ignored. */

@@ -9,8 +9,10 @@
 #include "base/memory/hash.h"
 #include "rules/needs.h"
 
-#define LINEAR_SEARCH_MAX 32u     /* groups that are searched linearly */
-#define SEARCHES_BEFORE_TABLE 16u /* number of searches in the same job */
+/* a job with at most this many groups is always searched linearly */
+#define LINEAR_SEARCH_MAX 32u
+/* searches in the same job after which the hash table is built */
+#define SEARCHES_BEFORE_TABLE 16u
 
 static _Thread_local struct {
     const struct nm_job *job;

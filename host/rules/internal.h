@@ -32,8 +32,8 @@ void nm_drop_empty_(const struct nomad_schema *s, void *obj);
 /* Copies the fields that are present in `over` to `obj`. Nested objects are shared, not
  * copied. */
 void nm_overlay_(const struct nomad_schema *s, void *obj, const void *over);
-/* Returns a copy of `under` in which the fields present in `over` override its own.
- * Either can be NULL. */
+/* Returns a copy of `under` in which each field that is present in `over` has the value
+ * from `over`. Either argument can be NULL. */
 void *nm_layered_(const struct nomad_schema *s, const void *under, const void *over,
                   struct nm_arena *a);
 #define NM_LAYERED(a, T, under, over)                                                    \

@@ -130,7 +130,7 @@ static void group_add_defined_ports(struct group *g, const nm_list *networks)
 }
 
 /* Returns true if the port must be created: the label is neither a variable nor a number,
- * and no network has it. */
+ * and no network block defines it. */
 static bool label_is_undefined(const struct group *g, const char *label)
 {
     int64_t number;
@@ -157,8 +157,8 @@ static void services_add_used_ports(struct group *g, const nm_list *services)
     }
 }
 
-/* Finds the ports of the group that nothing uses. If an undefined label is similar to one
- * of them, it is probably misspelled. */
+/* Finds the ports of the group that nothing uses. An undefined label that is similar to
+ * the label of such a port is probably misspelled. */
 static void group_find_unused_ports(struct group *g)
 {
     for (uint32_t i = 0; i < g->tg->networks.n; i++) {
@@ -504,7 +504,8 @@ void nm_job_create_ports(struct nm_job *j, struct nm_arena *a, nomad_strings *wa
         struct nm_task_group *tg = NM_AT(nm_task_group, j->task_groups, i);
         const struct nm_network_resource *net = tg->networks.n ? tg->networks.v[0] : NULL;
 
-        if (!net || !nm_streq(net->mode, "none")) /* such a network has no ports */
+        /* a network with mode "none" has no ports */
+        if (!net || !nm_streq(net->mode, "none"))
             group_create_ports(tg, &f);
     }
     *warnings = f.v;

@@ -211,7 +211,7 @@ struct question {
     size_t n;
     const struct quota_ask *one;
     struct res need;
-    bool is_counted; /* the group is already part of what is in use */
+    bool is_counted; /* the current usage already includes this group */
     struct nm_arena *a;
     nomad_strings *ret;
     bool over;

@@ -16,8 +16,9 @@ struct nm_warnings {
  * set) to the defaults of the job type. A job that Nomad's client library has sent over
  * HTTP was completed before; the HTTP server does it again, as Nomad's does. */
 void nm_job_canonicalize_client(struct nm_job *j, struct nm_arena *a);
-/* Completes a job on the server: removes client-only fields, replaces empty lists by nil,
- * and names the services. Calling it twice has the same result as calling it once. */
+/* Completes a job on the server: removes the fields that only the client library uses,
+ * replaces empty lists by nil, and names the services. Calling it twice has the same
+ * result as calling it once. */
 void nm_job_canonicalize(struct nm_job *j, struct nm_arena *a);
 /* Creates the ports that tasks and services of a completed job use although no network
  * block defines them, and adds a warning for each. Calling it again has no effect. */
@@ -42,8 +43,8 @@ struct nm_admission {
     int64_t priority_max, count_max; /* 0: Nomad's limits, 100 and 50000; < 0: no limit */
     /* Returns true if the time zone exists; NULL: any plausible name is accepted. */
     bool (*zone_known)(const char *name);
-    /* Service providers other than Nomad's: the plugins of kind discovery that nodes
-     * have. "@name" is a Consul cluster other than the default one. */
+    /* Service providers other than Nomad's: the names of the discovery plugins that are
+     * available on nodes. "@name" is a Consul cluster other than the default one. */
     nomad_strings catalogues;
     /* Errors that the server has found in fields that only it can check. The validation
      * reports them. */
@@ -149,8 +150,8 @@ struct nm_region_progress {
 };
 enum nm_region_step { REGION_WAITS, REGION_RUNS, REGION_SUCCEEDS, REGION_FAILS };
 /* Returns what the deployment of region `own` does next. `all` holds the progress of each
- * region, in the order of the job's region list. *ret_because is the region that has
- * failed. */
+ * region, in the order of the job's region list. If the result is REGION_FAILS,
+ * *ret_because is the index of the region whose failure causes it. */
 enum nm_region_step nm_region_next(const struct nm_multiregion *m,
                                    const struct nm_region_progress *all, uint32_t own,
                                    uint32_t *ret_because);
@@ -167,8 +168,8 @@ bool nm_group_prefetches(const struct nm_task_group *g);
 /* Returns true if a changed template, secret or artifact starts a rollout of the group.
  */
 bool nm_group_rolls_out(const struct nm_task_group *g);
-/* Returns the paths of the variables whose values auto_revert restores, in arena `a`.
- * The list can contain other strings, too. */
+/* Returns the paths of the variables whose values auto_revert restores, in arena `a`. The
+ * list can also contain strings that name no variable. */
 nomad_strings nm_job_reverted_variables(const struct nm_job *j, struct nm_arena *a);
 
 /* The other public headers of the module. */

@@ -190,7 +190,7 @@ static void service_canonicalize(struct nm_service *s, const struct nm_job *j,
 
 /* ---- tasks ------------------------------------------------------------------------- */
 /* Moves the first identity without a name, or named "default", to t->identity. A second
- * one stays in the list, where the validation reports it. */
+ * such identity stays in t->identities, and the validation reports it. */
 static void task_choose_identity(struct nm_task *t, struct nm_arena *a)
 {
     bool found = false;
@@ -232,7 +232,8 @@ static void scaling_set_target(struct nm_scaling_policy *p, const struct nm_job 
     NM_TEXT(nm_scaling_policy, p, type, t ? "" : "horizontal");
     NM_DFLT(nm_scaling_policy, p, enabled, true);
     NM_DFLT(nm_scaling_policy, p, max, -1);
-    if (value_has_int(p->policy, 0)) /* an empty policy stays: it means "can be scaled" */
+    /* an empty policy is kept: it means "can be scaled" */
+    if (value_has_int(p->policy, 0))
         p->policy = value_convert_ints(p->policy, a, 0);
     p->target = (nomad_map){ 0 };
     nm_map_set(a, &p->target, "Namespace", j->namespace);

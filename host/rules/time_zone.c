@@ -3,7 +3,8 @@
  * POSIX form for the time after the last one. */
 #include "rules/cron.h"
 
-/* two changes in each of three years: the previous, the current and the next */
+/* number of offset changes that are computed from a rule: two in each of the previous,
+ * the current and the next year */
 #define RULE_CHANGES 6
 
 struct rule_date {

@@ -9,8 +9,8 @@ static bool zone_name_is_valid(const char *name)
     return name[0] != '/' && !strstr(name, "..") && !strchr(name, '\\');
 }
 
-/* The data is read at each call: calls are rare, and the files can be updated while the
- * agent runs. */
+/* Reads the zone's file at each call, without a cache: calls are rare, and the files can
+ * be updated while the agent runs. */
 bool nm_zone_load(const char *name, struct nm_arena *a, struct nm_zone **ret)
 {
     static const char *const roots[] = { "/usr/share/zoneinfo", "/usr/lib/zoneinfo" };

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The state of one evaluation while it runs: the input, the plan that is being built, and
- * what the evaluation found out about nodes and groups. Results live in the arena of the
- * call, which the plan keeps until it is applied. */
+/* Defines the state of a running evaluation: its input, the plan being built, and its
+ * findings about nodes and groups. Results live in the arena of the call, which the plan
+ * keeps until it is applied. */
 #ifndef SCHED_CTX_H
 #define SCHED_CTX_H
 
@@ -27,7 +27,8 @@ struct sched {
     size_t deferred_count, deferred_cap;
     /* ids of the nodes that deferred changes concern; NULL: none */
     struct nm_map *touched_nodes;
-    /* cleared working memory of the last evaluation; NULL: in use */
+    /* the last evaluation's working memory, cleared for reuse; NULL while an evaluation
+     * uses it */
     struct nm_arena *scratch;
 };
 
@@ -93,10 +94,13 @@ struct ctx {
     uint64_t scores; /* number of nodes scored */
     /* Members of pace.c. */
     const struct store *frozen; /* equal to `st` if the evaluation can pause, else NULL */
-    uint64_t work, slice;  /* units of work since the last pause, and until the next */
+    /* work: units done since the last pause; slice: units after which the next pause
+     * occurs */
+    uint64_t work, slice;
     uint64_t work_before;  /* total units of work before the last pause */
     uint32_t kept;         /* allocations that store_keep_open_allocs() keeps alive */
-    bool paused, canceled; /* has paused at least once; the result is no longer needed */
+    /* paused: has paused at least once; canceled: the result is no longer needed */
+    bool paused, canceled;
     bool plan_kept; /* the plan is in the view: it was not undone after the evaluation */
     /* The job changed during a pause: the evaluation ends early with a stale result. */
     bool job_changed;
@@ -107,8 +111,8 @@ struct ctx {
         *order; /* NULL: the job has no start order settings (order/order.h) */
     bool order_due;          /* see sched_output */
     struct nm_map *progress; /* jobs that were read for dependencies (dependency.c) */
-    /* Jobs with all_or_nothing: the failures of the first attempt, after which no new
-     * allocation is placed; NULL during the first attempt. */
+    /* For jobs with all_or_nothing: the placement failures of the first attempt. If set,
+     * the evaluation places no new allocation. NULL during the first attempt. */
     const nm_dict *withheld;
     bool placed_new; /* the plan has an allocation that replaces no other one */
     struct {
@@ -183,8 +187,8 @@ void view_reload_alloc(struct sched *s, const char *alloc_id);
 /* ---- plan_check.c: whether a plan is still valid ----------------------------------- */
 void stale_record_basis(
     struct ctx *c); /* Records the state on which the decision is based. */
-/* Returns why the job in `st` is not the one that the evaluation uses, or NULL if it is.
- */
+/* Returns NULL if the job in `st` is still the job that the evaluation uses. Otherwise
+ * returns the reason why it is not. */
 const char *stale_check_job(const struct ctx *c, const struct store *st);
 /* Returns why the plan is not valid any more, or NULL. The view already contains the
  * plan. */
@@ -199,7 +203,7 @@ void plan_mark_stopped_as_lost(struct ctx *c, const struct nm_alloc *alloc);
 /* Removes the stop of an allocation from the plan. Returns false if there was none. */
 bool plan_cancel_stop(struct ctx *c, const struct nm_alloc *alloc);
 /* Adds a new or updated allocation to the plan. The allocation is owned by this
- * evaluation. `job` is its job version, or NULL if that is the plan's. */
+ * evaluation. `job` is its job version, or NULL for the plan's job version. */
 void plan_place_alloc(struct ctx *c, struct nm_alloc *alloc, const struct nm_job *job,
                       bool new_);
 void plan_preempt_alloc(struct ctx *c, const struct nm_alloc *alloc,

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Defers changes of the state while an evaluation is paused. The view stays as it was
- * when the evaluation began. The changes are stored here in order, with references to
- * their rows, and applied to the view when the evaluation has undone its own changes, or
- * has decided to keep them [V3]. */
+/* Defers changes to the scheduler's view of the state while an evaluation is paused. The
+ * view stays as it was when the evaluation began. The changes are stored here in order,
+ * with references to their rows, and applied to the view when the evaluation has undone
+ * its own changes, or has decided to keep them [V3]. */
 #include "sched/ctx.h"
 
 struct deferred {

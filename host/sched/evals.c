@@ -97,7 +97,8 @@ struct nm_eval *eval_new_blocked(struct ctx *c)
     struct nm_eval *e =
         eval_new(c, "blocked", "queued-allocs", "created to place remaining allocations");
 
-    assert(c->failed.n); /* without a failed group no change would unblock it */
+    /* without a failed group, no change would unblock the evaluation */
+    assert(c->failed.n);
     eval_set_failed_groups(c, e);
     eval_set_classes(c, e);
     e->snapshot_index = store_latest_index(c->st);

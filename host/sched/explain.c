@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Explains a placement: which nodes can run one more allocation of a group, and which
- * check fails first on each of the others. The plan of the evaluation is still in the
- * view, so the resources that it uses are not free. */
+/* Reports which nodes can run one more allocation of a group, and which check fails first
+ * on each other node. The plan of the evaluation is still in the view, so the resources
+ * that it uses are not free. */
 #include "sched/node/select.h"
 
 /* The checks, in the order in which they run. The later the check that a node fails, the

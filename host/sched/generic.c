@@ -46,7 +46,7 @@ static void resources_keep_assigned(struct ctx *c, struct nm_allocated_resources
 
 /* Returns true if the new job version replaces the tasks of the group instead of updating
  * them in place. The answer is the same for all allocations of a version and is cached,
- * because a job can have megabytes. */
+ * because the jobs to compare can be several megabytes large. */
 static bool update_is_destructive(struct ctx *c, const struct nm_job *old,
                                   const struct nm_task_group *tg)
 {
@@ -235,9 +235,9 @@ static bool node_prefetches(const struct nm_node *n)
 }
 
 /* Returns true if the replacement should prefer the node of `old`, because prefetching
- * while `old` still runs works only on the same node. If prefetch is on only by default,
- * returns true only if that node can prefetch needed downloads and the job has no
- * affinities or spreads. */
+ * while `old` still runs works only on the same node. Unless the group enables prefetch
+ * explicitly, this also requires that the node supports prefetching, that the update
+ * needs downloads, and that no affinities or spreads apply. */
 static bool update_stays_on_node(const struct ctx *c, const struct nm_alloc *old,
                                  const struct nm_task_group *tg)
 {
@@ -282,9 +282,9 @@ static const struct nm_job *alloc_own_job(const struct ctx *c, const char *alloc
     return job;
 }
 
-/* Keeps a failed allocation in the plan if its next attempt finds no node. The evaluation
- * that finds one later needs the attempts, the delay and the disk of the allocation
- * (docs/internals/scheduling.md, "Rescheduling"). */
+/* Removes the stop of a failed allocation from the plan if no node was found for its
+ * replacement. The evaluation that finds a node later needs the allocation's reschedule
+ * attempts, delay and disk (docs/internals/scheduling.md, "Rescheduling"). */
 static void placement_postpone(struct ctx *c, const struct placement *p)
 {
     struct nm_reschedule_tracker *t;
@@ -382,9 +382,9 @@ static void placement_try(struct ctx *c, const struct placement *p)
     placement_postpone(c, p);
 }
 
-/* Handles the further placements that `p` counts but does not list (want_place.more). If
- * a placement of the group has failed, they wait for the blocked evaluation. Otherwise
- * another evaluation places them. */
+/* Defers the additional placements that `p` only counts (want_place.more). If a placement
+ * of the group has failed, they wait for the blocked evaluation. Otherwise another
+ * evaluation places them. */
 static void placement_defer_rest(struct ctx *c, const struct placement *p)
 {
     if (!p->more || c->withheld)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Fills AllocMetric: why each node was not chosen, in Nomad's words. */
+/* Fills the placement metrics of an allocation (AllocMetric), which record why nodes were
+ * not chosen, in Nomad's wording. */
 #include "sched/ctx.h"
 
 static void metric_count(struct ctx *c, nm_int_map *m, const char *key, int64_t n)

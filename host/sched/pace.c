@@ -46,8 +46,8 @@ void pace_pause(struct ctx *c)
         store_keep_open_allocs(c->s->store, &c->kept, c->a);
     if (p->pause(p->arg)) {
         c->slice = NM_MAX(p->slice, 1);
-        /* A job that was stopped, deleted or changed gets its own evaluation, which this
-         * one must not delay. */
+        /* Detect whether the job was stopped, deleted or changed during the pause. That
+         * change has its own evaluation, which the running evaluation must not delay. */
         c->job_changed =
             c->job_changed || (!c->in->job && c->eval && stale_check_job(c, c->s->store));
         return;

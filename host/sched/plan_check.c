@@ -81,8 +81,9 @@ static bool lists_new_alloc(const struct ctx *c, const nm_list *l)
     return false;
 }
 
-/* Returns which resource of the node two allocations use at the same time, or NULL.
- * Ports, cores and devices belong to one allocation each. */
+/* Returns the kind of resource ("ports", "cores" or "devices") that two allocations on
+ * the node use at the same time, or NULL. Each port, core and device must belong to only
+ * one allocation. */
 static const char *node_find_conflict(const struct view_node *n)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *a = nm_arena_new();

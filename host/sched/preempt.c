@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Preemption: chooses the allocations of lower priority that are stopped to make capacity
- * for another one (docs/internals/scheduling.md, "Preemption"; recorded cases in
+/* Preemption: chooses the allocations of lower priority that are stopped to free capacity
+ * for a new allocation (docs/internals/scheduling.md, "Preemption"; recorded cases in
  * tests/unit/sched/node/preemption.tsv).
  *
  * Victims are chosen from the lowest priority upwards, each time the one nearest to the
@@ -185,7 +185,8 @@ static struct victim *victims_nearest(struct preemption *h, int64_t priority,
     return best;
 }
 
-/* Returns the victim that was chosen last, or NULL if all of them do not free enough. */
+/* Marks victims as chosen until they free enough resources. Returns the victim that was
+ * chosen last, or NULL if all victims together do not free enough. */
 static const struct victim *victims_choose(struct preemption *h)
 {
     struct res missing = h->need, avail = h->free;

@@ -40,12 +40,13 @@ struct victim_search {
 /* Returns the victims (struct store_alloc) that free the needed resources, or an empty
  * list if that is not possible. */
 nm_list preempt_find_victims(struct victim_search *q, const struct res *need);
-/* Returns true if an allocation of `job` can preempt this one. */
+/* Returns true if an allocation of `job` can preempt `victim`. */
 bool preempt_is_allowed(const struct nm_job *job, const struct store_alloc *victim);
 /* Returns false if the node certainly has no victim for the job, in constant time. */
 bool preempt_may_find_victims(const struct view_node *n, const struct nm_job *job);
 double preempt_score(const nm_list *victims);
-/* Returns the group of an allocation. The first call for a group creates it. */
+/* Returns the victim_group for the task group `name` of this job. The first call for a
+ * group creates the object. */
 struct victim_group *victim_group_get(struct ctx *c, const char *namespace,
                                       const char *job_id, const char *name);
 
@@ -61,7 +62,8 @@ bool preempt_find_device_victims(const struct victim_search *q,
 bool preempt_try_node(struct selector *s, uint32_t slot, const struct choice_options *o,
                       struct choice *ret, struct score *score);
 /* Chooses the best node among those where preemption makes the allocation possible. All
- * feasible nodes must be candidates of the selector. Returns false if there is none. */
+ * feasible nodes must be candidates of the selector. Returns false if preemption helps on
+ * no node. */
 bool preempt_choose_node(struct selector *s, const struct choice_options *o,
                          struct choice *ret);
 /* Records that the plan preempts the allocation. */

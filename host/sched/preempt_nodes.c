@@ -18,14 +18,15 @@ struct preempt_node {
     bool is_refused; /* ports, cores or the limit of allocations exclude the node */
 };
 
-/* The nodes for the selector that preempted last. The placements of a group follow each
- * other, so one set of results suffices for a job with thousands of groups. */
+/* The results for each node, kept only for the selector that preempted last. The
+ * placements of a group follow each other, so one set of results suffices for a job with
+ * thousands of groups. */
 struct preempt_nodes {
     struct selector *s;
     struct preempt_node *node; /* by slot */
     uint32_t n_slots;          /* a slot that is added later has no node */
     uint32_t *stale, n_stale;  /* slots that lost `is_known` since the last choice */
-    double *tree;              /* has the leaves of the selector */
+    double *tree; /* tournament tree with the same leaves as the selector's tree */
     size_t dirty_seen;         /* length of the view's dirty log at the last choice */
     struct nm_arena *work;     /* memory for the examination of one node */
 };
@@ -202,7 +203,8 @@ static double preempt_nodes_score_leaf(struct preempt_nodes *p, uint32_t leaf,
     if (!node->has_victims || distinct_hosts_is_violated(s, slot) ||
         distinct_find_violated(s, slot))
         return -INFINITY;
-    /* A refused node is scored, too: a spread remembers its lowest score [P3]. */
+    /* Score a refused node, too: scoring updates the lowest spread score so far, on which
+     * later scores depend [P3]. */
     score = node->score;
     rank_score_placement(&s->rank, slot, penalty, &score);
     score_finish(&score);

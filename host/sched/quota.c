@@ -148,7 +148,8 @@ bool quota_is_exceeded(struct ctx *c)
         struct quota_ask one = { job->node_pool, sched_group(job, a->task_group),
                                  c->oversubscribe };
 
-        /* Check one allocation of each group: those of a group are neighbors. */
+        /* Check only one allocation of each group. The allocations of a group are
+         * adjacent in the list. */
         if (i && nm_streq(a->task_group, NM_AT(nm_alloc, c->placed, i - 1)->task_group))
             continue;
         if (one.tg && quota_limit_is_exceeded(l, c->quota->use, c->quota->n, &one))

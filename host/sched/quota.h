@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The quota of the job's namespace during one evaluation.
+/* Enforces the quota of the job's namespace during one evaluation.
  *
  * The view counts the resources that the namespaces of a quota use, plans in flight
  * included. It starts to count a namespace when a job under its quota is first placed: it
@@ -29,8 +29,8 @@ bool quota_blocks_group(struct ctx *c, const struct nm_job *job,
 /* Returns true if the job moves to another node pool and the quota has limits for pools.
  * Such an update is destructive. */
 bool quota_changes_pool(const struct ctx *c, const struct nm_job *from);
-/* Returns true if the plan exceeds the quota that is stored now. The view already
- * contains the plan. */
+/* Returns true if the plan exceeds the current version of the quota in the state. The
+ * view already contains the plan. */
 bool quota_is_exceeded(struct ctx *c);
 
 #endif

@@ -253,9 +253,9 @@ static bool ctx_has_partial_plan(const struct ctx *c)
            !c->withheld && !ctx_is_canceled(c);
 }
 
-/* Makes one attempt. Returns -EAGAIN if its plan is partial and was discarded. Then
- * *failures holds the reasons. A second attempt that receives these failures places no
- * new allocation. */
+/* Runs the scheduler once for the evaluation. Returns -EAGAIN if the plan was discarded
+ * because it placed only a part of an all_or_nothing job. Then *failures holds the
+ * reasons. A second attempt that receives these failures places no new allocation. */
 static int sched_attempt(struct sched *s, const struct sched_input *in,
                          struct nm_arena *a, nm_dict *failures, struct sched_output *ret,
                          struct nm_error *reterr)

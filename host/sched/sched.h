@@ -46,11 +46,12 @@ void sched_on_change(struct sched *s, int table, const void *old, const void *ne
 
 /* ---- one evaluation ---------------------------------------------------------------- */
 
-/* How an evaluation shares its thread. After each `slice` units of work the scheduler
- * calls pause(). A unit is an allocation that is read or a node that is scored, never
- * time, so that all machines pause at the same points. During pause() the state can
- * change, and the caller can call sched_on_change() and sched_inflight_remove(). pause()
- * returns false if the result is not needed any more; the evaluation then ends early. */
+/* Controls how an evaluation pauses to let other work run on its thread. After each
+ * `slice` units of work the scheduler calls pause(). A unit is an allocation that is read
+ * or a node that is scored, never time, so that all machines pause at the same points.
+ * During pause() the state can change, and the caller can call sched_on_change() and
+ * sched_inflight_remove(). pause() returns false if the result is not needed any more;
+ * the evaluation then ends early. */
 struct sched_pace {
     bool (*pause)(void *arg);
     void *arg;
@@ -73,14 +74,16 @@ struct sched_input {
      * job, and the stored one as an older version. Nothing is written anywhere. */
     const struct nm_job *job;
     const struct sched_pace *pace; /* NULL: no pauses, and the state does not change */
-    /* visit all nodes instead of those that can win; the result is the same */
+    /* visit all nodes, not only the nodes that can have the best score; the result is the
+     * same */
     bool all_nodes;
     /* the plan counts as in flight when sched_process() returns (see
      * sched_inflight_remove()) */
     bool inflight;
     /* The number of stops and preemptions that the caller writes in the first log entry
-     * of a plan; 0: all of them. If a plan has more, other plans can precede the rest in
-     * the log, so its stops free no capacity before they are applied. */
+     * of a plan; 0: all of them. If a plan has more, other plans can precede its
+     * remaining stops in the log. The stops of such a plan therefore free no capacity
+     * until they are applied. */
     uint32_t first_stops;
     /* Only compute output.order and output.order_due; the plan must not be used. */
     bool order_only;
@@ -88,7 +91,7 @@ struct sched_input {
 
 /* How jobs of a node pool are placed. */
 struct sched_pool_rules {
-    bool spread;        /* over all nodes; false: nodes are filled one after another */
+    bool spread;        /* spread over all nodes; false: fill one node after another */
     bool oversubscribe; /* tasks may use up to memory_max                            */
 };
 
@@ -129,7 +132,7 @@ sched_pool_rules(const struct store *s, const char *pool,
  *
  * A plan of up to SCHED_BORROWS changes can point to the ids of nodes and allocations in
  * the state itself: encode it before the next log entry is applied. A larger plan keeps
- * them alive. */
+ * these objects alive. */
 #define SCHED_BORROWS 32u
 struct sched_output {
     struct nm_plan *plan;
@@ -157,11 +160,12 @@ int sched_process(struct sched *s, const struct sched_input *in, struct nm_arena
  * the process if the results differ. This is for tests and the simulator. */
 void sched_check_choices(struct sched *s);
 
-/* Removes a plan that is in flight, which means decided but not yet applied
- * (output.inflight). While a plan is in flight, its placements use capacity and its stops
- * free it, unless the caller writes the stops in several log entries (input.first_stops).
- * Call this function when the plan was applied or abandoned: the view then agrees with
- * the store again. The plan must stay alive until then. `pace` can be NULL. */
+/* Removes a plan that is in flight from the view. In flight means decided but not yet
+ * applied (output.inflight). While a plan is in flight, its placements use capacity and
+ * its stops free it, unless the caller writes the stops in several log entries
+ * (input.first_stops). Call this function when the plan was applied or abandoned: the
+ * view then agrees with the store again. The plan must stay alive until then. `pace` can
+ * be NULL. */
 void sched_inflight_remove(struct sched *s, const struct nm_plan *plan,
                            const struct sched_pace *pace);
 
@@ -230,9 +234,9 @@ char *sched_state_class(const struct nm_node *node, struct nm_arena *a);
 /* Returns true if the node has status ready, is eligible, and is not draining. */
 bool sched_node_ready(const struct nm_node *node);
 
-/* Returns true if the node has the resources of all these allocations. Allocations that
- * are client-terminal need none. On failure *ret_dimension names what is exhausted, in
- * Nomad's words. `ret_used` can be NULL. */
+/* Returns true if the node has enough resources for all given allocations together.
+ * Client-terminal allocations need no resources. On failure *ret_dimension names what is
+ * exhausted, in Nomad's words. `ret_used` can be NULL. */
 struct sched_used {
     int64_t cpu, memory, memory_max, disk;
 };
@@ -256,7 +260,8 @@ struct sched_reschedule {
     bool eligible;    /* the policy allows another attempt at failed_at */
     int64_t delay_ns; /* delay of the next attempt */
     int64_t at_ns;    /* failed_at + delay_ns */
-    /* attempts within the interval, and how many are allowed; 0: unlimited */
+    /* `attempted`: attempts within the policy's interval. `limit`: attempts that the
+     * policy allows; 0: unlimited. */
     int64_t attempted, limit;
 };
 struct nm_reschedule_policy;
@@ -273,11 +278,11 @@ void sched_reschedule_next(const struct nm_alloc *alloc, int64_t failed_at_ns,
  * allocation. */
 bool sched_should_reschedule(const struct nm_alloc *alloc, int64_t failed_at_ns);
 
-/* Returns the time after which a failed allocation of a system job is replaced. The time
- * grows with the number of its predecessors that failed soon after their start. */
+/* Returns the delay after which a failed allocation of a system job is replaced. The
+ * delay grows with the number of its predecessors that failed soon after their start. */
 int64_t sched_system_retry_delay(const struct store *s, const struct nm_alloc *alloc);
-/* Returns true if the allocation has no successor, and its disk is still kept for one
- * (ephemeral_disk.retain). */
+/* Returns true if the allocation has no successor, and its disk is still kept for a
+ * future successor (ephemeral_disk.retain). */
 bool sched_alloc_retains_disk(const struct nm_alloc *alloc, int64_t now_ns);
 
 /* Status predicates that the server uses, too. */

@@ -3,9 +3,9 @@
  * that can run it (docs/internals/scheduling.md, "System jobs").
  *
  * The live allocations of each node are compared with the groups of the job. A node that
- * the constraints exclude is not a failure. A node without capacity is one, and gets a
- * blocked evaluation of its own. system_deploy.c decides how fast a change proceeds from
- * node to node. */
+ * the constraints exclude is not a failure. A node without capacity is a failure, and
+ * gets a blocked evaluation of its own. system_deploy.c decides how fast a change
+ * proceeds from node to node. */
 #include "sched/system.h"
 
 #include "sched/quota.h"
@@ -273,8 +273,8 @@ static bool placement_follow_canaries(struct system_eval *s, const struct system
     return p->tg && (p->canary || p->downgrade);
 }
 
-/* Handles an allocation that ran on this node, or was stopped there. It runs again only
- * if the job has changed in a way that replaces tasks. */
+/* Handles a terminal allocation on this node. The allocation is replaced only if the job
+ * has changed in a way that needs a destructive update. */
 static void system_check_ended_alloc(struct system_eval *s, struct system_group *g,
                                      const struct nm_alloc *a)
 {
@@ -312,7 +312,8 @@ static bool alloc_awaits_retry(const struct ctx *c, const struct nm_alloc *a)
                RESCHEDULE_WINDOW_NS;
 }
 
-/* Returns true if the end of a schedule has stopped work that was not finished. */
+/* Returns true if the allocation was stopped by the end of its schedule before it had
+ * finished its work. */
 static bool alloc_was_cut_by_schedule(const struct nm_alloc *a)
 {
     return nm_streq(a->desired_description, WHY_SCHEDULE) && !sched_alloc_has_finished(a);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The state of an evaluation of a system or sysbatch job: the allocations on each node
- * (system.c), and the changes that the deployment allows now (system_deploy.c). */
+/* Defines the state of an evaluation of a system or sysbatch job. system.c compares the
+ * allocations on each node with the job; system_deploy.c decides which changes the
+ * deployment allows now. */
 #ifndef SCHED_SYSTEM_H
 #define SCHED_SYSTEM_H
 

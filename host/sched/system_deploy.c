@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Deployments of system jobs (docs/internals/scheduling.md; docs/internals/servers.md,
- * "Deployments").
+/* Runs the deployments of system jobs: limits how many nodes are updated at a time
+ * (docs/internals/scheduling.md; docs/internals/servers.md, "Deployments").
  *
  * A change of the job proceeds from node to node as the update block of the group says:
  * at most max_parallel nodes at a time, and the next nodes follow when the new
@@ -41,7 +41,7 @@ static int64_t nodes_percentage(int64_t nodes, int64_t percent)
 }
 
 /* Returns true if this version of the job had a deployment. A deployment that finds no
- * node is complete at once; nodes that join later get the job without one. */
+ * node is complete at once; nodes that join later get the job without a deployment. */
 static bool job_was_deployed(const struct reconciler *r)
 {
     const struct nm_deployment *d = r->old_deployment;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The members of a server and the functions that the files of this module share. Other
- * modules include server.h. */
+/* Defines struct server, and declares the functions that the files of this module share.
+ * Other modules include server.h. */
 #ifndef SERVER_INTERNAL_H
 #define SERVER_INTERNAL_H
 
@@ -50,7 +50,7 @@ struct server {
     struct nm_env *env;
     /* options with their defaults; strings live in `arena` */
     const struct server_options o;
-    /* the current token; the option is only its first value */
+    /* the current token; o.replication_token is only its initial value */
     const char *replication_token;
     struct nm_arena *arena;
     struct rpc_server *rpc; /* NULL in the simulator */
@@ -91,7 +91,7 @@ struct server {
     struct nm_map *locks;         /* struct object_lock by key (object_lock.c) */
     struct nm_list node_searches; /* running searches for evaluations (node.c) */
 
-    const struct server_methods *methods; /* NULL until their init has returned */
+    const struct server_methods *methods; /* NULL until methods->init() has returned */
     bool started, leader, ready, stopping, dead;
     uint64_t term;        /* term of our leadership */
     int64_t leader_since; /* start of our leadership, Unix time in nanoseconds */
@@ -110,8 +110,9 @@ struct server {
         client_proposals;     /* proposals that a client waits for, the oldest first */
     size_t restores_proposed; /* proposals that replace the whole state and are pending */
     struct nm_timer asked_timer;
-    struct nm_list written; /* large proposals that a worker encodes (propose.c) */
-    /* the large entry that a worker decodes (propose.c), or NULL */
+    /* large proposals that a worker thread is encoding (propose.c) */
+    struct nm_list written;
+    /* the large entry that a worker thread is decoding (propose.c), or NULL */
     struct reading *reading;
     /* the state that is being restored (restore.c), or NULL */
     struct restoring *restoring;
@@ -160,23 +161,24 @@ void propose_apply(struct server *s, const struct consensus_entry *e);
 void propose_report_refused(struct server *s);
 /* Rejects the proposals that are still being encoded. */
 void propose_cancel_encoding(struct server *s);
-/* Lets a worker finish decoding, and ignores the result. Called when the server shuts
- * down. */
+/* Abandons the large entry that a worker thread is decoding: the worker finishes, and its
+ * result is ignored. Called when the server shuts down. */
 void propose_cancel_decoding(struct server *s);
-/* Completes the entry that replaced the state. `e` is the reason if the saved state could
- * not be read. */
+/* Finishes applying the log entry that requested a restore of the state. `e` is the error
+ * if the saved state could not be read, else NULL. */
 void propose_finish_restore(struct server *s, const struct nm_error *e);
 struct members *members_new(struct server *s);
 void members_free(struct members *m);
 /* allowed_servers.c: which servers may join a cluster that has neither a key nor TLS */
 /* Returns true if neither a key nor TLS protects the cluster. */
 bool named_is_open(const struct server *s);
-/* Decides whether the member is a stranger. Returns true if that has changed. */
+/* Decides whether the member is a stranger: a server on a host that is not allowed to
+ * join (m->foreign). Returns true if the decision has changed. */
 bool member_check_host(struct server *s, struct member *m);
-/* Allows the hosts that the configuration names. */
+/* Allows the hosts of all servers in the Raft configuration to join. */
 void members_name_known_hosts(struct server *s);
-/* Handles a message about a stranger from another server. Returns false if the message is
- * of another kind. */
+/* Handles another server's question or answer about whether a host may join. Returns
+ * false if the message is of another kind. */
 bool named_receive(struct server *s, uint64_t from, const uint8_t *p, size_t n);
 #define NAMED_HOST_MAX 256 /* bytes, including the terminating NUL */
 struct named_message {
@@ -186,8 +188,8 @@ struct named_message {
     uint64_t number; /* random number of the question, repeated in its answer */
     char host[NAMED_HOST_MAX];
 };
-/* Decodes a message about the host of a stranger. Returns 0, or -EBADMSG if the bytes are
- * no such message. */
+/* Decodes a question or answer about whether a host may join. Returns 0, or -EBADMSG if
+ * the bytes are not such a message. */
 int named_decode(const uint8_t *p, size_t n, struct named_message *ret);
 
 /* rollout.c */
@@ -205,11 +207,11 @@ void failover_free(struct server *s);
 /* order.c */
 void order_watcher_init(struct server *s);
 void order_watcher_free(struct server *s);
-/* Returns true if a job that has not ended depends on this one. */
+/* Returns true if an unfinished job depends on job `j`. */
 bool order_watcher_needs_job(const struct server *s, const struct nm_job *j);
 
-/* queue.c: creates the change that the queue of a parent job needs, in arena `a`. Returns
- * NULL if there is none. */
+/* queue.c: creates the request for the next change of a parent job's queue, in arena `a`.
+ * Returns NULL if no change is needed. */
 const void *queue_make_request(struct server *s, const char *ns, const char *parent_id,
                                struct nm_arena *a, enum fsm_command *ret_command);
 
@@ -230,7 +232,8 @@ int fs_sync_dir(struct nm_env *env, const char *dir);
 /* origin.c: prevents servers of different clusters from mixing their logs */
 void origin_new(struct server *s);
 void origin_free(struct server *s);
-/* Records the origin of the cluster when the log has its first entry. */
+/* Records the origin of the cluster, the hash of its first log entry, as soon as this
+ * entry exists. */
 void origin_note(struct server *s);
 /* Returns true if the member runs an earlier version, which sends no origins. `m` may be
  * NULL. */
@@ -244,14 +247,15 @@ void origin_add_to_message(struct server *s, const void *bytes, size_t n,
 bool origin_strip_from_message(struct server *s, uint64_t from, const void **bytes,
                                size_t *n);
 
-/* Reads the promise that this server has stored. */
+/* Creates the state of form.c, and reads from disk which server's cluster this server has
+ * promised to join. */
 struct form *form_new(struct server *s);
 void form_free(struct form *f);
-/* Creates the cluster if it has no log yet, enough servers are known, and this server
- * is the one to do it. */
+/* Creates the cluster if no log exists yet, enough servers are known, and this server has
+ * the lowest ID among them. */
 void form_try_bootstrap(struct server *s);
-/* Handles a message of another server's form.c. Returns false if the message belongs to
- * the consensus. */
+/* Handles a message about forming the cluster from another server. Returns false if the
+ * message belongs to the consensus. */
 bool form_receive(struct server *s, uint64_t from, const uint8_t *p, size_t n);
 /* Forgets a server that has left permanently. */
 void form_forget_server(struct server *s, uint64_t id);
@@ -260,7 +264,8 @@ void form_forget_server(struct server *s, uint64_t id);
 struct planner *planner_new(struct server *s);
 void planner_free(struct planner *p);
 void planner_wake(struct planner *p); /* Starts the planner in the next loop iteration. */
-/* evals.c: moves evaluations between the state, the broker and the blocked ones */
+/* evals.c: moves evaluations between the state, the broker and the set of blocked
+ * evaluations */
 struct evals *evals_new(struct server *s);
 void evals_free(struct evals *v);
 void evals_schedule_duplicates(struct evals *v);

@@ -120,7 +120,7 @@ void readiness_report_changes(struct server *s)
     unsigned now = (unsigned)s->ready | (unsigned)server_is_blank(s) << 1 |
                    (unsigned)(s->restoring != NULL) << 2 |
                    (unsigned)consensus_is_handing_over(s->consensus) << 3 |
-                   /* computed only while a read waits for it */
+                   /* check the lease only while a read waits for confirmation */
                    (unsigned)(s->asked_at && consensus_has_lease(s->consensus)) << 4;
 
     if (leader == s->known_leader && now == s->readiness)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Duties of the leader, and listeners for the changes that each applied entry makes. All
- * functions run on the loop. */
+/* Registers duties, which run while this server is the leader, and listeners for the
+ * changes that each applied log entry makes. All functions run on the loop. */
 #ifndef SERVER_LEADER_H
 #define SERVER_LEADER_H
 

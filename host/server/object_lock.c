@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Locks for decisions on objects (object_lock.h).
+/* Implements the locks that let only one caller at a time propose a change of an object,
+ * such as a job (object_lock.h).
  *
  *    free --first caller--> owned --released, no waiter--> free
  *                           ^  |

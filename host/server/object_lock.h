@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Serializes decisions on one object. A decision that is made from the state does not see
- * changes that are proposed and not applied yet. So only one caller at a time may propose
- * a change of an object: an RPC call waits until the previous call is answered, and a
- * watcher tries again later.
+/* Provides locks that serialize the changes of one object of the state, such as a job. A
+ * decision that is made from the state does not see changes that are proposed and not
+ * applied yet. So only one caller at a time may propose a change of an object: an RPC
+ * call waits until the previous call is answered, and a watcher tries again later.
  *
  * [T1] The owner of a lock sees the state as the previous owner left it. The lock is
  * released when the RPC call is answered, or by object_lock_release().
@@ -27,12 +27,14 @@ struct object_lock_waiter {
 /* Returns the key of the lock for a job. The caller frees it. */
 char *object_lock_key_of_job(const char *ns, const char *job_id);
 /* Acquires the lock of an object; consumes `key`. Returns true if `w` owns the lock now.
- * Otherwise `w` waits, and its callback mine() is called when it becomes the owner. */
+ * Otherwise `w` waits, and its callback acquired() is called when it becomes the owner.
+ */
 bool object_lock_acquire(struct server *s, char *key, struct object_lock_waiter *w);
 /* Acquires the lock of a job for a watcher. Returns NULL if another caller owns it. */
 struct object_lock *object_lock_try_job(struct server *s, const char *ns,
                                         const char *job_id);
-/* Gives the lock to the next waiter. `t` may be NULL. */
+/* Releases the lock. The next waiter, if there is one, becomes its owner. `t` may be
+ * NULL. */
 void object_lock_release(struct object_lock *t);
 
 #endif

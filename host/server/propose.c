@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Turns objects into changes of the state, and reports the result to the proposer.
+/* Encodes requests as log entries, applies committed entries to the state, and reports
+ * the result to the proposer.
  *
  *    server_propose   encodes the object and submits it; a struct pending is its origin
  *    propose_apply    applies the entry on every server, and reports its facts
@@ -11,17 +12,17 @@
 #include "base/logging/metric.h"
 #include "rules/rules.h"
 
-/* longest wait of a client while the disk is full */
+/* longest time that a client waits for its proposal while the disk is full */
 #define CLIENT_WAIT_NS (5 * NM_SECOND)
 /* Interval for checking whether clients have waited CLIENT_WAIT_NS for a full disk. One
  * timer for all pending proposals costs less than a timer for each of them. */
 #define FULL_DISK_CHECK_NS NM_SECOND
-/* most entries are encoded without growing the buffer */
+/* initial size of the buffer: most entries are encoded without growing it */
 #define ENTRY_USUAL_BYTES 2000u
 
 struct pending {
     struct server *s;
-    struct nm_list link; /* member of server.refused or server.asked */
+    struct nm_list link; /* member of server.refused or server.client_proposals */
     bool asked;
     bool replaces_state; /* counted in server.restores_proposed */
     server_propose_cb *cb;
@@ -173,8 +174,9 @@ static void command_encode_compact(enum fsm_command cmd,
                                    struct nm_buf *out)
 {
     nm_buf_putc(out, (int)cmd);
-    /* Only plan results share repeated objects after decoding. Other commands must not,
-     * because they change the objects of their entry while they are applied. */
+    /* Only for plan results may the decoder share one copy of a repeated object. Other
+     * commands change the decoded objects while they are applied, so they need separate
+     * copies. */
     nm_msgpack_encode_compact(schema, obj, cmd == FSM_apply_plan_results, out);
 }
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Changes the state: every change passes through these functions.
+/* Proposes changes of the state as entries of the Raft log. Every change passes through
+ * these functions.
  *
  *    object -> msgpack -> log entry -> committed -> fsm_apply on every server
  *                                                   -> callback on the proposing server

@@ -20,7 +20,7 @@
 #include <fcntl.h>
 
 #define DEV_SEGMENT (4u << 20)
-/* bytes; writing them takes much less than a millisecond */
+/* bytes in one piece of a snapshot; writing a piece takes much less than a millisecond */
 #define SNAPSHOT_PIECE (12u << 10)
 
 void server_die(struct server *s, const char *what)
@@ -351,7 +351,8 @@ static void server_new_parts(struct server *s)
     server_on_fact(s, server_on_restored, NULL);
 }
 
-/* Creates the duties of the leader that need the methods. */
+/* Creates the duties of the leader that exist only in a server with RPC methods
+ * (server_options.methods). */
 static void duties_init(struct server *s)
 {
     s->locks = nm_map_new();

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A server of the cluster. It owns the state (store, fsm) and the log (consensus, wal).
- * On the leader it also runs everything that acts on the state: the broker, blocked
- * evaluations, the planner, heartbeats, and the watchers (watchers.h).
+/* Declares the interface of a server, which owns the cluster's state (store, fsm) and its
+ * log (consensus, wal). On the leader it also runs everything that acts on the state: the
+ * broker, blocked evaluations, the planner, heartbeats, and the watchers (watchers.h).
  *
  * All functions run on the loop. The server reaches the outside only through `env` and
  * the RPC server that it is given, so that the simulator can run it. */
@@ -47,7 +47,7 @@ struct server_retention {
 #undef K
 };
 
-/* Limits of the search. Zero means the default in brackets. */
+/* Limits of the search API. Zero means the default in brackets. */
 struct server_search {
     int max_objects; /* objects compared in each context [20] */
     int results;     /* results in each context [100] */
@@ -136,13 +136,14 @@ struct server_options {
      * server. */
     void (*send)(void *arg, uint64_t to, const char *address, const void *bytes,
                  size_t n);
-    /* called after an error that the server cannot recover from [log and abort] */
+    /* called after an error that the server cannot recover from [log the error and abort]
+     */
     void (*fatal)(void *arg, const char *what);
     /* Reports that a failed server was removed, so that the gossip stops waiting for it.
      * May be NULL. */
     void (*expel)(void *arg, const char *name);
     /* must_prove() returns true if a member that claims to be a server in the gossip must
-     * prove it. Then the server calls prove(), and the owner calls
+     * prove it. Then the server calls prove(), and the creator of the server calls
      * server_confirm_member() after the proof. Both are NULL if no proof is needed. */
     bool (*must_prove)(void *arg);
     void (*prove)(void *arg, const char *region, const char *address);
@@ -189,7 +190,8 @@ void server_outgoing_closed(struct server *s, uint64_t id);
  * The owner of the gossip reports its members here. The servers of a region form a
  * cluster when bootstrap_expect of them are known. The leader adds servers that come
  * later and removes those that left. */
-/* The value of the tag `role` of servers. HashiCorp's servers ignore members with it. */
+/* The value of the tag `role` of servers. HashiCorp's servers ignore members with this
+ * role. */
 #define SERVER_ROLE "nomad.c"
 /* The gossip tag that contains a server's protocol version. Servers of earlier versions
  * have no such tag, and are sent messages without the origin of the cluster (origin.c).
@@ -234,7 +236,8 @@ void server_confirm_member(struct server *s, uint64_t id, const char *address);
 /* Returns true if the gossip knows a server of this region with this ID. */
 bool server_has_member(const struct server *s, uint64_t id);
 /* Returns true if the server with this ID may call this server in a cluster that has
- * neither a gossip key nor TLS. Unknown servers may not (allowed_servers.c). */
+ * neither a gossip key nor TLS. Returns false for a server whose host is not allowed to
+ * join (allowed_servers.c). */
 bool server_trusts(const struct server *s, uint64_t id);
 /* Returns the address of the server with this name or ID, or of the leader if `who` is
  * "leader". Returns NULL if there is none. */
@@ -250,8 +253,8 @@ void server_regions(const struct server *s, struct nm_arena *a, nomad_strings *r
 size_t server_get_region_addresses(const struct server *s, const char *region,
                                    const char **out, size_t max);
 const char *server_region_of(const struct server *s, uint64_t id);
-/* Hands the leadership over before this server leaves. Returns true if another server can
- * take it. */
+/* Starts to transfer the leadership to another server, before this server leaves. Returns
+ * true if a transfer was started. */
 bool server_hand_over_leadership(struct server *s);
 
 bool server_is_leader(const struct server *s);
@@ -286,7 +289,8 @@ int64_t server_now(const struct server *s);
 bool server_is_stopping(const struct server *s);
 /* Returns true if this region writes the objects that all regions share. */
 bool server_is_authoritative(const struct server *s);
-/* Returns the token that servers of other regions must send, or NULL. */
+/* Returns the token that this server sends with its requests to the authoritative region,
+ * or NULL. */
 const char *server_replication_token(const struct server *s);
 /* Returns the Unix time in nanoseconds since which this server leads. */
 int64_t server_leader_since(const struct server *s);
@@ -294,8 +298,8 @@ int64_t server_leader_since(const struct server *s);
  */
 uint8_t server_applied_command(const struct server *s);
 
-/* The parts of the server. All but the scheduler exist on every server, and work only on
- * the leader. */
+/* Return the parts of the server. Each part exists on every server. The parts that
+ * schedule, such as the broker, work only on the leader. */
 struct consensus *server_consensus(const struct server *s);
 struct sched *server_sched(const struct server *s);
 struct fiber_queue *server_fiber_queue(const struct server *s);
@@ -364,7 +368,7 @@ int server_simulate(const void *p, size_t n, const struct simulation_changes *ch
 #include "server/watchers.h"
 
 /* ---- recommendations for the resources of tasks (scaling/task_size.c) -------------- */
-/* Returns the stored recommendation for the same resource of the same task, or NULL. */
+/* Returns the stored recommendation for the same task and resource as `like`, or NULL. */
 const struct nm_recommendation *
 server_find_recommendation(const struct server *s, const struct nm_recommendation *like);
 

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Visits all rows of a table in batches, one in each loop iteration. A new leader does
- * this for deployments, jobs and evaluations, of which there can be many. The first batch
- * is visited before walk_begin() returns.
+/* Visits all rows of a table in batches, one batch in each loop iteration. A new leader
+ * does this for deployments, jobs and evaluations, of which there can be many. The first
+ * batch is visited before walk_begin() returns.
  *
  * Listeners receive changes during the walk as usual (server_on_fact), so each() must
  * accept an object that the owner of the walk has already received from a listener. All

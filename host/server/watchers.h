@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The watchers: duties of the leader that act on the state without a request. The server
- * creates them before it calls server_methods.init, because the RPC methods use them too.
- */
+/* Declares the watchers: duties of the leader that act on the state without a request,
+ * such as key management, periodic launches and garbage collection. The server creates
+ * them before it calls server_methods.init, because the RPC methods use them too. */
 #ifndef SERVER_WATCHERS_H
 #define SERVER_WATCHERS_H
 
@@ -19,7 +19,7 @@ struct keyring *keyring_hold(struct keyring *k);
 bool keyring_release(struct keyring *k);
 /* Returns true if there is an active key and this server can use it. */
 bool keyring_ready(struct keyring *k);
-/* Returns NULL if there is no key yet. */
+/* Returns the ID of the active root key, or NULL if there is no key yet. */
 const char *keyring_active_id(const struct keyring *k);
 
 /* Claims of a token. Members that are zero are omitted. */
@@ -43,8 +43,9 @@ struct keyring_claims {
 typedef void keyring_done(void *arg, char **tokens, size_t n);
 void keyring_sign(struct keyring *k, const struct keyring_claims *claims, size_t n,
                   keyring_done *done, void *arg);
-/* Returns 0 and the payload in `a`, -EKEYEXPIRED if the token is valid but has expired,
- * or -EPERM with a reason. */
+/* Verifies a token. Returns 0 and stores its claims in *ret_claims, in arena `a`. Returns
+ * -EKEYEXPIRED if the token is authentic but has expired, or -EPERM with a reason in
+ * *reterr. */
 struct nm_value;
 int keyring_verify(struct keyring *k, const char *token, struct nm_arena *a,
                    struct nm_value **ret_claims, struct nm_error *reterr);
@@ -99,10 +100,10 @@ void drain_free(struct server *s);
 
 /* ---- node.c: consequences of a change of a node ------------------------------------ */
 /* Creates evaluations for the jobs that a change of the node can affect: each job with an
- * allocation there, and each system job that could have one. There can be thousands, so
+ * allocation there, and each system job that could run there. There can be thousands, so
  * they are written as several entries. `done` is called once, in a later loop iteration:
- * with the index of the last entry (0: there are none) and the IDs, valid during the
- * call. */
+ * with the index of the last entry (0: no evaluation was needed) and the IDs of the
+ * evaluations, valid during the call. */
 typedef void node_evals_done(void *arg, const struct nm_error *e, uint64_t index,
                              const nomad_strings *evals);
 void node_make_evals(struct server *s, const struct nm_node *n, const char *trigger,

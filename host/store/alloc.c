@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Records of allocations: see alloc.h. */
+/* Implements the compact records in which the state stores allocations, and packs and
+ * unpacks them: see alloc.h. */
 #include "store/alloc.h"
 
 #include "base/memory/slab.h"
@@ -15,8 +16,9 @@
 #define SETTLE_MAX UINT32_MAX
 #else
 #define OPEN_KEPT 1024u
-/* Budget for closing records during one log entry; closing one record costs 1. The budget
- * grows from SETTLE_MIN to SETTLE_MAX with the number of open records. */
+/* Budget for closing records (dropping their unpacked allocation) during one log entry;
+ * closing one record costs 1. The budget grows from SETTLE_MIN to SETTLE_MAX with the
+ * number of open records. */
 #define SETTLE_MIN 192u
 #define SETTLE_MAX 512u
 #endif
@@ -164,7 +166,7 @@ static void record_set_head(struct store_alloc *r, const struct nm_alloc *head)
 static void record_pack(struct store_alloc *r)
 {
     struct alloc_heap *h = record_heap(r);
-    /* The allocation without the members that the record holds. */
+    /* `rest` becomes the allocation without the members that the record holds. */
     struct nm_alloc rest = *r->open;
 
     if (!r->owns_texts)

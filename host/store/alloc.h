@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Allocations as the state stores them. A cluster can have a million. Therefore a small
- * record contains what indexes, lists and the scheduler read often, and the rest is
- * packed (model/codec/pack.h) until it is read.
+/* Defines the compact records in which the state stores allocations. A cluster can have a
+ * million allocations. Therefore a small record contains what indexes, lists and the
+ * scheduler read often, and the rest is packed (model/codec/pack.h) until it is read.
  *
  *   from an object --> OPEN --store_begin, if many are open--> PACKED
  *                       ^------------store_alloc_open-------------'
  *
- * [A1] A record is frozen: a changed allocation is another record. Opening and packing
+ * [A1] A record is frozen: a changed allocation gets a new record. Opening and packing
  *      change nothing that a reader can see.
  * [A2] An object returned by store_alloc_open is valid until the next store_begin. Take a
  *      reference (nm_ref) to keep it longer.
@@ -48,10 +48,10 @@ struct store_alloc {
 
 /* Returns the complete allocation [A2]. */
 const struct nm_alloc *store_alloc_open(const struct store_alloc *r);
-/* Return a new record, with one reference, of an allocation that is not part of the
- * state, for example one of a plan. Such a record is never packed, because its allocation
- * can point to memory that other objects own and free earlier. store_alloc_make_planned
- * uses `job` if the allocation has no job of its own. */
+/* These functions create a record for an allocation that is not part of the state, such
+ * as a planned allocation. The caller owns one reference. Such a record is never packed,
+ * because its allocation can point to memory that other objects own and free earlier.
+ * store_alloc_make_planned uses `job` if the allocation has no job of its own. */
 const struct store_alloc *store_alloc_make(const struct store *s,
                                            const struct nm_alloc *a);
 const struct store_alloc *store_alloc_make_planned(const struct store *s,

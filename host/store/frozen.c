@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A frozen store: a read-only copy that shares the trees of the live store. Secondary
- * indexes are shared too. Their rows stay valid, because the primary trees of the copy
- * hold references to them. */
+/* Creates and frees frozen stores. A frozen store is a read-only copy that shares the
+ * trees of the live store. Secondary indexes are shared too. Their rows stay valid,
+ * because the primary trees of the copy hold references to them. */
 #include "store/internal.h"
 
 const struct store *store_freeze(const struct store *s)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The typed read functions of store.h: each selects an index and the parts of its key. */
+/* Implements the typed read functions of store.h, such as store_job(). Each function
+ * selects an index and the parts of its key. */
 #include "store/internal.h"
 
 static struct store_iter index_scan(const struct store *s, enum store_index_id ix)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private declarations of the module store. */
+/* Defines struct store, and declares the functions that the files of the module store
+ * share. */
 #ifndef STORE_INTERNAL_H
 #define STORE_INTERNAL_H
 
@@ -55,14 +56,15 @@ void store_retire_row(struct store *s, enum store_table t, const void *row);
 struct alloc_heap *alloc_heap_new(void);
 /* Frees the heap. If records still exist, the last one frees it. */
 void alloc_heap_free(struct alloc_heap *h);
-/* Packs allocations that have been open for long. */
+/* Packs the allocations that have been open (unpacked) for the longest time, if too many
+ * are open. */
 void alloc_heap_settle(struct alloc_heap *h);
 const struct store_alloc *alloc_put(struct alloc_heap *h, const struct nm_alloc *a);
 /* Fills a record that serves as a search key. */
 void alloc_key(const struct nm_alloc *a, struct store_alloc *ret);
 void alloc_close(const struct store_alloc *r);
 
-/* recent.c: finds rows that were written lately without a search of their tree. */
+/* recent.c: finds recently written rows without a search of their tree. */
 struct recent_rows *recent_new(void); /* Free the result with free(). */
 void recent_put(struct recent_rows *r, enum store_table t, const void *row);
 void recent_remove(struct recent_rows *r, enum store_table t, const void *row);

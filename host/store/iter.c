@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Iteration over one index: rows with equal leading parts and a prefix of the next part,
- * forwards or backwards, from any position, across writes.
+/* Iterates over one index of the store, forwards or backwards, from any position, and
+ * across writes. A query selects the rows whose key has given leading parts and a given
+ * prefix of the next part.
  *
  * path[] holds for each level the node and the position of the next item: forwards
  * item[at], after the subtree child[at]; backwards item[at - 1], after child[at]. If the

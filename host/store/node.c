@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Stores nodes in little memory. The machines of a large cluster are of a few kinds, and
- * two thirds of a node are the same on all machines of its kind: the names of the
- * attributes, most of their values, and the description of the cores. A stored node
- * points to these parts in a template, and keeps the arena of the template alive.
+/* Reduces the memory of stored nodes by sharing the parts that similar nodes have in
+ * common. The machines of a large cluster are of a few kinds, and two thirds of a node
+ * are the same on all machines of its kind: the names of the attributes, most of their
+ * values, and the description of the cores. A stored node points to these parts in a
+ * template, and keeps the arena of the template alive.
  *
  * [N1] Only parts with the same encoding are shared. A stored node is therefore equal to
  *      the original, whichever templates a server has.
@@ -89,7 +90,7 @@ static struct node_template *node_template_new(const struct nm_node *n,
 }
 
 /* Returns the template for a node, and creates it if necessary. Returns NULL if the node
- * gets none. */
+ * is stored without a template. */
 static struct node_template *node_template_get(struct node_templates *all,
                                                const struct nm_node *n)
 {

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A cache of the rows that were written last, by their primary key. A job, its summary
- * and its evaluation are read dozens of times soon after they are written, and each
- * search of a large tree compares about 15 rows that are not in the processor's cache.
+/* Caches the most recently written rows of the store by their primary key. A job, its
+ * summary and its evaluation are read dozens of times soon after they are written, and
+ * each search of a large tree compares about 15 rows that are not in the processor's
+ * cache.
  *
  * Each key has one slot, which a write of that key always overwrites or clears. So a slot
  * never has an outdated row. Reads change nothing. */

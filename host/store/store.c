@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The tables: puts, deletes, index numbers, snapshots. store.h lists the invariants. */
+/* Implements the tables of the store: puts, deletes, index numbers and snapshots. store.h
+ * lists the invariants. */
 #include "store/internal.h"
 
 #define P(object, member, kind)                                                          \
@@ -325,7 +326,8 @@ void store_swap(struct store *s, struct store *beside)
         uint64_t writes = s->tree[i].writes + beside->tree[i].writes;
 
         SWAP(s->tree[i], beside->tree[i]);
-        s->tree[i].writes = writes + 1; /* iterators search their position again */
+        /* makes open iterators search their position again */
+        s->tree[i].writes = writes + 1;
     }
     for (int t = 0; t < STORE_TABLES; t++)
         SWAP(s->index[t], beside->index[t]);

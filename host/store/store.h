@@ -5,7 +5,7 @@
  * means.
  *
  * Invariants
- * [T1] Objects are frozen once they are stored. To change an object, store another one
+ * [T1] Objects are frozen once they are stored. To change an object, store a new object
  *      with the same key. The store holds a reference; readers borrow the object. It
  *      stays valid until the next store_begin (the next log entry), even if it is
  *      replaced or deleted before.
@@ -361,8 +361,8 @@ const struct store *store_freeze(const struct store *s);
 /* Frees about n rows of a frozen store. Returns true when it is freed. NULL is
  * allowed. */
 bool store_thaw_some(const struct store *frozen, size_t n);
-/* Keeps all allocations that were unpacked since the last call alive as long as the arena
- * `a`. *since must be 0 for the first call; the function updates it. */
+/* Makes the arena `a` hold a reference to each allocation that was unpacked since the
+ * last call. *since must be 0 for the first call; the function updates it. */
 void store_keep_open_allocs(const struct store *s, uint32_t *since, struct nm_arena *a);
 
 /* The other public headers of the module. */

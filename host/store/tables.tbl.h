@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* All tables of the state and all their indexes.
+/* Lists all tables of the state and all their indexes.
  *
  *   T(ID, object, "name", n, parts...)     a table and its primary key; "name" is the one
  *                                          that Nomad uses in its own index table

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The B-tree of tree.h: find, put, delete, share. Nodes are split and joined on the way
- * down, so one pass is sufficient (Cormen et al., Introduction to Algorithms, chapter
- * 18). */
+/* Implements the B-tree behind each index of the store (tree.h): find, put, delete and
+ * share. Nodes are split and joined on the way down, so one pass is sufficient (Cormen et
+ * al., Introduction to Algorithms, chapter 18). */
 #include "store/tree.h"
 
 static int part_compare(const struct store_part *p, const void *a, const void *b)
@@ -77,8 +77,8 @@ uint32_t tree_text_key(const char *text)
 
         key = key << 5 | class;
         left--;
-        /* the class has several characters, so later characters cannot decide the order
-         */
+        /* this class contains several characters, so the following characters must not
+         * affect the key */
         if (!class_is_one_char(class))
             return key << 5 * left;
     }
@@ -99,8 +99,8 @@ uint32_t tree_key(const struct store_index_def *def, const void *obj)
 }
 
 /* ---- nodes ------------------------------------------------------------------------- */
-/* Returns the position of the first item of n that is not before obj. *ret_found: it
- * equals obj. */
+/* Returns the position of the first item of node `n` that does not sort before `obj`.
+ * Sets *ret_found to true if that item equals `obj`. */
 static int node_find_position(const struct store_tree *t, const struct store_tnode *n,
                               const void *obj, uint32_t key, bool *ret_found)
 {
@@ -259,8 +259,8 @@ const void *tree_put(struct store_tree *t, const void *obj)
     }
 }
 
-/* Builds a subtree of n rows. `full` is the largest number of rows for its height, plus
- * one. */
+/* Builds a subtree of n rows. `full` determines its height: it is one more than the
+ * largest number of rows that a subtree of this height can hold. */
 static struct store_tnode *node_build(const struct store_index_def *def,
                                       const void *const *rows, size_t n, size_t full,
                                       bool root)

@@ -82,7 +82,8 @@ uint32_t tree_key(const struct store_index_def *def, const void *obj);
  * reference the caller now owns, or NULL. A tree with `owns` takes over one reference to
  * obj. */
 const void *tree_put(struct store_tree *t, const void *obj);
-/* Removes a row and returns it with its reference, or NULL. */
+/* Removes the row that equals `obj` and returns it; the caller now owns the tree's
+ * reference to it. Returns NULL if there is no such row. */
 const void *tree_delete(struct store_tree *t, const void *obj);
 void tree_clear(struct store_tree *t);
 /* Frees one batch of the tree's rows. After the first call, the caller must not read the

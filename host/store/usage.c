@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Resource usage of each namespace. It is updated with every change of the three
- * tables that it depends on, so no caller has to iterate over them. It is derived
- * data: snapshots do not contain it.
+/* Maintains the resource usage of each namespace. The usage is updated with every change
+ * of allocations, variables and host volumes, so no caller has to iterate over them. The
+ * usage is derived data: snapshots do not contain it.
  *
  * [U1] An allocation counts until it is stopped or has terminated. An update changes the
  *      usage only if it changes whether the allocation counts, its job or its group.
@@ -94,9 +94,9 @@ void usage_groups_done(struct usage_groups *g)
     *g = (struct usage_groups){ 0 };
 }
 
-/* Returns the groups of a job by name, from the cache. All allocations of a job version
- * share the same job object, and a large job is searched for each of its thousands of
- * groups. */
+/* Returns the groups of a job by name, from the cache. The cache is keyed by the job
+ * object, which all allocations of a job version share. Without it, a job with thousands
+ * of groups would be searched linearly for each group. */
 static const struct nm_map *usage_groups_index(struct usage_groups *g,
                                                const struct nm_job *j)
 {

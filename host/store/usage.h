@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Resource usage of each namespace, for quotas. Runs on the loop thread, like the
- * store. */
+/* Reports the resource usage of each namespace, for quotas. All functions run on the loop
+ * thread, like the store. */
 #ifndef STORE_USAGE_H
 #define STORE_USAGE_H
 
@@ -27,7 +27,7 @@ struct usage_groups {
 void usage_groups_done(struct usage_groups *g);
 
 /* Adds an allocation to a usage sum (sign 1) or removes it (sign -1). For callers with
- * their own set of allocations, such as the scheduler with its planned ones. */
+ * their own set of allocations, such as the scheduler with its planned allocations. */
 void store_usage_count(struct quota_use *use, const struct store_alloc *r, int sign,
                        struct usage_groups *groups);
 /* Returns the bytes that a host volume counts for the quota: its capacity, or the

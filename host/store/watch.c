@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Watches: callbacks for changed rows.
+/* Implements watches, which call a function when given rows of the store change.
  *
  * A channel stands for an index and the first d string parts of its key. It is found by a
  * 64-bit hash of both. A put checks only the depths that have channels. If two keys have
@@ -199,7 +199,7 @@ void watch_fire(struct store *s)
 {
     struct nm_list todo;
 
-    /* Watches that a callback arms wait for the next entry. */
+    /* A watch that a callback arms here can fire only after the next log entry. */
     nm_list_init(&todo);
     while (!nm_list_empty(&s->fired)) {
         struct nm_list *n = s->fired.next;

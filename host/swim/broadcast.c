@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sends rumors to a few members at a time. The number of times that a rumor is sent grows
- * with the logarithm of the number of members (at least twice memberlist's: in small
- * clusters a rumor is lost easily). Rumors are also appended to every ping and answer. */
+/* Spreads rumors, the gossip messages about changes in the cluster, to a few members at a
+ * time. The number of times that a rumor is sent grows with the logarithm of the number
+ * of members (at least twice memberlist's: in small clusters a rumor is lost easily).
+ * Rumors are also appended to every ping and answer. */
 #include "swim/internal.h"
 
 #include <math.h>
@@ -12,7 +13,8 @@
 #define OVERHEAD 64u /* bytes for encryption, checksum and compound header */
 #define PARTS_MAX 64u
 #define EVENTS_MAX 512u /* most queued rumors that are not about a member */
-/* dead members get rumors for this long: they may be alive */
+/* members that count as dead still receive rumors for this long, because they may be
+ * alive */
 #define GOSSIP_TO_DEAD_NS (60 * NM_SECOND)
 
 void rumor_free(struct rumor *r)
@@ -37,7 +39,7 @@ void rumor_add(struct swim *s, const char *about, struct nm_buf *take)
         struct rumor *old = NM_CONTAINER(i, struct rumor, item);
 
         if (old->about ? about && !strcmp(old->about, about) : ++events >= EVENTS_MAX)
-            rumor_free(old); /* replaced, or the oldest of too many */
+            rumor_free(old); /* superseded, or the oldest in a full queue */
     }
     r = nm_alloc(sizeof *r);
     r->about = about ? nm_strdup(about) : NULL;

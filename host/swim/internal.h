@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Internal declarations of the swim module.
+/* Defines the state of the gossip, and declares the functions that the files of the swim
+ * module share.
  *
  *   swim.c    creation, timers, dispatch of received packets
  *   node.c    the state of each member: alive, suspected, dead, left
@@ -35,7 +36,8 @@ struct node {
     uint32_t inc;
     int64_t changed; /* time of the last change of `state` */
     uint64_t ltime;  /* Lamport time of the last intent */
-    /* hash of the address that reported the member first; 0: this member contacted it */
+    /* hash of the address that first reported the member; 0: the local member contacted
+     * it itself */
     uint64_t source;
     bool probed; /* already probed in this round */
     /* Used while the member is suspected. */
@@ -53,7 +55,7 @@ struct rumor {
     int sent_count; /* how often it was sent */
 };
 
-/* A ping that another member has requested. */
+/* An indirect ping: a ping that the local member sends on behalf of another member. */
 struct relay {
     struct nm_list item;
     uint32_t seq, caller_seq;
@@ -69,7 +71,7 @@ struct swim {
     uint64_t steps;  /* see swim_decoded_bytes() */
     uint64_t source; /* hash of the address whose message is being read; 0: trusted */
     struct nm_rng rng;
-    struct nm_list nodes; /* struct node; this member is the first */
+    struct nm_list nodes; /* struct node; the local member is the first */
     size_t nodes_n;
     struct node *self;
     struct nm_list rumors, relays;
@@ -99,7 +101,7 @@ struct node *node_choose_random(struct swim *s,
                                 bool (*fits)(const struct swim *s, const struct node *n));
 /* Returns true for another member that is alive or suspected. */
 bool node_is_up(const struct swim *s, const struct node *n);
-size_t nodes_count_up(const struct swim *s); /* includes this member */
+size_t nodes_count_up(const struct swim *s); /* includes the local member */
 void node_add_self(struct swim *s, int64_t now);
 void node_on_alive(struct swim *s, int64_t now, const struct nm_value *m,
                    const char *name_key);

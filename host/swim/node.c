@@ -2,9 +2,9 @@
 /* Stores the state of each member and handles the messages that change it (memberlist;
  * SWIM; Lifeguard).
  *
- *  [N1] Of two messages about a member the one with the later incarnation counts; if they
- *       are equal, the one with the worse state.  Only the member itself increases its
- *       incarnation, to report that it is alive.
+ *  [N1] Of two messages about a member, the message with the higher incarnation number
+ *       wins. If the numbers are equal, the message with the worse state wins. Only the
+ *       member itself increases its incarnation, to report that it is alive.
  *  [N2] A suspected member has time to refute the suspicion. This time shrinks as more
  *  members suspect it. */
 #include "swim/internal.h"
@@ -12,7 +12,8 @@
 #include <math.h>
 
 #define SUSPICION_MULT 6       /* suspicion timeout, in intervals between probes */
-#define SUSPICION_MAX_FACTOR 6 /* factor for the timeout while no other member agrees */
+/* the timeout is this many times longer while no other member confirms the suspicion */
+#define SUSPICION_MAX_FACTOR 6
 
 #define META_MAX 1024 /* bytes of a member's tags; memberlist allows 512 */
 
@@ -195,8 +196,8 @@ void node_set_own_tags(struct swim *s, const nomad_map *tags)
 }
 
 /* ---- receiving --------------------------------------------------------------------- */
-/* Returns true if a message may set this address for the member. A member that has a
- * different address must be dead or have left. */
+/* Returns true if a message may set this address for the member. If the member already
+ * has a different address, this is allowed only if it is dead or has left. */
 static bool node_can_have_address(const struct node *n, const struct nm_addr *addr)
 {
     return !n->pub.addr.n || nm_addr_equal(&n->pub.addr, addr) || n->state == NODE_DEAD ||
@@ -345,8 +346,8 @@ void node_on_dead(struct swim *s, int64_t now, const char *name, uint32_t inc,
 }
 
 /* ---- timers ------------------------------------------------------------------------ */
-/* Returns when a suspected member counts as dead. Each member that agrees reduces the
- * time [N2]. */
+/* Returns when a suspected member counts as dead. Each other member that confirms the
+ * suspicion makes this time earlier [N2]. */
 static int64_t node_suspicion_end(const struct node *n)
 {
     int others = n->accusers_n - 1;

@@ -163,7 +163,8 @@ static void probe_fail(struct swim *s, int64_t now)
     struct node *n = nm_take(&s->probe.probed);
     int missing = s->probe.nacks_due - s->probe.nacks;
 
-    /* [P1] */
+    /* Missing nacks suggest that our own connection is bad: raise s->health, so that we
+     * wait longer [P1]. */
     s->health = NM_MIN(s->health + (s->probe.nacks_due ? missing : 1), HEALTH_MAX - 1);
     node_on_suspect(s, now, n->pub.name, n->inc, s->self->pub.name);
 }

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What serf adds to memberlist: a member announces that it leaves, which distinguishes
- * leaving from failing; Lamport clocks that order the messages; events and queries, which
- * we only forward. */
+/* Implements the features that serf adds to memberlist's protocol: join and leave
+ * announcements (intents), Lamport clocks, events and queries. A leave intent
+ * distinguishes leaving from failing. The Lamport clocks order the messages. Events and
+ * queries are only forwarded. */
 #include "swim/internal.h"
 
 #define STATE_ELEMENTS 65536 /* most msgpack values in serf's state in an exchange */

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Creates the member, runs the timers, and dispatches received packets (internal.h
- * describes the files). */
+/* Creates the local gossip member, runs the timers, and dispatches received packets
+ * (internal.h describes the files). */
 #include "swim/internal.h"
 
-#define LEAVE_INTENT_NS (1 * NM_SECOND) /* from the announcement to leaving */
+/* time from the leave announcement until this member leaves */
+#define LEAVE_INTENT_NS (1 * NM_SECOND)
 #define LEAVE_RUMOR_NS (2 * NM_SECOND)
 
 const char *swim_status_text(enum swim_status s)
@@ -163,7 +164,8 @@ static void swim_leave_tick(struct swim *s, int64_t now)
     }
 }
 
-/* Returns the interval between exchanges. It grows with the number of members. */
+/* Returns the interval between exchanges of the whole state (sync.c). The interval grows
+ * with the number of members. */
 static int64_t swim_sync_interval(const struct swim *s)
 {
     int64_t times = 1;

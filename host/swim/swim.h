@@ -94,8 +94,8 @@ int64_t swim_next_due(const struct swim *s);
  * The side that opened the connection writes its state, then reads. The side that
  * accepted the connection reads first, then writes. */
 void swim_sync_write(struct swim *s, int64_t now, bool join, struct nm_buf *out);
-/* How far one side of an exchange has been examined. Set it to zero when the stream is
- * opened. */
+/* Records how far swim_sync_read() has parsed the data that the peer sends in an
+ * exchange. Set the struct to zero when the stream is opened. */
 struct swim_scan {
     /* address of the peer that connected; all zero if this member connected */
     struct nm_addr from;
@@ -106,12 +106,12 @@ struct swim_scan {
     size_t values, nodes;         /* complete values; members that the head announces */
     size_t state;                 /* bytes of serf's state after the members */
 };
-/* Reads one side of an exchange. `p` holds the n bytes that have arrived so far, from the
- * first one on. Each byte is examined once, in whatever pieces it arrives. Returns 1 when
- * everything has arrived and is merged, 0 if more bytes are needed, or a negative code if
- * the data is invalid. If the stream contains a ping, appends the reply to `answer`: send
- * it instead of the output of swim_sync_write(), then close the stream. If `answer` is
- * NULL, pings are rejected. */
+/* Reads the state that the peer sends in an exchange. `p` holds the n bytes that have
+ * arrived so far, from the first one on. Each byte is examined once, in whatever pieces
+ * it arrives. Returns 1 when everything has arrived and is merged, 0 if more bytes are
+ * needed, or a negative code if the data is invalid. If the stream contains a ping,
+ * appends the reply to `answer`: send it instead of the output of swim_sync_write(), then
+ * close the stream. If `answer` is NULL, pings are rejected. */
 int swim_sync_read(struct swim *s, struct swim_scan *x, int64_t now, const void *p,
                    size_t n, struct nm_buf *answer, struct nm_error *reterr);
 /* Announces this member to all others. Call it after the first exchange with a member of
@@ -120,7 +120,7 @@ void swim_announce_join(struct swim *s, int64_t now);
 
 /* ---- changes ----------------------------------------------------------------------- */
 /* Announces that this member leaves. swim_is_leaving() returns false again when all
- * members had time to receive it. */
+ * members have had time to receive the announcement. */
 void swim_leave(struct swim *s, int64_t now);
 bool swim_is_leaving(const struct swim *s);
 /* Marks a failed member as left, because it will not come back. `prune`: also remove it

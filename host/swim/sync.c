@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Exchanges: two members send each other their whole state over a stream. A new member
- * gets the list of members this way, and members catch up on rumors that they have
- * missed. */
+/* Implements exchanges, in which two members send each other their whole state over a
+ * stream. A new member gets the list of members this way, and members catch up on rumors
+ * that they have missed. */
 #include "swim/internal.h"
 
 #define STATE_MAX (2u << 20)
@@ -37,15 +37,16 @@ static void exchange_merge_member(struct swim *s, int64_t now, const struct nm_v
     case NODE_LEFT:
         node_on_dead(s, now, name, inc, name);
         break;
-    /* treat dead as suspected: the member may have refuted it without the sender's
-     * knowledge */
+    /* treat "dead" as "suspected": the member may have refuted its death without the
+     * sender's knowledge */
     default:
         node_on_suspect(s, now, name, inc, s->self->pub.name);
         break;
     }
 }
 
-/* Reads the numbers that the head announces. */
+/* Reads the number of members and the size of serf's state from the head of an exchange.
+ */
 static int exchange_read_head(struct swim_scan *x, const uint8_t *p)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *a = nm_arena_new();

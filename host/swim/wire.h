@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The packet format of memberlist. Internal to the swim module.
+/* Declares the encoders and decoders for the packet format of memberlist. Internal to the
+ * swim module.
  *
  *   encrypted(crc(compressed(compound(message, message ...))))
  *
@@ -35,9 +36,9 @@ struct wire_seal {
     uint64_t *steps; /* counts bytes examined or produced (swim_decoded_bytes); or NULL */
 };
 
-/* The maximum number of bytes that n packed bytes can unpack to. Texts of members shrink
- * to a fifth; LZW itself could produce 1,500 times the input, which would let a small
- * packet block the event loop. */
+/* The maximum number of bytes that n packed bytes can unpack to. Real messages of members
+ * compress to about a fifth; LZW itself could produce 1,500 times the input, which would
+ * let a small packet block the event loop. */
 #define WIRE_UNPACKED_MAX(n) (4096 + 16 * (size_t)(n))
 
 /* Calls fn for each plain message of a packet. Returns -EBADMSG if a part of the packet

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The built-in functions of Go's templates. */
+/* Implements the built-in functions of Go's templates. */
 #include "base/text/url.h"
 #include "tmpl/internal.h"
 

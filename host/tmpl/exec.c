@@ -147,7 +147,7 @@ static bool variable_set(struct gt_run *s, const char *name, gtv v)
 
 /* ---- calls ------------------------------------------------------------------------- */
 
-/* Returns the type letters of parameter i. */
+/* Returns the type letter (see struct gt_func) of parameter i. */
 static const char *function_param_type(const struct gt_func *f, size_t fixed,
                                        bool variadic, size_t i)
 {

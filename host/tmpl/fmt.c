@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Go's fmt package: verbs, flags, widths, argument indexes, and the notes about arguments
- * that do not match ("%!d(string=x)"). */
+/* Formats values like Go's fmt package: verbs, flags, widths, argument indexes, and the
+ * notes about arguments that do not match ("%!d(string=x)"). */
 #include <ctype.h>
 #include <math.h>
 
@@ -568,7 +568,8 @@ static bool format_parse_index(struct fmt *f, const char **p, const char *end)
     return false;
 }
 
-/* Reads an int argument for '*'. */
+/* Reads the next argument as the width or precision that '*' stands for. Returns false if
+ * it is missing, not an int, or too large. */
 static bool fmt_read_int_arg(struct fmt *f, int *ret)
 {
     const struct gt_value *v = f->next < f->n ? f->arg[f->next] : NULL;

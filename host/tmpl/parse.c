@@ -275,7 +275,8 @@ static struct gt_node *parse_literal(struct parser *p, const struct gt_token *t)
     return invalid ? parser_fail(p, "%s", invalid) : n;
 }
 
-/* Returns NULL without an error if the next token does not start a term. */
+/* Parses a term. Returns NULL without an error if the next token does not start a term.
+ */
 static struct gt_node *parse_term(struct parser *p)
 {
     const struct gt_token *t = parser_next_word(p);

@@ -9,7 +9,8 @@ const char *const gt_months[] = { "January",   "February", "March",    "April",
 const char *const gt_days[] = { "Sunday",   "Monday", "Tuesday", "Wednesday",
                                 "Thursday", "Friday", "Saturday" };
 
-/* Longer texts must come before their prefixes. */
+/* The parts of a layout. If the text of one row is a prefix of another row's text, the
+ * longer text must come first. */
 static const struct {
     const char *text;
     enum gt_time_part part;
@@ -157,7 +158,8 @@ static void time_write_part(struct nm_buf *b, enum gt_time_part p, const char *t
     }
 }
 
-/* ".000" keeps its length; ".999" drops trailing zeros. */
+/* Writes the fraction of a second. The layout ".000" writes a fixed number of digits;
+ * ".999" drops trailing zeros. */
 static void fraction_write(struct nm_buf *b, const char *p, size_t n, int32_t nsec)
 {
     char d[16];

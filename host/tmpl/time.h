@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Time layouts of Go: the parts of "2006-01-02 15:04:05", and time.Time values. */
+/* Declares functions for Go's time layouts, such as "2006-01-02 15:04:05", and for
+ * time.Time values in templates. */
 #ifndef TMPL_TIME_H
 #define TMPL_TIME_H
 
@@ -33,8 +34,8 @@ enum gt_time_part {
     FRACTION
 };
 extern const char *const gt_months[], *const gt_days[];
-/* Returns the length of the part with which the layout starts; 0 if it starts with plain
- * text. */
+/* Returns the length of the date or time element, such as "2006", at the start of the
+ * layout, and stores its kind in *ret. Returns 0 if the layout starts with plain text. */
 size_t gt_time_layout_part(const char *layout, enum gt_time_part *ret);
 /* Parses a time like Go's time.Parse. A value without a zone is in UTC. Returns -EINVAL
  * with the message of Go. */

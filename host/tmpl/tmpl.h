@@ -17,9 +17,9 @@
 #include "model/model.h"
 
 /* ---- values ------------------------------------------------------------------------ */
-/* A value has a type, with the name that messages and %T print, and data, like a value in
- * Go's reflection. Values are allocated in an arena and can be shared. They do not
- * change, except maps that a function declares as mutable.
+/* A value consists of a type and data, like a value in Go's reflection. Messages and %T
+ * print the name of the type. Values are allocated in an arena and can be shared. They do
+ * not change, except maps that a function declares as mutable.
  *
  * GT_NONE is the absence of a value ("<no value>"); GT_NIL is a nil inside of a list or
  * map. */
@@ -94,7 +94,7 @@ const struct gt_value *gt_strn(struct nm_arena *a, const char *s, size_t n);
 const struct gt_value *gt_time(struct nm_arena *a, int64_t unix_ns);
 /* gt_value_new() creates an empty list, map or struct, to which the other functions add
  * members. After the last gt_map_put(), call gt_map_done(): it sorts the keys and keeps
- * the last of equal ones. */
+ * only the last value of a repeated key. */
 struct gt_value *gt_value_new(struct nm_arena *a, const struct gt_type *t);
 void gt_list_add(struct nm_arena *a, struct gt_value *list, const struct gt_value *item);
 void gt_map_put(struct nm_arena *a, struct gt_value *map, const char *key,
@@ -186,7 +186,7 @@ struct gt_set;
 int gt_parse(const char *text, size_t n, const struct gt_options *o, struct nm_arena *a,
              struct gt_set **ret, struct nm_error *reterr);
 /* Renders a template. dot is the value of "."; NULL: none. New values are allocated in
- * `a`. After an error, out contains the output before it. */
+ * `a`. After an error, `out` contains the output up to the error. */
 int gt_execute(const struct gt_set *set, const struct gt_value *dot,
                struct nm_arena *a, struct nm_buf *out, struct nm_error *reterr);
 /* Renders another template of the set, as a part of the call, and returns its output as a

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Values of templates: types, constructors, and the order of map keys. */
+/* Defines the types of template values, their constructors, and the order of map keys. */
 #include <math.h>
 
 #include "tmpl/internal.h"

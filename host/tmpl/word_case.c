@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The functions of sprig that change the spelling of words (some_words, some-words,
+/* The functions of sprig that convert between naming styles (some_words, some-words,
  * SomeWords). Words are separated as in Go's huandu/xstrings. */
 #include "text/text.h"
 #include "tmpl/sprig/sprig.h"
@@ -116,7 +116,8 @@ static bool word_needs_separator(enum word t)
     return t != GAP && t != PUNCTUATION;
 }
 
-/* A number and the small letters and numbers after it are one word: 20x. */
+/* Writes the small letters and numbers that follow a number, without a separator: "20x"
+ * is one word. Returns the next word. */
 static struct part words_write_after_number(struct nm_buf *b, struct part w,
                                             const char **at, const char *end, char glue)
 {

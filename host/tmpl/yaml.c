@@ -87,7 +87,7 @@ static gtv yaml_read_node(struct reader *r, int id, int depth)
 
     if (!n)
         return &gt_nil;
-    /* aliases can multiply the nodes */
+    /* limit depth and size, because YAML aliases can multiply the nodes */
     if (depth > NM_DEPTH_MAX || ++r->nodes > NM_MEMBERS_MAX) {
         nm_fail(r->err, -EINVAL, "yaml: document contains excessive aliasing");
         return NULL;

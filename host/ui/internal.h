@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Declares the data that embed.py generates. */
+/* Declares the embedded files of the web page, which embed.py generates. */
 #ifndef UI_INTERNAL_H
 #define UI_INTERNAL_H
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encodes and checks the headers of the log's files: format.h describes them. */
+/* Encodes and checks the headers of the write-ahead log's files: format.h describes them.
+ */
 #include "wal/format.h"
 
 void wal_segment_head_write(uint8_t block[WAL_BLOCK], const struct wal_segment_head *h)

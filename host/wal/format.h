@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The format of the log's files. All numbers are little endian.
+/* Defines the on-disk format of the write-ahead log's files. All numbers are little
+ * endian.
  *
  *  meta                 two equal slots of one block each: term and vote
  *  log-<number>         a segment: header block, then batches, each from a block
@@ -8,7 +9,7 @@
  *  *.tmp                unfinished files; removed at start
  *
  * A batch is the unit that one fdatasync makes durable, and the next batch is written
- * only after that. So no valid batch can follow an invalid one, unless the disk is
+ * only after that. So no valid batch can follow an invalid batch, unless the disk is
  * damaged. Recovery uses this to distinguish an incomplete end after a crash (it is cut
  * off) from damage (the log is rejected). */
 #ifndef NM_WAL_FORMAT_H
@@ -71,9 +72,9 @@ struct wal_meta {
 void wal_meta_write(uint8_t block[WAL_BLOCK], const struct wal_meta *m);
 bool wal_meta_read(const uint8_t block[WAL_BLOCK], struct wal_meta *ret);
 
-/* Returns the checksum of a batch. It includes the position of the batch, so a batch of
- * another file or position is invalid. `p` points to header and payload, `len` is the
- * length of the payload. */
+/* Returns the checksum of a batch. It includes the position of the batch, so a batch that
+ * was copied from another file or position is invalid. `p` points to header and payload,
+ * `len` is the length of the payload. */
 uint32_t wal_batch_crc(const uint8_t *p, uint32_t len, uint64_t wal_id, uint64_t segment,
                        uint64_t at);
 struct wal_batch_head {
@@ -88,7 +89,7 @@ void wal_batch_seal(uint8_t *p, uint32_t len, uint32_t count, uint64_t seq,
 struct wal_snap_head {
     uint64_t index, term;
     uint32_t meta_n;
-    uint32_t crc; /* checksum of header and meta, the first one of the chain */
+    uint32_t crc; /* checksum of header and meta; the first checksum of the chain */
 };
 void wal_snap_head_write(uint8_t p[WAL_SNAP_HEAD], uint64_t index, uint64_t term,
                          const void *meta, uint32_t meta_n);

@@ -147,8 +147,8 @@ static int meta_load(struct scan *s)
 }
 
 /* ---- one segment ------------------------------------------------------------------- */
-/* Searches for a valid batch at or after `from`. If there is one, the bytes before it are
- * damaged, not incomplete. */
+/* Searches for a valid batch at or after `from`, and sets *ret_good if one exists. In
+ * that case the invalid bytes before the batch are damage, not an incomplete write. */
 static int segment_find_valid_batch(struct scan *s, int fd, uint64_t number,
                                     uint64_t from, uint64_t size, bool *ret_good,
                                     uint64_t *ret_zero_from)
@@ -279,7 +279,8 @@ static int batch_read(struct scan *s, int fd, const char *path, uint64_t at,
     return 1;
 }
 
-/* Reads all batches of a segment and stores in *ret_end where the next one begins. */
+/* Reads all batches of a segment, and stores in *ret_end the offset at which the next
+ * batch would begin. */
 static int segment_read(struct scan *s, struct found *f, bool last, uint64_t *ret_end)
 {
     struct nm_env *env = s->w->env;

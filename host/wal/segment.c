@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The disk side of the log: segments, term and vote.
+/* Writes the files of the Raft log: the segments with its entries, and the meta file with
+ * term and vote.
  *
  * These functions run on a worker thread (or at start), one call at a time, and block.
  * Each leaves the files in a state that recover.c understands, whenever a crash occurs:
@@ -13,8 +14,9 @@
  *   reset         write a segment whose header says that all earlier ones are void, then
  *                 remove these
  *
- * A segment is smaller than its usual size if the disk has no space for that, and uses at
- * most half of the free space: snapshots, which free space, need the other half.
+ * If the disk has no space for a segment of the usual size, the segment is smaller and
+ * uses at most half of the free space. The other half is left for snapshots, which allow
+ * old segments to be removed.
  *
  * Writes are buffered, and fdatasync makes them durable in space that was reserved
  * before. The first write to reserved space changes the metadata of the file, which makes
@@ -103,8 +105,8 @@ static bool error_is_disk_full(int r)
     return r == -ENOSPC || r == -EDQUOT;
 }
 
-/* Reserves at least `least` bytes for the file. *size is the requested size, then the
- * reserved one. */
+/* Reserves at least `least` bytes for the file. On entry, *size is the requested size; on
+ * return, it is the reserved size. */
 static int segment_reserve_space(struct nm_env *e, int fd, uint64_t least, uint64_t *size)
 {
     int r = e->fs.allocate(e, fd, *size);
@@ -145,7 +147,7 @@ static int segment_write_head(struct wal_disk *d, int fd, uint64_t number, uint6
     return 0;
 }
 
-/* Creates the next segment, with space for batches of `batch_bytes`. */
+/* Creates the next segment, large enough for a batch of `batch_bytes`. */
 static int segment_new(struct wal_disk *d, uint64_t batch_bytes, uint64_t reset)
 {
     struct nm_env *e = d->env;
@@ -153,7 +155,8 @@ static int segment_new(struct wal_disk *d, uint64_t batch_bytes, uint64_t reset)
     _cleanup_free_ char *path = wal_segment_path(d, d->next_number);
     int fd, r;
 
-    /* If an attempt found the disk full, its file can still exist and is used again. */
+    /* If an earlier attempt failed on a full disk, its file can still exist and is
+     * reused. */
     fd = e->fs.open(e, path, O_CREAT | O_RDWR | O_TRUNC | O_CLOEXEC, 0600);
     if (fd < 0)
         return wal_disk_set_error(d, fd, "cannot make", path);
@@ -167,7 +170,8 @@ static int segment_new(struct wal_disk *d, uint64_t batch_bytes, uint64_t reset)
         return r;
     }
     if (d->fd >= 0) {
-        /* Free the unused end. If a crash undoes this, recovery reads zeros there. */
+        /* Free the unused end of the previous segment. If a crash undoes this, recovery
+         * reads zeros there. */
         e->fs.truncate(e, d->fd, d->offset);
         e->fs.close(e, d->fd);
     }
@@ -194,8 +198,9 @@ static int meta_mark_begun(struct wal_disk *d)
                : r; /* disk full: the entry is durable; the next batch retries */
 }
 
-/* Writes zeros after a batch of `n` bytes that has reached unwritten space. A large batch
- * gets none, because few batches of its size would benefit from them. */
+/* Writes zeros after a batch of `n` bytes that extends into space that was never written.
+ * Skips this for a large batch, because the zeros would cover only a few batches of that
+ * size. */
 static int segment_write_ahead(struct wal_disk *d, uint64_t n)
 {
     static const uint8_t zeros[WAL_BLOCK];
@@ -205,8 +210,8 @@ static int segment_write_ahead(struct wal_disk *d, uint64_t n)
     ahead = NM_MIN(ahead, d->size - end) / WAL_BLOCK * WAL_BLOCK;
     if (end <= d->written || n > ahead / 16)
         return 0;
-    /* One large write would create a large folio in the page cache, and each later batch
-     * would make all of it dirty. */
+    /* Write block by block: one large write would create a large folio in the page cache,
+     * and each later batch would make the whole folio dirty. */
     for (d->written = end; d->written < end + ahead && r >= 0; d->written += WAL_BLOCK)
         r = wal_write_all(d->env, d->fd, zeros, WAL_BLOCK, d->written);
     return error_is_disk_full(r) ? 0 : r;
@@ -284,8 +289,8 @@ int wal_disk_write_vote(struct wal_disk *d, uint64_t term, uint64_t vote)
     return r;
 }
 
-/* Creates the first file of a new log. After a crash it exists completely or not at all.
- */
+/* Creates the meta file, which is the first file of a new log. After a crash, the file
+ * exists completely or not at all. */
 int wal_disk_meta_create(struct wal_disk *d)
 {
     struct nm_env *e = d->env;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Snapshot files: created here, received from another server, and read.
+/* Writes and reads snapshot files, and receives them from other servers.
  *
  *   begin, write..., end  snap-<index>-<term>.tmp -> sync -> rename -> sync directory
  *   receive...            stage-<index>-<term>.tmp, checked completely, synced; only
@@ -7,8 +7,8 @@
  *                         log
  *
  * A file consists of a header, the caller's meta, chunks {length, checksum, bytes}, and
- * an end {0, checksum, total}. Every checksum continues the one before, so a missing or
- * misplaced chunk is detected, too, not only a changed one.
+ * an end {0, checksum, total}. Each checksum includes the previous checksum, so missing
+ * and misplaced chunks are detected as well as changed chunks.
  *
  * Snapshots do not use the queue of steps: an fsync of the log never waits for them. A
  * crash leaves a .tmp file, which the next start removes. */
@@ -91,8 +91,8 @@ int wal_snapshot_read_head(struct nm_env *e, int fd, const char *path,
 }
 
 /* ---- the list of snapshots --------------------------------------------------------- */
-/* Adds the newest snapshot to the list, and removes all but the two newest. Takes over
- * the meta of `take`. */
+/* Adds the newest snapshot to the list, and removes all but the two newest. Takes
+ * ownership of take->meta. */
 void wal_snapshot_add(struct wal *w, struct wal_snap_info *take)
 {
     _cleanup_free_ char *old = NULL;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The loop side of the log: the queue of steps, and group commit without a timer.
+/* Queues writes to the Raft log as steps for a worker thread, and combines entries into
+ * batches (group commit without a timer).
  *
  *   wal_append ----> if the last waiting step is a batch that is not full, join it,
  *                    else create a step                    \
@@ -238,7 +239,7 @@ static void batch_add_record(struct nm_buf *b, uint64_t index, const struct wal_
     nm_buf_put(b, e->bytes, e->n);
 }
 
-/* Returns the batch to which records can be added, or a new one. */
+/* Returns the last queued batch if it still accepts records, or else a new batch. */
 static struct wal_step *wal_get_open_batch(struct wal *w)
 {
     struct nm_list *tail = w->steps.prev;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* wal: stores on disk what one Raft server must not lose: its log, its term and vote, and
- * its snapshots. It knows neither the algorithm (module raft) nor the meaning of the
- * entries.
+ * its snapshots. This module does not implement the algorithm (see module raft) and does
+ * not interpret the entries.
  *
  * Guarantees
  *
@@ -80,15 +80,15 @@ void wal_close(struct wal *w);
 typedef void wal_cb(void *arg, int r);
 
 /* Writes n entries at index, index+1, ... Existing entries from `index` on are replaced.
- * `index` is at most the last one plus 1. The bytes are copied. Entries that arrive
- * during an fsync are written together by the next one. */
+ * `index` must not exceed the last index of the log plus 1. The bytes are copied. Entries
+ * that arrive during an fsync are written together in the next batch. */
 void wal_append(struct wal *w, uint64_t index, const struct wal_entry *e, size_t n,
                 wal_cb *cb, void *arg);
 
 /* Stores term and vote. */
 void wal_write_vote(struct wal *w, uint64_t term, uint64_t vote, wal_cb *cb, void *arg);
 
-/* Removes entries up to and including `index`, which a durable snapshot contains. Only
+/* Removes entries up to and including `index`. A durable snapshot must contain them. Only
  * whole segments are removed, so some entries can stay. */
 void wal_compact(struct wal *w, uint64_t index, wal_cb *cb, void *arg);
 
@@ -118,10 +118,10 @@ void wal_get_stats(const struct wal *w, struct wal_stats *ret);
 
 /* ---- writing a snapshot ------------------------------------------------------------
  * Call begin, then write and wait for its callback, repeatedly, then end. The file gets
- * its final name only when all of it is durable, and replaces older ones. The previous
- * snapshot is kept until the next one is written, for followers that are reading it. If
- * the disk is full, the result is -ENOSPC: abort the snapshot then. Other writers are not
- * delayed: each write is a separate piece of work. */
+ * its final name only when all of it is durable, and then replaces older snapshots. The
+ * previous snapshot is kept until one more snapshot is written, because followers may
+ * still be reading it. If the disk is full, the result is -ENOSPC: abort the snapshot
+ * then. Other writers are not delayed: each write is a separate piece of work. */
 struct wal_writer;
 struct wal_writer *wal_snapshot_begin(struct wal *w, uint64_t index, uint64_t term,
                                       const void *meta, size_t meta_n);
@@ -146,8 +146,8 @@ void wal_install_snapshot(struct wal *w, uint64_t index, uint64_t term, wal_cb *
                           void *arg);
 
 /* ---- reading a snapshot ------------------------------------------------------------
- * Opens the newest snapshot (index 0) or the one with this index and term. Each call
- * blocks. Every chunk is checked before it is returned. */
+ * wal_snapshot_open() opens the snapshot with this index and term, or the newest snapshot
+ * if `index` is 0. Each call blocks. Every chunk is checked before it is returned. */
 struct wal_reader;
 int wal_snapshot_open(struct wal *w, uint64_t index, uint64_t term,
                       struct wal_reader **ret, struct wal_snapshot *ret_info,

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Internal declarations of the wal module.
+/* Declares the internal state and functions that the files of the write-ahead log (module
+ * wal) share.
  *
  * The module has two sides. The loop side (struct wal) queues steps. One step at a time
  * runs on a worker and owns the disk side (struct wal_disk) while it runs. So no lock is
@@ -12,7 +13,7 @@
 
 struct wal_segment {
     uint64_t number;
-    uint64_t last; /* highest index that the segment has ever had; 0: none */
+    uint64_t last; /* highest index ever written to the segment; 0: none */
 };
 
 struct wal_disk {
@@ -82,7 +83,8 @@ struct wal_segment *wal_disk_segment_add(struct wal_disk *d, uint64_t number);
 int wal_disk_set_error(struct wal_disk *d, int r, const char *what, const char *path);
 char *wal_segment_path(const struct wal_disk *d, uint64_t number);
 void wal_disk_done(struct wal_disk *d);
-/* Read or write all n bytes. */
+/* Read or write n bytes, and continue after partial transfers. wal_read_all() returns
+ * fewer bytes only at the end of the file. */
 int wal_write_all(struct nm_env *e, int fd, const void *p, size_t n, uint64_t at);
 int64_t wal_read_all(struct nm_env *e, int fd, void *p, size_t n, uint64_t at);
 

@@ -43,7 +43,7 @@ struct nomad_blob_get {
 
 struct nomad_blob_list {
     uint32_t size;
-    const char *prefix; /* list only keys that begin with it; "": all */
+    const char *prefix; /* list only keys with this prefix; "": all */
     void *ref;          /* first argument of `item` */
     /* Receives one object. Call it in the order of keys. */
     void (*item)(void *ref, const struct nomad_blob_info *i);

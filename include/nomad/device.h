@@ -1,16 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Interface of device plugins (GPUs, network cards, tokens): they detect the devices of a
- * node and describe what a task needs in order to use one.
+/* Interface of device plugins (GPUs, network cards, hardware tokens): they detect the
+ * devices of a node and describe what a task needs in order to use one.
  *
  * The host calls fingerprint when the plugin starts, every 30 s, and after host->changed.
- * The scheduler assigns units to tasks, and reserve returns the environment variables,
- * device files and mounts for the task. The plugin stores no assignments: the host
- * ensures that a unit is assigned to one task at a time, and frees it when that task has
- * terminated.
+ * The scheduler assigns units (single devices) to tasks, and reserve returns the
+ * environment variables, device files and mounts for the task. The plugin stores no
+ * assignments: the host ensures that a unit is assigned to one task at a time, and frees
+ * it when that task has terminated.
  *
  * If the vendor's library is not installed, fingerprint must succeed and report no
- * devices. If fingerprint fails, the host marks the devices that it knows as unhealthy:
- * running tasks continue, and new tasks are placed on other nodes. */
+ * devices. If fingerprint fails, the host marks the previously reported devices as
+ * unhealthy: running tasks continue, and new tasks are placed on other nodes. */
 #ifndef NOMAD_DEVICE_H
 #define NOMAD_DEVICE_H
 
@@ -35,10 +35,10 @@ struct nomad_device_group {
     const char *vendor, *type, *name; /* "nvidia", "gpu", "Tesla T4" */
     nomad_blocks units;               /* struct nomad_device_unit */
     /* Attributes for constraints. Numbers include their unit of measurement, so that a
-     * constraint can use a different unit. Examples that map a key to a value: "memory"
-     * to "16384 MiB", "cores_clock" to "1590 MHz". */
+     * constraint can use a different unit. Examples: "memory" = "16384 MiB",
+     * "cores_clock" = "1590 MHz". */
     nomad_map attributes;
-    /* Attributes that are text even if they look like numbers: "driver_version" to
+    /* Attributes that are text even if they look like numbers: "driver_version" =
      * "535.10". */
     nomad_map texts;
 };

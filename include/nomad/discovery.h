@@ -10,11 +10,11 @@
  *       the host compares                     apply(missing, changed and extra services)
  *   a task starts or stops, a check changes   apply(that difference)
  *
- * The plugin must not change registrations of others. It stores the owner in whatever
- * form the catalog allows (a prefix of the ID, metadata of a record), and list returns
- * only the registrations that this node owns. If several nodes share one record (the
- * addresses of a name), apply changes only the part of this node, with the catalog's
- * compare-and-set.
+ * The plugin must not change registrations of other owners. It stores each registration's
+ * owner in whatever form the catalog allows (a prefix of the ID, metadata of a record),
+ * and list returns only the registrations that this node owns. If several nodes share one
+ * record (the addresses of a name), apply changes only the part of this node, with the
+ * catalog's compare-and-set.
  *
  * apply and list never overlap; ask can overlap with every call. The deadline is 60 s;
  * for ask it is 60 s plus the `wait` of the query. If a change fails with -EAGAIN, the
@@ -31,8 +31,9 @@ extern "C" {
 
 enum nomad_check_status { NOMAD_PASSING = 1, NOMAD_WARNING, NOMAD_CRITICAL };
 
-/* A health check of a service. The host runs it and passes its status, unless the plugin
- * has the flag NOMAD_RUNS_CHECKS and can run checks of this type. */
+/* A health check of a service. The host runs the check and passes its status to the
+ * plugin, unless the plugin has the flag NOMAD_RUNS_CHECKS and can run checks of this
+ * type. */
 struct nomad_check {
     uint32_t size;
     const char *id, *name;
@@ -73,7 +74,7 @@ struct nomad_service {
     nomad_strings tags;  /* tags in effect; for canaries, the job's canary_tags */
     bool canary;
     nomad_map meta; /* metadata in effect; for canaries, the job's canary_meta */
-    nomad_map tagged_addresses;             /* "lan_ipv4" to "10.0.0.1:80" */
+    nomad_map tagged_addresses;             /* for example "lan_ipv4" = "10.0.0.1:80" */
     int64_t weight_passing, weight_warning; /* DNS weights by health */
     bool enable_tag_override; /* others may change the tags in the catalog */
     int64_t status;      /* worst status of the checks; NOMAD_PASSING without checks */
@@ -82,9 +83,9 @@ struct nomad_service {
     /* namespace and partition in the catalog; "": use the plugin's settings */
     const char *ns, *partition;
     const struct nomad_owner *owner;
-    /* Credential from login, to register the service with its own rights. When the
-     * service is removed, the host logs out with it afterwards. NULL: use the agent's
-     * rights. */
+    /* Credential from login, with which the plugin registers the service. After the
+     * service is removed, the host calls logout for this credential. NULL: use the
+     * agent's credential. */
     const struct nomad_secret *identity;
     /* Service mesh settings, as a JSON object; mesh.json is NULL if there are none.
      *   Connect  the `connect` block in the format of the API
@@ -158,8 +159,8 @@ struct nomad_query {
     bool passing_only;     /* only healthy instances */
     const struct nomad_secret
         *identity; /* credential from login; NULL: the agent's own */
-    /* 0: return at once. Else the index of the previous result: block until the result
-     * has changed, for at most `wait`. */
+    /* 0: return at once. Any other value is the index of the previous result: block until
+     * the result has changed, for at most `wait`. */
     uint64_t index;
     nomad_duration wait;
     nomad_map args; /* arguments for NOMAD_FIND_MESH_START */
@@ -203,7 +204,7 @@ enum nomad_discovery_flags {
     /* The catalog cannot store health: the host removes a service while it is
      * critical. */
     NOMAD_ONLY_PASSING = 1 << 1,
-    NOMAD_LISTS_SELDOM = 1 << 2 /* list is expensive: every 5 minutes, not every 30 s */
+    NOMAD_LISTS_SELDOM = 1 << 2 /* call list only every 5 minutes, not every 30 s */
 };
 
 /* Functions of a discovery plugin: nomad_plugin.ops. They return 0 or a negative errno

@@ -16,9 +16,9 @@
  * fails. The state has its default values if start was interrupted, or if the driver
  * cannot read the state that an earlier version has saved. The driver then looks for the
  * task by its id. It fails with -ENOENT if there is no such task, and with -EAGAIN if it
- * cannot find out yet. Afterwards the host calls start, for a new task. For processes
- * that exec_start has started, the host does this search: exec_attach of a zeroed struct
- * nomad_exec finds the process.
+ * cannot find out yet; the host then retries recover. If recover finally fails, the host
+ * can call start for a new task. For processes that exec_start has started, the host does
+ * this search: exec_attach of a zeroed struct nomad_exec finds the process.
  *
  * stop returns when the task has terminated, or -errno if it could not be terminated.
  * destroy frees what is left of the task (a container, a directory); the task does not
@@ -126,7 +126,7 @@ struct nomad_exit {
     bool interrupted;
 };
 
-/* Address of a task to which the driver has given an address of its own. */
+/* The address of a task, if the driver gives the task an IP address of its own. */
 struct nomad_network {
     uint32_t size;
     const char *ip;      /* "": the task uses the address of the node */
@@ -175,8 +175,8 @@ struct nomad_exec_io {
     int64_t (*read)(void *ref, void *p, size_t n);
     /* Sends output of the command to the user. `stream` is an enum nomad_stream. */
     void (*write)(void *ref, int stream, const void *p, size_t n);
-    /* Stores the current size of the terminal. Returns true if it has changed since the
-     * last call. */
+    /* Writes the current size of the terminal to *ret_rows and *ret_cols. Returns true if
+     * it has changed since the last call. */
     bool (*resized)(void *ref, uint16_t *ret_rows, uint16_t *ret_cols);
     /* A descriptor that becomes readable when read() or resized() has something to
      * return; -1: none. After the end of the input it becomes readable again if the
@@ -220,8 +220,8 @@ struct nomad_driver {
      * state, in the format of that version's task_state. The function writes into
      * t->state, which has its default values. If it fails or is NULL, the state counts as
      * unreadable: recover gets the default values (see the top of this file). The same
-     * applies to a state that a newer version has saved. The task is kept in both cases,
-     * and its events name the reason. */
+     * applies to a state that a newer version has saved. In both cases the host keeps the
+     * task, and reports the reason in a task event. */
     int (*migrate)(struct nomad_task *t, uint32_t version, const char *json);
     /* Reports the attributes of the node and the driver's health. The host calls it when
      * the plugin starts, every 30 s, and after host->changed. Each call must report every
@@ -233,7 +233,7 @@ struct nomad_driver {
     /* Starts the task and returns when it runs. Fills *ret_network if the task has an
      * address of its own. */
     int (*start)(struct nomad_task *t, struct nomad_network *ret_network);
-    /* Finds a task that runs already, from t->state. See the top of this file. */
+    /* Finds a task that is already running, using t->state. See the top of this file. */
     int (*recover)(struct nomad_task *t);
     /* Stops the task: sends `signal` ("SIGTERM"; "": the driver's default), waits for the
      * timeout, then kills the task. With a timeout of 0 it kills the task at once. */
@@ -271,21 +271,24 @@ struct nomad_driver {
     void (*cores)(struct nomad_instance *in, const char *shared);
     /* Downloads what start needs, such as an image, while the previous allocation still
      * runs. The directories of the task do not exist yet. `t` is valid only during the
-     * call, and destroy is not called for it. start follows with another task object,
-     * also after a failure. NULL: the driver has nothing to download. */
+     * call, and destroy is not called for it. The host later calls start with another
+     * task object, even if prefetch has failed. NULL: the driver has nothing to download.
+     */
     int (*prefetch)(struct nomad_task *t);
 };
 
 /* ---- services of the host for drivers: t->host->driver ----------------------------- */
-/* A process of this node that a supervisor of the host runs. */
+/* Identifies a process that exec_start has started on this node under a supervisor. */
 struct nomad_exec {
     /* 0 if the struct comes from a restored state; then only pid and started exist */
     uint32_t size;
     int64_t pid;     /* process ID of the task */
-    int64_t started; /* its start time in clock ticks, which detects a reused pid */
+    /* start time of the process in clock ticks, to detect a reused pid */
+    int64_t started;
 };
 
-/* Rows of the member `m`, a struct nomad_exec, in the description of a saved state. */
+/* Expands to the schema rows that save the member `m`, a struct nomad_exec, in a driver's
+ * task_state. */
 #define NOMAD_EXEC_FIELDS(T, m)                                                          \
     NOMAD_FIELD(T, m.pid, .doc = "Process id."),                                         \
         NOMAD_FIELD(T, m.started, .doc = "Start time, against reuse of the id.")
@@ -309,9 +312,9 @@ struct nomad_driver_host {
     /* Appends output of the task to its rotated log files. `stream` is an enum
      * nomad_stream. */
     void (*output)(struct nomad_task *t, int stream, const void *p, size_t n);
-    /* For drivers that read the output of their tasks from a source that they can read
-     * again. Returns the current position in the log of the stream. Save it in t->state
-     * together with the position in the source. */
+    /* Returns the current position in the task's log of `stream`. Use it if the driver
+     * can read the task's output again from its source: save the result in t->state
+     * together with the position in that source. */
     int64_t (*output_mark)(struct nomad_task *t, int stream);
     /* Returns how many bytes output() has written after `mark`, a result of
      * output_mark(). After a restart the driver skips that many bytes of its source.

@@ -8,10 +8,11 @@
  *     ...
  *     in->host->http_free(&rs);
  *
- * The call blocks until the response is complete; with `upgrade`, until its headers are.
- * It returns 0 if a response arrived, whatever its status is, and a negative errno value
- * with a recorded reason if none arrived. Status and headers are in the response before
- * the first call of `write`. TLS certificates are verified unless `insecure` is set. */
+ * The call blocks until the response is complete; with `upgrade`, only until the headers
+ * have arrived. It returns 0 if a response arrived, whatever its status is, and a
+ * negative errno value with a recorded reason if none arrived. Status and headers are in
+ * the response before the first call of `write`. TLS certificates are verified unless
+ * `insecure` is set. */
 #ifndef NOMAD_HTTP_H
 #define NOMAD_HTTP_H
 
@@ -24,7 +25,7 @@ extern "C" {
 /* A request. Members that are 0 or NULL have the default that their comment names. */
 struct nomad_http_request {
     uint32_t size;
-    const char *method; /* "GET" */
+    const char *method; /* default: "GET" */
     const char *url;    /* http:// or https:// */
     const char
         *unix_socket; /* path of a socket to connect to; NULL: connect to the URL */

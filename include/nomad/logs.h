@@ -2,11 +2,12 @@
 /* Interface of log shippers: plugins that send the output of tasks to a collector
  * (syslog, Loki, Fluentd, Elasticsearch).
  *
- * The host reads the log files of the tasks, splits them into lines and stores how far
- * the plugin has accepted them. It repeats a batch until send has accepted it, also after
- * a restart of plugin, agent or machine. A line can therefore arrive twice, with the same
- * position, but no line is lost while its file exists. Batches of one task arrive in
- * order and one at a time; batches of different tasks overlap. The deadline is 60 s. */
+ * The host reads the log files of the tasks, splits them into lines and saves the
+ * position of the last line that the plugin has accepted. It repeats a batch until send
+ * has accepted it, also after a restart of plugin, agent or machine. A line can therefore
+ * arrive twice, with the same position, but no line is lost while its file exists.
+ * Batches of one task arrive in order and one at a time; batches of different tasks
+ * overlap. The deadline is 60 s. */
 #ifndef NOMAD_LOGS_H
 #define NOMAD_LOGS_H
 

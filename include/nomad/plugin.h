@@ -4,8 +4,8 @@
  * A plugin is a shared object that exports one symbol, nomad_plugin. It does not link
  * against the host: all services of the host are function pointers in struct nomad_host.
  * Every struct that is passed between host and plugin begins with its size and grows only
- * at its end. Members beyond the smaller of the two sizes do not exist: test them with
- * NOMAD_KNOWS().
+ * at its end. Host and plugin can be compiled with different sizes of a struct. Members
+ * beyond the smaller size do not exist: test for them with NOMAD_KNOWS().
  *
  * Versions. The host rejects a plugin with another major version or with a newer minor
  * version than its own. Within a major version, structs grow only at their end and
@@ -33,8 +33,8 @@
  * Deadlines. Every call may block. When a call exceeds its deadline, the host treats the
  * plugin as hung and kills its worker process. The deadlines are: 30 minutes for start
  * and recover, the given timeout plus one minute for stop, the given timeout or one hour
- * for fetch, none for exec until it is canceled, and 30 s for every other call unless its
- * header names another.
+ * for fetch, none for exec until it is canceled, and 30 s for every other call unless the
+ * header file of the plugin's kind specifies another deadline.
  *
  * Errors. Functions return 0 on success. On failure they return a negative errno value,
  * after a call of host->fail() with the reason: one sentence for the person who wrote the
@@ -54,7 +54,8 @@ extern "C" {
 #define NOMAD_ABI_MAJOR 1
 #define NOMAD_ABI_MINOR 0
 
-/* The kinds of plugins. The numbers never change; each kind has a header of its name. */
+/* The kinds of plugins. The numbers never change; each kind has a header file with its
+ * name, such as nomad/driver.h. */
 enum nomad_plugin_kind {
     NOMAD_DRIVER = 1, /* runs tasks */
     NOMAD_DEVICE,     /* detects devices of the node and assigns them to tasks */
@@ -79,8 +80,8 @@ struct nomad_http_request;
 struct nomad_http_response;
 struct nomad_driver_host;
 
-/* Type of the struct behind a `ref` argument of the host's services. It is the second
- * member of struct nomad_instance and struct nomad_task. */
+/* Type of the struct behind a `ref` argument of the host's services. This value is stored
+ * in the second member of struct nomad_instance and struct nomad_task. */
 enum nomad_ref { NOMAD_REF_INSTANCE = 1, NOMAD_REF_TASK };
 
 /* One configured plugin. The host creates it before init and frees it after fini. */
@@ -127,8 +128,9 @@ struct nomad_host {
     /* Frees what http() has stored in the response. */
     void (*http_free)(struct nomad_http_response *rs);
     /* Returns a copy of n bytes as a secret value. struct nomad_secret has no members, so
-     * it cannot be printed by accident. The host excludes its memory from core dumps and
-     * wipes it when it is freed. All functions accept NULL as an empty secret. */
+     * it cannot be printed by accident. The host excludes the secret's memory from core
+     * dumps and wipes it when the secret is freed. All functions accept NULL as an empty
+     * secret. */
     struct nomad_secret *(*secret)(const void *p, size_t n);
     /* Returns the bytes of a secret, followed by a zero byte that *ret_n does not count.
      * `ret_n` may be NULL. The bytes stay valid until secret_free. */
@@ -196,8 +198,8 @@ struct nomad_plugin {
 #define NOMAD_C_ extern
 #endif
 
-/* Defines the symbol nomad_plugin, and a note that the host reads without running any
- * code of the plugin:
+/* Defines the symbol nomad_plugin, and a string with ABI version, kind, name and version,
+ * which the host reads from the file without running any code of the plugin:
  *
  *     NOMAD_PLUGIN(DRIVER, "hello", "1.0.0", &driver, .config = &schema); */
 #define NOMAD_STR_(x) #x

@@ -14,7 +14,7 @@
 extern "C" {
 #endif
 
-/* The change to decide about. Strings are valid during the call. */
+/* The change that the plugin must allow or deny. Strings are valid during the call. */
 struct nomad_policy_request {
     uint32_t size;
     /* "job.register", "node.drain" ...; plugins/policy-opa/opa.c lists all of them */
@@ -39,7 +39,8 @@ struct nomad_policy_request {
 struct nomad_policy_verdict {
     uint32_t size;
     void *ref;
-    void (*deny)(void *ref, const char *reason); /* denies the change; once per reason */
+    /* denies the change; call it once for each reason */
+    void (*deny)(void *ref, const char *reason);
     void (*warn)(void *ref, const char *text);   /* adds a warning that the caller sees */
     void (*patch)(void *ref,
                   const char *json); /* modifies the object: JSON merge patch */

@@ -25,7 +25,7 @@ struct nomad_measure {
     const char *query;      /* in the query language of the source */
     int64_t from_ns, to_ns; /* time range: Unix time in nanoseconds */
     void *ref;
-    /* Adds a sample. Call it in the order of time, never with NaN. */
+    /* Adds a sample. Call it in chronological order, and never with NaN. */
     void (*sample)(void *ref, int64_t at_ns, double value);
 };
 

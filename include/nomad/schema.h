@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Descriptions of structs ("schemas"). From one description the host decodes, prints,
- * compares and documents a struct. Plugins describe their configuration and their saved
- * state with it; the host describes jobs, nodes and allocations.
+/* Defines schemas: tables with one row for each member of a struct, such as a plugin's
+ * configuration or saved state. From one schema the host decodes, prints, compares and
+ * documents a struct. The host also uses schemas for its jobs, nodes and allocations.
  *
  * Memory. All strings, lists and maps that a decoder stores into a described struct
  * belong to that decoded object. They are freed together with it, never one by one, and

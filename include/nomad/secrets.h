@@ -14,10 +14,10 @@
  * struct nomad_secrets_answer. Never put them into nomad_fail() or a log line, and set
  * `secret` in HTTP requests.
  *
- * Calls may overlap, also calls about one task. The deadline is 60 s plus the `wait` of
- * the question. Errors: -ENOENT there is no such secret; -EACCES access is denied;
- * -EKEYEXPIRED the credential or lease has expired (the host logs in or reads again);
- * -EAGAIN the call may succeed later. */
+ * Calls may overlap, also calls about one task. The deadline is 60 s plus
+ * nomad_secrets_question.wait. Errors: -ENOENT there is no such secret; -EACCES access is
+ * denied; -EKEYEXPIRED the credential or lease has expired (the host logs in or reads
+ * again); -EAGAIN the call may succeed later. */
 #ifndef NOMAD_SECRETS_H
 #define NOMAD_SECRETS_H
 
@@ -35,7 +35,7 @@ struct nomad_lease {
     bool renewable;          /* false: the host reads the value again before it expires */
 };
 
-/* The store that a call is about, and the identity that the call uses. */
+/* Names the secret store that a call addresses, and the identity that the call uses. */
 struct nomad_secrets_session {
     uint32_t size;
     const char *cluster; /* name of the store: `cluster` of the vault block; "default" */

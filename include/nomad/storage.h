@@ -7,7 +7,8 @@
  *
  * Normally a plugin is one storage system: volumes refer to it by their plugin_id, and
  * nodes show it as a storage plugin. A plugin with for_tasks instead forwards the calls
- * to storage systems that jobs run as tasks; `store` then names the system of each call.
+ * to storage systems that jobs run as tasks; nomad_volume.store then names the storage
+ * system that each call is for.
  *
  * All steps have the same signature, nomad_storage_step. A step must be idempotent: it
  * returns 0 if its result exists already, because the host may not know whether an
@@ -48,7 +49,7 @@ struct nomad_volume_use {
 };
 
 /* Places from which a volume can be reached. `segments` maps keys to values, for example
- * "zone" to "a" and "rack" to "1". */
+ * "zone" = "a" and "rack" = "1". */
 struct nomad_topology {
     uint32_t size;
     nomad_map segments;
@@ -68,8 +69,8 @@ struct nomad_volume {
     nomad_map context;    /* nomad_volume_state.context that create has returned */
     nomad_map attached;   /* values that attach has returned */
     const struct nomad_secret *secrets; /* JSON object of strings; NULL: none */
-    /* create: volume or snapshot to copy; snapshot_remove: snapshot to delete. IDs of the
-     * storage system. */
+    /* create: volume or snapshot to copy; snapshot_remove: snapshot to delete. Both are
+     * IDs in the storage system. */
     const char *clone_of, *snapshot;
     nomad_blocks required, preferred; /* create: struct nomad_topology */
     const char *node; /* attach, detach: ID of the node in the storage system */
@@ -163,8 +164,8 @@ typedef int nomad_storage_step(struct nomad_instance *in, const struct nomad_vol
 /* Functions of a storage plugin: nomad_plugin.ops. */
 struct nomad_storage {
     uint32_t size;
-    /* The plugin forwards calls to tasks with a csi_plugin block and is no storage system
-     * itself. Only the plugin named "csi" does this. */
+    /* The plugin forwards calls to tasks with a csi_plugin block and is not a storage
+     * system itself. Only the plugin named "csi" does this. */
     bool for_tasks;
     /* Reports identity, capabilities and health. The host calls it every 30 s. */
     nomad_storage_step *describe;

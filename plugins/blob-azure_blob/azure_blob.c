@@ -247,8 +247,8 @@ static int response_fail(struct nomad_instance *in, const struct blob_request *q
                       *message ? ": " : "", message);
 }
 
-/* Sends a request, and retries while the service is busy. Returns 0 only for a status of
- * success. */
+/* Sends a request, and retries while the service is busy. Returns 0 only if the HTTP
+ * status indicates success. */
 static int request_send(struct nomad_instance *in, const struct blob_request *q,
                         struct nomad_http_response *rs)
 {

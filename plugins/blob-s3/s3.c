@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* blob-s3: stores objects in a bucket of Amazon S3, or of a service with the same API.
  *
- * Small objects are written with one request, larger ones in parts. Each part is signed
- * with its content, so the object is read only once, and memory is needed for one part.
- */
+ * Small objects are written with one request, larger ones in parts. The signature of each
+ * request covers only the content of its part, so the object is read only once, and only
+ * one part is in memory at a time. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -99,7 +99,7 @@ struct blob_request {
     void *ref;
 };
 
-/* Sends a request. Returns 0 only for a status of success. */
+/* Sends a request. Returns 0 only if the HTTP status indicates success. */
 static int request_send(struct nomad_instance *in, const struct blob_request *q,
                         struct nomad_http_response *rs)
 {
@@ -161,8 +161,8 @@ static int object_put_whole(struct nomad_instance *in, const char *key, const ch
     return r;
 }
 
-/* Uploads the parts and completes the upload with their list. The last response can
- * contain an error although its status is 200. */
+/* Uploads the parts and completes the upload by sending the list of parts. The last
+ * response can contain an error although its status is 200. */
 static int object_put_parts(struct nomad_instance *in, const struct nomad_blob_put *rq,
                             char *buf, size_t size, int64_t n, const char *upload)
 {

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* GPUs of AMD and Intel, as the kernel shows them in /sys/class/drm. Their drivers are
- * part of the kernel, so no library of the manufacturer is needed. (NVIDIA:
- * plugins/device-nvidia.) */
+/* device-gpu: detects AMD and Intel GPUs in /sys/class/drm and makes them available to
+ * tasks. Their drivers are part of the kernel, so no library of the manufacturer is
+ * needed. (NVIDIA: plugins/device-nvidia.) */
 #include <ctype.h>
 #include <dirent.h>
 #include <errno.h>
@@ -71,7 +71,8 @@ static unsigned long long card_read_number(struct nomad_instance *in, const char
                                                              : 0;
 }
 
-/* Finds the first entry of a folder whose name has this prefix. */
+/* Copies to `buf` the first file name in the card's `folder` that begins with `prefix`.
+ * Returns false if there is none. */
 static bool folder_find_prefix(struct nomad_instance *in, const char *node,
                                const char *folder, const char *prefix, char *buf,
                                size_t size)

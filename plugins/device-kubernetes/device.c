@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* device-kubernetes: offers the GPUs of a Kubernetes cluster as devices of the nodes
- * whose driver starts pods there.
+/* device-kubernetes: offers the GPUs of a Kubernetes cluster as devices of the Nomad
+ * nodes that start pods in this cluster.
  *
  * A job reserves "nvidia/gpu" as with any driver. The cluster selects the card. An
  * environment variable tells the driver what to request: resources with their count, and

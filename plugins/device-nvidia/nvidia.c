@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* device-nvidia: GPUs of NVIDIA, read from the driver's management library. For a card
- * that is divided (MIG), its instances are offered instead of the card. */
+/* device-nvidia: detects NVIDIA GPUs with NVIDIA's management library (NVML) and makes
+ * them available to tasks. For a card that is partitioned (MIG), the plugin offers its
+ * instances instead of the card. */
 #include <errno.h>
 #include <pthread.h>
 #include <stdio.h>
@@ -38,7 +39,8 @@ static const struct nomad_field settings_rows[] = {
 static const struct nomad_schema settings_schema =
     NOMAD_SCHEMA(struct settings, settings_rows);
 
-/* A device that a task can reserve: a card, or an instance of a divided card. */
+/* A device that a task can reserve: a card, or an instance of a partitioned (MIG) card.
+ */
 struct unit {
     nvml_device h, card;
     char id[96], name[96];
@@ -92,8 +94,8 @@ static bool gpu_describe(const struct nvml *n, struct unit *u)
            n->name(u->h, u->name, sizeof u->name) == NVML_OK;
 }
 
-/* Adds the instances of a divided card. Returns 0 also if it has none yet; then the card
- * offers nothing. */
+/* Stores the instances of a partitioned (MIG) card in v and returns their number. A card
+ * without instances offers no units. */
 static size_t units_add_instances(const struct nvml *n, nvml_device card, struct unit *v,
                                   size_t max)
 {
@@ -211,7 +213,7 @@ static void unit_read_texts(const struct nvml *n, const struct unit *u,
         attribute_add_text(a, "persistence_mode", x ? "Enabled" : "Disabled");
 }
 
-/* Reports the units with the same name as v[0], which are adjacent. */
+/* Reports as one group the units at the start of v that have the same name as v[0]. */
 static void units_report(struct nomad_instance *in, const struct unit *v, size_t n,
                          struct nomad_devices *out)
 {

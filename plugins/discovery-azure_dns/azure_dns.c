@@ -314,8 +314,8 @@ static int sync_service(struct nomad_instance *in, const struct nomad_changes *a
     return r == -ESTALE || r == 0 ? -EAGAIN : r;
 }
 
-/* Applies changes. At the first change of a service, all changes of that service are
- * applied together. */
+/* Applies changes. All changes of one service are applied together, when the loop reaches
+ * the first of them. */
 static int azure_dns_apply(struct nomad_instance *in, const struct nomad_changes *all)
 {
     for (uint32_t i = 0; i < all->changes.n; i++) {
@@ -476,7 +476,7 @@ static int azure_dns_list(struct nomad_instance *in, struct nomad_found *out)
 }
 
 /* Returns true if the SRV records contain the instance. Clients look up SRV records, so
- * they cannot find the instance until then. */
+ * they cannot find an instance that is missing there. */
 static bool instance_is_resolvable(const struct nomad_instance *in, const char *service,
                                    const json_t *record, const json_t *srv)
 {

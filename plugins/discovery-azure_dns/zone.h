@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Record sets of a private DNS zone of Azure, for discovery-azure_dns. */
+/* Reads and writes the record sets of a private DNS zone of Azure, for
+ * discovery-azure_dns. */
 #ifndef ZONE_H
 #define ZONE_H
 

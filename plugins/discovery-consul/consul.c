@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Settings, requests, and the node's attributes about its Consul agents. */
+/* Defines the settings of discovery-consul, sends its requests to Consul, and reports the
+ * node's Consul agents as node attributes. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -143,8 +144,8 @@ static struct peer *cluster_get_peer(const struct nomad_instance *in,
 
     while (cluster_at(in, i) && cluster_at(in, i) != c)
         i++;
-    /* Clusters can share an entry. The only effect is that a pause for one also applies
-     * to the other. */
+    /* With more than CONSUL_PEERS clusters, some share an entry of `peers`. The only
+     * effect is that a pause requested by one of them also applies to the others. */
     return &s->peers[i % CONSUL_PEERS];
 }
 
@@ -227,7 +228,7 @@ static void attribute_report(struct nomad_fingerprint *out, const struct cluster
 }
 
 /* Reports whether this Consul has a service mesh, and the port for its proxies. Jobs with
- * `connect` are placed on nodes with this port. */
+ * `connect` are placed on nodes that report this port. */
 static void agent_report_mesh(struct nomad_fingerprint *out, const struct cluster *c,
                               const json_t *self)
 {

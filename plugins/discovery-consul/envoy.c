@@ -141,7 +141,8 @@ static const char *listeners_add(const struct envoy_start *s, json_t *all)
 }
 
 /* ---- parts that are JSON texts in the settings ------------------------------------- */
-/* Appends the objects of a text such as `{...}, {...}` to a list. */
+/* Parses the proxy setting `key`, which contains JSON objects such as `{...}, {...}`, and
+ * appends them to the list `all`. */
 static const char *texts_add(const struct envoy_start *s, const char *key, json_t *all)
 {
     const char *text = json_text(s->config, key);

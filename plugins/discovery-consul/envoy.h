@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The configuration with which Envoy starts and finds Consul. */
+/* Declares the builder of Envoy's bootstrap configuration, with which Envoy starts and
+ * finds Consul. */
 #ifndef CONSUL_ENVOY_H
 #define CONSUL_ENVOY_H
 
@@ -25,7 +26,8 @@ struct envoy_start {
     const json_t *config;
 };
 
-/* Returns the configuration, or NULL and the name of an invalid setting. */
+/* Returns Envoy's bootstrap configuration, or NULL with the name of an invalid setting in
+ * *ret_invalid. */
 json_t *envoy_new_start(const struct envoy_start *s, const char **ret_invalid);
 
 #endif

@@ -144,8 +144,8 @@ static json_t *sidecar_new_proxy(const json_t *mesh, const json_t *proxy,
     return to;
 }
 
-/* Returns the checks of a proxy: it is healthy if its service is, and if its port accepts
- * connections. */
+/* Returns the checks of a proxy: the proxy is healthy if its service is healthy and its
+ * port accepts connections. */
 static json_t *sidecar_new_checks(const struct nomad_service *s, const json_t *side,
                                   const struct port *at)
 {
@@ -183,7 +183,8 @@ static int service_add_sidecar(struct nomad_instance *in, const struct nomad_ser
     to = json_pack("{s:I,s:s,s:o,s:o}", "Port", (json_int_t)at.outside, "Address", at.ip,
                    "Proxy", sidecar_new_proxy(mesh, json_object_get(side, "Proxy"), &at),
                    "Checks", sidecar_new_checks(s, side, &at));
-    /* without tags and metadata, Consul copies those of the service */
+    /* if the proxy has no tags and metadata of its own, Consul copies them from the
+     * service */
     if (json_array_size(tags))
         json_object_set(to, "Tags", (json_t *)(uintptr_t)tags);
     if (json_object_size(meta)) {

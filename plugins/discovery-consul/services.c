@@ -44,8 +44,8 @@ static void put_time(json_t *to, const char *key, nomad_duration d)
 }
 
 /* ---- checks ------------------------------------------------------------------------ */
-/* Returns true if the host runs the check itself and reports the result to Consul. A
- * result is valid until the next one is overdue. */
+/* Returns true if the host runs the check itself and reports the result to Consul. Consul
+ * treats it as a TTL check: a result expires when the next result is overdue. */
 static bool check_is_run_by_host(const struct nomad_check *k)
 {
     return strcmp(k->type, "http") && strcmp(k->type, "tcp") && strcmp(k->type, "grpc");
@@ -389,8 +389,8 @@ int consul_list(struct nomad_instance *in, struct nomad_found *out)
 }
 
 /* ---- lookup ------------------------------------------------------------------------ */
-/* Looks a service up in the catalog of Consul's servers: the node's agent can have newer
- * state than other nodes see. */
+/* Looks a service up in the catalog of Consul's servers, not in the node's Consul agent:
+ * the agent can have changes that other nodes do not see yet. */
 int consul_ask(struct nomad_instance *in, const struct nomad_query *q,
                struct nomad_found *out)
 {

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Finds services of a Kubernetes cluster for templates. The service "backend.kubernetes"
- * has the addresses of the pods behind the service backend, "backend.shop.kubernetes"
- * those in the namespace shop.
+ * resolves to the pods behind the Kubernetes service "backend"; "backend.shop.kubernetes"
+ * selects that service in the namespace "shop".
  *
  * The plugin only reads: a job creates a service in the cluster with its task's manifest.
  */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds agents that run in pods. */
+/* Declares the search for agents that run in Kubernetes pods, for retry_join. */
 #ifndef PODS_H
 #define PODS_H
 

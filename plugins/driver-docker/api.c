@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Connects to the engine (a unix socket or TCP) and selects the version of its API.
+/* Connects to the Docker Engine (over a unix socket or TCP) and selects the version of
+ * its API.
  *
  * The path of each request contains the version. Engines reject versions that are too old
  * or too new for them, and otherwise behave like an engine of the requested version. The
@@ -174,8 +175,9 @@ static int request_send_once(const void *ref, struct nomad_instance *in,
 int engine_send(const void *ref, struct nomad_instance *in, struct nomad_http_request *rq,
                 struct nomad_http_response *rs, const char *path)
 {
-    /* A body that is read from a file, or a response that was already passed on, cannot
-     * be repeated. Then only the next request uses the new version. */
+    /* The request cannot be repeated if its body is streamed from a file, or if its
+     * response was already passed to rq->write. Then only the next request uses the new
+     * version. */
     bool repeatable = !rq->read && (!rq->write || rq->body_on_ok);
     char version[16];
     json_t *o = NULL;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Settings of the plugin, configuration of a task, and saved state of a task. Names and
- * defaults are those of Nomad's docker driver (agent configuration and job specification
- * of version 2.0). */
+/* Defines the schemas of the Docker driver: the plugin's settings, a task's
+ * configuration, and a task's saved state. Names and defaults are those of Nomad's docker
+ * driver (agent configuration and job specification of version 2.0). */
 #include "docker.h"
 
 /* ---- plugin "docker" { config { } } ------------------------------------------------ */

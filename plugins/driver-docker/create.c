@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Converts a task to the body of POST /containers/create.
+/* Converts a task to the body of Docker's POST /containers/create.
  *
  * Options that the operator can forbid are checked against the plugin's settings, with
  * Nomad's messages: privileged, capabilities, runtimes, shared namespaces, and mounts
@@ -361,7 +361,7 @@ static void body_set_limits(struct nomad_task *t, const struct config *c, json_t
         hard = r->memory_bytes;
         json_object_set_new(host, "Memory", json_integer(hard));
     }
-    /* equal to the memory limit: no swap */
+    /* MemorySwap equal to the memory limit disables swap */
     json_object_set_new(host, "MemorySwap", json_integer(hard));
     json_object_set_new(host, "CpuShares", json_integer(r->cpu_mhz < 2 ? 2 : r->cpu_mhz));
     json_put_text(host, "CpusetCpus",

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Functions of the driver except start: stop, signal, destroy; the fingerprint; removal
- * of containers that belong to no task. */
+/* Implements the Docker driver's functions stop, signal, destroy and fingerprint, and
+ * removes containers that belong to no task. Starts are in start.c. */
 #include <time.h>
 #include <unistd.h>
 
@@ -287,8 +287,8 @@ static void docker_fini(struct nomad_instance *in)
     pthread_mutex_lock(&p->lock);
     p->ending = true;
     pthread_mutex_unlock(&p->lock);
-    /* The first call waits for a running collection, which can start the timer again; the
-     * second call stops that timer. */
+    /* The first timer_stop waits for a running collection, which can start the timer
+     * again; the second timer_stop stops that new timer. */
     in->host->timer_stop(in, p->collect_timer);
     in->host->timer_stop(in, p->collect_timer);
     machine_stop_record(in);

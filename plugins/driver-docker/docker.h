@@ -152,9 +152,9 @@ struct container {
     struct container *next; /* next in the plugin's list */
     struct box box;
     char image_id[96];
-    /* Used by the waiter. away: the engine did not respond since the container was last
-     * seen running. reported: told_code holds the exit code, as reported by the engine or
-     * by the supervisor on the descriptor `shim` (-1: none). */
+    /* The waiter thread uses these members. away: the engine did not respond since the
+     * container was last seen running. reported: told_code holds the exit code, as
+     * reported by the engine or by the supervisor on the descriptor `shim` (-1: none). */
     bool away, reported;
     bool lost; /* the container may have run, but its exit is unknown */
     int64_t told_code;

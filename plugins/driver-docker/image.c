@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Manages images: checks which ones exist, pulls them with registry credentials, and
- * tracks their use by tasks.
+/* Manages Docker images: checks which ones exist, pulls them with registry credentials,
+ * and tracks their use by tasks.
  *
  * References follow Docker's rules (distribution/reference): the part before the first
  * "/" is a registry if it contains "." or ":" or is "localhost"; without tag and digest,
@@ -255,8 +255,8 @@ static json_t *credentials_from_helper(const char *helper, const char *registry)
     return ret;
 }
 
-/* Returns the header X-Registry-Auth for a pull in *ret, or NULL. The task's own auth
- * block has priority. */
+/* Stores in *ret the value of the header X-Registry-Auth for a pull, or NULL. The task's
+ * own auth block has priority. */
 static int registry_auth(struct nomad_task *t, const struct config *c,
                          const struct reference *r, char **ret)
 {
@@ -478,8 +478,8 @@ int image_get(struct nomad_task *t, const struct config *c, char **ret_id)
             return r;
     } else if (c->force_pull || latest) { /* the tag can change: pull first */
         pulled = image_pull(t, c, &ref, &away);
-        /* Another job may have pulled the existing copy. If the registry has refused
-         * access, this job must not use it. */
+        /* Another job may have pulled the node's copy of the image. If the registry has
+         * refused access, this job must not use that copy. */
         if (pulled < 0 && (c->force_pull || !away))
             return pulled;
     }
@@ -510,7 +510,7 @@ int image_prefetch(struct nomad_task *t)
 {
     const struct config *c = t->config;
     char *id = NULL;
-    /* an image archive is not downloaded yet */
+    /* skip an image that is loaded from an archive: the archive is not downloaded yet */
     int r = *c->load ? 0 : image_get(t, c, &id);
 
     if (r == 0 && id)

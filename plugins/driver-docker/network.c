@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Connects containers to the group's network.
+/* Connects Docker containers to the network of their task group.
  *
  * The launcher has created the network, but an engine cannot connect a container to it. A
  * helper container can (keeper/keeper.c). Each allocation has one such keeper for as long
@@ -58,7 +58,8 @@ static uint8_t *pause_image_build_archive(size_t *ret_n)
     snprintf((char *)p + 116, 8, "0000000");
     snprintf((char *)p + 124, 12, "%011o", (unsigned)size);
     snprintf((char *)p + 136, 12, "%011o", 0u);
-    /* blanks instead of the checksum, and the type of a regular file */
+    /* the checksum field counts as blanks while it is computed; "0" marks a regular file
+     */
     memcpy(p + 148, "        0", 9);
     memcpy(p + 257, "ustar\00000", 8);
     for (size_t i = 0; i < 512; i++)
@@ -166,7 +167,8 @@ void keeper_name(const struct nomad_task *t, char name[KEEPER_NAME])
     snprintf(name, KEEPER_NAME, "nomad_init_%s", t->alloc_id);
 }
 
-/* Returns -EEXIST if the name of the container is in use. */
+/* Sends a POST request about the keeper container. Returns -EEXIST if the name of the
+ * container is in use. */
 static int pause_container_request(struct nomad_task *t, json_t *body, const char *what,
                                    const char *path, const char *name)
 {

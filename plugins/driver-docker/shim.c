@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sends requests to a container's supervisor (shim.h).
+/* Finds the containerd shim that supervises a Docker container, and sends requests to it
+ * (see shim.h).
  *
  * Its socket uses ttrpc: a header of 10 bytes (length, stream, type, flags) and a
  * protobuf message, of which only numbers and texts are used here. The names are those of
@@ -224,8 +225,8 @@ static ssize_t proc_file_read(const char *path, char *buf, size_t size)
     return n;
 }
 
-/* Reads the ID of the container that this process supervises. Returns false if it is no
- * supervisor. */
+/* Reads the ID of the container that the process `pid` supervises. Returns false if the
+ * process is not a supervisor. */
 static bool process_is_shim(const char *pid, char id[SHIM_ID])
 {
     char path[64], line[4096], *p, *end;
@@ -272,9 +273,9 @@ static pid_t shims_get_known(const struct shims *s, const char *container)
     return 0;
 }
 
-/* Finds the supervisor of a container. A list of supervisors from before this call can
- * lack the container; the list is then read again. Concurrent callers share the result.
- */
+/* Finds the supervisor of a container. If the cached list of supervisors is older than
+ * this call and lacks the container, the list is read again. Concurrent callers share the
+ * result. */
 static pid_t shims_find(struct shims *s, const char *container)
 {
     int64_t asked_ns = shim_now_ns();

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The supervisor that containerd starts for each container: "containerd-shim-runc-v2 -id
- * ID".
+/* Reads a Docker container's state from its supervisor, the process
+ * "containerd-shim-runc-v2 -id ID" that containerd starts for each container.
  *
  * The supervisor survives when the engine is killed, and keeps the state that the engine
- * loses: whether the container's process was started, and how it ended. The next engine
- * removes a supervisor whose process has ended without reading its status, so this plugin
- * reads the status while the engine is down.
+ * loses: whether the container's process was started, and how it ended. The restarted
+ * engine removes a supervisor whose process has ended without reading its status, so this
+ * plugin reads the status while the engine is down.
  *
  * The supervisor is optional: an engine of another kind, on another machine or without
  * containerd has none. Then every function here reports that the state is unknown. */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Starts a container, and recovers from an interrupted start.
+/* Starts a Docker container, and recovers from an interrupted start.
  *
  * An engine can be killed at any moment of a start. Then the container's supervisor
  * (shim.h) and the restarted engine determine how far the start progressed:
@@ -115,8 +115,9 @@ static int container_check_created(struct nomad_task *t, struct previous_start *
     return r;
 }
 
-/* Sends the event of the container's start to the engine until it has recorded it. A busy
- * supervisor can miss a request, and an engine that restarts loses the event. */
+/* Sends the event of the container's start to the engine until the engine has recorded
+ * the start. A busy supervisor can miss a request, and an engine that restarts loses the
+ * event. */
 static bool container_announce(struct nomad_task *t, const struct previous_start *b)
 {
     struct shims *s = &plugin_of(t->instance)->shims;
@@ -196,7 +197,8 @@ static int container_recover(struct nomad_task *t, struct previous_start *b)
     b->exited = shim_has_exited(b->shim, 0, &b->code);
     if (known || b->exited)
         return 1;
-    if (engine_was_lost()) /* The caller waits for the next engine, and tries again. */
+    /* The caller waits for the engine to restart, and tries again. */
+    if (engine_was_lost())
         return nomad_fail(t, -EAGAIN, "the Docker Engine has stopped again");
     shim_end(s, b->id);
     b->lost = true;
@@ -418,8 +420,8 @@ static struct container *container_from_start(struct nomad_task *t,
 }
 
 /* Reads the state from the supervisor after the engine died during the start: the process
- * may run, or have run. This must happen before the next engine removes the supervisor.
- */
+ * may run, or have run. This must happen before the restarted engine removes the
+ * supervisor. */
 static void start_read_supervisor(struct nomad_task *t, struct previous_start *b)
 {
     struct shims *s = &plugin_of(t->instance)->shims;
@@ -482,7 +484,7 @@ static bool engine_wait_available(struct nomad_task *t)
 
 /* Determines the result of a start during which the engine stopped (an upgrade, a crash),
  * after waiting for the engine. Returns the same as start_find_container(). If the engine
- * does not come back, a running container is left to the waiter. */
+ * does not come back, a running container is left to the waiter thread. */
 static int start_wait_result(struct nomad_task *t, struct previous_start *b)
 {
     int64_t code;

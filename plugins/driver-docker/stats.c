@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads the resource usage of a container: one sample of /stats, for cgroup v1 and v2. */
+/* Reads the resource usage of a Docker container: one sample of /stats, for cgroup v1 and
+ * v2. */
 #include <time.h>
 
 #include "docker.h"

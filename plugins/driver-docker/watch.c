@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Waits for the exit of a container.
+/* Waits for the exit of a Docker container.
  *
  * The waiter (a thread of common/engine/box.c) sends a request that stays open until the
  * container ends. If the engine stops, the waiter retries every second. After a restart
  * of dockerd with live-restore the containers still run; otherwise they have ended, and
- * the engine reports how. For some of them the next engine only knows that they have
- * ended (exit code 255). Therefore the container's supervisor reports the exit, too
- * (shim.h). The driver gives up on the task if the engine stays down for longer than
+ * the engine reports how. For some containers, the restarted engine has lost the exit
+ * status and reports the code 255. Therefore the container's supervisor reports the exit,
+ * too (shim.h). The driver gives up on the task if the engine stays down for longer than
  * GRACE. */
 #include <time.h>
 #include <unistd.h>
@@ -28,9 +28,9 @@ static int64_t watch_now_ns(void)
 /* Time in which the supervisor must report the exit, or close the connection. */
 #define LAST_WORD_MS 2000
 
-/* Reads the exit from the engine's state. Returns false if the container runs. The engine
- * also reports "created" for a container whose start it has missed, which has ended if it
- * has an end time, and "running" for one whose end it has missed. */
+/* Reads the exit from the engine's state. Returns false if the container runs. If the
+ * engine has missed the start, it reports "created"; such a container has exited if it
+ * has an end time. If the engine has missed the exit, it still reports "running". */
 static bool container_read_exit(struct container *c, const json_t *state)
 {
     const char *status = json_text(state, "Status");
@@ -87,8 +87,8 @@ static void watch_connect_supervisor(struct container *c)
         c->shim = shim_wait(&plugin_of(c->box.t->instance)->shims, c->box.id);
 }
 
-/* Waits until the engine reports the end of the container. Returns false if the engine
- * stops before. */
+/* Waits until the engine reports that the container has exited. Returns false if the
+ * engine stops first. */
 static bool container_wait_end(struct container *c)
 {
     struct nomad_http_request rq = { .method = "POST",

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encodes a block of a job or agent file in the format of the driver, according to the
- * driver's description.
+/* Encodes a configuration block of a job or agent file as msgpack for an external
+ * go-plugin driver, according to the driver's description of the block.
  *
  * The description is a tree of messages Spec, which maps parts of the block to values.
  * The block is JSON in which nested blocks are lists. The result is msgpack: maps with
@@ -220,7 +220,7 @@ static bool coder_put_bool(struct coder *c, const json_t *v)
 }
 
 /* Returns true if the type has this name. Types are written as "list(map(string))";
- * *ret_inside is the part in brackets. */
+ * *ret_inside points to the text after the opening parenthesis. */
 static bool type_has_name(const char *type, const char *name, const char **ret_inside)
 {
     size_t n = strlen(name);
@@ -273,8 +273,8 @@ static bool coder_put_map(struct coder *c, const char *type, const json_t *v)
     return true;
 }
 
-/* Writes a value of a type. Objects and tuples, whose members have types of their own,
- * are written as they are: the driver checks them. */
+/* Writes `v` as a value of `type`. Objects and tuples, whose members have types of their
+ * own, are written without conversion: the driver checks them. */
 static bool coder_put_typed(struct coder *c, const char *type, const json_t *v)
 {
     const char *inside;
@@ -325,7 +325,8 @@ static const char *spec_name(const Go__Spec *s, const char *implied)
     return *name ? name : implied;
 }
 
-/* Returns the number of blocks with one name: the JSON is one block or a list. */
+/* Returns the number of blocks in `blocks`, which is null, a single block, or a list of
+ * blocks with the same name. */
 static size_t blocks_count(const json_t *blocks)
 {
     return !blocks || json_is_null(blocks) ? 0

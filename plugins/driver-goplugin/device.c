@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Device plugins made for Nomad: their devices, the files and variables of a reservation,
- * and statistics. */
+/* Adapts device plugins made for HashiCorp Nomad: reports their devices, the files and
+ * variables of a reservation, and statistics. */
 #include "goplugin.h"
 
 #define STATS_S 5

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Runs a command inside a task over one call with streams in both directions. */
+/* Runs a command inside a task of an external go-plugin driver, over one gRPC call with
+ * streams in both directions. */
 #include <poll.h>
 
 #include "goplugin.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Functions of the driver for the host. This plugin takes its name, kind and settings
- * from a program in the folder of plugins. */
+/* Defines the entry points of driver-goplugin. This plugin takes its name, kind and
+ * settings from the external program in the plugin folder that it runs. */
 #include "goplugin.h"
 
 #define WHOLE                                                                            \

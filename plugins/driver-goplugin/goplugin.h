@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* driver-goplugin: runs task drivers and device plugins made for Nomad, which are
- * separate programs with a gRPC interface (hashicorp/go-plugin).
+/* driver-goplugin: runs task drivers and device plugins made for HashiCorp Nomad, which
+ * are separate programs with a gRPC interface (hashicorp/go-plugin).
  *
  *   peer.c     the program: start, recovery, log and end
  *   config.c   encodes blocks of job and agent files
@@ -11,9 +11,9 @@
  *   goplugin.c functions of the driver for the host
  *
  * Each worker process serves one program, so its data is global (peer). If the program
- * ends, the worker ends, too. The host then starts another worker, which recovers the
- * tasks. If only the worker ends, the program and its tasks continue, and the next worker
- * connects to them. */
+ * exits, the worker exits, too. The host then starts another worker, which recovers the
+ * tasks. If only the worker exits, the program and its tasks continue, and the next
+ * worker connects to them. */
 #ifndef GOPLUGIN_H
 #define GOPLUGIN_H
 
@@ -143,7 +143,7 @@ int task_exec(struct nomad_task *t, struct nomad_exec_io *io);
 int task_stats(struct nomad_task *t, struct nomad_stats *ret);
 void task_destroy(struct nomad_task *t);
 void task_forget(struct nomad_task *t);
-/* Returns how many tasks were released while they ran. */
+/* Returns how many tasks were still running when task_forget() released them. */
 unsigned tasks_count_left_behind(void);
 /* Starts and stops reading the driver's events about its tasks. */
 void tasks_listen(void);

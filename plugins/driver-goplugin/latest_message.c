@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Keeps the latest message of a stream. */
+/* Reads a gRPC stream of an external plugin program, and keeps the latest message until
+ * the host asks for it. */
 #include "goplugin.h"
 
 /* seconds to wait for the first message: the driver may depend on another service */
@@ -29,8 +30,8 @@ static bool latest_on_message(void *ref, const void *message)
     l->message = fresh;
     pthread_cond_broadcast(&l->changed);
     pthread_mutex_unlock(&l->lock);
-    /* notify the host only of changes: with an interval, the driver sends messages
-     * periodically */
+    /* notify the host only for streams without an interval: a periodic message does not
+     * mean that something has changed */
     if (!l->interval_ns)
         l->in->host->changed(l->in);
     return true;

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Networks of groups that a driver creates itself, for example with a container that
- * keeps the network namespace open. The host connects the namespace like any other. The
- * file <data_dir>/network-<allocation> keeps the driver's response, with labels, which
- * the driver receives with each task of the group. */
+/* Lets an external go-plugin driver create the network of a task group itself, for
+ * example with a container that keeps the network namespace open. The host connects the
+ * namespace like any other. The file <data_dir>/network-<allocation> keeps the driver's
+ * response, with labels, which the driver receives with each task of the group. */
 #include <fcntl.h>
 #include <sys/stat.h>
 

@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Forwards the output of a task to its rotated log files.
+/* Forwards the output of an external go-plugin driver's task to the task's rotated log
+ * files.
  *
  * A driver needs the paths of two FIFOs that are read as long as the task runs, even if
- * the agent, this worker or the driver ends. The supervisor of a process reads its output
- * in this way. Therefore each task has a carrier process with a supervisor of its own:
+ * the agent, this worker or the driver exits. The supervisor that exec_start creates for
+ * a process gives this guarantee. Therefore each task has a carrier process with a
+ * supervisor of its own:
  *
  *   as root    The carrier sleeps. The task writes to the carrier's stdout and stderr,
  *              which are pipes of the supervisor (/proc/PID/fd/1).
@@ -80,8 +82,8 @@ char *output_path(const struct nomad_task *t, int fd)
     return path;
 }
 
-/* Waits until the host has copied the rest of the output. The host does not report when
- * it has finished. */
+/* Waits until the carrier has copied the rest of the output, for at most DRAIN_MS per
+ * stream. Polls the FIFOs, because nothing reports when the copy is finished. */
 void output_drain(const struct nomad_task *t)
 {
     for (int fd = 1; output_is_copied() && fd <= 2; fd++) {

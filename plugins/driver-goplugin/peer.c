@@ -2,8 +2,8 @@
 /* Starts a driver's program as go-plugin requires: an environment variable selects the
  * plugin mode, and the first line of output contains the program's address.
  *
- * The program must not notice that this worker ends. Therefore it has its own session,
- * and writes to files instead of pipes. The next worker finds it with the file
+ * The program must continue unaffected when this worker exits. Therefore it has its own
+ * session, and writes to files instead of pipes. The next worker finds it with the file
  * <data_dir>/program. */
 #include <fcntl.h>
 #include <poll.h>
@@ -49,7 +49,7 @@ static char *state_path(void)
 }
 
 /* Returns a hash of the program's file, the machine's boot ID and the arguments. A
- * running program is reused only if its hash is equal. */
+ * running program is reused only if it was started with the same hash. */
 static uint64_t guest_identity(const struct nomad_guest *g)
 {
     char boot[64] = "";
@@ -156,8 +156,8 @@ static _Noreturn void guest_exec_child(const struct nomad_guest *g, char *const 
 
     setsid();
     if (!*g->data_dir)
-        /* the program runs only to describe itself, so it must not outlive this process
-         */
+        /* without a data_dir, the program runs only to describe itself, so it must not
+         * outlive this process */
         prctl(PR_SET_PDEATHSIG, SIGKILL);
     sigemptyset(&none);
     sigprocmask(SIG_SETMASK, &none, NULL);
@@ -439,8 +439,8 @@ static void log_line(struct nomad_instance *in, const char *line)
     json_decref(o);
 }
 
-/* Logs complete lines from the position *at. Longer lines than the buffer are logged in
- * parts. */
+/* Logs complete lines from the position *at. Lines that are longer than the buffer are
+ * logged in parts. */
 static void log_lines(struct nomad_instance *in, off_t *at)
 {
     char text[16384], *line, *end;

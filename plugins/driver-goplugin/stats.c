@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads the resource usage of a task. The driver measures periodically after the first
- * request, and reports the use of the processor since the previous measurement, while the
- * host needs the cumulative total. */
+/* Reads the resource usage of a task from an external go-plugin driver. The driver
+ * measures periodically after the first request, and reports the use of the processor
+ * since the previous measurement, while the host needs the cumulative total. */
 #include <time.h>
 
 #include "goplugin.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Starts, recovers, stops and destroys a task of the driver.
+/* Starts, recovers, stops and destroys the tasks of an external go-plugin driver.
  *
  * The output goes through a carrier process (output.c), which survives the end of the
  * agent, this worker and the driver. It runs until the task is destroyed. */

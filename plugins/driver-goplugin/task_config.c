@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Converts a task to the message that its driver receives. All parts are allocated, so
- * that the message can be freed like a received one. */
+/* Converts a task to the protobuf message that an external go-plugin driver receives. All
+ * parts are allocated, so that the message can be freed like a received one. */
 #include "goplugin.h"
 
 #define MIB (1 << 20)
@@ -89,7 +89,7 @@ static void task_set_environment(const struct nomad_task *t, Go__Task *m)
 }
 
 /* Adds the ports in two forms, because drivers from before Nomad 0.12 read them from the
- * network. */
+ * network resources in the message. */
 static void resources_set_ports(const struct nomad_task *t, Go__Resources *rs)
 {
     Go__Address *a = M(Go__Address, go__address);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Configuration and saved state of a task. */
+/* Defines the schemas of the Kubernetes driver: a task's configuration and its saved
+ * state. */
 #include "kube.h"
 
 #define F(T, m, ...) NOMAD_FIELD(struct T, m, __VA_ARGS__)

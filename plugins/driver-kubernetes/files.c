@@ -2,11 +2,11 @@
 /* Copies the task's environment and the files of templates, artifacts and identities to a
  * pod, which has no access to the task's folders.
  *
- * Both are sent as secrets of the cluster, because a template can contain a password. The
- * secret NAME-env is the base of the container's environment. The secret NAME-files is
- * mounted at /secrets, and each file of local/ is mounted separately, so that the task
- * can write next to it. Changes in secrets/ while the pod runs, such as a renewed token,
- * are copied, too.
+ * The environment and the files are sent as secrets of the cluster, because a template
+ * can contain a password. The secret NAME-env is the base of the container's environment.
+ * The secret NAME-files is mounted at /secrets, and each file of local/ is mounted
+ * separately, so that the task can write next to it. Changes in secrets/ while the pod
+ * runs, such as a renewed token, are copied, too.
  *
  * The kubelet updates all files of a secret at once: within seconds if the pod changes at
  * the same time, otherwise within two minutes. /secrets/.nomad-revision names the version
@@ -341,7 +341,7 @@ void files_wait(struct pod *p)
            !p->t->host->driver->unwanted(p->t) &&
            pod_wait(p, POD_RUNS, SECOND / 2) < POD_ENDED)
         if (what == OTHER && files_read_revision(p, hash) == SHOWN)
-            what = SHOWN; /* failed checks are retried: the first check found a shell */
+            what = SHOWN; /* retry failed checks: the first one found a shell */
     pthread_mutex_lock(&p->files_lock);
     if (what != OTHER)
         p->files_shown = hash;

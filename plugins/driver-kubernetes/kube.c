@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Functions of the driver except start: stop, destroy, the fingerprint, and removal of
- * pods that belong to no task. */
+/* Implements the Kubernetes driver's functions stop, destroy and fingerprint, and removes
+ * pods that belong to no task. Starts are in start.c. */
 #include <time.h>
 
 #include "common/text/text.h"
@@ -8,8 +8,8 @@
 
 /* seconds to wait, after a pod's grace period, for its node to confirm the termination */
 #define CONFIRM_S 30
-/* Interval for searching pods of this node that no task owns, in seconds. A task that
- * was never saved cannot report its pod. */
+/* Interval in seconds of the search for pods of this node that no task owns. The search
+ * is needed because a task whose state was never saved cannot report its pod. */
 #define ORPHAN_SEARCH_S 300
 
 /* ---- the plugin -------------------------------------------------------------------- */
@@ -192,7 +192,7 @@ static int pod_delete(struct nomad_task *t, const struct pod *p, int64_t grace_s
     return r;
 }
 
-/* Stops the pod. The node sends the image's STOPSIGNAL; any other requested signal is
+/* Stops the pod. The kubelet sends the image's STOPSIGNAL; any other requested signal is
  * first sent through exec in the container. */
 static int kubernetes_stop(struct nomad_task *t, nomad_duration timeout,
                            const char *signal)

@@ -142,10 +142,11 @@ struct plan {
 int plan_make(struct nomad_task *t, struct plan *ret);
 void plan_done(struct plan *p);
 void pod_name(const struct nomad_task *t, char ret[NAME_MAX_]);
-/* Checks the part of a configuration that does not depend on a task. */
+/* Checks the parts of a task configuration that can be validated without a task. */
 int pod_check(struct nomad_instance *in, const struct config *c);
 
-/* files.c: return the task's environment and files as data of secrets. */
+/* files.c: these functions return the task's environment and files as the data of
+ * Kubernetes secrets. */
 json_t *files_env(struct nomad_task *t);
 /* Adds volumes and mounts for the files to the pod; if `volumes` is NULL, only secrets/
  * is read. Returns NULL after nomad_fail. */
@@ -181,13 +182,14 @@ void kube_destroy(struct nomad_task *t);
 /* Creates the pod's data as t->user_data, and adds it to the watched pods. */
 struct pod *pod_new(struct nomad_task *t, const char *namespace, const char *name,
                     const char *container);
-/* copies the paths */
+/* Replaces p->objects with copies of the paths, and makes the task's state point to them.
+ */
 void pod_objects(struct pod *p, const char *const *paths, uint32_t n);
 void pod_free(struct pod *p); /* stops the pod's thread without reporting an exit */
 /* Updates the status from a response; NULL: the pod does not exist any more. */
 void pod_update_state(struct pod *p, const json_t *pod);
-/* Waits until the pod is beyond this phase of its life, the timeout has passed (0: does
- * not wait) or the pod is released. Returns the current phase. */
+/* Waits until the pod has advanced beyond the phase `life`, the timeout has passed (0:
+ * does not wait) or the pod is released. Returns the current phase. */
 enum life pod_wait(struct pod *p, enum life life, int64_t timeout_ns);
 struct pod_status pod_get_known_status(struct pod *p);
 /* Marks the task as lost if the cluster has deleted its pod and the pod's node does not

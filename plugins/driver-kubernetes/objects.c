@@ -2,10 +2,10 @@
 /* Creates the objects that a pod needs: secrets with the task's files and environment,
  * and the objects of its manifest.
  *
- * The pod owns them, so the cluster deletes them with the pod, even without an agent.
- * Several allocations can use the same object, such as a service for all of them: each
- * pod is an owner, and the last one to be deleted removes it. Volume claims have no
- * owner, because their data can be worth more than the task. */
+ * The pod owns these objects, so the cluster deletes them with the pod, even without an
+ * agent. Several allocations can use the same object, such as a shared service: each pod
+ * is an owner, and the cluster removes the object with the last pod. Volume claims have
+ * no owner, because their data can be worth more than the task. */
 #include "common/text/text.h"
 #include "kube.h"
 

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The thread of a pod: forwards its output, then reports its exit.
+/* Runs one thread for each pod, which forwards the pod's output and then reports its
+ * exit.
  *
  * The output is read with time stamps. After an interruption of the cluster or the agent,
- * the thread requests it again from the second of the last complete line that was
- * forwarded. Lines up to this one are skipped, and so are the bytes after it that are
- * already in the task's log file. The task's state stores this position every few
- * seconds, together with the size of the log file. */
+ * the thread requests the output again, starting at the time (in whole seconds) of the
+ * last complete line that was forwarded. The thread skips all lines up to that line, and
+ * the following bytes that are already in the task's log file. The task's state stores
+ * this position every few seconds, together with the size of the log file. */
 #include <time.h>
 
 #include "common/text/text.h"
@@ -59,7 +60,8 @@ static void follower_begin_line(struct follower *f, bool stamped)
     f->in_line = true;
     f->head_n = 0;
     f->line = 0;
-    /* a message of the kubelet: "unable to retrieve container logs" */
+    /* skip a line without a time stamp: it is a message of the kubelet, such as "unable
+     * to retrieve container logs" */
     f->pass = !stamped;
     if (f->pass)
         return;

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Converts a task to a pod.
+/* Converts a task to the JSON of a Kubernetes pod.
  *
  * The base is pod_spec of the job, or the Pod of its manifest. The task's configuration
  * overrides it. Values that every task has, such as resources, folders and environment,
- * are used where neither sets them. The pod never restarts containers, because Nomad
- * decides about restarts. */
+ * are used where neither the base nor the configuration sets them. The pod never restarts
+ * containers, because Nomad decides about restarts. */
 #include <ctype.h>
 
 #include "common/text/text.h"
@@ -272,7 +272,8 @@ static int container_set_ports(struct nomad_task *t, const struct config *c, jso
     return 0;
 }
 
-/* Sets a resource that the pod's spec does not specify. */
+/* Sets the request and limit of a resource, unless the pod's spec already specifies
+ * either of them. */
 static void container_set_resource(json_t *box, const char *name, const char *request,
                                    const char *limit)
 {

@@ -1,16 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Starts a pod, and recovers from an interrupted start.
  *
- * Secrets and objects of the manifest are created first, because the pod needs them. The
- * name of the pod belongs to one start of the task: another attempt after a lost
- * connection or a crash of the agent finds the existing pod. While the pod waits for a
- * node and its images, the cluster's events about it become events of the task. */
+ * Secrets and objects of the manifest are created first, because the pod needs them. Each
+ * start of the task has its own pod name, so a retry after a lost connection or a crash
+ * of the agent finds the existing pod. While the pod waits for a node and its images, the
+ * cluster's events about it become events of the task. */
 #include <time.h>
 
 #include "common/text/text.h"
 #include "kube.h"
 
-/* Attempts to create the pod, one per second, if the server does not respond. */
+/* Maximum number of attempts to create the pod, one per second, if the server does not
+ * respond. */
 #define TRIES 30
 #define EVENTS_MAX 64
 

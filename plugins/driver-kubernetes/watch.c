@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Watches the pods of this node.
+/* Watches the Kubernetes pods that this Nomad node has started, and updates their status.
  *
  * One thread for each namespace lists the pods and then watches them from the version of
  * that list. A watch ends after a few minutes and is continued from the last received
@@ -39,8 +39,8 @@ int64_t watch_now_ns(void)
 }
 
 /* ---- one pod ----------------------------------------------------------------------- */
-/* Returns true if this state of the pod is older than the known one. Responses, lists and
- * watches can arrive in another order; versions of a pod are increasing numbers. */
+/* Returns true if this state of the pod is older than the stored state. Responses, lists
+ * and watch events can arrive out of order; versions of a pod are increasing numbers. */
 static bool pod_state_is_outdated(struct pod *p, const json_t *pod)
 {
     uint64_t version = strtoull(
@@ -281,7 +281,8 @@ static int watch_on_data(void *ref, const void *p, size_t n)
     return w->closing || w->stale || w->n > LINE_MAX;
 }
 
-/* The caller must hold the plugin's lock. */
+/* Returns true if this node has a pod in the watch's namespace. The caller must hold the
+ * plugin's lock. */
 static bool watch_has_pods(const struct watch *w)
 {
     const struct pod *p;
@@ -308,7 +309,7 @@ static void watch_wait_for_pods(struct watch *w)
 
     pthread_mutex_lock(&s->lock);
     if (!watch_has_pods(w))
-        w->version[0] = '\0'; /* will be too old after the wait */
+        w->version[0] = '\0'; /* the version will be too old after the wait */
     while (!watch_has_pods(w) && !w->closing)
         pthread_cond_wait(&s->wake, &s->lock);
     pthread_mutex_unlock(&s->lock);
@@ -388,7 +389,8 @@ static void *watch_run(void *arg)
 }
 
 /* ---- the plugin's list ------------------------------------------------------------- */
-/* The caller must hold the plugin's lock. */
+/* Starts a thread that watches the namespace, unless one exists. The caller must hold the
+ * plugin's lock. */
 static void watch_ensure(struct plugin_state *s, const struct nomad_task *t,
                          const char *namespace)
 {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Settings and configuration, with the names and defaults that nomad-driver-podman
- * documents. */
+/* Defines the Podman driver's settings and task configuration, with the names and
+ * defaults that nomad-driver-podman documents. */
 #include "podman.h"
 
 #define F(T, m, ...) NOMAD_FIELD(struct T, m, __VA_ARGS__)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Makes images available: existing ones, archives, and pulls. */
+/* Makes a task's image available in Podman: uses an existing image, loads an archive, or
+ * pulls the image. */
 #include "podman.h"
 
 static const char *text_skip_prefix(const char *name, const char *prefix)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Functions of the driver, and the connection to Podman. */
+/* Implements the Podman driver's functions, such as start, recover and stop, and the
+ * connection to Podman's socket. */
 #include "podman.h"
 
 #include <time.h>

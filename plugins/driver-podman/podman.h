@@ -62,7 +62,7 @@ extern const struct nomad_schema settings_schema, config_schema, state_schema;
 
 /* create.c: returns the body of POST /containers/create, or NULL after nomad_fail. */
 json_t *container_json(struct nomad_task *t, const char *image);
-/* Returns "web-<allocation>", which the caller frees. */
+/* Returns "<task>-<allocation ID>", which the caller frees. */
 char *container_name(const struct nomad_task *t, const char *task);
 
 /* image.c: makes the task's image available. *ret is Podman's name for it, which the

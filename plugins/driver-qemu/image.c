@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Checks which files of the node a guest can read: its image, and the files that the
- * image names.
+/* Checks that a QEMU guest's image, and the files that the image refers to, are in
+ * allowed folders.
  *
  * QEMU detects the format of an image by its first bytes, and several formats name other
  * files: backing images, or files with the data. An image comes with the job, so a job
@@ -160,9 +160,9 @@ static int image_follow_backing(struct nomad_task *t, const struct image *m,
     return 0;
 }
 
-/* Fallback if image_path does not match the file name of the artifact: selects the only
- * file in the task folder that image_path points into. A task event names the selected
- * file. */
+/* Fallback if image_path does not match the file name of the artifact: if the folder that
+ * image_path points into contains exactly one file, selects that file. A task event names
+ * the selected file. */
 static bool image_find_only_file(struct nomad_task *t, const char *name,
                                  const char *missing, char path[QEMU_PATH_MAX])
 {

@@ -335,8 +335,8 @@ static const struct nomad_port *qemu_port_find(const struct nomad_task *t,
     return NULL;
 }
 
-/* Returns the port on which QEMU listens. In a group's own network it is the port that
- * the node forwards to. */
+/* Returns the port on which QEMU listens. If the group has its own network, this is the
+ * port inside that network, to which the node forwards. */
 static long long port_get_listen_port(const struct nomad_task *t,
                                       const struct nomad_port *p)
 {
@@ -552,8 +552,9 @@ static int qemu_stop(struct nomad_task *t, nomad_duration timeout, const char *s
     const struct config *c = t->config;
     const struct nomad_exec *exec = &((struct state *)t->state)->exec;
 
-    /* Send SIGCONT, which QEMU ignores, so that the guest can shut down. The supervisor
-     * waits for the exit, and kills QEMU after the timeout. */
+    /* Send SIGCONT, which QEMU ignores, instead of the stop signal, so that the guest has
+     * time to shut down. The supervisor waits for the exit, and kills QEMU after the
+     * timeout. */
     if (c->graceful_shutdown && timeout.ns > 0 && guest_power_down(t))
         signal = "SIGCONT";
     return t->host->driver->exec_stop(t, exec, timeout, signal);

@@ -92,8 +92,8 @@ static bool host_is_azure(const char *host)
     return false;
 }
 
-/* Hosts are trusted only if they belong to Azure or to the operator: any job author can
- * specify any URL. */
+/* Returns true if the host name belongs to Azure or to the operator. Other hosts are not
+ * trusted, because any job author can specify any URL. */
 static bool host_is_trusted(const struct settings *s, const char *host, bool encrypted)
 {
     if (host[strspn(host, HOST_CHARACTERS)]) /* "evil.example#.blob.core.windows.net" */
@@ -104,7 +104,8 @@ static bool host_is_trusted(const struct settings *s, const char *host, bool enc
     return encrypted && host_is_azure(host);
 }
 
-/* Copies an option of the artifact, which the host adds to the query. */
+/* Copies an option of the artifact from the URL's query, to which the plugin host has
+ * added the options. */
 static void url_get_option(const char *url, const char *name, char *ret, size_t size)
 {
     const char *q = strchr(url, '?');

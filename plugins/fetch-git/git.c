@@ -158,7 +158,7 @@ static const char *const *git_environment(const struct work *w, char text[3][300
 }
 
 /* Waits for a program. Kills it and its child processes if the task was stopped or the
- * time is over. */
+ * deadline has passed. */
 static int program_wait(struct work *w, pid_t pid, const char *what)
 {
     const struct nomad_fetch_request *rq = w->rq;

@@ -39,7 +39,7 @@ struct source {
     char id[256], secret[256], token[4096];
 };
 
-/* Copies an option of the query, which stays in the URL. */
+/* Copies the value of an option from the URL's query. The URL is not changed. */
 static void url_get_option(const char *url, const char *name, char *ret, size_t n)
 {
     const char *q = strchr(url, '?');

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* logs-loki: sends log lines of tasks to Grafana Loki (POST /loki/api/v1/push, as JSON).
  *
- * Loki has a stream for each set of labels. A batch has at most two, one for each output
- * of its task. Loki merges lines with the same time and text, so the host gives each line
- * of a task a different time. */
+ * Loki has a stream for each set of labels. A batch has at most two, one for its task's
+ * stdout and one for stderr. Loki merges lines with the same time and text, so the host
+ * gives each line of a task a different time. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -4,9 +4,9 @@
  *
  *   gauge -> Gauge    counter -> Sum, cumulative    sample -> Summary
  *
- * Counters count since the start of the agent, which can be earlier than that of this
- * plugin. Their start time is therefore omitted: receivers recognize a restart by a lower
- * value, and a repeated or lost request changes nothing. */
+ * Counters count since the start of the agent, which can be earlier than the start of
+ * this plugin. Their start time is therefore omitted: receivers recognize a restart by a
+ * lower value, and a repeated or lost request changes nothing. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -21,7 +21,7 @@ void protobuf_varint(struct protobuf *b, uint32_t field, uint64_t v);
 void protobuf_fixed64(struct protobuf *b, uint32_t field, uint64_t v);
 void protobuf_double(struct protobuf *b, uint32_t field, double v);
 void protobuf_string(struct protobuf *b, uint32_t field, const char *s);
-/* Returns the position that protobuf_end() needs. */
+/* Begins a nested message. Returns the position that protobuf_end() needs. */
 size_t protobuf_begin(struct protobuf *b, uint32_t field);
 void protobuf_end(struct protobuf *b, size_t start);
 

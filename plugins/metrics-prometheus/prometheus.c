@@ -83,7 +83,7 @@ static void out_append_escaped(struct out *o, const char *s)
 }
 
 /* Appends a number with the fewest digits that preserve its value, and with an exponent
- * from a million on. */
+ * if it is a million or more. */
 static void out_append_number(struct out *o, double v)
 {
     char text[40], *e;

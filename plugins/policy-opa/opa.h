@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Declarations that the files of policy-opa share. */
+/* Declares the functions that the files of policy-opa share: requests to Open Policy
+ * Agent, and evaluation of the cluster's policies. */
 #ifndef POLICY_OPA_H
 #define POLICY_OPA_H
 
@@ -14,15 +15,15 @@ struct settings {
     bool allow_override;
 };
 
-/* Sends a request to the server. Returns the HTTP status and the JSON object of the
- * response in *ret, which is NULL if there is none, or a negative code. */
+/* Sends a request to the OPA server. Returns the HTTP status, or a negative code. *ret is
+ * the JSON object of the response, or NULL if there is none. */
 int opa_send(struct nomad_instance *in, const char *method, const char *url,
              const char *type, const char *body, json_t **ret);
 /* Fails with the status and the message of a response. */
 int opa_fail_response(struct nomad_instance *in, const char *url, int status,
                       const json_t *response);
 /* Calls fn for each text of a list, for each key of an object that represents a set, or
- * for a single text. Returns their number. */
+ * for a single text. Returns the number of texts. */
 size_t result_for_each(const json_t *v, void *ref,
                        void (*fn)(void *ref, const char *text));
 /* Checks or evaluates a policy of the cluster (stored.c). */

@@ -5,9 +5,9 @@
  *   read the module -> it is missing or has another text: upload it -> query its package
  *
  * The cluster holds the authoritative copy of each policy, so it does no harm if the OPA
- * server loses its modules. The module gets a package that is named after the digest of
- * its text. Therefore policies do not share rules, and a query never gets the result of
- * another version. */
+ * server loses its modules. This plugin replaces the package name of each module with a
+ * name derived from the digest of its text. Therefore policies do not share rules, and a
+ * query never gets the result of another version. */
 #include <errno.h>
 #include <openssl/evp.h>
 #include <stdio.h>
@@ -46,7 +46,8 @@ static bool module_format_digest(const struct nomad_policy_request *rq, char out
     return ok;
 }
 
-/* Returns a copy of the text with another package, or NULL. Lines keep their numbers. */
+/* Returns a copy of the policy text whose package name is replaced with `package`, or
+ * NULL. Line numbers do not change. */
 static char *text_replace_package(const char *text, const char *package)
 {
     const char *at = text + strspn(text, SPACE);
@@ -92,8 +93,8 @@ static int module_init(struct module *m, bool is_check)
     return m->url && m->query_url ? 0 : nomad_fail(m->in, -ENOMEM, "out of memory");
 }
 
-/* Denies the request with each error of a response, and its position in the policy.
- * Returns their number. */
+/* Reports each error of a response, with its position in the policy, as a reason to deny
+ * the request. Returns the number of errors. */
 static size_t module_report_errors(const struct module *m, const json_t *response)
 {
     const json_t *errors = json_object_get(response, "errors"), *one;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Functions that need no import. */
+/* Implements the built-in functions of the Sentinel language, which need no import. */
 #include <errno.h>
 #include <math.h>
 #include <stdio.h>

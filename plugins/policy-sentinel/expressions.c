@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Evaluates expressions.
+/* Evaluates the expressions and rules of a Sentinel policy.
  *
  * Rules are evaluated when they are first used, and keep their value. The conditions that
  * determine a rule's value are recorded for the report (report.c). */
@@ -55,7 +55,7 @@ static struct value condition_evaluate(struct run *r, struct scope *s,
     const struct variable *x = n->kind == N_NAME ? scope_find(r, s, n->text) : NULL;
 
     if (!node_is_condition(n) || r->trace_n >= TRACE_MAX ||
-        (x && x->value.type == RULE)) /* the conditions of the rule are recorded */
+        (x && x->value.type == RULE)) /* the rule records its own conditions */
         return expression_evaluate(r, s, n);
     t = run_alloc(r, sizeof *t);
     t->node = n;

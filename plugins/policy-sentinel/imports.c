@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The imports strings, types, json, base64 and units. */
+/* Implements the Sentinel imports `strings`, `types`, `json`, `base64` and `units`. */
 #include <ctype.h>
 #include <limits.h>
 #include <stdio.h>

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Declarations that the files of the interpreter share.
+/* Declares the values, syntax tree and run state that the files of the Sentinel
+ * interpreter share.
  *
  *     text -> lex.c -> parse.c, parse_statements.c -> tree of nodes
  *          -> statements.c, expressions.c, operators.c -> value of the rule `main`
@@ -100,7 +101,8 @@ struct module {
     const char *name;
     const struct builtin *functions;
     size_t functions_n;
-    /* Returns a member that is not a function, or UNDEFINED. NULL: there are none. */
+    /* Returns the import's non-function member `name`, or UNDEFINED. NULL if the import
+     * has only functions. */
     struct value (*get)(struct run *r, const char *name);
 };
 
@@ -224,7 +226,8 @@ void *run_alloc(struct run *r, size_t n); /* zeroed; never NULL */
 void *run_try_alloc(struct run *r, size_t n);
 const struct text *run_text(struct run *r, const char *s, size_t n);
 struct value run_string(struct run *r, const char *s, size_t n);
-/* Counts n steps. Fails at the limits of steps and stack. */
+/* Adds n to the run's step count. Aborts the run if it exceeds its step limit or its
+ * stack limit. */
 void run_step(struct run *r, const struct node *at, size_t n);
 /* Ends the run with an error at this node. `at` can be NULL. */
 void run_fail(struct run *r, const struct node *at, const char *format, ...)
@@ -271,7 +274,7 @@ bool value_is_equal(struct run *r, struct value a, struct value b);
 void list_add(struct run *r, struct list *l, struct value v);
 struct value value_new_list(struct run *r);
 struct value value_new_map(struct run *r);
-/* Return the value of a key, or NULL. */
+/* map_find() returns the value of a key, or NULL if the map does not have the key. */
 struct value *map_find(struct run *r, const struct map *m, struct value key);
 void map_set(struct run *r, struct map *m, struct value key, struct value v);
 struct value map_get_text(struct run *r, const struct map *m, const char *key);
@@ -301,8 +304,8 @@ struct scope *scope_new(struct run *r, struct scope *parent);
 void scope_declare(struct run *r, struct scope *s, const char *name, struct value v,
                    bool fixed);
 struct variable *scope_find(struct run *r, const struct scope *s, const char *name);
-/* Calls fn with the element, or the key and the value, for each element of a collection,
- * until it returns false. */
+/* Calls fn for each element of a list or map, until fn returns false. Each call has a new
+ * scope with the loop variables that the node `n` names. */
 void collection_each(struct run *r, struct scope *parent, const struct node *n,
                      struct value collection,
                      bool (*fn)(struct run *r, struct scope *s, struct value k,

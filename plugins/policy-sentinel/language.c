@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Runs a policy, and writes the report about a policy that did not pass:
+/* Runs a Sentinel policy, and writes the report about a policy that did not pass:
  *
  *     Result: false
  *

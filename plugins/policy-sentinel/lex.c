@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Splits the text of a policy into tokens. */
+/* Splits the text of a Sentinel policy into tokens. */
 #include <ctype.h>
 #include <errno.h>
 #include <stdio.h>

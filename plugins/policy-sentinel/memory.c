@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Memory, steps and errors of a run. */
+/* Allocates the memory of a Sentinel policy run, enforces its limits, and aborts the run
+ * on errors. */
 #include <stdarg.h>
 #include <stdio.h>
 
@@ -13,8 +14,8 @@ struct block {
     _Alignas(max_align_t) char data[];
 };
 
-/* Allocates memory of the run. Returns NULL at the memory limit instead of failing the
- * run, so libraries that longjmp() must not unwind can use it. */
+/* Allocates memory of the run. Returns NULL at the memory limit instead of aborting the
+ * run with longjmp(), so this function is safe to call from inside a library. */
 void *run_try_alloc(struct run *r, size_t n)
 {
     struct block *b = r->blocks;

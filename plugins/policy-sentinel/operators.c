@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Operators with two operands. With few exceptions, the result for an undefined operand
- * is undefined. */
+/* Implements the binary operators of the Sentinel language. With few exceptions, the
+ * result for an undefined operand is undefined. */
 #define PCRE2_CODE_UNIT_WIDTH 8
 #include <pcre2.h>
 
@@ -161,8 +161,8 @@ static struct value compare_order(struct run *r, const struct node *at, enum ope
                                             : order >= 0);
 }
 
-/* Returns whether the collection contains the element, key or part. null, which the API
- * uses for lists and maps without members, contains nothing. */
+/* Returns whether the collection contains `one` as an element, a key or a substring.
+ * null, which the API uses for lists and maps without members, contains nothing. */
 static bool collection_contains(struct run *r, const struct node *at, enum operation op,
                                 struct value all, struct value one)
 {

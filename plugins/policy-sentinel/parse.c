@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses expressions. The operators, from the lowest precedence to the highest:
+/* Parses Sentinel expressions. The operators, from the lowest precedence to the highest:
  *
  *     or xor | and | not | comparisons, in, contains, matches | else | + - | * / %
  *

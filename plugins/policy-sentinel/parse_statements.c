@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses statements and whole policies. */
+/* Parses Sentinel statements and whole policies. */
 #include "internal.h"
 
 static struct node *parse_statement(struct lexer *l);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Executes statements. */
+/* Executes the statements of a Sentinel policy. */
 #include "internal.h"
 
 static void assign_name(struct run *r, struct scope *s, const struct node *to,

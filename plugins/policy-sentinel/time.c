@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The import time. All times are in UTC. A time is a map with its parts; comparisons take
- * such a map, the seconds since 1970, or a text such as "2026-01-02T15:04:05Z". */
+/* Implements the Sentinel import `time`. All times are in UTC. A time is a map with its
+ * parts; comparisons take such a map, the seconds since 1970, or a text such as
+ * "2026-01-02T15:04:05Z". */
 #include <ctype.h>
 #include <stdio.h>
 #include <time.h>

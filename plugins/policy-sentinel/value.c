@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Values: comparison, lists, maps, and their conversion from and to JSON and text. */
+/* Implements the values of the Sentinel language: comparison, lists, maps, and conversion
+ * from and to JSON and text. */
 #include <ctype.h>
 #include <math.h>
 #include <stdio.h>

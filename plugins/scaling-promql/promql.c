@@ -78,8 +78,8 @@ static int promql_check_response(struct nomad_instance *in, int status,
                       reason ? reason : "");
 }
 
-/* Formats the query with an interval that returns about 60 points, and is not shorter
- * than servers allow. */
+/* Formats the request body for the query. The step is chosen to return about 60 points,
+ * and is at least one second. */
 static char *query_to_body(const struct nomad_measure *rq)
 {
     int64_t from = rq->from_ns / 1000000000, to = rq->to_ns / 1000000000,

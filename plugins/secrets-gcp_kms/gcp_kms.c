@@ -5,8 +5,8 @@
  *   write encrypt { key, plaintext } -> { ciphertext }
  *   write decrypt { key, ciphertext } -> { plaintext }
  *
- * `key` is projects/P/locations/L/keyRings/R/cryptoKeys/K, the others are base64. Tasks
- * cannot use this plugin. */
+ * `key` is projects/P/locations/L/keyRings/R/cryptoKeys/K, and plaintext and ciphertext
+ * are base64. Tasks cannot use this plugin. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -170,8 +170,8 @@ static json_t *request_parameters(const struct nomad_secrets_question *q)
 }
 
 /* Returns true if the response has the format of Vault. An incomplete response is an
- * error, so that a task does not lose a secret that it already has. Responses to
- * operations have no data. */
+ * error, so that a task does not lose a secret that it already has. A valid response can
+ * lack `data`, for example after a write. */
 static bool response_is_valid(const json_t *answer, const struct secret_location *w,
                               bool write)
 {

@@ -90,8 +90,8 @@ static struct peer *cluster_get_peer(const struct nomad_instance *in,
 
     while (cluster_at(in, i) && cluster_at(in, i) != c)
         i++;
-    /* Clusters can share an entry. The only effect is that a pause for one also applies
-     * to the other. */
+    /* With more than VAULT_PEERS clusters, some share an entry of `peers`. The only
+     * effect is that a pause requested by one of them also applies to the others. */
     return &s->peers[i % VAULT_PEERS];
 }
 

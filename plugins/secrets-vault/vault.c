@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Log-in with a task's identity, renewal, revocation, and the state of each cluster. */
+/* Logs in to Vault with a task's identity, renews and revokes tokens and leases, and
+ * reports the state of each Vault cluster. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -85,8 +86,8 @@ static int vault_login(struct nomad_instance *in, const struct nomad_secrets_log
     return r < 0 ? r : answer_set_token(in, answer, out);
 }
 
-/* Returns the code for a failed renewal: a token or lease that Vault does not know has
- * expired, which is permanent. */
+/* Returns the error code for a failed renewal. If Vault does not recognize the token or
+ * lease, the code is -EKEYEXPIRED, a permanent error. */
 static int lease_error_code(int r)
 {
     return r == -EACCES || r == -EINVAL || r == -ENOENT ? -EKEYEXPIRED : r;

@@ -34,8 +34,8 @@ struct call {
 };
 /* Sends the request and frees its body. Returns 0 and the response (NULL if it is empty)
  * for a status 2xx, or else -errno after an error message in Vault's format. *ret_status
- * is set if there was a response. -EAGAIN also means that the response came from a server
- * other than Vault. */
+ * is set if there was a response. The code is also -EAGAIN if a server other than Vault
+ * has responded. */
 int vault_call(struct nomad_instance *in, const struct call *q, json_t **ret,
                int *ret_status);
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Operations of a storage plugin's controller: volumes, snapshots, and attaching volumes
- * to nodes. */
+/* Implements the calls to a CSI plugin's controller service: volumes, snapshots, and
+ * attaching volumes to nodes. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>

@@ -17,7 +17,7 @@
 /* timeout of each request of describe(); there are at most five */
 #define DESCRIBE_TIMEOUT_NS 5000000000
 
-/* Map capabilities of the interface to those of the host. */
+/* These tables map the capability numbers of CSI to the host's NOMAD_CAN_ flags. */
 static const uint64_t controller_can[] = {
     [1] = NOMAD_CAN_CREATE,     [2] = NOMAD_CAN_ATTACH,
     [3] = NOMAD_CAN_LIST,       [4] = NOMAD_CAN_CAPACITY,

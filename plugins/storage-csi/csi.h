@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Requests of one operation to a storage plugin, from the host's call to its response. */
+/* Declares struct operation, which holds the requests that storage-csi sends to a CSI
+ * plugin during one call of the host. */
 #ifndef STORAGE_CSI_H
 #define STORAGE_CSI_H
 

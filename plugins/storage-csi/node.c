@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Operations on the node that uses a volume. */
+/* Implements the calls to a CSI plugin's node service, which runs on the node that uses a
+ * volume. */
 #include "csi.h"
 
 #define PART "/csi.v1.Node/"

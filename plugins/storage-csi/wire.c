@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sends requests to a storage plugin, with retries. */
+/* Builds gRPC requests and sends them to a CSI plugin, with retries. */
 #include <errno.h>
 #include <jansson.h>
 #include <stdlib.h>

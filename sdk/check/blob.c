@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Checks the guarantees of nomad/blob.h. */
+/* Checks that a blob store plugin keeps the guarantees of nomad/blob.h. */
 #include "check.h"
 
 #include <fcntl.h>

@@ -54,14 +54,16 @@ int world_open(struct world *w, const struct options *o, const char *mode);
 bool world_start(struct world *w);
 void world_stop(struct world *w);
 void world_close(struct world *w);
-/* Returns false after a timeout. */
+/* Runs the event loop until *done is true. Returns false if `ns` nanoseconds pass first.
+ */
 bool world_wait_until(struct world *w, const bool *done, int64_t ns);
 void world_wait(struct world *w, int64_t ns);
 char *check_find_program(const char *name); /* path of a helper program, or NULL */
 
 /* static_checks.c: checks that do not run the plugin; false: it cannot be loaded */
 bool check_file(struct options *o, int *ret_kind);
-/* Returns the name of the plugin from its ELF note. `file` must contain a directory. */
+/* Returns the name of the plugin from the note that NOMAD_PLUGIN() embeds in the file.
+ * `file` must contain a directory. */
 const char *check_plugin_name(const char *file, char *buf, size_t size);
 /* Checks of the running plugin: each kind has a function in a file of its own. */
 void check_driver(struct world *w);

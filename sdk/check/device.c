@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Checks the guarantees of nomad/device.h. */
+/* Checks that a device plugin keeps the guarantees of nomad/device.h. */
 #include "check.h"
 
 #include "plugin/internal.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Checks the guarantees of nomad/discovery.h. */
+/* Checks that a service discovery plugin keeps the guarantees of nomad/discovery.h. */
 #include "check.h"
 
 struct registered {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Checks the guarantees of nomad/driver.h. */
+/* Checks that a task driver keeps the guarantees of nomad/driver.h. */
 #include "check.h"
 
 #include <signal.h>
@@ -392,7 +392,8 @@ static void check_foreign_state(struct world *w)
     free(s);
 }
 
-/* Returns a setting that every task must have, or NULL. */
+/* Returns the name of the first required setting in the schema, or NULL if there is none.
+ */
 static const char *required_setting(const struct pw_schema *s)
 {
     for (uint32_t i = 0; s && i < s->fields.n; i++) {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Checks the guarantees of nomad/fetch.h. */
+/* Checks that an artifact fetcher keeps the guarantees of nomad/fetch.h. */
 #include "check.h"
 
 #include <unistd.h>

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Checks the guarantees of nomad/logs.h. */
+/* Checks that a log shipper keeps the guarantees of nomad/logs.h. */
 #include "check.h"
 
 #include "plugin/internal.h"

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* nomad-plugin-check: see check.h. */
+/* The main function of nomad-plugin-check: parses the options, and runs the checks of a
+ * plugin in each mode (see check.h). */
 #include "check.h"
 
 #include <getopt.h>

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Checks the guarantees of nomad/metrics.h. */
+/* Checks that a metrics exporter keeps the guarantees of nomad/metrics.h. */
 #include "check.h"
 
 #include "plugin/internal.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Checks the guarantees of nomad/policy.h. */
+/* Checks that an admission policy plugin keeps the guarantees of nomad/policy.h. */
 #include "check.h"
 
 struct answer {

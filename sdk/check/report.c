@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes the results in the format TAP 13. The processes of the check share the
- * numbering. */
+/* Writes the results of nomad-plugin-check in the format TAP 13. All processes of the
+ * check share one sequence of test numbers. */
 #include "check.h"
 
 #include <sys/mman.h>
@@ -49,7 +49,8 @@ void report_note(const char *fmt, ...)
     va_end(ap);
 }
 
-/* Escapes the name: a # would begin a directive, a newline another line. */
+/* Writes the result line of a check. Escapes the name, because in TAP a # would begin a
+ * directive, and a newline would begin another line. */
 static void report_write_line(bool kept, const char *name)
 {
     printf("%s %d - ", kept ? "ok" : "not ok", ++tally->count);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Checks the guarantees of nomad/scaling.h. */
+/* Checks that a scaling plugin keeps the guarantees of nomad/scaling.h. */
 #include "check.h"
 
 #include "plugin/internal.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Checks the guarantees of nomad/secrets.h. */
+/* Checks that a secret store plugin keeps the guarantees of nomad/secrets.h. */
 #include "check.h"
 
 struct shown {

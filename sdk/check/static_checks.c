@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Checks the file without running it: its ELF note, its symbols, and how it was linked.
- */
+/* Checks a plugin file without running it: the note that NOMAD_PLUGIN() embeds, its
+ * symbols, and how it was linked. */
 #include "check.h"
 
 #include <elf.h>

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Checks the guarantees of nomad/storage.h. */
+/* Checks that a storage plugin keeps the guarantees of nomad/storage.h. */
 #include "check.h"
 
 #include <sys/stat.h>

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A host around a single plugin: loop, launcher, directories. */
+/* Sets up the host in which nomad-plugin-check runs a single plugin: event loop, launcher
+ * and directories. */
 #include "check.h"
 
 #include <dirent.h>
@@ -189,7 +190,8 @@ bool world_start(struct world *w)
 
     w->settled = false;
     w->plugin = NULL;
-    /* The settings are selected by the name of the plugin, which is in its ELF note. */
+    /* The settings are selected by the name of the plugin, which is in the note that
+     * NOMAD_PLUGIN() embeds. */
     if (w->o->config &&
         nm_value_from_json(a, w->o->config, strlen(w->o->config), &config, &e) < 0) {
         fprintf(stderr, "--config: %s\n", e.what);

@@ -21,8 +21,8 @@ struct timer {
     void *arg;
 };
 
-/* The public struct is the first member, so a pointer to one can be converted to the
- * other. */
+/* A task of the mock host. struct nomad_task is the first member, so pointers to the two
+ * structs can be converted to each other. */
 struct mock_task {
     struct nomad_task t;
     struct mock_task *next;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The mock host: services that record how they were called. */
+/* Implements the mock host for unit tests of plugins: host services that record how they
+ * were called. */
 #include "internal.h"
 
 #include <errno.h>

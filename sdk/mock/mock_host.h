@@ -79,7 +79,7 @@ struct nomad_mock_answer {
     bool renewable;
 };
 /* Calls the secret store's `ask`. `token` is the credential of the session, or NULL for
- * the agent's own. The session belongs to a task, unless the test has set q->at. */
+ * the agent's own. The session belongs to a task, unless the test has set q->session. */
 const struct nomad_mock_answer *nomad_mock_ask(struct nomad_mock *m, const char *token,
                                                struct nomad_secrets_question *q);
 const struct nomad_mock_answer *nomad_mock_login(struct nomad_mock *m, const char *role,

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Calls a secret store as the client does. */
+/* Lets unit tests call a secret store plugin through the mock host, in the same way as
+ * the client does. */
 #include "internal.h"
 
 #include <stdlib.h>

@@ -14,7 +14,7 @@
 #include "nomad/blob.h"
 
 #define PATH_BYTES 4096
-#define NEW ".new" /* name of the object that is being written */
+#define NEW ".new" /* suffix of a file that is being written */
 
 struct settings {
     const char *folder;

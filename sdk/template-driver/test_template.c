@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tests the driver with the mock host, in one process, so that a debugger can be used. */
+/* Tests the example driver with the mock host, in one process, so that a debugger can be
+ * used. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -21,7 +21,8 @@ static const struct nomad_field settings_rows[] = {
 static const struct nomad_schema settings_schema =
     NOMAD_SCHEMA(struct settings, settings_rows);
 
-/* Returns { "value": "..." }. The host copies the text; our buffer is wiped. */
+/* Passes { "value": "..." } to the host, which copies the text, and then wipes the local
+ * buffer. */
 static void template_return_value(struct nomad_secrets_answer *out, const char *value)
 {
     char json[8192];

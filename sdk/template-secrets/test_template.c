@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tests the store with the mock host, in one process, so that a debugger can be used. */
+/* Tests the example secret store with the mock host, in one process, so that a debugger
+ * can be used. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Fuzzes the messages of a plugin's worker process, and the files of a plugin. The first
- * byte selects the kind: frames of messages, a settings file, the ELF note of a plugin,
+ * byte selects the kind: frames of messages, a settings file, the note of a plugin,
  * or the description of a plugin. */
 #include "hcl/hcl.h"
 #include "plugin/internal.h"

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The audit log (audit.h).
+/* Creates the audit events of each HTTP request, and passes them to the sinks of the
+ * audit log (audit.h).
  *
  *   request -> user of its token -> OperationReceived -> handler -> OperationComplete
  *           -> response

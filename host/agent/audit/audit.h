@@ -10,7 +10,8 @@
 #define AUDIT_SINKS_MAX 8
 
 struct audit;
-/* Creates the audit log of a configuration; *ret is NULL if it has none. */
+/* Creates the audit log that `cfg` configures. Sets *ret to NULL if `cfg` configures
+ * none. */
 int audit_new(struct agent *ag, const struct nm_agent_config *cfg, struct audit **ret,
               struct nm_error *reterr);
 /* Returns whether audit events are sent to log plugins. A server needs log plugins for
@@ -32,8 +33,8 @@ bool audit_on_request(struct http_request *r, void *arg);
 bool audit_on_response(struct http_request *r, int status, const char *text, void *arg);
 
 /* ---- commands in tasks ------------------------------------------------------------- */
-/* Returns the record of a request that becomes a WebSocket, or NULL if it has none. The
- * record lives as long as the arena of the request. */
+/* Returns the record of a request that becomes a WebSocket, or NULL if the request is not
+ * audited. The record lives as long as the arena of the request. */
 struct audit_record;
 struct audit_record *audit_take_record(struct http_request *r);
 /* Records the user of a WebSocket whose token arrives only in the first message. Calls

@@ -58,8 +58,8 @@ void audit_file_close(struct audit_file *f)
 }
 
 /* ---- rotation ---------------------------------------------------------------------- */
-/* Splits the path into folder, name before the time, and ending: "/a", "audit-", ".log".
- */
+/* The parts of the log's path from which the names of rotated files are built: folder,
+ * text before the timestamp, and ending. Example: "/a", "audit-", ".log". */
 struct file_names {
     char dir[PATH_MAX], before[NAME_MAX + 1], ending[NAME_MAX + 1];
 };

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The file of an audit log. All functions block: call them on worker threads. */
+/* Writes and rotates the file of an audit log. All functions block: call them on worker
+ * threads. */
 #ifndef AGENT_AUDIT_FILE_H
 #define AGENT_AUDIT_FILE_H
 

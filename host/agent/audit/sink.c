@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sinks of the audit log (sink.h).
+/* Queues audit events and writes them in batches to files, syslog or log plugins
+ * (sink.h).
  *
  *   audit_sink_write() -> waiting -> writing (one batch at a time) -> done(error)
  *

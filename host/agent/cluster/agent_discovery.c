@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds agents through plugins. An entry consists of key=value words. Values with spaces
- * need quotes; in double quotes, a backslash escapes the next character. Entries are
- * processed one after another, because clouds limit the rate of requests. */
+/* Finds the addresses of agents through discovery plugins. A discovery entry
+ * ("provider=azure ...") consists of key=value words. Values with spaces need quotes; in
+ * double quotes, a backslash escapes the next character. Entries are processed one after
+ * another, because clouds limit the rate of requests. */
 #include "agent/cluster/agent_discovery.h"
 
 #include "agent/internal.h"

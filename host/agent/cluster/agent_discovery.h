@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Entries that describe how to find agents: "provider=azure tag_name=a tag_value=b" asks
- * the plugin azure (nomad/discovery.h) for their current addresses. */
+/* Finds the addresses of agents from configured entries. For example, the entry
+ * "provider=azure tag_name=a tag_value=b" asks the plugin azure (nomad/discovery.h) for
+ * the current addresses. */
 #ifndef AGENT_AGENT_DISCOVERY_H
 #define AGENT_AGENT_DISCOVERY_H
 
@@ -20,7 +21,7 @@ int discovery_parse_query(const char *entry, struct nm_arena *a, const char **re
  * logged only at debug level. */
 struct discovery *discovery_new(struct agent *ag, const nomad_strings *entries,
                                 const char *implied, bool for_client);
-/* Accepts NULL. A pending callback is not called. */
+/* Frees the search. Accepts NULL. A pending callback is not called. */
 void discovery_free(struct discovery *p);
 /* Returns whether any entry uses a plugin, so that the addresses can change. */
 bool discovery_may_change(const struct discovery *p);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds servers through the local Consul agent, by the names under which they register.
- */
+/* Builds the discovery entry with which an agent finds servers through the local Consul
+ * agent, by the service names under which the servers register. */
 #include "agent/internal.h"
 #include "agent/cluster/agent_discovery.h"
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* DNS responder for service names (dns block of the configuration; messages: dns/dns.h).
+/* Answers DNS queries for service names (dns block of the configuration; message format:
+ * dns/dns.h).
  *
  *   datagram, or message of a connection -> question -> found -> answer
  *                                                        \ ServiceRegistration.GetService
@@ -15,12 +16,13 @@
 #include "agent/internal.h"
 
 #define KEPT_NS NM_SECOND
-#define PATIENCE_NS (3 * NM_SECOND) /* resolvers give up after five seconds */
+/* timeout of a call to the servers; resolvers give up after five seconds */
+#define PATIENCE_NS (3 * NM_SECOND)
 #define IDLE_NS (10 * NM_SECOND)
 #define FOUND_MAX 4096
 #define WAITING_MAX 4096
 #define PER_SECOND 2000
-#define PEERS_MAX 32 /* connections of one address */
+#define PEERS_MAX 32 /* maximum number of TCP connections from one address */
 #define BACKLOG_MAX (256u << 10)
 #define BINDINGS_MAX 4
 
@@ -285,8 +287,8 @@ static bool address_exceeds_limit(struct responder *d, const struct nm_addr *fro
     int64_t second = env_mono(d->ag->env) / NM_SECOND;
     size_t n = from->n == 16
                    ? 8
-                   /* count IPv6 by /64 network, because one owner usually has all of it
-                    */
+                   /* Count IPv6 senders by /64 network, because one owner usually has the
+                    * whole network. */
                    : from->n;
     uint16_t *asked = &d->question_counts[nm_hash64(from->ip, n, d->seed) %
                                           NM_COUNT(d->question_counts)];

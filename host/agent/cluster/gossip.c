@@ -16,8 +16,8 @@
 #include <sys/socket.h>
 
 #define EXCHANGE_TIME (10 * NM_SECOND)
-#define EXCHANGES_MAX 64            /* accepted at a time */
-#define EXCHANGES_OF_ADDRESS 8      /* accepted at a time from one address */
+#define EXCHANGES_MAX 64            /* limit of concurrent incoming exchanges */
+#define EXCHANGES_OF_ADDRESS 8      /* the same limit for each remote address */
 #define EXCHANGES_BYTES (32u << 20) /* bytes that all accepted exchanges can store */
 #define LEAVE_TIME (6 * NM_SECOND)
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Gossip of a server (gossip.c): members of the cluster, and connections to them. */
+/* Gossip between servers: joins and leaves the cluster, tracks its members, and connects
+ * to them (gossip.c). */
 #ifndef AGENT_GOSSIP_H
 #define AGENT_GOSSIP_H
 
@@ -21,7 +22,7 @@ void gossip_message(void *arg, uint64_t to, const char *address, const void *p, 
 enum gossip_why {
     GOSSIP_EXCHANGE, /* both are members */
     GOSSIP_REJOIN,   /* this server reconnects to servers that it already knows */
-    GOSSIP_JOIN      /* an operator named the address: its servers can join */
+    GOSSIP_JOIN      /* an operator gave the address, so servers on that host may join */
 };
 typedef void gossip_cb(const struct nm_error *e, void *arg);
 void gossip_join(struct gossip *g, const char *address, enum gossip_why why,
@@ -33,8 +34,10 @@ const char *gossip_failed(const struct gossip *g);
 void gossip_leave(struct gossip *g, void (*done)(void *arg), void *arg);
 /* Forces a member to leave. Returns -ENOENT if the name is unknown. */
 int gossip_force_leave(struct gossip *g, const char *name, bool prune);
-/* Hosts whose servers can join an unprotected cluster, one without gossip key and TLS
- * (gossip_allowed_hosts.c; server_options.is_open, named, name_host). */
+/* Only servers on allowed hosts can join a cluster without gossip key and TLS.
+ * gossip_is_open() returns true for such a cluster, gossip_named() checks whether a host
+ * is allowed, and gossip_name() allows a host (gossip_allowed_hosts.c;
+ * server_options.is_open, named, name_host). */
 bool gossip_is_open(void *agent);
 bool gossip_named(void *agent, const char *host);
 void gossip_name(void *agent, const char *host);
@@ -44,7 +47,7 @@ void named_load(struct agent *ag);
  */
 void gossip_retry_join(struct gossip *g);
 
-/* Returns whether members that claim to be servers must prove it
+/* Returns whether a gossip member that claims to be a server must prove this claim
  * (server_options.must_prove). */
 bool gossip_must_prove(void *agent);
 void gossip_prove(void *agent, const char *region, const char *address);
@@ -57,12 +60,13 @@ void gossip_stats(const struct gossip *g, struct nm_buf *out);
 /* server_join.c: joins this server to its first peer, using the configured addresses. */
 struct joining;
 struct joining *joining_new(struct agent *ag);
-void joining_retry(struct joining *j); /* has no effect within 30 s after the last call */
-void joining_stop(struct joining *j);  /* answers of servers can still arrive */
+void joining_retry(struct joining *j); /* starts at most one retry in 30 s */
+/* answers to earlier join requests can still arrive */
+void joining_stop(struct joining *j);
 void joining_free(struct joining *j);
 
-/* gossip_regions.c: finds known servers again. `self` is the name of this server and must
- * stay valid. */
+/* gossip_regions.c: reconnects to known servers of other regions. `self` is the name of
+ * this server and must stay valid. */
 struct finder;
 struct swim;
 struct finder *finder_new(struct agent *ag, const struct swim *swim, const char *self);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Hosts whose servers can join an unprotected cluster (server/cluster/allowed_servers.c):
+/* Stores the hosts whose servers can join a cluster without gossip key and TLS
+ * (server/cluster/allowed_servers.c). The hosts come from three sources:
  *
  *   addresses of server_join, start_join, retry_join, and from plugins
  *   `nomad server join` on this server  ----+--> stored in the server's folder

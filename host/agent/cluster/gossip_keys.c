@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Gossip keys: the first key encrypts, all keys decrypt. They are stored in the server's
- * folder as a JSON list, like Nomad's.
+/* Loads the gossip keys, and changes them on all servers. The first key encrypts, all
+ * keys decrypt. The keys are stored in the server's folder as a JSON list, like Nomad's.
  *
  *   PUT keyring/install -> this server and all other living servers
  *                       -> answer: keys and number of servers, or number of failures
@@ -174,7 +174,8 @@ struct round {
     const char *op, *key;
     bool read_only; /* only collect the keys before the change [G1] */
     size_t servers, answered, failed;
-    /* numbers of servers that did not answer, and that encrypt with the key */
+    /* `silent`: servers that did not answer. `using`: servers that encrypt with the key.
+     */
     size_t silent, using;
     nomad_strings keys;
     size_t count[RPC_LINK_KEYS + 1];
@@ -262,8 +263,8 @@ static void round_on_response(const struct nm_error *e, void *resp, void *arg)
         round_end(x);
 }
 
-/* Starts a round. It continues if the client disconnects, so that all servers get the
- * change. */
+/* Sends the key request to all servers (a round). The round continues if the HTTP client
+ * disconnects, so that all servers get the change. */
 static void round_begin(struct round *x)
 {
     struct agent *ag = x->ag;

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Finds the servers of other regions again. Their addresses are stored in the server's
- * folder. While a region has no living member, this server tries to join its servers in
- * turn.
+ * folder. While a region has no living member, this server tries to join the servers of
+ * that region in turn.
  *
  *   region_servers of the configuration ---\
  *   the last run (serf.members) ------------> "region address" --> no living member? join
@@ -145,7 +145,8 @@ static void finder_on_joined(const struct nm_error *e, void *arg)
     (void)arg;
 }
 
-/* Joins one server of a region without members, another one each time. */
+/* Tries to join one server of a region that has no living member. Each periodic check
+ * selects the next server of the region. */
 static void finder_join_region(struct finder *f, const char *region,
                                const nomad_strings *l, uint32_t first)
 {

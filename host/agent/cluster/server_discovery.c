@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Finds the servers of a client through plugins. The client first calls the servers that
- * are found here. Afterwards it learns of other servers from their responses. Discovery
+ * are found here. The responses of these servers then list the other servers. Discovery
  * resumes when no server answers. */
 #include "base/backoff.h"
 #include "agent/internal.h"

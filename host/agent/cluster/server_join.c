@@ -62,7 +62,7 @@ static void joining_finish_round(struct joining *j)
         return;
     }
     if (j->answered == j->found.n && !discovery_may_change(j->places))
-        return; /* all addresses are this server: others will join it */
+        return; /* every address is this server's own: wait for others to join */
     env_timer(j->ag->env, &j->retry, j->pause, joining_start_round, j);
     j->pause = nm_backoff_double(j->pause, PAUSE_FIRST, j->pause_max);
 }

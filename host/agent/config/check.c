@@ -185,7 +185,8 @@ static int config_check_forms(const struct nm_agent_config *cfg, struct nm_error
 }
 
 /* ---- rules ------------------------------------------------------------------------- */
-/* Returns true if ${meta.KEY} can be written: no part between dots is empty. */
+/* Returns true if a job can refer to the key as ${meta.KEY}: no part between dots is
+ * empty. */
 static bool meta_key_is_valid(const char *key)
 {
     size_t n = strlen(key);
@@ -380,7 +381,7 @@ static bool words_cover_key(const char *words, const char *key)
 }
 
 /* Adds to `to` each key of `given` that words_cover_key() matches, without duplicates.
- * Returns the number of keys. */
+ * Returns the number of keys in `to`. */
 static int keys_add_covered(const char *words, const nomad_strings *given,
                             nomad_strings *to, struct nm_arena *a)
 {

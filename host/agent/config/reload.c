@@ -79,8 +79,8 @@ void config_list_restart_keys(const struct nm_agent_config *was,
     config_add_changed_keys(&nm_agent_config_schema, was, is, "", a, ret);
 }
 
-/* Returns a note for blocks whose plugin already has its new settings, although other
- * parts need a restart. */
+/* Returns a note for the log message about a block that needs a restart, if the block's
+ * plugin already uses the new settings. Otherwise returns "". */
 static const char *key_get_note(const char *name)
 {
     return !strcmp(name, "consul") || !strcmp(name, "vault")
@@ -196,8 +196,8 @@ int agent_reload(struct agent *ag, struct nm_error *reterr)
         }
         nm_log_reopen();
         reload_apply(ag, cfg);
-        /* Plugin settings must stay valid for the agent's lifetime, because they can be
-         * shown later. */
+        /* Plugin settings must stay valid for the agent's lifetime, because the agent can
+         * display them later. */
         nm_arena_keep(ag->arena, a);
         n = plugin_settings_make(cfg, ag->arena, &settings);
         if (agent_plugins(ag))

@@ -243,7 +243,8 @@ static int address_parse(const char *text, size_t n, struct sockaddr_storage *re
     return 0;
 }
 
-/* Checks that this machine has the address, by binding any free port of it. */
+/* Checks that the IP address belongs to this machine, by binding a socket to it with any
+ * free port. */
 static int address_check_bind(const struct sockaddr_storage *at)
 {
     _cleanup_(nm_closep) int fd = socket(at->ss_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
@@ -307,7 +308,8 @@ static int address_list_resolve(const char *key, const char **list, struct nm_ar
     return 0;
 }
 
-/* Checks the addresses of a list. With `here`, also checks that this machine has them. */
+/* Checks the addresses of a list. If `here` is set, also checks that the addresses belong
+ * to this machine. */
 static int address_list_check(const char *key, const char *text, bool here,
                               struct nm_arena *a, struct nm_error *e)
 {

@@ -80,7 +80,7 @@ static void plugin_warn_absent(const char *name, const nomad_strings *here)
             name, near ? "; did you mean \"" : "", nm_s(near), near ? "\"?" : "");
 }
 
-/* Checks the settings of the plugins that this machine has. */
+/* Checks the settings of the plugins that are installed on this machine. */
 static int config_check_plugins(const struct nm_agent_config *cfg, struct nm_arena *a,
                                 struct nm_error *e)
 {

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Texts of the configuration with a format of their own: K(key, format, allowed words for
- * WORDS, Nomad's error message for %s or NULL). Keys whose type defines the format
- * (durations, numbers) are not listed. */
+/* Lists the configuration keys whose text values must have a certain format. A row is
+ * K(key, format, allowed words for WORDS, Nomad's error message for %s or NULL). Keys
+ * whose type defines the format (durations, numbers) are not listed. */
 K("audit.filter.type", WORDS, "HTTPEvent", NULL)
 K("audit.sink.delivery_guarantee", WORDS, "enforced best-effort", NULL)
 K("audit.sink.format", WORDS, "json", NULL)

@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Rights that routes with a handler of their own require: A(handler, need), with the
  * names of acl/needs.tbl.h. A handler that is not listed requires a management token. For
- * other routes, the row of the method defines the right. */
+ * other routes, the row of the RPC method in rpc/methods.tbl.h defines the right. */
 A(jobs_parse, PARSE_JOB)
 A(exec_route, NONE)                /* the token can be in the first message; the node checks it */
 A(fs_cat, NONE) /* the node checks the rights, as for the other file routes */
 A(fs_readat, NONE)
 A(fs_stream, NONE)
 A(fs_logs, NONE)
-A(alloc_snapshot, NONE)            /* uses a token of its own */
+A(alloc_snapshot, NONE)            /* the handler checks a migration token */
 A(event_stream, NONE)              /* checked for each topic */
 A(volumes_serve, NONE)                   /* the method of each kind checks the rights */
 A(csi_plugins, NONE)               /* its method checks the rights */

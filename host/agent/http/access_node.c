@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Authorizes requests to this node: files, logs, and commands in tasks (rpc_set_guard).
- * The servers decide.
+ * The node asks the servers for the decision.
  *
  * A command in a task whose driver does not isolate files can change the node, so it also
  * needs `alloc-node-exec`. The node decides this, because it knows the driver. The
@@ -30,7 +30,7 @@ static void node_access_finish(struct asking *k, const struct nm_error *e)
 
     if (e && nm_error_http(e) != 403) {
         nm_fail_http(&inner, nm_error_http(e), "rpc error: %.2000s", e->what);
-        inner.code = e->code; /* tells the caller whether the servers answered at all */
+        inner.code = e->code; /* the code shows whether the servers answered at all */
         e = &inner;
     }
     k->go(e, k->arg);

@@ -9,8 +9,9 @@
 #include "model/model.h"
 #include "net/net.h"
 
-/* Go's names of types that Nomad decodes into another type first.  Error texts contain
- * them: `whole` for the object itself, `member` before the name of one of its fields. */
+/* Nomad decodes some objects into an intermediate Go type first. Its error messages
+ * contain the name of that type: `whole` for the object itself, `member` before the name
+ * of one of its fields. */
 static const struct go_type {
     const char *name, *whole, *member;
 } go_types[] = {

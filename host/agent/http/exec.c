@@ -6,7 +6,7 @@
  *               -> the node ends the stream: the connection is closed, after an error
  *                  with a close frame of 1011 or 1008 and its text
  *
- * If the stream or the socket ends, it closes the other one.
+ * If either the stream or the WebSocket closes, the session closes the other one too.
  *
  * The command starts only after the audit log has recorded the user. Frames that arrive
  * earlier are buffered. */
@@ -115,7 +115,8 @@ static void session_keep_frame(struct session *s, const void *p, size_t n)
     s->early_end = &f->next;
 }
 
-/* Reads {"version":1,"auth_token":"..."}. Returns false after closing the session. */
+/* Reads {"version":1,"auth_token":"..."}. On failure, closes the session and returns
+ * false. */
 static bool session_read_handshake(struct session *s, const void *p, size_t n)
 {
     struct nm_error e = { 0 };

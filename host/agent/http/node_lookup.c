@@ -73,7 +73,7 @@ void node_lookup_register(struct agent *ag)
         rpc_set_node_lookup(ag->rpc, request_find_node, ag);
 }
 
-/* Returns true if this node has the allocation, or will have it when it is restored. */
+/* Returns true if the allocation is on this node, or the client has yet to restore it. */
 static bool alloc_is_here(const struct agent *ag, const char *alloc_id)
 {
     return client_has_alloc(ag->client, alloc_id) ||

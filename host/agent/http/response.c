@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes the response of a method as JSON: all of it, or the part that the route's row
- * names. A worker thread encodes long answers; the objects of the response are immutable,
- * and stay referenced until the thread is done. */
+/* Sends the response of an RPC method as JSON: all of it, or the part that the row in
+ * routes.tbl.h names. A worker thread encodes long answers; the objects of the response
+ * are immutable, and stay referenced until the thread is done. */
 #include "agent/http/route.h"
 #include "model/model.h"
 

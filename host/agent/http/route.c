@@ -111,8 +111,9 @@ static bool request_get_region(struct agent *ag, struct http_request *r, const c
     *ret = v && *v ? v : ag->set.region;
     if (!strcmp(*ret, ag->set.region) || (!about_agent && route_region_known(ag, *ret)))
         return true;
-    /* If access control is disabled, the call must report that first, so the unknown
-     * region is replaced. */
+    /* Replace an unknown region with this agent's region for ANYREGION routes. Do the
+     * same for ACL routes if access control is disabled, because they must report that
+     * error first. */
     if (row && (row->flags & ROUTE_ANYREGION ||
                 (!ag->cfg->acl->enabled && nm_has_prefix(row->pattern, "/v1/acl/")))) {
         *ret = ag->set.region;
@@ -557,7 +558,8 @@ static void route_serve_request(struct http_request *r, void *arg)
     g->pending = rpc_call(g->ag->caller, RPC_acl_who_am_i, q, guard_on_identity, g);
 }
 
-/* Serves an OPTIONS request that is not a CORS preflight like any other method. */
+/* Handles an OPTIONS request that is not a CORS preflight. Only routes that accept every
+ * HTTP method serve it; other routes reject it. */
 static void route_serve_options(struct http_request *r, struct agent *ag)
 {
     const struct route_row *row = http_route_data(r);

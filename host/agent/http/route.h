@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Functions and types that the route files share. */
+/* Declares the types and functions that the HTTP route files share, and the handlers that
+ * routes.tbl.h refers to. */
 #ifndef AGENT_ROUTE_H
 #define AGENT_ROUTE_H
 
@@ -69,8 +70,8 @@ void route_admit(struct http_request *r, void *arg);
  * on a worker thread. If the body is invalid, the request is answered instead. */
 typedef void route_go(struct route_call *c);
 void route_body(struct route_call *c, route_go *go);
-/* Decodes the body of a request that is always short. Returns false after answering the
- * request. */
+/* Decodes the body of a request that is always short. On failure, answers the request
+ * with an error and returns false. */
 bool route_decode(struct http_request *r, const struct nomad_schema *s, void *obj,
                   enum nm_json_format format, struct nm_arena *a, const char *before,
                   int status);
@@ -87,8 +88,8 @@ int route_bool(const char *s, bool *ret);
 int route_query_bool(struct http_request *r, const char *name, bool *ret);
 /* Sets the X-Nomad headers. */
 void route_meta(struct http_request *r, const struct nm_query_meta *m, bool index_only);
-/* Serves the request with this row, for routes whose method depends on more than the
- * path. */
+/* Serves the request as `row` specifies. Handlers call this if the path alone does not
+ * determine the RPC method. */
 void route_serve(struct agent *ag, struct http_request *r, const struct route_row *row);
 /* Returns a field by its API name, and its position in *ret_i; or NULL. */
 const struct nomad_field *route_field(const struct nomad_schema *s, const char *api,

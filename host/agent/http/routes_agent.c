@@ -13,8 +13,8 @@ static void json_write_text(struct nm_buf *out, const char *s)
 }
 
 /* ---- /v1/agent/self ---------------------------------------------------------------- */
-/* Replaces secrets with "<redacted>". The encoder writes them as "", so the text is
- * inserted into the JSON where a secret is set. */
+/* Replaces secrets with "<redacted>". The JSON encoder writes every secret as "", so this
+ * function inserts "<redacted>" into the JSON text for each secret that is set. */
 static void json_redact_secrets(const struct nomad_schema *s, const void *obj,
                                 struct nm_buf *json, size_t from, int depth)
 {

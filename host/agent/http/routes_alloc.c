@@ -46,7 +46,8 @@ bool prepare_deployment(struct route_call *c)
 }
 
 /* ---- resources of an allocation ---------------------------------------------------- */
-/* Adds null for tasks without a lifecycle, which the log does not store. */
+/* Returns the resources with a null lifecycle added for each task without a lifecycle.
+ * The Raft log does not store these null entries. */
 static struct nm_allocated_resources *
 resources_add_lifecycles(struct nm_arena *a, const struct nm_allocated_resources *from)
 {
@@ -74,7 +75,8 @@ bool finish_alloc(struct route_call *c, void *resp)
     return false;
 }
 
-/* Other answers can share these rows, so changed rows are copied into a new list. */
+/* Adds the null lifecycles to each allocation of the list. Other answers can share the
+ * rows, so changed rows are copied into a new list. */
 bool finish_allocs(struct route_call *c, void *resp)
 {
     struct nm_alloc_list_response *l = resp;

@@ -4,7 +4,7 @@
 #include "agent/http/route.h"
 
 /* ---- features ---------------------------------------------------------------------- */
-/* Clients compare these names before they use a feature. */
+/* API clients look for these names before they use a feature. */
 static const char *const features[] = {
     "Audit Logging",
     "Automated Backups",
@@ -22,7 +22,8 @@ static const char *const features[] = {
     "Sentinel Policies",
 };
 
-/* Clients compare the times with the current one, so "never" must be a late date. */
+/* API clients compare the license's times with the current time, so "never" must be a
+ * date far in the future. */
 #define ALWAYS "\"1970-01-01T00:00:00Z\""
 #define NEVER "\"9999-12-31T23:59:59Z\""
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Routes of jobs: checks of request bodies, and answers that are not a part of a
- * response. */
+/* HTTP routes of jobs: checks request bodies, and builds the answers that differ from the
+ * RPC response. */
 #include "agent/http/route.h"
 #include "model/model.h"
 #include "net/net.h"
@@ -83,7 +83,8 @@ void route_job(struct route_call *c, struct nm_job *j, struct nm_write_options *
     job_set_region_and_namespace(c, j, w);
 }
 
-/* Returns false after refusing a job for an unknown region. */
+/* Checks the job's region. If it is unknown, answers the request with an error and
+ * returns false. */
 static bool job_check_region(struct route_call *c, const struct nm_job *j)
 {
     return route_region_known(c->ag, j->region) ||
@@ -202,7 +203,7 @@ bool prepare_dispatch(struct route_call *c)
     return true;
 }
 
-/* Sets the payload to the body. */
+/* Uses the request body as the payload of the dispatched job. */
 bool prepare_payload(struct route_call *c)
 {
     struct nm_job_dispatch_request *q = c->req;

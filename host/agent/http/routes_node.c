@@ -87,7 +87,8 @@ bool prepare_pause(struct route_call *c)
            route_refuse(c, 400, "Not a valid task schedule state");
 }
 
-/* Sets the node: the requested one, else the agent's own. */
+/* Sets *id to the node in ?node_id or, without this parameter, to the agent's own node.
+ */
 static bool request_set_node(struct route_call *c, const char **id)
 {
     const char *v = http_query(c->r, "node_id");

@@ -338,7 +338,7 @@ bool finish_snapshot(struct route_call *c, void *resp)
     return true;
 }
 
-/* Sets the archive to the body, without decoding it. */
+/* Uses the request body as the snapshot archive, without decoding it. */
 bool prepare_restore(struct route_call *c)
 {
     struct nm_snapshot_restore_request *q = c->req;

@@ -55,7 +55,7 @@ static void join_on_joined(const struct nm_error *e, void *arg)
     join_next(j);
 }
 
-/* Only records the disconnect: the gossip exchange runs to its end, and the request must
+/* Only records the disconnect: the gossip exchange is not canceled, and the request must
  * stay allocated until then. */
 static void join_on_disconnect(void *arg)
 {
@@ -105,7 +105,7 @@ static void join_next(struct join *j)
                         j->warning ? GOSSIP_REJOIN : GOSSIP_JOIN, join_on_joined, j);
             return;
         }
-        j->joined++; /* this server itself */
+        j->joined++; /* the address belongs to this server itself */
     }
     join_reply(j);
 }
@@ -129,8 +129,9 @@ static void join_on_rights(const struct nm_error *e, void *resp, void *arg)
     join_next(j);
 }
 
-/* Joins servers. A caller without the right agent:write receives a warning and is served,
- * as in Nomad 2.0.5: the gossip key keeps other servers out. */
+/* Joins the servers at the given addresses. A caller without the right agent:write
+ * receives a warning and is served, as in Nomad 2.0.5. The gossip key prevents
+ * unauthorized servers from joining. */
 void agent_join(struct agent *ag, struct http_request *r)
 {
     struct join *j = NM_GET(http_arena(r), struct join);

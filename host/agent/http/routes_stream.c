@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Routes that answer with a stream: files and logs of allocations, events, and the
- * agent's log. The answer begins with the first bytes of the stream, so that an earlier
- * error can set the status.
+ * agent's log. The HTTP headers are sent only when the first bytes of the stream arrive,
+ * so that an earlier error can set the status.
  *
  *   opened -> WAITING -(data)-> FLOWING -> ended
  *        \-(error)-> answered with its status (cat, readat: 200 and the text)
@@ -307,8 +307,8 @@ static void disk_send(void *arg)
         disk_end(d);
 }
 
-/* Sends the ephemeral disk to the next node of the allocation (ephemeral_disk { migrate =
- * true }). */
+/* Sends an allocation's ephemeral disk to the node that runs its replacement
+ * (ephemeral_disk { migrate = true }). */
 void alloc_snapshot(struct agent *ag, struct http_request *r)
 {
     struct disk *d = NM_GET(http_arena(r), struct disk);

@@ -83,8 +83,8 @@ static void var_on_renewed(const struct nm_error *e, void *resp, void *arg)
         route_reply(v->r, &nm_variable_metadata_schema, a->var_meta);
 }
 
-/* Parses ?cas. Returns 1 if it is set, 0 if not, and a negative value after answering the
- * request. */
+/* Parses ?cas. Returns 1 if it is set and 0 if not. If it is invalid, answers the request
+ * with an error and returns a negative value. */
 static int request_get_cas(struct http_request *r, uint64_t *ret)
 {
     const char *v = http_query(r, "cas");
@@ -136,8 +136,8 @@ static void var_send_renew(struct agent *ag, struct http_request *r,
     route_call_method(ag, RPC_variables_renew_lock, req, var_on_renewed, v);
 }
 
-/* Returns the lock operation of the query, "" if there is none, or NULL after answering
- * the request. */
+/* Returns the lock operation of the query, or "" if there is none. If the query is
+ * invalid, answers the request with an error and returns NULL. */
 static const char *request_get_lock_operation(struct http_request *r)
 {
     static const char *const ops[] = { "lock-acquire", "lock-renew", "lock-release" };

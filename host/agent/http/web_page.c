@@ -64,8 +64,9 @@ static const char *csp_make_policy(struct agent *ag, struct http_request *r)
         csp_get_directive(ag, a, "frame_ancestors", &p->frame_ancestors, "'none'"));
 }
 
-/* Returns the file for a path below /ui/, or NULL. A page that was opened before an
- * upgrade requests files with their old version. */
+/* Returns the file for a path below /ui/, or NULL. Any version in the path is accepted,
+ * because a page that was opened before an upgrade requests the old version. *ret_lasting
+ * is true only for the current version. */
 static const struct ui_file *ui_find_file(const char *rest, bool *ret_lasting)
 {
     size_t n;

@@ -37,8 +37,8 @@ struct collector {
     struct census nodes;
     struct mallinfo2 heap;
     size_t heap_skips; /* intervals until `heap` is measured again */
-    /* The index of the state, and the start of the metrics' interval, when the summaries
-     * were last measured. */
+    /* The store index and the start time of the metrics interval at which the job
+     * summaries were last measured. */
     uint64_t summaries_index;
     int64_t summaries_interval;
 };
@@ -70,7 +70,8 @@ static void group_measure(struct nm_env *env, struct nm_arena *a,
         env_measure(env, NM_M_JOB_SUMMARY, v[i].name, labels.v, (double)v[i].value);
 }
 
-/* Returns the part of a child job's ID that follows its parent's ID, or NULL. */
+/* Returns a pointer to "/dispatch-" or "/periodic-" in the ID of a child job, or NULL for
+ * other jobs. */
 static const char *child_find_infix(const char *job_id)
 {
     const char *infix = strstr(job_id, "/dispatch-");

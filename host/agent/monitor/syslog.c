@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Copies the log to syslog if enable_syslog is set, under the name "nomad" and with
- * Nomad's priorities (its "info" is a notice). */
+ * Nomad's priorities (level "info" becomes the syslog priority "notice"). */
 #include "agent/internal.h"
 
 #include <syslog.h>

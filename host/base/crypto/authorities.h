@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* Finds the certificates of the authorities that this machine trusts. */
 #ifndef NM_AUTHORITIES_H
 #define NM_AUTHORITIES_H
 

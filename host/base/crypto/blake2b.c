@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* BLAKE2b (RFC 7693). */
+/* Implements the hash function BLAKE2b (RFC 7693). */
 #include <string.h>
 
 #include "base/crypto/blake2b.h"

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Digests, encodings and checksums. Together with the other files of this folder it wraps
- * OpenSSL in plain functions, so that pure modules do not include its headers. */
+/* Implements digests, hex and base64 encodings, and checksums. The files of this folder
+ * wrap OpenSSL in plain functions, so that pure modules do not include OpenSSL's headers.
+ */
 #include "base/base.h"
 #include "base/crypto/blake2b.h"
 

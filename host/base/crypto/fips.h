@@ -7,7 +7,7 @@
 #include "base/base.h"
 
 /* Enables the mode if it is requested. Call this once, before any other use of OpenSSL.
- * After a failure, the process must end. */
+ * After a failure, the process must exit. */
 int nm_fips_init(struct nm_error *reterr);
 bool nm_fips_is_enabled(void);
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* RSA decryption with a key in PEM form, over OpenSSL. */
+/* Decrypts RSA ciphertexts with a key in PEM form, using OpenSSL. */
 #include "base/base.h"
 
 #include <openssl/evp.h>

@@ -12,8 +12,8 @@
  * (guard.h) and makes the allocator overwrite all memory that is freed from now on. */
 void nm_guard_memory(void);
 extern atomic_bool nm_guarded; /* true after nm_guard_memory() */
-/* Environment variable for processes that are started to handle secrets. With it, glibc
- * also overwrites small freed pieces instead of caching them. */
+/* Environment variable for processes that are started to handle secrets. With this
+ * variable, glibc also overwrites small freed blocks instead of caching them. */
 #define NM_GUARD_ENV "GLIBC_TUNABLES=glibc.malloc.tcache_count=0:glibc.malloc.perturb=90"
 
 /* Encrypts or decrypts with AES-256 in CBC mode and PKCS #7 padding, and appends the

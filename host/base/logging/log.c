@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The log: one line per event, written whole.
+/* Writes the log of the process, with one complete line for each event.
  *
  * Text format (that of hclog, which existing tools parse):
  *

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Structured log. The message is followed by pairs of key and value; NULL ends the list:
+/* Functions that write structured log lines. The message is followed by pairs of key and
+ * value; NULL ends the list:
  *
  *     log_warn("client", "cannot read state", "path", path, "reason", e.what, NULL);
  *

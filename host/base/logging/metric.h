@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Metrics. A module declares a metric as a row of metrics.tbl.h and reports its values to
- * the environment; the agent collects and exports them. Call these functions on the loop
- * thread. They cost next to nothing when metrics are not collected. */
+/* Functions with which modules report metrics. A module declares a metric as a row of
+ * metrics.tbl.h and reports its values to the environment; the agent collects and exports
+ * them. Call these functions on the loop thread. They cost next to nothing when metrics
+ * are not collected. */
 #ifndef NM_METRIC_H
 #define NM_METRIC_H
 

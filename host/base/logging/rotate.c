@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes rotated files (rotate.h).
+/* Writes the output of a task to numbered files of limited size, and deletes the oldest
+ * files (rotate.h).
  *
  * The folder is kept open as a descriptor, so that replacing it with a symbolic link has
  * no effect. Files are opened with O_NOFOLLOW and must be regular files with a single
@@ -167,7 +168,8 @@ int nm_rotate_write(struct nm_rotate *r, const void *p, size_t n)
     return code;
 }
 
-/* A mark is the file's number and the offset in it. */
+/* A mark is a write position: the file's number, and the offset in that file in the low
+ * MARK_BITS bits. */
 #define MARK_BITS 40
 
 int64_t nm_rotate_mark(const struct nm_rotate *r)

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Rotated output files: <prefix>.0, <prefix>.1, ... The writer appends to the file with
- * the highest number until the next line would make it larger than bytes_max. Then it
- * starts the next file and deletes the oldest files beyond files_max. A line is split
- * between two files only if it is longer than a file, or longer than 32 KiB and written
- * in several pieces. A new writer continues the existing file with the highest number.
+/* Writes output to rotated files, which are named <prefix>.0, <prefix>.1 and so on. The
+ * writer appends to the file with the highest number until the next line would make it
+ * larger than bytes_max. Then it starts the next file and deletes the oldest files beyond
+ * files_max. A line is split between two files only if it is longer than a file, or
+ * longer than 32 KiB and written in several pieces. A new writer continues the existing
+ * file with the highest number.
  *
  * The folder may be under the control of an attacker, because a task can write to its log
  * folder. Names are therefore opened relative to a descriptor, and the writer never

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Heap, arenas and byte buffers. The process aborts if it runs out of memory; its
- * supervisor restarts it.
+/* Implements heap allocation, arenas and byte buffers. The process aborts if it runs out
+ * of memory; its supervisor restarts it.
  *
  * An arena is a list of chunks that are filled from the front. The size of the chunks
  * doubles up to 64 KiB. A large object gets a chunk of its own, behind the current one.
@@ -21,7 +21,8 @@
 #define CHUNK_MAX 65536u
 #define LARGE (4u << 20)          /* bytes from which an arena counts as large */
 #define CHUNK_MAPPED (256u << 10) /* bytes; above malloc's M_MMAP_THRESHOLD */
-#define CACHED_MAX 1032u          /* bytes; the largest piece in the caches of glibc */
+/* bytes; the largest block that glibc's per-thread cache holds */
+#define CACHED_MAX 1032u
 #define KEPT_FEW 16u
 #define KEPT_PARTS 64u
 #define ALIGN alignof(max_align_t)
@@ -193,7 +194,7 @@ static uint32_t chunk_free_cost(const struct chunk *c)
 
 static bool arena_free_part(struct nm_arena *a, size_t *left)
 {
-    /* first, because the holds are stored in the chunks */
+    /* release the holds before the chunks, in which they are stored */
     for (; a->holds && *left; --*left) {
         struct hold *h = a->holds;
 
@@ -236,8 +237,8 @@ bool nm_heap_settle(void)
         if (!arena_free_part(a, &remaining))
             arena_queue_free(a);
     }
-    /* This size is too large for malloc's small bins, so malloc must sort all freed
-     * pieces now. */
+    /* This size is too large for malloc's small bins, so this call makes malloc sort all
+     * freed blocks into its bins now. */
     p = malloc(1500);
     free(p);
     return gone.n > 0;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Switches between stacks with ucontext(3) (fiber.h). */
+/* Implements fibers (fiber.h) by switching between stacks with ucontext(3). */
 #include "base/memory/fiber.h"
 
 #include "base/sanitizer.h"
@@ -80,7 +80,7 @@ void nm_fiber_free(struct nm_fiber *f)
 {
     if (!f)
         return;
-    assert(f->at == IDLE); /* else memory that fn owns would leak */
+    assert(f->at == IDLE); /* freeing a paused fiber would leak the memory that fn owns */
     munmap(f->memory, f->guard + STACK_SIZE);
     free(f);
 }

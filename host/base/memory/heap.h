@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Maintenance of the heap by an event loop, so that no single loop iteration pays for
- * memory that others freed. */
+/* Lets an event loop maintain the heap in small steps, so that no single loop iteration
+ * is delayed by cleaning up memory that was freed earlier. */
 #ifndef NM_HEAP_H
 #define NM_HEAP_H
 
@@ -13,8 +13,8 @@
  * after the first call, nm_arena_unref() on this thread only queues them. Returns true if
  * there is more to free, so that the caller runs another iteration soon. */
 bool nm_heap_settle(void);
-/* Frees the chunks that this thread keeps for new arenas, as it does after its first call
- * of nm_heap_settle(). */
+/* Frees the spare chunks that this thread keeps for new arenas. A thread keeps spare
+ * chunks after its first call of nm_heap_settle(). */
 void nm_heap_free_spares(void);
 
 /* Requests huge pages for the memory by which a large heap has grown since the last call.

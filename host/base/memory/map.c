@@ -108,7 +108,8 @@ static void map_grow(struct nm_map *m)
     map_move_chains(m);
     if (m->count < m->now.n)
         return;
-    assert(!m->old.n); /* MOVED_BY_PUT guarantees it */
+    /* MOVED_BY_PUT is large enough to empty `old` before `now` is full */
+    assert(!m->old.n);
     m->old = m->now;
     m->moved = 0;
     m->now.n = m->old.n ? m->old.n * 2 : PLACES_FIRST;

@@ -20,7 +20,8 @@ void nm_slab_free(struct nm_slab *s);
  * from malloc. */
 void *nm_slab_get(struct nm_slab *s, size_t n);
 void nm_slab_put(struct nm_slab *s, void *p, size_t n); /* ignores NULL */
-/* Returns the owner for an object of at most 1 KiB. */
+/* Returns the `owner` that was passed to nm_slab_new() for the allocator of object p. The
+ * object must have at most 1 KiB. */
 void *nm_slab_owner(const void *p);
 
 #endif

@@ -45,7 +45,9 @@ bool nm_glob(const char *pattern, const char *s)
 {
     const char *star = NULL, *back = NULL;
 
-    while (*s) { /* Greedy, with one position to return to: linear in practice. */
+    /* Matches greedily and keeps only one backtracking position, so the time is linear in
+     * practice. */
+    while (*s) {
         if (*pattern == '*') {
             star = pattern++;
             back = s;

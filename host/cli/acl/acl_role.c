@@ -307,8 +307,8 @@ static void print_config(struct cli *c, const json_t *conf)
 {
     static const struct {
         const char *label, *key;
-        /* l list, s string, b boolean, m map, d duration; upper case: a member of the
-         * client assertion */
+        /* type of the value: l list, s string, b boolean, m map, d duration; in upper
+         * case if the value is a member of the client assertion */
         char kind;
     } rows[] = { { "JWT Validation Public Keys", "JWTValidationPubKeys", 'l' },
                  { "JWKS URL", "JWKSURL", 's' },

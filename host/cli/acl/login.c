@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Commands login, node identity and node intro: log-in with an auth method, and the
- * credentials of nodes. */
+/* Commands login, node identity and node intro: log in with an auth method, and manage
+ * the credentials of nodes. */
 #include "cli/cli_internal.h"
 
 #include <unistd.h>

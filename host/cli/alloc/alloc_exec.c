@@ -344,7 +344,7 @@ static int session_run(struct session *s, const char *path)
     if (s->tty)
         terminal_set_raw();
     else if (!s->input)
-        end_input(s); /* otherwise the node waits for input */
+        end_input(s); /* send end of input, because otherwise the node waits for input */
     session_forward_input(s);
     terminal_restore();
     wslay_event_context_free(s->ws);

@@ -222,7 +222,7 @@ static const char *tail_get_start(struct cli *c, const struct tail *t, const cha
 }
 
 /* The allocation whose output is followed. The output is complete when the allocation has
- * ended and nothing was received for a few seconds. */
+ * terminated and nothing was received for a few seconds. */
 struct followed {
     struct cli *c;
     const char *alloc;
@@ -237,7 +237,7 @@ static bool alloc_is_still_running(void *arg)
     bool over;
 
     if (cli_get(f->c, &a, "/v1/allocation/%s", f->alloc) < 0)
-        return true; /* a temporary failure of the servers does not end the output */
+        return true; /* keep following if the servers fail temporarily */
     status = json_text(a, "ClientStatus");
     over = !strcmp(status, "complete") || !strcmp(status, "failed") ||
            !strcmp(status, "lost");

@@ -123,8 +123,8 @@ static json_t *state_create(struct cli *c, const char *region, const char *addre
     return s;
 }
 
-/* Writes a certificate for operators, and a file with environment variables that refer to
- * it. */
+/* Writes a certificate for operators, and a file with environment variables that point to
+ * this certificate. */
 static int save_env(const struct cluster *k)
 {
     json_t *me = NULL;
@@ -205,7 +205,7 @@ int cli_cluster_create(struct cli *c)
                         (int)(CLUSTER_CA_LIFE / 3600));
     if (!address && nm_streq(cli_value(c, "servers"), "1") &&
         nm_streq(cli_value(c, "clients"), "0"))
-        address = "127.0.0.1"; /* other machines do not need to reach it */
+        address = "127.0.0.1"; /* a cluster of one machine needs no reachable address */
     if (!address)
         return cli_fail("Cannot determine the address of this machine, because it has no "
                         "default route: set -address");
@@ -264,7 +264,7 @@ int cli_cluster_invite(struct cli *c)
                      "can join");
     if (r == 0 && *json_text(k.state, "Token") &&
         access(nm_arena_printf(c->arena, "%s/env", k.dir), F_OK) < 0)
-        r = save_env(&k); /* this server replaces the first machine */
+        r = save_env(&k); /* missing if this server replaces the first machine */
     if (r == 0)
         r = cluster_wait_for_machines(&k, &d);
     json_decref(k.state);
@@ -325,7 +325,8 @@ static int join_request(struct cli *c, const struct line *l, const char *body,
     return c->status == 200 ? 0 : cli_fail("Not joined: %s", nm_buf_cstr(answer));
 }
 
-/* Requests the data of this machine with the join token of the first argument. */
+/* Requests this machine's certificate and settings from the cluster, with the join token
+ * in the first argument. */
 static int join_with_token(const struct cluster *k, const struct line *l, json_t **ret)
 {
     struct cli *c = k->c;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Creates a secure cluster and adds machines to it.
+/* Private header of the `nomad cluster` commands, which create a secure cluster and add
+ * machines to it.
  *
  *   cluster.c         commands create, invite and join
  *   cluster_invite.c  the server that machines connect to while a command waits for them
@@ -61,8 +62,9 @@ void cluster_add_server(const struct cluster *k, const char *host);
 const char *cluster_host_name(struct cli *c);
 
 /* ---- joining ----------------------------------------------------------------------- */
-/* Requests the data of this machine with the join secret that `from` names
- * ("file:PATH", "env:NAME" or "PLUGIN:PATH"). Returns 0 or an exit code. */
+/* Requests this machine's certificate and settings from the cluster, with the join secret
+ * that `from` names ("file:PATH", "env:NAME" or "PLUGIN:PATH"). Returns 0 or an exit
+ * code. */
 int cluster_join_with_secret(const struct cluster *k, const char *from, json_t **ret);
 
 /* ---- server ------------------------------------------------------------------------ */

@@ -220,7 +220,8 @@ int cluster_write_machine(const struct cluster *k, const json_t *settings)
         r = save_issuer(k, settings);
     if (r == 0 && *json_text(settings, "Token"))
         r = save_token(k, json_text(settings, "Token"));
-    /* last, because this file marks the machine as a member */
+    /* write the configuration last, because this file marks the machine as a cluster
+     * member */
     return r ? r : agent_write_config(k, settings);
 }
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The server that machines connect to when they join a cluster: HTTPS with one route,
- * while an operator runs the command.
+/* The temporary HTTPS server that machines connect to when they join a cluster with a
+ * join token. It has one route, and runs only while `cluster create` or `cluster invite`
+ * waits.
  *
  *   TOKEN = <pin>-<secret>@<address>
  *       The client verifies the server's key with the pin.

@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Join secrets, with which new machines join a running cluster without an operator.
+/* Creates and uses join secrets, with which new machines join a running cluster without
+ * an operator.
  *
  *   nomad-join-<base64 of JSON>   Region, Role, Servers (HTTP addresses), CA, Token
  *
  * The token is an ACL token that can only join machines of one role: it has a lifetime,
  * is listed and deleted like other tokens, and the audit log names it. The machine sends
  * the token only after the server has proved that it is a server of the region. The proof
- * is a certificate signed by the CA in the secret. The other side is
+ * is a certificate signed by the CA in the secret. The server handles the request in
  * agent/cluster/admit_machine.c. */
 #include "cli/cluster/cluster.h"
 #include "net/net.h"

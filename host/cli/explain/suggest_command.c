@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Prints the intended command after a similar one has failed, in addition to Nomad's
- * error message. Hints are printed to stderr. */
+/* After a command has failed, prints the command that the user probably intended, in
+ * addition to Nomad's error message. Hints are printed to stderr. */
 #include "cli/cli_internal.h"
 
 /* ---- promotion --------------------------------------------------------------------- */

@@ -7,7 +7,7 @@
 #include "base/clock.h"
 #include "rules/rules.h"
 
-/* tasks that were restarted longer ago count as healthy */
+/* a task whose last restart is older than this counts as healthy */
 #define RECENT_NS (10 * NM_MINUTE)
 #define PROBLEMS_MAX 5 /* limit of printed problems */
 
@@ -173,7 +173,7 @@ static void hint_nearest_node(struct cli *c, const json_t *job, const json_t *gr
         }
     }
     if (!nearest || least <= 0)
-        return; /* there is enough capacity by now, or it is not the reason */
+        return; /* capacity is free by now, or was not the reason for the failure */
     fprintf(cli_hint_stream(c),
             "\n==> No node has enough free resources "
             "for " CLI_GROUPS ". The nearest is \"%s\"",
@@ -384,8 +384,8 @@ void cli_hint_unplaced(struct cli *c, const json_t *job, const json_t *eval)
     json_decref(allocs);
 }
 
-/* Prints problems of jobs that are storage plugins, whose tasks can run without
- * responding. */
+/* If the job runs a storage plugin, prints the plugin's problems. A plugin can be
+ * unresponsive although its task runs. */
 static void hint_storage(struct cli *c, const json_t *job)
 {
     json_t *g, *t;

@@ -296,9 +296,9 @@ static bool group_uses_own_catalog(const json_t *group)
         "nomad");
 }
 
-/* The servers add a proxy task to a group that uses the service mesh. A message about
- * only the constraints of that task would mislead, because they are not in the job file.
- */
+/* Explains why no node can run a group's mesh proxy. The servers add a proxy task to a
+ * group that uses the service mesh. A message about only the constraints of that task
+ * would mislead, because they are not in the job file. */
 bool cli_hint_mesh(struct cli *c, const json_t *job, const json_t *group)
 {
     json_t *able = NULL, *n;

@@ -65,8 +65,8 @@ void cli_hint_region(struct cli *c)
     c->region = own;
 }
 
-/* A list silently omits the objects that the token cannot read, so an empty list can be
- * misleading. */
+/* Prints a hint for an empty list. The API silently omits the objects that the token
+ * cannot read, so an empty list can be misleading. */
 void cli_hint_empty(struct cli *c)
 {
     json_t *self = NULL;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Warns, before a job is submitted, about values of a task that the servers accept but no
- * node does: signals, users, drivers. Also finds the output of a failed task. */
+/* Warns, before a job is submitted, about task settings that the servers accept but all
+ * nodes reject: signals, users, drivers. Also finds the output of a failed task. */
 #include "cli/cli_internal.h"
 #include "cli/top/tty.h"
 #include "model/model.h"

@@ -63,9 +63,9 @@ static json_t *job_with_created_ports(struct cli *c, const json_t *job)
     return ret ? ret : json_deep_copy(job);
 }
 
-/* Prints warnings and no errors, because the servers accept such a job, as Nomad's do:
- * nodes of another version can have more template functions, and only nodes know their
- * drivers. */
+/* Checks the templates and driver configurations of a job. Problems are only warnings,
+ * because the servers accept the job, as Nomad's servers do: nodes of another version can
+ * have more template functions, and only nodes know their drivers. */
 void cli_check_tasks(struct cli *c, const json_t *job)
 {
     json_t *complete = job_with_created_ports(c, job), *group, *task, *t;

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Variables in the texts of Compose files. The job file declares each of them with the
- * value of .env as its default. Forms: $NAME, ${NAME}, ${NAME:-default}, ${NAME-default},
- * ${NAME:?error}, ${NAME?error}, ${NAME:+value}, ${NAME+value}; $$ is a dollar sign.
- * Reference: the "Interpolation" page of the Compose specification. */
+/* Expands the variables in the texts of Compose files. The generated job file declares
+ * each variable, with its value in .env as the default. Forms: $NAME, ${NAME},
+ * ${NAME:-default}, ${NAME-default}, ${NAME:?error}, ${NAME?error}, ${NAME:+value},
+ * ${NAME+value}; $$ is a dollar sign. Reference: the "Interpolation" page of the Compose
+ * specification. */
 #include <ctype.h>
 
 #include "cli/import/import.h"
@@ -54,7 +55,8 @@ static void expansion_add_variable(struct import *im, struct expansion *x,
 
     rest += empty_counts;
     given = value && (*value || !empty_counts) ? value : NULL;
-    if (*rest == '+') { /* the value does not matter, only whether there is one */
+    /* only whether the variable has a value matters, not which value */
+    if (*rest == '+') {
         if (given)
             expansion_add(im, x, rest + 1, strlen(rest + 1));
         return;

@@ -78,7 +78,7 @@ void import_add_note(struct import *im, nomad_strings *to, const char *fmt, ...)
     va_start(ap, fmt);
     vsnprintf(text, sizeof text, fmt, ap);
     va_end(ap);
-    for (char *p = text; *p; p++) /* a note is one line of comment */
+    for (char *p = text; *p; p++) /* a note must fit on one comment line */
         if ((unsigned char)*p < ' ')
             *p = ' ';
     nm_strings_push(im->a, to, nm_arena_str(im->a, text));
@@ -508,7 +508,8 @@ static void next_steps_print(struct import *im)
         printf("  nomad job run %s%s.nomad.hcl\n", folder, j->name);
 }
 
-/* Returns the name of the folder that contains the file, as Compose does. */
+/* Returns the name of the folder that contains the file. Compose uses this name as the
+ * default project name. */
 static const char *folder_get_name(struct import *im)
 {
     char *real = realpath(im->folder, NULL), *slash = real ? strrchr(real, '/') : NULL;

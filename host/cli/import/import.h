@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Conversion of Compose files and Kubernetes manifests to a job file.
+/* Private header of `job import`, which converts Compose files and Kubernetes manifests
+ * to a job file.
  *
  *   import.c             the command: reads the file, writes the results
  *   import_compose.c     services of a Compose file -> struct import_job
@@ -189,7 +190,8 @@ const char *import_format_ingress(struct import *im, const char *host, const cha
 /* Adds an ingress block to a port, unless the port already has this block. */
 void import_add_ingress(struct import *im, struct import_port *to, const char *text,
                         const char *obstacle);
-/* Returns the path without the slash or wildcard at its end, which a prefix implies. */
+/* Returns the path without its trailing slash or wildcard, which a path prefix does not
+ * need. */
 const char *import_make_prefix(struct import *im, const char *path);
 /* Appends the routes of an Ingress to a list. */
 void import_read_ingress(struct import *im, const struct nm_value *ingress,

@@ -84,7 +84,8 @@ static const char *ingress_find_guard(const struct nm_value *ingress)
     return NULL;
 }
 
-/* `entry` is an item of a rule's paths, or NULL for the default backend. */
+/* Adds a route of an Ingress to *routes. `entry` is an item of a rule's paths, or NULL
+ * for the default backend. */
 static void route_add(struct import *im, const struct nm_value *ingress, const char *host,
                       const struct nm_value *entry, const struct nm_value *backend,
                       struct import_route **routes)
@@ -157,8 +158,8 @@ void import_read_ingress(struct import *im, const struct nm_value *ingress,
 }
 
 /* Returns why the route `open` must not be published, or NULL. A route with restricted
- * access is not published, so its requests would reach the same Service through `open` if
- * the path of `open` is a prefix of its path. */
+ * access is not published. If the path of `open` is a prefix of the restricted path,
+ * requests for the restricted path would reach the same Service through `open`. */
 static const char *route_find_obstacle(struct import *im, const struct import_route *all,
                                        const struct import_route *open)
 {

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Files and folders of this machine that containers mount. A cluster's node does not have
- * them: small text files therefore become part of the job, which reads them with file()
- * when it is registered. All other paths must exist on the node. */
+/* Converts the mounts of local files and folders for `job import`. These files do not
+ * exist on the nodes of a cluster. Small text files therefore become part of the job,
+ * which reads them with file() when it is registered. All other paths must exist on the
+ * node. */
 #include <sys/stat.h>
 
 #include "cli/import/import.h"

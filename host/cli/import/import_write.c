@@ -6,7 +6,8 @@
 
 #define MEMORY_DEFAULT 512 /* MiB */
 
-/* Separates a block from the lines before it, unless it is the first in its block. */
+/* Writes an empty line before a block, unless the block is the first item in its parent
+ * block. */
 static void write_gap(struct nm_buf *b)
 {
     if (b->n < 2 || memcmp(b->p + b->n - 2, "{\n", 2) != 0)
@@ -126,8 +127,8 @@ static void write_env(struct import *im, struct nm_buf *b, const struct import_t
     nm_buf_puts(b, "}\n");
 }
 
-/* Returns true if the group has a main task. It has none if all tasks that depend on its
- * tasks are in another group. */
+/* Returns true if the group has a main task. A group has no main task if it contains only
+ * dependencies of tasks in other groups. */
 static bool group_has_main_task(const struct import_group *g)
 {
     const struct import_task *t = g->tasks;

@@ -7,7 +7,8 @@
 
 #include "base/base.h"
 
-/* `diff` is the member Diff in the API's response for a plan or for job versions. */
+/* Appends the differences to `out` as text. `diff` is the member Diff in the API's
+ * response for a plan or for job versions. */
 void cli_diff_text(const json_t *diff, bool color, bool verbose, struct nm_buf *out);
 
 #endif

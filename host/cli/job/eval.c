@@ -196,8 +196,8 @@ int cli_eval_status(struct cli *c)
 }
 
 /* ---- eval delete ------------------------------------------------------------------- */
-/* Checks that the evaluation broker is paused, because it could process an evaluation
- * while it is deleted. */
+/* Checks that the evaluation broker is paused, because otherwise the broker could process
+ * an evaluation that is being deleted. */
 static int broker_check_paused(struct cli *c)
 {
     json_t *answer = NULL;

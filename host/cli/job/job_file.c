@@ -133,9 +133,9 @@ static json_t *job_from_json(struct cli *c, const struct nm_buf *text, int *ret_
     return job;
 }
 
-/* Escapes "%{" as "%%{" again in a driver's configuration, because the node parses it as
- * a template a second time. The job file wrote %%{ and meant literal text, not a
- * directive. A file that escapes it twice (%%%{) is accepted, too. */
+/* Escapes "%{" as "%%{" again in a driver's configuration, because the node parses the
+ * configuration as a template a second time. The job file wrote %%{ and meant literal
+ * text, not a directive. A file that escapes it twice (%%%{) is accepted, too. */
 static void value_escape_directives(struct nm_arena *a, struct nm_value *v)
 {
     struct nm_buf b = { 0 };

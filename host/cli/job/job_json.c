@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Output of `job status -json` and `-t`. */
+/* Prints the output of `job status` for the options -json and -t. */
 #include "cli/job/job_json.h"
 
 /* Returns the data of one job, or NULL with c->err if a request failed. */

@@ -84,8 +84,8 @@ void cli_print_order(struct cli *c, const json_t *order)
     }
 }
 
-/* Returns true if a job, a group, or the block of a parent job has a setting that affects
- * the start order. */
+/* Returns true if `b` has a setting that affects the start order. `b` is a job, a group,
+ * or the periodic or parameterized block of a job. */
 static bool block_has_order(const json_t *b)
 {
     return json_array_size(json_member(b, "DependsOn")) || json_int(b, "MaxRunning") ||

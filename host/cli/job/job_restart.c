@@ -13,7 +13,7 @@
 
 #include "base/clock.h"
 
-#define REPLACED_MAX_S 300 /* limit for the start of a new allocation, in seconds */
+#define REPLACED_MAX_S 300 /* seconds to wait for a new allocation to start */
 
 struct restart {
     struct cli *c;
@@ -212,7 +212,8 @@ static bool restart_may_continue(struct restart *r, size_t errors_before)
     return true;
 }
 
-/* Stops all allocations of a batch before it waits for the first replacement. */
+/* Restarts or replaces the allocations of one batch. Stops all allocations that are
+ * replaced before it waits for the first replacement. */
 static void restart_batch(struct restart *r, json_t *list, size_t from, size_t to)
 {
     _cleanup_free_ bool *gone = nm_alloc((to - from + 1) * sizeof *gone);
@@ -352,8 +353,9 @@ static int options_check(struct cli *c, struct restart *r, bool *percent)
 }
 
 /* Returns true if the command restarts this allocation. Allocations with a replacement
- * are skipped, whatever their desired status is: failed ones of system jobs keep `run`.
- * For an allocation that completed, the restart is tried and its error is printed. */
+ * are skipped, whatever their desired status is: failed allocations of system jobs keep
+ * the desired status `run`. For an allocation that completed, the restart is tried and
+ * its error is printed. */
 static bool alloc_is_selected(const struct restart *r, const json_t *a)
 {
     bool anew = cli_flag(r->c, "reschedule") && !alloc_has_failed(a);

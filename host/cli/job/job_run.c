@@ -500,7 +500,7 @@ static bool child_has_left_queue(const json_t *child)
 }
 
 /* Prints that child jobs of a periodic or parameterized job continue to run. If
- * `queue_ends` is true, the servers are about to stop the queued ones. */
+ * `queue_ends` is true, the servers are about to stop the queued child jobs. */
 static void hint_child_jobs(struct cli *c, const char *id, bool queue_ends)
 {
     const char *names = "";
@@ -539,7 +539,7 @@ static int job_stop_by_argument(struct cli *c, const char *arg)
         return r;
     c->ns = ns;
     if (cli_get(c, &job, "/v1/job/%s", cli_esc(c, id)) <
-        0) /* fails if a complete job ID was accepted without a lookup */
+        0) /* can fail, because a full job ID is accepted without a lookup */
         return cli_fail("Error querying job \"%s\": %s", id, c->err.what);
     before = json_bool(job, "Stop");
     has_queue = json_int(json_member(job, "Periodic"), "MaxRunning") ||

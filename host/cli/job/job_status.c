@@ -92,7 +92,8 @@ static int job_compare_by_id(const void *a, const void *b)
     return r ? r : strcmp(json_text(x, "Namespace"), json_text(y, "Namespace"));
 }
 
-/* Sorts jobs of all namespaces by ID; the servers sort them by namespace. */
+/* Sorts a list of jobs from several namespaces by job ID. The servers return the list
+ * sorted by namespace. */
 static void sort_jobs(struct cli *c, json_t *jobs)
 {
     size_t n = json_array_size(jobs);

@@ -315,9 +315,9 @@ static int follow_deployment(struct cli *c, const char *id, struct nm_map *repor
         if (changed)
             show_deployment(c, id, d, &lines);
         else
-            pause_ms(100); /* only if the blocking query returned at once */
+            pause_ms(100); /* avoid a busy loop if the query returned at once */
         if (strcmp(status, "successful") && cli_print_reasons(c, id, reported)) {
-            lines = 0; /* the next output does not replace this one */
+            lines = 0; /* the next output must not overwrite these lines */
             hint_still_running(c, status, &going_on);
         }
         if (!asked && cli_hint_promotion(c, d, true)) {
@@ -331,7 +331,8 @@ static int follow_deployment(struct cli *c, const char *id, struct nm_map *repor
         json_decref(d);
         if (back) {
             putchar('\n');
-            /* the requested version has failed although the rollback succeeded */
+            /* Monitor the rollback, but ignore its result: the requested version has
+             * failed even if the rollback succeeds. */
             cli_monitor_deployment(c, back);
         }
         if (!strcmp(status, "failed") || !strcmp(status, "cancelled") ||

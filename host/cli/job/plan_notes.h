@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Explanations in the output of job plan. */
+/* Declares the explanations and hints that `job plan` prints in addition to the plan. */
 #ifndef CLI_PLAN_NOTES_H
 #define CLI_PLAN_NOTES_H
 

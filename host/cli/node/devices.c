@@ -23,7 +23,8 @@ static bool value_is_set(const json_t *v)
     return v && !json_is_null(v);
 }
 
-/* Appends an integer or a fraction. Returns false if v has neither. */
+/* Appends the integer `whole` if it is set, else the floating-point number `fraction`.
+ * Returns false if neither is set. */
 static bool buf_put_number(struct nm_buf *b, const json_t *whole, const json_t *fraction)
 {
     if (value_is_set(whole))

@@ -2,8 +2,8 @@
 /* Command node drain: moves the allocations of a node to others, and monitors them.
  *
  * The command watches the node, to detect the end of the drain, and the node's
- * allocations. The blocking query for the allocations determines when both are checked.
- */
+ * allocations. The command checks both each time the blocking query for the allocations
+ * returns. */
 #include "cli/cli_internal.h"
 
 #include "base/clock.h"
@@ -36,7 +36,7 @@ static bool watch_update_alloc(struct watch *w, const json_t *a)
     struct alloc_state *old = nm_map_get(w->seen, json_text(a, "ID"));
 
     if (!old && !alloc_is_running(a))
-        return false; /* it ended before the drain */
+        return false; /* the allocation terminated before the drain */
     if (!old) {
         old = nm_arena_get(w->c->arena, sizeof *old);
         nm_map_put(w->seen, json_text(a, "ID"), old);

@@ -79,7 +79,8 @@ static void node_print_summary(struct cli *c, const json_t *n, const json_t *sta
         nm_duration_text(json_int(stats, "Uptime") * NM_SECOND, up);
         cli_row(&t, "Uptime|%s", up);
     }
-    if (brief || !cli_flag(c, "verbose")) { /* with -verbose each of them has a table */
+    /* -verbose prints a table for each of these rows */
+    if (brief || !cli_flag(c, "verbose")) {
         cli_row(&t, "Host Volumes|%s", map_join_keys(c, json_member(n, "HostVolumes")));
         cli_row(&t, "Host Networks|%s", map_join_keys(c, json_member(n, "HostNetworks")));
         cli_row(&t, "CSI Volumes|%s", csi_volumes(c, allocs));

@@ -5,7 +5,7 @@
  *   hold      The command runs, and the lock is renewed after a third of its lifetime.
  *   lose      The lock was given to another client, or no server responded for its whole
  *             lifetime: the command is stopped, because it no longer holds the lock.
- *   release   The lock is released when the command has ended. */
+ *   release   The lock is released when the command has exited. */
 #include "cli/cli_internal.h"
 
 #include <fcntl.h>

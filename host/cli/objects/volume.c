@@ -251,9 +251,9 @@ int cli_volume_status(struct cli *c)
 }
 
 /* ---- changes ----------------------------------------------------------------------- */
-/* Prints the delete command with the type and namespace of a volume that was not found.
- * The default of -type is "csi", as in Nomad, so the command misses host volumes. It also
- * misses volumes of other namespaces. */
+/* After a volume was not found, prints the delete command with the volume's actual type
+ * and namespace. The default of -type is "csi", as in Nomad, so `volume delete` does not
+ * find host volumes by default. It does not find volumes of other namespaces either. */
 static void hint_volume_place(struct cli *c)
 {
     const char *type = cli_given(c, "type") ? cli_value(c, "type") : "host", *ns = c->ns,

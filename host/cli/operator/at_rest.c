@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Commands operator raft info, logs and state; operator client-state; operator snapshot
- * inspect, state and redact. They read files of stopped agents, and archives. The modules
- * that write these files also read them, through the hook at_rest; this file prints the
- * result. */
+ * inspect, state and redact. These commands read snapshot archives and the files of
+ * stopped agents. The hook at_rest calls the module that decodes the format; this file
+ * prints the result. */
 #include "cli/cli_internal.h"
 
 int cli_read_at_rest(struct cli *c, enum cli_at_rest what, struct nm_buf *out)

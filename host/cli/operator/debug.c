@@ -254,7 +254,7 @@ static void debug_get_profiles(struct debug *d, const char *folder, const char *
                 nm_arena_printf(c->arena, "/v1/agent/pprof/%s?seconds=%lld&%s=%s", kind,
                                 seconds, key, cli_esc(c, id))) &&
             c->status == 501)
-            return; /* an agent without this profile has no others either */
+            return; /* an agent that lacks this profile lacks the other profiles too */
     }
     for (size_t i = 0; i < NM_COUNT(kinds); i++)
         if (!debug_fetch(d, c,
@@ -297,7 +297,8 @@ static void debug_capture_agent(struct debug *d, const char *folder, const char 
 }
 
 /* ---- Consul and Vault -------------------------------------------------------------- */
-/* Copies an option of this command to the environment variable that requests read. */
+/* If `option` is set, copies its value to the environment variable `env`, which the
+ * requests use. Returns the variable's value, or NULL if it is empty. */
 static const char *option_to_environment(struct cli *c, const char *option,
                                          const char *env)
 {

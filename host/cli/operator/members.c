@@ -63,8 +63,8 @@ static void mark_leader(struct cli *c, json_t *members, const char *leader)
     }
 }
 
-/* Prints the table of servers. People also see the versions of the programs; scripts read
- * the columns that Nomad prints. */
+/* Prints the table of servers. On a terminal, the table can also show the program version
+ * of each server. Otherwise it has only Nomad's columns, because scripts read them. */
 static void print_members(struct cli *c, const json_t *members)
 {
     bool verbose = cli_flag(c, "verbose") || cli_flag(c, "detailed");

@@ -128,8 +128,8 @@ int cli_operator_gossip_keyring_list(struct cli *c)
     return 0;
 }
 
-/* Prints the errors of the servers. The response to a key change contains only the number
- * of errors, so the reasons are read from the list of keys. */
+/* Prints why a change of the gossip keys has failed. The response contains only the
+ * number of errors, so this function infers the reason from the list of keys. */
 static void keyring_print_errors(struct cli *c, const char *op)
 {
     json_t *answer = NULL;

@@ -139,7 +139,7 @@ int cli_server_join(struct cli *c)
 
 /* Prints a hint if no server has this name, or if the server is still running and
  * therefore remains a member. The agent accepts any name, as Nomad's does, because
- * scripts depend on it. */
+ * scripts depend on this behavior. */
 static void hint_server_name(struct cli *c, const char *name)
 {
     json_t *answer = NULL, *m;

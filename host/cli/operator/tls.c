@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Commands tls: create a certificate authority, and certificates for servers, clients and
- * operators. No agent is needed. */
+/* The `tls` commands create a certificate authority, and certificates for servers,
+ * clients and operators. No agent is needed. */
 #include "net/net.h"
 #include "cli/cli_internal.h"
 #include "base/clock.h"

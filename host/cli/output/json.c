@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Helpers for reading and printing JSON responses. */
+/* Helper functions with which commands read and print the JSON responses of the API. */
 #include "cli/cli_internal.h"
 #include "model/model.h"
 
@@ -71,7 +71,7 @@ void cli_print_map(struct cli *c, const json_t *map)
 
     cli_sorted_keys(map, &names, &n, c->arena);
     for (size_t i = 0; i < n; i++)
-        if (json_member(map, names[i])) /* null if it was removed */
+        if (json_member(map, names[i])) /* skip removed keys, whose value is null */
             cli_row(&t, "%s|%s", names[i], json_text(map, names[i]));
     if (t.rows.n)
         cli_kv_print(&t);

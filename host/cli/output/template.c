@@ -11,8 +11,8 @@
 #include "base/text/strings.h"
 #include "tmpl/tmpl.h"
 
-/* The type of the template's dot for each command: of one object, or of the items of a
- * list. */
+/* For each command, the API type that "." has in the template. If the command prints a
+ * list, this is the type of the items. */
 static const struct {
     const char *command, *type;
 } types[] = {
@@ -166,7 +166,8 @@ static const struct gt_value *template_value_from_json(struct nm_arena *a,
     return gt_value_new(a, &nil_type);
 }
 
-/* Returns sprig's functions, which have a prefix in templates of tasks but not here. */
+/* Returns the functions of the sprig library without the prefix "sprig_", which they have
+ * in the templates of tasks. */
 static const struct gt_func *template_functions(struct nm_arena *a)
 {
     struct gt_func *f = NM_GET_N(a, gt_sprig_n + 1, struct gt_func);

@@ -14,7 +14,7 @@ struct screen {
     struct top t;
     int cols, rows;
     bool typing, over;
-    uint32_t wish;  /* key that is processed after the allocation was read */
+    uint32_t wish;  /* key press that waits until the allocation's details have arrived */
     int64_t sorted; /* time of the last sort, monotonic ns */
 };
 

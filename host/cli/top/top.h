@@ -116,8 +116,8 @@ void top_action_ask(struct top *t, enum top_action action);
 /* Executes the action of top_action_ask() if `confirmed` is true, and otherwise cancels
  * it. */
 void top_action_answer(struct top *t, bool confirmed);
-/* Runs a shell in a task of the opened allocation, and returns when it has ended. The
- * terminal must be in its normal mode. */
+/* Runs a shell in a task of the opened allocation, and returns when the shell has exited.
+ * The terminal must be in its normal mode. */
 void top_action_run_shell(struct top *t, const char *task);
 
 /* ---- top_draw.c -------------------------------------------------------------------- */

@@ -50,8 +50,8 @@ static void arguments_add_connection(struct cli *c, nomad_strings *argv)
                                             cli_value(c, common[i].name)));
 }
 
-/* The shell runs in a process of its own, because `alloc exec` changes the terminal and
- * the handlers of signals. */
+/* Runs `alloc exec` in a child process, because `alloc exec` changes the terminal and the
+ * handlers of signals. */
 void top_action_run_shell(struct top *t, const char *task)
 {
     const char *const first[] = { "nomad", "alloc", "exec" };

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Data of `nomad top`: running allocations and nodes of the cluster.
+/* Fetches and sorts the data of `nomad top`: the running allocations and the nodes of the
+ * cluster.
  *
  * Lists are read in pages, so that ten thousand allocations do not delay the reaction to
  * a key. Then the event stream reports changes. If the token cannot read events, the
@@ -241,7 +242,7 @@ static void top_on_failed(struct cli *c, int r, const json_t *answer, void *arg)
 
         if (!nm_streq(json_text(a, "JobID"), t->job) ||
             !nm_streq(json_text(a, "Namespace"), t->job_ns))
-            continue; /* another job has been opened */
+            continue; /* the user has opened another job since the request */
         row = row_get(t, TOP_FAILED, json_text(a, "ID"));
         row->list_number = t->fails;
         fill_alloc(t, row, a);

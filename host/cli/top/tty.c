@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements tty.h. Signal handlers set a flag and wake the main loop through a pipe. The
- * handlers of signals that suspend or terminate the program restore the terminal first.
- */
+/* Implements the full-screen terminal of `nomad top` (tty.h). Signal handlers set a flag
+ * and wake the main loop through a pipe. The handlers of signals that suspend or
+ * terminate the program restore the terminal first. */
 #include "cli/top/tty.h"
 
 #include <fcntl.h>
@@ -68,11 +68,11 @@ static void tty_on_signal(int sig)
     else
         ended = 1;
     if (write(wake[1], "", 1) < 0)
-        errno = before; /* the pipe is full, so the loop wakes up anyway */
+        errno = before; /* the write fails if the pipe is full; the loop wakes anyway */
     errno = before;
 }
 
-/* Handles signals that end the program because of an error. */
+/* Handles signals that terminate the program after a crash. */
 static void tty_on_crash(int sig)
 {
     terminal_restore();

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A full-screen terminal. It draws only changed lines, reads single keys, and restores
- * the terminal on every exit. */
+/* The full-screen terminal of `nomad top`. It draws only changed lines, reads single
+ * keys, and restores the terminal on every exit. */
 #ifndef CLI_TTY_H
 #define CLI_TTY_H
 

@@ -111,8 +111,8 @@ bool allocrun_is_terminal(const struct allocrun *a)
 
 /* ---- reported and saved state ------------------------------------------------------ */
 
-/* Returns true if the stop of the allocation interrupted its work: its leader, or a task
- * that has no lifecycle hook, was killed. */
+/* Returns true if stopping the allocation interrupted its work: the leader task was
+ * killed or, if there is no leader task, a task without a lifecycle hook was killed. */
 static bool alloc_was_interrupted(const struct allocrun *a)
 {
     bool any = false;
@@ -493,7 +493,7 @@ void allocrun_update(struct allocrun *a, const struct nm_alloc *alloc)
     bool new_deployment = !nm_streq(old->deployment_id, copy->deployment_id);
 
     if (!copy->job || !alloc_has_same_tasks(a, tenv_group(copy))) {
-        copy->job = (struct nm_job *)old->job; /* keep the job that runs */
+        copy->job = (struct nm_job *)old->job; /* keep the job version that is running */
         nm_arena_keep(nm_arena_of(copy), nm_arena_of(old->job));
     }
     a->alloc = copy;
@@ -531,7 +531,7 @@ void allocrun_stop(struct allocrun *a)
         return;
     }
     a->ending = true;
-    alloc_health_stop(a); /* an intended stop must not make it unhealthy */
+    alloc_health_stop(a); /* an intended stop must not make the allocation unhealthy */
     if (a->phase == ALLOC_RUNNING && !no_delay &&
         NM_HAS(nm_task_group, a->tg, shutdown_delay) && a->tg->shutdown_delay.ns > 0)
         alloc_start_shutdown_delay(a, a->stopped_as_lost ? 0 : ingress_drain_start(a));
@@ -664,7 +664,7 @@ void allocrun_restore(struct allocrun *a)
 {
     a->restored = true;
     a->is_mounting = a->has_own_disk;
-    if (a->is_mounting) /* a restart of the machine unmounts the disk */
+    if (a->is_mounting) /* mount the disk again: a reboot unmounts it */
         alloc_limit_mount(a, alloc_on_disk_restored);
     for (size_t i = 0; i < a->tasks_n; i++)
         taskrun_restore(a->tasks[i]);
@@ -736,8 +736,8 @@ static void alloc_restore_file(const char *name, void *arg)
         allocrun_restore(a);
 }
 
-/* Deletes a task's file whose allocation is gone, because the agent was killed during a
- * removal. */
+/* Deletes a task's state file if its allocation no longer exists. Such a file remains if
+ * the agent was killed during a removal. */
 static void alloc_remove_orphan_file(const char *name, void *arg)
 {
     struct client *c = arg;

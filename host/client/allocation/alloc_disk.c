@@ -24,7 +24,7 @@ struct disk {
     struct rpc_pending *call;
     uint64_t index;
     struct plugin_fetch *fetch;
-    const char *folder, *file; /* relative to alloc_dir; absolute path */
+    const char *folder, *file; /* folder: relative to alloc_dir; file: absolute path */
     const char *token;         /* issued by the servers; the other node checks it */
     bool cancelled;
 };
@@ -141,7 +141,8 @@ static void disk_on_node_received(const struct nm_error *e, void *resp, void *ar
     x->url = nm_arena_printf(d->arena, "%s://%s/v1/client/allocation/%s/snapshot",
                              r->node->tls_enabled ? "https" : "http", r->node->http_addr,
                              d->a->alloc->previous_allocation);
-    /* A disk with a limit may have no space for both the tar and its contents. */
+    /* If the allocation has its own size-limited disk, download to a folder outside of
+     * it: the disk may have no space for both the tar and its contents. */
     d->folder = nm_arena_printf(d->arena, "%s%s", d->a->id,
                                 d->a->has_own_disk ? ALLOC_DOWNLOAD_SUFFIX : "/.disk");
     d->file = nm_arena_printf(d->arena, "%s/%s/file", c->o.alloc_dir, d->folder);

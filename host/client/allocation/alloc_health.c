@@ -56,7 +56,8 @@ static enum verdict alloc_health_of_task(const struct taskrun *t)
     return t->st == TASK_RUNNING || t->st == TASK_PAUSED ? WELL : NOT_YET;
 }
 
-/* Returns the worst verdict. *ret_since is the start of the task that started last. */
+/* Returns the worst health verdict of the allocation's tasks. *ret_since is the start
+ * time of the task that started last. */
 static enum verdict alloc_health_of_tasks(const struct allocrun *a, int64_t *ret_since)
 {
     enum verdict worst = WELL;

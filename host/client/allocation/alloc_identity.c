@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Requests the signed identities of an allocation (docs/internals/servers.md,
  * "Identities"). The allocation contains the default identity of each task. The servers
- * sign the others on request, all in one call, which is repeated when half of their
- * validity has passed. */
+ * sign the other identities on request, all in one call. The client repeats this call
+ * when half of the identities' lifetime has passed. */
 #include "client/services/services.h"
 
 #define RENEW_MIN (10 * NM_SECOND)
@@ -83,8 +83,8 @@ static void alloc_identity_on_signed(const struct nm_error *e, void *resp, void 
     struct sign *s = arg;
     struct allocrun *a = s->a;
     void (*done)(struct allocrun * a) = s->done;
-    /* Do not signal or restart tasks if no tokens are known: an older agent saved none,
-     * but its tasks have received them. */
+    /* Do not signal or restart tasks if no earlier tokens are stored. An older version of
+     * the agent did not save tokens, although its tasks have received them. */
     bool quiet = !a->tokens_arena || s->more;
     bool changed = s->version != a->alloc->alloc_modify_index;
     int64_t wait = RENEW_RETRY;
@@ -237,7 +237,8 @@ void alloc_identity_load(struct allocrun *a, const struct nm_value *m)
     a->tokens_until_ns = nm_value_get_int(m, "TokensUntil", 0);
 }
 
-/* Renews the tokens at their saved time. If none were saved, requests them now. */
+/* Schedules the renewal of the tokens for the time in the saved state. If no tokens were
+ * saved, requests them now. */
 void alloc_identity_resume(struct allocrun *a)
 {
     int64_t remaining = a->tokens_until_ns - env_now(a->c->env);

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Limits the disk of a group with ephemeral_disk { enforce = true }. Its folder is a file
  * system of the requested size, if the launcher can mount one. Otherwise the client only
- * measures the folder. In both cases, the tasks get an event when the size is reached. */
+ * measures the folder. In both cases, the tasks get an event when the usage reaches the
+ * limit. */
 #include <sys/statvfs.h>
 
 #include "client/client_internal.h"

@@ -39,7 +39,7 @@ static bool alloc_has_started(const struct allocrun *a)
 }
 
 /* Returns the allocation that has the newest data. A predecessor that never ran may have
- * only a part of a copy, for example because its disk was too small. */
+ * an incomplete copy of the data, for example because its disk was too small. */
 static struct allocrun *alloc_find_data_source(struct allocrun *a)
 {
     struct allocrun *p = alloc_find_predecessor(a), *earlier;

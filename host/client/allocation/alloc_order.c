@@ -183,8 +183,9 @@ static void alloc_order_end_siblings(struct allocrun *a, const struct order_summ
     a->ending = true;
 }
 
-/* Status reports are delayed while this function returns true: as soon as the servers see
- * a failed allocation, its replacement may use the same ports and volumes. */
+/* Returns true while the allocation is still in RUNNING, but is stopping its remaining
+ * tasks. Status reports are delayed meanwhile: as soon as the servers see a failed
+ * allocation, its replacement may use the same ports and volumes. */
 bool alloc_is_ending_siblings(const struct allocrun *a)
 {
     return a->ending && a->phase == ALLOC_RUNNING && task_summary_of(a).others_alive;
@@ -231,7 +232,7 @@ void alloc_order_apply(struct allocrun *a)
         alloc_order_end_siblings(a, &l);
     else if (a->ending && l.leader_dead && !l.failed)
         alloc_order_report_leader_dead(a);
-    /* the timer is also used for the group's shutdown_delay */
+    /* a->delay is also armed during the group's shutdown_delay */
     if (a->delay.armed || alloc_order_must_wait(a))
         return;
     if (a->ending)

@@ -3,8 +3,9 @@
  * node still runs, unless the group has update { prefetch = false }.
  *
  * The servers stop the predecessor when they place its successor. The client postpones
- * this stop until the downloads have ended, with or without success. Nothing of this is
- * saved: after a restart of the agent the successor starts its downloads again.
+ * this stop until the downloads have ended, with or without success. The state of the
+ * downloads is not saved: after a restart of the agent the successor starts its downloads
+ * again.
  *
  * Artifacts are staged in the folder of the predecessor, because the successor has none
  * yet. They are removed with that folder if the successor never starts. */
@@ -23,8 +24,9 @@ struct prefetch {
     struct download v[]; /* one for each task */
 };
 
-/* Adds an event only if the job requests prefetching. For other jobs a failure is normal,
- * for example if a template names the image, and the start reports real errors. */
+/* Reports a failed download. Adds a task event only if the job sets prefetch explicitly,
+ * and otherwise logs the failure. For other jobs a failure is normal, for example if a
+ * template provides the image name. Real errors are reported when the task starts. */
 static void prefetch_report_failure(struct taskrun *t, const struct nm_error *e)
 {
     _cleanup_free_ char *text = nm_asprintf(

@@ -29,8 +29,8 @@ static void proxy_set_program(struct nm_task *t, const char *driver, const char 
     t->config = config;
 }
 
-/* A transparent proxy must run as the user whose connections are not redirected. In a
- * container, the image selects this user. */
+/* Sets the user of a proxy task. A transparent proxy must run as the user whose
+ * connections are not redirected. In a container, the image selects this user. */
 static void proxy_set_user(struct nm_task *t, const struct nm_task *now, const char *uid,
                            struct nm_arena *a)
 {

@@ -395,7 +395,7 @@ static void volume_start_unmount(struct alloc_volume *v)
         volume_call_plugin(v, s, p, VOLUME_unmount, volume_on_unmounted);
         return;
     }
-    if (v->failures == 3) /* not earlier, because the plugin may still be starting */
+    if (v->failures == 3) /* warn only now, because the plugin may still be starting */
         log_warn(CLIENT_LOG, "a volume stays mounted until its plugin is available again",
                  "alloc_id", v->all->a->id, "volume", v->id, "reason", e.what, NULL);
     volume_retry_unmount(v, e.what);
@@ -561,7 +561,7 @@ void client_volumes_retry(struct client *c)
             struct alloc_volume *v = &all->v[k];
 
             if (v->timer.armed && v->st == VOL_CLAIM)
-                /* the servers must register the plugin first */
+                /* delay the claim, because the servers must register the plugin first */
                 volume_schedule_step(v, RETRY_MIN);
             else if (v->timer.armed && (v->st == VOL_PLUGIN || v->st == VOL_UNMOUNT))
                 volume_schedule_step(v, 0);
@@ -609,7 +609,7 @@ int alloc_volumes_check_ready(struct allocrun *a, struct nm_error *reterr)
             r = 0;
     }
     for (size_t i = 0; i < all->n && r < 0; i++)
-        /* the error was returned; the next call tries again */
+        /* clear the error that is returned, so that the next call tries again */
         free(nm_take(&all->v[i].why));
     if (r == 0)
         alloc_volumes_start(all);

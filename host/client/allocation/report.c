@@ -41,7 +41,8 @@ static void report_on_answer(const struct nm_error *e, void *resp, void *arg)
             a->reported_status = NULL;
         }
         c->report.scheduled = true;
-        c->report.at_ns = 0; /* report_schedule_alloc must not shorten the retry */
+        /* keeps report_schedule_alloc from shortening the retry delay */
+        c->report.at_ns = 0;
         env_timer(c->env, &c->report.timer, RETRY, report_send, c);
     } else {
         report_schedule(c);

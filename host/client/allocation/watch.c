@@ -12,8 +12,9 @@
  * allocations are reported again. An allocation that was stopped since, and should run in
  * the restored state, starts with an empty folder.
  *
- * [I1] One of the two calls is in progress. The list is requested again only after the
- * allocations of the last one have been applied, so that no index is skipped. */
+ * [I1] Only one of the two calls is in progress at a time. The list is requested again
+ * only after the allocations of the last one have been applied, so that no index is
+ * skipped. */
 #include "client/client_internal.h"
 #include "rpc/rpc.h"
 
@@ -203,7 +204,8 @@ static void watch_on_list_received(const struct nm_error *e, void *resp, void *a
     if (e) {
         log_warn(CLIENT_LOG, "cannot list allocations of this node", "reason", e->what,
                  NULL);
-        /* Servers that do not know the node any more cannot verify its identity either.
+        /* Register again if the servers have lost the node. They can also report this as
+         * a denied request, because they cannot verify the identity of an unknown node.
          */
         if (rpc_error_reason(e) == RPC_WHY_NO_NODE ||
             (rpc_error_reason(e) == RPC_WHY_DENIED && c->node.ready)) {
@@ -224,7 +226,9 @@ static void watch_on_list_received(const struct nm_error *e, void *resp, void *a
     w->to_fetch = (nomad_strings){ 0 };
     w->wanted_index = NM_GET_N(w->wanted_arena, r->allocs.n + 1, uint64_t);
     w->pulled = w->pulling = 0;
-    /* Reports that were sent after the snapshot are lost, and no index shows that. */
+    /* A lower index means that a snapshot was restored. Reports that were sent after this
+     * snapshot was saved are lost, and the indexes of the allocations do not show that.
+     */
     w->older = r->meta.index < w->highest_index;
     w->index = w->highest_index = r->meta.index;
     if (!w->contacted) {
@@ -284,7 +288,8 @@ void watch_restart(struct client *c)
 
 void watch_start(struct client *c)
 {
-    /* possible, because a node that changes while it leaves registers again */
+    /* This call can happen while the client stops: a node that changes while it leaves
+     * the cluster registers again. */
     if (c->stopping)
         return;
     if (!c->watch.finished)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Postpones the shutdown_delay of a service instance until no proxy sends it new
+/* Postpones the shutdown_delay of a service instance until no ingress proxy sends it new
  * requests.
  *
  * The timer is first set to the job's shutdown_delay plus DRAIN_MAX_NS. It is set again,

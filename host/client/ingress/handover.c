@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Makes new TCP connections to a proxy wait while its task is replaced or restarted.
+/* Makes new TCP connections to an ingress proxy wait while its task is replaced or
+ * restarted.
  *
  *   old proxy:  verify and hold each port ─► settle ─► stop
  *   new proxy:  start ─► load files ─► release
@@ -39,7 +40,8 @@ static int64_t alloc_get_port_number(const struct allocrun *a, const char *label
     return port ? port->value : 0;
 }
 
-/* Returns true if a proxy will listen at this port soon after this one has ended. */
+/* Returns true if another proxy will listen on this port soon after proxy `t` has exited.
+ */
 static bool port_has_successor(const struct taskrun *t, const char *label)
 {
     const struct allocrun *next = client_alloc(t->a->c, t->a->alloc->next_allocation);

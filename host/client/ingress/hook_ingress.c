@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Configures a task with the block ingress_plugin.
+/* Writes the routes and certificates for an ingress proxy, which is a task that has the
+ * block ingress_plugin.
  *
  *   routes (Ingress.View) ─────────► secrets/ingress/routes.yml ───────┐
  *      │ hosts with tls = "cluster"                                    ├──► the proxy
@@ -129,9 +130,9 @@ bool alloc_has_outdated_proxy(const struct allocrun *a)
     return false;
 }
 
-/* Reports the last answer as loaded if the proxy has its routes. If the proxy is not
- * running, a written file counts as loaded: the proxy forwards no requests, and will
- * start with this file. */
+/* Marks the last answer of Ingress.View as loaded if the proxy has loaded the routes
+ * file. If the proxy is not running, a written file counts as loaded: the proxy forwards
+ * no requests, and will start with this file. */
 static void ingress_update_loaded_index(struct ingress *in)
 {
     const struct ingress_file *f = &in->routes_file;
@@ -167,7 +168,7 @@ static void ingress_release_ports(void *arg)
     handover_release_ports(in->t);
 }
 
-/* Lets connections reach a new proxy when it has its routes and certificates. */
+/* Releases the held ports when the new proxy has loaded its routes and certificates. */
 static void ingress_continue_release(struct ingress *in)
 {
     struct marker_query acme = { .id = in->t->a->id,
@@ -182,8 +183,8 @@ static void ingress_continue_release(struct ingress *in)
     if (!in->certificates_file.is_loaded || in->acme_watch)
         return;
     /* Traefik loads ACME certificates from its volume after it has loaded the files, so
-     * wait for one. Without a volume Traefik must request them, which is impossible while
-     * the ports are held. */
+     * wait until it serves one of these certificates. Without a volume Traefik must
+     * request them, which is impossible while the ports are held. */
     if (in->acme_host && in->t->task->volume_mounts.n)
         in->acme_watch = marker_watch_new(in->t, &acme, ingress_release_ports, in);
     else
@@ -448,14 +449,15 @@ static void ingress_init_routes_head(struct ingress *in)
     if (cert_make_ca(&subject, NULL, 0, DEFAULT_CERTIFICATE_S,
                      env_now(in->t->a->c->env) / NM_SECOND, &certificate, &key,
                      NM_UNREAD) < 0)
-        nm_buf_clear(&certificate); /* without it, the proxy is only slower */
+        nm_buf_clear(&certificate); /* the proxy also works without it, but slower */
     traefik_write_default_certificate(&in->routes_head, nm_buf_cstr(&certificate),
                                       nm_buf_cstr(&key));
     nm_buf_done(&certificate);
     text_done(&key);
 }
 
-/* Returns the state of a proxy task, after creating it if necessary; NULL for others. */
+/* Returns the state of an ingress proxy task, and creates this state if necessary.
+ * Returns NULL if the task is not an ingress proxy. */
 static struct ingress *ingress_get(struct taskrun *t)
 {
     struct ingress *in = t->hook_data[HOOK_ingress];

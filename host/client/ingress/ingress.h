@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The client's side of the ingress (docs/guide/27-ingress.md):
+/* Declares the client's part of the ingress, which publishes routes to services and
+ * configures the proxy (docs/guide/27-ingress.md):
  *
  *   registration.c ..... adds routes and health to the registrations of services
  *   hook_ingress.c ..... follows routes and certificates for a task with ingress_plugin
@@ -32,14 +33,14 @@ bool alloc_has_outdated_proxy(const struct allocrun *a);
  *   certificates.yml ... certificates, end of the certificates, marker */
 #define TRAEFIK_MARKER_STATUS 418 /* the answer of the service noop@internal */
 /* Begins the routes file with a default certificate, which is omitted if `chain` is
- * empty. Without it, Traefik generates an RSA key after each change of a file. The
- * certificate is never sent to a client. */
+ * empty. Without a default certificate, Traefik generates an RSA key after each change of
+ * a file. The certificate is never sent to a client. */
 void traefik_write_default_certificate(struct nm_buf *out, const char *chain,
                                        const char *key);
 /* Appends the routes (struct nm_ingress_route), in the order of Ingress.View. Requests
  * without TLS for a host with TLS are redirected to `https_port`. */
 void traefik_write_routes(struct nm_buf *out, const nm_list *routes, int64_t https_port);
-/* Appends one certificate to a file that contains nothing else. */
+/* Appends one certificate to `out`, which must be empty or contain only certificates. */
 void traefik_write_certificate(struct nm_buf *out, const char *chain, const char *key);
 void traefik_end_certificates(struct nm_buf *out);
 /* Appends a route on the HTTP and HTTPS ports that answers requests for the marker with
@@ -63,8 +64,9 @@ struct marker_watch *marker_watch_new(struct taskrun *t, const struct marker_que
 void marker_watch_free(struct marker_watch *w); /* ignores NULL */
 
 /* ---- drain.c ----------------------------------------------------------------------- */
-/* Begins to wait for the proxies if the allocation has routes. Returns the longest time
- * that this can take, in nanoseconds, or 0. */
+/* Starts to wait until the ingress proxies have removed the allocation's routes. Returns
+ * the maximum duration of the wait in nanoseconds, or 0 if the allocation has no routes.
+ */
 int64_t ingress_drain_start(struct allocrun *a);
 void ingress_drain_cancel(struct allocrun *a);
 /* Sets the timer of the group's shutdown_delay to expire after `extra_ns` plus this
@@ -72,8 +74,8 @@ void ingress_drain_cancel(struct allocrun *a);
 void alloc_start_shutdown_delay(struct allocrun *a, int64_t extra_ns);
 
 /* ---- handover.c -------------------------------------------------------------------- */
-/* Holds the ports of a proxy that is about to stop, and then sends it TASK_EV_TIMER.
- * Returns NULL if no proxy will follow it on this node. */
+/* Holds the ports of a proxy that is about to stop, and then sends TASK_EV_TIMER to its
+ * task. Returns NULL if no other proxy will replace this proxy on this node. */
 struct handover *handover_new(struct taskrun *t);
 bool handover_is_running(const struct handover *h); /* false for NULL */
 void handover_free(struct handover *h);             /* ignores NULL; the hold remains */

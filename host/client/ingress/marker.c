@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds out whether a proxy has loaded a file. Each version of a file contains a route
- * for a unique host name, the marker. The proxy answers requests for this name with a
- * fixed status. Traefik has no event for a loaded configuration, so the client repeats
- * the request.
+/* Checks whether an ingress proxy has loaded a configuration file. Each version of a file
+ * contains a route for a unique host name, the marker. The proxy answers requests for
+ * this name with a fixed status. Traefik has no event for a loaded configuration, so the
+ * client repeats the request.
  *
  * The client sends requests to two addresses in parallel. Only the loopback address works
  * while the ports are held (handover.c), and only the address of the port works if the
@@ -101,7 +101,8 @@ struct marker_watch *marker_watch_new(struct taskrun *t, const struct marker_que
     struct marker_watch *w = NM_GET(a, struct marker_watch);
 
     *w = (struct marker_watch){ .c = t->a->c, .arena = a, .seen = seen, .arg = arg };
-    /* the servers reject jobs without this port; the watch would never complete */
+    /* Without the port, the watch never completes; but the servers reject jobs that lack
+     * it. */
     if (!port)
         return w;
     w->request = marker_request_new(a, q);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Describes the role of a group's service in an ingress: the service is a backend with
- * routes, or a port of a proxy. */
+/* Adds ingress data to the registration of a group's service, which is either a backend
+ * with routes or a port of a proxy. */
 #include "client/ingress/ingress.h"
 #include "client/services/services.h"
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes the dynamic configuration of Traefik 3 as YAML. It names the entry points "http"
- * and "https" and the certificate resolver "acme", which the proxy's job must define.
+/* Writes the dynamic configuration of Traefik 3 as YAML. The configuration refers to the
+ * entry points "http" and "https" and the certificate resolver "acme", which the proxy's
+ * job must define.
  *
  * Traefik reads these files as Go templates, and rules have a syntax of their own. No
  * value is escaped: a route is left out unless all its texts are free of characters with

@@ -104,7 +104,8 @@ static void certificate_pass_turn(struct certificate *c)
     env_timer(c->t->a->c->env, &next->sign.timer, 0, certificate_request, next);
 }
 
-/* Replaces the running query for the roots, whose answer could be older than `index`. */
+/* Restarts the blocking query for the root certificates at `index`, because the running
+ * query could return an older answer. */
 static void certificate_restart_watch(struct certificate *c, uint64_t index)
 {
     struct certificate *previous = c->pool ? c->pool->watcher : c;

@@ -23,7 +23,7 @@
 #define ROOTS "roots"
 #define SERVER_NAME_BYTES 16
 
-/* The texts that all parts of the configuration are written from. */
+/* The input and output that all functions share while they write the configuration. */
 struct render {
     const struct nm_proxy_config *config;
     const char *folder;

@@ -112,8 +112,9 @@ static void provided_on_change(void *arg, bool is_new)
     provided_write(p);
 }
 
-/* Starts to renew all certificates. With `recovered`, the saved ones stay in use. Returns
- * NULL if the task has none. */
+/* Starts to renew all certificates. If `recovered` is true, the certificates from the
+ * last run of the agent stay in use. Returns NULL if the task requests no certificates.
+ */
 static struct certificates *certificates_new(struct taskrun *t, bool recovered)
 {
     const nm_list *identities = &t->task->identities;

@@ -263,7 +263,8 @@ static void proxy_set_service(struct own_proxy *p, const struct nm_service *s)
 }
 
 /* ---- the hook ---------------------------------------------------------------------- */
-/* Returns the state of a proxy task, after creating it if necessary; NULL for others. */
+/* Returns the state of a mesh proxy task, and creates this state if necessary. Returns
+ * NULL if the task is not a mesh proxy. */
 static struct own_proxy *proxy_get(struct taskrun *t)
 {
     const struct nm_service *s = nm_task_find_mesh_service(t->a->tg, t->task);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Certificates of tasks, and the proxies of the cluster's own service mesh
- * (docs/OWN_MESH.md):
+/* Declares the functions for the certificates of tasks, and for the proxies of the
+ * cluster's own service mesh (docs/OWN_MESH.md):
  *
  *   certificate.c ........ gets and renews one certificate, and follows the authority
  *   secret_files.c ....... writes several files to the folder secrets/ of a task
@@ -46,7 +46,8 @@ struct certificate {
     /* Called when there is a new key and chain, or only new roots. */
     void (*changed)(void *arg, bool is_new);
     void *arg;
-    struct nm_buf key, chain; /* PEM; empty until this agent has got a certificate */
+    /* PEM; empty until this run of the agent receives a certificate */
+    struct nm_buf key, chain;
     struct nm_trust_bundle *bundle; /* own reference; NULL before the first answer */
     char *root_id;                  /* ID of the root that signed the certificate */
     int64_t renew_ns;               /* wall clock */
@@ -58,8 +59,9 @@ struct certificate {
     struct nm_list member, queued;
     bool has_turn;
 };
-/* Requests the first certificate. If root_id is not NULL, the task has one from an
- * earlier run of the agent, which is renewed at renew_ns. */
+/* Requests the first certificate. If root_id is not NULL, the task already has a
+ * certificate from an earlier run of the agent, and this certificate is renewed at
+ * renew_ns. */
 struct certificate *certificate_new(struct taskrun *t, const char *identity,
                                     const char *root_id, int64_t renew_ns,
                                     void (*changed)(void *arg, bool is_new), void *arg);
@@ -76,8 +78,9 @@ const char *certificate_get_roots(const struct certificate *c, struct nm_arena *
 /* ---- files (secret_files.c) -------------------------------------------------------- */
 struct secret_files;
 typedef void secret_files_done(void *arg, const struct nm_error *e);
-/* Replaces each file secrets/KEY by its value, atomically and in the order of the map.
- * Calls `done` once, later, unless the files are canceled. */
+/* For each entry of `files`, atomically replaces the file secrets/KEY with the entry's
+ * value, in the order of the map. Calls `done` once, later, unless secret_files_cancel()
+ * is called first. */
 struct secret_files *secret_files_write(struct taskrun *t, const nomad_map *files,
                                         secret_files_done *done, void *arg);
 void secret_files_cancel(struct secret_files *f); /* ignores NULL */
@@ -85,10 +88,11 @@ void secret_files_cancel(struct secret_files *f); /* ignores NULL */
 /* ---- proxies ----------------------------------------------------------------------- */
 #define PROXY_FILE "proxy.json"
 #define ENVOY_FILE "envoy_bootstrap.json"
-/* Returns the path of a program that PATH contains, or NULL. (fingerprint_proxy.c) */
+/* Searches the folders in PATH for a program. Returns its path, or NULL.
+ * (fingerprint_proxy.c) */
 const char *program_find(struct nm_arena *a, const char *name);
-/* Returns whether the driver is healthy and its tasks can see the program, which can be
- * NULL. Tasks of exec see only some folders of the node. (mesh_node.c) */
+/* Returns true if the driver is healthy and its tasks can see `program`. `program` can be
+ * NULL. Tasks of the driver exec see only some folders of the node. (mesh_node.c) */
 bool driver_can_run_program(const struct client *c, const char *driver,
                             const char *program);
 /* Sets the driver and the program of a proxy task to this node's choice. If `running` is
@@ -105,8 +109,8 @@ const char *proxy_server_name(struct nm_arena *a, const char *identity);
  * matches and no earlier rule denies. RE2 has no negation, so the expression lists each
  * way in which an ID can differ from the denied IDs. */
 const char *envoy_wildcard_regex(const nm_list *rules, uint32_t at, struct nm_arena *a);
-/* Adds the files with which Envoy behaves like nomad-proxy. `folder` is secrets/ as the
- * task sees it. */
+/* Adds to `ret` the configuration files that make Envoy behave like nomad-proxy. `folder`
+ * is secrets/ as the task sees it. */
 void envoy_config_render(const struct nm_proxy_config *config, const char *folder,
                          struct nm_arena *a, nomad_map *ret);
 

@@ -70,8 +70,8 @@ void task_adapt_own_proxy(const struct client *c, struct nm_task *t,
     struct nm_arena *a = nm_arena_of(t);
     struct nm_value *args = nm_value_list(a);
 
-    /* If the task has a user, other users of the node cannot read or replace its files.
-     */
+    /* Always set a user, so that other users of the node cannot read or replace the
+     * task's files. */
     if (nm_empty(t->user))
         t->user = "nobody";
     if (running) {

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Writes a set of files to the folder secrets/ of a task. The launcher handles requests
- * in their order, so a newer set can begin while an older one is being written. */
+ * in the order in which they were sent, so a newer set can begin while an older one is
+ * being written. */
 #include "client/mesh/mesh.h"
 
 struct secret_files {

@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Runs the programs of a CNI network (cni.h).
+/* Connects allocations to CNI networks and disconnects them, by running the programs of
+ * the network (cni.h).
  *
  * A network is a list of programs. ADD runs them in order, each with the result of the
- * previous one. DEL runs them in reverse order with the last result. List and result are
- * saved in "<alloc>.cni" before the first program runs. So if this file exists, DEL can
- * undo everything; programs accept a repeated DEL.
+ * previous one. DEL runs them in reverse order with the last result. The list and the
+ * result are saved in the state entry "<alloc>.cni" before the first program runs. So if
+ * this entry exists, DEL can undo everything; programs accept a repeated DEL.
  *
  * The launcher runs the programs in the network of the node. */
 #include "client/network/cni.h"
@@ -49,7 +50,8 @@ static void cni_match_name(const struct cni_config *f, void *arg)
 }
 
 /* ---- running a program ------------------------------------------------------------- */
-/* Parses "<address> <port> <port inside>". */
+/* Converts texts of the form "<address> <port> <port inside>" to CNI port mappings, one
+ * for TCP and one for UDP. */
 static struct nm_value *cni_port_mappings(struct nm_arena *a, const char *const *ports)
 {
     struct nm_value *list = nm_value_list(a);
@@ -197,8 +199,9 @@ static void cni_save(struct session *s)
     statedb_put(s->c->db, name, b.p, b.n);
 }
 
-/* Sets one address of each family from the CNI result, where they have the form
- * "10.1.2.3/24". Begins with the last addresses, which have precedence. */
+/* Sets the allocation's IPv4 and IPv6 address from the CNI result, which lists addresses
+ * in the form "10.1.2.3/24". If a family has several addresses, the first one in the list
+ * is used, because it is set last. */
 static void cni_set_addresses(struct session *s)
 {
     const struct nm_value *ips = s->result ? nm_value_get(s->result, "ips") : NULL;
@@ -298,7 +301,7 @@ void cni_disconnect(struct client *c, const char *alloc_id, void (*done)(void *a
         cni_finish(s, NULL);
         return;
     }
-    m = nm_value_copy(s->arena, m); /* the original refers to b */
+    m = nm_value_copy(s->arena, m); /* the decoded value points into buffer b */
     s->list = nm_value_get(m, "List");
     s->result = nm_value_get(m, "Result");
     s->ports = nm_value_get(m, "Ports");

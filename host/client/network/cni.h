@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Supports networks of mode "cni/NAME": configurations and programs of the operator,
- * which follow version 1.0 of the Container Network Interface. */
+/* Supports networks of mode "cni/NAME". The operator provides their configurations and
+ * programs, which follow version 1.0 of the Container Network Interface. */
 #ifndef CLIENT_CNI_H
 #define CLIENT_CNI_H
 
@@ -23,12 +23,12 @@ void cni_watch_stop(struct client *c);
 
 bool network_mode_is_cni(const char *mode); /* begins with "cni/" */
 
-/* Connects the namespace of an allocation to its network. Passes the addresses to
- * alloc_network_add_address, and calls `done` once. */
+/* Connects the network namespace of an allocation to its CNI network. Passes the
+ * addresses to alloc_network_add_address, and calls `done` once. */
 typedef void cni_cb(struct allocrun *a, const struct nm_error *e);
 void cni_connect(struct allocrun *a, const char *const *ports, cni_cb *done);
-/* Disconnects an allocation, also one that an earlier run has connected. done may be
- * NULL. */
+/* Disconnects an allocation from its CNI network, even if an earlier run of the agent
+ * connected it. `done` may be NULL. */
 void cni_disconnect(struct client *c, const char *alloc_id, void (*done)(void *arg),
                     void *arg);
 /* Disconnects allocations that do not exist any more. */

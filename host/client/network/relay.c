@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Forwards bytes in both directions, without inspecting them:
+/* Forwards bytes in both directions between a task's unix socket and a network address,
+ * without inspecting them:
  *
  *     task -- unix socket --> pair.ends[NEAR] <-> pair.ends[FAR] -- network --> address
  *

@@ -90,8 +90,8 @@ static const char *port_format_inside(const struct allocrun *alloc, const char *
 }
 
 /* ---- DNS --------------------------------------------------------------------------- */
-/* Returns an attribute of the service's Consul, such as "unique.consul.dns.addr", or "".
- */
+/* Returns the node attribute, such as "unique.consul.dns.addr", for the Consul cluster
+ * that the service uses, or "". */
 static const char *consul_get_attribute(const struct client *c,
                                         const struct nm_service *s, const char *before,
                                         const char *name)
@@ -113,7 +113,7 @@ static const struct nm_service *group_find_dns_user(const struct nm_task_group *
     return s && !service_get_proxy(s)->transparent_proxy->no_dns ? s : NULL;
 }
 
-/* Uses the address of the node if Consul listens on all addresses, or if it has not
+/* Returns the node's address if Consul listens on all addresses, or if Consul has not
  * started yet after a restart of the machine. */
 const char *transparent_get_name_server(const struct allocrun *alloc, struct nm_arena *a)
 {

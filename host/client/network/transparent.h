@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Transparent proxies (transparent_proxy in connect): all TCP connections of a group pass
- * through its proxy, and Consul answers its DNS queries with virtual addresses. */
+/* Configures transparent proxies (transparent_proxy in connect). All TCP connections of a
+ * group pass through its proxy, and Consul answers its DNS queries with virtual
+ * addresses. */
 #ifndef CLIENT_TRANSPARENT_H
 #define CLIENT_TRANSPARENT_H
 

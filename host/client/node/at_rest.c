@@ -32,7 +32,7 @@ static struct nm_value *dump_load(struct dump *d, const char *name)
     return v;
 }
 
-/* Writes an object that the map contains in MessagePack. */
+/* Writes the object that map `v` stores as MessagePack under `key` to the JSON output. */
 static void dump_write_object(struct dump *d, const struct nomad_schema *schema,
                               const struct nm_value *v, const char *key)
 {

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reserves processor cores for tasks (resources.cores). Other tasks must not use them,
- * whatever their drivers are. Processes with a supervisor share this information among
- * themselves (executor/isolation/cores.c). For containers, this file exchanges it with
- * their drivers and the launcher. */
+ * whatever their drivers are. The supervisors of tasks exchange the list of reserved
+ * cores among themselves (executor/isolation/cores.c). For containers, this file sends
+ * the unreserved cores to the drivers, and the cores that containers have reserved to the
+ * launcher. */
 #include "client/client_internal.h"
 #include "client/task/taskenv.h"
 
@@ -50,8 +51,8 @@ void cores_share_unreserved(struct client *c)
     if (boxes.n || c->containers_have_cores)
         launcher_reserve_cores(c->launcher, tenv_cores(a, &boxes), NULL, NULL);
     c->containers_have_cores = boxes.n;
-    /* "" if no core is reserved, or if all cores are reserved, because a task needs at
-     * least one core. */
+    /* "" means no restriction. It is used if no core is reserved, and also if all cores
+     * are reserved, because a task needs at least one core. */
     shared = left.n == all->n ? "" : tenv_cores(a, &left);
     if (nm_streq(shared, nm_s(c->cores_shared)))
         return;

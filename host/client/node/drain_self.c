@@ -10,7 +10,8 @@
  * passes, the agent stops anyway. The node stays ineligible, as after every drain. */
 #include "client/client_internal.h"
 
-/* added to the deadline, because tasks are killed then */
+/* extra wait after the drain's deadline, because the tasks are only killed at the
+ * deadline */
 #define TIMEOUT_MARGIN (15 * NM_SECOND)
 #define RETRY_DELAY (1 * NM_SECOND)
 

@@ -27,7 +27,7 @@ static char *gc_group_key(const struct allocrun *a)
                        a->alloc->task_group);
 }
 
-/* Returns the allocation of each task group that failed last. */
+/* Returns a map with the most recently failed allocation of each task group. */
 static struct nm_map *gc_find_last_failures(const struct client *c)
 {
     struct nm_map *failures = nm_map_new();

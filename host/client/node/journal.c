@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads and writes the file of the saved state (journal.h). */
+/* Reads and writes the journal, the append-only file with the saved state of the client
+ * (journal.h). */
 #include "client/node/journal.h"
 
 #include <fcntl.h>

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The file `journal` with the saved state of the client (statedb.c): records that are
- * only appended. For each name, the last record holds the current value; a record with an
- * empty value deletes the name.
+/* Defines the format of the append-only file `journal`, which holds the saved state of
+ * the client (statedb.c). For each name, the last record holds the current value; a
+ * record with an empty value deletes the name.
  *
  *     file:    "NMCJ" | version u32 | records
  *     record:  "NMCR" | length of the body u32 | crc32c u32 | body

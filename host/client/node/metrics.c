@@ -146,7 +146,8 @@ struct number {
     double value;
 };
 
-/* Sets metrics of one of several objects, which is named by a label. */
+/* Sets the values of metric `m` for one object. The additional label `label`, with the
+ * value `which`, identifies the object. */
 static void metrics_set_with_label(struct out *o, enum nm_metric m, const char *label,
                                    const char *which, const struct number *v, size_t n)
 {

@@ -235,9 +235,9 @@ static void node_apply_answer(struct client *c, const struct nm_node_update_resp
     struct node *n = &c->node;
     bool news = false;
 
-    /* After this long without contact, the servers regard the node as disconnected. It
-     * becomes ready with the first heartbeat after it has reported its allocations, so
-     * send the next heartbeats early. */
+    /* After this long without contact, the servers regard the node as disconnected. The
+     * node becomes ready again with the first heartbeat that follows its report of its
+     * allocations, so send the next heartbeats early. */
     if (n->ready && env_mono(c->env) - n->contact_ns > n->ttl_ns * 3 / 2)
         n->early_heartbeats = EARLY_HEARTBEATS;
     n->failures = 0;

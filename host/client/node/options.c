@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads the texts in client { options }. Some are lists with commas. If an option is
- * missing, its older name is used. */
+/* Reads the options in the configuration block client { options }. Some values are
+ * comma-separated lists. If an option is missing, its older name is used. */
 #include "client/client_internal.h"
 
 const char *client_option(const struct client *c, const char *name, const char *older,

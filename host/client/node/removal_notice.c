@@ -129,7 +129,7 @@ static void token_header_write(char *ret, size_t size, const char *body, size_t 
 
 static const struct notice_source {
     const char *cloud, *parent, *path,
-        *header; /* path below parent of the metadata URL */
+        *header; /* URL: base without `parent`, plus `path` */
     int64_t (*read)(const struct removal_watch *w, const char *body, size_t n,
                     int64_t now);
 } sources[] = {

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Remembers the servers that a node can use.
+/* Saves the list of servers that the node can use, for the next run of the agent.
  *
  * Every answer to the node lists all servers. The list is saved, because the
  * configuration may name only one server, which may be down when the agent restarts.

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Saves the state that must survive a restart: values with names, in one journal
+/* Saves the client state that must survive a restart, as named values in one journal
  * (journal.h).
  *
  *     put ----> waiting ----> one write ----> the index: name -> place in the journal
@@ -14,19 +14,19 @@
  *      wait in a map, with their newest version. The loop reads the index, and changes
  *      it only while no write is in progress.
  *
- * [I2] statedb_get returns the waiting version.
+ * [I2] If a value still waits to be written, statedb_get returns this value.
  *
- * [I3] A sync is written together with everything that was saved before it, and its
- *      callback follows.
+ * [I3] A sync request covers every value that was saved before the request. Its callback
+ *      runs after these values are written.
  *
  * [I4] If a write fails, its data waits for a retry, because a full disk may get free
  *      space.
  *
  * [I5] Names are written in the order in which they were last saved.
  *
- * [I6] Earlier releases kept one file for each name. Their values are saved again, and
- *      the files are deleted before the callback of the first sync. So if one of these
- *      files still exists, it holds the valid version. */
+ * [I6] Earlier releases kept one file for each name. The values of these files are copied
+ *      to the journal, and the files are deleted before the callback of the first sync.
+ *      So if one of these files still exists, it holds the valid version. */
 #include <endian.h>
 #include <fcntl.h>
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The table of RPC methods (mode CLIENT) and streams that a node serves. The server, or
+/* Registers the RPC methods (mode CLIENT) and streams that a node serves. The server, or
  * the HTTP part of this agent, has already authorized the caller. */
 #include "client/serve/serve.h"
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Answers requests of servers and of the HTTP API: declarations that the serve_*.c files
- * share. */
+/* Declares what the serve_*.c files share. These files answer requests about this node
+ * from the servers and the HTTP API. */
 #ifndef CLIENT_SERVE_H
 #define CLIENT_SERVE_H
 

@@ -94,7 +94,7 @@ void serve_alloc_gc(struct rpc_call *call, void *arg)
     struct allocrun *a = client_alloc(arg, rq->alloc_id);
 
     if (!a || !allocrun_is_terminal(
-                  a)) { /* the server that forwarded the request knows the allocation */
+                  a)) { /* 404 also if only the servers know the allocation */
         serve_fail(call, 404,
                    "No such allocation on client, or allocation not eligible for GC");
         return;

@@ -198,8 +198,9 @@ int serve_check_secret(struct allocrun *a, int fd, const char *path, struct nm_e
     return file_is_secret(a, fd) ? fs_refuse_secret(path, e) : 0;
 }
 
-/* Opens a file or folder to describe or list it. Rejects a link that leads to secrets. If
- * secrets are accessed by their real path, their names and sizes are shown. */
+/* Opens a file or folder for a stat or list request. Rejects a link that leads to
+ * secrets. If secrets are accessed by their real path, their names and sizes are shown.
+ */
 static int fs_open_to_describe(struct allocrun *a, const char *path, int flags,
                                const char *verb, struct nm_error *e)
 {
@@ -345,7 +346,7 @@ void serve_fs_list(struct rpc_call *call, void *arg)
     while (dir && (d = readdir(dir)) != NULL && rs->files.n < LIST_MAX) {
         if (!strcmp(d->d_name, ".") || !strcmp(d->d_name, "..") ||
             (top && d->d_name[0] == '.'))
-            continue; /* in the allocation's folder, these files belong to the client */
+            continue; /* dot files in the top folder belong to the client */
         if (fstatat(fd, d->d_name, &st, AT_SYMLINK_NOFOLLOW) == 0)
             nm_list_push(call->arena, &rs->files,
                          file_info_new(call->arena, d->d_name, &st));

@@ -81,7 +81,8 @@ void serve_alloc_restart(struct rpc_call *call, void *arg)
         serve_fail(call, 500, "Could not find task runner for task: %s", rq->task_name);
         return;
     }
-    /* For a single task, taskrun_restart returns the error. */
+    /* If the allocation is terminal and the request names a task, taskrun_restart()
+     * returns the error instead. */
     if (allocrun_is_terminal(a) ? nm_empty(rq->task_name)
                                 : !nm_streq(a->alloc->desired_status, "run")) {
         serve_fail(call, 500, "restart of an alloc that should not run");

@@ -114,8 +114,8 @@ static struct nm_resource_usage *usage_of_sample(struct client *c, struct nm_are
     return u;
 }
 
-/* Sets an empty map, because single processes are not reported. Nomad has such a map for
- * some drivers. */
+/* Sets the usage by process ID to an empty map, because this client does not report
+ * individual processes. Nomad returns this map for some drivers. */
 static void usage_set_empty_pids(struct nm_arena *a, const struct taskrun *t,
                                  struct nm_task_resource_usage *u)
 {

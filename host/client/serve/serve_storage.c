@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Handles requests of the servers to storage plugins on this node (ClientCSI.*). The
- * controller plugin creates volumes and snapshots; the plugin on the node of a task
+/* Handles requests from the servers for the storage plugins on this node (ClientCSI.*).
+ * The controller plugin creates volumes and snapshots; the plugin on the node of a task
  * unmounts and expands its volumes.
  *
  * If the plugin is missing or unhealthy, the error makes the servers try another node. If

@@ -227,8 +227,8 @@ void catalogue_remove(struct registration *r)
 }
 
 /* ---- state of the catalog ---------------------------------------------------------- */
-/* Logs and adds a node event when the catalog becomes unavailable. catalogue_on_success
- * does the same when it is available again. */
+/* Writes a log message and adds a node event when the catalog becomes unavailable.
+ * catalogue_on_success does the same when it is available again. */
 void catalogue_set_unavailable(struct catalogue *k, int code, const char *reason)
 {
     bool refuses = code != -EAGAIN && code != -EPIPE && code != -ETIMEDOUT;
@@ -287,8 +287,8 @@ bool catalogue_is_missing(const struct registration *r)
     return !r->registered && !(w && !wish_must_exist(r->outside, w));
 }
 
-/* Marks the service as registered, unless the answer concerns a `version` from before its
- * current registration was first requested. */
+/* Marks the service as registered. Ignores the plugin's answer if its `version` is older
+ * than the first wish for the current registration. */
 static void wish_set_registered(struct wish *w, uint64_t version)
 {
     struct registration *r = w->r;
@@ -408,8 +408,8 @@ static bool service_has_check(const struct nomad_service *s, const char *id)
     return false;
 }
 
-/* Compares a registered service with the wanted one. If the catalog returns no metadata,
- * only name, address and port are compared. */
+/* Returns true if a service in the catalog equals the desired service. If the catalog
+ * returns no metadata, only name, address and port are compared. */
 static bool service_is_same(const struct nomad_service *registered,
                             const struct nomad_service *want)
 {

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Declarations that the files for external catalogs share. */
+/* Declares the structs and functions that the catalogue*.c files share to register
+ * services in external catalogs, such as Consul. */
 #ifndef CLIENT_CATALOGUE_H
 #define CLIENT_CATALOGUE_H
 

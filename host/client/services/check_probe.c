@@ -177,7 +177,8 @@ static size_t http_decode_chunks(char *p, size_t n)
     return (size_t)(out - p);
 }
 
-/* Resolves a reference relative to a page: "/path", "?query" or a name. */
+/* Resolves the relative URL `to` ("/path", "?query" or a file name) against the path
+ * `page`. The caller frees the result. */
 static char *url_resolve_path(const char *page, const char *to)
 {
     size_t n = strcspn(page, "?");
@@ -199,7 +200,8 @@ static char *url_host_with_port(const char *host, size_t n, bool secure)
                        (int)n, host);
 }
 
-/* Returns false if the URL has an unsupported scheme. */
+/* Sets the host and the path of the next request from the URL `to`. Returns false if the
+ * URL has an unsupported scheme. */
 static bool probe_set_target(struct probe *p, const char *to)
 {
     const char *host = strncasecmp(to, "http://", 7) == 0    ? to + 7

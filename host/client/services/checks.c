@@ -57,7 +57,8 @@ static struct taskrun *check_task(const struct check *k)
     return nm_empty(name) ? NULL : allocrun_task(s->a, name);
 }
 
-/* Returns when the task started, or INT64_MAX if it does not run. */
+/* Returns when the check's task started, or INT64_MAX if the task is not running. For a
+ * check of the whole group, uses the task that started last. */
 static int64_t check_start_time(const struct check *k)
 {
     struct taskrun *only = check_task(k);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Keeps the credential of a workload valid:
+/* Keeps a workload's credential for a service catalog valid, by logging in again before
+ * it expires:
  *
  *     log in -> credential --after half of its validity--> log in ...
  *        ^  `--- refused, or no answer: retry later --'

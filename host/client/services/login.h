@@ -8,7 +8,7 @@
 #include "client/client_internal.h"
 
 struct login;
-/* The strings are copied. */
+/* The parameters of a login. login_new() copies the strings. */
 struct login_to {
     struct plugin *p;
     /* the task whose store_memory holds the credential; must outlive the login */
@@ -26,7 +26,7 @@ struct login *login_new(const struct login_to *to, login_cb *cb, void *arg);
 /* Returns false if the credential was saved by an earlier run. */
 bool login_is_fresh(const struct login *l);
 const char *login_key(const struct login *l);
-/* Returns NULL if there is no valid credential. */
+/* Returns the credential, or NULL if there is no valid credential. */
 const char *login_credential(const struct login *l);
 void login_restart(struct login *l); /* call when the credential is no longer valid */
 /* Frees the login because the agent stops. The credential stays valid for the next run.

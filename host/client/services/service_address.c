@@ -33,10 +33,9 @@ static bool task_can_serve(const struct taskrun *t)
 /* Where the task of a service runs. */
 enum place { PLACE_HERE, PLACE_ELSEWHERE, PLACE_UNKNOWN };
 
-/* Finds the task of a group's service: the one that the service names, or the one whose
- * driver reports the port. Returns PLACE_UNKNOWN if the task is not running at the
- * moment.
- */
+/* Finds the task that provides a group's service: the task that the service names, or the
+ * task whose driver reports the port. Returns PLACE_UNKNOWN if the task is not running at
+ * the moment. */
 static enum place service_find_group_task(const struct services *s, const char *name,
                                           const char *label, const struct taskrun **ret)
 {

@@ -479,8 +479,9 @@ static void services_end(struct services *s, bool keep)
 
 /* ---- services of groups ------------------------------------------------------------ */
 
-/* Continues moves from the servers to a catalog that an earlier run may have started. For
- * moves between catalogs, catalogue.c finds the old registrations. */
+/* Resumes moving services from the provider "nomad" to an external catalog, because an
+ * earlier run of the agent may have left such a move unfinished. For moves between
+ * catalogs, catalogue.c finds the old registrations. */
 static void services_continue_moves(const struct services *s)
 {
     for (size_t i = 0; s && s->a->restored && s->a->alloc->job->version && i < s->n; i++)

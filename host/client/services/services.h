@@ -20,7 +20,7 @@ struct check {
     int64_t status_code;
     char *output;
     int64_t at_ns;    /* wall clock, time of the last result */
-    int64_t since_ns; /* wall clock, since when it passes; 0: it does not */
+    int64_t since_ns; /* wall clock, since when the check passes; 0: it is not passing */
     int64_t failures; /* consecutive failures */
     struct nm_timer timer;
     struct probe *probe;   /* in progress */
@@ -72,16 +72,18 @@ struct catalogue *catalogue_find(struct client *c, const char *provider);
 /* Registers a service, or updates it. */
 void catalogue_register(struct registration *r);
 void catalogue_update_health(struct registration *r); /* after a new result of a check */
-/* Removes the reference to r, and keeps the registration. */
+/* Detaches `r` from the catalog, so that `r` can be freed. The service stays registered
+ * in the catalog. */
 void catalogue_release(struct registration *r);
 void catalogue_remove(struct registration *r);
-/* Returns true if the catalog has the service, as far as known. */
+/* Returns true if the service is registered in the catalog, as far as this client knows.
+ */
 bool catalogue_has(const struct registration *r);
 /* Returns true if the service was never registered in its current form, but should be. */
 bool catalogue_is_missing(const struct registration *r);
-/* Requests what the proxy of the service, or its task, needs at its start
- * (NOMAD_FIND_MESH_START). Returns NULL while the service waits for its credential;
- * client_note_change() reports the end of this wait. */
+/* Asks the catalog for the files, variables and sockets that the service's proxy or task
+ * needs to start (NOMAD_FIND_MESH_START). Returns NULL while the service waits for its
+ * credential; client_note_change() reports the end of this wait. */
 struct catalogue_call *catalogue_find_mesh_start(const struct registration *r,
                                                  const nomad_map *args, catalogue_cb *cb,
                                                  void *arg);
@@ -105,8 +107,8 @@ struct nm_mesh_endpoint *service_get_proxy_endpoint(struct allocrun *alloc,
  * interpolation, or NULL. */
 const struct registration *alloc_service(const struct allocrun *a, const char *job_name);
 
-/* Returns true if the task of a group's service runs, or any main task if it names none.
- * (services.c) */
+/* Returns true if the task that a group's service names is running. If the service names
+ * no task, any running main task counts. (services.c) */
 bool registration_has_running_task(const struct registration *r);
 /* Returns the health of the service for the ingress, or NULL if the service has no role
  * in an ingress. (ingress/registration.c) */
@@ -129,10 +131,11 @@ void alloc_identity_request_missing(struct allocrun *a);
 /* Returns the name of a service that is not registered yet, and the reason if it is
  * known. Returns NULL if all are registered. */
 const char *alloc_service_missing(const struct allocrun *a, const char **ret_why);
-/* Starts to move a service from the catalog of r to another one. r may be freed.
- * (services_move.c) */
+/* Starts to move a service from the catalog of r to another one. The caller may free r
+ * afterward. (services_move.c) */
 void service_move(const struct registration *r);
-/* Removes r after all services in the current version of the job are registered. */
+/* Removes the old registration `r`, but only after all services in the current version of
+ * the job are registered. */
 void service_leave(const struct registration *r);
 /* Returns the service with this ID in the current version of the job, or NULL. */
 const struct registration *service_find_wanted(const struct allocrun *a, const char *id);
@@ -151,7 +154,8 @@ int service_address(const struct services *s, const struct nm_service *v,
 /* Returns the port of the group with this label, or NULL. */
 const struct nm_allocated_port_mapping *alloc_find_port(const struct allocrun *a,
                                                         const char *label);
-/* Return true if the task, or the task of the service, runs on another machine. */
+/* These functions return true if the task, or the task that provides the service, runs on
+ * another machine. */
 bool service_task_is_elsewhere(const struct taskrun *t);
 bool service_is_elsewhere(const struct services *s, const struct nm_service *v);
 

@@ -11,8 +11,8 @@
  * is removed in the same way: after the current services of the job are registered.
  *
  * [I1] A service stays in the old catalog while the new one does not have it. If the new
- * one has it, but a query does not find it (a check fails, or the query is not
- * permitted), the old registration is removed after FOUND_TIMEOUT. */
+ * catalog has the service, but a query does not find it (a check fails, or the query is
+ * not permitted), the old registration is removed after FOUND_TIMEOUT. */
 #include "client/services/services.h"
 
 /* Polling interval for the service in its new catalog, because the catalog does not
@@ -52,7 +52,7 @@ static void moving_free(struct moving *m)
     client_unref(c);
 }
 
-/* Ends an earlier move of the same service from the same catalog. */
+/* Cancels an unfinished earlier move of the same service from the same catalog. */
 static void moving_remove_earlier(const struct registration *old)
 {
     NM_LIST_EACH_SAFE(i, &old->s->a->c->service_moves)
@@ -190,8 +190,8 @@ static bool services_all_exist(const struct services *s)
     return true;
 }
 
-/* Returns true while the current services of the allocation are not registered, or do not
- * pass in a catalog that lists only passing ones. */
+/* Returns true while a current service of the allocation is not registered, or fails its
+ * checks in a catalog that lists only passing services. */
 static bool moving_must_wait(struct moving *m)
 {
     const struct allocrun *a = m->s.a;

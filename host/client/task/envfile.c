@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses KEY=value files:
+/* Parses the KEY=value files that templates with env = true render:
  *
  *     line  = [ "export " ] key "=" value [ "#" comment ]
  *           | space text          continues the value of the line before it; has no "="
@@ -192,7 +192,7 @@ static int envfile_parse_line(struct line *l, struct nm_arena *a, const char **r
 }
 
 /* Appends an indented line without "=" to the value before it. Returns false if the line
- * is not such a line. */
+ * does not continue a value. */
 static bool envfile_append_continuation(const struct line *l, struct nm_arena *a,
                                         const char *name, nomad_map *m)
 {

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Splits the text of a log into lines. */
+/* Splits the log output of a task into lines for the plugins of kind logs. */
 #include "client/task/log_sinks.h"
 
-/* Returns the length of the complete UTF-8 characters within max bytes. */
+/* Returns the largest length of at most `max` bytes that does not split a UTF-8
+ * character. */
 static size_t log_cut_whole_characters(const char *p, size_t max)
 {
     for (size_t k = max; k > 0 && k + 4 > max; k--)

@@ -28,10 +28,11 @@ enum log_rest {
     LOG_REST_SPLIT, /* passes it as a partial line, which continues in the next file */
     LOG_REST_ENDS   /* passes it as a line, because nothing will follow */
 };
-/* Returns false to stop. The line is then not counted as taken. */
+/* Receives one line. Returns false to stop log_cut(), which then does not count this line
+ * as consumed. */
 typedef bool log_line_cb(void *arg, size_t at, size_t n, bool partial);
 /* Splits text into lines of at most max bytes, never within a UTF-8 character. Returns
- * the number of bytes taken. */
+ * the number of bytes consumed. */
 size_t log_cut(const char *p, size_t n, size_t max, enum log_rest rest, log_line_cb *line,
                void *arg);
 

@@ -1,16 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements the restart policy. The first interval begins when the tracker is created.
- * The next one begins with the first exit of the task after the interval has expired.
- * Every exit counts as an attempt, even a successful one, except for restarts that a user
- * requested.
+/* Implements the restart policy, which decides whether and when a task restarts. The
+ * first interval begins when the tracker is created. The next one begins with the first
+ * exit of the task after the interval has expired. Every exit counts as an attempt, even
+ * a successful one, except for restarts that a user requested.
  *
  * If the result of a task is unknown, a service restarts. A batch task does not, because
  * its work may be complete, and for example a payment must not be made twice. Nomad
  * treats an unknown result as a failure. */
 #include "client/task/restart.h"
 
-/* A second interruption within this time waits for the delay of the policy. Otherwise a
- * task that kills its own supervisor would restart without a pause. */
+/* If a task is interrupted twice within this time, its second restart waits for the delay
+ * of the restart policy. Otherwise a task that kills its own supervisor would restart
+ * without a pause. */
 #define INTERRUPTIONS_APART (5 * NM_MINUTE)
 
 static bool restarts_on_success(const struct nm_task_lifecycle_config *l,
@@ -67,9 +68,10 @@ static enum restart_verdict restart_decide_exhausted(const struct restart_tracke
     return RESTART_NEVER;
 }
 
-/* Decides about an interrupted task. The restart policy applies only to programs that
- * exit. An interrupted program restarts immediately, whatever the policy allows, and the
- * interruption does not count as an attempt. */
+/* Decides when to restart a task that was interrupted by a failure of the machine or of
+ * its supervisor. The restart policy applies only to programs that exit. An interrupted
+ * program restarts immediately, whatever the policy allows, and the interruption does not
+ * count as an attempt. */
 static enum restart_verdict restart_decide_interrupted(struct restart_tracker *r,
                                                        int64_t now_ns, struct nm_rng *rng,
                                                        int64_t *ret_delay_ns,

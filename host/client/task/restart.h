@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Decides what happens after a task has ended (docs/internals/client.md, "Restarts").
- * Time and random numbers are arguments. */
+/* Decides whether and when a task restarts after it has exited or failed to start
+ * (docs/internals/client.md, "Restarts"). The caller provides the time and the random
+ * numbers. */
 #ifndef CLIENT_RESTART_H
 #define CLIENT_RESTART_H
 
@@ -35,7 +36,8 @@ struct restart_tracker {
     int64_t interrupted_ns; /* time of the last interruption; 0: none */
 };
 
-/* Sets the policy and keeps the count. If p is NULL, there are no restarts. */
+/* Sets the restart policy, without resetting the count of attempts. If p is NULL, the
+ * policy allows no restarts. */
 void restart_init(struct restart_tracker *r, const struct nm_restart_policy *p,
                   const struct nm_task_lifecycle_config *lifecycle, const char *job_type,
                   int64_t now_ns);

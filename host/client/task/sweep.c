@@ -73,9 +73,9 @@ static void sweep_add_unclaimed(struct client *c, const char *name, void *arg)
         nm_strings_push(c->sweep_arena, seen, name);
 }
 
-/* Removes supervisors that had no task in two consecutive runs. One run is not enough,
- * because a task that is just terminating removes its supervisor itself. The first run,
- * at the start of the agent, removes them immediately. */
+/* Removes supervisors that had no task in two consecutive sweeps. One sweep is not
+ * enough, because a task that is just terminating removes its supervisor itself. The
+ * first sweep, at the start of the agent, removes them immediately. */
 static void sweep_run(void *arg)
 {
     struct client *c = arg;

@@ -7,7 +7,7 @@
 
 #include "client/client_internal.h"
 
-/* Runs now, and then every gc_interval. */
+/* Removes the supervisors without a task now, and then every gc_interval. */
 void client_sweep(struct client *c);
 void client_sweep_stop(struct client *c);
 /* Kills everything that was started with this driver ID, without using the driver. Then

@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The state with which a task follows changes of its templates, secrets and artifacts. */
+/* Defines the state that a task needs to track changes of its templates, secrets and
+ * artifacts. */
 #ifndef CLIENT_TASK_CHANGES_H
 #define CLIENT_TASK_CHANGES_H
 
 #include "base/env.h"
 
-/* The index for a change that does not come from an entry of the servers' log. It counts
- * as newer than all other indexes. */
+/* The index for a change that does not come from an entry of the Raft log. It counts as
+ * newer than all other indexes. */
 #define CHANGE_INDEX_UNKNOWN ((uint64_t)INT64_MAX)
 
 struct task_changes {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Builds what a driver receives about a task: environment, configuration, resources,
- * network, and mounts. */
+/* Builds the options with which a driver starts a task: environment, configuration,
+ * resources, network, and mounts. */
 #include <unistd.h>
 
 #include "client/network/transparent.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Pauses tasks: outside the times of their `schedule` block, and when an operator asks
- * for it (nomad alloc pause). A paused task has no process, but keeps its place on the
- * node.
+ * for it (nomad alloc pause). A paused task has no process, but keeps its resources on
+ * the node.
  *
  * [P1] In RUNNING and PAUSED, the task's timer belongs to this file.
  * [P2] A pause never uses up an attempt of the restart policy. */

@@ -8,8 +8,8 @@
 #include "client/task/log_sinks.h"
 #include "client/task/task_run.h"
 
-/* Interval for asking a driver that cannot reach the task yet. The SDK has no event for
- * it. */
+/* Polling interval while a driver cannot reach the task yet. The SDK has no event that
+ * reports when the task is reachable. */
 #define RECOVER_INTERVAL NM_SECOND
 /* while the driver answers that it cannot reach the task */
 #define UNREACHABLE_TIMEOUT NM_MINUTE

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The actions of a task's state machine (task_states.tbl.h):
+/* Implements the actions of a task's state machine (task_states.tbl.h), which start, stop
+ * and restart the task:
  *
  *     WAITING -begin-> PRESTART -start-> STARTING -started-> RUNNING -exited-> CLEANING
  *        ^                 `-hooks_bad-.      `-start_bad-----------------------^  |
@@ -30,9 +31,9 @@
 #define STOP_RETRY_MIN (5 * NM_SECOND)
 #define STOP_RETRY_MAX (2 * NM_MINUTE)
 /* Interval for checking, after a restart of the agent, whether the servers have sent
- * their list of allocations and the disk is mounted again. Both events start only WAITING
- * tasks. A task in BACKOFF or PAUSED cannot use them, because its own delay may not be
- * over. */
+ * their list of allocations and the disk is mounted again. These two events start only
+ * tasks in WAITING. A task in BACKOFF or PAUSED polls instead, because its own delay may
+ * not be over when the event occurs. */
 #define SERVERS_CHECK_INTERVAL NM_SECOND
 #define EXIT_TIMEOUT (5 * NM_SECOND) /* from a successful stop to the exit event */
 
@@ -498,9 +499,9 @@ void task_action_stop(struct taskrun *t)
     statedb_sync(task_client(t)->db, task_on_stop_saved, t);
 }
 
-/* Stops the task after shutdown_delay. Its services have been removed from the catalogue,
- * but clients that still know its address get answers meanwhile. A delay continues after
- * a restart of the agent. */
+/* Stops the task after shutdown_delay. Its services are already removed from the catalog.
+ * During the delay, the task still answers consumers that have cached its address. A
+ * delay continues after a restart of the agent. */
 static void task_stop_after_delay(struct taskrun *t)
 {
     int64_t delay = t->task->shutdown_delay.ns, now = env_now(task_client(t)->env);
@@ -541,7 +542,8 @@ void task_action_kill(struct taskrun *t)
 void task_stop_for_restart(struct taskrun *t)
 {
     task_hooks_prekill(t);
-    /* failed checks cause this restart: no client needs the delay */
+    /* Skip shutdown_delay: failed checks caused this restart, so no consumer needs the
+     * delay. */
     if (t->restart_counts)
         task_action_stop(t);
     else

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The actions of a task's state machine, and the functions that they share. */
+/* Declares the actions of a task's state machine, and the helpers that these actions
+ * share. */
 #ifndef CLIENT_TASK_RUN_H
 #define CLIENT_TASK_RUN_H
 
@@ -43,8 +44,8 @@ void task_on_destroyed(const struct nm_error *e, void *arg); /* for driver_task_
 
 /* Stops a running task that will start again. */
 void task_stop_for_restart(struct taskrun *t);
-/* Return true if the task is paused now, instead of being started or restarted.
- * (task_pause.c) */
+/* These functions pause the task if required, and then return true. In that case the
+ * caller must not start or restart the task. (task_pause.c) */
 bool task_pause_before_start(struct taskrun *t);
 bool task_pause_after_end(struct taskrun *t);
 

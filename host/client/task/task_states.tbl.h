@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The states of a task, and what each event does in them: S(state, one action for each event, in
- * the order of enum task_ev). The action `prepare` is the function task_action_prepare().
+/* Defines the state machine of a task: its states, and the action for each event. A row
+ * is S(state, one action for each event, in the order of enum task_ev). The action
+ * `prepare` is the function task_action_prepare().
  *
  *   WAITING     the order of tasks (lifecycle) does not allow the start yet, or the task could not
  *               be recovered and the servers must confirm that it has to run

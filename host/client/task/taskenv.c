@@ -35,8 +35,8 @@ const struct nm_task_group *tenv_group(const struct nm_alloc *a)
 nomad_map tenv_meta(const struct nm_job *j, const struct nm_task_group *tg,
                     const struct nm_task *t, struct nm_arena *a)
 {
-    /* Merge from the task to the job. If keys differ only in case (b, B), the outermost
-     * level provides the value of NOMAD_META_B. */
+    /* Add the task's keys first, then the group's, then the job's. If keys differ only in
+     * case (b, B), the key that is added last provides the value of NOMAD_META_B. */
     const nomad_map *from[] = { t ? &t->meta : NULL, tg ? &tg->meta : NULL, &j->meta };
     nomad_map m = { 0 };
 
@@ -292,9 +292,9 @@ static void tenv_add_upstreams(struct build *b)
 #define PROXY_ADMIN_PORT 19000
 #define PROXY_READY_PORT 19100
 
-/* Returns the address of a proxy's interface. A group with its own network uses `own`,
- * the same address as in Nomad. In the node's network, each allocation gets its own
- * loopback address, because several proxies use the same ports there. */
+/* Returns the address of a mesh proxy's admin or readiness endpoint. A group with its own
+ * network uses the IP address `own`, as in Nomad. In the node's network, each allocation
+ * gets its own loopback address, because several proxies use the same ports there. */
 static const char *proxy_address(const struct nm_alloc *alloc, const char *own,
                                  size_t port, struct nm_arena *a)
 {
@@ -410,9 +410,9 @@ static struct entry *entry_next_used(struct entry *e, struct entry *all, uint32_
 }
 
 /* Sets the variables of m. An entry is set after the entries that it refers to. In a
- * cycle of references, and where an entry refers to its own name, the name means the
- * variable that was set before. The function is not recursive, because a job can have
- * thousands of entries in one chain. */
+ * cycle of references, and where an entry refers to its own name, the reference resolves
+ * to the value that the variable had before. The function is not recursive, because a job
+ * can have thousands of entries in one chain. */
 static void tenv_add_replaced(struct build *b, const nomad_map *m)
 {
     uint32_t n = m ? m->n : 0, depth = 0;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The environment of a task: the NOMAD_* variables, the variables of the job, and the
- * values of ${...} in a job on this node (docs/reference/JOB.md). */
+/* Builds the environment of a task (NOMAD_* variables and the job's variables), and
+ * replaces ${...} in jobs on this node (docs/reference/JOB.md). */
 #ifndef CLIENT_TASKENV_H
 #define CLIENT_TASKENV_H
 
@@ -44,7 +44,8 @@ struct tenv {
 };
 
 struct tenv *tenv_build(const struct tenv_input *in, struct nm_arena *a);
-/* Returns s with every known ${name} replaced. Unknown ones stay. */
+/* Returns s with every known ${name} replaced by its value. Unknown references stay
+ * unchanged. */
 const char *tenv_replace(const struct tenv *e, struct nm_arena *a, const char *s);
 /* Returns an error if a reference was not replaced because all values together were too
  * long. The limit is needed because each variable can refer to the previous one twice, so
@@ -67,22 +68,23 @@ const char *const *tenv_list(const struct tenv *e, struct nm_arena *a);
 int tenv_config(const struct tenv *e, struct nm_arena *a, const struct nm_value *v,
                 struct nm_value **ret, struct nm_error *reterr);
 /* Converts a path in a job to a path on the host. A relative path starts at the task's
- * folder. If `join` is true, an absolute path that is outside the folders of the task
- * starts there, too. *ret_escapes is true if the result is outside the task's folder and
- * the shared folder. */
+ * folder. If `join` is true, an absolute path that is outside the folders of the task is
+ * also treated as relative to the task's folder. *ret_escapes is true if the result is
+ * outside the task's folder and the shared folder. */
 const char *tenv_client_path(const struct tenv *e, struct nm_arena *a, const char *path,
                              bool join, bool *ret_escapes);
-/* Formats sorted IDs as "2-4,7". */
-/* Return the addresses of the proxy's own interfaces, for the proxy that is task `index`
- * of its group. */
+/* These functions return the address of a mesh proxy's admin endpoint and of its
+ * readiness endpoint. `index` is the position of the proxy task in its group. */
 const char *tenv_proxy_admin(const struct nm_alloc *alloc, size_t index,
                              struct nm_arena *a);
 const char *tenv_proxy_ready(const struct nm_alloc *alloc, size_t index,
                              struct nm_arena *a);
+/* Formats sorted IDs of cores as "2-4,7". */
 const char *tenv_cores(struct nm_arena *a, const nm_ints *ids);
 /* Formats an address and a port, such as "[::1]:80". */
 const char *tenv_host_port(struct nm_arena *a, const char *ip, int64_t port);
-/* Merges the metadata of job, group and task. The innermost value wins. */
+/* Merges the metadata of job, group and task. The task's value overrides the group's,
+ * which overrides the job's. */
 nomad_map tenv_meta(const struct nm_job *j, const struct nm_task_group *tg,
                     const struct nm_task *t, struct nm_arena *a);
 const struct nm_task_group *tenv_group(const struct nm_alloc *a);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sends requests to Consul. They use HTTP/1.0, where the response ends when the
- * connection closes, so that no lengths have to be parsed.
+/* Sends the HTTP requests of templates to Consul. The requests use HTTP/1.0, where the
+ * response ends when the connection closes, so that no lengths have to be parsed.
  *
  *     consul_get -> connected -> data ... -> closed -> callback, once
  *                          \ timeout or cancel: close the connection, then free */
@@ -230,7 +230,8 @@ static const char *consul_cluster_name(const char *cluster)
     return nm_empty(cluster) ? "default" : cluster;
 }
 
-/* Returns NULL if the cluster is not configured. */
+/* Returns the configuration of a Consul cluster, or NULL if the cluster is not
+ * configured. */
 static const struct client_consul *consul_find_cluster(const struct client *c,
                                                        const char *cluster)
 {

@@ -16,12 +16,12 @@ struct consul_answer {
 typedef void consul_cb(const struct consul_answer *a, const struct nm_error *e,
                        void *arg);
 
-/* Requests an escaped path, such as "/v1/kv/a%20b?dc=c", from a cluster ("" or "default":
- * the first one). If `index` is not 0, the answer arrives after a newer change, or after
+/* Requests an escaped path, such as "/v1/kv/a%20b?dc=c", from a cluster ("" means
+ * "default"). If `index` is not 0, the answer arrives after a newer change, or after
  * CONSUL_WAIT. */
 #define CONSUL_WAIT (60 * NM_SECOND)
 struct consul_get;
-/* token: NULL means the agent's token. */
+/* Sends the request. If `token` is NULL, the agent's token is used. */
 struct consul_get *consul_get(struct client *c, const char *cluster, const char *path,
                               uint64_t index, const char *token, consul_cb *fn,
                               void *arg);

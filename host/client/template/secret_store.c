@@ -81,7 +81,9 @@ static struct plugin *store_find(const struct taskrun *t, const char *path,
     return p;
 }
 
-/* Returns the role in meta { azure_keyvault_role = "..." } of task, group or job. */
+/* Returns the role that the metadata key "<store>_role" names, such as meta {
+ * azure_keyvault_role = "..." }, or NULL. Searches the task, then the group, then the
+ * job. */
 static const char *store_find_role(const struct taskrun *t, const char *store)
 {
     const nomad_map *from[] = { &t->task->meta, &t->a->tg->meta,
@@ -233,8 +235,8 @@ static void store_schedule(struct store_watch *w, int64_t ns, void (*fn)(void *a
     env_timer(w->t->a->c->env, &w->timer, NM_MAX(ns, REFRESH_MIN), fn, w);
 }
 
-/* Reports the health of plugins that do not report it themselves: one node event when
- * requests fail, one when they succeed again. */
+/* Reports the health of plugins that do not report it themselves. Adds one node event
+ * when requests start to fail, and one when they succeed again. */
 static void store_report_health(struct store_watch *w, const struct nm_error *e)
 {
     static const nomad_map none;
@@ -271,7 +273,7 @@ static void store_schedule_next(struct store_watch *w, const struct secret_answe
 
     if (!nm_empty(w->lease) && w->renewable) {
         /* A plugin that shortens a lease will not extend it again. Request a new value
-         * while there is time. */
+         * before the lease expires. */
         if (ns < w->first_ns / 10 * 9)
             store_schedule(w, ns / 2, store_request_value);
         else

@@ -17,13 +17,14 @@ int store_session(const struct taskrun *t, const struct plugin *p,
  * ('r' read, 'w' write, 'l' list), the path, and parameters ("k=v"), separated by
  * newlines. */
 struct store_watch;
-/* Receives a new value. The callback takes the arena. v is NULL if the secret does not
- * exist. `e` is the error of a request that will be retried. */
+/* Receives a new value. The callback takes ownership of the arena `take`. v is NULL if
+ * the secret does not exist. `e` is the error of a request that will be retried. */
 typedef void store_cb(const struct nm_error *e, struct nm_arena *take, struct nm_value *v,
                       void *arg);
 struct store_watch *store_watch(struct taskrun *t, const char *key, store_cb *cb,
                                 void *arg);
-/* If `revoke` is false, the lease stays valid for the next run of the agent. */
+/* Stops and frees the watch. If `revoke` is false, the lease stays valid for the next run
+ * of the agent. */
 void store_watch_free(struct store_watch *w, bool revoke);
 /* Requests the value again, because the task has new credentials. */
 void store_watch_restart(struct store_watch *w);

@@ -2,9 +2,9 @@
 /* Saves secrets of a task that the next run of the agent needs: its Vault token, and
  * values with a lease, because another request would return another password.
  *
- * The file is in the task's folder private/, which is in memory and not visible to any
- * task, so that no secret is written to a disk. If the file cannot be read, the secrets
- * are requested again. */
+ * The file is in the task's folder private/, which is in memory, so that no secret is
+ * written to a disk. Containers do not see this folder. If the file cannot be read, the
+ * secrets are requested again. */
 #include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -30,7 +30,8 @@ static struct nm_value *store_memory_read(struct taskrun *t, struct nm_arena *a)
     struct nm_value *v = NULL;
     struct stat st;
 
-    /* A task without its own root folder could have replaced the file. */
+    /* Check the file's type and owner, because a task without its own root folder could
+     * have replaced the file. */
     if (fd < 0 || fstat(fd, &st) < 0 || !S_ISREG(st.st_mode) || st.st_uid != 0 ||
         st.st_size > FILE_BYTES_MAX)
         return nm_value_map(a);

@@ -256,7 +256,8 @@ static const struct gt_value *fn_nomad_var(struct gt_call *c)
     return m;
 }
 
-/* Returns false for a variable that does not exist, without waiting for it. */
+/* Implements nomadVarExists. Returns false if the variable does not exist, instead of
+ * waiting for its creation. */
 static const struct gt_value *fn_nomad_var_exists(struct gt_call *c)
 {
     const char *path = var_plain_path(tmpl_text(c->arg[0]));
@@ -310,7 +311,7 @@ static int tmpl_compare_text(const void *a, const void *b)
                   (*(const struct gt_value *const *)b)->s);
 }
 
-/* Stable insertion sort. */
+/* Sorts a list by the member `by`, with a stable insertion sort. */
 void tmpl_sort_by(struct gt_value *list, const char *by)
 {
     for (size_t i = 1; i < list->n; i++) {
@@ -476,8 +477,8 @@ static const struct gt_func functions[] = {
 
 static const char *const denied[] = { "executeTemplate", "plugin", "writeToFile" };
 
-/* The libraries of a template. The object must stay at its address until the rendering
- * ends. */
+/* The function libraries and the context for parsing and rendering one template. Do not
+ * move this struct until the rendering ends. */
 struct reading {
     struct ctx x;
     struct gt_lib own, library, sprig;

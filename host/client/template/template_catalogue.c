@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Lets the function "service" read from catalogs other than Consul. The argument of
- * "service" is "tag.name". If `name` is a discovery plugin of the node, such as
+/* Lets the template function "service" read from catalogs other than Consul. The argument
+ * of "service" is "tag.name". If `name` is a discovery plugin of the node, such as
  * "kubernetes", then `tag` is the name of a service in that catalog. */
 #include "client/template/template_catalogue.h"
 

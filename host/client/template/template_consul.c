@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Template functions that read from Consul: keys, services, the catalog, and certificates
- * of the service mesh.
+/* Implements the template functions that read from Consul: keys, services, the catalog,
+ * and certificates of the service mesh.
  *
  * Each function requests a path of Consul's HTTP API. The answer is JSON, or null if the
  * object does not exist. Lists are sorted, independent of Consul's order. */
@@ -140,8 +140,8 @@ static const struct gt_value *kv_decode_value(struct nm_arena *a,
     return s;
 }
 
-/* Requests a key. Returns false if the function's argument is invalid. *ret is NULL until
- * there is an answer. */
+/* Requests a key from Consul's KV store. Returns false if the function's argument is
+ * invalid. *ret is NULL until there is an answer. */
 static bool kv_request(struct gt_call *c, const char *who, const char *extra,
                        const struct nm_value **ret)
 {
@@ -221,8 +221,9 @@ static const struct gt_value *kv_new_pair(struct nm_arena *a, const struct nm_va
     return p;
 }
 
-/* Returns the pairs below a prefix, without folders. If `only` is true, excludes pairs in
- * subfolders. If `safe` is true, waits for the first pair. */
+/* Returns the key-value pairs below a prefix, without the entries for folders. If `only`
+ * is true, excludes pairs in subfolders. If `safe` is true, waits until at least one pair
+ * exists. */
 static const struct gt_value *kv_list_pairs(struct gt_call *c, bool only, bool safe)
 {
     struct gt_value *l = gt_value_new(c->a, &pairs_type);
@@ -274,7 +275,7 @@ static const struct gt_value *kv_check_pairs(struct gt_call *c)
                      c->arg[0]->t->name);
 }
 
-/* Converts pairs to nested maps, by the parts of their keys. */
+/* Converts key-value pairs to nested maps, by splitting their keys at each "/". */
 const struct gt_value *tmpl_explode(struct gt_call *c)
 {
     struct gt_value *top = gt_value_new(c->a, &gt_t_map);
@@ -306,7 +307,8 @@ const struct gt_value *tmpl_explode(struct gt_call *c)
     return l ? top : NULL;
 }
 
-/* Returns a map of folders, each with a map of its pairs. */
+/* Groups key-value pairs by the first folder in their keys. Returns a map from each
+ * folder to a map of its pairs. */
 const struct gt_value *tmpl_by_key(struct gt_call *c)
 {
     static const struct gt_type inner = { .name = "map[string]*dependency.KeyPair",
@@ -489,8 +491,8 @@ health_service(struct nm_arena *a, const struct nm_value *entry, const char *sta
     return v;
 }
 
-/* Returns the first unknown word of a filter, or NULL. *ret_in is true if the filter
- * includes the status. */
+/* Parses a comma-separated filter of health statuses. Returns the first unknown word, or
+ * NULL. Sets *ret_in to true if the filter accepts `status`. */
 static const char *health_check_filter(struct nm_arena *a, const char *filter,
                                        const char *status, bool *ret_in)
 {

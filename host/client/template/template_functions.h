@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Template functions that are defined outside template.c, which contains the table of all
- * functions. */
+/* Declares the template functions that are defined outside template.c, and their helpers.
+ * template.c contains the table of all functions. */
 #ifndef CLIENT_TEMPLATE_FUNCTIONS_H
 #define CLIENT_TEMPLATE_FUNCTIONS_H
 

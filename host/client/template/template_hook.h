@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The templates of one task: state that hook_template.c and template_watch.c share. */
+/* Defines the state of one task's templates, which hook_template.c and template_watch.c
+ * share. */
 #ifndef CLIENT_TEMPLATE_HOOK_H
 #define CLIENT_TEMPLATE_HOOK_H
 
@@ -55,8 +56,9 @@ void template_repeat_secrets(struct taskrun *t);
 /* Renders again, because requested data has arrived or changed. */
 void template_changed(struct templates *s);
 
-/* Each round marks the data that its templates request. template_watch_end() stops the
- * watches of all other data. (template_watch.c) */
+/* Call template_watch_begin() before rendering all templates, and template_watch_end()
+ * afterward. The latter stops watching the data that no template requested in between.
+ * (template_watch.c) */
 void template_watch_begin(struct templates *s);
 void template_watch_end(struct templates *s);
 void template_watch_stop(struct templates *s);
@@ -73,13 +75,13 @@ void template_mark_known(struct taskrun *t); /* the program has read the current
 /* Records the current version of one file, so that its change is handled only once. */
 void template_mark_handled(struct templates *s, const struct template_file *f);
 
-/* Returns true if the file is pinned: its changes replace the allocation, and the task
- * has already started with this file. A pinned file is not rewritten when its data
- * changes. */
+/* Returns true if the file is pinned: a change of the file replaces the allocation, and
+ * the task has already started with this file. A pinned file is not rewritten when its
+ * data changes. */
 bool template_is_pinned(const struct templates *s, const struct template_file *f);
 
-/* Returns the mounts of the task, and those for templates that are written outside the
- * task's own folders. (template_mounts.c) */
+/* Returns the mounts of the task, plus a mount for each template whose destination is
+ * outside the task's own folders. (template_mounts.c) */
 nm_list template_mounts(struct taskrun *t, const struct tenv *e, struct nm_arena *a);
 
 /* Adds an event, once, if a template wrote "<no value>" although its source does not

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Template functions that read secrets: secret, secrets, and pkiCert. The results have
- * the same members as in consul-template, whichever plugin they come from. */
+/* Implements the template functions that read secrets: secret, secrets, and pkiCert. The
+ * results have the same members as in consul-template, whichever plugin they come from.
+ */
 #include "client/template/template_functions.h"
 
 static const struct gt_type secret_type = { .name = "*dependency.Secret",

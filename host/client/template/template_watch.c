@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Watches the data that templates read. Each variable, list or service is a blocking
- * query, which is repeated with the index of the last answer as long as a template uses
- * it. */
+/* Watches the data that templates read. Each variable, list or service is read with a
+ * blocking query. The query is repeated with the index of the last answer as long as a
+ * template uses the data. */
 #include "base/backoff.h"
 #include "base/crypto/secret.h"
 #include "base/text/url.h"
@@ -194,8 +194,8 @@ static bool text_equals_without_numbers(const char *a, const char *b)
     }
 }
 
-/* Stores an error, or NULL after a success. Logs it and returns true if the reason is
- * new. */
+/* Stores the reason of a failed read; pass NULL after a success. If the reason differs
+ * from the previous one, logs it and returns true. */
 static bool dep_set_error(struct template_dep *d, const char *reason)
 {
     _cleanup_free_ char *before = nm_take(&d->why);
@@ -225,7 +225,8 @@ static void dep_retry(struct template_dep *d, const char *reason)
     env_timer(d->s->t->a->c->env, &d->retry, wait, dep_request, d);
 }
 
-/* Sets the current value in arena `a`; NULL: it does not exist. May free d. */
+/* Stores the value `v`, and takes ownership of its arena `a`. `v` is NULL if the object
+ * does not exist. May free d. */
 static void dep_set_value(struct template_dep *d, struct nm_arena *a, struct nm_value *v)
 {
     bool changed = v ? !d->value || !nm_value_equal(v, d->value) : d->value != NULL;
@@ -630,8 +631,9 @@ void template_schedule_missing_report(struct templates *s)
                   templates_report_missing, s);
 }
 
-/* In Go's templates a missing member is not an error. Without this event, the task would
- * silently start with "<no value>" in its file. */
+/* Reports "<no value>" in a task event, because a missing member is not an error in Go's
+ * templates. Without this event, the task would silently start with "<no value>" in its
+ * file. */
 void template_report_no_value(struct templates *s, struct template_file *f,
                               const struct nm_buf *out)
 {

@@ -259,7 +259,8 @@ static void host_volume_add(struct client *c, struct rpc_call *call, const char 
     host_volume_reply(call, path, bytes);
 }
 
-/* Returns true if the volume does not exist yet. Otherwise answers the request. */
+/* Returns true if the request is valid and the volume does not exist yet. Otherwise
+ * answers the call and returns false. */
 static bool host_volume_check_new(struct client *c, struct rpc_call *call)
 {
     const struct nm_client_host_volume_request *rq = call->req;
@@ -314,7 +315,8 @@ static bool text_is_id(const char *s)
     return nm_empty(s) || (nm_parse_u64(s, &u) == 0 && u < UINT32_MAX);
 }
 
-/* Handles the answer of the program. `path` is the new volume. */
+/* Handles the result of the plugin program's "create". `path` is the path of the new
+ * volume. */
 static void host_volume_on_program_created(const struct nm_error *e, const char *path,
                                            int64_t bytes, void *arg)
 {

@@ -3,7 +3,7 @@
  *
  * Each plugin is probed every PROBE_INTERVAL_NS, more often while it is unhealthy. If a
  * plugin's task has terminated, the node still reports the plugin, as unhealthy, because
- * volumes depend on the plugin's return. */
+ * its volumes cannot be used until the plugin runs again. */
 #include "client/volumes/storage.h"
 
 #include <unistd.h>
@@ -349,8 +349,8 @@ int64_t volume_parse_access(const char *mode)
     return NOMAD_ACCESS_ANY;
 }
 
-/* The path contains a digest of external_id, because the ID can be long and contain
- * slashes. */
+/* Returns a path that contains a digest of external_id instead of the ID itself, because
+ * the ID can be long and contain slashes. */
 const char *volume_mount_subpath(struct nm_arena *a, const char *external_id,
                                  bool read_only, const char *attachment,
                                  const char *access)

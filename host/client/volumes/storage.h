@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Storage plugins of this node, and the volumes of its allocations:
+/* Declares the functions for the storage (CSI) plugins of this node, and for the volumes
+ * of its allocations:
  *
  *   storage.c ........ finds the plugins (tasks with a csi_plugin block, and plugins that
  *                      manage volumes themselves), and describes them for the servers
@@ -57,8 +58,8 @@ struct plugin *storage_plugin(const struct storage *s, struct nm_error *reterr);
 
 /* Converts a mode such as "single-node-writer" to the number in nomad/storage.h. */
 int64_t volume_parse_access(const char *mode);
-/* Returns the path of a mount relative to the plugin's root, which depends on how the
- * volume is used. In arena `a`. */
+/* Returns the path of a mount relative to the plugin's root, in arena `a`. The path
+ * depends on how the volume is used. */
 const char *volume_mount_subpath(struct nm_arena *a, const char *external_id,
                                  bool read_only, const char *attachment,
                                  const char *access);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Decides which large requests are decoded (rpc/admission.h): only those of callers that
- * have any right in this cluster. authorize.c checks later whether the caller has the
- * right that the method requires.
+/* Decides whether a large RPC request is decoded (rpc/admission.h): only if its caller
+ * has at least one right in this cluster. authorize.c checks later whether the caller has
+ * the right that the method requires.
  *
  *   caller or method      decision
  *   --------------------------------------------------------------------------------

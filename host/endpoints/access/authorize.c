@@ -5,10 +5,10 @@
  *
  *   [Z1] Calls of a node need that node's identity: its SecretID, or the JWT that the
  *        server signed for it. This holds without access control, too. The objects that
- *        they name must belong to the node (column whose).
+ *        these calls name must belong to the node (column `whose` of the method's row).
  *
  *   [Z2] The caller needs the method's capability in the namespace of every object that
- *        the request names, whatever the namespace of the request is (column names).
+ *        the request names, whatever the namespace of the request is (column `names`).
  *        Unknown IDs are accepted here: the method reports that the object does not
  *        exist. Without this column, the method looks only in the request's namespace.
  *
@@ -241,9 +241,9 @@ static bool is_request_namespace(const char *text, void *arg)
     return false;
 }
 
-/* Checks that an object which the method looks up in the request's namespace does not
- * name a different namespace. This holds for every caller, also with a management token.
- */
+/* Fails if the request contains an object whose namespace differs from the request's
+ * namespace (RPC_NAMED_SAME_NS). This check applies to every caller, even with a
+ * management token. */
 static int call_check_same_namespace(const struct srv_call *c, struct nm_error *e)
 {
     const struct rpc_method *m = c->rpc->method;

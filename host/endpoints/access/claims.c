@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Fills in the claims of workload identities: those that identify the workload, and the
- * extra claims that the namespace and the servers' configuration define.
+/* Fills in the claims of workload identities: the standard claims about the workload, and
+ * the extra claims that the namespace and the servers' configuration define.
  *
  * A job only selects among the optional claims of its namespace. It never writes values,
  * because services that verify the token trust that the operator has defined them. Claims

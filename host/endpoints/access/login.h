@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Logins with an authentication method: the functions that rpc_acl_login.c (JSON Web
- * Tokens, binding rules) and rpc_acl_oidc.c (OIDC providers) share. */
+/* Declares the functions for logins with an authentication method, which rpc_acl_login.c
+ * (JSON Web Tokens, binding rules) and rpc_acl_oidc.c (OIDC providers) share. */
 #ifndef ENDPOINTS_ACCESS_LOGIN_H
 #define ENDPOINTS_ACCESS_LOGIN_H
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Asks the admission policy of the operator about a call before its method runs
- * (nomad/policy.h, policy.tbl.h).
+/* Asks the operator's admission policy to accept, change or refuse an RPC call before its
+ * method runs (nomad/policy.h, policy.tbl.h).
  *
  *   authorized -> policy -> refused: 403 with all reasons
  *                        -> changed: the method gets the changed job
@@ -78,7 +78,8 @@ static const char *object_encode_json(struct srv_call *c, const struct nomad_sch
     return text;
 }
 
-/* Adds the job with its defaults and its stored version. For other methods, adds the
+/* Sets the object that the policy examines. For a request with a job, this is the job
+ * with its defaults, and `before` is the stored job. For other requests, it is the
  * request without its token. */
 static void question_set_object(struct srv_call *c, struct policy_question *q)
 {

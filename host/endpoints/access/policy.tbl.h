@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Methods that an admission policy can refuse: P(method, operation), with the operations
- * of nomad/policy.h. A plan is checked like the registration that it previews. */
+/* Lists the RPC methods that an admission policy can refuse: P(method, operation), with
+ * the operations of nomad/policy.h. A plan is checked like the registration that it
+ * previews. */
 P(job_register, "job.register")
 P(job_plan, "job.register")
 P(job_dispatch, "job.dispatch")

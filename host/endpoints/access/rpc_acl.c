@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Methods ACL.*: policies (docs/internals/servers.md, "Rights"; matches recorded answers
- * of Nomad 2.0.5). */
+/* Implements the RPC methods ACL.* that read and change ACL policies
+ * (docs/internals/servers.md, "Rights"; matches recorded answers of Nomad 2.0.5). */
 #include "acl/acl.h"
 #include "endpoints/internal.h"
 #include "rules/rules.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Methods ACL.*: authentication methods, and the binding rules that assign policies and
- * roles to the users of these methods (docs/internals/servers.md, "Rights"). The login
- * itself is in rpc_acl_login.c. */
+/* Implements the RPC methods ACL.* for authentication methods, and for the binding rules
+ * that assign policies and roles to users who log in (docs/internals/servers.md,
+ * "Rights"). The login itself is in rpc_acl_login.c. */
 #include "acl/acl.h"
 #include "endpoints/access/oidc_assertion.h"
 #include "rules/rules.h"

@@ -649,7 +649,7 @@ static void oidc_complete_auth(struct srv_call *c)
     s = sign_in_new(c, m);
     s->opened = nm_map_del(srv_methods(c->s)->opened, in->client_nonce);
     if (nm_empty(m->config->oidc_discovery_url))
-        /* reports the missing setting */
+        /* without a discovery URL, this call fails the login with the right error */
         oidc_fetch_discovery(s, oidc_on_discovery_for_code);
     else if (!s->opened || s->opened->until < srv_now(c))
         sign_in_fail(s, 500, "no OIDC request found for client nonce");

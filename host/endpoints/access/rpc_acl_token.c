@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Methods ACL.*: tokens, the bootstrap token, and one-time tokens
+/* Implements the RPC methods ACL.* for tokens, the bootstrap token, and one-time tokens
  * (docs/internals/servers.md, "Rights"; matches recorded answers of Nomad 2.0.5). */
 #include <fcntl.h>
 
@@ -260,8 +260,8 @@ static bool acl_token_is_imported(const struct srv_call *c, const struct nm_acl_
            !store_node_by_secret(srv_store(c), t->secret_id);
 }
 
-/* Keeps the members of a stored token that cannot change. Adds a message to `invalid` for
- * each one that the request tries to change. */
+/* Copies the members that cannot change from the stored token `old` to `t`. Adds a
+ * message to `invalid` for each such member that the request tries to change. */
 static void acl_token_keep_fixed(struct srv_call *c, struct nm_acl_token *t,
                                  const struct nm_acl_token *old, nomad_strings *invalid)
 {

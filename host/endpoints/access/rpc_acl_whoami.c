@@ -97,8 +97,8 @@ static struct nm_identity_claims *identity_claims_new(struct nm_arena *a,
     return c;
 }
 
-/* Sets the identity without access control: only tokens that the servers have signed are
- * resolved. */
+/* Sets the caller's identity when access control is disabled. Only tokens that the
+ * servers have signed are resolved. */
 static void identity_resolve_without_acl(struct srv_call *c,
                                          struct nm_authenticated_identity *id)
 {
@@ -205,8 +205,8 @@ static void acl_allows_reply(struct srv_call *c)
     struct nm_error e = { 0 };
     struct srv_who caller;
 
-    /* The caller is checking the token for its holder, so return the reason why the token
-     * is invalid. */
+    /* The caller checks this token on behalf of the user who presented it, so return the
+     * reason why the token is invalid. */
     if (c->caller.anonymous && !nm_empty(c->q->auth_token) &&
         srv_resolve_token(c->s, c->q->auth_token, c->a, &caller, &e) < 0) {
         if (e.code == -ESTALE)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Methods Authority.*: certificates of tasks (server/state/authority.h). The first
- * request of a node creates the certificate authority, so a cluster that uses no
- * certificates stores no authority. */
+/* Implements the RPC methods Authority.*, which issue the certificates of tasks
+ * (server/state/authority.h). The first request of a node creates the certificate
+ * authority, so a cluster that uses no certificates stores no authority. */
 #include "endpoints/internal.h"
 
 bool srv_check_mesh_support(struct srv_call *c)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Methods Keyring.*: root keys, and their rotation by the leader
- * (docs/internals/servers.md, "Identities").
+/* Implements the RPC methods Keyring.* for root keys, and the rotation of these keys by
+ * the leader (docs/internals/servers.md, "Identities").
  *
  *   prepublished --publish time--> active --rotation--> inactive --unused, old--> deleted
  *                                         --full rotation--> rekeying --> inactive
@@ -118,7 +118,8 @@ static size_t root_key_count_secrets(struct server *s, const char *key_id)
     return n;
 }
 
-/* Returns true if the key encrypts an earlier value that auto_revert can restore. */
+/* Returns true if the key encrypts an earlier value of a variable that auto_revert can
+ * restore. */
 static bool root_key_encrypts_kept_value(struct server *s, const char *key_id)
 {
     struct store_iter it =
@@ -151,8 +152,9 @@ static bool root_key_is_used(struct server *s, const char *key_id)
            root_key_encrypts_kept_value(s, key_id);
 }
 
-/* Encrypts the variables of a rekeying key with the active key. When no variable is left,
- * marks the old key as inactive. */
+/* Re-encrypts, with the active key, the variables that are still encrypted with `key`,
+ * which is in the state "rekeying". When no variable is left, marks the old key as
+ * inactive. */
 static void root_key_replace(struct server *s, const struct nm_wrapped_root_keys *key)
 {
     struct store_iter it = store_variables(server_store(s), NULL, NULL);

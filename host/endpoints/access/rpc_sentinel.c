@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Methods Sentinel.*: policies of the cluster that decide about jobs.
+/* Implements the RPC methods Sentinel.* for the stored policies that accept or reject
+ * jobs and volumes.
  *
  *   apply    -> the plugin of the policy's language checks the text -> log entry
  *   a job is registered, planned, scaled or reverted, or a volume is created
@@ -90,7 +91,7 @@ static void sentinel_get(struct srv_call *c)
 }
 
 /* ---- writes ------------------------------------------------------------------------ */
-/* The requests about which the policies of a scope decide. */
+/* Maps each RPC method to the scope of the policies that check its requests. */
 static const struct {
     enum rpc_method_id id;
     const char *scope;

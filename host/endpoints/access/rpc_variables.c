@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Methods Variables.*: small encrypted maps under a path, with compare-and-set and locks
- * (docs/internals/servers.md, "Variables").
+/* Implements the RPC methods Variables.* for small encrypted maps under a path, with
+ * compare-and-set and locks (docs/internals/servers.md, "Variables").
  *
  * Items are encoded as JSON and encrypted with the active root key before they are
  * written to the log. Whether a write succeeds is decided when it is applied (fsm). The
@@ -119,9 +119,9 @@ static int variable_decrypt_items(struct srv_call *c,
                : 0;
 }
 
-/* Returns the lock only for management tokens: any caller with the lock's ID can write to
- * the variable and release the lock. The holder gets the ID when it acquires and renews
- * the lock. */
+/* Returns the variable's lock if the caller has a management token, and otherwise NULL.
+ * The lock is hidden because any caller with the lock's ID can write to the variable and
+ * release the lock. The holder gets the ID when it acquires and renews the lock. */
 static struct nm_variable_lock *variable_view_lock(struct srv_call *c,
                                                    const struct nm_variable_encrypted *v)
 {
@@ -217,7 +217,8 @@ static void variable_list(struct srv_call *c)
     srv_read(c, &r->meta, variable_watch_list, variable_run_list);
 }
 
-/* Returns the value that replaces `v` for the caller, or NULL. */
+/* Returns the previous value of `v` if the caller's job has reverted the rollout of the
+ * current value. Otherwise returns NULL. */
 static const struct nm_kept_variable *
 variable_find_substitute(struct srv_call *c, const struct nm_variable_encrypted *v)
 {
@@ -239,7 +240,7 @@ variable_find_substitute(struct srv_call *c, const struct nm_variable_encrypted 
 }
 
 /* Returns the variable as the caller sees it. A task whose job has reverted the rollout
- * of the current value gets the previous one (kept_variables.c). */
+ * of the current value gets the previous value (kept_variables.c). */
 static const struct nm_variable_encrypted *
 variable_for_caller(struct srv_call *c, const struct nm_variable_encrypted *v)
 {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Checks what the jobs and volumes of a namespace can use: task drivers, network modes,
- * node pools, and clusters of Vault and Consul. */
+/* Checks that jobs and volumes use only the task drivers, network modes, node pools, and
+ * Vault and Consul clusters that their namespace allows. */
 #include "base/text/strings.h"
 #include "endpoints/job/job.h"
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Functions that the files of the methods Job.* share: admission of submitted jobs, and
- * registration, which Register, Revert and Scale have in common. */
+/* Declares the functions that the RPC methods Job.* share: the admission of submitted
+ * jobs, and the registration that Register, Revert and Scale use. */
 #ifndef ENDPOINTS_JOB_JOB_H
 #define ENDPOINTS_JOB_JOB_H
 
@@ -55,18 +55,19 @@ struct job_checked {
 /* Returns true if checking or encoding the job takes longer than a loop iteration should:
  * it has many groups and tasks, or much text. */
 bool job_is_large(const struct nm_job *j);
-/* Completes and validates a job. Returns true if the result is complete. For a large job
- * it returns false; a worker thread then does the work and `done` is called. `in` is not
- * changed. `ret` must live as long as the call; the results are in the call's memory. */
+/* Adds defaults to a job and validates it. Returns true if `ret` is already filled in.
+ * For a large job, returns false; a worker thread then does the work, and `done` is
+ * called afterward. `in` is not changed. `ret` must live as long as the call; the results
+ * are in the call's memory. */
 bool job_validate_start(struct srv_call *c, const struct nm_job *in,
                         struct job_checked *ret, void (*done)(struct srv_call *c));
 /* Like job_validate_start(), for the job as it runs in this region. Check the result with
  * job_set_admission_error(). */
 bool job_admit_start(struct srv_call *c, const struct nm_job *in, struct job_checked *ret,
                      void (*done)(struct srv_call *c));
-/* Compares a job with the stored one and sets *ret_same. Returns true if the result is
- * complete. For a large job it returns false; a worker thread then does the work and
- * `done` is called. `ret_same` must be valid as long as the call. */
+/* Compares a job with the stored one and sets *ret_same. Returns true if *ret_same is
+ * already set. For a large job, returns false; a worker thread then does the work, and
+ * `done` is called afterward. `ret_same` must be valid as long as the call. */
 bool job_compare_start(struct srv_call *c, const struct nm_job *old,
                        const struct nm_job *j, bool *ret_same,
                        void (*done)(struct srv_call *c));
@@ -87,8 +88,8 @@ void job_set_scaling_policy_ids(struct srv_call *c, struct nm_job *j,
                                 const struct nm_job *old);
 /* Returns "2 warnings:\n\n* a\n* b", or "". */
 char *job_format_warnings(struct nm_arena *a, const nomad_strings *w);
-/* Return true if the request is allowed. Otherwise answer the call with an error, and
- * return false. */
+/* These functions return true if the request is allowed. Otherwise they answer the call
+ * with an error and return false. */
 bool job_check_registration_enabled(struct srv_call *c);
 bool job_check_eval_priority(struct srv_call *c, int64_t priority);
 /* Returns a copy of the submitted source of the job. Returns NULL and adds a warning if
@@ -118,8 +119,8 @@ void job_keep_template_versions(struct nm_job *j, const struct nm_job *old);
 void job_roll_out_templates(struct srv_call *c);
 
 /* ---- job_deregister.c -------------------------------------------------------------- */
-/* Stops or purges the job. If it has many allocations, several log entries change them
- * first. */
+/* Stops or purges the job. If it has many allocations, first deletes or marks the
+ * allocations in several log entries (job_deregister.c). */
 void job_deregister_in_parts(struct srv_call *c, const struct nm_job *j,
                              struct nm_job_deregister_request *req,
                              void (*done)(struct srv_call *c, uint64_t index,
@@ -136,8 +137,8 @@ void job_check_order(struct srv_call *c, const struct nm_job *j, nomad_strings *
  * warnings for settings that contradict those of other services. */
 void job_check_ingress(struct srv_call *c, const struct nm_job *j, nomad_strings *errors,
                        nomad_strings *warnings);
-/* Removes the names of nodes from a start order (NULL: none) if the caller may not read
- * them. */
+/* Removes the names of nodes from a start order (NULL: none) if the caller has no right
+ * to read nodes. */
 void job_order_hide_nodes(struct srv_call *c, struct nm_job_order *order);
 
 /* ---- methods that rpc_job_version.c registers -------------------------------------- */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Admission of submitted jobs: the steps that a job passes before it is proposed, in
- * Nomad's order.
+/* Admits submitted jobs: adds defaults and validates each job before it is written to the
+ * log, with the steps in Nomad's order.
  *
  *   set defaults, create missing ports
  *   -> add implied constraints, identities and the node pool
@@ -278,8 +278,9 @@ struct admission {
     void (*done)(struct srv_call *c);
 };
 
-/* Returns the memory size of the object from which the job was decoded. The job itself
- * can be a shallow copy, but its groups are not. */
+/* Returns the size of the arena into which the job was decoded. The arena is found
+ * through the first group, because the job itself can be a shallow copy in another arena.
+ */
 static size_t job_get_memory_size(const struct nm_job *j)
 {
     const void *part = j->task_groups.n ? j->task_groups.v[0] : j;
@@ -590,7 +591,8 @@ static void task_set_policy_ids(struct srv_call *c, const struct nm_job *j,
     }
 }
 
-/* Scaling policies of groups and tasks keep their IDs in all versions of the job. */
+/* Sets the IDs of the scaling policies of groups and tasks. A policy keeps its ID in all
+ * versions of the job. */
 void job_set_scaling_policy_ids(struct srv_call *c, struct nm_job *j,
                                 const struct nm_job *old)
 {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Method Job.Explain: which nodes can run a group of a stored job, and why the others
- * cannot. The scheduler runs as for Job.Plan, and nothing is stored. */
+/* Method Job.Explain: reports which nodes can run a group of a stored job, and why the
+ * other nodes cannot. The scheduler runs as for Job.Plan, and nothing is stored. */
 #include "endpoints/job/job.h"
 
 #include "acl/acl.h"

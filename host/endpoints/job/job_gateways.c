@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Lets the agent write the configuration of gateways before their job is stored. If the
- * catalog rejects the configuration, the registration of the job fails, because the
- * gateway would run without it. */
+/* Lets the agent write the configuration of service mesh gateways to the catalog before
+ * their job is stored. If the catalog rejects the configuration, the registration of the
+ * job fails, because the gateway would run without it. */
 #include "endpoints/job/job.h"
 
 struct gateways_written {

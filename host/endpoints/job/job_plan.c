@@ -91,7 +91,7 @@ static const char *task_diff_get_annotation(const struct nm_task_diff *t,
                                           : "forces in-place update";
 }
 
-#define NOTES_PART 128u /* groups between two pauses */
+#define NOTES_PART 128u /* groups to annotate between two pauses */
 
 static void job_diff_annotate(struct nm_arena *a, struct nm_job_diff *d,
                               const struct nm_plan_annotations *plan,

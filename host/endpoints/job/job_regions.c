@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Methods Job.* for jobs that run in several regions.
+/* Registers and stops jobs that run in several regions, for the RPC methods Job.*.
  *
  *   Register -> ask all other regions whether they accept the job, and for its next
  *               version; if one refuses or is unreachable, the call fails without changes

@@ -57,7 +57,8 @@ static void retry_add_alloc(struct srv_call *c, struct retry *r,
     t->force_reschedule = true;
     NM_SET(nm_desired_transition, t, force_reschedule);
     /* A sysbatch job reruns failed allocations only if both force_reschedule and
-     * reschedule are set. A job without a start order behaves as in Nomad. */
+     * reschedule are set. For a job without a start order, only force_reschedule is set,
+     * as in Nomad. */
     if (nm_streq(r->j->type, "sysbatch") && nm_job_has_order(r->j)) {
         t->reschedule = true;
         NM_SET(nm_desired_transition, t, reschedule);
@@ -71,7 +72,7 @@ static void retry_propose_last(struct srv_call *c, struct retry *r)
 
     c->state = r->state;
     nm_list_push(c->a, &r->req->evals, r->eval);
-    if (r->all || r->req->allocs.n) { /* the command decides which event is published */
+    if (r->all || r->req->allocs.n) { /* the two commands publish different events */
         srv_propose(c, FSM_alloc_desired_transition, r->req, r->done);
         return;
     }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Functions for jobs that run in several regions, shared by registration and rollouts. */
+/* Declares the functions that register and stop jobs in several regions, which
+ * registration and rollouts share. */
 #ifndef ENDPOINTS_JOB_ROLLOUT_H
 #define ENDPOINTS_JOB_ROLLOUT_H
 
@@ -31,8 +32,8 @@ void rpc_rollout_init(struct server *s);
  * belongs, or NULL. */
 void job_register_in_region(struct srv_call *c, const struct nm_job_register_request *in,
                             const struct nm_rollout *r);
-/* The result of a registration that is only previewed. `done` is called exactly once,
- * immediately if the job is small. */
+/* The result of job_preview_registration(), which stores nothing. That function calls
+ * `done` exactly once; for a small job, before it returns. */
 struct job_trial {
     uint64_t version;
     bool changes;

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Methods Deployment.*: reads, and changes by users (docs/internals/servers.md,
- * "Deployments"). Automatic changes are in server/deployment/deploy.c. */
+/* Implements the RPC methods Deployment.*, with which users read and change deployments
+ * (docs/internals/servers.md, "Deployments"). Automatic changes are in
+ * server/deployment/deploy.c. */
 #include "endpoints/internal.h"
 
 /* ---- reads ------------------------------------------------------------------------- */
@@ -240,8 +241,8 @@ static void deployment_promote(struct srv_call *c)
     srv_propose(c, FSM_deployment_promote, req, deployment_on_updated);
 }
 
-/* Only deployments of jobs in several regions can be blocked: they wait for the other
- * regions. */
+/* Unblocks a deployment. Only the deployments of jobs in several regions can be blocked,
+ * while they wait for the other regions. */
 static void deployment_unblock(struct srv_call *c)
 {
     const struct nm_deployment_unblock_request *in = c->req;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Methods Eval.*: reads, counting, and deletion while the evaluation broker is paused. */
+/* Implements the RPC methods Eval.*, which read and count evaluations, and delete them
+ * while the evaluation broker is paused. */
 #include "endpoints/internal.h"
 
 /* ---- one evaluation ---------------------------------------------------------------- */

@@ -123,7 +123,8 @@ static void group_keep_resources(struct srv_call *c, struct nm_task_group *g,
     }
 }
 
-/* Keeps scaled counts and resources if the caller requests it. */
+/* Copies the group counts and the task resources from the stored job, if the request sets
+ * preserve_counts or preserve_resources respectively. */
 static void job_keep_scaled_values(struct srv_call *c,
                                    const struct nm_job_register_request *in,
                                    struct nm_job *j, const struct nm_job *old)
@@ -150,7 +151,7 @@ static void job_keep_scaled_values(struct srv_call *c,
 
 /* Evaluates an unchanged job, and reschedules failed allocations that would not be
  * rescheduled automatically: users register a job again to make it run. (Nomad only
- * evaluates the job, so that it stays dead.) */
+ * evaluates the job, so in Nomad the job stays dead.) */
 static void registration_evaluate_unchanged(struct srv_call *c, const struct nm_job *old)
 {
     struct registration *g = c->state;
@@ -374,8 +375,8 @@ static void job_deregister_in_region(struct srv_call *c)
     req->submit_time = srv_now(c);
     req->eval = NULL;
     if (job_has_allocations_of_its_own(j)) {
-        /* The type is "service" for all jobs, as in Nomad: stopping does not depend on
-         * it. */
+        /* The evaluation has the type "service" for all jobs, as in Nomad, because all
+         * job types are stopped in the same way. */
         req->eval = srv_new_eval(c, j->namespace, "service",
                                  in->eval_priority > 0 ? in->eval_priority : j->priority,
                                  "job-deregister", j->id, 0);

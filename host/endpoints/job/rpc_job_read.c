@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Methods Job.* that read: one job, the list, and the objects that belong to a job. */
+/* Implements the RPC methods Job.* that read a job, the list of jobs, or the objects that
+ * belong to a job. */
 #include "endpoints/job/job.h"
 
 static nm_list list_new_empty(struct srv_call *c)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Methods Job.Scale, ScaleStatus and Statuses.
+/* Implements the RPC methods Job.Scale, ScaleStatus and Statuses, which change the count
+ * of a group and report the status of jobs.
  *
  *   Scale  with a count:    log entries for the job, its evaluation and a scaling event
  *          without a count: only the event (an autoscaler reports what it observed) */
@@ -375,8 +376,8 @@ static void statuses_fill_job(struct srv_call *c, const struct nm_job *j,
         statuses_add_children(c, j, s);
 }
 
-/* Returns the row of a job: its allocations since it was created, and its latest
- * deployment. */
+/* Returns the entry of a job in the answer of Job.Statuses: the job's allocations,
+ * without those of a deleted job with the same ID, and its latest deployment. */
 static struct nm_job_statuses_job *statuses_make_job(struct srv_call *c,
                                                      const struct nm_job *j)
 {

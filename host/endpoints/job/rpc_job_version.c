@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Methods Job.* for versions: list with differences, submitted source, revert, stability
- * and tags (docs/internals/servers.md, "Deployments"). */
+/* Implements the RPC methods Job.* that list, compare, revert and tag job versions, mark
+ * them stable, and return their submitted source (docs/internals/servers.md,
+ * "Deployments"). */
 #include "endpoints/job/rollout.h"
 #include "rules/rules.h"
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Methods Recommendation.*: proposals for the CPU and the memory of tasks.
+/* Implements the RPC methods Recommendation.* for suggested CPU and memory values of
+ * tasks.
  *
  * The leader (server/scaling/task_size.c) or an autoscaler creates them. A task has at
  * most one recommendation for each resource; a newer one replaces it.

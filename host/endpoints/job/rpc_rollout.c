@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Methods about jobs that run in several regions, for the other regions.
+/* Implements the RPC methods with which other regions query this region's state of a job
+ * that runs in several regions.
  *
  *   Region.RolloutStatus  the progress of this region with the deployment; a blocking
  *                         query (server/deployment/rollout.c)
@@ -64,7 +65,8 @@ static void rollout_get_status(struct srv_call *c)
     srv_read(c, &r->meta, rollout_watch_status, rollout_run_status);
 }
 
-/* Returns true if every group of the job has its count of running allocations. */
+/* Returns true if every group of the job has as many running allocations as its count
+ * requires. */
 static bool job_is_complete(const struct store *s, const struct nm_job *j)
 {
     const struct nm_job_summary *summary = store_summary(s, j->namespace, j->id);

@@ -140,7 +140,8 @@ static void resources_add(struct nm_arena *a, struct nm_resources *sum,
     networks_append(a, &sum->networks, &r->networks);
 }
 
-/* Adds the devices by name and count. Only the total of the allocation lists them. */
+/* Appends the name and instance count of each device in `from` to `to`. The older forms
+ * list devices only in the allocation's total, not for each task. */
 static void devices_append_counts(struct nm_arena *a, nm_list *to, const nm_list *from)
 {
     for (uint32_t i = 0; i < from->n; i++) {
@@ -276,8 +277,8 @@ static int alloc_run_get_many(struct srv_call *c, struct nm_error *e)
     return 0;
 }
 
-/* Returns true if neither the task nor another system gets the token: the task's client
- * uses the token for requests to the servers. */
+/* Returns true if the token of this identity is given neither to the task nor to another
+ * system. Only the Nomad client uses it, for requests to the servers. */
 static bool identity_is_for_servers_only(const struct nm_workload_identity *id)
 {
     return !id->env && !id->file && nm_empty(id->filepath) && id->audience.n <= 1 &&
@@ -508,8 +509,8 @@ static void signing_watch(struct srv_call *c, struct store_watch *w)
     store_watch_table(w, STORE_ALLOCS);
 }
 
-/* Blocks until this server's table of allocations is as new as the node's index, because
- * this server can lag behind. */
+/* Blocks until this server's table of allocations has reached the index that the node
+ * sent, because this server can lag behind the leader. */
 static int signing_run(struct srv_call *c, struct nm_error *e)
 {
     const struct nm_alloc_identities_request *in = c->req;
@@ -576,7 +577,8 @@ alloc_make_stop_transition(struct srv_call *c, const struct nm_alloc_stop_reques
     return t;
 }
 
-/* Checks that the scheduler will replace the allocation if a user requests it. */
+/* Checks a user's request to retry a failed allocation. Returns an error if the scheduler
+ * would not replace the allocation. */
 static int alloc_check_retry(struct srv_call *c, const struct nm_alloc *a,
                              struct nm_error *e)
 {

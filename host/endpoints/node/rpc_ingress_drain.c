@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The method Ingress.Drain: answers when no proxy sends new requests to an allocation.
+/* The method Ingress.Drain, which waits until all ingress proxies have stopped sending
+ * new requests to an allocation.
  *
  * With each Ingress.View, a proxy reports the index of the routes that it has loaded.
  * Only the leader's memory has these indexes. A new leader learns them at once, because
@@ -9,7 +10,8 @@
 
 /* Longest wait of a call. The client then repeats the call, and so finds a new leader. */
 #define WAIT_MAX_NS (5 * NM_SECOND)
-/* Reports of proxies within this time cause one check of all calls. */
+/* All reports that proxies send within this time cause only one check of the waiting
+ * calls. */
 #define CHECK_COALESCE_NS (20 * NM_MILLISECOND)
 #define SWEEP_MIN 64
 
@@ -148,7 +150,8 @@ static void drain_begin(struct srv_call *c)
     drains_schedule_check(d);
 }
 
-/* Removes the entries of proxies that have terminated, or all entries. */
+/* Removes the entries of terminated proxies from d->loaded. If `all` is true, removes
+ * every entry. */
 static void drains_remove_proxies(struct ingress_drains *d, bool all)
 {
     for (struct nm_map_iter i = { 0 }; nm_map_next(d->loaded, &i);) {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Methods Intention.* and Mesh.View: which services of the cluster's own mesh can connect
- * to which, and where their proxies are (docs/OWN_MESH.md).
+/* Methods Intention.* and Mesh.View: the rules that allow connections between services of
+ * the built-in mesh, and the addresses of their proxies (docs/OWN_MESH.md).
  *
  * An intention belongs to the namespace of its destination. Without an intention, a
  * service accepts the services of its own namespace and no others. */

@@ -411,8 +411,9 @@ static struct nm_node_event *node_make_event(struct srv_call *c, const char *mes
     return e;
 }
 
-/* Returns the ID of the key that signed the node's identity. The first node can register
- * before the first key exists. */
+/* Returns the key ID to store for the node's identity: the active key if `sign` is true
+ * or the node has no key ID, otherwise the stored ID. The result can be "", because the
+ * first node can register before the first key exists. */
 static const char *node_identity_get_key(struct srv_call *c, const struct nm_node *n,
                                          bool sign)
 {

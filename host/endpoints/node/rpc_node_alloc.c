@@ -65,8 +65,8 @@ static int client_allocs_run(struct srv_call *c, struct nm_error *e)
 
     if (nm_empty(in->node_id) || !n)
         return nm_fail(e, NM_EVALIDATION, "node not found");
-    /* The caller is authenticated. The secret is compared only for callers that used it
-     * as their token. */
+    /* The caller is already authenticated. Compare the secret ID in the request only if
+     * the caller used a secret ID as its token. */
     if (nm_is_uuid(c->q->auth_token) && !nm_streq(n->secret_id, in->secret_id))
         return nm_fail(e, NM_EVALIDATION, "node secret ID does not match");
     while (store_next(&all))
@@ -268,7 +268,8 @@ static void update_batch_add(struct update_batch *b, const struct nm_alloc *rep)
     copy->modify_time = now;
     copy->job = NULL;
     nm_list_push(b->a, &b->req->alloc, copy);
-    /* the future state, because the reschedule policy uses the task states */
+    /* Build the allocation as it will be after the report, because the reschedule policy
+     * uses the task states. */
     failed = *stored;
     failed.client_status = rep->client_status;
     failed.task_states = rep->task_states;
@@ -291,8 +292,8 @@ static struct update_batch *update_batch_get(struct server *s)
     return m->updates;
 }
 
-/* Adds reports to the batch, from position c->state on, and continues in the next loop
- * iteration. */
+/* Adds up to TAKE_MAX reports of the request to the open batch, starting at position
+ * c->state. If reports remain, continues in the next loop iteration. */
 static void node_update_alloc_continue(void *arg)
 {
     struct srv_call *c = arg;

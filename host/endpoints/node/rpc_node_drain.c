@@ -89,7 +89,9 @@ static const char *drain_get_message(const struct nm_node *n,
     return n->drain_strategy ? "Node drain strategy updated" : "Node drain strategy set";
 }
 
-/* Returns the token that the node stores as the author of its last drain, or NULL. */
+/* Returns the text that is stored as the author of the node's last drain, such as
+ * "token:<accessor ID>". Returns NULL if ACLs are enabled and the caller has no ACL
+ * token. */
 static const char *drain_get_accessor(struct srv_call *c)
 {
     if (!server_get_options(c->s)->acl_enabled)

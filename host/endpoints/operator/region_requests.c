@@ -2,7 +2,8 @@
 /* Sends a request to several regions in parallel. */
 #include "endpoints/internal.h"
 
-/* time after which a region counts as failed; the caller waits for all */
+/* A region that has not answered within this time counts as failed. The caller waits for
+ * all regions. */
 #define ANSWER_TIMEOUT_NS (15 * NM_SECOND)
 
 struct srv_regions {

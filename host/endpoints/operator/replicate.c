@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Replicates the objects that all regions share. They are written in the authoritative
- * region, and the leaders of the other regions copy them (replicated.tbl.h lists them).
+/* Replicates the objects that all regions share, such as ACL policies and namespaces.
+ * These objects are written in the authoritative region, and the leaders of the other
+ * regions copy them (replicated.tbl.h lists them).
  *
  *   Region.Differences, blocking -> equal checksums: wait for the next change
  *                                -> else: send the hashes of all rows of this region

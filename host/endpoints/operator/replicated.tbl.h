@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Objects that all regions share: K(member of nm_region_difference_response, table,
- * member that is the key, command that writes, command that deletes). The order matters:
- * roles refer to policies, binding rules to authentication methods.
+/* Lists the objects that are replicated from the authoritative region to all other
+ * regions. A row is K(member of nm_region_difference_response, table, member that is the
+ * key, command that writes, command that deletes). The order matters: roles refer to
+ * policies, binding rules to authentication methods.
  *
  * W(method) lists the methods that the authoritative region always answers. Writes of
  * global tokens go there, too (replicate.c). */

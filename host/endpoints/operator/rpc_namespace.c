@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Methods Namespace.* and NodePool.*. Texts and status codes match recorded answers of
- * Nomad. */
+/* Methods Namespace.* and NodePool.*: list, read, write and delete namespaces and node
+ * pools. Texts and status codes match recorded answers of Nomad. */
 #include "base/text/strings.h"
 #include "endpoints/job/job.h"
 #include "rules/rules.h"

@@ -204,8 +204,8 @@ static void autopilot_config_set(struct srv_call *c)
         srv_fail_http(c, 400, "missing autopilot configuration");
 }
 
-/* Lower bound of the contact threshold. Shorter gaps are normal: servers answer ten times
- * a second. */
+/* Lower bound for the time without an answer after which a server counts as out of
+ * contact. Shorter gaps are normal: servers answer ten times a second. */
 #define CONTACT_MIN NM_SECOND
 
 /* Returns whether a server has answered recently. Raft notices the death of a server some
@@ -283,8 +283,8 @@ static void operator_get_health(struct srv_call *c)
     srv_reply(c);
 }
 
-/* Sets *ret to the server that the request names. Returns its ID, or 0 if it does not
- * exist. */
+/* Finds the server that the request names by UUID or address, and copies it to *ret.
+ * Returns its Raft ID, or 0 if there is no such server. */
 static uint64_t raft_server_find(struct srv_call *c,
                                  const struct nm_raft_peer_request *in,
                                  struct consensus_server *ret)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Methods Search.*: by prefixes of IDs and names, or by any part of names
- * (docs/internals/servers.md, "Searches").
+/* Methods Search.*: find objects by a prefix of their ID or name, or by any part of their
+ * name (docs/internals/servers.md, "Searches").
  *
  * PrefixSearch returns at most 20 matches for each requested context. FuzzySearch finds a
  * text anywhere in the names of jobs and their parts, nodes and allocations. It reads a
@@ -194,9 +194,9 @@ static bool context_is_allowed(const struct srv_call *c, const struct context *x
     return acl_has_pools(c->caller.acl);
 }
 
-/* Returns true if the caller can see this object. The right of the context is required in
- * the object's namespace, because a search in "*" covers all namespaces. `ns` is NULL for
- * objects without a namespace. */
+/* Returns true if the caller can see this object. The right that the search context
+ * requires is checked in the object's own namespace, because a search in "*" covers all
+ * namespaces. `ns` is NULL for objects without a namespace. */
 static bool object_is_allowed(const struct srv_call *c, const struct context *x,
                               const void *row, const char *ns)
 {

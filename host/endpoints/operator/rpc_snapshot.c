@@ -70,7 +70,7 @@ static void snapshot_join_parts(struct server_snapshot *j)
 
 static void snapshot_free(struct server_snapshot *j)
 {
-    /* check first: without an armed timer, the server may already be freed */
+    /* Cancel the timer only if it is armed: otherwise j->s may already be freed. */
     if (j->timer.armed)
         env_timer_cancel(server_env(j->s), &j->timer);
     nm_list_del(&j->node);
@@ -216,7 +216,8 @@ static void snapshot_fail_restore(struct server_snapshot *j)
         srv_fail_http(c, 500, "failed to restore from snapshot: %s", j->e.what);
 }
 
-/* A worker thread frees the state, because this takes milliseconds for a large one. */
+/* Frees the state buffer. Runs on a worker thread, because freeing a large state takes
+ * milliseconds. */
 static void snapshot_run_free_state(void *arg)
 {
     nm_buf_done(&((struct server_snapshot *)arg)->state);

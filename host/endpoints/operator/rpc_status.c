@@ -9,7 +9,7 @@ static void status_ping(struct srv_call *c)
 }
 
 /* Answers the call if a leader is known. Otherwise calls `fill` again later, until the
- * time of the call is up. */
+ * call's deadline. */
 static void status_reply_with_leader(struct srv_call *c, void (*fill)(void *c))
 {
     struct nm_error e = { 0 };

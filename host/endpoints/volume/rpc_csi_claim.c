@@ -23,8 +23,8 @@ static void csi_claim_on_attached(void *arg, const struct nm_error *e, const voi
     struct srv_call *c = arg;
     struct nm_csi_volume_claim_response *r = c->resp;
 
-    /* One cause is a volume that is still attached to another node; the client then
-     * retries. */
+    /* The controller can fail because the volume is still attached to another node. In
+     * that case the error makes the client retry. */
     if (e) {
         srv_fail_http(
             c, 0, "controller publish: %s%s",

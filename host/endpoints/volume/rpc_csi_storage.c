@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Methods CSIPlugin.*, and requests that a plugin passes to the storage system. These
- * requests list all volumes of the storage, registered or not, or manage snapshots, which
- * are not part of the state. */
+/* Methods CSIPlugin.*, and the methods that list volumes or manage snapshots in the
+ * external storage system. A plugin passes these requests to that system. The lists
+ * include unregistered volumes, and snapshots are not part of the state. */
 #include "acl/acl.h"
 #include "endpoints/internal.h"
 

@@ -221,7 +221,8 @@ static void volume_work_validate(struct work *w)
 
 /* ---- expansion --------------------------------------------------------------------- */
 
-/* Returns for example "1.5 kB", the form that Nomad uses in these errors. */
+/* Formats a byte count as Nomad does in errors about volume capacity, for example "1.5
+ * kB". */
 static const char *size_format_go(struct nm_arena *a, int64_t bytes)
 {
     static const char *const unit[] = { "B", "kB", "MB", "GB", "TB", "PB", "EB" };

@@ -496,7 +496,8 @@ static int64_t host_volume_get_pending_bytes(const struct srv_call *c, const cha
     return sum;
 }
 
-/* Checks the namespace's quota for the volume with its maximum capacity. */
+/* Checks that the volume fits in its namespace's quota. The volume counts with its
+ * maximum capacity. */
 static int host_volume_check_quota(const struct srv_call *c,
                                    const struct nm_host_volume *v,
                                    const struct nm_host_volume *old, struct nm_error *e)

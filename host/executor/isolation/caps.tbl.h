@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Capabilities by name, in the kernel's order. */
+/* Lists the names of the Linux capabilities, in the order of their numbers in the kernel.
+ */
 C(chown) C(dac_override) C(dac_read_search) C(fowner) C(fsetid) C(kill) C(setgid) C(setuid)
 C(setpcap) C(linux_immutable) C(net_bind_service) C(net_broadcast) C(net_admin) C(net_raw)
 C(ipc_lock) C(ipc_owner) C(sys_module) C(sys_rawio) C(sys_chroot) C(sys_ptrace) C(sys_pacct)

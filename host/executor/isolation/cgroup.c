@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The common part of both versions of control groups (cgroup.h). */
+/* Creates, joins, measures, kills and removes the control group of a task: the code
+ * common to cgroup versions 1 and 2 (cgroup.h). */
 #include "executor/isolation/cgroup.h"
 
 #include <dirent.h>

@@ -75,7 +75,8 @@ int cgroup_v1_make(const struct exec_spec *s, const char *mount, struct cgroup *
                    struct nm_error *reterr);
 int cgroup_v2_make(const struct exec_spec *s, const char *mount, struct cgroup *g,
                    struct nm_error *reterr);
-/* Create an empty group with reserved processors. */
+/* Each of these two functions creates an empty group that reserves the processors `cpus`.
+ */
 int cgroup_v1_reserve_cores(const char *mount, const char *name, const char *cpus,
                             struct cgroup *g);
 int cgroup_v2_reserve_cores(const char *mount, const char *name, const char *cpus,

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Control groups, version 1, which has one hierarchy per controller:
- * <mount>/<controller>/<parent>/<name>. Hierarchies that are not mounted are ignored,
- * except memory if a limit is required. */
+/* Creates a task's control group and sets its limits with cgroup version 1. This version
+ * has one hierarchy per controller: <mount>/<controller>/<parent>/<name>. Hierarchies
+ * that are not mounted are ignored, except memory if a limit is required. */
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -20,8 +20,8 @@ const char *cgroup_v1_name(int controller)
     return names[controller];
 }
 
-/* Returns the path for a controller in "memory:/a/b,cpu:/a" or "/a", or NULL if there is
- * none. */
+/* Returns the path for `controller` from the job's cgroup override, or NULL if there is
+ * none. `text` has the form "memory:/a/b,cpu:/a", or "/a" for all controllers. */
 static char *cgroup_v1_get_override(const char *text, const char *controller)
 {
     size_t k = strlen(controller);

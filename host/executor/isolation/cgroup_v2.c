@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Control groups, version 2, which has a single hierarchy:
- * <mount>/<parent>/share.slice/<name>.scope for tasks that share processors,
- * .../reserve.slice/... for tasks with reserved ones. */
+/* Creates a task's control group and sets its limits with cgroup version 2. This version
+ * has a single hierarchy: <mount>/<parent>/share.slice/<name>.scope for tasks that share
+ * processors, .../reserve.slice/... for tasks with reserved ones. */
 #include <unistd.h>
 
 #include "executor/isolation/cgroup.h"

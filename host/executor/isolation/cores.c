@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reserved processors (resources.cores): all other tasks use the remaining ones.
+/* Keeps other tasks off the processors that a task has reserved (resources.cores).
  *
  *     version 1: cpuset/<parent>/share     all tasks without reserved processors
  *                cpuset/<parent>/<name>    a task with reserved processors
@@ -66,7 +66,8 @@ static char *cpus_format(const struct cpus *c)
     return nm_strdup(nm_buf_cstr(&b));
 }
 
-/* Returns true for a reservation for containers whose owner has exited. */
+/* Returns true if the group `name` reserves processors for containers, and the process
+ * that owns this reservation has exited. */
 static bool cores_owner_is_gone(const char *name)
 {
     int pid;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sets limits and gives up privileges: system call filter, groups, user, capabilities. */
+/* Sets the resource limits of a task's process, installs its system call filter, and
+ * changes its groups, user and capabilities. */
 #include <linux/capability.h>
 #include <linux/filter.h>
 #include <linux/seccomp.h>

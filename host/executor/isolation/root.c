@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Builds the root file system of a task from mounts.
  *
- * The folder of the task becomes "/". The operator's chroot map is mounted there, not
- * copied: this needs neither disk space nor time, and a task cannot change the host's
- * files through a hard link. Changes by the task go to an overlay (layer.h). Without an
- * overlay the map is read-only. If a mount point is missing inside such a folder, the
- * folder is created and its entries are mounted one by one (chroot_split_folder).
+ * The folder of the task becomes "/". The host folders in the operator's chroot map are
+ * mounted there, not copied: this needs neither disk space nor time, and a task cannot
+ * change the host's files through a hard link. Changes by the task go to an overlay
+ * (layer.h). Without an overlay these folders are read-only. If a mount point is missing
+ * inside such a folder, the folder is created and its entries are mounted one by one
+ * (chroot_split_folder).
  *
  * Everything is mounted with nodev, including /dev: its device nodes are separate mounts.
  * The capability to create device nodes therefore gives no access to a disk.
@@ -305,8 +306,8 @@ static void chroot_map_all(const struct root *r)
 }
 
 /* ---- mounts of the task ------------------------------------------------------------ */
-/* Opens the mounts before the namespace is separated: "bidirectional" mounts must remain
- * peers of the host's. */
+/* Opens the task's mounts while the process still shares mount propagation with the host:
+ * "bidirectional" mounts must remain peers of the host's mounts. */
 static void mounts_open(const struct root *r, int *trees)
 {
     const nomad_blocks *b = &r->c->spec->mounts;
@@ -357,7 +358,8 @@ static const struct {
               { "random", 1, 8 }, { "urandom", 1, 9 }, { "tty", 5, 0 } };
 
 /* Creates the i-th device node in `dev` and returns a mount of it, or -errno. In a user
- * namespace nodes cannot be created, but those of the host can be mounted. */
+ * namespace, device nodes cannot be created, but the host's device nodes can be mounted.
+ */
 static int dev_create_node(int dev, size_t i)
 {
     mode_t mask = umask(0);
@@ -482,7 +484,7 @@ static void root_show_cgroup(const struct root *r, const char *folder, const cha
     int tree = mount_clone_tree(folder);
 
     if (tree < 0)
-        return; /* the task can run without it */
+        return; /* the task can run without this mount */
     (void)mount_set_attributes(tree,
                                MOUNT_ATTR_RDONLY | MOUNT_ATTR_NOSUID | MOUNT_ATTR_NOEXEC |
                                    MOUNT_ATTR_NODEV,

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Paths below the root folder of a task, in which the task may have written. The kernel
- * resolves them with this folder as "/" (openat2, RESOLVE_IN_ROOT), so that symbolic
- * links cannot lead outside. */
+/* Safely opens and creates paths below a task's root folder, whose contents the task may
+ * have changed. The kernel resolves the paths with this folder as "/" (openat2,
+ * RESOLVE_IN_ROOT), so that symbolic links cannot lead outside. */
 #ifndef NM_EXECUTOR_ROOT_H
 #define NM_EXECUTOR_ROOT_H
 
@@ -9,7 +9,8 @@
 
 /* Opens root/path with O_PATH. Returns a descriptor or -errno. */
 int root_open(int root, const char *path);
-/* The same; creates missing parent folders, and a missing folder or empty file. */
+/* Like root_open(), but creates missing parent folders. If the path itself is missing,
+ * creates a folder (if `folder` is true) or an empty file. */
 int root_create(int root, const char *path, bool folder);
 /* Returns true if the path can be used below a root: it has no "..", is not too long, and
  * is not the root itself. */

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Resolves paths below a root folder (root.h). */
+/* Opens and creates paths below a task's root folder, without letting symbolic links lead
+ * outside of it (root.h). */
 #include "executor/isolation/root.h"
 
 #include <fcntl.h>

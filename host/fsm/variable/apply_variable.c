@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Variables, which the proposer has encrypted, and the keys that encrypt them. */
+/* Applies log entries for variables, which the proposer has already encrypted, and for
+ * the keys that encrypt them. */
 #include "fsm/internal.h"
 
 /* ---- keys -------------------------------------------------------------------------- */
@@ -11,7 +12,8 @@ int apply_root_keys_upsert(struct fsm_tx *tx, struct nm_keyring_upsert_request *
     const struct nm_wrapped_root_keys *old = store_root_key(tx->s, k->key_id), *other;
     struct store_iter it = store_root_keys(tx->s);
 
-    /* Only one key is active. The previous one stays, to verify what it has signed. */
+    /* Only one key can be active. The previously active key stays in the state, so that
+     * its signatures can still be verified. */
     while (nm_streq(k->state, "active") && (other = store_next(&it)) != NULL) {
         struct nm_wrapped_root_keys *o;
 
@@ -112,9 +114,9 @@ static int variable_unlock(struct fsm_tx *tx, const struct nm_variable_encrypted
     return 0;
 }
 
-/* Checks indexes and locks here, because entries since the proposal may have changed
- * them. Result: `flag` is true if the change was made; `obj` is the stored variable, or
- * the one that conflicts with the request. */
+/* Applies a write of a variable. Checks indexes and locks here, because entries since the
+ * proposal may have changed them. Result: `flag` is true if the change was made; `obj` is
+ * the stored variable, or the one that conflicts with the request. */
 int apply_variable_apply(struct fsm_tx *tx, struct nm_var_apply_state_request *req)
 {
     struct nm_variable_encrypted *v = req->var;

@@ -7,7 +7,7 @@
  *
  * [K1] A revert never writes a variable: other jobs may use the new value, and the
  * submitter of a job may not have write access. Instead, the tasks of this job read the
- * kept value for as long as the variable has the rejected one
+ * kept value for as long as the variable has the rejected value
  * (store_variable_substitute).
  *
  * [K2] A kept value does not outlast its variable or its job.
@@ -18,8 +18,8 @@
  *
  * [K4] A job never receives a value that was overwritten before the job had read access
  * to the variable. The state machine does not evaluate policies. Instead, each kept value
- * was the current one at some time after the last change of the job's policies, and each
- * read is checked. */
+ * was the variable's current value at some time after the last change of the job's
+ * policies, and each read is checked. */
 #include "base/text/strings.h"
 #include "fsm/internal.h"
 #include "rules/rules.h"
@@ -84,7 +84,8 @@ static void kept_update_path(struct fsm_tx *tx, const struct nm_job *j, const ch
 
     if (!v || store_variable_substitute(tx->s, v, j->id))
         return;
-    /* A value that is newer than the version may not have reached any of its tasks. */
+    /* A value that was written after this job version may not have reached any task of
+     * the version. */
     if (!old ||
         (old->modify_time != v->modify_time && v->modify_index < j->job_modify_index))
         kept_put(tx, v, j->id, NULL);

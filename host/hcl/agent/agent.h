@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The agent's configuration: finds the field of a key. Private to the hcl module.
+/* Declares the helpers that parse the agent's configuration and map its keys to struct
+ * fields. Private to the hcl module.
  *
  * Used by agent_default.c (defaults, command-line options), agent_read.c (files),
  * agent_parse.c (HCL 1 text) and libconfig.c (libconfig text). */

@@ -9,7 +9,8 @@
 
 #include <math.h>
 
-/* path: key path of the block, such as "client.reserved"; "" for the file */
+/* Applies the keys of `map` to `obj`. `path` is the key path of the block, such as
+ * "client.reserved", or "" for the top level of the file. */
 static void config_read_object(struct hcl_run *r, const struct nomad_schema *s, void *obj,
                                const struct hcl_node *map, const char *path);
 
@@ -98,7 +99,8 @@ static void config_read_duration(struct hcl_run *r, const struct nomad_schema *s
     int64_t *p = (int64_t *)((char *)obj + f->offset), ns;
     bool text = n->type == NM_STRING;
 
-    /* A number without a unit is rejected, except 0: nobody means nanoseconds. */
+    /* A number without a unit is rejected, except 0: it would count as nanoseconds, which
+     * users do not intend. */
     if (text ? nm_duration_parse(n->value->s, &ns) < 0 || ns < 0
              : n->type != NM_INT || (ns = n->value->i)) {
         node_report_type(r, n, "a duration such as \"30s\"");
@@ -295,8 +297,9 @@ static void config_read_any(struct hcl_run *r, const struct hcl_node *n,
 }
 
 /* Returns true if a value is ignored: the zero value (false, 0, "") of a field that is
- * not a pointer (NM_C_PTR) must not reset what another file has set. Keys that are true
- * by default are excepted, because they could not be switched off otherwise. */
+ * not a pointer (NM_C_PTR) must not reset what another file has set. This rule does not
+ * apply to keys that are true by default, because they could not be switched off
+ * otherwise. */
 static bool value_is_ignored(const struct nomad_schema *s, uint32_t i,
                              const struct hcl_node *n)
 {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Calls functions: finds them by name, converts and checks the arguments, and reports
- * errors in the call and in the function.
+/* Calls the functions of the HCL language: finds them by name, converts and checks the
+ * arguments, and reports errors in the call and in the function.
  *
  * functions.tbl.h lists all functions; func_*.c implement them. */
 #include "hcl/functions/call.h"

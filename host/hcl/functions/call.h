@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Functions of the HCL language: their description, arguments and errors. Private to the
- * hcl module. */
+/* Declares the interface for implementing a function of the HCL language: its
+ * description, arguments and errors. Private to the hcl module. */
 #ifndef HCL_CALL_H
 #define HCL_CALL_H
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Functions for digests, passwords, keys and UUIDs. Random bytes are read through struct
- * hcl_io. */
+/* HCL functions for digests, passwords, keys and UUIDs. Random bytes are read through
+ * struct hcl_io. */
 #include "base/crypto/secret.h"
 #include "hcl/functions/call.h"
 

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Functions that encode and decode base64, URLs, JSON and CSV. */
+/* HCL functions that encode and decode base64, URLs, JSON and CSV. */
 #include "base/text/url.h"
 #include "hcl/functions/call.h"
 

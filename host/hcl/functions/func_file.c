@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Functions that read files, through struct hcl_io. They are rejected if allow_fs is
+/* HCL functions that read files, through struct hcl_io. They are rejected if allow_fs is
  * false, as on a server that parses a client's file. Relative paths are resolved against
  * the folder of the job file. */
 #include "hcl/functions/call.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* format and formatlist: "%" flags width .precision [n] verb, with the output of Go's fmt
- * package.
+/* The HCL functions format and formatlist, whose output matches Go's fmt package. A
+ * format specifier is: "%" flags width .precision [n] verb.
  *
  * Width and precision of text count grapheme clusters. Verbs: v t b d o x X e E f g G s q
  * and %%. */

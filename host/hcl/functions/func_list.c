@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Functions for lists, sets and tuples. */
+/* HCL functions for lists, sets and tuples. */
 #include "hcl/functions/call.h"
 
 static bool val_is_sequence(const struct hcl_val *v)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Functions for maps and objects, and the functions convert, can and try. */
+/* HCL functions for maps and objects, and the functions `convert`, `can` and `try`. */
 #include "hcl/functions/call.h"
 
 static bool val_is_map(const struct hcl_val *v)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Functions for IPv4 and IPv6 prefixes. Addresses are numbers of up to 128 bits in host
- * byte order. */
+/* HCL functions for IPv4 and IPv6 prefixes. Addresses are numbers of up to 128 bits in
+ * host byte order. */
 #include "base/ip.h"
 #include "hcl/functions/call.h"
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Functions for numbers. pow and log compute with doubles, as Nomad does; all others are
- * exact. */
+/* HCL functions for numbers. pow and log compute with doubles, as Nomad does; all others
+ * are exact. */
 #include <math.h>
 
 #include "hcl/functions/call.h"

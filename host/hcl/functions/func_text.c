@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Functions for strings. Where characters are counted or reversed, a character is a
+/* HCL functions for strings. Where characters are counted or reversed, a character is a
  * grapheme cluster. */
 #include "hcl/functions/call.h"
 #include "hcl/syntax/scan.h"
@@ -300,7 +300,7 @@ static size_t char_size(const char *s, size_t n)
 /* ---- regular expressions ----------------------------------------------------------- */
 enum { PAIRS = 64 };
 
-/* Returns the size in bytes of the letters, digits and "_" at s. */
+/* Returns the length in bytes of the run of letters, digits and "_" that starts at s. */
 static size_t group_name_size(const char *s)
 {
     size_t n = 0, rest = strlen(s), k;

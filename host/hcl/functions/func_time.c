@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Functions for times: parse and write RFC 3339 timestamps, and the verbs of
- * formatdate(). */
+/* HCL functions for times: parsing and writing of RFC 3339 timestamps, and the format
+ * verbs of formatdate(). */
 #include "base/text/duration.h"
 #include "hcl/functions/call.h"
 #include "hcl/decode.h"
@@ -178,8 +178,8 @@ static const char *const months[] = { "January",   "February", "March",    "Apri
 static const char *const weekdays[] = { "Sunday",   "Monday", "Tuesday", "Wednesday",
                                         "Thursday", "Friday", "Saturday" };
 
-/* Permitted lengths of the verb of each letter, and the error message for other lengths.
- */
+/* For each letter of a formatdate() verb: how often the letter can be repeated, and the
+ * error message for other counts. */
 static const struct {
     char letter;
     const char *lengths; /* "24": the letter can occur two or four times */

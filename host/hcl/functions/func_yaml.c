@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* yamldecode and yamlencode, built on the event API of libyaml.
+/* The HCL functions yamldecode and yamlencode, built on the event API of libyaml.
  *
  * Plain scalars have the same meaning as in Nomad: all words of YAML 1.1 for true and
  * false, decimal integers also with a leading zero, 0x and 0o, .inf, "~", and times. An

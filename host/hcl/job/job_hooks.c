@@ -20,8 +20,8 @@ static void job_warn(struct hcl_decoder *d, struct hcl_range range, const char *
 }
 
 /* ---- constraints and affinities ---------------------------------------------------- */
-/* Returns the value of an attribute that is named like an operator. Returns NULL if it is
- * absent, empty or invalid. */
+/* Returns the value of a shorthand attribute of a constraint, which has the name of an
+ * operator. Returns NULL if the attribute is absent, empty or invalid. */
 static const char *constraint_read_shorthand(struct hcl_decoder *d,
                                              const struct hcl_content *c,
                                              const struct hcl_scope *s, const char *name)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Declares variables, their defaults and validation rules, and evaluates locals.
+/* Reads the variable declarations of a job file, with their defaults and validation
+ * rules, and evaluates its locals.
  *
  * A default is a literal, without references and functions. A validation rule can refer
  * only to its own variable. Locals can refer to each other in any order; each is

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sets the values of variables. Sources, from lowest to highest precedence: the default,
- * NOMAD_VAR_x of the environment, variable files in order, the variables sent over HTTP,
- * -var options in order.
+/* Sets the variables of a job file from the environment, variable files, HTTP requests
+ * and -var options. Sources, from lowest to highest precedence: the default, NOMAD_VAR_x
+ * of the environment, variable files in order, the variables sent over HTTP, -var options
+ * in order.
  *
  * Text from the environment and from -var is used as it is for variables of type string,
  * number or without a type. For other types it is parsed as an expression without

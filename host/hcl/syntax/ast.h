@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The syntax tree: expressions, attributes, blocks and bodies. Private to the hcl module.
+/* Defines the HCL syntax tree: expressions, attributes, blocks and bodies. Private to the
+ * hcl module.
  *
  * Everything is allocated in the arena of a struct hcl_run, which also counts the
  * resources that one call of the module uses. The native syntax and JSON share the tree:
@@ -45,8 +46,8 @@ void hcl_warn(struct hcl_run *r, struct hcl_range range, const char *summary,
 void hcl_diag_add(struct hcl_diags *d, enum hcl_severity sev,
                   const struct hcl_source *source, struct hcl_range range,
                   const char *summary, const char *detail);
-/* Count one syntax element, one evaluation step, or n bytes. They return false if the
- * limit is reached, which is reported once. */
+/* These functions count one syntax element, one evaluation step, or n bytes against the
+ * limits. They return false if the limit is reached, which is reported once. */
 bool hcl_spend_node(struct hcl_run *r, struct hcl_range range);
 bool hcl_spend_step(struct hcl_run *r, struct hcl_range range);
 bool hcl_spend_bytes(struct hcl_run *r, size_t n, struct hcl_range range);

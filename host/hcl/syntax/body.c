@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads a body by the list of members that the caller expects, and expands dynamic
- * blocks.
+/* Extracts from an HCL body the attributes and blocks that the caller expects, and
+ * expands dynamic blocks.
  *
  * The result is the same for both syntaxes: a native body already has attributes and
  * blocks; members of a JSON body are sorted into them here. A dynamic block becomes one

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Converts both syntaxes to trees without a schema (ast.h). Also implements
- * hcl_tree_read(). */
+/* Converts HCL in native or JSON syntax to trees without a schema (ast.h). Also
+ * implements hcl_tree_read(). */
 #include "hcl/decode.h"
 
 static const struct hcl_scope closed = { .no_refs = true, .no_calls = true };

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The parser state and the functions that parse_body.c, parse_expr.c and parse_template.c
- * share. */
+/* Declares the state of the HCL parser and the functions that parse_body.c, parse_expr.c
+ * and parse_template.c share. */
 #ifndef HCL_PARSE_H
 #define HCL_PARSE_H
 
@@ -38,8 +38,8 @@ struct hcl_expr *hcl_expr_new(struct hcl_parser *p, enum hcl_expr_kind k,
 struct hcl_expr *hcl_expr_bad(struct hcl_parser *p);
 
 struct hcl_expr *hcl_parse_expression(struct hcl_parser *p);
-/* Parses a for expression, whose "[" or "{" was already read. Returns NULL if it is not
- * one. */
+/* Parses a for expression, whose "[" or "{" was already read. Returns NULL if the
+ * brackets do not contain a for expression. */
 struct hcl_expr *hcl_parse_for(struct hcl_parser *p, const struct hcl_tok *open);
 /* Parses the content of a template, up to and including a token of type `end`. flush:
  * removes the common indentation ("<<-"). */

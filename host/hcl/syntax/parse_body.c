@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses attributes, blocks and whole texts.
+/* Parses attributes, blocks and whole files in HCL's native syntax.
  *
  *   body  = { NEWLINE | attr | block }          attr  = NAME "=" expr NEWLINE
  *   block = NAME { NAME | QUOTED } "{" body "}" NEWLINE

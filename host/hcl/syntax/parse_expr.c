@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses expressions: precedence climbing down to terms, then the accessors of a term
- * (.name, [index], splats).
+/* Parses HCL expressions: operators by precedence climbing, then terms and their
+ * accessors (.name, [index], splats).
  *
  *   expr   = or [ "?" expr ":" expr ]
  *   or .. mul: left-associative levels of the table `binaries`
@@ -191,8 +191,8 @@ static struct hcl_expr *parse_bracket_access(struct hcl_parser *p, struct hcl_ex
     return e;
 }
 
-/* Parses a chain of accessors. The chain nests to the left, so its length counts as depth
- * for the evaluation. */
+/* Parses a chain of accessors. Each accessor adds a level to the syntax tree, so the
+ * chain's length counts against the depth limit. */
 static struct hcl_expr *parse_accessors(struct hcl_parser *p, struct hcl_expr *of)
 {
     for (int depth = p->r->depth; !p->failed; depth++) {
@@ -517,8 +517,9 @@ static const struct binary *next_operator(struct hcl_parser *p, int level)
     return NULL;
 }
 
-/* Parses operators of this level or of a higher precedence. A chain of one level nests to
- * the left, so its length counts as depth. */
+/* Parses operators of this level or of a higher precedence. Each operator in a chain (a +
+ * b + c) adds a level to the syntax tree, so the chain's length counts against the depth
+ * limit. */
 static struct hcl_expr *parse_binary(struct hcl_parser *p, int level)
 {
     struct hcl_expr *left = parse_accessors(p, parse_term(p)), *e;

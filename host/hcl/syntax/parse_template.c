@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Parses templates and for expressions.
+/* Parses HCL string templates and `for` expressions.
  *
  * A template is parsed in two passes. The first converts tokens to parts (text, "${...}",
  * "%{...}"); "~" removes the white space of the neighboring text, and "<<-" removes the

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The scanner converts bytes to tokens, without knowledge of the grammar.
+/* The scanner converts HCL text to tokens, without knowledge of the grammar.
  *
  * It keeps a stack of modes, because a template contains expressions, which can contain
  * templates:
@@ -13,8 +13,8 @@
  * [I0] The text is valid UTF-8: it was checked before the first token.
  * [I1] Each byte except blanks belongs to exactly one token, in order; the formatter
  *      relies on this.
- * [I2] The text of a heredoc is one token per line, newline included; the parser measures
- *      the indentation with them. */
+ * [I2] The text of a heredoc is one token per line, newline included; the parser uses
+ *      these tokens to measure the indentation. */
 #include "hcl/syntax/scan.h"
 #include "text/text.h"
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The scanner converts bytes to tokens. Private to the hcl module. */
+/* Declares the tokens of HCL, and the scanner that converts text to tokens. Private to
+ * the hcl module. */
 #ifndef HCL_SCAN_H
 #define HCL_SCAN_H
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads the connection tracking table and deletes the entries for the given ports. */
+/* Deletes the UDP entries for given ports from the kernel's connection tracking table
+ * (conntrack.h). */
 #include "launcher/network/conntrack.h"
 
 #include <arpa/inet.h>

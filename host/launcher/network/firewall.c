@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Creates firewall rules with iptables or nftables.
+/* Creates the firewall rules for the bridges and forwarded ports of task groups, with
+ * iptables or nftables.
  *
  * iptables is preferred: other programs on the node (docker, ufw, firewalld's direct
  * rules) use it, and its chain FORWARD can drop packets that a separate nftables table

@@ -27,8 +27,8 @@ int firewall_add_bridge(const char *bridge, const struct nm_ip *net,
 int firewall_repair(const char *bridge, const struct nm_ip *net);
 /* Deletes the rules of a bridge. Ignores missing rules. */
 void firewall_remove_bridge(const char *bridge, const struct nm_ip *net);
-/* A running program that changes rules. It takes longer than all other steps of creating
- * a network, so the caller continues meanwhile. */
+/* A running program that changes rules. The program takes longer than all other steps of
+ * creating a network, so the caller performs these steps while it runs. */
 struct firewall_work {
     const char *program;
     pid_t pid; /* 0: nothing to wait for */

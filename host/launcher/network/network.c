@@ -272,7 +272,7 @@ static int lease_address(struct plan *p, int six, int last_fd, struct nm_error *
                    p->bridge);
 }
 
-/* Finds the addresses of this network. `give`: releases them. */
+/* Stores the network's leased addresses in p->ip. If `give`, also releases them. */
 static void lease_find_own(struct plan *p, bool give)
 {
     char path[256], name[256];
@@ -484,8 +484,8 @@ static int wire_configure_inside(const struct plan *p, int fd)
     return code;
 }
 
-/* Connects a namespace to the bridge. ns: descriptors of the namespace and of a netlink
- * socket in it. */
+/* Connects a namespace to the bridge. ns[0] is a descriptor of the namespace, and ns[1] a
+ * netlink socket inside of it. */
 static int wire_create(const struct plan *p, int fd, int bridge, const int ns[2])
 {
     int code = rtnl_add_veth(fd, p->wire, "eth0", ns[0]);

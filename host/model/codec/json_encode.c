@@ -10,8 +10,8 @@
 
 #include <math.h>
 
-/* Writes the members of an object. `outer` is the object whose member names hide those of
- * an embedded one. */
+/* Writes the members of an object. If the object is embedded, `outer` is the schema of
+ * the containing object, whose members hide embedded members of the same name. */
 static void json_put_members(const struct nomad_schema *s, const void *obj,
                              enum nm_json_format format, struct nm_buf *out,
                              const struct nomad_schema *outer, bool *first);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reads JSON text (json_text.h), also into values of any type. */
+/* Reads JSON text token by token (json_text.h), and parses JSON into free-form values
+ * (struct nm_value). */
 #include "model/codec/json_text.h"
 #include "model/codec/decode.h"
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Names of Go types and field paths for errors about JSON values of a wrong type, as in
- * Nomad's messages. */
+/* Provides the Go type names and field paths for error messages about JSON values of a
+ * wrong type, so that the messages match Nomad's. */
 #include "model/walk.h"
 
 static uint32_t field_find_flags(const struct nomad_schema *s,

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The packed format (pack.h):
+/* Encodes objects in the packed format, which saves memory (pack.h). The format is:
  *
  *   number of texts, their IDs in the pool       nm_pack_free releases them
  *   object:  field* 0
@@ -102,7 +102,8 @@ static size_t text_split_number(const char *s, size_t n, uint32_t *ret)
     return at - 1;
 }
 
-/* Returns the position of a shared text in the list of the object. */
+/* Adds a pooled text to the object's list of texts, unless it is already there, and
+ * returns its position. If `held` is true, the list takes over the caller's reference. */
 static uint32_t pack_add_shared(struct nm_pool *p, struct pool_text *t, bool held)
 {
     if (t->mark == p->mark) { /* the list already has a reference */

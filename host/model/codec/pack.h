@@ -14,7 +14,7 @@
 
 struct nm_pool;
 struct nm_pool *nm_pool_new(void);
-/* NULL is allowed; all texts must have been released. */
+/* Frees a pool. All its texts must have been released. NULL is allowed. */
 void nm_pool_free(struct nm_pool *p);
 /* Returns the pool's copy of a text. It is valid until it has been released as often as
  * it was requested. */
@@ -70,9 +70,9 @@ void nm_pack_load_begin(struct nm_pack_loader *ld, struct nm_pool *p);
 int nm_pack_load_shape(struct nm_pack_loader *ld, const struct nomad_schema *s,
                        const void *p, size_t n);
 int nm_pack_load_texts(struct nm_pack_loader *ld, const void *p, size_t n);
-/* Reads the object at *p and moves *p behind it. Returns NULL if the data is damaged.
- * trusted: the caller has verified our checksum; else everything in the object is
- * validated. */
+/* Reads the object at *p and moves *p behind it. Returns NULL if the data is damaged. Set
+ * `trusted` if this program wrote the data and the caller has verified its checksum.
+ * Otherwise everything in the object is validated. */
 uint8_t *nm_pack_load(struct nm_pack_loader *ld, const struct nomad_schema *s,
                       bool trusted, const uint8_t **p, const uint8_t *end);
 void nm_pack_load_end(struct nm_pack_loader *ld);

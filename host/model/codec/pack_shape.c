@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The description of packed objects, for files that another version of this program can
- * read:
+/* Writes and reads the description (shape) of packed objects, so that another version of
+ * this program can read them from a file. The format is:
  *
  *   Name\n  then a line for each row: kind, number of nested object (-1: none), name\n
  *   \n      and the next object, in the order of their first use

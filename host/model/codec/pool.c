@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Strings that many objects share: a hash table of copies with reference counts. */
+/* Implements the pool of strings that many packed objects share: a hash table of copies
+ * with reference counts. */
 #include "model/codec/pool.h"
 
 #include "base/memory/hash.h"

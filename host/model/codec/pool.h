@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Private declarations of pool.c, pack.c, unpack.c and pack_shape.c. */
+/* Declares the string pool and the helpers for the packed format that pool.c, pack.c,
+ * unpack.c and pack_shape.c share. */
 #ifndef NM_POOL_H
 #define NM_POOL_H
 
@@ -51,8 +52,9 @@ void shapes_free(struct shape *s);
 /* ---- the packed format (described in pack.c) --------------------------------------- */
 enum { TEXT_PLAIN, TEXT_UUID, TEXT_NUMBERED, TEXT_SHARED };
 enum { FLOAT_AGAIN = 1, FLOAT_ODD };
-/* Escape code for an integer that is too large for the usual form. The code would mean a
- * difference of -1, so that difference is never used. */
+/* Escape code for an integer that is too large for the usual form. In the usual form,
+ * this value would encode a difference of -1 from the last large integer; therefore the
+ * encoder never writes that difference. */
 #define INT_ODD 3
 
 #define UINT_MAX_BYTES 10

@@ -51,8 +51,9 @@ struct nm_filter {
  * its first slash. */
 char *nm_filter_selector_text(struct nm_arena *a, const struct filter_selector *s);
 
-/* Parse a value. Return 0, -EINVAL if the value is too large, or FILTER_SYNTAX if it has
- * another type; e contains the reason. */
+/* These functions parse the text `raw` as one type. They return 0, -EINVAL if the value
+ * is too large, or FILTER_SYNTAX if the text is not of that type; e contains the reason.
+ */
 #define FILTER_SYNTAX 1
 int filter_uint(struct nm_error *e, const char *raw, uint64_t *ret);
 int filter_int(struct nm_error *e, const char *raw, int64_t *ret);

@@ -119,7 +119,8 @@ static struct ref ref_from_strings(const nomad_strings *l)
     return (struct ref){ .kind = K_SLICE, .field = NOMAD_STRINGS, .p = l };
 }
 
-/* Times and durations are int64 in Go; error messages show the difference. */
+/* Returns true if the field has the type int64 in Go, as times and durations do. Error
+ * messages distinguish int64 from int. */
 static bool field_is_int64(const struct nomad_field *f)
 {
     return f->kind == NOMAD_DURATION ||

@@ -12,7 +12,7 @@
  *   F(object, kind, member, "API name", "HCL name" or NULL, flags, description)
  *   S(object, kind, member, "API name", "HCL name" or NULL, schema, flags, description)
  *
- * model/kinds.h describes kinds and flags, hcl/agent/agent_default.c contains the
+ * model/kinds.h describes kinds and flags, hcl/agent/agent_defaults.tbl.h contains the
  * defaults. */
 
 OBJECT(nm_agent_version, "AgentVersionInfo", 0)
@@ -471,7 +471,7 @@ OBJECT(nm_agent_scheduler_config, "AgentSchedulerConfiguration", 0)
 F(nm_agent_scheduler_config, BOOL, memory_oversubscription_enabled, "MemoryOversubscriptionEnabled", "memory_oversubscription_enabled", 0,
   "Allow tasks to use memory up to memory_max.")
 F(nm_agent_scheduler_config, UINT, node_limit_for_feasibility_checks, "NodeLimitForFeasibilityChecks", "node_limit_for_feasibility_checks", 0,
-  "Maximum number of nodes that are checked for each placement; 0: all.")
+  "Stored, but without effect: the scheduler always compares all feasible nodes.")
 F(nm_agent_scheduler_config, BOOL, pause_eval_broker, "PauseEvalBroker", "pause_eval_broker", 0,
   "Pause the processing of evaluations.")
 S(nm_agent_scheduler_config, BLOCK, preemption_config, "PreemptionConfig", "preemption_config", nm_agent_preemption, 0,

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Responses of clients: statistics, files, frames, checks.
+/* Defines the requests and responses that Nomad clients serve: statistics, files, stream
+ * frames and health checks.
  *
  *   OBJECT(object, "Go name", flags)
  *   F(object, kind, member, "API name", "HCL name" or NULL, flags, description)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The differences between two jobs (Job.Plan, versions).
+/* Defines the objects that describe the differences between two jobs (Job.Plan,
+ * versions).
  *
  *   OBJECT(object, "Go name", flags)
  *   F(object, kind, member, "API name", "HCL name" or NULL, flags, description)

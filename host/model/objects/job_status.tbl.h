@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Jobs as lists and status pages show them: summaries, statuses, submissions and actions.
+/* Defines the objects with which lists and status pages show jobs: summaries, statuses,
+ * submissions and actions.
  *
  *   OBJECT(object, "Go name", flags)
  *   F(object, kind, member, "API name", "HCL name" or NULL, flags, description)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Namespaces and quotas.
+/* Defines the API objects for namespaces, quotas and Sentinel policies.
  *
  *   OBJECT(object, "Go name", flags)
  *   F(object, kind, member, "API name", "HCL name" or NULL, flags, description)

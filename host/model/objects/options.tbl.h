@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Members that all requests and responses of the RPC contain, in the recorded order.
+/* Members that all requests and responses of the RPC contain, in the order that was
+ * recorded from Nomad.
  *
  *   OBJECT(object, "Go name", flags)
  *   F(object, kind, member, "API name", "HCL name" or NULL, flags, description)

@@ -65,8 +65,8 @@ F(nm_job_failover, STRINGS, regions, "Regions", NULL, 0, "")
 F(nm_job_failover, UINT, modify_index, "ModifyIndex", NULL, 0, "")
 END(nm_job_failover)
 
-/* A Raft log command. It deletes an outage that has no Since, and a failover that lists
- * no regions. */
+/* A Raft log command that stores outages and failovers. An outage without Since, or a
+ * failover without regions, deletes the stored object instead. */
 OBJECT(nm_region_failover_request, "RegionFailoverRequest", 0)
 S(nm_region_failover_request, LIST, outages, "Outages", NULL, nm_region_outage, 0, "")
 S(nm_region_failover_request, LIST, failovers, "Failovers", NULL, nm_job_failover, 0, "")

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Variables and their locks.
+/* Defines the API objects for variables and their locks.
  *
  *   OBJECT(object, "Go name", flags)
  *   F(object, kind, member, "API name", "HCL name" or NULL, flags, description)

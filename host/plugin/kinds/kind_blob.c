@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Object storage: the agent's side, then the worker's. The two do not exchange the
- * content of objects: the worker reads and writes the file that the agent names. */
+/* Implements the calls to object storage (blob) plugins, in the agent and in the worker.
+ * The two processes do not exchange the content of objects: the worker reads and writes
+ * the file that the agent names. */
 #include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Devices: finds those of the node, reserves them for tasks, and measures them. */
+/* Implements the calls to device plugins, which find the node's devices, reserve them for
+ * tasks, and measure them. */
 #include "plugin/internal.h"
 #include "plugin/worker/worker.h"
 

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Service catalogs: the agent's side, then the worker's.
+/* Implements the calls to service catalog (discovery) plugins, in the agent and in the
+ * worker.
  *
- * apply and list use one strand, so that they never overlap. Queries have their own
- * strands. */
+ * The calls `apply` and `list` share one strand (worker/strand.h), so that they never
+ * overlap. Queries have their own strands. */
 #include "base/logging/log.h"
 #include "base/crypto/secret.h"
 #include "plugin/internal.h"

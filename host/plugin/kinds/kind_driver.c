@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Drivers, in the worker: the tasks, and the calls about them. driver_host.c has the
- * services that drivers use; task.c is the agent's side. */
+/* Calls the functions of a task driver plugin in the worker process, and keeps the
+ * worker's table of tasks. driver_host.c has the services that drivers use; task.c is the
+ * agent's side. */
 #include <unistd.h>
 
 #include "plugin/worker/worker.h"
@@ -28,7 +29,8 @@ static void task_free(struct wtask *t)
     free(t);
 }
 
-/* Removes the task from the table. Its last reference frees it. */
+/* Removes the task from the table. The task is freed when its last reference is released.
+ */
 static void task_forget(struct wtask *t)
 {
     struct wtask **at;
@@ -304,8 +306,8 @@ static void job_call_prefetch(struct job *j)
         job_send_result(j, r, NULL, NULL);
 }
 
-/* Forgets a task when the driver does not know yet whether it runs, so that the next
- * recover call starts from the beginning. */
+/* Discards the worker's record of a task after the driver could not yet determine whether
+ * the task runs, so that the next recover call starts from the beginning. */
 static void driver_retry_recover(struct wtask *t)
 {
     if (t->w->ops.driver.forget)

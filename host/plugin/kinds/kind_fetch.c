@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Artifact fetchers: the agent's side, then the worker's. */
+/* Implements the calls to artifact fetcher plugins, in the agent and in the worker. */
 #include "plugin/internal.h"
 #include "plugin/worker/worker.h"
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Metrics exporters: the agent sends the numbers, and the worker lets the plugin render
- * or send them. */
+/* Implements the calls to metrics exporter plugins: the agent sends the metrics, and the
+ * worker lets the plugin render or push them. */
 #include <unistd.h>
 
 #include "base/logging/log.h"
@@ -83,7 +83,7 @@ static void metrics_on_pushed(const struct nm_error *e, const uint8_t *body, siz
 
 static bool plugin_accepts_push(const struct plugin *p)
 {
-    /* A slow plugin misses this collection. */
+    /* A plugin whose previous push is still running does not receive this collection. */
     return p->kind == NOMAD_METRICS && p->state == PLUGIN_RUNNING && !p->pushing &&
            !p->lacks_destination && plugin_has(p, "push");
 }
@@ -148,8 +148,8 @@ static void plugin_check_memory(struct plugin *p)
     }
 }
 
-/* A plugin that waits for its first call, or is starting, counts neither as up nor as
- * down. */
+/* Reports the metrics of each plugin. A plugin that waits for its first call, or is
+ * starting, counts neither as up nor as down. */
 void plugins_measure(const struct plugins *all)
 {
     NM_LIST_EACH(it, &all->all)

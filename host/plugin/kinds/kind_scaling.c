@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Scaling policies: the agent's side, then the worker's. */
+/* Implements the calls to scaling plugins, in the agent and in the worker. */
 #include <math.h>
 
 #include "base/text/strings.h"
@@ -8,7 +8,7 @@
 
 #define ASK_NS (30 * NM_SECOND) /* deadline stated in nomad/scaling.h */
 #define SCALE_NS (30 * NM_MINUTE)
-#define SAMPLES_MAX 11000 /* the most that Prometheus returns */
+#define SAMPLES_MAX 11000 /* the most samples that Prometheus returns for a query */
 
 /* ---- the agent --------------------------------------------------------------------- */
 struct scaling_call {

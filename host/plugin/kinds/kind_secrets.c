@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Secrets: the agent's side, then the worker's.
+/* Implements the calls to secrets plugins, in the agent and in the worker.
  *
  * Neither process writes a core dump once it has seen a secret. The worker also wipes all
  * memory that it frees, so that libraries leave no copies behind. */

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Storage plugins: one message type for all steps of nomad/storage.h. */
+/* Implements the calls to storage plugins, in the agent and in the worker. One message
+ * type carries all steps of nomad/storage.h. */
 #include "base/crypto/secret.h"
 #include "plugin/internal.h"
 #include "plugin/kinds/volume_mount.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Mounts of volumes on a node:
+/* Mounts and unmounts volumes on a node through a storage plugin. The folders are:
  *
  *     <root>/staging/<tail>            staged: once for all who use it the same way
  *     <root>/per-alloc/<user>/<tail>   published: what the tasks of one user see

@@ -14,7 +14,8 @@ struct volume_work {
     struct nm_arena *a;
 };
 
-/* Prevent parallel calls about one volume. "" means no volume. */
+/* Lock and unlock the volume with this ID, so that calls about one volume do not run in
+ * parallel. Both functions do nothing if `id` is "". */
 void volume_lock(const char *id);
 void volume_unlock(const char *id);
 

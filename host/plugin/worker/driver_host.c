@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The services of struct nomad_driver_host, over the worker's socket. */
+/* Implements the services that drivers call (struct nomad_driver_host), in the worker
+ * process. Requests to the agent use the worker's socket. */
 #include "plugin/worker/worker.h"
 
 static void service_event(struct nomad_task *t, const char *message)

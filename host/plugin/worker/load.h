@@ -12,7 +12,8 @@
 #include "nomad/plugin.h"
 
 #define PLUGIN_FILE_MAX (256u << 20) /* bytes of a plugin file */
-/* The bridge to programs that use Nomad's plugin protocol. It is no driver itself. */
+/* The bridge to programs that use Nomad's plugin protocol. The bridge is not a driver
+ * itself. */
 #define PLUGIN_BRIDGE_NAME "goplugin"
 #define PLUGIN_BRIDGE "driver-" PLUGIN_BRIDGE_NAME ".so"
 
@@ -29,12 +30,12 @@ struct plugin_image {
 
 /* Checks the owner and mode of a directory of plugins. `dir` is an open descriptor. */
 int plugin_dir_check(int dir, const char *path, struct nm_error *reterr);
-/* Copies and seals a file, computes its digest and reads its ELF note. If the file is a
+/* Copies and seals a file, computes its digest and reads its note. If the file is a
  * program, the function processes the bridge instead. Returns -ENOEXEC if the file is no
  * plugin. */
 int plugin_image_open(int dir, const char *file, struct plugin_image *ret,
                       struct nm_error *reterr);
-/* Finds and parses the plugin's ELF note in these bytes. */
+/* Finds and parses the plugin's note, the marked text that NOMAD_PLUGIN() embeds. */
 int plugin_note_parse(const void *p, size_t n, struct plugin_image *ret,
                       struct nm_error *reterr);
 /* Checks whether this version supports a plugin's ABI. The error explains what to do. */

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Copies data between a TLS connection and a socket, until one side closes.
+/* Copies data between a plugin's TLS connection and a plain socket, until one side
+ * closes.
  *
  * TLS may have buffered data that poll() does not report. So the connection is always
  * read until it is empty, before the thread waits. */

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The services of struct nomad_host, over the worker's socket. */
+/* Implements the services that all plugins can call (struct nomad_host), in the worker
+ * process. Requests to the agent use the worker's socket. */
 #include <fcntl.h>
 #include <stdarg.h>
 #include <time.h>

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The threads that run strands (strand.h). */
+/* Implements the thread pool that runs strands: queues whose jobs run one after another
+ * (strand.h). */
 #include "plugin/worker/strand.h"
 
 #include <pthread.h>
@@ -12,7 +13,7 @@ struct strand {
     struct nm_list jobs;
     struct strands *all;
     bool busy; /* ready or running */
-    bool dead; /* released by its owner; its memory is freed when it is idle */
+    bool dead; /* strand_free() was called; the strand is freed when it is idle */
 };
 
 struct strands {
@@ -100,7 +101,8 @@ static void *strands_run_thread(void *arg)
         pthread_mutex_unlock(&s->lock);
         j->run(j);
         pthread_mutex_lock(&s->lock);
-        /* at the end of the list, so that all strands make progress */
+        /* Requeue the strand at the end of the list, so that all strands make progress.
+         */
         if (!nm_list_empty(&st->jobs)) {
             nm_list_add(&s->ready, &st->item);
             s->ready_n++;

@@ -110,7 +110,8 @@ struct route {
     void (*call)(struct job *j);
 };
 
-/* The worker's code for a kind of plugins, one in each kind_<kind>.c (kinds.tbl.h). */
+/* The worker's implementation of one kind of plugin. Each kind_<kind>.c defines one such
+ * struct (kinds.tbl.h). */
 struct kind {
     size_t ops_size; /* size of the struct with the plugin's functions in this version */
     const struct route *routes;
@@ -207,7 +208,7 @@ int job_config(const struct nomad_schema *s, const nm_bytes *b, struct nm_arena 
 void operations_add(struct nm_arena *a, nomad_strings *l, const char *name, bool exists);
 
 /* kind_driver.c: the table of tasks */
-/* returns a reference, or NULL */
+/* Returns a new reference to the task with this ID, or NULL. */
 struct wtask *wtask_find(struct worker *w, const char *id);
 struct wtask *wtask_new(struct worker *w, const struct pw_task *m, struct nm_arena *a);
 void wtask_unref(struct wtask *t);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* HTTP for plugins: one libcurl handle for each call, on the caller's thread. */
+/* Performs HTTP requests for plugins, with one libcurl handle for each request, on the
+ * calling thread. */
 #include <curl/curl.h>
 #include <fcntl.h>
 #include <poll.h>
@@ -26,7 +27,8 @@ struct http_call {
     size_t max;
     int64_t progress_at; /* monotonic time of the last progress, for the idle timeout */
     curl_off_t received;
-    int stop; /* reason why code in this file aborted the transfer, or 0 */
+    /* negative error code with which code in this file aborted the transfer, or 0 */
+    int stop;
 };
 
 /* Memory of a response: its arena and its body. */

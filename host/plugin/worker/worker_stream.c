@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Buffers between a plugin that blocks and the reader thread, which must not block. */
+/* Buffers the data of a worker's streams, such as exec input and output, between the
+ * plugin, which may block, and the reader thread, which must not. */
 #include "plugin/worker/worker.h"
 
 #include <poll.h>

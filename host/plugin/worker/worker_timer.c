@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Timers of a plugin: one thread, and a list sorted by time.
  *
- * After service_timer_stop() has returned, the callback does not run any more: the
- * function waits for a running callback, except when that callback calls it. */
+ * After service_timer_stop() has returned, the callback does not run any more: if the
+ * callback is running, service_timer_stop() waits until it returns, unless the callback
+ * itself is the caller. */
 #include <time.h>
 
 #include "base/clock.h"

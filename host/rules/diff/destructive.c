@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Decides whether a change of a job makes a new version, and whether it replaces the
- * running tasks of a group.
+/* Decides whether a change of a job creates a new job version, and whether it replaces
+ * the running tasks of a group.
  *
  * The rows of model/objects/job.tbl.h say which fields replace running tasks when they
  * change (REPLACE, PARTS): the fields that a task reads only when it is created. All
@@ -24,8 +24,8 @@ static bool difference_report(const char **ret_why, const char *what)
     return true;
 }
 
-/* Two sets without duplicates are equal if they have the same length and one contains the
- * other. */
+/* Returns true if two sets without duplicates differ. The sets are equal if they have the
+ * same length and one contains the other. */
 static bool sets_differ(const struct nomad_schema *s, const nm_list *a, const nm_list *b)
 {
     struct nm_arena *spare = nm_arena_new();

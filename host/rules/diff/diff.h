@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Functions for comparing jobs.
+/* Declares the helpers that build the diff between two versions of a job.
  *
  * An object is compared as a flat list of its simple fields ("Meta[a]" for a member of a
  * map); each nested object gets a diff of its own. With `contextual`, unchanged fields

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Compares simple fields, sets and free-form values. */
+/* Builds the parts of a job diff for simple fields, sets and free-form values. */
 #include "rules/diff/diff.h"
 
 #include <math.h>

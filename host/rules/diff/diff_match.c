@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Matches the members of two lists if they have no permanent name. Two identifying
- * strings (signs) and the position of a member are compared, each with a weight. The
- * unmatched member with the highest score wins; if scores are equal, the first member
- * wins.
+/* Pairs old and new members of a list for a job diff, if the members have no permanent
+ * name. Two identifying strings (signs) and the position of a member are compared, each
+ * with a weight. The unmatched member with the highest score wins; if scores are equal,
+ * the first member wins.
  *
  * Not all members are compared with each other: the best one is either at the same
  * position, or it is the first unmatched member in which both signs, the first sign, or

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Compares services, checks and the configuration of the service mesh. */
+/* Builds the parts of a job diff for services, checks and the configuration of the
+ * service mesh. */
 #include "rules/diff/diff.h"
 
 /* OR returns a member of an object, or `none` if the object is absent. SUB does the same
@@ -191,7 +192,8 @@ static struct nm_object_diff *diff_sidecar(struct differ *d,
     return o;
 }
 
-/* Lists only changed fields of the task itself. */
+/* Compares two sidecar_task blocks. Of the block's own simple fields, only the changed
+ * ones are listed, whatever `contextual` says. */
 static struct nm_object_diff *diff_sidecar_task(struct differ *d,
                                                 const struct nm_sidecar_task *old,
                                                 const struct nm_sidecar_task *now)

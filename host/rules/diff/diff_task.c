@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Compares tasks and their resources. */
+/* Builds the parts of a job diff for tasks and their resources. */
 #include "rules/diff/diff.h"
 
 #define OR(obj, member, none) ((obj) ? &(obj)->member : &(none))

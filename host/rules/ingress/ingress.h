@@ -14,8 +14,8 @@
 #define NM_INGRESS_ROUTES_MAX 64
 /* Attribute of nodes that support ingress blocks. */
 #define NM_INGRESS_ATTRIBUTE "ingress.version"
-/* The role of a service registration with ingress blocks. The registration of a proxy's
- * port has the port label, "http" or "https", as its role. */
+/* The role of a service registration with ingress blocks. In contrast, the registration
+ * of a proxy's port has its port label, "http" or "https", as its role. */
 #define NM_INGRESS_BACKEND "backend"
 /* The health of a proxy that runs, but does not load the newest routes. */
 #define NM_INGRESS_OUTDATED "outdated"
@@ -32,7 +32,7 @@ bool nm_ingress_host_is_valid(const char *host);
 bool nm_ingress_path_is_valid(const char *path);
 /* Returns true if `host` is `domain` or one of its subdomains. */
 bool nm_ingress_host_is_in(const char *host, const char *domain);
-/* Returns true for a host name, and for "*." followed by one. */
+/* Returns true if `pattern` is a host name, or "*." followed by a host name. */
 bool nm_ingress_pattern_is_valid(const char *pattern);
 /* Returns 0 if the pattern does not match `host`. Otherwise returns a number that is
  * larger for a more specific pattern. */

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Names in certificates of tasks, and the proxies of the cluster's own service mesh. */
+/* Builds the names (SPIFFE IDs) in certificates of tasks, and configures the proxy tasks
+ * of the cluster's own service mesh. */
 #include "rules/internal.h"
 
 #define PROXY_KIND "connect-proxy:"

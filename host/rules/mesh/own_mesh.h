@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Names in certificates of tasks, and the parts of jobs that belong to the cluster's own
- * service mesh: the one that works without Consul (docs/OWN_MESH.md). */
+/* Declares the rules for names in task certificates, and for the parts of jobs that
+ * belong to the cluster's own service mesh. This mesh works without Consul
+ * (docs/OWN_MESH.md). */
 #ifndef NM_RULES_OWN_MESH_H
 #define NM_RULES_OWN_MESH_H
 
@@ -20,11 +21,13 @@
 
 /* Returns true if the service has a proxy in the cluster's own mesh. */
 bool nm_service_is_in_own_mesh(const struct nm_service *s);
-/* Returns the service in the cluster's own mesh whose proxy the task is, or NULL. */
+/* If the task is a proxy of the cluster's own mesh, returns the service that it proxies.
+ * Otherwise returns NULL. */
 const struct nm_service *nm_task_find_mesh_service(const struct nm_task_group *tg,
                                                    const struct nm_task *t);
 /* Returns true if the task is an own-mesh proxy with the driver and command that the
- * servers set. The node replaces both by the values of its attributes. */
+ * servers set. The node replaces the driver and the command with the values of its own
+ * attributes. */
 bool nm_task_is_own_proxy(const struct nm_task *t);
 /* Returns the label of the port on which the service's proxy accepts incoming
  * connections. */
@@ -40,8 +43,8 @@ void nm_task_list_certified_services(const struct nm_task_group *tg,
 /* Returns true if the text is a service name without variables (RFC 1123). */
 bool nm_service_name_is_literal(const char *name);
 
-/* Returns the SPIFFE ID of a service. If the service, or both it and the namespace, are
- * "*", returns the prefix that all matching IDs have; it ends with a slash. */
+/* Returns the SPIFFE ID of a service. If `service` is "*", or both `ns` and `service` are
+ * "*", returns the prefix of all matching IDs, which ends with a slash. */
 const char *nm_spiffe_service(struct nm_arena *a, const char *trust_domain,
                               const char *ns, const char *service);
 const char *nm_spiffe_task(struct nm_arena *a, const char *trust_domain,

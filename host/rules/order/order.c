@@ -3,7 +3,8 @@
  * schedule, max_running and rebalance. The scheduler applies them (sched/order). */
 #include "rules/internal.h"
 
-#define DATE_MAX_SEC INT64_C(7258118400) /* the year 2200; nanoseconds end in 2262 */
+/* the year 2200; Unix nanoseconds overflow int64_t in 2262 */
+#define DATE_MAX_SEC INT64_C(7258118400)
 
 static bool job_launches_children(const struct nm_job *j)
 {

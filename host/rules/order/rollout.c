@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Answers questions about the updates of a group that servers and clients both ask:
- * whether it prefetches, and which changes of data it rolls out and reverts. */
+/* Determines, for servers and clients, whether a group's updates prefetch downloads, and
+ * which changes of templates, secrets and artifacts the group rolls out and reverts. */
 #include "base/text/strings.h"
 #include "rules/rules.h"
 
 #define VARIABLE_PATH_MAX 128 /* bytes; the servers reject longer paths */
-/* candidates for one job, which bounds the work of an entry */
+/* maximum number of variable paths collected for one job, which bounds the work of
+ * applying a log entry */
 #define REVERTED_MAX 1024
 
 bool nm_group_prefetches(const struct nm_task_group *g)
@@ -108,9 +109,9 @@ static nomad_strings job_other_variables(const struct nm_job *j, struct nm_arena
     return reads.paths;
 }
 
-/* Guesses the paths that are computed on the node. Most often, a task reads the paths
- * under nomad/jobs that need no ACL policy. Adds those paths, unless they are in
- * `others`, which the job reads for other purposes. */
+/* Guesses the variable paths that a task computes only at run time, on the node. Most
+ * often, a task reads the paths under nomad/jobs that need no ACL policy. Adds those
+ * paths, unless they are in `others`, which the job reads for other purposes. */
 static void reads_guess_computed(struct variable_reads *reads, const char *job,
                                  const char *group, const char *task,
                                  const nomad_strings *others, struct nm_arena *a)

@@ -246,7 +246,7 @@ int nm_job_check_count(const struct nm_job *j, const struct nm_admission *admiss
     return job_total_count_validate(j, max, reterr);
 }
 
-/* Checks that apply only to jobs that users submit. */
+/* Runs the checks that apply only to jobs that users submit. */
 static void job_submission_validate(const struct nm_job *j, struct faults *f)
 {
     int64_t max = f->admission && f->admission->priority_max ? f->admission->priority_max

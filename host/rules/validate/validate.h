@@ -15,7 +15,7 @@ struct faults {
 /* maximum length of a list; one more entry says that the rest is missing */
 #define FAULTS_MAX 50
 void faults_add(struct faults *f, const char *fmt, ...) NM_PRINTF(2, 3);
-/* Returns true if the list takes no more entries. Loops over user input then stop. */
+/* Returns true if the list is full. Loops over user input then stop. */
 static inline bool faults_are_full(const struct faults *f)
 {
     return f->v.n > FAULTS_MAX;

@@ -134,7 +134,8 @@ void networks_validate(const struct nm_task_group *tg, struct faults *f)
 }
 
 /* ---- volumes ----------------------------------------------------------------------- */
-/* Checks whether several allocations of the group can use one volume. */
+/* Reports an error if the volume's access mode does not let several allocations of the
+ * group use the volume. */
 static void volume_sharing_validate(const struct nm_volume_request *v, struct faults *f)
 {
     const char *only =

@@ -48,7 +48,8 @@ static void linked_service_validate(const struct nm_consul_linked_service *s,
         faults_add(f, "Consul Linked Service TLS SNI requires CAFile");
 }
 
-/* Reports only the first error. The check for exactly one kind of gateway comes last. */
+/* Validates a gateway block, and reports only the first error. The check for exactly one
+ * kind of gateway comes last. */
 static void gateway_validate(const struct nm_consul_gateway *g, struct faults *f)
 {
     struct faults all = { .a = f->a };

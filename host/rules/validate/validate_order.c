@@ -1,12 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Validates the settings that decide when allocations start or move: depends_on,
- * schedule, max_running, all_or_nothing, catch_up and rebalance. Cycles with other jobs
- * depend on the state, so the server finds them. */
+ * schedule, max_running, all_or_nothing, catch_up and rebalance. Dependency cycles that
+ * involve other jobs can be found only in the cluster state, so the server checks for
+ * them. */
 #include "rules/validate/validate.h"
 
 #define DEPENDENCIES_MAX 64 /* of one job or group */
-#define RUNNING_MAX 10000   /* the leader counts the running children for each decision */
-#define LAUNCHES_MANY 2000  /* launches in one day; one each minute is not suspicious */
+/* upper limit of max_running, because the leader counts the running child jobs for each
+ * decision */
+#define RUNNING_MAX 10000
+/* launches in one day that cause a warning; one launch each minute stays below it */
+#define LAUNCHES_MANY 2000
 
 struct order_scope {
     const struct nm_job *j;

@@ -37,8 +37,9 @@ static void own_proxy_task_validate(const struct nm_task *t, struct faults *f)
 {
     const struct nm_workload_identity *id = nm_task_find_certificate(t, NM_MESH_IDENTITY);
 
-    /* The node can choose raw_exec although the namespace forbids it. So the job must not
-     * be able to add code to the task, for example with LD_PRELOAD. */
+    /* The node can run the proxy task with raw_exec even if the namespace forbids this
+     * driver. So the job must not be able to add code to the task, for example with
+     * LD_PRELOAD. */
     if (t->env.n || t->templates.n || t->artifacts.n || t->actions.n || t->secrets.n ||
         t->dispatch_payload)
         faults_add(

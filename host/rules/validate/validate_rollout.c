@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Validates the settings with which a task follows changes of its artifacts, secrets and
- * templates. Nomad does not have them. */
+/* Validates the settings that make a task react to changes of its artifacts, secrets and
+ * templates. Nomad does not have these settings. */
 #include "rules/validate/validate.h"
 
 #define REFRESH_INTERVAL_MIN_NS NM_SECOND

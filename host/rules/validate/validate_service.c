@@ -162,7 +162,8 @@ static const char *check_find_nomad_fault(struct nm_arena *a,
 }
 
 /* ---- services ---------------------------------------------------------------------- */
-/* Returns true if the name is valid by RFC 1123. A variable counts as a word. */
+/* Returns true if the name is valid by RFC 1123. Each ${...} counts as 7 valid
+ * characters. */
 static bool service_name_is_valid(const char *s)
 {
     size_t n = 0;
@@ -240,8 +241,8 @@ static void nomad_service_validate(const struct nm_service *s, struct faults *f)
         own_mesh_service_validate(s, f);
 }
 
-/* Returns true if a node has a discovery plugin of this name: services are registered
- * there like in Consul. */
+/* Returns true if any node has a discovery plugin of this name. Services are registered
+ * with such a plugin in the same way as with Consul. */
 static bool provider_is_known(const struct faults *f, const char *provider)
 {
     for (uint32_t i = 0; f->admission && i < f->admission->catalogues.n; i++)

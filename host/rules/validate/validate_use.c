@@ -195,9 +195,9 @@ static void services_add_warnings(const nm_list *services, struct faults *f)
 }
 
 /* Warns about "${NOMAD_...}" in a template, because rendering leaves this text unchanged.
- * A program can expand it in a file, but nothing expands it in the environment. Also, no
- * task has NOMAD_VAR_* unless its env block defines it: only the nomad command reads
- * these variables. */
+ * The task's program can expand the text in a rendered file, but nothing expands it in an
+ * environment variable. Also, no task has NOMAD_VAR_* unless its env block defines it:
+ * only the nomad command reads these variables. */
 static void template_add_warnings(const struct nm_task *task, uint32_t i,
                                   struct faults *f)
 {

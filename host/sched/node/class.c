@@ -4,11 +4,13 @@
  * tests/unit/sched/node/test_constraint.c). Attributes and metadata with the prefix
  * "unique." and all capacities are left out.
  *
- * The hash differs from Nomad's: only equality has a meaning.
+ * The hash value differs from Nomad's. This does not matter, because classes are only
+ * compared for equality.
  *
  * As in Nomad, the computed class does not include what can change from one moment to the
- * next (the health of a driver). The state class includes that, too: the scheduler caches
- * its answers only for nodes that are alike in everything that it checked. */
+ * next (the health of a driver). A second hash, the state class, also includes these
+ * changing values: the scheduler caches its answers only for nodes that are alike in
+ * everything that it checked. */
 #include <inttypes.h>
 
 #include "sched/sched.h"

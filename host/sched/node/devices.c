@@ -271,8 +271,8 @@ static bool device_instance_is_used(struct devices *d,
     return false;
 }
 
-/* Compares without leading zeros, because drivers write the domain of a PCI address with
- * 4 or 8 digits. */
+/* Compares two PCI addresses without their leading zeros, because drivers write the
+ * domain with 4 or 8 digits. */
 static bool pci_address_is_equal(const char *a, const char *b)
 {
     return nm_strcaseeq(a + strspn(a, "0"), b + strspn(b, "0"));

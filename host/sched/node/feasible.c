@@ -130,8 +130,8 @@ static void request_sum_tasks(struct group_request *k)
     k->volumes_change = group_volumes_change(k->tg);
 }
 
-/* Returns the bits of the drivers of all tasks. Returns 0 if a driver has no bit, or if
- * the node chooses it. */
+/* Returns the bits (view_driver_bit()) of the drivers of all tasks. Returns 0 if a driver
+ * has no bit, or if a task is a proxy whose driver depends on the node. */
 static uint64_t request_list_drivers(const struct group_request *k)
 {
     uint64_t bits = 0;
@@ -226,7 +226,7 @@ static bool node_has_driver(const struct nm_node *node, const char *name)
     return (info && info->detected) || text_is_true(nm_map_value(&node->attributes, key));
 }
 
-/* Returns the driver that runs a task on this node. */
+/* Returns the name of the driver that would run the task on this node. */
 static const char *node_get_driver(const struct nm_node *node, const struct nm_task *t)
 {
     const char *driver = NULL;
@@ -379,8 +379,9 @@ static const char *request_check_group(struct group_request *k, uint32_t slot)
 
 /* ---- the check of a node ----------------------------------------------------------- */
 
-/* Runs one stage of the checks, or uses the cached answer of the class in *answer.
- * Returns NULL or the reason. */
+/* Runs `check` on the node and caches the result for the node's class in *answer, unless
+ * a result is already cached there. `answer` can be NULL. Returns NULL if the node
+ * passes, else the reason. */
 static const char *
 request_check_cached(struct group_request *k, uint32_t slot, uint8_t *answer,
                      const char *(*check)(struct group_request *, uint32_t))

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Feasibility: whether a node can run a group at all. Capacity and other allocations are
- * not considered here, so that one answer is valid for all nodes of a computed class.
+/* Checks feasibility: whether a node can run a task group at all. Capacity and other
+ * allocations are not considered here, so that one answer is valid for all nodes of a
+ * computed class.
  *
  * Order of the checks (docs/internals/scheduling.md, "Feasible nodes"): job constraints;
  * drivers, group and task constraints, devices, network, secrets providers (cached per
@@ -9,8 +10,8 @@
  *
  * Within an evaluation answers are cached by state class (sched_state_class). The
  * evaluation also stores the eligibility of computed classes, and that result outlives
- * the run. So it marks a class ineligible only for a property that is part of the
- * computed class [F1]. */
+ * the run. So the evaluation stores a class as ineligible only because of a property that
+ * is part of the computed class [F1]. */
 #ifndef SCHED_FEASIBLE_H
 #define SCHED_FEASIBLE_H
 
@@ -23,8 +24,8 @@ enum { ELIG_UNKNOWN, ELIG_YES, ELIG_NO };
 struct group_eligibility {
     const char *name;
     uint8_t *cls; /* ELIG_ value by class number */
-    /* by class number: the reason for ELIG_NO can disappear without a change of the class
-     * [F1] */
+    /* by class number: true if the reason for ELIG_NO can disappear while the computed
+     * class stays the same [F1] */
     uint8_t *refusal_can_pass;
     bool escaped;
 };
@@ -60,15 +61,16 @@ struct group_request {
     struct res need;
     /* cores, and device instances, that all tasks request together */
     int64_t cores, devices;
-    /* The drivers of the tasks, as in view.healthy_drivers; 0: they are checked by name.
-     */
+    /* The drivers of the tasks, as bits like those of view.healthy_drivers; 0: the
+     * drivers are checked by name. */
     uint64_t drivers;
     bool oversubscribe;
     bool has_network, has_task_network, has_devices, has_volumes;
     /* placing one allocation changes which nodes can take the next */
     bool volumes_change;
     bool quiet;            /* do not cache negative answers */
-    bool refusal_can_pass; /* the last refusal does not depend on the class [F1] */
+    /* the reason for the last refusal is not part of the computed class [F1] */
+    bool refusal_can_pass;
     bool distinct_job, distinct_group;
     /* name of the allocation that is being placed, for per_alloc volumes */
     const char *alloc_name;

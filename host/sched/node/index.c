@@ -9,7 +9,8 @@
 #include "sched/node/rank.h"
 #include "sched/node/view.h"
 
-#define SHARE_BITS 20 /* precision of the free resources in the first sort key */
+/* precision, in bits, of the free resources in the primary sort key */
+#define SHARE_BITS 20
 #define ROUNDING 1e-9 /* larger than all rounding errors of a score */
 /* up to this many slots, a linear scan is faster than a tree search */
 #define SCAN_MAX 256u
@@ -215,7 +216,7 @@ static uint64_t free_share(int64_t remaining, int64_t all)
     return (uint64_t)(fmin(fmax(share, 0), 1) * ((1 << SHARE_BITS) - 1));
 }
 
-/* Computes the first sort key from the size of a node and its free shares of CPU and
+/* Computes the primary sort key from the size of a node and its free shares of CPU and
  * memory. The bits of the two shares are interleaved, so that a subtree contains nodes
  * that are similar in both. */
 static uint64_t resources_order(const int64_t own[INDEX_RESOURCES])
@@ -302,7 +303,7 @@ static bool search_add(struct index_search *s, uint32_t slot, double score)
 }
 
 /* Scores the node, if it fits and was not scanned, and adds it to the matches. Returns
- * false if the matches are full and all rank before this node. */
+ * false if the list of matches is full and all matches rank before this node. */
 static bool search_visit(struct index_search *s, uint32_t slot)
 {
     double score;

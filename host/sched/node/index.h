@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The node index: finds the nodes with the best fit without visiting all of them.
  *
- * Nodes form a group if they are alike in everything that constraints can ask for, in the
- * speed of their cores, and in the host volumes of their configuration. In each group the
- * ready nodes are a tree that is sorted by free resources. Each member of the tree stores
- * the minimum and maximum resources of its subtree. These give an upper bound for the
- * scores in the subtree, so a search skips each subtree that cannot win.
+ * Nodes form an index group (not a task group) if they are alike in everything that
+ * constraints can ask for, in the speed of their cores, and in the host volumes of their
+ * configuration. In each group the ready nodes are a tree that is sorted by free
+ * resources. Each member of the tree stores the minimum and maximum resources of its
+ * subtree. These give an upper bound for the scores in the subtree, so a search skips
+ * each subtree that cannot win.
  *
  *  [N1] Between index_update() and the next change of the view, the trees contain exactly
  *       the nodes that are ready, with their current resources.
@@ -31,12 +32,12 @@ enum {
     INDEX_RESOURCES
 };
 
-/* A node in the tree of its group, by slot. */
+/* A node as a member of the tree of its index group. Members are stored by slot. */
 struct index_member {
     int64_t own[INDEX_RESOURCES];
     /* minimum and maximum in this subtree */
     int64_t least[INDEX_RESOURCES], most[INDEX_RESOURCES];
-    uint64_t order; /* first sort key: brings nodes with similar resources together */
+    uint64_t order; /* primary sort key: brings nodes with similar resources together */
     uint32_t left, right; /* slot + 1; 0: none */
     uint32_t group;       /* number + 1; 0: not in a tree */
 };
@@ -60,12 +61,12 @@ struct node_index {
 
 void index_grow(struct node_index *x, uint32_t from, uint32_t to);
 void index_done(struct node_index *x);
-/* Determines the group of a node that was added or changed. */
+/* Determines the index group of a node that was added or changed. */
 void index_set_group(struct view *v, uint32_t slot);
 /* Records that the node in this slot has changed. This takes constant time. */
 void index_mark(struct node_index *x, uint32_t slot);
-/* Moves at most `n` changed nodes to their new position in the trees. Returns true if
- * none is left. */
+/* Moves at most `n` changed nodes to their new position in the trees. Returns true if no
+ * changed node is left. */
 bool index_update(struct view *v, uint32_t n);
 
 /* ---- searching --------------------------------------------------------------------- */
@@ -74,8 +75,8 @@ struct index_match {
     uint32_t slot;
 };
 
-/* A search for the best `max` nodes of some groups. Nodes are ordered by score. Ties are
- * ordered by slot, starting at slot `from` and wrapping around to slot 0. */
+/* A search for the best `max` nodes of some index groups. Nodes are ordered by score.
+ * Ties are ordered by slot, starting at slot `from` and wrapping around to slot 0. */
 struct index_search {
     const struct view *v;
     const struct rank *rank; /* determines which devices are stranded */
@@ -96,11 +97,11 @@ struct index_search {
     uint32_t n, max;
 };
 
-/* Visits the slot from + scanned, or only skips it if it is not eligible. The first slots
- * win all ties. If they are visited before the groups, most groups of equal nodes are
- * therefore excluded by one comparison. */
+/* Visits the next slot in tie order, s->from + s->scanned, or skips it if `is_eligible`
+ * is false. The first slots win all ties. So if they are visited before the index groups
+ * are searched, one comparison excludes most groups of equal nodes. */
 void index_search_next_slot(struct index_search *s, bool is_eligible);
-/* Searches one group and merges the result with that of the groups before. */
+/* Searches one index group and merges its best nodes into the matches found so far. */
 void index_search_group(struct index_search *s, uint32_t group);
 /* Returns the position of a slot in the order that begins with slot `from`. */
 static inline uint32_t slot_position(uint32_t slot, uint32_t from)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The nodes that a job can use: ready, in its node pool and its datacenters. The set
- * contains either all ready nodes of an index group (index.h), or none of them. */
+/* Computes the set of nodes that a job can use: the ready nodes in its node pool and its
+ * datacenters. The set contains either all ready nodes of an index group (index.h), or
+ * none of them. */
 #include "sched/node/select.h"
 
 #define INDEX_PART 64u /* changed nodes that one batch repositions in the index */

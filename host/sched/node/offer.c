@@ -125,8 +125,8 @@ static const char *offer_add_task_network(struct offer_state *o, const struct nm
 
 /* ---- devices and cores ------------------------------------------------------------- */
 
-/* If `numa_node` is not -1, the devices that the numa block of the task names must belong
- * to this NUMA node. */
+/* Assigns the devices that the task requests. If `numa_node` is not -1, the devices that
+ * the numa block of the task names must belong to this NUMA node. */
 static const char *offer_add_task_devices(struct offer_state *o, const struct nm_task *t,
                                           struct nm_allocated_task_resources *tr,
                                           int64_t numa_node)
@@ -206,8 +206,9 @@ static uint32_t numa_get_free_cores(const struct offer_state *o, uint64_t numa_n
     return n;
 }
 
-/* Returns the NUMA node with the fewest free cores that still has enough, so that larger
- * tasks fit later. Skips the NUMA nodes marked in `tried`. Returns -1 if none is left. */
+/* Returns the NUMA node with the fewest free cores that still has at least `cores` of
+ * them, so that larger tasks fit later. Skips the NUMA nodes marked in `tried`. Returns
+ * -1 if none is left. */
 static int64_t numa_choose_node(const struct offer_state *o, const bool *tried,
                                 uint32_t cores, struct cores *ret)
 {

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Ports of one node (docs/internals/scheduling.md, "Ports"; recorded cases in
+/* Tracks the used ports of one node and assigns free ports to allocations
+ * (docs/internals/scheduling.md, "Ports"; recorded cases in
  * tests/unit/sched/node/port_ranges.tsv and ports_assign.tsv).
  *
  * The addresses of a host network are tried one after another, so a static port that is

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Ports of one node: records which are in use, and chooses free ones. Pure functions.
+/* Records which ports of one node are in use, and chooses free ports. Pure functions.
  *
  * Used ports are a list of ranges per address, not bitmaps: a node has tens of ports in
  * use, so a linear search is faster than clearing 8 KiB per address. */

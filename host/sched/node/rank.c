@@ -81,8 +81,8 @@ static double target_desired_count(const struct nm_spread_target *t, double coun
     return (double)t->percent / 100 * count;
 }
 
-/* Returns how many allocations the spread wants at this value, or a negative number if no
- * target applies. */
+/* Returns how many allocations the spread wants on nodes with this attribute value, or a
+ * negative number if no spread target applies to the value. */
 static double spread_desired_count(const struct spread *s, const char *value,
                                    double count)
 {
@@ -94,7 +94,8 @@ static double spread_desired_count(const struct spread *s, const char *value,
     return found;
 }
 
-/* Finds the smallest and the largest number of uses among the values that are in use. */
+/* Sets s->least and s->most to the smallest and the largest allocation count among the
+ * attribute values that are in use. */
 static void spread_update_range(struct spread *s)
 {
     s->least = s->most = 0;
@@ -204,8 +205,9 @@ static void rank_add_spreads(struct rank *r, const nm_list *l)
     }
 }
 
-/* Chooses the targets that apply to each attribute: those of the last spread with that
- * attribute, where those of the job follow those of the group. */
+/* Chooses the spread targets that apply to each attribute. If several spreads name the
+ * same attribute, the targets of the last spread apply. The job's spreads come after the
+ * group's spreads in this order. */
 static void rank_choose_targets(struct rank *r, size_t of_job)
 {
     struct nm_map *last = nm_map_new();
@@ -273,7 +275,8 @@ static void rank_init_affinities(struct rank *r, struct nm_arena *a)
         r->of_class[i] = NAN;
 }
 
-/* Weights are integers, so their sum is exact in any order. */
+/* Returns the total weight of the affinities `from` to `to` - 1 that the node matches.
+ * Weights are integers, so their sum is exact in any order. */
 static double affinity_sum_weights(const struct rank *r, const struct nm_node *node,
                                    size_t from, size_t to)
 {

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Ranking: computes the scores of a group on a node. The final score is their mean
- * (docs/internals/scheduling.md, "Ranking"; recorded cases in
+/* Ranking: computes the scores of a group on a node. The final score is the mean of these
+ * scores (docs/internals/scheduling.md, "Ranking"; recorded cases in
  * tests/unit/sched/node/score_components.tsv). */
 #ifndef SCHED_RANK_H
 #define SCHED_RANK_H
@@ -127,8 +127,8 @@ struct rank {
     double spread_weights;
     double lowest_boost;
     struct tally collisions; /* number of allocations of this group on each node */
-    /* Average processor time and memory that a task with a device uses; 0: not known, no
-     * device counts as stranded. */
+    /* Average processor time and memory that a task with a device uses. 0 means unknown;
+     * then no device counts as stranded. */
     double cpu_per_device, memory_per_device;
 };
 void rank_init(struct rank *r, struct group_request *k, double *pass_weights,
@@ -139,16 +139,17 @@ void rank_count_alloc(struct rank *r, uint32_t slot, int delta);
  * score_finish(). */
 void rank_score(struct rank *r, uint32_t slot, const struct res *need, bool penalty,
                 struct score *ret);
-/* The two steps of rank_score(). The scores of the first one change only with the
- * allocations of this node. The second one adds the penalty and the spreads. */
+/* The two steps of rank_score(). rank_score_node() computes the scores that change only
+ * when the allocations of this node change. rank_score_placement() adds the penalty and
+ * the spread scores. */
 void rank_score_node(const struct rank *r, uint32_t slot, const struct res *need,
                      struct score *ret);
 void rank_score_placement(struct rank *r, uint32_t slot, bool penalty, struct score *to);
 /* Returns only the final score, for the scan of all nodes. */
 double rank_final(struct rank *r, uint32_t slot, const struct res *need, bool penalty);
 double rank_fit(const struct rank *r, uint32_t slot, const struct res *need);
-/* Returns how many of the free devices of a node are stranded with these free resources.
- */
+/* Returns how many of a node's `devices` free devices are stranded (see rank.c) if the
+ * node has `cpu` and `memory` left. */
 double rank_stranded_devices(const struct rank *r, double devices, double cpu,
                              double memory);
 /* Returns the score of the affinities. */

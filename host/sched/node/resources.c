@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Resources as numbers (docs/internals/scheduling.md; recorded cases in
+/* Computes the resources that nodes offer and allocations use, whether allocations fit,
+ * and the score of the fit (docs/internals/scheduling.md; recorded cases in
  * tests/unit/sched/node/allocs_fit.tsv and score_binpack.tsv). */
 #include "sched/node/resources.h"
 

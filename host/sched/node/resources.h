@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Resources as numbers: what a node offers and what allocations use. Pure functions. */
+/* Computes the resources that a node offers and that allocations use, as plain numbers.
+ * Pure functions. */
 #ifndef SCHED_RESOURCES_H
 #define SCHED_RESOURCES_H
 
@@ -35,8 +36,8 @@ int64_t res_core_mhz(const struct nm_node *node, int64_t core);
 /* Returns the speed of the first core that tasks can reserve, or 0 if there is none. */
 int64_t res_first_core_mhz(const struct nm_node *node);
 
-/* Adds the cores of an allocation to `c`. Returns false if one of them was already there.
- */
+/* Adds the reserved cores of an allocation to `c`. Returns false if one of these cores
+ * was already in `c`. */
 bool res_alloc_cores(const struct nm_allocated_resources *r, struct cores *c);
 
 /* Returns exactly pow(10, x). */

@@ -10,8 +10,8 @@
 
 /* ---- existing allocations of the job ----------------------------------------------- */
 
-/* The changes in the number of allocations of one group, by node. A selector that is
- * created later applies them, too. */
+/* Records how the number of allocations of one task group has changed on each node. A
+ * selector that is created later replays these changes. */
 struct job_group_allocs {
     const char *name;
     struct alloc_change {
@@ -281,7 +281,8 @@ void scores_build(struct selector *s)
     scores_compute_all(s);
 }
 
-/* Checks every node. */
+/* Checks the feasibility of every node of the set, and makes the feasible nodes the
+ * candidates. */
 static void selector_filter_nodes(struct selector *s)
 {
     struct ctx *c = s->c;

@@ -24,7 +24,7 @@ struct distinct {
     struct uses uses;
 };
 
-/* The allocations of the job on each node: see select.c. */
+/* Counts the job's allocations on each node: see select.c. */
 struct job_allocs {
     struct tally of_job;    /* number of allocations of any group */
     struct nm_map *by_name; /* name -> struct job_group_allocs */
@@ -49,7 +49,7 @@ struct selector {
     struct distinct *distinct;
     size_t n_distinct;
     bool has_device_affinities;
-    bool built, wide; /* wide: allocations of other groups count, too */
+    bool built, wide; /* wide: allocations of the job's other groups count, too */
     /* Objects that the allocations of the group share. They must not be changed. */
     struct nm_allocated_resources *plain_offer; /* without ports, devices and cores */
     struct res plain_need;                      /* the sums of plain_offer */
@@ -98,8 +98,8 @@ struct choice {
  */
 struct selector *selector_get(struct ctx *c, const struct nm_job *job,
                               const struct nm_task_group *tg);
-/* Chooses a node. Returns false if there is none; ret->metric says why. Nothing is placed
- * yet. */
+/* Chooses a node. Returns false if no node can take the allocation; ret->metric says why.
+ * Nothing is placed yet. */
 bool selector_choose(struct selector *s, const struct choice_options *o,
                      struct choice *ret);
 /* Like selector_choose(), but considers only the node in `slot`. */
@@ -152,7 +152,8 @@ void shortlist_filter_groups(struct selector *s);
 void shortlist_build(struct selector *s);
 /* Makes all feasible nodes candidates. */
 void shortlist_replace_by_all(struct selector *s);
-/* Returns true if SCORE_TOP candidates are certainly the best of all nodes. */
+/* Returns true if no node outside of the shortlist can rank before the best SCORE_TOP
+ * candidates. */
 bool shortlist_is_sufficient(struct selector *s);
 void shortlist_grow(struct selector *s);
 /* shortlist_refuse() records that a candidate was rejected; shortlist_forget() removes
@@ -166,7 +167,8 @@ bool shortlist_lacks(const struct selector *s, uint32_t slot);
 /* ---- offer.c: ports, devices, cores on a chosen node ------------------------------- */
 /* Assigns resources of the node and stores them in *ret, which lives in the arena of the
  * evaluation and can be shared with other allocations. Returns NULL, or the dimension
- * that is exhausted. *ret_dev_matched and *ret_dev_weights are the device affinities. */
+ * that is exhausted. *ret_dev_matched and *ret_dev_weights receive the matched weight and
+ * the total weight of the device affinities. */
 const char *offer_make(struct selector *s, uint32_t slot,
                        struct nm_allocated_resources **ret, double *ret_dev_matched,
                        double *ret_dev_weights);

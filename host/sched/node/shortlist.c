@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Shortlists: candidates of a selector that do not include all feasible nodes ([S1] in
- * select.h). Their number depends on the number of placements, not on that of nodes. */
+/* Builds shortlists: the best feasible nodes, which a selector scores instead of all
+ * nodes ([S1] in select.h). The size of a shortlist depends on the number of placements,
+ * not on the number of nodes. */
 #include <math.h>
 
 #include "sched/node/select.h"
@@ -10,10 +11,12 @@
 #define WANTED_GROWTH 4u
 #define WANTED_FIRST_MAX 1024u /* a search takes quadratic time to sort its matches */
 #define SCAN_PER_WANTED 4u     /* slots that are scanned at most for each candidate */
-/* a shortlist is worthwhile only with more than this many feasible nodes per candidate */
+/* a shortlist is used only if there are more than this many feasible nodes per candidate
+ */
 #define NODES_MIN 4u
 
-/* Returns true if a host network of the group is an attribute of the node. */
+/* Returns true if the host_network of one of the group's ports contains "${", so that its
+ * value can depend on the node. */
 static bool group_names_attributes(const struct nm_task_group *tg)
 {
     for (uint32_t i = 0; i < tg->networks.n; i++) {
@@ -104,7 +107,8 @@ void shortlist_filter_groups(struct selector *s)
 }
 
 /* ---- building ---------------------------------------------------------------------- */
-/* Applies the refusals to the new candidates. */
+/* Marks the new candidates as rejected if their nodes were refused earlier (s->refused).
+ */
 static void shortlist_apply_refusals(struct selector *s)
 {
     for (uint32_t i = 0; i < s->n_refused; i++) {

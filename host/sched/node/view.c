@@ -147,7 +147,8 @@ bool sched_node_ready(const struct nm_node *node)
            !nm_streq(node->scheduling_eligibility, "ineligible");
 }
 
-/* sign: 1 or -1 */
+/* Adds (sign 1) or subtracts (-1) the node's dynamic host volumes in v->dynamic_volumes.
+ */
 static void view_count_dynamic_volumes(struct view *v, const struct nm_node *node,
                                        int sign)
 {
@@ -203,8 +204,8 @@ static bool node_has_device_instance(const struct nm_node_resources *have,
     return false;
 }
 
-/* Returns how many of the allocation's device instances its node no longer lists. These
- * instances do not occupy any listed one. */
+/* Returns how many of the allocation's device instances its node no longer lists. Using
+ * these instances leaves all listed instances available. */
 static int64_t alloc_count_unlisted_devices(const struct nm_node *node,
                                             const struct store_alloc *r)
 {
@@ -411,7 +412,7 @@ static void view_journal_add(struct view *v, const char *id,
         (struct view_undo){ nm_strdup(id), was ? store_alloc_ref(was) : NULL };
 }
 
-/* sign: 1 or -1 */
+/* Adds (sign 1) or subtracts (-1) the allocation's resources in the sums of the view. */
 static void view_count_resources(struct view *v, const struct store_alloc *r, int sign)
 {
     v->used_cpu[r->seat_node] += sign * (int64_t)r->cpu;

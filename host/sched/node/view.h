@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The node view: every node and every live allocation as arrays. The view follows the
- * store and includes plans that are decided but not applied.
+/* The node view is the scheduler's index of all nodes and live allocations, stored as
+ * arrays. The view follows the store and includes plans that are decided but not applied.
  *
  *  [V1] used_x[i] is the sum over the live allocations of node i. Live means neither
  *       server- nor client-terminal (Nomad calls these proposed allocations).
@@ -95,7 +95,8 @@ struct view {
     bool journal;
     struct nm_map *counted; /* namespace -> quota_use; NULL: no quota is used (quota.h) */
     struct usage_groups groups; /* groups of the counted allocations */
-    /* job of allocations that are added without one: that of the plan, or NULL */
+    /* job for allocations that are added without a job pointer: the plan's job, or NULL
+     */
     const struct nm_job *job;
 };
 
@@ -143,12 +144,13 @@ static inline bool view_fits(const struct view *v, uint32_t i, const struct res 
  * is counted. See quota.c. */
 void view_count_quota(struct view *v, const struct store_alloc *r, int sign);
 void view_clear_quotas(struct view *v);
-/* Returns false if the node certainly has fewer free instances than `count`. */
+/* Returns false if the node certainly has fewer than `count` free device instances. */
 static inline bool view_has_devices(const struct view *v, uint32_t i, int64_t count)
 {
     return !count || v->used_devices[i] + count <= v->devices[i];
 }
-/* Returns the dimension that does not fit, or NULL. */
+/* Returns the name of the resource of which node `i` has too little for `r`, or NULL if
+ * `r` fits. */
 const char *view_exhausted_dimension(const struct view *v, uint32_t i,
                                      const struct res *r);
 

@@ -8,7 +8,7 @@
 
 #define RESULTS_MAX (32u << 10) /* bytes that one dependency can pass on */
 
-/* The numbers of allocations of one group. */
+/* Counts the allocations of one task group by their state. */
 struct group_progress {
     const struct nm_task_group *tg;
     int64_t live, running, healthy, complete;
@@ -142,7 +142,8 @@ static struct job_progress *progress_new(struct ctx *c, const struct nm_job *j)
     return p;
 }
 
-/* Returns the progress of a job ("": the evaluated one), or NULL if it does not exist. */
+/* Returns the progress of the job `id`, or NULL if that job does not exist. An empty `id`
+ * means the job that is being evaluated. */
 static struct job_progress *progress_get(struct ctx *c, const char *id)
 {
     const struct nm_job *j =
@@ -276,7 +277,8 @@ struct nm_dependency_status *dependency_check(struct ctx *c,
             nm_arena_printf(c->a, "%s, %lld failed", counts, (long long)v.failed));
     if (v.obstacle)
         return status_set(s, "failed", v.obstacle);
-    /* The job's own deployment fails as a consequence, and is replaced on a retry. */
+    /* Ignore the evaluated job's own deployment: it fails as a consequence of a failed
+     * dependency, and a retry replaces it. */
     if (p->deployment_failed && p->job != c->job)
         return status_set(s, "failed", "its deployment has failed");
     return status_set(s, "waiting", counts);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Decides the state of each group from its queue, its schedules and its dependencies
- * (order.h). */
+/* Decides whether each task group can start, from the job's queue, the schedules and the
+ * dependencies (order.h). */
 #include "sched/order/order.h"
 
 #include "rules/rules.h"
@@ -87,8 +87,8 @@ static bool decision_load_zone(struct decision *d, const struct nm_schedule *s)
     return d->zone_name != NULL;
 }
 
-/* Returns true if the schedule (NULL: none) allows allocations now. Otherwise it sets the
- * state of the group. */
+/* Returns true if the schedule (NULL: none) allows allocations now. Otherwise sets
+ * g->state and returns false. */
 static bool group_passes_schedule(struct decision *d, const struct nm_schedule *s,
                                   struct nm_group_order *g)
 {
@@ -98,7 +98,8 @@ static bool group_passes_schedule(struct decision *d, const struct nm_schedule *
 
     if (!s)
         return true;
-    /* use "waiting": a missing zone must not stop running allocations */
+    /* use "waiting": a time zone that cannot be loaded must not stop running allocations
+     */
     if (!decision_load_zone(d, s)) {
         g->state = "waiting";
         g->reason =

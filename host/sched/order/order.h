@@ -35,12 +35,12 @@ void order_decide(struct ctx *c);
 const struct nm_group_order *order_find_group(struct ctx *c,
                                               const struct nm_job_order *order,
                                               const char *name, uint32_t hint);
-/* Returns true if the schedule of a group does not allow allocations now. These functions
- * accept NULL, which is a group that nothing delays. */
+/* Returns true if the schedule of a group does not allow allocations now. This function
+ * and the next accept NULL, which stands for a released group. */
 bool group_order_is_closed(const struct nm_group_order *g);
 bool group_order_is_released(const struct nm_group_order *g);
-/* Records that the start order changes at `at_ns` without any event. Keeps the earliest
- * such time. An `at_ns` of 0 is ignored. */
+/* Records that the start order will change at `at_ns` merely because time passes. Keeps
+ * the earliest of the recorded times. An `at_ns` of 0 is ignored. */
 void order_expect_change(struct ctx *c, int64_t at_ns);
 /* Returns true if the stored order describes this version of the job, and no user has
  * registered or evaluated the job since [O2]. */
@@ -48,12 +48,12 @@ bool order_failures_stand(struct ctx *c, const struct nm_job *j,
                           const struct nm_job_order *stored);
 
 /* ---- dependency.c ------------------------------------------------------------------ */
-/* Describes one dependency of the evaluated job. The state is met, waiting or failed: the
- * caller applies timeout and on_failure. */
+/* Returns the status of one dependency of the evaluated job. The state is met, waiting or
+ * failed: the caller applies timeout and on_failure. */
 struct nm_dependency_status *dependency_check(struct ctx *c,
                                               const struct nm_dependency *d);
-/* Returns true if a group of the evaluated job has an allocation that shows that it was
- * released. */
+/* Returns true if an allocation of this group of the evaluated job proves that the group
+ * was released earlier. */
 bool dependency_group_has_begun(struct ctx *c, const char *group);
 /* Returns true if all allocations of a batch group of the evaluated job have terminated
  * and will not run again. */
@@ -66,7 +66,8 @@ void dependency_free_all(struct ctx *c);
 /* Returns a sentence about the rebalance block of a group, or "" if it has none. */
 const char *rebalance_describe(struct ctx *c, const struct nm_task_group *tg);
 /* Finds allocations to move, unless the reconciler has other work. In a dry run all moves
- * are listed in c->order. Otherwise the plan gets those that are allowed now. */
+ * are listed in c->order. Otherwise the moves that are allowed now are added to the plan.
+ */
 void rebalance_job(struct reconciler *r);
 
 #endif

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Chooses indexes of allocation names: the lowest free one is used first. */
+/* Chooses the index n in allocation names of the form "job.group[n]". The lowest free
+ * index is used first. */
 #include "sched/reconcile/reconcile.h"
 
 #define NAME_INDEX_MAX (INT64_C(1) << 20) /* indexes beyond this are not tracked */
@@ -9,7 +10,8 @@ void names_init(struct names *x, struct nm_arena *a, const char *job, const char
 {
     int64_t size;
 
-    /* The lowest free index is below this, however large the count is. */
+    /* Limit the size of the table: however large the count is, the lowest free index is
+     * below this limit. */
     count = NM_MIN(count, NM_MIN((int64_t)g->n + PLACES_MAX, NAME_INDEX_MAX));
     size = NM_MAX(count, 1);
     *x = (struct names){ .a = a, .job = job, .group = group, .count = count };
@@ -48,7 +50,7 @@ const char *names_reserve_next(struct names *x)
         i++;
     x->lowest = i;
     if (i >= x->count)
-        i = 0; /* if all are used, names are used twice, as in Nomad */
+        i = 0; /* if all indexes are in use, a name is used twice, as in Nomad */
     assert(i < x->size);
     x->used[i] = 1;
     return names_format(x, i);
@@ -74,8 +76,8 @@ nomad_strings names_reserve_canaries(struct names *x, int64_t n, const struct gr
     nomad_strings out = { 0 };
 
     assert(n > 0);
-    /* First the names of allocations that the canaries will replace, then free names,
-     * then names beyond the count. */
+    /* Give the canaries first the names of the allocations that they will replace, then
+     * free names, then names beyond the count. */
     for (int64_t i = 0; i < x->count && (int64_t)out.n < n; i++) {
         if (old[i] && !canary[i]) {
             nm_strings_push(x->a, &out, names_format(x, i));
@@ -125,8 +127,8 @@ static uint32_t *group_count_indexes(const struct group *g, const struct names *
     return count;
 }
 
-/* Returns true if the allocation is unknown or its node is disconnected. It can then
- * reconnect, and its name is what links it to its replacement. */
+/* Returns true if the allocation has the status "unknown" or its node is disconnected.
+ * Such an allocation can reconnect, and its name is what links it to its replacement. */
 static bool alloc_is_silent(const struct group *g, const struct nm_alloc *a)
 {
     const struct nm_node *node = store_node(g->r->c->st, a->node_id);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The reconciler for a whole job: chooses the deployment, groups and sorts the
- * allocations, and stops jobs. reconcile_group.c handles one group. */
+/* Reconciles a whole job: chooses its deployment, sorts its allocations by task group,
+ * and stops the allocations of stopped jobs. reconcile_group.c handles one group. */
 #include "rules/rules.h"
 #include "sched/order/order.h"
 #include "sched/reconcile/reconcile.h"
@@ -122,8 +122,8 @@ static bool job_uses_deployments(const struct nm_job *j)
 }
 
 /* Returns true if the start order makes a deployment of the current job version obsolete.
- * A deployment is canceled when the schedule of one of its groups ends. A failed one must
- * not block a group that starts again later. */
+ * A deployment is canceled when the schedule of one of its groups ends. A failed
+ * deployment must not block a group that starts again later. */
 static bool reconciler_retire_deployment(struct reconciler *r,
                                          const struct nm_deployment *d)
 {
@@ -332,8 +332,8 @@ static void reconciler_add_failover(struct reconciler *r, struct nm_map *groups)
     }
 }
 
-/* Reads all allocations of the job by group. The groups of the job come first, in its
- * order. */
+/* Reads all allocations of the job and assigns them to their groups. The groups that the
+ * job defines come first, in the job's order. */
 static void reconciler_load_allocs(struct reconciler *r, struct nm_map *groups)
 {
     const struct nm_eval *e = r->c->eval;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The reconciler: compares what a job wants with what exists (its allocations, their
- * nodes, the deployment) and returns what must change. It changes neither the plan nor
+/* The reconciler compares a job's specification with its existing allocations, their
+ * nodes and the deployment, and returns what must change. It changes neither the plan nor
  * the view (docs/internals/scheduling.md; docs/internals/servers.md, "Deployments").
  *
  * Every allocation of a group is a struct group_alloc with a set of marks (RA_*). A
@@ -157,8 +157,9 @@ void group_create_followups(struct group *g);
 bool job_was_stopped_since(const struct reconciler *r, const struct nm_alloc *a);
 /* Returns the allocations that have the mark. */
 struct group_alloc **group_collect_allocs(struct group *g, unsigned mark, size_t *ret_n);
-/* Creates follow-up evaluations for the times v[i]->at_ns; times within one window share
- * an evaluation. Calls fn for each allocation with its evaluation. */
+/* Creates follow-up evaluations for the times v[i]->at_ns; times within
+ * RESCHEDULE_BATCH_NS of each other share an evaluation. Calls fn for each allocation
+ * with its evaluation. */
 void group_batch_followups(struct group *g, struct group_alloc **v, size_t n,
                            const char *trigger, const char *reason,
                            void (*fn)(struct group *g, struct group_alloc *x,
@@ -183,7 +184,8 @@ bool group_has_unpromoted_canaries(const struct group *g);
 /* Returns true if the allocation counts towards the count of the group. */
 bool group_counts_alloc(const struct group *g, const struct group_alloc *x);
 int64_t group_count_kept(const struct group *g);
-/* Returns true if a newer allocation has the name of `x` and was not stopped. */
+/* Returns true if a newer allocation with the same name as `x` exists and was not
+ * stopped. */
 bool group_alloc_is_replaced(const struct group *g, const struct group_alloc *x);
 /* Stops the allocations that exceed the count of the group, and the lost ones. */
 void group_stop_excess(struct group *g);

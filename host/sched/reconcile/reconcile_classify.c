@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Puts each allocation of a group into a class, by the status of its node, and decides
- * whether a terminated allocation is rescheduled (docs/internals/scheduling.md,
- * "Reconciliation"). */
+/* Classifies each allocation of a group by the status of its node, and decides whether a
+ * terminated allocation is rescheduled (docs/internals/scheduling.md, "Reconciliation").
+ */
 #include "sched/reconcile/reconcile.h"
 #include "sched/reconcile/reschedule.h"
 
@@ -124,9 +124,10 @@ void group_classify_allocs(struct group *g)
 
 enum alloc_fate { KEEP, DROP, APPLY_POLICY };
 
-/* Returns what to do about an allocation that may have ended. KEEP: it still counts for
- * its group. DROP: another one is needed. APPLY_POLICY: its reschedule policy decides. A
- * terminated batch allocation counts only if its program completed the work. */
+/* Returns what to do about an allocation that may have terminated. KEEP: it still counts
+ * for its group. DROP: it no longer counts, so another allocation is needed.
+ * APPLY_POLICY: its reschedule policy decides. A terminated batch allocation counts only
+ * if its program completed the work. */
 static enum alloc_fate alloc_check_ended(const struct nm_alloc *a, bool batch)
 {
     if (sched_alloc_server_terminal(a)) {
@@ -188,8 +189,8 @@ static bool alloc_has_successor(const struct group *g, const struct group_alloc 
 {
     if (nm_empty(x->alloc->next_allocation) || !sched_alloc_terminal(x->alloc))
         return false;
-    /* The batch work was completed while the servers had no contact: its replacement was
-     * stopped. */
+    /* Exception: if a batch allocation completed its work while its client was out of
+     * contact, its replacement may have been stopped. Then it has no successor. */
     return !g->r->batch || !sched_alloc_has_finished(x->alloc) ||
            group_alloc_is_replaced(g, x);
 }

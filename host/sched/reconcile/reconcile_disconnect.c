@@ -1,15 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Allocations of clients that lost contact with the servers, and of clients that are back
- * (docs/internals/scheduling.md, "Reconciliation").
+/* Reconciles the allocations of clients that have lost contact with the servers or have
+ * reconnected (docs/internals/scheduling.md, "Reconciliation").
  *
  *   running --client silent--> unknown --lost_after--> lost
  *                                |  \--delay of the next attempt--> replacement
  *                                `--client reports again--> one of the two stays
  *
- * The replacement of a disconnected allocation is an attempt like that of a failed one:
- * the `reschedule` block of the group says whether there is one, and when. Which copy
- * stays is decided when the client has reported the allocation, not when its node is
- * ready: the client sends both messages at the same time, so either can arrive first. */
+ * The replacement of a disconnected allocation is a reschedule attempt, as for a failed
+ * allocation: the `reschedule` block of the group decides whether and when it is made.
+ * Which copy stays is decided when the client has reported the allocation, not when its
+ * node is ready: the client sends both messages at the same time, so either can arrive
+ * first. */
 #include "sched/reconcile/reconcile.h"
 #include "sched/reconcile/reschedule.h"
 
@@ -159,8 +160,9 @@ void group_handle_disconnected(struct group *g)
                           "created for delayed rescheduling", followup_extend_wait);
 }
 
-/* Marks an allocation as lost when its client stops it only after stop_on_client_after.
- * The follow-up evaluation `e`, which runs at that time, replaces the allocation. */
+/* Marks an allocation as lost without replacing it yet, because its client keeps it
+ * running until stop_on_client_after has passed. The follow-up evaluation `e`, which runs
+ * at that time, replaces the allocation. */
 static void alloc_mark_lost(struct group *g, struct group_alloc *x, struct nm_eval *e)
 {
     reconciler_stop_alloc(g->r, x->alloc, "lost", WHY_LOST, e->id);

@@ -22,7 +22,7 @@ bool group_has_unpromoted_canaries(const struct group *g)
 
 bool group_alloc_is_replaced(const struct group *g, const struct group_alloc *x)
 {
-    /* Allocations of one name are neighbors, the oldest first. */
+    /* Allocations with the same name are adjacent in the array, the oldest first. */
     for (const struct group_alloc *o = x + 1; o < g->v + g->n && o->index == x->index;
          o++) {
         bool apart = group_has_unpromoted_canaries(g) && (o->marks & RA_CANARY);
@@ -83,7 +83,7 @@ static bool alloc_shares_name_with_canary(const struct group *g,
     return false;
 }
 
-/* Removes the update that announces the next attempt of an allocation. */
+/* Removes the planned update that records the allocation's next reschedule attempt. */
 static void reconciler_remove_attempt(struct reconciler *r, const struct nm_alloc *alloc)
 {
     for (uint32_t i = 0; i < r->attributes.n; i++) {
@@ -95,7 +95,8 @@ static void reconciler_remove_attempt(struct reconciler *r, const struct nm_allo
 }
 
 /* Stops up to `remove` failed allocations that wait for their next attempt, before any
- * running one is stopped. Those with the name of a promoted canary come first. */
+ * running allocation is stopped. Allocations with the name of a promoted canary are
+ * stopped first. */
 static void group_stop_failed(struct group *g, int64_t remove)
 {
     for (int pass = 0; pass < 2; pass++) {
@@ -127,8 +128,9 @@ static int64_t group_stop_replaced_by_canaries(struct group *g, int64_t remove)
     return remove;
 }
 
-/* The allocations of a group are sorted by index, so these two functions stop the highest
- * index first. */
+/* Stops up to `remove` migrating allocations, and returns how many stops are still
+ * needed. The allocations of a group are sorted by index, so this function and the next
+ * stop the highest index first. */
 static int64_t group_stop_migrating(struct group *g, int64_t remove)
 {
     for (size_t i = g->n; i-- > 0 && remove > 0;) {
@@ -152,8 +154,8 @@ static void group_stop_highest(struct group *g, int64_t remove)
     }
 }
 
-/* Cancels attempts that are due if the group has its full count without them: the count
- * can have changed since the allocations failed. */
+/* Cancels reschedule attempts that are due if the group has its full count without them:
+ * the count can have changed since the allocations failed. */
 static void group_stop_needless_attempts(struct group *g)
 {
     int64_t over = group_count_kept(g) - g->tg->count;

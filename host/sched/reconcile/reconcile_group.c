@@ -2,10 +2,11 @@
 /* The reconciler for one group: decides which allocations are stopped, updated and placed
  * (docs/internals/scheduling.md; docs/internals/servers.md, "Deployments").
  *
- * The order of the steps matters and is Nomad's: canaries that are not needed; classes;
- * clients that are back; failures due now or later; excess allocations; updates;
- * canaries; placements; replacements; destructive updates as far as the deployment
- * allows; migrations; the deployment itself. */
+ * The order of the steps matters and is Nomad's: canaries that are not needed;
+ * classification of the allocations; reconnected clients; failed allocations to
+ * reschedule now or later; excess allocations; updates; canaries; placements;
+ * replacements; destructive updates as far as the deployment allows; migrations; the
+ * deployment itself. */
 #include "sched/order/order.h"
 #include "sched/reconcile/reconcile.h"
 #include "sched/reconcile/reschedule.h"
@@ -60,8 +61,8 @@ static void group_stop_old_canaries(struct group *g)
     }
 }
 
-/* Stops canaries on nodes that are lost or draining. They are not part of the reported
- * number of stops. */
+/* Stops canaries on nodes that are lost or draining. These stops are not included in the
+ * reported number of stops. */
 static void group_stop_tainted_canaries(struct group *g)
 {
     for (size_t i = 0; i < g->n; i++) {
@@ -275,9 +276,9 @@ static int64_t reconciler_limit_placements(const struct reconciler *r, size_t n,
     return NM_MIN(wanted, NM_MAX(free, 1));
 }
 
-/* Returns how many of the `wanted` new allocations max_running of the group allows, in
- * addition to `replacements`. An allocation that waits for its next attempt still counts
- * against the limit. */
+/* Returns how many of the `wanted` new allocations can start within the group's
+ * max_running limit, in addition to `replacements`. An allocation that waits for its next
+ * attempt still counts against the limit. */
 static int64_t group_limit_running(struct group *g, size_t replacements, int64_t wanted)
 {
     struct ctx *c = g->r->c;
@@ -560,7 +561,7 @@ static void group_add_to_deployment(struct group *g)
     if (group_has_current_allocs(g) && !updating)
         return;
     if (!r->deployment && g->order && nm_streq(g->order->state, "failed"))
-        return; /* the deployment would never end */
+        return; /* the group cannot start, so a new deployment would never finish */
     if (!r->deployment)
         reconciler_new_deployment(r);
     /* the deployment did not have the group */

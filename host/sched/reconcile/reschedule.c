@@ -152,7 +152,8 @@ static int64_t reschedule_delay_after(const struct nm_alloc *a, int64_t ended_ns
     if (nm_streq(p->delay_function, "exponential")) {
         d = last->delay.ns > INT64_MAX / 2 ? INT64_MAX / 2 : last->delay.ns * 2;
     } else if (nm_streq(p->delay_function, "fibonacci")) {
-        /* After a reset from the maximum delay the series starts again. */
+        /* If the last delay was a reset from the maximum delay to the initial delay,
+         * start the Fibonacci series again. */
         if (before && before->delay.ns == p->max_delay.ns && last->delay.ns == d)
             d = last->delay.ns;
         else if (before)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Rescheduling functions for the files of this module. Pure functions, for any thread. */
+/* Declares the scheduler's internal functions that decide whether and when an allocation
+ * is rescheduled. They are pure and can be called on any thread. */
 #ifndef SCHED_RESCHEDULE_H
 #define SCHED_RESCHEDULE_H
 

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Checks whether a node can use the CSI volumes that a group requests:
+/* Checks whether a node can use the CSI volumes that a group requests. The conditions
+ * are:
  *
  *  - they exist, and the node runs their plugin, which is healthy and can take one more
+ *  volume
  *  - the topology of the volumes includes the node
  *  - their access mode allows to read or write, and no other job holds the only writer
  *    claim; the same job can hold it, because its new allocation gets the volume later

@@ -8,7 +8,7 @@
  *    - by the cluster itself: one of its servers ran there before
  *
  * A server on another host is a stranger: it is listed, and gets no state, no vote and no
- * requests. The leader asks the voters whether they know the host:
+ * requests. The leader asks the voters whether the host was named to one of them:
  *
  *    leader -- ASK, number, host --> voter     at the address that the log has for it
  *    leader <-- YES, number -------- voter
@@ -75,7 +75,8 @@ static void named_send_message(struct server *s, uint64_t to, const char *addres
         s->o.send(s->o.arg, to, address, out, HEAD + n);
 }
 
-/* [H3] */
+/* Returns true if this server is the leader, or has had no contact with a leader within
+ * REQUEST_INTERVAL [H3]. */
 static bool server_may_ask_voters(const struct server *s)
 {
     struct consensus_stats st;
@@ -84,7 +85,8 @@ static bool server_may_ask_voters(const struct server *s)
     return s->leader || st.last_contact_ns < 0 || st.last_contact_ns > REQUEST_INTERVAL;
 }
 
-/* Asks the voters whether they know the host of a stranger. */
+/* Asks the voters whether they allow the host of `m`, a server whose host was not named
+ * to this server. */
 static void unknown_server_ask_voters(struct server *s, struct member *m,
                                       const struct consensus_server *in, size_t n)
 {

@@ -41,7 +41,8 @@ struct form {
     int64_t since;     /* monotonic time of the promise */
     /* number of our WHAT_NOW question, whose answer releases the promise; 0: none */
     uint64_t question;
-    uint64_t answer;   /* round that is answered when the promise is on the disk */
+    /* round to which we answer YES once the promise is written to disk */
+    uint64_t answer;
     struct nm_work work;
     struct nm_env *env;
     char *dir, *path;
@@ -134,7 +135,8 @@ static void form_on_promise_written(void *arg)
     form_send_message(f->s, to, yes ? YES : NO, f->answer);
 }
 
-/* Answers YES to the round of `from`, at once or when the promise is on the disk. */
+/* Promises to join the cluster of server `from`. Answers YES to its round as soon as the
+ * promise is on disk, which can be at once. */
 static void form_promise_server(struct form *f, uint64_t from, uint64_t round)
 {
     f->answer = round;

@@ -211,7 +211,8 @@ void heartbeat_clear(struct server *s, const char *node_id)
 }
 
 /* ---- leadership -------------------------------------------------------------------- */
-/* Gives the failover TTL to the next nodes from which the new leader has no heartbeat. */
+/* Gives the failover TTL to the next batch of nodes from which the new leader has not
+ * received a heartbeat. */
 static void heartbeat_visit_nodes(void *arg)
 {
     struct heartbeat *h = arg;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Timers of the clients' heartbeats (heartbeat.c). All functions run on the leader's loop
- * thread. */
+/* Restarts and stops the timers with which the leader detects missed client heartbeats
+ * (heartbeat.c). All functions run on the leader's loop thread. */
 #ifndef SERVER_CLUSTER_HEARTBEAT_H
 #define SERVER_CLUSTER_HEARTBEAT_H
 

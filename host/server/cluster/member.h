@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Members of the cluster as the gossip reports them (members.c). All functions run on the
- * loop thread. */
+/* Gives access to the members of the cluster as the gossip reports them (members.c). All
+ * functions run on the loop thread. */
 #ifndef SERVER_CLUSTER_MEMBER_H
 #define SERVER_CLUSTER_MEMBER_H
 
@@ -17,7 +17,8 @@ struct member {
     const char *node_id, *rpc_address;
     int64_t since; /* monotonic time of its last change between alive and not alive */
     bool changing, refused;
-    bool outdated;    /* already logged that its version is too old for the cluster */
+    /* true once it was logged that the member's version is too old for the cluster */
+    bool outdated;
     bool unreachable; /* the leader added it, but it never received the state */
     /* The member must prove that it is a server (server_confirm_member), and has not done
      * so yet: the other modules do not see it. */
@@ -31,7 +32,8 @@ struct member {
     int64_t ask_at;
 };
 
-/* Returns the member after the given one, the first if after is NULL, or NULL. */
+/* Returns the member that follows `after`, or the first member if `after` is NULL.
+ * Returns NULL at the end of the list. */
 const struct member *member_next(const struct server *s, const struct member *after);
 /* Returns the server of this region with this ID, or NULL. */
 const struct member *member_by_id(const struct server *s, uint64_t id);
@@ -40,7 +42,7 @@ const struct member *member_by_id(const struct server *s, uint64_t id);
  * lists the `n` servers of the cluster. */
 bool member_is_outdated(const struct server *s, const struct member *m,
                         const struct consensus_server *in, size_t n);
-/* Logs once that the leader does not add the member. */
+/* Logs once that the leader does not add the member because its version is too old. */
 void member_report_outdated(struct member *m);
 /* Logs a warning and returns true if this server has no log yet, and all other servers
  * have a newer version. */
@@ -51,7 +53,7 @@ bool member_is_up(const struct member *m);
 bool member_is_self(const struct server *s, const struct member *m);
 /* Returns true if the member appears in the member lists that users see. */
 bool member_is_listed(const struct server *s, const struct member *m);
-/* Returns the ID in the consensus of the server with this node ID. */
+/* Returns the Raft ID of the server that has this node ID. */
 uint64_t member_id(const char *node_id);
 
 #endif

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Keeps the list of servers that the gossip reports, and the configuration of the
- * cluster.
+/* Keeps the list of servers that the gossip reports, and adds servers to or removes them
+ * from the Raft configuration.
  *
  *    no server has a log yet: form.c creates the cluster
  *    the leader: alive and not in the configuration -> added as a voter
@@ -16,7 +16,7 @@
  * its ID, and an operator must have named its host (allowed_servers.c).
  *
  * [F3] A server that has created a cluster of its own (bootstrap_expect = 1) is not added
- * to another one, because its log would be lost. */
+ * to another cluster, because its log would be lost. */
 #include "server/internal.h"
 
 #include "base/backoff.h"
@@ -27,8 +27,8 @@
 /* Interval for comparing the health of servers with the configuration. Health depends on
  * the time since the last contact, so it can change without an event. */
 #define CHECK_EVERY_NS (1 * NM_SECOND)
-/* longest time between two comparisons; a server that was removed by hand is added
- * again */
+/* longest time between two comparisons of the members with the Raft configuration; a
+ * comparison adds a server again that was removed by hand */
 #define RECONCILE_EVERY_NS (60 * NM_SECOND)
 /* how long a failed server stays in the configuration, because its machine may only be
  * suspended */
@@ -55,7 +55,8 @@ struct members {
     uint64_t autopilot;  /* index of the autopilot configuration at that check */
     int64_t reconcile;   /* monotonic time of the next comparison */
     struct nm_repeat doubts, others, apart; /* limits for log lines of one kind */
-    bool outdated; /* already logged that the other servers have a newer version */
+    /* true once it was logged that the other servers have a newer version */
+    bool outdated;
 };
 
 /* ---- members ----------------------------------------------------------------------- */
@@ -388,7 +389,7 @@ static void member_on_changed(void *arg, const struct nm_error *e, uint64_t inde
     if (x->s->members->expelled == x->id)
         x->s->members->expelled = 0;
     /* Check again: the server may have come back or left meanwhile, or another server of
-     * its zone became a voter before this one did. */
+     * its zone may have become a voter first. */
     if (!e)
         members_schedule_check(x->s->members);
     x->s->members->reconcile =
@@ -519,13 +520,13 @@ static bool server_is_voter(const struct consensus_server *in, size_t n, uint64_
     return false;
 }
 
-/* Returns the server of the cluster that had this member's address before: the machine
- * came back with an empty disk, or was replaced. The Raft library allows each address
- * only once in a configuration. Returns NULL if the server with this address is still
- * alive: one of the two advertises a wrong address, and the cluster must not lose a voter
- * for that. The old server can still be replaced by mistake if it was down at that
- * moment. The new server then never receives the state, and the old server replaces it
- * when it is back. */
+/* Returns the server in the Raft configuration that had this member's address before.
+ * This happens when a machine comes back with an empty disk, or is replaced. The Raft
+ * library allows each address only once in a configuration. Returns NULL if the server
+ * with this address is still alive: one of the two advertises a wrong address, and the
+ * cluster must not lose a voter for that. The old server can still be replaced by mistake
+ * if it was down at that moment. The new server then never receives the state, and the
+ * old server replaces it when it is back. */
 static const struct consensus_server *
 member_find_predecessor(const struct server *s, const struct member *m,
                         const struct consensus_server *in, size_t n)
@@ -585,7 +586,8 @@ static bool member_should_vote(const struct server *s, const struct member *who,
         if (m == who)
             at = count;
         all[count++] = (struct vote_server){
-            /* The leader gets the lowest ID, 0, so that it keeps its vote. */
+            /* Use the lowest ID, 0, for the leader, so that it wins ties and keeps its
+             * vote. */
             .id = m->id == s->id ? 0 : m->id,
             .zone = nm_s(nm_map_value(&m->pub.tags, "ap_zone")),
             .version = nm_s(nm_map_value(&m->pub.tags, "ap_version")),
@@ -632,7 +634,8 @@ static void members_reconcile(struct server *s)
     {
         struct member *m = NM_CONTAINER(i, struct member, item);
         enum consensus_role role =
-            /* A server has no state yet if the leader was lost while adding it. */
+            /* A server stays a spare, without the state, if the leader was lost while
+             * adding it. */
             CONSENSUS_SPARE;
         bool inside = false;
 

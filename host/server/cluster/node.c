@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Consequences of a change of a node: evaluations for the affected jobs, and the status
- * changes that the server makes by itself. */
+/* Creates evaluations for the jobs that a change of a node affects, and makes the node
+ * status changes that the server decides by itself. */
 #include "server/internal.h"
 #include "server/watchers.h"
 
@@ -34,7 +34,8 @@ struct node_search {
     struct nm_arena *a; /* contains this struct and the results */
     const struct nm_node *n;
     const char *trigger;
-    /* index of the node's change, and of the last evaluations */
+    /* log indexes: `node_index` of the node's change, `index` of the evaluations that
+     * were written last */
     uint64_t node_index, index;
     struct nm_map *seen; /* jobs that already have an evaluation */
     struct store_iter it;

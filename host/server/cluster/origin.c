@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Rejects messages from servers of other clusters. Otherwise their leader could replace
- * our log by its own.
+/* Rejects messages from servers of other clusters. Otherwise the leader of another
+ * cluster could replace our log by its own.
  *
  * The first entry of a log is written once, by one server (form.c [F2]), so its hash
  * identifies the cluster. This hash is called the origin, and every consensus message

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Recovery of a cluster that has permanently lost most of its servers. On each remaining
+/* Recovers a cluster that has permanently lost most of its servers. On each remaining
  * server, the operator lists all remaining servers in <data_dir>/raft/peers.json and then
  * starts the server.
  *

@@ -9,7 +9,8 @@
 
 #include "base/logging/log.h"
 
-/* Returns 0 for a server without the tag. */
+/* Returns the highest log version that the member can read, or 0 if it has no
+ * SERVER_SPEAKS tag. */
 static int64_t member_log_version(const struct member *m)
 {
     const char *speaks = nm_map_value(&m->pub.tags, SERVER_SPEAKS);

@@ -7,8 +7,9 @@
  *    - With upgrade migration: when the servers with the highest version are at least as
  *      many as the other voters, only they vote. Until then, no further server with that
  *      version becomes a voter.
- *    - With redundancy zones: one server of each zone votes. It is the one that votes
- *      already, or else the one with the lowest ID. If it fails, another one replaces it.
+ *    - With redundancy zones: one server of each zone votes. The current voter keeps its
+ *      vote; without a voter, the server with the lowest ID votes. If the voter fails,
+ *      another server of the zone replaces it.
  *    - All others vote. */
 #include "server/cluster/vote.h"
 

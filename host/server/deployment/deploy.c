@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The watcher of deployments (docs/internals/servers.md, "Deployments"). The scheduler
- * continues and completes a deployment. The watcher creates the evaluations for that, and
- * ends deployments that fail:
+/* Watches deployments on the leader: advances, promotes, fails and rolls them back as
+ * their allocations report health (docs/internals/servers.md, "Deployments"). The
+ * scheduler continues and completes a deployment. The watcher creates the evaluations for
+ * that, and marks deployments as failed:
  *
  *    an allocation became healthy or unhealthy    -> an evaluation, 250 ms later at most
  *    an unhealthy or failed one                   -> marked, so that it is replaced
@@ -46,7 +47,7 @@ struct watched {
     struct nm_timer check, batch, deadline;
     int64_t cutoff; /* deadline of the timer, Unix time in nanoseconds; 0: none */
     struct survey survey;
-    enum survey_purpose purpose; /* reason of the running survey */
+    enum survey_purpose purpose; /* purpose of the running survey (survey.h) */
     bool busy, pending;          /* [D1] */
     bool removed; /* removed while `busy`; freed when the proposal is applied */
     struct object_lock *lock; /* lock of the job during a rollback */
@@ -297,8 +298,9 @@ static int64_t deployment_get_deadline(const struct watched *x,
     return first;
 }
 
-/* Returns true if a group has too few healthy allocations. Healthy canaries can wait for
- * their promotion without a time limit. */
+/* Returns true if a group has too few healthy allocations, and sets *ret_rollback if that
+ * group has auto_revert. Healthy canaries can wait for their promotion without a time
+ * limit. */
 static bool deployment_lacks_progress(const struct watched *x,
                                       const struct nm_deployment *d, bool *ret_rollback)
 {
@@ -402,7 +404,8 @@ static void deployment_act_on_survey(struct watched *x, const struct nm_deployme
         deployment_promote(x, d);
 }
 
-/* Acts on the result of a survey. The state may have changed during the survey. */
+/* Acts on the result of a survey of the deployment's allocations (survey.h). The state
+ * may have changed during the survey. */
 static void watched_on_survey(void *arg)
 {
     struct watched *x = arg;
@@ -580,8 +583,9 @@ bool deploy_move(struct server *s, const char *id, enum deploy_step to,
 
 /* ---- leadership -------------------------------------------------------------------- */
 
-/* Watches a deployment again. Successful ones are included, because the previous leader
- * may have been lost before its last check. */
+/* Starts to watch a stored deployment after this server became the leader. Successful
+ * deployments are included, because the previous leader may have been lost before it
+ * checked them for the last time. */
 static void deploy_restore_watch(void *arg, const void *row)
 {
     const struct nm_deployment *d = row;
@@ -633,7 +637,8 @@ void deploy_free(struct server *s)
 
     if (!w)
         return;
-    assert(!w->busy); /* the consensus has called all callbacks */
+    /* the consensus has already called the callbacks of all proposals */
+    assert(!w->busy);
     w->enabled = false;
     watched_remove_all(w);
     nm_map_free(w->watched);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Functions that the watcher of deployments and the methods Deployment.* share. */
+/* Declares the functions that the deployment watcher (deploy.c) shares with the RPC
+ * methods Deployment.*: evaluations, status updates and rollbacks. */
 #ifndef SERVER_DEPLOYMENT_DEPLOY_H
 #define SERVER_DEPLOYMENT_DEPLOY_H
 
@@ -17,14 +18,14 @@ deploy_make_status_update(struct server *s, struct nm_arena *a,
                           const char *desc);
 /* Returns a copy of the job version to roll back to, in arena `a`. Returns NULL if there
  * is none, or if it equals the current version. Appends an explanation to *desc. If there
- * is no stable version, appends one only if `tell_none` is true. */
+ * is no stable version, appends the explanation only if `tell_none` is true. */
 struct nm_job *deploy_rollback(struct server *s, struct nm_arena *a,
                                const struct nm_deployment *d, bool tell_none,
                                const char **desc);
 
-/* Changes the status of a deployment, for a step that other regions allow or force.
- * Returns false if the deployment is being changed, or another caller holds the lock of
- * its job; then the caller tries again. */
+/* Changes the status of a multi-region deployment when the other regions allow or force
+ * the change. Returns false if the deployment is being changed, or another caller holds
+ * the lock of its job; then the caller tries again. */
 enum deploy_step { DEPLOY_RUNS, DEPLOY_SUCCEEDS, DEPLOY_FAILS };
 bool deploy_move(struct server *s, const char *id, enum deploy_step to,
                  const char *reason);

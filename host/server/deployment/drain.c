@@ -21,13 +21,13 @@
  *
  * [D3] A pass takes as many loop iterations as it needs, because a node or a job can have
  * tens of thousands of allocations. A change of the state during a pass starts another
- * one. */
+ * pass. */
 #include "server/internal.h"
 #include "server/watchers.h"
 
 #include "base/memory/hash.h"
 
-/* shortest delay of a pass, which collects the changes of the state */
+/* shortest delay before a pass, so that one pass handles several changes of the state */
 #define PASS_DELAY_NS (100 * NM_MILLISECOND)
 /* maximum desired transitions in one log entry, so that it can be applied in one loop
  * iteration */
@@ -46,7 +46,8 @@ struct drainer {
     size_t pending; /* proposals that are not applied yet [D1] */
 };
 
-/* Healthy allocations of a group, and those that are on draining nodes. */
+/* For one task group: the number of healthy allocations, and the allocations that are on
+ * draining nodes. */
 struct tally {
     int64_t healthy;
     nomad_strings drainable;
@@ -215,7 +216,8 @@ static void job_visit_next_alloc(struct drain_pass *l)
 
 static void job_start_visit(struct drain_pass *l, const struct store_alloc *r)
 {
-    /* ALL_GO visits a job once for each node, SOME_GO once for all nodes. */
+    /* The step ALL_GO visits a job once for each node; the step SOME_GO visits it once
+     * for all nodes. */
     _cleanup_free_ char *key = nm_asprintf("%s\n%s\n%s", r->namespace, r->job_id,
                                            l->step == ALL_GO ? r->node_id : "");
     const struct nm_job *j = store_job(l->store, r->namespace, r->job_id);
@@ -298,8 +300,8 @@ static void node_finish_visit(struct drain_pass *l)
     l->n = NULL;
 }
 
-/* Ends the current step. `empty` is false if an allocation was found that must move
- * first. */
+/* Finishes the current step for the current node. `empty` is false if the step found an
+ * allocation that must move before the drain can complete. */
 static void node_finish_step(struct drain_pass *l, bool empty)
 {
     if (l->step == IS_EMPTY) {

@@ -57,7 +57,7 @@ struct watched {
     struct nm_arena *a;
     const char *key, *ns, *job_id;
     /* The pending RPC that asks `region` whether it runs all its allocations of the job
-     * again. `complete` is the region that has confirmed this, or "". */
+     * again. `complete` is the name of the region that has answered yes, or "". */
     struct rpc_pending *question;
     const char *region, *complete;
 };
@@ -173,7 +173,7 @@ static void outage_add_change(struct nm_region_failover_request *req, struct nm_
     nm_list_push(a, &req->outages, o);
 }
 
-/* Adds outages that have begun or ended since the last round. */
+/* Adds the outages that have begun or ended since the last round to `req`. */
 static void contacts_add_changes(struct failover *w,
                                  struct nm_region_failover_request *req,
                                  struct nm_arena *a)
@@ -193,7 +193,8 @@ static void contacts_add_changes(struct failover *w,
     }
 }
 
-/* Adds the end of outages that no job needs any more, at the end of a round. */
+/* Adds to `req` the removal of the outage records that no job needs any more. Called at
+ * the end of a round. */
 static void contacts_add_ends(struct failover *w, struct nm_region_failover_request *req,
                               struct nm_arena *a)
 {
@@ -280,7 +281,7 @@ static void watched_remove(struct watched *x)
 }
 
 /* Returns true if this region has to run the allocations that the job has in the other
- * region. `runs` says whether it does so now. */
+ * region. `runs` is true if this region already runs them. */
 static bool watched_needs_region(struct watched *x,
                                  const struct nm_multiregion_failover *f,
                                  const char *region, bool runs)

@@ -6,9 +6,9 @@
  *    job registered --> listed with its next time --time--> launch, next time
  *    stopped, purged, not enabled --> removed from the list
  *
- * The log has the last launch of every parent, written in the same entry as the child. So
- * a new leader knows which launches were missed, and makes up for them as catch_up says:
- * not at all, with one launch, or with one launch for each missed time.
+ * The log records the last launch of every parent, written in the same entry as the
+ * child. So a new leader knows which launches were missed, and makes up for them as
+ * catch_up says: not at all, with one launch, or with one launch for each missed time.
  *
  * [P1] With prohibit_overlap, a job is not launched while a child has an unfinished
  * evaluation or allocation, or is proposed and not applied yet.
@@ -90,8 +90,8 @@ struct nm_time periodic_next(const struct nm_job *j, int64_t after_ns)
         return never;
     if (!nm_empty(p->spec))
         best = cron_spec_next(p->spec, z, after);
-    /* NM_CRON_NONE (no next time) compares as the earliest time and replaces the best
-     * one, until a later spec has a next time. This matches Nomad. */
+    /* NM_CRON_NONE (no next time) compares as the earliest time, so a spec without a next
+     * time discards the results of the specs before it. This matches Nomad. */
     for (uint32_t i = 0; nm_empty(p->spec) && i < p->specs.n; i++) {
         t = cron_spec_next(p->specs.v[i], z, after);
         if (best == NM_CRON_NONE || t < best)
@@ -142,7 +142,8 @@ static struct pending_launches *pending_launches_get(struct server *s,
     return nm_map_get(s->periodic->pending, key);
 }
 
-/* [P1] */
+/* Returns true if a child of the job is unfinished, so that a new launch would overlap
+ * with it [P1]. */
 static bool launch_would_overlap(struct server *s, const struct nm_job *j)
 {
     struct store_iter it = store_jobs_by_parent(s->store, j->id);
@@ -491,7 +492,8 @@ void periodic_free(struct server *s)
     if (!p)
         return;
     periodic_remove_all_jobs(p);
-    assert(nm_map_count(p->pending) == 0); /* the consensus has called all callbacks */
+    /* the consensus has already called the callbacks of all proposals */
+    assert(nm_map_count(p->pending) == 0);
     nm_map_free(p->pending);
     nm_map_free(p->jobs);
     free(p);

@@ -45,7 +45,8 @@ struct rollout {
     struct rollouts *w;
     struct nm_arena *a;
     const char *key, *ns, *job_id, *id;
-    /* born: create index of the job, because a purged job starts again with version 0 */
+    /* `born` is the create index of the job. It is needed because a purged job starts
+     * again with version 0. */
     uint64_t version, born;
     struct peer *v; /* in the order of the job's regions */
     uint32_t n, own_region;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Rollouts: registrations of one job in several regions (rollout.c). All functions run on
- * the loop thread. */
+/* Reports and repeats rollouts, which register one job in several regions (rollout.c).
+ * All functions run on the loop thread. */
 #ifndef SERVER_DEPLOYMENT_ROLLOUT_H
 #define SERVER_DEPLOYMENT_ROLLOUT_H
 

@@ -4,8 +4,8 @@
 #include "server/deployment/survey.h"
 
 #define ROWS 256u /* rows visited in one loop iteration */
-/* Pause before the next survey, per batch of the last one. A survey of only one batch
- * causes no pause. */
+/* Pause before the next survey, for each batch that the last survey needed. A survey of
+ * only one batch causes no pause. */
 #define PAUSE (4 * NM_MILLISECOND)
 
 /* ---- state of an allocation -------------------------------------------------------- */

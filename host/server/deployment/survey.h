@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Examines all allocations of a deployment. There can be tens of thousands, so it
- * examines a batch in each loop iteration, the first one at once; usually one batch is
- * enough. Changes of the state meanwhile are not included: the caller starts another
- * survey after them.
+/* A survey examines the health of all allocations of a deployment. There can be tens of
+ * thousands, so a survey examines a batch in each loop iteration, the first one at once;
+ * usually one batch is enough. Changes of the state meanwhile are not included: the
+ * caller starts another survey after them.
  *
  * All functions run on the loop of the leader. */
 #ifndef SERVER_DEPLOYMENT_SURVEY_H
@@ -36,7 +36,8 @@ struct survey {
 };
 
 /* Starts a survey. With `all` it includes groups whose allocations have not reported any
- * health. Returns true if the survey has ended; then done() is not called. */
+ * health. Returns true if the survey has already finished in this call; then done() is
+ * not called. */
 bool survey_begin(struct survey *v, struct server *s, const struct nm_deployment *d,
                   bool all, void (*done)(void *arg), void *arg);
 void survey_stop(struct survey *v); /* also frees the results */

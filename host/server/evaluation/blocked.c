@@ -2,9 +2,9 @@
 /* Stores evaluations that wait for capacity (blocked.h has the rules [K1] to [K6]).
  *
  * Each evaluation has one record, found by its ID and by its job. When capacity becomes
- * free, it is only recorded in `unblocks`. A later sweep compares these records with the
- * waiting evaluations in arrival order, SLICE of them in each loop iteration, and
- * unblocks those that may fit now:
+ * free, this event is only recorded in `unblocks`. A later sweep compares the recorded
+ * events with the waiting evaluations in arrival order, SLICE of them in each loop
+ * iteration, and unblocks those that may fit now:
  *
  *    idle --capacity is free--> scheduled --timer--> sweeping --> idle or scheduled
  *
@@ -15,8 +15,8 @@
  * older state is unblocked at once [K4]. */
 #include "server/evaluation/blocked.h"
 
-/* Interval for removing records of free capacity that are older than PRUNE_AGE. No event
- * reports their age, and one timer costs less than a timer for each record. */
+/* Interval for removing records of free capacity that are older than PRUNE_AGE. One
+ * periodic timer costs less than a timer for each record. */
 #define PRUNE_EVERY (5 * NM_MINUTE)
 #define PRUNE_AGE (15 * NM_MINUTE)
 #define SWEEP_EVERY (100 * NM_MILLISECOND) /* shortest time between two sweeps [K6] */
@@ -95,7 +95,7 @@ static void item_remove_from_siblings(struct blocked *b, struct item *x)
     if (!nm_list_empty(rest))
         return;
     key = sibling_key(x->eval->namespace, x->eval->job_id);
-    /* It was the last item, so `rest` is the head of the list. */
+    /* `x` was the last item of its job, so `rest` is the head of the now empty list. */
     free(nm_map_get(b->siblings, key));
     nm_map_del(b->siblings, key);
 }
@@ -250,8 +250,9 @@ static bool eval_waits_for_volume(const struct nm_eval *e, const char *id)
     return false;
 }
 
-/* The point after which free capacity counts. For a new item this is the index of its
- * snapshot [K4]; for a waiting one, the serial number up to which it was compared. */
+/* Marks the point after which freed capacity can unblock an evaluation. For a newly
+ * blocked evaluation, this is the index of its snapshot [K4]. For a waiting evaluation,
+ * it is the serial number of the last unblock that it was compared with. */
 struct since {
     uint64_t index, serial;
 };
@@ -503,7 +504,7 @@ static void blocked_free_old_terms(void *arg)
         env_timer(b->env, &b->forget, 0, blocked_free_old_terms, b);
 }
 
-/* Moves all evaluations to a struct that is freed in batches. */
+/* Moves all evaluations to a separate struct, which is then freed in batches. */
 static void blocked_end_term(struct blocked *b)
 {
     struct blocked *old = nm_alloc(sizeof *old);

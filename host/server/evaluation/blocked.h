@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Evaluations that wait for capacity. Used on the leader only; holds references to the
- * evaluations.
+/* Tracks blocked evaluations, which wait for capacity, and unblocks them when capacity
+ * becomes free. Used on the leader only; holds references to the evaluations.
  *
  * Rules (docs/internals/servers.md, "Blocked evaluations")
  *
@@ -12,13 +12,13 @@
  * depends on attributes that are unique to a node, so any change may help. Evaluations of
  * system jobs are stored by node.
  *
- * [K3] A change of a node class unblocks all escaped evaluations, and those captured ones
- * whose class eligibility table marks the class as eligible or does not contain it. A
- * quota change unblocks the evaluations that wait for that quota. A node change unblocks
- * the node's system evaluations. A change of a resource, such as a volume, unblocks the
- * escaped evaluations that lack it. An evaluation that failed because of a volume names
- * it in its reasons, and is unblocked when that volume changes (Nomad lets it wait for
- * some other change).
+ * [K3] A change of a node class unblocks all escaped evaluations, and those captured
+ * evaluations whose class eligibility table marks the class as eligible or does not
+ * contain it. A quota change unblocks the evaluations that wait for that quota. A node
+ * change unblocks the node's system evaluations. A change of a resource, such as a
+ * volume, unblocks the escaped evaluations that lack it. An evaluation that failed
+ * because of a volume names it in its reasons, and is unblocked when that volume changes
+ * (Nomad lets it wait for some other change).
  *
  * [K4] Capacity that became free between the snapshot of an evaluation and its blocking
  * is remembered per class, quota and resource, so that no evaluation misses it.
@@ -42,8 +42,8 @@
 struct blocked;
 
 struct blocked_options {
-    /* Returns an evaluation to the broker. `token` is that of the delivery that blocked
-     * it again, or NULL. Both are borrowed. */
+    /* Returns an evaluation to the broker. `token` identifies the delivery during which
+     * the evaluation was blocked again, or is NULL. `eval` and `token` are borrowed. */
     void (*unblock)(void *arg, const struct nm_eval *eval, const char *token);
     /* Reports that there are duplicates to cancel. */
     void (*on_duplicate)(void *arg);
@@ -68,7 +68,8 @@ void blocked_unblock_node(struct blocked *b, const char *node_id, uint64_t index
 /* Reports that a storage volume can take another claim, is new, or has changed. NULL
  * means any volume, because a plugin is healthy again. */
 void blocked_unblock_volume(struct blocked *b, const char *volume_id, uint64_t index);
-/* Unblocks the evaluations of [K5]. Called by the leader's timer. */
+/* Unblocks the evaluations that were blocked after too many plan attempts [K5]. Called by
+ * the leader's timer. */
 void blocked_unblock_failed(struct blocked *b);
 /* Returns true while a sweep is in progress and may still unblock more evaluations. */
 bool blocked_is_sweeping(const struct blocked *b);

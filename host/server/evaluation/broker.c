@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The evaluation broker (broker.h has the rules [B1] to [B6]).
+/* Implements the evaluation broker, the leader's queue of evaluations that wait for the
+ * scheduler (broker.h has the rules [B1] to [B6]).
  *
  * Each evaluation has one record, which is in one of these places:
  *

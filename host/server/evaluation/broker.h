@@ -70,8 +70,9 @@ void broker_set_fair_share(struct broker *b, bool on);
 /* Returns true if fair share has to choose between several namespaces. */
 bool broker_is_contended(const struct broker *b);
 
-/* Adds an evaluation and takes a reference. Ignores IDs that it already has, unless
- * `token` is that of the outstanding delivery ([B6]). `token` may be NULL. */
+/* Adds an evaluation and takes a reference. Ignores an evaluation whose ID is already in
+ * the broker, unless `token` matches its outstanding delivery ([B6]). `token` may be
+ * NULL. */
 void broker_enqueue(struct broker *b, const struct nm_eval *eval, const char *token);
 
 /* Returns the next evaluation of one of the `n` types, or NULL. The broker owns the
@@ -81,7 +82,8 @@ void broker_enqueue(struct broker *b, const struct nm_eval *eval, const char *to
 const struct nm_eval *broker_dequeue(struct broker *b, const char *const *types, size_t n,
                                      const char **ret_token, uint64_t *ret_wait_index);
 
-/* Returns the token of the evaluation's delivery if it is not answered yet, or NULL. */
+/* Returns the token of the evaluation's current delivery, or NULL if no delivery waits
+ * for an ack or nack. */
 const char *broker_outstanding(const struct broker *b, const char *eval_id);
 /* These functions return 0, -ENOENT if the evaluation is not outstanding, or -EPERM if
  * the token belongs to another delivery. */

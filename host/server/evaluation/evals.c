@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Passes evaluations from the state to the broker or to the set of blocked evaluations,
- * and cancels or fails those that either one gives up.
+ * and cancels or fails evaluations that are given up.
  *
  *    FACT_EVAL           pending -> broker
  *                        blocked -> blocked (with its token, if delivered)
@@ -75,8 +75,9 @@ static bool node_has_same_volumes(const struct nm_node *a, const struct nm_node 
     return true;
 }
 
-/* Compares attributes, except a measured one that changes all the time and does not
- * affect where a job may run. */
+/* Returns true if two maps of node attributes are equal. Ignores the value of
+ * "unique.storage.bytesfree", which changes all the time and does not affect where a job
+ * may run. */
 static bool attributes_are_same(const nomad_map *a, const nomad_map *b)
 {
     if (a->n != b->n)
@@ -403,8 +404,9 @@ static void eval_delay_followup(const struct server *s, const struct nm_eval *wa
     e->deliveries = 0;
 }
 
-/* The evaluation failed in all its deliveries: it is marked failed, and a follow-up tries
- * once more later. */
+/* Creates a request for an evaluation that failed in all its deliveries. The request
+ * marks the evaluation as failed, and adds a follow-up evaluation that tries again later.
+ */
 struct nm_eval_update_request *
 evals_fail_and_retry(struct server *s, const struct nm_eval *eval, struct nm_arena *a)
 {
@@ -449,8 +451,8 @@ static bool job_has_evaluation(const struct server *s, const struct nm_job *j)
 
 /* Creates the evaluations that an earlier leader did not write. Scaling a job writes two
  * log entries: the job, then its evaluation. This matches Nomad, because API clients see
- * the index numbers. If the leader was lost between them, the second is missing. Only the
- * most recent jobs can be affected. */
+ * the index numbers. If the leader was lost between the two entries, the evaluation is
+ * missing. Only the most recent jobs can be affected. */
 static void evals_add_missing(struct server *s)
 {
     struct store_iter it = store_jobs_by_modify(s->store);

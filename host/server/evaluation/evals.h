@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Evaluations that the server and its endpoints create (evals.c). All functions run on
- * the loop. */
+/* Declares helpers with which the server and its endpoints create evaluations (evals.c),
+ * and the planner's counters. All functions run on the loop. */
 #ifndef SERVER_EVALUATION_EVALS_H
 #define SERVER_EVALUATION_EVALS_H
 

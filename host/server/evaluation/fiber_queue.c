@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Runs one task at a time (fiber_queue.h).
+/* Runs the scheduler's work on a fiber, one task at a time, in slices that do not block
+ * the loop (fiber_queue.h).
  *
  *    run --queue is idle--> running --ended--> done(), in a loop iteration of its own,
  *     |                     ^  |               or nothing if it ended in its first slice

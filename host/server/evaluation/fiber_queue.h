@@ -5,8 +5,8 @@
  *
  * [D1] A task that ends within its first slice ends before fiber_queue_run() returns.
  *
- * [D2] Tasks run in the order in which they were added: no task decides on a state that
- * still contains a plan that was given up.
+ * [D2] Tasks run in the order in which they were added. So a task that removes an
+ * abandoned plan from the scheduler runs before all later decisions.
  *
  * All functions run on the loop. */
 #ifndef SERVER_EVALUATION_FIBER_QUEUE_H

@@ -51,8 +51,8 @@ static struct nm_alloc *position_next_alloc(struct place *p)
 
 /* ---- allocations ------------------------------------------------------------------- */
 
-/* Returns the members of a stopped or preempted allocation that differ from the stored
- * one. */
+/* Returns a sparse copy of a stopped or preempted allocation, with only its ID and the
+ * members that the plan changes. */
 static struct nm_alloc *alloc_copy_changes(const struct writing *w, struct nm_arena *a,
                                            const struct nm_alloc *x)
 {
@@ -92,8 +92,8 @@ static void plan_add_preemption_eval(struct writing *w, const struct nm_alloc *x
                                 "preemption", j->id));
 }
 
-/* Returns a new or updated allocation without the plan's job, which the state already
- * has. */
+/* Returns a copy of a new or updated allocation without the plan's job, because the state
+ * already contains that job. */
 static struct nm_alloc *alloc_copy_without_job(const struct writing *w,
                                                struct nm_arena *a,
                                                const struct nm_alloc *from)
@@ -226,8 +226,8 @@ size_t plan_write(struct server *s, struct nm_arena *a, const struct sched_outpu
     w->part = plan_part(s);
     if (all <= w->part || p->all_at_once)
         w->part = 0; /* everything fits into one entry */
-    /* Consecutive placements share most of their scores, which an entry then contains
-     * only once. */
+    /* Write the placements in the order in which they were made: consecutive placements
+     * share most of their scores, which an entry then contains only once. */
     if (w->part && placed == out->placed.n) {
         w->in_order =
             (nm_dict_list){ .n = 1, .v = (nm_list *)(uintptr_t)&w->out->placed };

@@ -8,8 +8,8 @@
  *
  * [P2] If the leadership is lost in between, a part of the plan and a pending evaluation
  * remain, and the next leader decides the rest. A stopped allocation that is to be
- * replaced names the evaluation, so that the replacement knows its predecessor: the
- * number of attempts, and the location of its data (sched_output).
+ * replaced names the evaluation, so that the replacement can be linked to it and inherits
+ * the number of attempts and the location of the data (sched_output).
  *
  * [P3] The plan of an all-or-nothing job is always one entry.
  *
@@ -18,7 +18,8 @@
  * sched_input).
  *
  * [P5] When a restore of the whole state is proposed, the remaining parts are dropped:
- * they would follow it in the log, although they were decided on the state before it. */
+ * they would follow the restore in the log, although they were decided on the state
+ * before the restore. */
 #ifndef SERVER_EVALUATION_PLAN_H
 #define SERVER_EVALUATION_PLAN_H
 

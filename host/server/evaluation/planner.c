@@ -74,9 +74,11 @@ struct planner {
     struct work *deciding; /* the evaluation that the scheduler works on, or NULL */
     uint64_t since;        /* index at the start of this leadership */
     uint64_t era;          /* changes with the leadership, and when a state is restored */
-    /* works that can start: their delivery is counted in the log */
+    /* list of struct work that can start, because the log has recorded their deliveries
+     * [P7] */
     struct nm_list marked;
-    size_t marking;        /* number of works whose delivery is being counted */
+    /* number of struct work whose delivery is still being recorded in the log [P7] */
+    size_t marking;
     struct work *suspect;  /* the only work that may run [P7], or NULL */
     struct nm_list works;
     struct planner_stats stats;
@@ -85,7 +87,7 @@ struct planner {
 struct work {
     struct planner *p;
     struct nm_list link, next; /* members of planner.works and planner.marked */
-    bool marked;               /* this is the suspect, and it can start */
+    bool marked;               /* this work is planner.suspect, and it can start */
     struct nm_arena *a;        /* contains this struct */
     const char *eval_id;
     char token[NM_UUID_LEN + 1];
@@ -157,8 +159,8 @@ static bool plan_is_small(const struct nm_plan *p)
     return n <= SETTLE_NOW;
 }
 
-/* Removes the work, and removes its plan from the plans in flight. The fiber queue runs
- * later decisions only after this removal. */
+/* Removes the struct work of an evaluation, and removes its plan from the plans in
+ * flight. The fiber queue runs later decisions only after this removal. */
 static void work_close(struct work *w)
 {
     struct planner *p = w->p;
@@ -384,7 +386,8 @@ static void work_handle_decision(struct fiber_task *t)
         work_propose_result(w);
 }
 
-/* Called in a loop iteration of its own. */
+/* Handles the result of a decision that did not finish in its first slice. Called in a
+ * loop iteration of its own. */
 static void work_on_decided(struct fiber_task *t)
 {
     struct planner *p = work_of_task(t)->p;
@@ -419,9 +422,9 @@ static bool eval_is_finished(const struct nm_eval *e)
 /* ---- evaluations of earlier leaders [P7] ------------------------------------------- */
 
 /* Returns true if the evaluation has been pending since before this leadership, or is the
- * follow-up of one that was given up. Returns false for the evaluation of a stopped or
- * purged job: it only stops allocations, and the operator who stopped the job must not
- * wait for it. */
+ * follow-up of an evaluation that was given up. Returns false for the evaluation of a
+ * stopped or purged job: it only stops allocations, and the operator who stopped the job
+ * must not wait for it. */
 static bool eval_is_inherited(const struct planner *p, const struct nm_eval *e)
 {
     if (sched_job_stopped(store_job(p->s->store, e->namespace, e->job_id)))
@@ -504,7 +507,8 @@ static bool planner_start_counted(struct planner *p)
     return true;
 }
 
-/* Drops the works that have not started. The next leader processes their evaluations. */
+/* Drops each struct work that has not started. The next leader processes their
+ * evaluations. */
 static void planner_drop_counted(struct planner *p)
 {
     while (!nm_list_empty(&p->marked)) {
@@ -545,7 +549,7 @@ static bool planner_take_eval(struct planner *p)
     /* no wait: this is the leader */
     env_measure(p->s->env, NM_M_WORKER_WAIT, NULL, NULL, 0);
     p->stats.taken++;
-    /* The state of the leader contains everything that the broker was given. */
+    /* The leader's state is never older than an evaluation in the broker. */
     assert(wait_index <= store_latest_index(p->s->store));
     now = store_eval(p->s->store, eval->id);
     if (eval_is_finished(now)) {
@@ -655,7 +659,8 @@ void planner_free(struct planner *p)
     if (!p)
         return;
     env_timer_cancel(p->s->env, &p->kick);
-    /* The consensus has called all callbacks, and the fiber queue has ended. */
+    /* The consensus has already called the callbacks of all proposals, and the fiber
+     * queue has finished all tasks. */
     assert(nm_list_empty(&p->works) && !p->deciding);
     free(p);
 }

@@ -23,7 +23,8 @@
 #include "base/logging/log.h"
 #include "rules/rules.h"
 
-#define COALESCE_NS (50 * NM_MILLISECOND) /* collects the changes for one check */
+/* delay before a check, so that one check handles several changes */
+#define COALESCE_NS (50 * NM_MILLISECOND)
 #define RETRY_NS NM_SECOND                /* pause after an error, and after a move */
 #define CLOCK_CHECK_NS NM_MINUTE          /* [W2] */
 #define RECENT_EVALS 256 /* most evaluations of a job that job_has_open_eval() inspects */
@@ -33,7 +34,7 @@ struct watched_job {
     struct nm_arena *a; /* contains this struct and its strings */
     const char *key, *ns, *id;
     struct nm_arena *needs_arena;
-    nomad_strings needs; /* keys of the jobs that it depends on, in `needs_arena` */
+    nomad_strings needs; /* keys of the jobs that this job depends on, in `needs_arena` */
     struct nm_list link; /* in order_watcher.due while `queued` is set */
     struct nm_timer timer;
     bool due;    /* something has changed since the last check began */
@@ -241,7 +242,8 @@ static bool order_states_differ(const struct nm_job_order *stored,
     return false;
 }
 
-/* Removes the members of an order that are computed whenever they are needed. */
+/* Removes the members of a start order that are not stored, because they are computed
+ * whenever they are needed. */
 static struct nm_job_order *order_strip(struct nm_job_order *o)
 {
     for (uint32_t i = 0; i < o->groups.n; i++) {

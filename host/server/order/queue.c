@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Queues of the children of jobs with max_running. The state has one small row for each
- * child, and an index sorts the waiting ones by priority and age. A waiting child has no
- * evaluation, and the leader keeps nothing about it in memory: the cost of a decision
- * depends on max_running, not on the length of the queue. */
+/* Manages the queues in which child jobs wait while their parent's max_running is
+ * reached. The state has one small row for each child, and an index sorts the waiting
+ * children by priority and age. A waiting child has no evaluation, and the leader keeps
+ * nothing about it in memory: the cost of a decision depends on max_running, not on the
+ * length of the queue. */
 #include "server/internal.h"
 #include "server/watchers.h"
 

@@ -22,7 +22,7 @@ struct scaler {
     struct nm_timer timer;
     struct scale_round *round;
     int64_t count; /* count of the group at the start of the round */
-    bool logged;   /* the current error of a check was already reported */
+    bool logged;   /* true once the current error of a check was reported */
     bool limited;  /* job_max_count prevented the last change, and that was reported */
 };
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Scaling policies of task groups and clusters: their content, and how the leader applies
- * them. */
+/* Declares the parsed scaling policies of task groups and clusters, and the functions
+ * with which the leader evaluates them. */
 #ifndef SERVER_SCALING_AUTOSCALE_H
 #define SERVER_SCALING_AUTOSCALE_H
 
@@ -20,13 +20,15 @@ struct scale_plan {
     uint32_t n;
     struct scale_check *v;
 };
-/* Parses the `policy` block of a job's scaling block. Errors name the member. */
+/* Parses the `policy` block of a job's scaling block. An error message names the invalid
+ * member. */
 int scale_plan_read(const struct nm_value *policy, struct nm_arena *a,
                     struct scale_plan *ret, struct nm_error *reterr);
 
 /* The result of a check. */
 struct scale_vote {
-    /* checks of one group count together; "": the check counts alone */
+    /* name of the group of checks whose votes are combined (not a task group); "": the
+     * vote counts alone */
     const char *group;
     int64_t wanted;
     const char *reason;
@@ -52,8 +54,9 @@ struct scale_asker {
     /* Reports that a check has no result, and why. At the end of a round in which all
      * checks had a result, it is called with `check` NULL. */
     void (*tell)(const char *check, const char *reason, void *arg);
-    /* Called once, in a later loop iteration. `failed` is true if a check with on_error =
-     * "fail" has failed. */
+    /* Receives the resulting count `to`. Called once, in a later loop iteration, unless
+     * the round is canceled. `failed` is true if a check with on_error = "fail" has
+     * failed. */
     void (*done)(const char *reason, int64_t to, bool failed, void *arg);
     void *arg;
 };
@@ -64,7 +67,8 @@ struct scale_round *scale_round_start(struct server *s,
                                       const struct scale_asker *who);
 /* Cancels the round; no callback is called any more. */
 void scale_round_cancel(struct scale_round *r);
-/* Returns true if a plugin for strategies exists and the plan has checks. */
+/* Returns true if a plugin that provides scaling strategies exists and the plan has
+ * checks. */
 bool scale_plan_can_run(const struct scale_plan *p, const struct server_scaler *scaler);
 
 /* usage.c: measures the current usage of a group's allocations, with Nomad's names:

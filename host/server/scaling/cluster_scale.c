@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The leader applies scaling policies for machines (scaling "name" { } of the servers'
- * configuration). Their target is a plugin, which controls for example a scale set of a
- * cloud.
+/* Adds and removes client machines on the leader, according to the policies `scaling
+ * "name" { }` in the servers' configuration. The target of a policy is a plugin, which
+ * controls for example a scale set of a cloud.
  *
  *    IDLE --more--> the target grows ---------------------------------------.
  *      `-----less--> DRAIN the least used nodes --empty--> the target shrinks +-> IDLE
@@ -28,7 +28,7 @@ struct cluster {
     struct scale_plan plan;
     struct nm_timer timer;
     struct scale_round *round;
-    /* changed_ns: last change by this leader, Unix time */
+    /* `changed_ns` is the Unix time at which this leader last changed the count */
     int64_t count, new_count, changed_ns;
     uint32_t leaving_n;
     char leaving[AT_ONCE_MAX][NM_UUID_LEN + 1];
@@ -283,7 +283,8 @@ static void cluster_scale_target(struct cluster *c)
                         cluster_on_scaled, target_call_new(c), c->w->scaler->arg);
 }
 
-/* [C1] */
+/* Returns true if the node was deleted, or is ineligible and has no running drain [C1].
+ */
 static bool node_is_drained(const struct cluster *c, const char *id)
 {
     const struct nm_node *n = store_node(server_store(c->w->s), id);

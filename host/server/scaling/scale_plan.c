@@ -5,7 +5,8 @@
  * member. Clients that send JSON may omit the lists. */
 #include "server/scaling/autoscale.h"
 
-/* Default interval for evaluating a policy. Sources of metrics report no changes. */
+/* Default interval for evaluating a policy. Polling is needed, because sources of metrics
+ * do not report changes. */
 #define INTERVAL (10 * NM_SECOND)
 #define INTERVAL_MIN (1 * NM_SECOND)
 #define COOLDOWN (5 * NM_MINUTE)
@@ -47,7 +48,8 @@ static int block_get_duration(const struct nm_value *m, const char *name, int64_
     return 0;
 }
 
-/* Reads "ignore" or "fail". Does not change *ret if the member is missing. */
+/* Reads the member `name`, whose value must be "ignore" or "fail". Does not change *ret
+ * if the member is missing. */
 static int block_get_on_error(const struct nm_value *m, const char *name, bool *ret,
                               struct nm_error *e)
 {

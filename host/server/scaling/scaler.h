@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Requests of the servers to plugins of kind scaling (autoscale.c, cluster_scale.c). All
- * functions run on the loop. */
+/* Defines the callbacks through which the servers call plugins of kind scaling
+ * (autoscale.c, cluster_scale.c). All functions run on the loop. */
 #ifndef SERVER_SCALING_SCALER_H
 #define SERVER_SCALING_SCALER_H
 
@@ -41,7 +41,8 @@ struct scaler_target { /* valid until the call returns */
 typedef void scaler_status(const struct nm_error *e, int64_t count, bool ready,
                            int64_t last_ns, void *arg);
 typedef void scaler_done(const struct nm_error *e, void *arg);
-/* A policy for machines, from the servers' configuration. It is copied. */
+/* A scaling policy for machines, from the servers' configuration. The server copies it.
+ */
 struct server_cluster {
     const char *name;
     bool enabled;
@@ -49,8 +50,8 @@ struct server_cluster {
     const struct nm_value *policy;
 };
 struct server_scaler {
-    /* Returns true if a plugin for strategies exists. Otherwise the servers ignore the
-     * policies, and an external autoscaler can apply them. */
+    /* Returns true if a plugin that provides scaling strategies exists. Otherwise the
+     * servers ignore the policies, and an external autoscaler can apply them. */
     bool (*can)(void *arg);
     /* Each function calls `cb` exactly once, either before it returns or in a later loop
      * iteration. */

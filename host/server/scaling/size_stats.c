@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Statistics about measured resources, and the value that a policy recommends from them.
- */
+/* Collects statistics of a task's measured CPU or memory use, and computes the value that
+ * a policy recommends from them. */
 #include <math.h>
 
 #include "server/scaling/autoscale.h"

@@ -301,7 +301,8 @@ static void sizes_add_group(struct task_sizes *w, const struct nm_job *j,
     group_schedule(g);
 }
 
-/* A changed job is measured again, because the change can alter what its tasks need. */
+/* Restarts the measurements of a changed job, because the change can alter what its tasks
+ * need. If `exists` is false, only removes them. */
 static void sizes_update_job(struct task_sizes *w, const struct nm_job *j, bool exists)
 {
     for (uint32_t i = 0; j && i < j->task_groups.n; i++) {

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Recommendations for the CPU and the memory of tasks, from their measured use. */
+/* Declares the statistics and policies from which the leader recommends CPU and memory
+ * values for tasks. */
 #ifndef SERVER_SCALING_TASK_SIZE_H
 #define SERVER_SCALING_TASK_SIZE_H
 
@@ -17,7 +18,8 @@ void size_stats_add(struct size_stats *st, double value);
 /* Returns the value that `percent` of the measured values do not exceed. */
 double size_stats_get_percentile(const struct size_stats *st, double percent);
 
-/* What a policy wants: the strategy and its range. */
+/* A parsed policy for the CPU or memory of a task: its strategy and the range of values
+ * that it may recommend. */
 struct size_policy {
     enum { SIZING_AVERAGE, SIZING_MAX, SIZING_PERCENTILE } strategy;
     double percent;      /* for SIZING_PERCENTILE */

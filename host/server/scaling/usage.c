@@ -54,7 +54,8 @@ static bool usage_parse_query(const char *q, struct usage *u)
     for (size_t i = 0; u->op && i < NM_COUNT(metrics); i++) {
         size_t n = strlen(metrics[i]);
 
-        /* Nomad's autoscaler adds "/group/job@namespace" by itself. */
+        /* Accept a suffix after '/': Nomad's autoscaler appends "/group/job@namespace" to
+         * the query. */
         if (!strncmp(q + 4, metrics[i], n) && (!q[4 + n] || q[4 + n] == '/')) {
             u->metric = (enum metric)i;
             return true;

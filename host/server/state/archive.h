@@ -27,7 +27,8 @@ int archive_unpack(const void *p, size_t n, struct nm_buf *state, struct nm_buf 
 int archive_meta_read(const struct nm_buf *text, struct nm_arena *a,
                       struct archive_meta *ret, struct nm_error *reterr);
 
-/* import.c: converts a state in Nomad's format to ours. */
+/* import.c: archive_state_is_nomads() returns true if a state has Nomad's format.
+ * import_state() converts such a state to our format. */
 bool archive_state_is_nomads(const struct nm_buf *state);
 int import_state(struct nm_buf *state, struct nm_error *reterr);
 /* Helpers for import and export. An imported state has no allocations, so each job that

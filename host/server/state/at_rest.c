@@ -55,8 +55,8 @@ static const struct shown {
     { "cluster_meta", NULL, "ClusterMetadata" },
 };
 
-/* Replaces "SecretID":"..." by "SecretID":"", starting at byte `from`. Only members
- * match, because quotes inside a string are escaped. */
+/* Replaces "SecretID":"..." by "SecretID":"", starting at byte `from`. Text inside a JSON
+ * string never matches, because quotes inside a string are escaped. */
 static void hide_secret_ids(struct nm_buf *b, size_t from)
 {
     static const char key[] = "SecretID\":\"";
@@ -311,7 +311,7 @@ int restore_at_rest(struct wal *w, const struct wal_recovered *rec, uint64_t las
         memset(&res, 0, sizeof res);
         fsm_apply(s, index, p[0], p + 1, we->n - 1, NULL, &res);
         if (res.replaces)
-            /* the running server ignored this error, too */
+            /* ignore an error here, as the running server did */
             fsm_saved_restore(s, NM_UNREAD);
         if (res.error.code == NM_ECORRUPT || res.error.code == -NM_ECORRUPT)
             r = nm_fail(e, NM_ECORRUPT, "entry %llu: %s", (unsigned long long)index,

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The certificate authority for tasks.
+/* Implements the certificate authority for tasks: creates and rotates its root
+ * certificates, and signs the certificates of tasks.
  *
  * The state contains the root certificates, and the private key of the newest one,
- * encrypted by the keyring. At a rotation the previous root signs the key of the new one.
- * Certificates of tasks come with these cross certificates, so a peer that has not
- * received the new root yet accepts them, and nodes can receive the new root in any
- * order.
+ * encrypted by the keyring. At a rotation the previous root signs the key of the new root
+ * (a cross certificate). Certificates of tasks are delivered with these cross
+ * certificates. So a peer that has not received the new root yet accepts them, and nodes
+ * can receive the new root in any order.
  *
  * All names of a certificate come from the stored job. The node sends only a public key,
  * and for an ingress proxy one of the host names that are assigned to it. */
@@ -101,7 +102,7 @@ static const char *authority_new_uuid(struct server *s, struct nm_arena *a)
 }
 
 /* Appends the currently trusted roots to `next`, and cross-signs the new root (the first
- * one of `next`) with the newest of them. */
+ * element of `next`) with the newest of these older roots. */
 static int authority_keep_roots(struct server *s, struct nm_authority *next,
                                 struct nm_error *reterr)
 {
@@ -223,8 +224,8 @@ static void signing_set_names(struct signing *g, const char *domain,
         if (nm_streq(ns, "default"))
             nm_strings_push(a, &names, nm_arena_printf(a, "%s.service.%s", name, domain));
     }
-    /* Some TLS clients treat the common name as a host name. The space ensures that it
-     * matches no host. */
+    /* Some TLS clients treat the common name as a host name. The space character in this
+     * name ensures that it matches no host. */
     g->leaf.common_name = nm_arena_printf(a, "allocation %s", alloc->id);
     g->leaf.dns = names.v;
     g->leaf.dns_n = names.n;

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Writes our state in Nomad's format, the opposite of import.c.
  *
- * It contains the tables of import.tbl.h. It does not contain nodes, allocations,
+ * The export contains the tables of import.tbl.h. It does not contain nodes, allocations,
  * deployments, volumes and services: Nomad's clients register again, and its servers
- * place the jobs again, for which each job has an evaluation.
+ * place the jobs again. For this, the export adds an evaluation for each job that should
+ * run.
  *
  * Tested with Nomad 2.0.5. */
 #include "server/state/archive.h"

@@ -129,7 +129,8 @@ static bool job_is_finished(const struct nm_job *j)
     return !j || j->stop || nm_streq(j->status, "dead");
 }
 
-/* [G2] */
+/* Returns true if the allocation can still be rescheduled, so that it must be kept [G2].
+ */
 static bool alloc_may_reschedule(const struct nm_alloc *a, int64_t now)
 {
     const struct nm_task_group *g = a->job ? sched_group(a->job, a->task_group) : NULL;
@@ -174,7 +175,8 @@ static bool alloc_is_collectable(const struct run *r, const struct nm_alloc *a,
     return !alloc_may_reschedule(a, r->now);
 }
 
-/* [G3] */
+/* Returns true if the evaluation must be kept because its batch or sysbatch job can be
+ * evaluated again [G3]. `with_job` is true if the job is being deleted, too. */
 static bool eval_protects_batch_job(const struct nm_eval *e, const struct nm_job *j,
                                     bool with_job)
 {
@@ -595,7 +597,8 @@ void gc_free(struct server *s)
 
     if (!g)
         return;
-    assert(!g->busy); /* the consensus has called all callbacks */
+    /* the consensus has already called the callbacks of all proposals */
+    assert(!g->busy);
     env_timer_cancel(s->env, &g->timer);
     g->pending = false;
     gc_end_run(g);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The types of records in a state that Nomad saved: I(number, table). Other types are
- * ignored: nodes register again, and their allocations are placed again. */
+/* Lists the record types that are imported from a state that Nomad saved, as I(number,
+ * table). Other types are ignored: nodes register again, and their allocations are placed
+ * again. */
 I(1, JOBS)
 I(6, PERIODIC_LAUNCHES)
 I(7, JOB_SUMMARIES)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Routes of ingress proxies.
+/* Derives the routes of ingress proxies from service registrations, and decides which
+ * namespace owns each host name.
  *
  * Invariant: a host name has one owner at a time, the namespace with the most specific
  * pattern for it, or else the namespace "default". Only operators write patterns, so the
@@ -15,7 +16,8 @@
 /* ---- owners of host names ---------------------------------------------------------- */
 struct owner {
     const char *ns;
-    bool is_assigned; /* by a pattern */
+    /* the owner comes from a host pattern of a namespace, not from the default */
+    bool is_assigned;
 };
 
 static struct owner host_find_owner(const struct server *s, const char *host)
@@ -47,7 +49,8 @@ static int owner_check_use(const struct server *s, struct owner owner, const cha
 
     if (is_own && tls != NM_INGRESS_TLS_CLUSTER)
         return 0;
-    /* Certificates with these names identify services to each other. */
+    /* Reject hosts in the services' DNS domain: certificates with these names identify
+     * services to each other. */
     if (is_own && nm_ingress_host_is_in(host, s->o.dns_domain))
         return nm_fail_http(reterr, 403,
                             "the host \"%s\" is in the domain of the services, so it "
@@ -116,10 +119,11 @@ const struct nm_task *ingress_find_proxy_task(const struct nm_alloc *alloc,
 }
 
 /* ---- instances --------------------------------------------------------------------- */
-/* A path is routed to the instances of the first rank that has any. Canaries are second,
- * so that they take over at once when their promotion stops the old instances. Instances
- * with pending checks are third: after an in-place update the checks of all instances are
- * pending at the same time, and this must not cause an outage. */
+/* A path is routed to the instances of the first rank that is not empty. Instances with
+ * passing checks are first. Canaries are second, so that they take over at once when
+ * their promotion stops the old instances. Instances with pending checks are third: after
+ * an in-place update the checks of all instances are pending at the same time, and this
+ * must not cause an outage. */
 enum rank { RANK_PASSING, RANK_CANARY, RANK_PENDING, RANK_UNUSABLE };
 
 /* One host name and path of one instance. */
@@ -131,7 +135,7 @@ struct entry {
     bool is_on_trial; /* a canary that runs beside the instances that it will replace */
 };
 
-/* Remembers which services and groups of jobs have instances that are no canaries. */
+/* Caches which services and task groups have instances that are not canaries. */
 struct incumbents {
     const struct store *store;
     struct nm_arena *a;
@@ -253,7 +257,8 @@ static int entry_compare(const void *x, const void *y)
     return entry_compare_keys(*(void *const *)x, *(void *const *)y, KEY_ID);
 }
 
-/* Removes the first run from `rest` and returns it. The run is empty at the end. */
+/* Removes the first run (see enum key) from `rest` and returns it. Returns an empty run
+ * if `rest` is empty. */
 static nm_list entries_take_run(nm_list *rest, enum key last)
 {
     nm_list run = { .v = rest->v };
@@ -265,9 +270,9 @@ static nm_list entries_take_run(nm_list *rest, enum key last)
     return run;
 }
 
-/* Returns the entries without the routes that only canaries on trial define. On routes
- * that its service has already, a canary stays as a fallback, with the rule of the
- * existing instances. */
+/* Returns the entries without the routes that only canaries on trial (entry.is_on_trial)
+ * define. If other instances of a canary's service have the same route, the canary stays
+ * as a fallback and gets their rule. */
 static nm_list entries_drop_trial_rules(nm_list entries, struct nm_arena *a)
 {
     nm_list kept = { 0 }, run;

@@ -28,7 +28,8 @@ struct store_iter ingress_scan_proxies(const struct server *s, const char *ns,
 #define INGRESS_DENIED "denied" /* status of a route that must not be sent to any proxy */
 typedef bool ingress_namespace_filter(void *arg, const char *ns);
 /* Returns the routes (struct nm_ingress_route) of the namespaces that `wanted` accepts,
- * in arena `a`. Routes with equal host name, namespace and path are neighbors. */
+ * in arena `a`. Routes with equal host name, namespace and path are adjacent in the list.
+ */
 nm_list ingress_list_routes(struct server *s, struct nm_arena *a,
                             ingress_namespace_filter *wanted, void *arg);
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* How long the leader keeps finished objects, and how often it collects: K(name,
- * default). Each row is a member <name>_ns of struct server_retention. */
+/* Lists how long the leader keeps finished objects, and how often it collects garbage, as
+ * K(name, default). Each row is a member <name>_ns of struct server_retention. */
 K(look, 5 * NM_MINUTE) /* time between two collections */
 K(eval, NM_HOUR)       /* evaluations, with their allocations */
 K(batch_eval, 24 * NM_HOUR)

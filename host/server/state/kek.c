@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Keys that encrypt root keys (kek.h).
+/* Encrypts and decrypts the key encryption keys (KEK) of root keys with external key
+ * management services (kek.h).
  *
  *   new root key ---> encrypt() ---> log ---> every server: decrypt() ---> memory
  *
@@ -30,7 +31,8 @@ struct kek {
 struct keks {
     struct server *s;
     struct kek *first;
-    /* calls to services in progress; after keks_free(), the last one frees this struct */
+    /* number of calls to services in progress; after keks_free(), the last call to finish
+     * frees this struct */
     size_t calls;
     bool closed;
 };
@@ -92,8 +94,8 @@ static void kek_retry(void *arg)
         kek_request(one, root);
 }
 
-/* Tries the next service that can decrypt this key at once. After the last service,
- * pauses before it starts again. */
+/* Tries to decrypt the KEK with the next service, without a delay. After the last
+ * service, pauses and then starts again with the first service. */
 static void kek_try_next(struct kek *one)
 {
     const struct nm_wrapped_root_keys *root = store_root_key(one->all->s->store, one->id);
@@ -242,9 +244,9 @@ void keks_protect(struct keks *k, struct nm_wrapped_root_keys *root,
     kek_encrypt(x);
 }
 
-/* Only warns, and leaves the rotation to the operator: during a rolling restart, other
- * servers can still lack the `keyring` block in their configuration that they need to
- * decrypt a new key. */
+/* This function only warns, and leaves the key rotation to the operator. During a rolling
+ * restart, other servers can still lack the `keyring` configuration block that they need
+ * to decrypt a new key. */
 void keks_warn_unprotected(struct keks *k, const struct nm_wrapped_root_keys *root)
 {
     const nomad_strings *active = &k->s->o.kms.active;

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The keys that encrypt root keys (KEK). They are stored beside the root key in the log:
- * as they are, or encrypted by a service outside of the cluster (server_options.kms). */
+/* Manages key encryption keys (KEK), which encrypt the root keys. A KEK is stored beside
+ * its root key in the log, either in plain form or encrypted by a service outside of the
+ * cluster (server_options.kms). */
 #ifndef SERVER_KEK_H
 #define SERVER_KEK_H
 
@@ -9,13 +10,15 @@
 #define KEK_BYTES 32
 
 struct keks;
-/* Decrypts all keys of the state, and those of new root keys when they arrive. */
+/* Creates the cache of decrypted KEKs. The cache starts to decrypt the KEKs whenever the
+ * state is restored or a root key changes. */
 struct keks *keks_new(struct server *s);
-/* Wipes the keys. Calls to the service that are in progress end without an effect. */
+/* Wipes and frees the keys. If calls to a service are in progress, this happens when the
+ * last call finishes, and their results are ignored. */
 void keks_free(struct keks *k);
 
-/* Returns the KEK of a root key, or NULL if no service has decrypted it yet. *ret is the
- * wrapped key that it decrypts. */
+/* Returns the KEK of a root key, or NULL if no service has decrypted it yet. *ret
+ * receives the wrapped key that this KEK decrypts. */
 const uint8_t *keks_get(struct keks *k, const struct nm_wrapped_root_keys *root,
                         const struct nm_wrapped_key **ret);
 

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The keys that sign identities and encrypt variables (docs/internals/servers.md,
- * "Identities").
+/* Implements the keyring: the root keys that sign identities and encrypt variables
+ * (docs/internals/servers.md, "Identities").
  *
  * A root key is a data encryption key (for variables) and an RSA pair (for identities).
  * Both are encrypted with a key encryption key and replicated through the log, so every
- * server can verify what any leader signed. The first leader of a cluster creates one. An
- * RSA signature takes a millisecond, so a worker signs; verification (30 us) runs on the
- * loop. Tokens that only servers verify have a message authentication code instead, with
- * a key that is derived from the data encryption key.
+ * server can verify what any leader signed. The first leader of a cluster creates the
+ * first root key. An RSA signature takes a millisecond, so a worker signs; verification
+ * (30 us) runs on the loop. Tokens that only servers verify have a message authentication
+ * code instead, with a key that is derived from the data encryption key.
  *
  * [K1] A private key leaves this file only in encrypted form. */
 #include <openssl/core_names.h>
@@ -46,7 +46,8 @@ struct keyring {
     struct key *keys;
     bool making;           /* the first key is being created */
     struct nm_timer again; /* creates the first key after a failure */
-    /* tasks on worker threads; if the keyring is closed, the last one frees it */
+    /* number of tasks on worker threads; if the keyring is closed, the last task to
+     * finish frees it */
     size_t works;
     bool closed;
 };
@@ -87,8 +88,8 @@ bool keyring_release(struct keyring *k)
 
 /* ---- encryption -------------------------------------------------------------------- */
 
-/* Encrypts with AES-GCM. Appends nonce, ciphertext and tag to `out`. The key's ID is
- * authenticated with it; `id` is "" for keys that Nomad itself encrypts. */
+/* Encrypts with AES-GCM. Appends nonce, ciphertext and tag to `out`. The key's ID `id` is
+ * the additional authenticated data; `id` is "" for keys that Nomad itself encrypts. */
 static int aead_encrypt(const uint8_t kek[KEY_BYTES], const uint8_t nonce[NONCE_BYTES],
                         const char *id, const uint8_t *p, size_t n, struct nm_buf *out)
 {
@@ -234,7 +235,7 @@ const char *keyring_active_id(const struct keyring *k)
 
     while ((w = store_next(&it)) != NULL) {
         if (nm_streq(w->state, "active") &&
-            w->wrapped_keys.n) /* a key of a redacted snapshot has none */
+            w->wrapped_keys.n) /* a redacted snapshot has no wrapped keys */
             return w->key_id;
     }
     return NULL;

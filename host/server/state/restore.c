@@ -8,14 +8,14 @@
  *    Loop:     swaps the new and the old state, wakes the blocked queries in batches,
  *              lets the consensus continue, and frees the old state in batches.
  *
- * [S1] Until the swap only the worker uses the new state. The old one answers reads, and
- * no entry is applied to it.
+ * [S1] Until the swap only the worker uses the new state. The old state answers reads,
+ * and no entry is applied to it.
  *
  * [S2] The new state stays on the disk, as a snapshot or as entries: after a crash the
  * restore starts again.
  *
  * [S3] The leader proposes nothing by itself during a restore, because it would decide on
- * the old state and change the new one. It still receives heartbeats. */
+ * the old state and change the new state. It still receives heartbeats. */
 #include "server/internal.h"
 #include "server/state/restore.h"
 #include "server/evaluation/fiber_queue.h"

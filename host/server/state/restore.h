@@ -6,9 +6,9 @@
 
 #include "server/internal.h"
 
-/* Replaces the state by a snapshot of the consensus that is newer. */
+/* Replaces the state by a newer snapshot from the consensus. */
 void restore_snapshot(struct server *s, struct consensus_saved *take);
-/* Replaces the state by the one that earlier log entries have stored in pieces
+/* Replaces the state by a saved state that earlier log entries have stored in pieces
  * (fsm_saved); the current entry has the last piece. Calls propose_finish_restore() at
  * the end. */
 void restore_entries(struct server *s);

@@ -98,8 +98,8 @@ static void job_enqueue(struct simulation *sim, const char *namespace, const cha
     job->queued = job->evaluations < EVALUATIONS_PER_JOB_MAX;
 }
 
-/* Removes the job with the highest priority from the queue. Returns NULL if it is empty.
- */
+/* Removes the job with the highest priority from the queue and returns it. Returns NULL
+ * if the queue is empty. */
 static struct simulated_job *job_dequeue(struct simulation *sim)
 {
     struct simulated_job *best = NULL;
@@ -272,7 +272,8 @@ static int job_register(struct simulation *sim, const char *json, struct nm_erro
     return r;
 }
 
-/* Queues the jobs that wait for resources, and those that run on each new node. */
+/* Queues the jobs that wait for resources, and the system and sysbatch jobs, which run on
+ * each new node. */
 static void jobs_enqueue_waiting(struct simulation *sim)
 {
     static const char *const types[] = { "system", "sysbatch" };
@@ -304,7 +305,8 @@ static const char *node_get_name(struct simulation *sim, const char *id)
     return node ? node->name : id;
 }
 
-/* Adds a change of an allocation. `from` and `to` are IDs of nodes, or "". */
+/* Adds a change of an allocation to the report. `from` and `to` are IDs of nodes, or "".
+ */
 static void report_add_change(struct simulation *sim, const char *change,
                               const struct nm_alloc *alloc, const char *from,
                               const char *to)
@@ -320,8 +322,8 @@ static void report_add_change(struct simulation *sim, const char *change,
     nm_buf_putc(out, '}');
 }
 
-/* Adds the changes of a plan that is not applied yet. A stop and its replacement are one
- * change. */
+/* Adds the changes of a plan that is not applied yet to the report. A stop and its
+ * replacement are reported as one change. */
 static void report_add_plan(struct simulation *sim,
                             const struct nm_apply_plan_results_request *plan)
 {

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Storage plugins (CSI): functions that the files of volumes and snapshots share.
+/* Declares the server's functions for storage plugins (CSI): sending requests to plugins
+ * and releasing claims on volumes.
  *
  *    csi_request.c                     requests to the nodes that run a plugin
- *    csi_release.c                 releases claims, and finds forgotten ones
+ *    csi_release.c                 releases claims, and finds forgotten claims
  *    endpoints: rpc_csi_volume.c   registers, creates, expands and deletes volumes
  *               rpc_csi_claim.c    claims of clients
  *               rpc_csi_storage.c  volumes and snapshots that the storage reports */
@@ -18,11 +19,12 @@
  * success. */
 typedef void csi_response_cb(void *arg, const struct nm_error *e, const void *resp);
 
-/* Sends a request to a controller of the plugin, and to the next one if the first cannot
- * be reached. `req` has the type of the method, contains a nm_csi_controller_query, and
- * lives in an arena of its own, to which this function takes a reference. Requests with
- * `alone` are sent to a plugin one at a time, because many plugins do not support
- * parallel changes. `cb` is called once, after this function has returned. */
+/* Sends a request to a controller of the plugin, and to the next controller if the first
+ * cannot be reached. `req` has the type of the method, contains a
+ * nm_csi_controller_query, and lives in an arena of its own, to which this function takes
+ * a reference. Requests with `alone` are sent to a plugin one at a time, because many
+ * plugins do not support parallel changes. `cb` is called once, after this function has
+ * returned. */
 void csi_ask_controller(struct server *s, const char *plugin, enum rpc_method_id id,
                         void *req, bool alone, csi_response_cb *cb, void *arg);
 void csi_ask_node(struct server *s, const char *node_id, enum rpc_method_id id,

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Releases claims on the volumes of storage plugins, and finds claims that were
- * forgotten.
+/* Releases claims on the volumes of storage plugins, and finds claims that their clients
+ * did not release.
  *
  *    taken -> the node detaches the volume -> the controller detaches it -> free
  *
- * A client releases the claims of an allocation that has ended. The leader
- * releases them if the node is gone, or has not released them within CLIENT_TIME. After a
- * failure the leader tries again, with a growing delay, and at once when the plugin is
- * healthy again.
+ * A client releases the claims of an allocation that has terminated. The leader releases
+ * them if the node is gone, or has not released them within CLIENT_TIME. After a failure
+ * the leader tries again, with a growing delay, and at once when the plugin is healthy
+ * again.
  *
  * [R1] Each step is in the log before the next one starts, so a new leader can continue.
  *
@@ -190,7 +190,8 @@ static void release_on_controller_detached(void *arg, const struct nm_error *e,
         release_store_state(r, CSI_FREE);
 }
 
-/* [R3] */
+/* Returns true if another live allocation on the same node has one of these claims [R3].
+ */
 static bool node_has_other_claim(const struct release *r, const nm_dict *claims)
 {
     for (uint32_t i = 0; i < claims->n; i++) {
@@ -316,7 +317,7 @@ static void volume_watch_end(struct watch *w)
     if (!w->busy)
         nm_arena_unref(w->a);
     else
-        w->csi = NULL; /* the last running release frees the watch */
+        w->csi = NULL; /* the last running release of a claim frees the watch */
 }
 
 static void volume_watch_check(void *arg);

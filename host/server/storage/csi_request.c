@@ -102,8 +102,8 @@ static void csi_request_finish(struct csi_request *q, const struct nm_error *e,
 
 /* ---- one request ------------------------------------------------------------------- */
 
-/* Returns true if another controller may succeed, because this one is gone or does not
- * know the plugin yet. */
+/* Returns true if another controller may succeed, because the node that was asked is gone
+ * or does not know the plugin yet. */
 static bool error_allows_other_controller(const struct nm_error *e)
 {
     enum rpc_why why = rpc_error_reason(e);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Functions for lists and maps: membership, merging, grouping, JSON, YAML, TOML, dumps.
- */
+/* Implements consul-template's functions for lists and maps: membership, merging,
+ * grouping, JSON, YAML, TOML, dumps. */
 #include "tmpl/library/funcs.h"
 
 /* ---- membership -------------------------------------------------------------------- */

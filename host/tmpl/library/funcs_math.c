@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Arithmetic functions. The result is int64, uint64 if both arguments are unsigned, or
- * float64 if one is a float. The second argument comes from a pipeline, so "7 | divide 2"
- * is 7 / 2. */
+/* Implements consul-template's arithmetic functions. The result is a float64 if one
+ * argument is a float, a uint64 if both are unsigned, and otherwise an int64. The second
+ * argument comes from a pipeline, so "7 | divide 2" is 7 / 2. */
 #include <math.h>
 
 #include "tmpl/library/funcs.h"
@@ -55,7 +55,7 @@ static gtv math_floats(struct gt_call *c, enum op op, double a, double b)
     }
 }
 
-/* Overflow wraps, as in Go. */
+/* Applies the operator to two signed integers. Overflow wraps around, as in Go. */
 static gtv math_ints(struct gt_call *c, enum op op, int64_t a, int64_t b)
 {
     uint64_t ua = (uint64_t)a, ub = (uint64_t)b;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Functions for strings: splitting, joining, case, regular expressions, digests, base64.
- */
+/* Implements consul-template's functions for strings: splitting, joining, case, regular
+ * expressions, digests, base64. */
 #include "base/crypto/secret.h"
 #include "text/text.h"
 #include "tmpl/library/funcs.h"

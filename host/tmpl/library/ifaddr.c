@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Attributes, flags and RFC networks of an address. */
+/* Computes the attributes and flags of an interface address, and whether an RFC reserves
+ * its network, for go-sockaddr templates. */
 #include "tmpl/library/ifaddr.h"
 
 #include <net/if.h>

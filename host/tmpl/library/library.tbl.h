@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Functions of consul-template: F(name, parameters, implementation). */
+/* Lists the supported functions of consul-template as F(name, parameters,
+ * implementation). */
 F("add", "aa", fn_add)
 F("base64Decode", "s", fn_base64_decode)
 F("base64Encode", "s", fn_base64_encode)

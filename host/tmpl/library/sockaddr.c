@@ -347,7 +347,7 @@ static int sort_clause_parse(const char *text, int *ret_sign)
 
 /* Sorts by insertion, as Go does with up to a dozen elements. The algorithm must be the
  * same as in Go: some pairs of addresses have no defined order, so the result depends on
- * it. */
+ * the algorithm. */
 static gtv address_list_sort(struct gt_call *c, gtv in, const char *by)
 {
     const struct nm_ifaces *host = c->ctx;

@@ -22,8 +22,8 @@ gtv sp_b32enc(struct gt_call *c)
     return gt_call_return_text(c, &b);
 }
 
-/* Decodes one group of 8 characters, or fewer before the padding. Returns their number.
- * If a byte is invalid, returns -(position + 1). */
+/* Decodes one group of 8 characters, or fewer before the padding. Returns the number of
+ * characters decoded. If a byte is invalid, returns -(position + 1). */
 static int64_t base32_decode_group(const char *s, size_t n, size_t *at, uint64_t *ret,
                                    bool *ret_end)
 {
@@ -55,7 +55,8 @@ static int64_t base32_decode_group(const char *s, size_t n, size_t *at, uint64_t
     return (int64_t)letters;
 }
 
-/* If the input is invalid, returns the error message as the result, as sprig does. */
+/* Decodes base32. If the input is invalid, returns the error message as the result, as
+ * sprig does. */
 gtv sp_b32dec(struct gt_call *c)
 {
     char *s = nm_arena_get(c->a, c->arg[0]->len + 1);

@@ -3,9 +3,9 @@
  *
  *     semverCompare "^1.2 || >= 3, < 4" "1.9.1"      (semver "1.2.3-rc1").Major
  *
- * The version of a constraint can omit numbers or write x for them; then it stands for
- * all versions with the same start. A version with a prerelease matches only constraints
- * that have a prerelease. */
+ * A version in a constraint can omit numbers or have x in their place; then it matches
+ * all versions that begin with the given numbers. A version with a prerelease matches
+ * only constraints that have a prerelease. */
 #include "tmpl/sprig/sprig.h"
 
 #define VERSION_TAIL                                                                     \

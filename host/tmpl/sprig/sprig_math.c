@@ -24,8 +24,8 @@ double sp_to_float(gtv v)
     }
 }
 
-/* Returns the length of a number without its fraction if all digits of the fraction are
- * 0: 1 for "2.00". */
+/* Returns the length of a number's text without its fraction if all digits of the
+ * fraction are 0. For example, returns 1 for "2.00". */
 static size_t number_trimmed_length(gtv v)
 {
     size_t n = v->len;
@@ -51,7 +51,8 @@ int64_t sp_to_int(gtv v)
     case GT_FLOAT:
         f = sp_to_float(v);
         return f >= -9.2e18 && f <= 9.2e18 ? (int64_t)f
-                                           /* the result of an overflow on x86-64 */
+                                           /* out of range: the result that this
+                                            * conversion has on x86-64 */
                                            : INT64_MIN;
     default:
         return 0;

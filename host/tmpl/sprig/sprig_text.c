@@ -70,8 +70,8 @@ gtv sp_trunc(struct gt_call *c)
     return n >= 0 && (int64_t)s->len > n ? text_slice(c, s, 0, (size_t)n) : s;
 }
 
-/* A negative start means 0; an end that is negative or too large means the end of the
- * string. */
+/* Returns a substring. A negative start means 0; an end that is negative or too large
+ * means the end of the string. */
 gtv sp_substr(struct gt_call *c)
 {
     int64_t from = c->arg[0]->i, to = c->arg[1]->i, n = (int64_t)c->arg[2]->len;
@@ -452,8 +452,8 @@ gtv sp_regex_split(struct gt_call *c)
     return m.list;
 }
 
-/* The arguments are (expression, text, replacement); fn_regex_replace() has the last two
- * in reverse order. */
+/* Replaces the matches of a regular expression. The arguments are (expression, text,
+ * replacement); fn_regex_replace() expects the last two in reverse order. */
 gtv sp_regex_replace(struct gt_call *c)
 {
     gtv arg[3] = { c->arg[0], c->arg[2], c->arg[1] };
@@ -596,7 +596,8 @@ gtv sp_adler32(struct gt_call *c)
     return gt_str(c->a, text);
 }
 
-/* If the input is invalid, returns the error message as the result, as sprig does. */
+/* Decodes base64. If the input is invalid, returns the error message as the result, as
+ * sprig does. */
 gtv sp_b64dec(struct gt_call *c)
 {
     gtv v = fn_base64_decode(c);

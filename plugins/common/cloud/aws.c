@@ -196,8 +196,8 @@ static const char *machine_metadata_host(void)
     return *host ? host : METADATA;
 }
 
-/* Returns the token that the second version of the machine's metadata service requires,
- * or NULL. */
+/* Returns the session token that version 2 of the machine's metadata service (IMDSv2)
+ * requires, or NULL. */
 static char *machine_token_get(struct nomad_instance *in)
 {
     char url[1024];

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Signed requests to Amazon's services and to services with the same protocol: finds the
- * credentials and signs with version 4 (docs.aws.amazon.com, "Signature Version 4 signing
- * process"). */
+/* Finds AWS credentials, and signs and sends requests to Amazon's services and to
+ * compatible services. The signature has version 4 (docs.aws.amazon.com, "Signature
+ * Version 4 signing process"). */
 #ifndef PLUGINS_AWS_H
 #define PLUGINS_AWS_H
 
@@ -10,10 +10,10 @@
 #include "nomad/http.h"
 #include "nomad/plugin.h"
 
-/* Credentials in a plugin's settings. AWS_FIELDS(struct settings, aws) declares the rows.
- * An empty setting is read from the environment variable of Amazon's own libraries. If
- * neither provides keys, the role of the workload (a token in a file), of the container
- * or of the machine is used. */
+/* Credentials in a plugin's settings. AWS_FIELDS(struct settings, aws) declares their
+ * schema rows. An empty setting is read from the environment variable of Amazon's own
+ * libraries. If neither provides keys, the role of the workload (a token in a file), of
+ * the container or of the machine is used. */
 struct aws_identity {
     const char *access_key_id, *secret_access_key, *session_token;
     const char *ca_file;
@@ -71,7 +71,7 @@ struct aws_request {
 int aws_request_send(struct nomad_instance *in, struct aws_keys *k,
                      const struct aws_identity *who, const struct aws_request *rq,
                      struct nomad_http_response *rs);
-/* Reports a response whose status is an error, with the service's message and advice.
+/* Reports an error response through nomad_fail, with the service's message and advice.
  * Returns the error code. */
 int aws_fail(struct nomad_instance *in, const struct nomad_http_response *rs,
              const char *what);

@@ -21,7 +21,7 @@ struct azure_signed {
     const char *type; /* Content-Type; "": none */
     bool only_new;    /* the request has "If-None-Match: *" */
 };
-/* Writes the value of the header Authorization. */
+/* Writes the value of the HTTP header Authorization to `ret`. */
 void azure_key_sign(const struct azure_signed *rq, char *ret, size_t size);
 
 #endif

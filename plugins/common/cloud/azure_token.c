@@ -221,8 +221,8 @@ static char *bearer_format(const char *token)
     return s ? strcat(strcpy(s, "Bearer "), token) : NULL;
 }
 
-/* seconds without requests after a temporary failure, so that waiting threads fail at
- * once, too */
+/* after a temporary failure, no token is requested for this many seconds, so that waiting
+ * threads fail at once instead of repeating the request */
 #define AWAY 5
 
 static size_t azure_token_find_slot(struct azure_tokens *t,

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Access tokens of Microsoft Entra for plugins that use Azure.
+/* Requests and caches Microsoft Entra access tokens for plugins that use Azure.
  *
  * The plugin authenticates as the first of these that is configured: an application with
  * a secret, an application with an assertion in a file (workload identity), the managed
@@ -11,14 +11,15 @@
 
 #include "nomad/plugin.h"
 
-/* Credentials in a plugin's settings. AZURE_FIELDS(struct settings, azure) declares the
- * rows. An empty setting is read from the environment variable of Microsoft's own
+/* Credentials in a plugin's settings. AZURE_FIELDS(struct settings, azure) declares their
+ * schema rows. An empty setting is read from the environment variable of Microsoft's own
  * libraries. */
 struct azure_identity {
     const char *tenant_id, *client_id, *client_secret, *federated_token_file;
     const char *authority_host, *metadata_host, *ca_file;
-    /* Not settings: set for a workload that authenticates with its own assertion. */
-    /* owner distinguishes the workload's tokens from those of others */
+    /* The next members are not settings. They are set for a workload that authenticates
+     * with its own assertion. */
+    /* `owner` distinguishes this workload's cached tokens from other tokens */
     const char *assertion, *owner;
 };
 #define AZURE_FIELD(T, m, member, ...)                                                   \
@@ -51,7 +52,8 @@ struct azure_identity {
 #define AZURE_TOKENS 64
 struct azure_tokens {
     pthread_mutex_t lock;
-    /* no request is sent until then, because the last one got no response */
+    /* no token is requested before this Unix time, because the last request failed
+     * temporarily */
     int64_t away_until_s;
     struct {
         char key[400]; /* resource and identity that the token belongs to */

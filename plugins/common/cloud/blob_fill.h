@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Reading of large objects in parts that fit into memory, for plugins of the kind blob.
+/* Reads an object that is being uploaded in parts that fit into memory, for blob plugins.
  */
 #ifndef PLUGINS_BLOB_FILL_H
 #define PLUGINS_BLOB_FILL_H

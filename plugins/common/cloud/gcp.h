@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Requests to Google Cloud for plugins, with access tokens of the machine's service
- * account, or of the key of a service account in a file (RFC 7523). There are few calls,
- * so each call requests a new token. */
+/* Sends authenticated requests to Google Cloud for plugins. The access token is obtained
+ * for the machine's service account, or with a service account key from a file (RFC
+ * 7523). There are few calls, so each call requests a new token. */
 #ifndef PLUGINS_GCP_H
 #define PLUGINS_GCP_H
 
 #include "common/net/peer.h"
 
-/* Credentials in a plugin's settings. An empty text is read from the environment variable
- * of Google's own libraries. */
+/* Credentials in a plugin's settings. An empty setting is read from the environment
+ * variable of Google's own libraries. */
 struct gcp_identity {
     const char *credentials;   /* JSON file with the key of a service account */
     const char *metadata_host; /* host of the metadata service */

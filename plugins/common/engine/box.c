@@ -3,7 +3,7 @@
  * waits for its exit, and the logger forwards its output.
  *
  * The logger requests the output with time stamps. After an interruption of the engine or
- * the agent, the thread requests the output since the last forwarded line. Every few
+ * the agent, the logger requests the output since the last forwarded line. Every few
  * seconds, the task's state stores this time stamp and the size of the task's log files.
  * When the driver recovers the task, bytes beyond that size were forwarded already and
  * are skipped. */
@@ -173,8 +173,8 @@ static void follower_forward_line(struct follower *f)
     f->skip[f->stream] -= (int64_t)done;
     b->t->host->driver->output(b->t, f->stream, f->line + skip + done,
                                f->line_n - skip - done);
-    /* While bytes are skipped, the log files are ahead of the time stamp, and the two
-     * must not be saved together. */
+    /* While bytes are skipped, the log files are ahead of the time stamp, so their size
+     * must not be saved together with this time stamp. */
     if (!f->skip[0] && !f->skip[1] &&
         box_now_ns() - b->saved_at > SAVE_S * 1000000000LL) {
         struct output_place *at = b->output;
@@ -292,9 +292,9 @@ static void *box_follow_output(void *arg)
         b->t->host->http_free(&rs);
         if (last)
             break;
-        /* The request ends with the container, or when the engine stops. Docker can close
-         * the request before it has stored a last line that has no newline, so request
-         * the output once more. */
+        /* The request completes when the container exits or the engine stops. Docker can
+         * close the request before it has stored a last line that has no newline, so
+         * request the output once more. */
         if (r == 0 && box_wait(b, 2000000000)) {
             last = true;
             continue;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Container engines with Docker's API: Docker itself, and Podman with the path prefix
- * /libpod.
+/* Declares the code that drivers share for container engines with Docker's API: Docker
+ * itself, and Podman with the path prefix /libpod.
  *
  * Each plugin implements engine_send(), which adds the address of its engine. The files
  * below use only request paths that exist in both APIs.
@@ -47,8 +47,9 @@ int engine_request_raw(const void *ref, struct nomad_instance *in,
                        const char *fmt, ...) __attribute__((format(printf, 5, 6)));
 void engine_read_error(const void *body, size_t n, char *out, size_t size);
 char *text_to_base64url(const char *s); /* the caller frees the result */
-/* Adds the limits of a job ("nofile" = "1024:4096") to the body of a new container. keys:
- * the API's names for the list, and for name, soft and hard limit. */
+/* Adds a job's ulimits ("nofile" = "1024:4096") to `o`, the request body that creates a
+ * container. `keys` holds the API's JSON keys for the list, a limit's name, its soft
+ * value and its hard value. */
 int engine_set_ulimits(struct nomad_task *t, const nomad_map *limits, json_t *o,
                        const char *const keys[4]);
 /* Loads an image archive into the engine. *ret is the engine's response, which the caller
@@ -129,7 +130,8 @@ void box_done(struct box *b);
 /* Starts the threads. waiter(arg) calls box_report() once, or returns when the box is
  * closing. */
 int box_watch(struct box *b, void *(*waiter)(void *arg), void *arg);
-void box_close(struct box *b);   /* makes the threads end without a report */
+/* makes the threads exit without reporting the container's exit */
+void box_close(struct box *b);
 void box_unwatch(struct box *b); /* calls box_close() and joins the threads */
 bool box_is_closing(struct box *b);
 /* Sleeps until the time is over or the box is closing. Returns true if it is closing. */
@@ -164,7 +166,8 @@ json_t *engine_cpus(const char *cpus);
  * processors have changed since the container was created, this function moves the
  * container to them. box_watch() calls this function. */
 void cores_add_box(struct box *b);
-/* Removes a container from this list. box_unwatch() calls this function. */
+/* Removes a container from the list that engine_cores() updates. box_unwatch() calls this
+ * function. */
 void cores_remove_box(struct box *b);
 
 /* ---- commands inside --------------------------------------------------------------- */

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Runs a command inside a container: POST /exec, then a connection with its streams.
+/* Runs a command inside a container: sends POST /exec, then relays the command's input
+ * and output over a connection to the engine.
  *
  * The loop in session_relay_streams() never blocks in a read or write of the connection.
  * Therefore it reacts to cancellation and the deadline at any time: after the end of the
@@ -223,7 +224,8 @@ static int session_relay_streams(struct session *s)
 }
 
 /* Returns true if the process belongs to the container. The engine may run on another
- * machine or in another PID namespace, where the number means another process. */
+ * machine or in another PID namespace, where the same process ID belongs to another
+ * process. */
 static bool process_is_inside(int64_t pid, const char *container)
 {
     char path[64], line[1024];

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Splits output into frames while it arrives. Only the head of a frame is buffered. */
+/* Splits a container engine's output stream into stdout and stderr frames as it arrives.
+ * Only the header of a frame is buffered. */
 #include "common/engine/frames.h"
 
 bool frames_cut(struct frames *f, const uint8_t *p, size_t n, size_t max, frames_cb *fn,

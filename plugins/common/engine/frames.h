@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Splits the engine's output into frames. A frame has a head of 8 bytes (stream, three
- * zeros, length) and a body. */
+/* Splits a container engine's output stream into stdout and stderr frames. A frame has a
+ * header of 8 bytes (stream, three zeros, length) and a body. */
 #ifndef FRAMES_H
 #define FRAMES_H
 
@@ -17,8 +17,8 @@ struct frames {
  * be empty. */
 typedef void frames_cb(void *ref, bool is_stderr, const uint8_t *p, size_t n, bool last);
 
-/* Processes received bytes and calls fn for their parts. Returns false if they are not a
- * frame, or if a frame is longer than max. */
+/* Parses n received bytes and calls fn for each piece of a frame's body. Returns false if
+ * the bytes are not valid frames, or if a frame is longer than max. */
 bool frames_cut(struct frames *f, const uint8_t *p, size_t n, size_t max, frames_cb *fn,
                 void *ref);
 

@@ -6,9 +6,9 @@
  * result in two cases:
  *
  *   - systemd reports that the machine is stopping while the container ends.
- *   - The container was started under another boot ID, and the engine has recorded no end
- *     or a signal, or the machine was stopping when this plugin ended. In the latter case
- *     the container outlived the plugin, so its exit code does not matter.
+ *   - The container was started under another boot ID, and the engine has recorded no
+ *     exit, or SIGTERM or SIGKILL, or the machine was stopping when this plugin ended. In
+ *     the last case the container outlived the plugin, so its exit code does not matter.
  *
  * STOP_FILE records that the machine was stopping. It contains the boot ID. */
 #include <limits.h>

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds the address of the cluster and the credentials: from the settings, a kubeconfig,
- * or the account of the pod that the agent runs in.
+/* Finds the address of the Kubernetes cluster and the credentials: from the settings, a
+ * kubeconfig, or the account of the pod that the agent runs in.
  *
  * A kubeconfig is read again after a change, and token files at every request, because
  * they are replaced before they expire. TLS needs files, so certificates inside a
@@ -134,8 +134,9 @@ static char *kubeconfig_resolve_path(const char *kubeconfig, const char *path)
     return full;
 }
 
-/* Returns the path of a certificate or key. "certificate-authority" is a path,
- * "certificate-authority-data" is the content. */
+/* Stores the path of a certificate or key in *ret. The kubeconfig has either a path under
+ * `key` ("certificate-authority"), or the content under `key`-data, which this function
+ * writes to a file. */
 static int kubeconfig_get_pem(struct nomad_instance *in, const char *file,
                               const json_t *of, const char *key, const char *name,
                               char **ret)

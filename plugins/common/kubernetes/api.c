@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Sends requests to the API server. Requests and responses are JSON. */
+/* Sends requests to the Kubernetes API server. Requests and responses are JSON. */
 #include "common/kubernetes/kubernetes.h"
 #include "common/net/retry.h"
 #include "common/text/text.h"

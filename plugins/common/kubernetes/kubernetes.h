@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Requests to a Kubernetes cluster, for several plugins.
+/* Declares the settings, credentials and API requests that the Kubernetes plugins share.
  *
  * The plugin's settings select the cluster and the credentials. They override the
  * kubeconfig, which overrides the account of the pod that the agent runs in. A plugin's

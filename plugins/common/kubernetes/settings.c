@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Settings of the plugin in the agent's configuration. */
+/* Defines the schema of the settings that the Kubernetes plugins share in the agent's
+ * configuration. */
 #include "common/kubernetes/kubernetes.h"
 
 #define F(m, ...) NOMAD_FIELD(struct kube_settings, m, __VA_ARGS__)

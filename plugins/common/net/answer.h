@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The response of a server whose API is HTTP with JSON. */
+/* Defines struct answer, the parsed response of a server whose API is HTTP with JSON. */
 #ifndef PLUGINS_ANSWER_H
 #define PLUGINS_ANSWER_H
 

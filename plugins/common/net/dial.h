@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Connections for plugins whose protocol is not HTTP. */
+/* Opens TCP, UDP and unix socket connections for plugins whose protocol is not HTTP. */
 #ifndef PLUGINS_DIAL_H
 #define PLUGINS_DIAL_H
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes a response to the file of an artifact, for plugins of the kind fetch. */
+/* Writes an HTTP response body to the destination file of an artifact, for fetch plugins.
+ */
 #ifndef PLUGINS_DOWNLOAD_H
 #define PLUGINS_DOWNLOAD_H
 
@@ -8,7 +9,7 @@
 
 struct download {
     const struct nomad_fetch_request *rq;
-    const struct nomad_http_response *rs; /* its headers tell the size */
+    const struct nomad_http_response *rs; /* its headers contain the size */
     int fd, error;
     int64_t done; /* bytes */
 };

@@ -111,7 +111,8 @@ struct grpc_exchange {
     int fd;
     bool (*each)(void *ref, const void *message);
     void *ref;
-    /* Set by next to end the call at once with GRPC_CANCELLED; can be NULL. */
+    /* Points to a flag that `next` sets to end the call at once with GRPC_CANCELLED; can
+     * be NULL. */
     const bool *cancelled;
 };
 int grpc_exchange(const struct grpc_call *c, const struct grpc_exchange *exchange,

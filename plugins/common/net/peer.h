@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Requests to a service over HTTP and JSON. The service can be down, slow or overloaded,
- * or a proxy can answer instead. All of these are temporary errors, and none is treated
- * as an answer of the service. */
+/* Sends HTTP requests with JSON responses to an external service, and detects temporary
+ * failures. The service can be down, slow or overloaded, or a proxy can answer instead.
+ * All of these are temporary errors, and none is treated as an answer of the service. */
 #ifndef PLUGINS_PEER_H
 #define PLUGINS_PEER_H
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Repeating requests to services that are busy. */
+/* Decides whether to retry an HTTP request to a busy service, and sleeps between the
+ * attempts. */
 #ifndef PLUGINS_RETRY_H
 #define PLUGINS_RETRY_H
 

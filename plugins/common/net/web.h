@@ -5,8 +5,8 @@
 
 #include "common/net/peer.h"
 
-/* Settings of the connection. WEB_FIELDS(struct settings, web, "20s", "50s") declares the
- * rows; the last two arguments are the default timeout and its limit. */
+/* Settings of the connection. WEB_FIELDS(struct settings, web, "20s", "50s") declares
+ * their schema rows; the last two arguments are the default timeout and its limit. */
 struct web {
     const char *username, *password, *token, *tenant, *ca_file;
     nomad_duration timeout;
@@ -38,8 +38,8 @@ struct web {
  * imposes. Returns 0, or -EINVAL after nomad_fail. */
 int web_check(struct nomad_instance *in, const struct web *w, const char *name,
               const char *url, int64_t most_ns);
-/* Joins base and path. A "/" at the end of base, or the whole path if base already ends
- * with it, is removed first. */
+/* Writes `base` followed by `path` to `to`. First removes a trailing "/" from `base`, and
+ * also `path` if `base` already ends with it. */
 void web_url(char *to, size_t size, const char *base, const char *path);
 /* Sends body with POST. Returns the same as peer_request(). A body of NULL means that the
  * caller could not allocate memory for it. `scheme` is the authorization scheme that

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Device files of a reservation, for plugins of the kind device. */
+/* Grants device files of the node to a task, for the function `reserve` of device
+ * plugins. */
 #ifndef PLUGINS_DEVICE_H
 #define PLUGINS_DEVICE_H
 
@@ -8,8 +9,8 @@
 
 #include "nomad/device.h"
 
-/* Gives the task the file `name` of the node's folder `dir` as /dev/NAME, if it exists.
- */
+/* Makes the node's device file `dir`/`name` available to the task as /dev/`name`. Does
+ * nothing if the file does not exist. */
 static inline void device_grant_file(struct nomad_device_grant *out, const char *dir,
                                      const char *name)
 {

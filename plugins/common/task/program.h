@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Finds programs of the node. */
+/* Finds executables in the PATH of the node. */
 #ifndef PROGRAM_H
 #define PROGRAM_H
 

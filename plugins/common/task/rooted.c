@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Implements rooted.h. */
+/* Validates and starts tasks that run in their own root folder, and selects their
+ * capabilities and namespaces, for the drivers exec and java (see rooted.h). */
 #include "common/task/rooted.h"
 
 #include <errno.h>
@@ -132,9 +133,9 @@ bool rooted_possible(struct nomad_fingerprint *out)
     return true;
 }
 
-/* Checks that a task can use this mode. A task that sees the node's processes can read
- * secrets of the same user's other tasks in /proc. With hardened = true, a task gets the
- * mode "host" only if it is the operator's default. */
+/* Checks that a task is allowed to use this pid_mode or ipc_mode. A task that sees the
+ * node's processes can read secrets of the same user's other tasks in /proc. With
+ * hardened = true, a task gets the mode "host" only if it is the operator's default. */
 static int host_mode_check(struct nomad_instance *in, const char *name, const char *mode,
                            const char *default_mode)
 {
@@ -198,7 +199,8 @@ static uint32_t rooted_exec_flags(const struct nomad_task *t)
         f |= NOMAD_NS_NET;
     if (s->hardened)
         f |= NOMAD_NO_NEW_PRIVS;
-    /* The filter blocks mount(), which a task with this capability needs. */
+    /* The seccomp filter blocks mount(), which a task with the capability sys_admin
+     * needs. */
     if (s->hardened && !caps_contain(&c->cap_add, "sys_admin"))
         f |= NOMAD_SECCOMP;
     return f;

@@ -1,19 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Runs a program of the node in its own root folder, for the drivers exec and java.
  *
- * The task's folder is its "/". It also contains the operator's folders
- * (client.chroot_env, read-only), the allocation's folder at /alloc, and a small /dev.
- * The task has its own processes, IPC and limits. It runs as "nobody" unless the job
- * names a user, with a few capabilities. hardened = true also removes set-id programs and
- * rare system calls, which differs from Nomad.
+ * The task's folder becomes the task's "/". This folder also contains the operator's
+ * folders (client.chroot_env, read-only), the allocation's folder at /alloc, and a small
+ * /dev. The task has its own processes, IPC and limits. It runs as "nobody" unless the
+ * job names a user, with a few capabilities. hardened = true also removes set-id programs
+ * and rare system calls, which differs from Nomad.
  *
  * The user root gets every capability, as jobs written for Nomad expect. denied_host_uids
  * = "0" rejects root, and an allow_caps that lists fewer than the default capabilities
  * also limits root.
  *
- * A driver's settings and configuration have these structs as their first member, called
- * `rooted`, and the rows of these structs among their own. Its state is rooted_state. The
- * driver uses the functions below directly, or wraps them. */
+ * A driver's settings begin with a struct rooted_settings, and its task configuration
+ * with a struct rooted_config. Both members are named `rooted`, and the driver's schemas
+ * include their rows. The driver's task state is rooted_state. The driver uses the
+ * functions below directly, or wraps them. */
 #ifndef ROOTED_H
 #define ROOTED_H
 

@@ -8,16 +8,17 @@
 
 #include "nomad/plugin.h"
 
-/* Returns the text of a member, or "" if the object has no such text. */
+/* Returns the string member `key` of the object, or "" if it is missing or not a string.
+ */
 const char *json_text(const json_t *o, const char *key);
-/* Returns a member that is a whole number, or 0. */
+/* Returns the integer member `key` of the object, or 0 if there is none. */
 int64_t json_int(const json_t *o, const char *key);
 
 json_t *json_from_strings(const nomad_strings *l);
 json_t *json_from_map(const nomad_map *m);
-/* Adds a text. Does nothing if the text is empty or NULL. */
+/* Sets the member `key` to a string. Does nothing if `value` is empty or NULL. */
 void json_put_text(json_t *o, const char *key, const char *value);
-/* Adds a list of texts. Does nothing if the list is empty. */
+/* Sets the member `key` to a list of strings. Does nothing if the list is empty. */
 void json_put_strings(json_t *o, const char *key, const nomad_strings *l);
 
 #endif

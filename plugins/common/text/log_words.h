@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Attributes ("facts") of a log line and its task, for plugins of the kind logs. */
+/* Looks up attributes ("facts") of a log line and its task by name, and converts log text
+ * to JSON, for log plugins. */
 #ifndef PLUGINS_LOG_WORDS_H
 #define PLUGINS_LOG_WORDS_H
 

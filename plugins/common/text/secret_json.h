@@ -11,13 +11,13 @@
 void secret_json_init(void);
 /* Wipes and frees text that jansson has allocated; p can be NULL. */
 void secret_json_free(void *p);
-/* Returns a copy of an object in which all members are text. Other values become their
- * JSON form. */
+/* Returns a copy of an object in which every member that is not a string is replaced with
+ * its JSON text. */
 json_t *secret_json_plain(const json_t *object);
 /* Converts the text of a secret: a JSON object stays as it is, other text becomes {
  * "value": text }. */
 json_t *secret_json_parse(const char *text, size_t n);
-/* Passes the value to the host and frees it. */
+/* Passes the secret's value `take` to the host, and frees `take`. */
 void secret_json_answer(struct nomad_secrets_answer *out, json_t *take);
 
 #endif

@@ -9,7 +9,7 @@
 /* ---- addresses --------------------------------------------------------------------- */
 #define UNRESERVED "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~"
 
-/* Escapes every byte that is not in plain. */
+/* Percent-encodes every byte that is not in `plain`. */
 static char *url_escape(const char *s, const char *plain)
 {
     char *out = malloc(3 * strlen(s) + 1), *p = out;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Encodings of text in requests: URLs, base64, hashes, time stamps. */
+/* Encodes and parses text for the requests of plugins: URLs, base64, hashes and time
+ * stamps. */
 #ifndef PLUGINS_TEXT_H
 #define PLUGINS_TEXT_H
 
@@ -26,8 +27,8 @@ char *text_url_whole(const char *s);
  * optionally with l or ll and a zero-padded width. The caller frees the result. */
 char *text_url_format(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
 char *text_url_vformat(const char *fmt, va_list ap) __attribute__((format(printf, 1, 0)));
-/* The caller frees the results. text_unbase64() returns NULL if the text is invalid, and
- * adds a zero byte that *ret_n does not count. */
+/* Encode and decode base64. The caller frees the results. text_unbase64() returns NULL if
+ * the text is invalid, and adds a zero byte that *ret_n does not count. */
 char *text_base64(const void *p, size_t n);
 char *text_unbase64(const char *s, size_t *ret_n);
 /* Returns the value of a key, or "" if the map does not have it. Headers of responses
@@ -36,7 +37,7 @@ const char *text_map_get(const nomad_map *m, const char *key);
 /* Continues a hash with n bytes. h is the hash so far, or 0 at the start. */
 uint64_t text_hash(uint64_t h, const void *p, size_t n);
 /* Parses "2026-11-24T20:00:00.123Z" or the date of an HTTP header, "Tue, 24 Nov 2026
- * 20:00:00 GMT". Returns Unix seconds, or 0 for other text and NULL. */
+ * 20:00:00 GMT". Returns Unix seconds, or 0 if `s` is NULL or has another format. */
 int64_t text_parse_time(const char *s);
 /* Parses the time stamp at the start of a line of container output,
  * "2026-11-24T20:00:00.123456789Z rest". Returns Unix seconds, nanoseconds (-1 if it has

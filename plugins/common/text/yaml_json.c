@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Converts YAML with libyaml. Plain scalars have the same meaning as in Go programs that
- * convert YAML to JSON (kubectl): yes and on are true, 0x10 and 0o20 are numbers, dates
- * are text. */
+/* Converts YAML to JSON values, using libyaml. Plain scalars have the same meaning as in
+ * Go programs that convert YAML to JSON (kubectl): yes and on are true, 0x10 and 0o20 are
+ * numbers, dates are text. */
 #include "common/text/yaml_json.h"
 
 #include <errno.h>
@@ -97,7 +97,7 @@ static json_t *yaml_convert_sequence(struct reading *r, const yaml_node_t *n, in
     return list;
 }
 
-/* Implements "<<": adds the members of another mapping that this one does not have. */
+/* Implements the merge key "<<": adds the members of `from` that `map` does not have. */
 static void yaml_merge_mapping(json_t *map, json_t *from)
 {
     size_t i;

@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* keeper <namespace>: the only process of a container that represents a group's network.
- * keeper hosts NAME:ADDRESS ...: a command in this container, which adds names to the
- * /etc/hosts of the group's containers.
+/* The keeper program lets Docker containers join a group's network namespace. keeper
+ * <namespace>: the only process of a container that represents a group's network. keeper
+ * hosts NAME:ADDRESS ...: a command in this container, which adds names to the /etc/hosts
+ * of the group's containers.
  *
  * Docker's containers can join the network of another container, but not a namespace that
  * another program has created. Therefore this process, whose container has no network,
  * enters the group's namespace and stays there. The containers of the group's tasks join
- * its network. It prints "ready" after it has joined, drops all rights, and runs until it
- * is signaled. It is the only file of its image. */
+ * its network. The keeper prints "ready" after it has joined, drops all rights, and runs
+ * until it is signaled. It is the only file of its image. */
 #include <arpa/inet.h>
 #include <fcntl.h>
 #include <ifaddrs.h>

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Describes this machine: every probe of fingerprint.tbl.h adds attributes and resources
- * to a new description (docs/reference/AGENT.md). This is repeated when something may
- * have changed.
+ * to a new description (docs/reference/AGENT.md). All probes run again when the machine
+ * may have changed.
  *
  * Probes read small files in /proc and /sys. They do not block for long, and do not fail:
  * unknown values are omitted. */

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The probes that describe this machine, in this order: P(name, function, what it adds). The options
- * fingerprint.allowlist and fingerprint.denylist use the names. A probe without a name always runs. */
+/* Lists the probes that describe this machine, in the order in which they run: P(name,
+ * function, what it adds). The options fingerprint.allowlist and fingerprint.denylist use
+ * the names. A probe without a name always runs. */
 P("", fp_config, "names, metadata and reserved resources of the configuration")
 P("host", fp_host, "kernel, operating system, host name, signals")
 P("cpu", fp_cpu, "processors, their speed and model")

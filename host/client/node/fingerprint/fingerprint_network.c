@@ -72,7 +72,8 @@ static void network_add_address(struct nm_node *n, struct nm_node_network_resour
     nm_list_push(a, &nn->addresses, addr);
 }
 
-/* Adds the node's own interface in the form for older schedulers. */
+/* Adds the node's interface to node_resources->networks, the list that older schedulers
+ * read. */
 static void node_add_host_network(struct nm_node *n, const struct nm_iface *f,
                                   int64_t speed)
 {

@@ -162,7 +162,8 @@ struct artifact_options {
     const char *archive, *checksum, *filename;
 };
 
-/* Returns false if the option belongs to the URL. */
+/* Stores an option of the artifact in `o`. Returns false for any other query parameter,
+ * which must stay in the URL. */
 static bool artifact_set_option(struct artifact_options *o, const char *key,
                                 const char *value)
 {
@@ -177,7 +178,8 @@ static bool artifact_set_option(struct artifact_options *o, const char *key,
     return true;
 }
 
-/* Moves our options from the query to `o`. Returns the rest of the query. */
+/* Moves the options archive, checksum and filename from the query to `o`. Returns the
+ * rest of the query. */
 static const char *artifact_parse_query(const char *q, struct nm_arena *a,
                                         struct artifact_options *o)
 {

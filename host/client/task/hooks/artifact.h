@@ -17,7 +17,8 @@ struct artifact_source {
     const char *sums_url; /* URL of a list with the checksum, or NULL */
 };
 
-/* `text` must be interpolated. `options` are those of the job. */
+/* Parses the source `text`, whose variables the caller must already have replaced.
+ * `options` are the artifact's options in the job. */
 int artifact_parse(const char *text, const nomad_map *options, struct nm_arena *a,
                    struct artifact_source *ret, struct nm_error *reterr);
 /* Returns the format of an archive by the end of its name, such as "tar.gz"; "" if it is

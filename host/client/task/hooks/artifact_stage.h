@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Downloads of artifacts outside the hook: while the predecessor of the allocation still
- * runs (alloc_prefetch.c), and to find changes of a source (artifact_watch.c). Such a
- * download is staged: it stays in its separate folder until it is moved to its
+/* Declares the functions that download artifacts in advance, outside the hook that runs
+ * before a task starts. They are used while the predecessor of the allocation still runs
+ * (alloc_prefetch.c), and to detect changes of a source (artifact_watch.c). These
+ * downloads are staged: each stays in a separate folder until it is moved to its
  * destination. */
 #ifndef CLIENT_ARTIFACT_STAGE_H
 #define CLIENT_ARTIFACT_STAGE_H
@@ -46,7 +47,8 @@ typedef void artifacts_cb(const struct nm_error *e, void *arg);
  * at least one. */
 struct artifacts *artifacts_prefetch(struct taskrun *t, const char *alloc_id,
                                      artifacts_cb *cb, void *arg);
-/* Stages an artifact if it differs from the one that the task has. */
+/* Downloads an artifact again, and stages the download if it differs from the task's
+ * current version. */
 struct artifacts *artifact_check(struct artifact_slot *slot, artifacts_cb *cb, void *arg);
 /* Moves a staged artifact to its destination while the task runs. */
 struct artifacts *artifact_replace(struct artifact_slot *slot, artifacts_cb *cb,

@@ -8,8 +8,8 @@
  *   4. Unpack it with nomad-unpack in a sandbox, or move it to its destination.
  *   5. Change its owner.
  *
- * The first failure cancels the others. When the task restarts, only artifacts with
- * refresh = "restart" are downloaded again. Steps 1 to 3 can also run in advance
+ * The first failure cancels the other downloads. When the task restarts, only artifacts
+ * with refresh = "restart" are downloaded again. Steps 1 to 3 can also run in advance
  * (artifact_stage.h).
  *
  * [I1] The agent never opens a file that a task could have created: the separate folder
@@ -564,8 +564,9 @@ static void artifact_download(struct artifact *f)
     launcher_remove(artifact_launcher(f), f->folder, artifact_on_folder_removed, f);
 }
 
-/* Places a staged download. If its move failed, downloads again: the previous
- * allocation's folder may have been garbage collected meanwhile. */
+/* Puts a staged download at its destination. If moving the staged folder failed,
+ * downloads the artifact again: the previous allocation's folder may have been garbage
+ * collected meanwhile. */
 static void artifact_on_staged_moved(const struct launcher_answer *r, void *arg)
 {
     struct artifact *f = arg;

@@ -89,8 +89,9 @@ static void identity_on_signaled(const struct nm_error *e, void *arg)
                  "a task did not receive its "
                  "signal",
                  "task", t->task->name, "reason", e->what, NULL);
-    /* Do not use taskrun_request_end() here: it belongs to requests that keep the client
-     * alive, and a driver that was released never answers. */
+    /* This request holds no reference to the client, so do not call
+     * taskrun_request_end(). A released driver never answers, so this reference would
+     * keep the client from stopping. */
     allocrun_unref(t->a);
 }
 

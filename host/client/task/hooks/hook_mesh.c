@@ -171,7 +171,8 @@ static void mesh_open_socket(struct mesh *m, size_t i, const char *name,
     *o = (struct opening){ m->t, nm_strdup(address), i };
     m->writing++;
     taskrun_request_begin(m->t);
-    /* Tasks of a group can have any user. The service behind the socket checks tokens. */
+    /* All users can connect (0666), because the tasks of a group can run as any user. The
+     * service behind the socket checks tokens. */
     launcher_listen(m->t->a->c->launcher, path, 0666, mesh_on_socket_created, o);
 }
 

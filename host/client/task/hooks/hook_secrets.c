@@ -153,8 +153,8 @@ static void secrets_on_retry(void *arg)
     secrets_fetch_next(arg);
 }
 
-/* Requests the variable again if a server has failed. Otherwise the loss of one server
- * would use up a restart of the task, and could fail its deployment. */
+/* Schedules another request for the variable if a server has failed. Otherwise the loss
+ * of one server would use up a restart of the task, and could fail its deployment. */
 static bool secrets_schedule_retry(struct secrets *s, const struct nm_error *e)
 {
     struct nm_env *env = s->t->a->c->env;

@@ -71,8 +71,9 @@ static int template_read_source(struct templates *s, const char *path, struct nm
     return rel ? template_read_alloc_file(s->t, rel, out, reterr) : reterr->code;
 }
 
-/* For a template with once = true, or a pinned one: loads the file that the program was
- * started with, so that a restart of the agent does not replace it. */
+/* Loads the existing file of a template that has once = true or is pinned
+ * (template_is_pinned). A restart of the agent then does not replace the file that the
+ * program was started with. */
 static void template_load_final(struct templates *s, struct template_file *f)
 {
     struct nm_buf b = { 0 };
@@ -241,8 +242,9 @@ static void template_on_signaled(const struct nm_error *e, void *arg)
                  "a task did not receive its "
                  "signal",
                  "task", t->task->name, "reason", e->what, NULL);
-    /* Do not use taskrun_request_end() here: it belongs to requests that keep the client
-     * alive, and a driver that was released never answers. */
+    /* This request holds no reference to the client, so do not call
+     * taskrun_request_end(). A released driver never answers, so this reference would
+     * keep the client from stopping. */
     allocrun_unref(t->a);
 }
 
@@ -346,8 +348,9 @@ void hook_template_running(struct taskrun *t)
         s->ran_first = true;
 }
 
-/* Restarts the task, sends a signal or runs scripts, as the changed files request. A
- * random delay (splay) spreads this over the nodes. */
+/* Restarts the task, sends a signal or runs scripts, according to the change_mode of the
+ * changed files. A random delay (splay) keeps the nodes from doing this at the same time.
+ */
 static void templates_apply_change_modes(void *arg)
 {
     struct templates *s = arg;
@@ -618,8 +621,9 @@ static void templates_on_quiet(void *arg)
         templates_render(s);
 }
 
-/* Returns the wait times: the longest ones of the templates, or the agent's defaults.
- * Values of jobs are limited by the agent's wait_bounds. */
+/* Returns the minimum and maximum wait before the templates are rendered again: the
+ * longest values that the templates set, or the agent's defaults. The agent's wait_bounds
+ * limit the values from jobs. */
 static void templates_wait_times(const struct templates *s, int64_t *ret_min,
                                  int64_t *ret_max)
 {

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Adds the volumes of the group to the mounts of the task: host volumes, and volumes that
  * a storage plugin mounted before the first task of the group started. After a restart of
- * the machine, the hook waits until the plugin has mounted the latter again. For a driver
- * that cannot mount (raw_exec), the hook fails. */
+ * the machine, the hook waits until the plugin has mounted its volumes again. For a
+ * driver that cannot mount (raw_exec), the hook fails. */
 #include "client/task/hooks/hooks.h"
 
 static const char *volume_source_name(const struct taskrun *t, const struct tenv *env,

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The functions of all hooks, and functions that they share. */
+/* Declares the functions of all task hooks, and the helpers with which hooks resolve
+ * paths and write files. */
 #ifndef CLIENT_HOOKS_H
 #define CLIENT_HOOKS_H
 
@@ -31,7 +32,7 @@ void hook_template_cancel(struct taskrun *t);
 void hook_template_recovered(struct taskrun *t);
 void hook_template_running(struct taskrun *t);
 void hook_template_stop(struct taskrun *t);
-/* Adds the variables of a storage plugin. */
+/* Adds the environment variables of a task that is a storage plugin. */
 void hook_storage_env(const struct taskrun *t, struct nm_arena *a, nomad_map *ret);
 void hook_storage_running(struct taskrun *t);
 void hook_storage_prekill(struct taskrun *t);
@@ -40,11 +41,11 @@ void hook_mesh_cancel(struct taskrun *t);
 void hook_mesh_recovered(struct taskrun *t);
 void hook_mesh_running(struct taskrun *t);
 void hook_mesh_stop(struct taskrun *t);
-/* Adds the variables of a task in a service mesh. */
+/* Adds the environment variables of a task in a service mesh. */
 void hook_mesh_env(const struct taskrun *t, struct nm_arena *a, nomad_map *ret);
 /* Returns the name of the socket in alloc/tmp on which a proxy reports its readiness. */
 const char *ready_socket_name(const struct taskrun *t, struct nm_arena *a);
-/* The functions of these two hooks are in client/mesh. */
+/* The functions of the hooks "certificates" and "proxy" are in client/mesh. */
 void hook_certificates_cancel(struct taskrun *t);
 void hook_certificates_recovered(struct taskrun *t);
 void hook_certificates_stop(struct taskrun *t);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The hooks that run before a task starts, in this order: H(name, title, once). Task
- * events show the title. once: the hook is skipped when the task restarts. The functions
- * are in hook_<name>.c. */
+/* Lists the hooks that prepare a task before it starts, in the order in which they run:
+ * H(name, title, once). Task events show the title. once: the hook is skipped when the
+ * task restarts. The functions are in hook_<name>.c. */
 H(validate, "validate", true)
 H(task_dir, "task_dir", true)
 H(identity, "identity", false)
