@@ -405,6 +405,8 @@ static void quota_validate_pools(const struct nm_quota_limit *l, struct nm_arena
 
         if (!*b.pool)
             nm_strings_push(a, invalid, "a node pool limit must name its node pool");
+        if (NM_AT(nm_node_pool_limit, r->node_pools, i)->numa)
+            nm_strings_push(a, invalid, "a quota cannot limit numa: leave it out");
         for (uint32_t k = 0; k < i; k++)
             if (nm_streq(NM_AT(nm_node_pool_limit, r->node_pools, k)->node_pool, b.pool))
                 nm_strings_push(

@@ -223,6 +223,9 @@ static void invalid_quota_is_rejected(void **state)
     w.l->region_limit->cpu = 500;
     assert_non_null(strstr(validation_error(&w), "is above that of the region"));
     w.l->region_limit->cpu = 0;
+    p->numa = NM_NEW(w.a, nm_numa);
+    assert_non_null(strstr(validation_error(&w), "cannot limit numa"));
+    p->numa = NULL;
     nm_list_push(w.a, &w.q->limits, w.l);
     assert_non_null(strstr(validation_error(&w), "region \"global\" has two limits"));
     w.q->limits.n = 0;
