@@ -13,6 +13,7 @@ struct watch {
     const char *node;
     /* over: the drain has ended; deleted: all allocations have stopped */
     bool ignore_system, over, deleted;
+    uint64_t node_index; /* index of the last answer about the node */
     struct nm_map *seen; /* maps allocation ID to its last state */
 };
 
@@ -59,8 +60,11 @@ static int watch_update_node(struct watch *w)
 {
     json_t *n = NULL;
 
-    if (cli_get(w->c, &n, "/v1/node/%s", w->node) < 0)
+    /* While allocations run, the caller waits for their changes instead. */
+    if (cli_get(w->c, &n, "/v1/node/%s?index=%llu&wait=1s", w->node,
+                (unsigned long long)(w->deleted ? w->node_index : 0)) < 0)
         return cli_fail("Error monitoring node: %s", w->c->err.what);
+    w->node_index = w->c->index;
     if (!json_member(n, "DrainStrategy")) {
         cli_print_event(w->c, "", "Drain complete for node %s", w->node);
         w->over = true;
