@@ -24,11 +24,11 @@ struct preempt_node {
 struct preempt_nodes {
     struct selector *s;
     struct preempt_node *node; /* by slot */
-    uint32_t n_slots;          /* a slot that is added later has no node */
+    uint32_t n_slots;          /* length of `node`, which lacks slots added later */
     uint32_t *stale, n_stale;  /* slots that lost `is_known` since the last choice */
-    double *tree; /* tournament tree with the same leaves as the selector's tree */
-    size_t dirty_seen;         /* length of the view's dirty log at the last choice */
-    struct nm_arena *work;     /* memory for the examination of one node */
+    double *tree;      /* tournament tree with the same leaves as the selector's tree */
+    size_t dirty_seen; /* length of the view's dirty log at the last choice */
+    struct nm_arena *work; /* memory for the examination of one node */
 };
 
 /* ---- one node ---------------------------------------------------------------------- */

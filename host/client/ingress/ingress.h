@@ -57,8 +57,9 @@ struct marker_query {
     bool only_loopback;
 };
 const char *marker_make_host(struct nm_arena *a, const char *id);
-/* Sends requests to the proxy until it answers for the marker, which shows that it has
- * loaded the file. Then calls `seen`, which must free the watch. */
+/* Waits until the proxy has loaded a version of its configuration: requests the marker, a
+ * host name that only this version routes. Then calls `seen`, which must free the watch.
+ */
 struct marker_watch *marker_watch_new(struct taskrun *t, const struct marker_query *q,
                                       void (*seen)(void *arg), void *arg);
 void marker_watch_free(struct marker_watch *w); /* ignores NULL */
