@@ -51,9 +51,10 @@ struct nomad_metrics {
     /* Formats the metrics for a scrape. */
     int (*render)(struct nomad_instance *in, const struct nomad_metrics_set *set,
                   struct nomad_metrics_out *out);
-    /* Sends the metrics. The host calls it once per interval. Return -EDESTADDRREQ if the
-     * settings name no destination: the host then does not call it again until it
-     * restarts the plugin. */
+    /* Sends the metrics. The host calls it about every 10 seconds, or once per
+     * telemetry.collection_interval if that is longer. The host skips a call while the
+     * previous one still runs. Return -EDESTADDRREQ if the settings name no destination:
+     * the host then does not call it again until it restarts the plugin. */
     int (*push)(struct nomad_instance *in, const struct nomad_metrics_set *set);
 };
 

@@ -2,6 +2,7 @@
 /* Checks that a metrics exporter keeps the guarantees of nomad/metrics.h. */
 #include "check.h"
 
+#include "base/clock.h"
 #include "plugin/internal.h"
 
 struct text {
@@ -31,6 +32,26 @@ static bool plugin_has_function(const struct world *w, const char *name)
         if (!strcmp(ops->v[i], name))
             return true;
     return false;
+}
+
+/* Checks push. The host restarts a crashed worker, so the state alone is not enough. */
+static void metrics_check_push(struct world *w, const struct nomad_metrics_set *set)
+{
+    const struct plugin *p = w->plugin;
+    const uint64_t restarts = p->restarts;
+    const int64_t deadline_ns = nm_mono_ns() + 40 * NM_SECOND;
+
+    plugins_push(w->plugins, set);
+    /* Wait at least once: push can have started work that continues after it returns. */
+    do
+        world_wait(w, 500 * NM_MILLISECOND);
+    while (p->pushing && nm_mono_ns() < deadline_ns);
+    report_result(!p->pushing && p->state == PLUGIN_RUNNING && p->restarts == restarts,
+                  "push returns, and the plugin continues to run", "%s",
+                  p->pushing ? "push did not return in 40 s"
+                             : "the plugin crashed, exited or did not respond");
+    if (p->lacks_destination)
+        report_note("push has no destination and sent nothing: set one with --config");
 }
 
 void check_metrics(struct world *w)
@@ -69,10 +90,6 @@ void check_metrics(struct world *w)
         report_result(!nm_empty(w->plugin->desc->format),
                       "a plugin that renders metrics names its format", "format is NULL");
     }
-    if (plugin_has_function(w, "push")) {
-        plugins_push(w->plugins, &full);
-        world_wait(w, 500 * NM_MILLISECOND);
-        report_result(w->plugin->state == PLUGIN_RUNNING, "the plugin exited",
-                      "it ended");
-    }
+    if (plugin_has_function(w, "push"))
+        metrics_check_push(w, &full);
 }
