@@ -206,10 +206,12 @@ static int statsd_init(struct nomad_instance *in)
     all->targets[0] = (struct target){ s->address, SOCK_DGRAM, 0, -1, 0 };
     all->targets[1] = (struct target){ s->datadog_address, SOCK_DGRAM, 1, -1, 0 };
     all->targets[2] = (struct target){ s->statsite_address, SOCK_STREAM, 0, -1, 0 };
-    for (int i = 0; i < 3; i++)
-        if (*all->targets[i].address && !strrchr(all->targets[i].address, ':'))
-            return nomad_fail(in, -EINVAL, "'%s' must be host:port",
-                              all->targets[i].address);
+    for (int i = 0; i < 3; i++) {
+        const char *address = all->targets[i].address;
+
+        if (*address && (!strchr(address, ':') || strstr(address, "://")))
+            return nomad_fail(in, -EINVAL, "'%s' must be host:port", address);
+    }
     return 0;
 }
 

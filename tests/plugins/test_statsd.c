@@ -72,10 +72,21 @@ static void metric_uses_one_line(void **state)
     nomad_mock_free(mock);
 }
 
+static void url_is_rejected(void **state)
+{
+    const struct settings s = { .address = "udp://127.0.0.1:8125",
+                                .datadog_address = "",
+                                .statsite_address = "" };
+
+    (void)state;
+    assert_null(nomad_mock_new(&nomad_plugin, &s));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(metric_uses_one_line),
+        cmocka_unit_test(url_is_rejected),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
