@@ -15,6 +15,7 @@
 #include "client/client_internal.h"
 #include "client/services/services.h"
 #include "client/task/log_sinks.h"
+#include "client/node/fingerprint/warnings.h"
 
 static void alloc_enter_running(struct allocrun *a);
 
@@ -752,6 +753,7 @@ void client_restore(struct client *c)
 {
     nm_unref(c->node.desc);
     c->node.desc = fingerprint_node(c);
+    fingerprint_warn_of_settings(c, c->node.desc);
     log_places_load(c);
     statedb_list(c->db, ".alloc", alloc_restore_file, c);
     /* Start allocations without a started task last, because they look up their

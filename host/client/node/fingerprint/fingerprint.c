@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "client/client_internal.h"
+#include "client/node/fingerprint/warnings.h"
 
 int fp_read(const char *path, char *buf, size_t cap)
 {
@@ -274,4 +275,29 @@ struct nm_node *fingerprint_node(struct client *c)
 #include "client/node/fingerprint/fingerprint.tbl.h"
 #undef P
     return n;
+}
+
+/* `total` is 0 if the probe of the resource is disabled or has failed. */
+static void reserved_warn_of_excess(const char *setting, const char *unit,
+                                    int64_t reserved, int64_t total)
+{
+    if (total > 0 && reserved >= total)
+        log_warn(CLIENT_LOG, "the node reserves all of a resource, so no allocation fits",
+                 "setting", setting, "unit", unit, "reserved", LOG_INT(reserved), "total",
+                 LOG_INT(total), NULL);
+}
+
+void fingerprint_warn_of_settings(const struct client *c, const struct nm_node *n)
+{
+    const struct nm_node_reserved_resources *reserved = n->reserved_resources;
+    const struct nm_node_resources *total = n->node_resources;
+
+    reserved_warn_of_excess("client.reserved.cpu", "MHz", reserved->cpu->cpu_shares,
+                            total->cpu->cpu_shares);
+    reserved_warn_of_excess("client.reserved.memory", "MiB", reserved->memory->memory_mb,
+                            total->memory->memory_mb);
+    reserved_warn_of_excess("client.reserved.disk", "MiB", reserved->disk->disk_mb,
+                            total->disk->disk_mb);
+    if (fp_is_enabled(c, "network"))
+        fp_network_warn_of_interface(c);
 }

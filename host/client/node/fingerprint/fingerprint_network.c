@@ -7,6 +7,7 @@
 
 #include "base/ip.h"
 #include "client/network/cni.h"
+#include "client/node/fingerprint/warnings.h"
 
 static int64_t iface_speed(struct client *c, const char *dev)
 {
@@ -255,4 +256,30 @@ void fp_network(struct client *c, struct nm_node *n)
             network_add_address(n, node_get_network(c, n, f), f, "default", "");
         }
     }
+}
+
+void fp_network_warn_of_interface(const struct client *c)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *a = nm_arena_new();
+    const char *names = "", *last = "";
+    struct nm_ifaces host;
+
+    if (nm_empty(c->o.network_interface))
+        return;
+    nm_ifaces_read(a, &host); /* the addresses of an interface are adjacent */
+    for (size_t i = 0; i < host.n; i++) {
+        const struct nm_iface *f = &host.v[i];
+
+        if (ip_is_link_local(&f->ip) || nm_streq(f->name, last))
+            continue;
+        if (nm_streq(f->name, c->o.network_interface))
+            return;
+        names = nm_arena_printf(a, "%s%s%s", names, *names ? ", " : "", f->name);
+        last = f->name;
+    }
+    log_warn(CLIENT_LOG,
+             "the interface in client.network_interface does not exist or has no IP "
+             "address, so the node has no default address for ports",
+             "interface", c->o.network_interface, "usable_interfaces",
+             *names ? names : "none", NULL);
 }
