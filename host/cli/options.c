@@ -139,6 +139,25 @@ static void hint_similar_option(struct cli *c, const char *word, size_t len)
                 (int)len, word, near);
 }
 
+/* Prints a hint if an argument is an option of the command: options end at the first
+ * argument. */
+static void hint_late_option(const struct cli *c)
+{
+    for (int i = 1; i < c->args_n && !cli_hints_disabled(); i++) {
+        const char *word = c->args[i], *name = word + strspn(word, "-");
+        const struct cli_option *o =
+            name > word ? find_option(c->cmd, name, strcspn(name, "=")) : NULL;
+
+        if (o) {
+            fprintf(stderr,
+                    "\n==> Options must come before the arguments. Move -%s before the "
+                    "first argument\n",
+                    o->name);
+            return;
+        }
+    }
+}
+
 /* Parses the option at argv[*at]. Returns 0 or an exit code. */
 static int option_parse(struct cli *c, int argc, char **argv, int *at)
 {
@@ -222,8 +241,12 @@ int cli_parse_options(struct cli *c, int argc, char **argv)
     c->args = argv + at;
     c->args_n = argc - at;
     if (c->args_n < c->cmd->args_min ||
-        (c->cmd->args_max >= 0 && c->args_n > c->cmd->args_max))
-        return cli_usage_error(c, arguments_format_count_error(c));
+        (c->cmd->args_max >= 0 && c->args_n > c->cmd->args_max)) {
+        int code = cli_usage_error(c, arguments_format_count_error(c));
+
+        hint_late_option(c);
+        return code;
+    }
     return 0;
 }
 

@@ -28,7 +28,8 @@ static void names_add(struct names *l, const char *name)
     l->n++;
 }
 
-bool cli_job_allows_node(const json_t *job, const json_t *node)
+/* Returns true if the node is ready, and in the node pool and a datacenter of the job. */
+static bool node_is_ready_for_job(const json_t *job, const json_t *node)
 {
     const char *pool =
         *json_text(job, "NodePool") ? json_text(job, "NodePool") : "default";
@@ -38,7 +39,6 @@ bool cli_job_allows_node(const json_t *job, const json_t *node)
     size_t i;
 
     if (strcmp(json_text(node, "Status"), "ready") ||
-        strcmp(json_text(node, "SchedulingEligibility"), "eligible") ||
         (strcmp(pool, "all") && strcmp(pool, json_text(node, "NodePool"))))
         return false;
     json_array_foreach((json_t *)(uintptr_t)wanted, i,
@@ -47,28 +47,46 @@ bool cli_job_allows_node(const json_t *job, const json_t *node)
     return !json_array_size(wanted);
 }
 
+static bool node_is_eligible(const json_t *node)
+{
+    return !strcmp(json_text(node, "SchedulingEligibility"), "eligible");
+}
+
+bool cli_job_allows_node(const json_t *job, const json_t *node)
+{
+    return node_is_eligible(node) && node_is_ready_for_job(job, node);
+}
+
 /* ---- no suitable node -------------------------------------------------------------- */
 static void hint_no_node(struct cli *c, const json_t *job, const json_t *nodes)
 {
     struct names wanted = { c, "", 0 }, there = { c, "", 0 };
+    const json_t *ineligible = NULL;
     json_t *v;
     size_t i;
 
+    for (i = 0; !ineligible && (v = json_array_get(nodes, i)); i++)
+        if (!node_is_eligible(v) && node_is_ready_for_job(job, v))
+            ineligible = v;
     json_array_foreach(json_member(job, "Datacenters"), i, v)
         names_add(&wanted, nm_s(json_string_value(v)));
     json_array_foreach((json_t *)(uintptr_t)nodes, i, v) names_add(
         &there, nm_arena_printf(c->arena, "\"%s\" (%s, pool %s, %s%s)",
                                 json_text(v, "Name"), json_text(v, "Datacenter"),
                                 json_text(v, "NodePool"), json_text(v, "Status"),
-                                strcmp(json_text(v, "SchedulingEligibility"), "eligible")
-                                    ? ", ineligible"
-                                    : ""));
+                                node_is_eligible(v) ? "" : ", ineligible"));
     fprintf(cli_hint_stream(c),
             "\n==> The job can run only in datacenter %s, node pool %s, and no node "
-            "there is ready. The cluster has: %s.\n",
+            "there is %s. The cluster has: %s.\n",
             wanted.n ? wanted.text : "*",
             *json_text(job, "NodePool") ? json_text(job, "NodePool") : "default",
-            there.n ? there.text : "no nodes");
+            ineligible ? "eligible" : "ready", there.n ? there.text : "no nodes");
+    /* The servers refuse to make a node eligible during its drain. */
+    if (ineligible && !json_is_true(json_member(ineligible, "Drain")))
+        fprintf(cli_hint_stream(c),
+                "    To allow new allocations on \"%s\": nomad node eligibility -enable "
+                "%.8s\n",
+                json_text(ineligible, "Name"), json_text(ineligible, "ID"));
 }
 
 /* ---- constraints ------------------------------------------------------------------ */
@@ -351,6 +369,8 @@ static void hint_volumes(struct cli *c, const json_t *job, const json_t *group,
 static void hint_network_modes(struct cli *c, const json_t *job, const json_t *group,
                                const json_t *nodes)
 {
+    const char *mode =
+        json_text(json_array_get(json_member(group, "Networks"), 0), "Mode");
     struct names l = { c, "", 0 };
     json_t *node, *net;
     size_t i, k;
@@ -362,8 +382,7 @@ static void hint_network_modes(struct cli *c, const json_t *job, const json_t *g
             names_add(&l, json_text(net, "Mode"));
     fprintf(cli_hint_stream(c),
             "\n==> The job requires a network of mode \"%s\". Nodes have: %s.\n",
-            json_text(json_array_get(json_member(group, "Networks"), 0), "Mode"),
-            l.n ? l.text : "none");
+            *mode ? mode : "host", l.n ? l.text : "none");
 }
 
 static void hint_devices(struct cli *c, const json_t *job, const json_t *group,

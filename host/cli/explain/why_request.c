@@ -165,6 +165,11 @@ void cli_hint_refused(struct cli *c)
     } else if (strstr(what, "No path to region")) {
         fputc('\n', stderr);
         cli_hint_region(c);
+    } else if (strstr(what, "ACL support disabled") &&
+               nm_has_prefix(c->cmd->path, "acl ")) {
+        fputs("\n==> Access control is not enabled. Set acl { enabled = true } on all "
+              "agents, and restart them\n",
+              stderr);
     } else if (strstr(what, "refused by policy")) {
         /* The message contains the reasons, and another token does not help. */
     } else if (c->status == 403 && !*c->token) {

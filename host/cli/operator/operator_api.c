@@ -119,7 +119,7 @@ int cli_operator_api(struct cli *c)
         r = cli_fail("Error performing request: %s", c->err.what);
     if (verbose)
         exchange_print_head(&raw);
-    if (r == 0 && raw.answer.n && !(c->status == 404 && !strchr("[{\"", raw.answer.p[0])))
+    if (r == 0 && raw.answer.n)
         fwrite(raw.answer.p, 1, raw.answer.n, cli_content(stdout));
     nm_buf_done(&raw.head);
     nm_buf_done(&raw.answer);
