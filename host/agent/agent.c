@@ -43,6 +43,7 @@ static void error_print_hint(const struct nm_error *e)
 {
     if (cli_hints_disabled())
         return;
+    config_hint_duration(e);
     if (e->code == -EADDRINUSE)
         fputs("Another agent is probably running. To run both, set other ports for this "
               "one in a file for -config:\n"

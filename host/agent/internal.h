@@ -75,6 +75,8 @@ int config_check(const struct nm_agent_config *cfg, const struct agent_flags *f,
  */
 int config_check_required(const struct nm_agent_config *cfg, const struct agent_flags *f,
                           struct nm_error *reterr);
+/* Prints the valid units to stderr if the error is about a duration. */
+void config_hint_duration(const struct nm_error *e);
 /* Sets only the folders of helper programs and plugins. */
 void settings_find_programs(struct nm_arena *a, struct agent_settings *ret);
 /* Returns the key of the "advertise" block that must be set but is missing, or NULL. A

@@ -80,6 +80,31 @@ static void plugin_warn_absent(const char *name, const nomad_strings *here)
             name, near ? "; did you mean \"" : "", nm_s(near), near ? "\"?" : "");
 }
 
+void config_hint_duration(const struct nm_error *e)
+{
+    if (strstr(e->what, "time: invalid duration") && !cli_hints_disabled())
+        fputs("\n==> A duration is a positive number with the unit h, m, s, ms, us or "
+              "ns, such as \"1h30m\". For one day, write \"24h\"\n",
+              stderr);
+}
+
+/* Makes an error of the plugin statsd name the key of the telemetry block whose value
+ * the plugin has rejected. */
+static void telemetry_name_key(const struct nm_agent_telemetry *t, struct nm_arena *a,
+                               struct nm_error *e)
+{
+    const char *const keys[][2] = { { "telemetry.statsd_address", t->statsd_address },
+                                    { "telemetry.datadog_address", t->datadog_address },
+                                    { "telemetry.statsite_address",
+                                      t->statsite_address } };
+    const char *key = NULL;
+
+    for (size_t i = 0; !key && i < NM_COUNT(keys); i++)
+        if (strstr(e->what, nm_arena_printf(a, "'%s'", keys[i][1])))
+            key = keys[i][0];
+    snprintf(e->where, sizeof e->where, "%s", key ? key : "telemetry");
+}
+
 /* Checks the settings of the plugins that are installed on this machine. */
 static int config_check_plugins(const struct nm_agent_config *cfg, struct nm_arena *a,
                                 struct nm_error *e)
@@ -98,6 +123,10 @@ static int config_check_plugins(const struct nm_agent_config *cfg, struct nm_are
         nomad_strings here = { 0 };
 
         r = plugin_settings_check(dirs, &s[i], a, &here, e);
+        if (r < 0 && !s[i].by_name && nm_streq(s[i].name, "statsd")) {
+            telemetry_name_key(cfg->telemetry, a, e);
+            return r;
+        }
         if (r == 0 && s[i].by_name)
             plugin_warn_absent(s[i].name, &here);
     }
@@ -255,6 +284,7 @@ int agent_validate(int n, char **paths, bool strict)
             hcl_error_locate(&diags.places, &e);
         nm_error_text(&e, text, sizeof text);
         fprintf(stderr, "%s\nConfiguration is invalid\n", text);
+        config_hint_duration(&e);
         return 1;
     }
     errors = config_get_local_doubts(cfg, &flags, a);

@@ -420,8 +420,11 @@ static void config_report_unknown_key(struct hcl_run *r, const struct nomad_sche
         hcl_warn(r, n->key_range, summary, "\"%s\" is not known %s. Did you mean \"%s\"?",
                  n->key, where, near);
     else
-        hcl_warn(r, n->key_range, summary, "\"%s\" is not known %s and has no effect.",
-                 n->key, where);
+        hcl_warn(r, n->key_range, summary, "\"%s\" is not known %s and has no effect.%s",
+                 n->key, where,
+                 s == &nm_agent_plugin_schema
+                     ? " Put the settings of the plugin into its block config { }."
+                     : "");
 }
 
 static void config_read_object(struct hcl_run *r, const struct nomad_schema *s, void *obj,
