@@ -15,6 +15,9 @@
 /* Maximum number of polls for the keeper's readiness, at 100 per second. The engine
  * reports only that a container has started, not that it is ready. */
 #define READY_POLLS_MAX 500
+/* The keeper has one thread. To run a command in its container, runc starts a Go program
+ * there, which needs several threads for a moment. */
+#define KEEPER_THREADS_MAX 64
 #define CREATE_TRIES 5
 
 /* The keeper program, embedded at build time. */
@@ -103,13 +106,13 @@ static int keeper_ensure_image(struct nomad_task *t, const char *tag)
 static json_t *pause_container_body(const struct nomad_task *t, const char *tag)
 {
     const struct nomad_task_network *n = t->network;
-    json_t *host = json_pack("{s:s,s:[s],s:[s],s:[o],s:o,s:o,s:o,s:i,s:{s:s,s:{}}}",
-                             "NetworkMode", "none", "CapDrop", "ALL", "CapAdd",
-                             "SYS_ADMIN", "Binds", json_sprintf("%s:/network", n->netns),
-                             "Dns", json_from_strings(&n->dns_servers), "DnsSearch",
-                             json_from_strings(&n->dns_searches), "DnsOptions",
-                             json_from_strings(&n->dns_options), "PidsLimit", 4,
-                             "LogConfig", "Type", "json-file", "Config");
+    json_t *host = json_pack(
+        "{s:s,s:[s],s:[s],s:[o],s:o,s:o,s:o,s:i,s:{s:s,s:{}}}", "NetworkMode", "none",
+        "CapDrop", "ALL", "CapAdd", "SYS_ADMIN", "Binds",
+        json_sprintf("%s:/network", n->netns), "Dns", json_from_strings(&n->dns_servers),
+        "DnsSearch", json_from_strings(&n->dns_searches), "DnsOptions",
+        json_from_strings(&n->dns_options), "PidsLimit", KEEPER_THREADS_MAX, "LogConfig",
+        "Type", "json-file", "Config");
     json_t *body =
         json_pack("{s:o,s:[s,s],s:{s:s,s:s},s:o}", "Image",
                   json_sprintf(IMAGE ":%s", tag), "Cmd", "/keeper", "/network", "Labels",
