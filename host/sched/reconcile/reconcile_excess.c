@@ -95,8 +95,8 @@ static void reconciler_remove_attempt(struct reconciler *r, const struct nm_allo
 }
 
 /* Stops up to `remove` failed allocations that wait for their next attempt, before any
- * running allocation is stopped. Allocations with the name of a promoted canary are
- * stopped first. */
+ * running allocation is stopped. Allocations that a promoted canary replaces are stopped
+ * first. */
 static void group_stop_failed(struct group *g, int64_t remove)
 {
     for (int pass = 0; pass < 2; pass++) {
@@ -105,7 +105,8 @@ static void group_stop_failed(struct group *g, int64_t remove)
 
             if (!group_can_stop_alloc(g, x) ||
                 !nm_streq(x->alloc->client_status, "failed") ||
-                (!pass && !alloc_shares_name_with_canary(g, x)))
+                (!pass &&
+                 ((x->marks & RA_CANARY) || !alloc_shares_name_with_canary(g, x))))
                 continue;
             reconciler_remove_attempt(g->r, x->alloc);
             group_stop_alloc(g, x);
