@@ -4,6 +4,7 @@
 selects an error. It prints the TCP port where it also listens, and "hangs" when a call with "tell" has arrived.
 
 usage: grpc_server.py ADDRESS"""
+import os
 import sys
 import threading
 from concurrent import futures
@@ -88,4 +89,5 @@ port = server.add_insecure_port("127.0.0.1:0")
 server.start()
 print(port, flush=True)
 sys.stdin.read()  # until the test ends
-server.stop(0)
+# A normal exit waits for the threads of all handlers, and that of an abandoned call may never return.
+os._exit(0)
