@@ -4,13 +4,14 @@
 
 #include "nomad/metrics.h"
 
-static int push(struct nomad_instance *in, const struct nomad_metrics_set *set)
+static int exporter_crash(struct nomad_instance *in, const struct nomad_metrics_set *set)
 {
     (void)in;
     (void)set;
     return raise(SIGKILL); /* leaves no core file and no report of a sanitizer */
 }
 
-static const struct nomad_metrics metrics = { .size = sizeof metrics, .push = push };
+static const struct nomad_metrics metrics = { .size = sizeof metrics,
+                                              .push = exporter_crash };
 
 NOMAD_PLUGIN(METRICS, "crash", "1.0.0", &metrics);
