@@ -183,12 +183,13 @@ static void scaler_set_count(struct scaler *sc, const struct nm_job *old, int64_
 }
 
 /* ---- pauses ------------------------------------------------------------------------ */
-static int64_t scaler_get_last_change(const struct scaler *sc)
+/* Returns the newest event that changed the count of the group, or NULL. */
+static const struct nm_scaling_event *scaler_get_last_change(const struct scaler *sc)
 {
     const struct nm_job_scaling_events *ev =
         store_scaling_events(server_store(sc->w->s), sc->ns, sc->job);
+    const struct nm_scaling_event *last = NULL;
     const nm_list *l = NULL;
-    int64_t last = 0;
 
     for (uint32_t i = 0; ev && i < ev->scaling_events.n; i++)
         if (nm_streq(ev->scaling_events.k[i], sc->group))
@@ -196,10 +197,20 @@ static int64_t scaler_get_last_change(const struct scaler *sc)
     for (uint32_t i = 0; l && i < l->n; i++) {
         const struct nm_scaling_event *e = l->v[i];
 
-        if (NM_HAS(nm_scaling_event, e, count) && !e->error)
-            last = NM_MAX(last, e->time);
+        if (NM_HAS(nm_scaling_event, e, count) && !e->error &&
+            (!last || e->time > last->time))
+            last = e;
     }
     return last;
+}
+
+static bool scaler_is_in_cooldown(const struct scaler *sc)
+{
+    const struct nm_scaling_event *last = scaler_get_last_change(sc);
+
+    return last && env_now(server_env(sc->w->s)) - last->time <
+                       (last->count > last->previous_count ? sc->plan.cooldown_up_ns
+                                                           : sc->plan.cooldown_ns);
 }
 
 /* Returns true during the cooldown, while a deployment is active, and while the cluster
@@ -211,7 +222,7 @@ static bool scaler_must_wait(const struct scaler *sc, const struct nm_job *j)
         store_latest_deployment(server_store(s), sc->ns, sc->job);
     const struct nm_scheduler_configuration *c = store_scheduler_config(server_store(s));
 
-    return scaler_get_last_change(sc) + sc->plan.cooldown_ns > env_now(server_env(s)) ||
+    return scaler_is_in_cooldown(sc) ||
            (d && fsm_deployment_is_active(d) && d->job_create_index == j->create_index) ||
            (c && c->reject_job_registration);
 }

@@ -14,7 +14,9 @@ struct scale_check {
     bool fails; /* an error of this check stops the policy for this round */
 };
 struct scale_plan {
-    int64_t interval_ns, cooldown_ns;
+    int64_t interval_ns;
+    int64_t cooldown_ns,
+        cooldown_up_ns; /* pause after a decrease, and after an increase */
     const char *target; /* plugin that scales machines; NULL: none */
     nomad_map target_config;
     uint32_t n;

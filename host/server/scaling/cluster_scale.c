@@ -30,6 +30,7 @@ struct cluster {
     struct scale_round *round;
     /* `changed_ns` is the Unix time at which this leader last changed the count */
     int64_t count, new_count, changed_ns;
+    int64_t increased_to; /* count after that change if it added machines, else 0 */
     uint32_t leaving_n;
     char leaving[AT_ONCE_MAX][NM_UUID_LEN + 1];
     char why[400];
@@ -261,6 +262,7 @@ static void cluster_on_scaled(const struct nm_error *e, void *arg)
     }
     /* also after a failure, so that the next try waits for the cooldown */
     c->changed_ns = env_now(server_env(c->w->s));
+    c->increased_to = !e && c->new_count > c->count ? c->new_count : 0;
     c->leaving_n = 0;
     cluster_schedule_round(c);
 }
@@ -338,6 +340,18 @@ static void cluster_on_round_done(const char *reason, int64_t to, bool failed, v
         cluster_shrink(c);
 }
 
+/* `count` and `last_ns` are the target's count and the time of its last change. Targets
+ * do not report the direction of a change, so only an increase by this leader is known.
+ */
+static bool cluster_is_in_cooldown(const struct cluster *c, int64_t count,
+                                   int64_t last_ns)
+{
+    bool increased = count > 0 && count == c->increased_to;
+
+    return env_now(server_env(c->w->s)) - NM_MAX(last_ns, c->changed_ns) <
+           (increased ? c->plan.cooldown_up_ns : c->plan.cooldown_ns);
+}
+
 static void cluster_on_status(const struct nm_error *e, int64_t count, bool ready,
                               int64_t last_ns, void *arg)
 {
@@ -347,9 +361,7 @@ static void cluster_on_status(const struct nm_error *e, int64_t count, bool read
         return;
     if (e)
         cluster_report_error("target", e->what, c);
-    if (e || !ready ||
-        NM_MAX(last_ns, c->changed_ns) + c->plan.cooldown_ns >
-            env_now(server_env(c->w->s))) {
+    if (e || !ready || cluster_is_in_cooldown(c, count, last_ns)) {
         cluster_schedule_round(c);
         return;
     }

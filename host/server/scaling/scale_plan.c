@@ -162,6 +162,9 @@ int scale_plan_read(const struct nm_value *policy, struct nm_arena *a,
         r = block_get_duration(m, "evaluation_interval", &ret->interval_ns, reterr);
     if (r == 0)
         r = block_get_duration(m, "cooldown", &ret->cooldown_ns, reterr);
+    ret->cooldown_up_ns = ret->cooldown_ns;
+    if (r == 0)
+        r = block_get_duration(m, "cooldown_on_scale_up", &ret->cooldown_up_ns, reterr);
     if (r == 0)
         r = block_get_on_error(m, "on_check_error", &fails, reterr);
     ret->target = block_get_labeled(m, "target", a, &ret->target_config);

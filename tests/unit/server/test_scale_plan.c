@@ -39,6 +39,7 @@ static void policy_of_a_job_file_is_read(void **state)
         0);
     assert_int_equal(p.interval_ns, 5 * NM_SECOND);
     assert_int_equal(p.cooldown_ns, NM_MINUTE);
+    assert_int_equal(p.cooldown_up_ns, NM_MINUTE);
     assert_int_equal(p.n, 2);
     assert_string_equal(p.v[0].source, "prometheus");
     assert_string_equal(p.v[0].strategy, "target-value");
@@ -62,6 +63,9 @@ static void invalid_policy_is_rejected(void **state)
     assert_int_equal(p.n, 0);
     assert_int_equal(scale_plan_parse(a, "{\"cooldown\":\"soon\"}", &p, &e), -EINVAL);
     assert_non_null(strstr(e.what, "cooldown is not a valid duration"));
+    assert_int_equal(scale_plan_parse(a, "{\"cooldown_on_scale_up\":\"soon\"}", &p, &e),
+                     -EINVAL);
+    assert_non_null(strstr(e.what, "cooldown_on_scale_up is not a valid duration"));
     assert_int_equal(
         scale_plan_parse(a, "{\"check\":{\"cpu\":{\"query\":\"x\"}}}", &p, &e), -EINVAL);
     assert_string_equal(e.what, "check \"cpu\": it contains no strategy block");
