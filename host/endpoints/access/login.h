@@ -54,6 +54,10 @@ const char *sign_in_status_text(struct nm_arena *a, int status);
 /* Returns the signature algorithms that a method accepts: its SigningAlgs, or RS256. */
 const nomad_strings *sign_in_get_algorithms(const struct nm_acl_auth_method_config *cfg);
 
+/* Returns a leeway of a method in seconds. Zero selects the default, and a negative
+ * leeway means none. */
+int64_t sign_in_get_leeway(const char *text, int64_t default_seconds);
+
 /* rpc_acl_oidc.c */
 void auth_url_free(struct opened *o);
 

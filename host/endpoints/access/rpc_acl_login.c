@@ -129,9 +129,7 @@ const nomad_strings *sign_in_get_algorithms(const struct nm_acl_auth_method_conf
 #define INVALID "unable to validate provided token: "
 #define REFUSED INVALID "unable to verify signature of JWT token: "
 
-/* Returns a leeway in seconds. Zero selects the default, and a negative one means none.
- */
-static int64_t leeway_get_seconds(const char *text, int64_t default_seconds)
+int64_t sign_in_get_leeway(const char *text, int64_t default_seconds)
 {
     int64_t ns = nm_duration_text_ns(text);
 
@@ -153,7 +151,7 @@ static int sign_in_check_times(const struct nm_acl_auth_method_config *cfg,
                                const struct nm_value *claims, int64_t now_s,
                                struct nm_error *e)
 {
-    int64_t skew = leeway_get_seconds(cfg->clock_skew_leeway, CLOCK_SKEW_SECONDS);
+    int64_t skew = sign_in_get_leeway(cfg->clock_skew_leeway, CLOCK_SKEW_SECONDS);
     int64_t exp = claims_get_time(claims, "exp"), nbf = claims_get_time(claims, "nbf");
     int64_t iat = claims_get_time(claims, "iat");
 
@@ -164,10 +162,10 @@ static int sign_in_check_times(const struct nm_acl_auth_method_config *cfg,
                     "claims in token");
     if (!exp)
         exp =
-            NM_MAX(iat, nbf) + leeway_get_seconds(cfg->expiration_leeway, LEEWAY_SECONDS);
+            NM_MAX(iat, nbf) + sign_in_get_leeway(cfg->expiration_leeway, LEEWAY_SECONDS);
     if (!nbf)
         nbf =
-            iat ? iat : exp - leeway_get_seconds(cfg->not_before_leeway, LEEWAY_SECONDS);
+            iat ? iat : exp - sign_in_get_leeway(cfg->not_before_leeway, LEEWAY_SECONDS);
     if (now_s + skew < nbf)
         return nm_fail_http(
             e, 401, REFUSED "invalid not before (nbf) claim: token not yet valid");

@@ -20,7 +20,9 @@
 #define OPEN_FOR (10 * NM_MINUTE) /* time to log in at the provider's page */
 #define OPEN_MAX 10000
 #define TEXT_MAX 4096
-#define EARLY 60 /* seconds that clocks may differ */
+/* Without ClockSkewLeeway, the claims of an ID token can be this far in the future. */
+#define ISSUED_EARLY_SECONDS 60
+#define NOT_BEFORE_EARLY_SECONDS 300
 
 #define PROVIDER "failed to generate OIDC provider: "
 #define EXCHANGE "failed to exchange token with provider: Provider.Exchange: "
@@ -420,15 +422,16 @@ static const char *id_token_check_audience(const struct sign_in *s)
 
 static const char *id_token_check_times(const struct sign_in *s, int64_t now)
 {
+    const char *skew = s->m->config->clock_skew_leeway;
     const struct nm_value *v = s->token.claims;
     int64_t exp = nm_value_get_int(v, "exp", 0), nbf = nm_value_get_int(v, "nbf", 0);
 
-    if (now > exp)
+    if (now - sign_in_get_leeway(skew, 0) > exp)
         return nm_arena_printf(s->c->a,
                                "invalid id_token: oidc: token is expired (Token Expiry: "
                                "%s): token is expired",
                                time_format_go(s->c->a, exp));
-    if (nbf > now + 5 * EARLY)
+    if (nbf > now + sign_in_get_leeway(skew, NOT_BEFORE_EARLY_SECONDS))
         return nm_arena_printf(s->c->a,
                                "invalid id_token: oidc: current time %s before the nbf "
                                "(not before) time: %s: "
@@ -442,16 +445,24 @@ static const char *id_token_check_times(const struct sign_in *s, int64_t now)
 static const char *id_token_validate(const struct sign_in *s, const struct nm_value *keys)
 {
     const struct nm_acl_oidc_complete_auth_request *in = s->c->req;
+    const struct nm_acl_auth_method_config *cfg = s->m->config;
     const char *iss = nm_value_get_str(s->token.claims, "iss", ""), *reason;
     int64_t now = srv_now(s->c) / NM_SECOND,
             iat = nm_value_get_int(s->token.claims, "iat", 0);
 
-    if (strcmp(iss, s->m->config->oidc_discovery_url) != 0)
+    if (strcmp(iss, cfg->oidc_discovery_url) != 0)
         return nm_arena_printf(s->c->a,
                                "invalid id_token: oidc: id token issued by a different "
                                "provider, expected \"%s\" "
                                "got \"%s\": invalid issuer",
-                               s->m->config->oidc_discovery_url, iss);
+                               cfg->oidc_discovery_url, iss);
+    if (cfg->bound_issuer.n &&
+        !jwt_claim_contains(nm_value_get(s->token.claims, "iss"), &cfg->bound_issuer))
+        return nm_arena_printf(
+            s->c->a,
+            "invalid id_token: the issuer \"%s\" is not in BoundIssuer "
+            "of the authentication method; add it, or remove BoundIssuer",
+            iss);
     reason = id_token_check_times(s, now);
     if (reason)
         return reason;
@@ -460,7 +471,7 @@ static const char *id_token_validate(const struct sign_in *s, const struct nm_va
                "signature: invalid signature";
     if (strcmp(nm_value_get_str(s->token.claims, "nonce", ""), in->client_nonce) != 0)
         return "invalid id_token nonce: invalid nonce";
-    if (iat > now + EARLY)
+    if (iat > now + sign_in_get_leeway(cfg->clock_skew_leeway, ISSUED_EARLY_SECONDS))
         return nm_arena_printf(
             s->c->a,
             "invalid id_token current time %s before the iat (issued at) time %s: "
