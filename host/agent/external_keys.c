@@ -256,20 +256,35 @@ static const struct {
     void (*fill)(struct kms_request *r);
     /* names of the response members with the results */
     const char *encrypted, *decrypted;
-    const char *required[2];           /* settings that the block must have */
+    const char *required[2];  /* settings that the block must have */
+    const char *optional[10]; /* all other settings that have an effect */
 } providers[] = {
-    { "transit", request_for_vault, "ciphertext", "plaintext", { "key_name" } },
+    { "transit",
+      request_for_vault,
+      "ciphertext",
+      "plaintext",
+      { "key_name" },
+      { "address", "disable_renewal", "mount_path", "namespace", "tls_ca_cert",
+        "tls_client_cert", "tls_client_key", "tls_server_name", "tls_skip_verify",
+        "token" } },
     { "azurekeyvault",
       request_for_azure,
       "value",
       "value",
-      { "vault_name", "key_name" } },
-    { "awskms", request_for_aws, "ciphertext", "plaintext", { "kms_key_id" } },
+      { "vault_name", "key_name" },
+      { "client_id", "client_secret", "resource", "tenant_id" } },
+    { "awskms",
+      request_for_aws,
+      "ciphertext",
+      "plaintext",
+      { "kms_key_id" },
+      { "access_key", "endpoint", "region", "secret_key", "session_token" } },
     { "gcpckms",
       request_for_google,
       "ciphertext",
       "plaintext",
-      { "key_ring", "crypto_key" } },
+      { "key_ring", "crypto_key" },
+      { "credentials", "project", "region" } },
 };
 
 static size_t provider_find(const char *name)
@@ -471,6 +486,21 @@ void external_keys_options(struct agent *ag, struct server_kms *ret)
         if (b->active && block_is_external(b))
             nm_strings_push(ag->arena, &ret->active, external_keys_id(b, ag->arena));
     }
+}
+
+bool external_keys_reads_setting(const struct nm_agent_keyring *b, const char *key)
+{
+    size_t i = provider_find(nm_s(b->provider));
+
+    if (i == NM_COUNT(providers))
+        return false;
+    for (size_t k = 0; k < NM_COUNT(providers[i].required); k++)
+        if (nm_streq(providers[i].required[k], key))
+            return true;
+    for (size_t k = 0; k < NM_COUNT(providers[i].optional); k++)
+        if (nm_streq(providers[i].optional[k], key))
+            return true;
+    return false;
 }
 
 static int block_check(const struct nm_agent_keyring *b, struct nm_error *e)

@@ -475,6 +475,28 @@ static void config_warn_audit_types(const struct nm_agent_config *cfg,
     }
 }
 
+/* Nomad accepts any key in a keyring block, so an unknown key is not an error. However,
+ * a mistyped `active` leaves the root keys unprotected. */
+static void config_warn_keyring_settings(const struct nm_agent_config *cfg,
+                                         const struct agent_flags *f)
+{
+    for (uint32_t i = 0; i < cfg->keyring.n; i++) {
+        const struct nm_agent_keyring *b = NM_AT(nm_agent_keyring, cfg->keyring, i);
+
+        for (uint32_t k = 0; k < b->config.n; k++) {
+            _cleanup_free_ char *text = NULL;
+
+            if (external_keys_reads_setting(b, b->config.k[k]))
+                continue;
+            text = nm_asprintf(
+                "keyring \"%s\": the setting \"%s\" is unknown and has no effect. "
+                "Correct or remove it; SECURE.md lists the settings.",
+                nm_s(b->provider), b->config.k[k]);
+            config_warn(f, text);
+        }
+    }
+}
+
 /* ---- programs without a client certificate ----------------------------------------- */
 
 static bool config_has_consul_identities(const struct nm_agent_config *cfg)
@@ -624,6 +646,7 @@ int config_check(const struct nm_agent_config *cfg, const struct agent_flags *f,
     config_warn_ignored(f);
     config_warn_locked_out(cfg, f);
     config_warn_audit_types(cfg, f);
+    config_warn_keyring_settings(cfg, f);
     r = config_check_names(cfg, e);
     if (r == 0)
         r = config_check_ports(cfg, e);
