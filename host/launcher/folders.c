@@ -2,7 +2,9 @@
 /* Creates the folders of an allocation. One request lists all folders, so that each
  * parent is resolved once and each user is looked up once. */
 #include <fcntl.h>
+#include <linux/magic.h>
 #include <sys/stat.h>
+#include <sys/statfs.h>
 #include <unistd.h>
 
 #include "launcher/serve.h"
@@ -81,6 +83,14 @@ static bool mount_is_refused(int code)
     return code == -EPERM || code == -EACCES || code == -ENOTSUP;
 }
 
+static bool folder_is_in_memory(int fd)
+{
+    struct statfs fs;
+
+    return fstatfs(fd, &fs) == 0 &&
+           (fs.f_type == TMPFS_MAGIC || fs.f_type == RAMFS_MAGIC);
+}
+
 /* Creates a folder and returns its descriptor. */
 static int folder_make(int parent, const char *name, const struct folder *f,
                        const struct user *u, struct nm_error *on_disk, struct nm_error *e)
@@ -91,7 +101,7 @@ static int folder_make(int parent, const char *name, const struct folder *f,
         return nm_fail(e, fd, "cannot make folder '%s': %s", f->path, nm_code_text(fd));
     if (f->memory_bytes) {
         code = tmpfs_mount(parent, fd, f->memory_bytes, f->mode, u, e);
-        if (mount_is_refused(code) && !on_disk->code && geteuid() == 0)
+        if (mount_is_refused(code) && !on_disk->code && !folder_is_in_memory(fd))
             nm_fail(on_disk, code, "%s: %s", f->path, e->what);
     }
     if (f->mode && (!f->memory_bytes || mount_is_refused(code)))
@@ -138,6 +148,14 @@ int op_folders(struct launcher_state *l, const struct op_request *a, struct nm_e
     parents_done(&parents);
     if (code < 0)
         return code;
+    if (on_disk.code && geteuid() != 0) {
+        on_disk = (struct nm_error){ 0 };
+        if (!l->secrets_on_disk_reported)
+            nm_fail(&on_disk, -EPERM,
+                    "only root can mount a tmpfs, so this applies to all allocations; "
+                    "run the launcher as root, or put client.alloc_dir on a tmpfs");
+        l->secrets_on_disk_reported = true;
+    }
     serve_reply_full(l, &reply, "", on_disk.what, strlen(on_disk.what), -1);
     return 0;
 }

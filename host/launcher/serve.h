@@ -50,6 +50,7 @@ struct launcher_state {
     struct cgroup reserved_cores; /* processors that are reserved for containers */
     const void *filter;           /* seccomp program, compiled when it is first needed */
     size_t filter_n;
+    bool secrets_on_disk_reported; /* reported only once if the launcher is not root */
 };
 
 /* A decoded request. */
