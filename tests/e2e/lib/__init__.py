@@ -25,6 +25,7 @@ import urllib.error
 import urllib.request
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
+ONLY_NFT = bool(os.environ.get('ONLY_NFT'))  # use_own_network() then imitates a node that has nft, and no iptables
 
 
 # Ports for tasks that each test program reserves. Their schedulers do not know each other, and would assign a port twice.
@@ -174,7 +175,8 @@ def check_contains(text, *parts):
 def firewall_remove_chains(bridge, tool='iptables'):
     """Removes the firewall chains of a bridge, and the rules that jump to them."""
     chains, table = [], None
-    for line in subprocess.run([f'{tool}-save'], check=True, capture_output=True, text=True).stdout.splitlines():
+    # The tables of ONLY_NFT are removed with the network namespace of the test.
+    for line in [] if ONLY_NFT else subprocess.run([f'{tool}-save'], check=True, capture_output=True, text=True).stdout.splitlines():
         if line[0] == '*':
             table = line[1:]
         elif line.startswith(f':NMD-{bridge}-'):
@@ -425,10 +427,11 @@ signal.signal(signal.SIGTERM, lambda *_: sys.exit('stopped by a signal'))
 
 def use_own_network():
     """Restarts this program in a new network namespace, if it is not in one yet. It has only the loopback interface, all ports
-    are free, and other tests do not change its interfaces. Needs root."""
+    are free, and other tests do not change its interfaces. With ONLY_NFT, its processes cannot run iptables. Needs root."""
     if os.environ.get('NOMAD_E2E_NETWORK') != 'own':
         os.environ['NOMAD_E2E_NETWORK'] = 'own'
-        os.execvp('unshare', ['unshare', '--net', sys.executable, *sys.argv])
+        hide = ['--mount', 'sh', '-c', 'mount --bind /dev/null /usr/sbin/iptables-restore && exec "$@"', 'sh'] if ONLY_NFT else []
+        os.execvp('unshare', ['unshare', '--net', *hide, sys.executable, *sys.argv])
     subprocess.run(['ip', 'link', 'set', 'lo', 'up'], check=True)
 
 
