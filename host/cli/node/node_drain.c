@@ -76,9 +76,10 @@ static int watch_update_node(struct watch *w)
     return 0;
 }
 
-/* Monitors until the drain has ended and all allocations have stopped. Returns 0 or an
- * exit code. */
-static int drain_watch(struct cli *c, const char *node, bool ignore_system)
+/* Monitors until the drain has ended and all allocations have stopped. `before` lists the
+ * allocations of the node before the drain, or is NULL. Returns 0 or an exit code. */
+static int drain_watch(struct cli *c, const char *node, bool ignore_system,
+                       const json_t *before)
 {
     struct watch w = {
         .c = c, .node = node, .ignore_system = ignore_system, .seen = nm_map_new()
@@ -86,6 +87,8 @@ static int drain_watch(struct cli *c, const char *node, bool ignore_system)
     uint64_t index = 0;
     int r = 0;
 
+    for (size_t i = 0; i < json_array_size(before); i++)
+        (void)watch_update_alloc(&w, json_array_get(before, i));
     cli_exit_on_interrupt();
     while (r == 0 && !(w.over && w.deleted)) {
         json_t *allocs = NULL, *a;
@@ -173,6 +176,7 @@ static int drain_update(struct cli *c, const char *node, int64_t deadline)
                                            "Are you sure you want to %s drain mode for "
                                            "node \"%s\"?",
                                            on ? "enable" : "disable", node);
+    json_auto_t *before = NULL;
     json_t *body;
     int r = cli_confirm(c, question);
 
@@ -180,6 +184,10 @@ static int drain_update(struct cli *c, const char *node, int64_t deadline)
         puts("Canceling drain toggle");
     if (r <= 0)
         return r < 0;
+    /* An allocation can stop before the monitor's first request. An error here must not
+     * prevent the drain; the monitor reports it. */
+    if (follow)
+        (void)cli_get(c, &before, "/v1/node/%s/allocations", node);
     body = drain_create_request(c, node, deadline);
     r = cli_put(c, body, NULL, "/v1/node/%s/drain", node);
     json_decref(body);
@@ -191,7 +199,7 @@ static int drain_update(struct cli *c, const char *node, int64_t deadline)
     }
     cli_print_event(c, "", "Press Ctrl-C to stop monitoring; the drain continues");
     cli_print_event(c, "", "Node \"%s\" drain strategy set", node);
-    return drain_watch(c, node, cli_flag(c, "ignore-system"));
+    return drain_watch(c, node, cli_flag(c, "ignore-system"), before);
 }
 
 int cli_node_drain(struct cli *c)
@@ -225,7 +233,7 @@ int cli_node_drain(struct cli *c)
     }
     cli_print_event(c, "", "Monitoring node \"%s\": Ctrl-C to detach monitoring", node);
     r = drain_watch(c, node,
-                    json_bool(json_member(n, "DrainStrategy"), "IgnoreSystemJobs"));
+                    json_bool(json_member(n, "DrainStrategy"), "IgnoreSystemJobs"), NULL);
     json_decref(n);
     return r;
 }
