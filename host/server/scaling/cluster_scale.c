@@ -9,7 +9,10 @@
  * [C1] A node is removed only after it is drained. Nodes that an earlier leader has
  * drained are removed first.
  *
- * [C2] If the target reports an error, its drained nodes become eligible again. */
+ * [C2] If the target reports an error, its drained nodes become eligible again.
+ *
+ * [C3] A new leader removes no machine during its first cooldown: it may not know when
+ * the previous leader has added machines. It can add machines at once. */
 #include "server/scaling/autoscale.h"
 #include "server/internal.h"
 #include "base/logging/log.h"
@@ -28,9 +31,10 @@ struct cluster {
     struct scale_plan plan;
     struct nm_timer timer;
     struct scale_round *round;
-    /* `changed_ns` is the Unix time at which this leader last changed the count */
-    int64_t count, new_count, changed_ns;
-    int64_t increased_to; /* count after that change if it added machines, else 0 */
+    int64_t count, new_count; /* before and after the current round */
+    int64_t known_count;      /* count that this leader has last read or set; -1: none */
+    int64_t changed_ns;       /* Unix time of the last change that this server knows of */
+    bool increased;           /* this leader made that change, and added machines */
     uint32_t leaving_n;
     char leaving[AT_ONCE_MAX][NM_UUID_LEN + 1];
     char why[400];
@@ -42,6 +46,7 @@ struct cluster_scale {
     struct cluster *v;
     size_t n;
     const struct server_scaler *scaler;
+    int64_t elected_ns; /* Unix time at which this server became the leader */
     bool enabled;
 };
 /* A call to the target. It can outlive its cluster; then `c` is NULL. */
@@ -259,10 +264,11 @@ static void cluster_on_scaled(const struct nm_error *e, void *arg)
             node_set_drain(c->w->s, c->leaving[i], 0, false);
     } else {
         cluster_purge_leaving(c);
+        c->known_count = c->new_count;
     }
     /* also after a failure, so that the next try waits for the cooldown */
     c->changed_ns = env_now(server_env(c->w->s));
-    c->increased_to = !e && c->new_count > c->count ? c->new_count : 0;
+    c->increased = !e && c->new_count > c->count;
     c->leaving_n = 0;
     cluster_schedule_round(c);
 }
@@ -336,20 +342,27 @@ static void cluster_on_round_done(const char *reason, int64_t to, bool failed, v
         cluster_schedule_round(c);
     else if (c->new_count > c->count)
         cluster_scale_target(c);
+    else if (env_now(server_env(c->w->s)) - c->w->elected_ns < c->plan.cooldown_ns)
+        cluster_schedule_round(c); /* [C3] */
     else
         cluster_shrink(c);
 }
 
-/* `count` and `last_ns` are the target's count and the time of its last change. Targets
- * do not report the direction of a change, so only an increase by this leader is known.
- */
-static bool cluster_is_in_cooldown(const struct cluster *c, int64_t count,
-                                   int64_t last_ns)
+/* Starts the cooldown if an operator or another program has changed the count. */
+static void cluster_update_known_count(struct cluster *c, int64_t count)
 {
-    bool increased = count > 0 && count == c->increased_to;
+    if (c->known_count >= 0 && count != c->known_count) {
+        c->changed_ns = env_now(server_env(c->w->s));
+        c->increased = false;
+    }
+    c->known_count = count;
+}
 
+/* `last_ns` is the time of the last change as the target reports it, or 0. */
+static bool cluster_is_in_cooldown(const struct cluster *c, int64_t last_ns)
+{
     return env_now(server_env(c->w->s)) - NM_MAX(last_ns, c->changed_ns) <
-           (increased ? c->plan.cooldown_up_ns : c->plan.cooldown_ns);
+           (c->increased ? c->plan.cooldown_up_ns : c->plan.cooldown_ns);
 }
 
 static void cluster_on_status(const struct nm_error *e, int64_t count, bool ready,
@@ -361,7 +374,9 @@ static void cluster_on_status(const struct nm_error *e, int64_t count, bool read
         return;
     if (e)
         cluster_report_error("target", e->what, c);
-    if (e || !ready || cluster_is_in_cooldown(c, count, last_ns)) {
+    else if (ready)
+        cluster_update_known_count(c, count);
+    if (e || !ready || cluster_is_in_cooldown(c, last_ns)) {
         cluster_schedule_round(c);
         return;
     }
@@ -447,10 +462,13 @@ static void cluster_scale_establish(struct server *s, void *arg)
 {
     struct cluster_scale *w = arg;
 
-    (void)s;
     w->enabled = true;
-    for (size_t i = 0; i < w->n; i++)
+    w->elected_ns = env_now(server_env(s));
+    for (size_t i = 0; i < w->n; i++) {
+        w->v[i].known_count = -1;
+        w->v[i].increased = false;
         cluster_schedule_round(&w->v[i]);
+    }
 }
 
 static void cluster_scale_revoke(struct server *s, void *arg)

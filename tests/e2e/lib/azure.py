@@ -136,6 +136,7 @@ class Manager:
         if not set_:
             return self.azure._refuse(h, 404, 'ResourceNotFound', f'The Resource {name} was not found.')
         if h.command == 'GET' and not verb:
+            set_['reads'] += 1
             state, set_['state'] = set_['state'], 'Succeeded'
             return self.azure._say(h, 200, {'name': name, 'sku': {'name': 'Standard_D2s_v5', 'capacity': set_['capacity']},
                                             'properties': {'provisioningState': state, 'orchestrationMode': set_['mode']}})
@@ -157,7 +158,7 @@ class Manager:
         return self.azure._say(h, 202, {})
 
     def scale_set(self, name, capacity, mode='Uniform'):
-        self.scale_sets[name] = {'capacity': capacity, 'mode': mode, 'state': 'Succeeded', 'refuse': 0, 'deleted': [],
+        self.scale_sets[name] = {'capacity': capacity, 'mode': mode, 'state': 'Succeeded', 'refuse': 0, 'reads': 0, 'deleted': [],
                                  'ends': {}}  # instance: function that is called when it is deleted
         return self.scale_sets[name]
 
