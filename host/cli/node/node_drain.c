@@ -65,6 +65,13 @@ static int watch_update_node(struct watch *w)
                 (unsigned long long)(w->deleted ? w->node_index : 0)) < 0)
         return cli_fail("Error monitoring node: %s", w->c->err.what);
     w->node_index = w->c->index;
+    if (!strcmp(json_text(json_member(n, "LastDrain"), "Status"), "canceled")) {
+        json_decref(n);
+        return cli_fail(
+            "The drain of node \"%s\" was canceled, so allocations can still run on it. "
+            "To drain the node again, run: nomad node drain -enable %s",
+            w->node, w->node);
+    }
     if (!json_member(n, "DrainStrategy")) {
         cli_print_event(w->c, "", "Drain complete for node %s", w->node);
         w->over = true;
@@ -105,11 +112,11 @@ static int drain_watch(struct cli *c, const char *node, bool ignore_system,
         index = c->index;
         json_array_foreach(allocs, i, a) remaining += watch_update_alloc(&w, a);
         json_decref(allocs);
-        if (!remaining) {
-            cli_print_event(c, "", "All allocations on node \"%s\" have stopped", node);
-            w.deleted = true;
-        }
+        w.deleted = !remaining;
     }
+    /* The token may not see all allocations, so this is reported only after the drain. */
+    if (r == 0)
+        cli_print_event(c, "", "All allocations on node \"%s\" have stopped", node);
     nm_map_free(w.seen);
     return r;
 }
