@@ -198,7 +198,7 @@ static const struct nm_scaling_event *scaler_get_last_change(const struct scaler
         const struct nm_scaling_event *e = l->v[i];
 
         if (NM_HAS(nm_scaling_event, e, count) && !e->error &&
-            (!last || e->time > last->time))
+            e->count != e->previous_count && (!last || e->time > last->time))
             last = e;
     }
     return last;
