@@ -488,19 +488,19 @@ void external_keys_options(struct agent *ag, struct server_kms *ret)
     }
 }
 
-bool external_keys_reads_setting(const struct nm_agent_keyring *b, const char *key)
+bool external_keys_ignores_setting(const struct nm_agent_keyring *b, const char *key)
 {
     size_t i = provider_find(nm_s(b->provider));
 
     if (i == NM_COUNT(providers))
-        return false;
+        return !block_is_external(b); /* block_check() rejects an unknown provider */
     for (size_t k = 0; k < NM_COUNT(providers[i].required); k++)
         if (nm_streq(providers[i].required[k], key))
-            return true;
+            return false;
     for (size_t k = 0; k < NM_COUNT(providers[i].optional); k++)
         if (nm_streq(providers[i].optional[k], key))
-            return true;
-    return false;
+            return false;
+    return true;
 }
 
 static int block_check(const struct nm_agent_keyring *b, struct nm_error *e)

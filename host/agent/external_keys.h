@@ -7,8 +7,8 @@
 
 /* Checks the blocks of a configuration. */
 int external_keys_check(const struct nm_agent_config *cfg, struct nm_error *reterr);
-/* Returns whether the setting `key` has an effect with the provider of the block. */
-bool external_keys_reads_setting(const struct nm_agent_keyring *b, const char *key);
+/* Returns whether the provider of the block has no setting `key`. */
+bool external_keys_ignores_setting(const struct nm_agent_keyring *b, const char *key);
 /* Returns whether the server uses an external key service, and therefore needs plugins
  * for secrets. */
 bool external_keys_used(const struct nm_agent_config *cfg);

@@ -486,12 +486,13 @@ static void config_warn_keyring_settings(const struct nm_agent_config *cfg,
         for (uint32_t k = 0; k < b->config.n; k++) {
             _cleanup_free_ char *text = NULL;
 
-            if (external_keys_reads_setting(b, b->config.k[k]))
+            if (!external_keys_ignores_setting(b, b->config.k[k]))
                 continue;
             text = nm_asprintf(
-                "keyring \"%s\": the setting \"%s\" is unknown and has no effect. "
+                "keyring \"%s\"%s%s: the setting \"%s\" is unknown and has no effect. "
                 "Correct or remove it; SECURE.md lists the settings.",
-                nm_s(b->provider), b->config.k[k]);
+                nm_s(b->provider), nm_empty(b->name) ? "" : " named ", nm_s(b->name),
+                b->config.k[k]);
             config_warn(f, text);
         }
     }
