@@ -483,6 +483,12 @@ static void config_warn_keyring_settings(const struct nm_agent_config *cfg,
     for (uint32_t i = 0; i < cfg->keyring.n; i++) {
         const struct nm_agent_keyring *b = NM_AT(nm_agent_keyring, cfg->keyring, i);
 
+        if (nm_empty(b->provider)) {
+            config_warn(
+                f, "a keyring block has no provider, so it protects no root key. "
+                   "Write the provider as its label, such as: keyring \"transit\" { }");
+            continue;
+        }
         for (uint32_t k = 0; k < b->config.n; k++) {
             _cleanup_free_ char *text = NULL;
 
