@@ -17,6 +17,9 @@
 /* An operation of this size cannot be interrupted, and would not end in time. */
 #define WORK_AT_ONCE_MAX (1u << 28)
 
+/* the innermost rendering of this thread, or NULL */
+static _Thread_local struct gt_run *current_run;
+
 /* Arguments of a function call. */
 struct args {
     struct gt_node *const *v; /* v[0] is the function itself */
@@ -98,6 +101,12 @@ bool gt_run_has_time(struct gt_run *s, size_t bytes)
 bool gt_call_has_time(struct gt_call *c, size_t bytes)
 {
     return gt_run_has_time(c->run, bytes);
+}
+
+bool gt_output_can_continue(const struct nm_buf *out, size_t bytes)
+{
+    return out->n <= NM_TMPL_OUT_MAX &&
+           (!current_run || gt_run_has_time(current_run, bytes));
 }
 
 bool gt_call_step(struct gt_call *c)
@@ -497,6 +506,10 @@ static gtv eval_pipe(struct gt_run *s, gtv dot, const struct gt_node *pipe)
 
 static enum gt_flow output_write(struct gt_run *s, const void *p, size_t n)
 {
+    if (s->out_of_time) {
+        gt_run_fail(s, OUT_OF_TIME);
+        return FLOW_FAIL;
+    }
     if (s->out->n + n > NM_TMPL_OUT_MAX) {
         gt_run_fail(s, "the output is larger than %u bytes", NM_TMPL_OUT_MAX);
         return FLOW_FAIL;
@@ -744,7 +757,9 @@ int gt_execute_within(struct gt_run *outer, const struct gt_set *set, gtv dot,
     if (!dot)
         dot = &gt_none;
     s.at = set->main->root;
+    current_run = &s;
     r = run_definition(&s, set->main, dot);
+    current_run = outer;
     free(s.vars);
     if (!outer)
         s.usage->bytes = run_get_bytes(&s);
@@ -775,7 +790,9 @@ const struct gt_value *gt_call_template(struct gt_call *c, const char *name,
         return gt_call_fail(c, "exceeded maximum template depth (%d)", NM_DEPTH_MAX);
     s->out = &out;
     s->err = &e;
+    s->usage->bytes += was->n; /* each level of a recursion holds its own output */
     r = run_definition(s, d, dot);
+    s->usage->bytes -= was->n;
     s->out = was;
     s->err = err;
     s->at = at;

@@ -109,7 +109,7 @@ static void fmt_hex(struct fmt *f, const char *s, size_t n, bool upper)
 
     if (f->has_prec && (size_t)f->prec < n)
         n = (size_t)f->prec;
-    for (size_t i = 0; i < n; i++) {
+    for (size_t i = 0; i < n && gt_output_can_continue(&b, 0); i++) {
         if (f->space && i)
             nm_buf_putc(&b, ' ');
         if (f->sharp && (f->space || i == 0))
@@ -426,7 +426,7 @@ static void fmt_members(struct fmt *f, const struct gt_value *v, uint32_t verb, 
     if (f->sharp_v)
         nm_buf_puts(f->out, v->t->name);
     nm_buf_puts(f->out, f->sharp_v ? "{" : list ? "[" : map ? "map[" : "{");
-    for (size_t i = 0; i < v->n; i++) {
+    for (size_t i = 0; i < v->n && gt_output_can_continue(f->out, 0); i++) {
         if (i)
             nm_buf_puts(f->out, f->sharp_v ? ", " : " ");
         if (map) {
@@ -447,7 +447,8 @@ static void fmt_value(struct fmt *f, const struct gt_value *v, uint32_t verb, in
 
     /* Limit depth and size, because shared values can make the output grow without bound.
      */
-    if (depth > NM_DEPTH_MAX || f->out->n > NM_TMPL_OUT_MAX) {
+    if (depth > NM_DEPTH_MAX ||
+        !gt_output_can_continue(f->out, (size_t)NM_MAX(f->prec, 0))) {
         nm_buf_puts(f->out, depth > NM_DEPTH_MAX ? "..." : "");
         return;
     }
@@ -457,7 +458,8 @@ static void fmt_value(struct fmt *f, const struct gt_value *v, uint32_t verb, in
         v->t->show(v, &b);
         s.s = nm_buf_cstr(&b);
         s.len = b.n;
-        fmt_string(f, &s, verb);
+        if (gt_output_can_continue(f->out, b.n))
+            fmt_string(f, &s, verb);
         nm_buf_done(&b);
         return;
     }
@@ -709,7 +711,7 @@ void gt_sprintf(struct nm_buf *out, const char *fmt, size_t fmt_n,
     struct fmt f = { .out = out, .arg = arg, .n = n };
     const char *p = fmt, *end = fmt + fmt_n;
 
-    while (p < end && out->n <= NM_TMPL_OUT_MAX) {
+    while (p < end && gt_output_can_continue(out, (size_t)(end - p))) {
         const char *pct = memchr(p, '%', (size_t)(end - p));
         uint32_t verb;
         size_t k;

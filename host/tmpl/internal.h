@@ -179,6 +179,13 @@ typedef const struct gt_value *gtv;
 NM_PRINTF(2, 3) void *gt_run_fail(struct gt_run *s, const char *fmt, ...);
 /* Like gt_call_has_time(). */
 bool gt_run_has_time(struct gt_run *s, size_t bytes);
+/* Returns false if `out` exceeds NM_TMPL_OUT_MAX, or if the rendering of this thread has
+ * no time left. A small value can contain another one billions of times, so each loop
+ * that writes values must call this, with the bytes that an iteration reads. The
+ * evaluator rejects the incomplete text. */
+bool gt_output_can_continue(const struct nm_buf *out, size_t bytes);
+/* Parses JSON within the limits of the call. Returns NULL after an error (json.c). */
+gtv gt_call_parse_json(struct gt_call *call, gtv text);
 /* Like gt_execute(). If `outer` is not NULL, both renderings share their limits. */
 int gt_execute_within(struct gt_run *outer, const struct gt_set *set, gtv dot,
                       struct nm_arena *a, struct nm_buf *out, struct nm_error *reterr);

@@ -51,6 +51,21 @@ int gt_json_parse(struct nm_arena *a, const char *s, size_t n,
     return 0;
 }
 
+gtv gt_call_parse_json(struct gt_call *call, gtv text)
+{
+    const size_t value_bytes_min = 32;
+    size_t value_count = 0;
+    gtv value;
+
+    /* The parser cannot be interrupted, so estimate its memory first. */
+    for (size_t i = 0; i < text->len; i++)
+        value_count += text->s[i] == ',' || text->s[i] == '[' || text->s[i] == '{';
+    if (!gt_call_reserve(call, value_count * value_bytes_min) ||
+        gt_json_parse(call->a, text->s, text->len, &value, call->err) < 0)
+        return NULL;
+    return value;
+}
+
 /* ---- writing ----------------------------------------------------------------------- */
 
 struct writer {
@@ -172,6 +187,10 @@ static bool json_write_members(struct writer *w, const struct gt_value *v)
 
 static bool json_write_value(struct writer *w, const struct gt_value *v)
 {
+    if (!gt_output_can_continue(w->out, 0)) {
+        nm_fail(w->err, -EINVAL, "json: longer than %u bytes", NM_TMPL_OUT_MAX);
+        return false;
+    }
     if (v->t->show && v->t->kind == GT_LIST) { /* a nil list */
         nm_buf_puts(w->out, "null");
         return true;
@@ -183,10 +202,6 @@ static bool json_write_value(struct writer *w, const struct gt_value *v)
         json_write_string(w, nm_buf_cstr(&b), b.n);
         nm_buf_done(&b);
         return true;
-    }
-    if (w->out->n > NM_TMPL_OUT_MAX) {
-        nm_fail(w->err, -EINVAL, "json: longer than %u bytes", NM_TMPL_OUT_MAX);
-        return false;
     }
     switch (v->t->kind) {
     case GT_NONE:

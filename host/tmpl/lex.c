@@ -413,7 +413,7 @@ static void lex_action(struct lexer *l)
     lexer_emit(l, TOK_LEFT);
     l->start = l->pos = after;
     l->parens = 0;
-    while (lex_inside(l))
+    while (l->tok_n <= NM_MEMBERS_MAX && lex_inside(l))
         ;
 }
 
@@ -447,8 +447,12 @@ struct gt_token *gt_tokenize(const char *text, size_t n, const char *left,
                        .line = 1,
                        .a = a };
 
-    while (!l.done && l.pos < l.n)
+    while (!l.done && l.pos < l.n && l.tok_n <= NM_MEMBERS_MAX)
         lex_text(&l);
+    if (l.tok_n > NM_MEMBERS_MAX) { /* each token can become two nodes */
+        l.tok_n = 0;
+        lexer_fail(&l, "more than %u tokens", NM_MEMBERS_MAX);
+    }
     if (!l.done) {
         l.start = l.pos;
         lexer_emit(&l, TOK_EOF);

@@ -38,7 +38,7 @@ static void toml_write_inline(struct nm_buf *b, gtv v, int depth)
 {
     bool first = true;
 
-    if (depth > NM_DEPTH_MAX || b->n > NM_TMPL_OUT_MAX)
+    if (depth > NM_DEPTH_MAX || !gt_output_can_continue(b, 0))
         return;
     switch (v->t->kind) {
     case GT_STRING:
@@ -52,7 +52,7 @@ static void toml_write_inline(struct nm_buf *b, gtv v, int depth)
         return;
     case GT_LIST:
         nm_buf_putc(b, '[');
-        for (size_t i = 0; i < v->n; i++) {
+        for (size_t i = 0; i < v->n && gt_output_can_continue(b, 0); i++) {
             if (gt_is_nil(v->v[i]))
                 continue;
             nm_buf_puts(b, first ? "" : ", ");
@@ -64,7 +64,7 @@ static void toml_write_inline(struct nm_buf *b, gtv v, int depth)
     case GT_MAP:
     case GT_STRUCT:
         nm_buf_putc(b, '{');
-        for (size_t i = 0; i < v->n; i++) {
+        for (size_t i = 0; i < v->n && gt_output_can_continue(b, 0); i++) {
             if (gt_is_nil(v->v[i]))
                 continue;
             nm_buf_puts(b, first ? "" : ", ");
@@ -83,7 +83,7 @@ static void toml_write_inline(struct nm_buf *b, gtv v, int depth)
 
 static void toml_write_table(struct nm_buf *b, gtv v, const char *name, int depth)
 {
-    for (size_t i = 0; i < v->n; i++) {
+    for (size_t i = 0; i < v->n && gt_output_can_continue(b, 0); i++) {
         if (gt_is_nil(v->v[i]) || value_is_table(v->v[i]) || value_is_table_list(v->v[i]))
             continue;
         nm_buf_printf(b, "%*s", 2 * depth, "");
@@ -92,7 +92,8 @@ static void toml_write_table(struct nm_buf *b, gtv v, const char *name, int dept
         toml_write_inline(b, v->v[i], depth);
         nm_buf_putc(b, '\n');
     }
-    for (size_t i = 0; i < v->n && depth < NM_DEPTH_MAX && b->n <= NM_TMPL_OUT_MAX; i++) {
+    for (size_t i = 0; i < v->n && depth < NM_DEPTH_MAX && gt_output_can_continue(b, 0);
+         i++) {
         gtv x = v->v[i];
         bool many = value_is_table_list(x);
         struct nm_buf full = { 0 };
@@ -103,7 +104,7 @@ static void toml_write_table(struct nm_buf *b, gtv v, const char *name, int dept
         nm_buf_printf(&full, "%s%s", name, *name ? "." : "");
         toml_write_key(&full, v->k[i]);
         path = nm_buf_cstr(&full);
-        for (size_t k = 0; k < (many ? x->n : 1); k++) {
+        for (size_t k = 0; k < (many ? x->n : 1) && gt_output_can_continue(b, 0); k++) {
             gtv t = many ? x->v[k] : x;
 
             if (b->n)

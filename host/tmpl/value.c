@@ -290,7 +290,7 @@ bool gt_call_map_set(struct gt_call *c, struct gt_value *map, gtv key, gtv value
     }
     map->k[at] = key;
     map->v[at] = value->t->kind == GT_NONE ? &gt_nil : value;
-    return gt_call_has_time(c, moved + gt_value_size(key));
+    return gt_call_has_time(c, moved + gt_value_size(key)) && gt_call_reserve(c, 0);
 }
 
 size_t gt_value_size(const struct gt_value *v)

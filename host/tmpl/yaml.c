@@ -81,6 +81,7 @@ struct reader {
     yaml_document_t *doc;
     struct nm_error *err;
     size_t nodes;
+    bool is_too_large;
 };
 
 static gtv yaml_read_node(struct reader *r, int id, int depth)
@@ -145,6 +146,11 @@ static bool yaml_has_tag_directive(const char *text, size_t length)
     return type == YAML_TAG_DIRECTIVE_TOKEN;
 }
 
+static bool document_is_too_large(const yaml_document_t *document)
+{
+    return document->nodes.top - document->nodes.start > NM_MEMBERS_MAX;
+}
+
 /* Passes the text to libyaml in small parts, because its work grows with the square of
  * the nesting and of the number of anchors. */
 static int yaml_read_input(void *arg, unsigned char *buffer, size_t size, size_t *ret_n)
@@ -154,7 +160,8 @@ static int yaml_read_input(void *arg, unsigned char *buffer, size_t size, size_t
     *ret_n = NM_MIN(NM_MIN(size, INPUT_PART_BYTES), r->text->len - r->offset);
     memcpy(buffer, r->text->s + r->offset, *ret_n);
     r->offset += *ret_n;
-    return gt_call_has_time(r->call, r->offset);
+    r->is_too_large = document_is_too_large(r->doc);
+    return !r->is_too_large && gt_call_has_time(r->call, r->offset);
 }
 
 int gt_yaml_parse(struct gt_call *c, gtv text, const struct gt_value **ret)
@@ -173,7 +180,9 @@ int gt_yaml_parse(struct gt_call *c, gtv text, const struct gt_value **ret)
     if (!yaml_parser_load(&p, &doc)) {
         size_t line = p.problem_mark.line + (p.error == YAML_SCANNER_ERROR);
 
-        if (line)
+        if (r.is_too_large)
+            nm_fail(reterr, -EINVAL, "yaml: more than %u values", NM_MEMBERS_MAX);
+        else if (line)
             nm_fail(reterr, -EINVAL, "yaml: line %zu: %s", line, nm_s(p.problem));
         else
             nm_fail(reterr, -EINVAL, "yaml: %s", nm_s(p.problem));
@@ -212,7 +221,7 @@ static void yaml_write_literal(struct nm_buf *b, const char *s, size_t n, int de
 {
     nm_buf_puts(b,
                 n && s[n - 1] == '\n' ? (n > 1 && s[n - 2] == '\n' ? "|+" : "|") : "|-");
-    for (const char *end = s + n; s < end;) {
+    for (const char *end = s + n; s < end && gt_output_can_continue(b, 0);) {
         const char *nl = memchr(s, '\n', (size_t)(end - s));
 
         nm_buf_putc(b, '\n');
@@ -287,7 +296,8 @@ static void yaml_write_block(struct nm_buf *b, gtv v, int depth, int level)
 {
     bool list = v->t->kind == GT_LIST;
 
-    for (size_t i = 0; i < v->n && level < NM_DEPTH_MAX && b->n <= NM_TMPL_OUT_MAX; i++) {
+    for (size_t i = 0; i < v->n && level < NM_DEPTH_MAX && gt_output_can_continue(b, 0);
+         i++) {
         gtv x = v->v[i];
 
         if (i) {

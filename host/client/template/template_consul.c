@@ -286,23 +286,18 @@ const struct gt_value *tmpl_explode(struct gt_call *c)
         struct gt_value *m = top;
 
         for (char *part; (part = strsep(&at, "/"));) {
-            struct gt_value *next = (struct gt_value *)(uintptr_t)gt_map_get(m, part);
+            const struct gt_value *next =
+                at ? gt_map_get(m, part) : gt_map_get(l->v[i], "Value");
 
-            if (!at) {
-                gt_map_put(c->a, m, part, gt_map_get(l->v[i], "Value"));
-            } else {
-                if (next && next->t != &gt_t_map)
-                    return gt_call_fail(c, "explode: \"%s\" is both a key and a folder",
-                                        part);
-                if (!next) {
-                    next = gt_value_new(c->a, &gt_t_map);
-                    gt_map_put(c->a, m, part, next);
-                }
-                gt_map_done(m);
-                m = next;
-            }
+            if (at && next && next->t != &gt_t_map)
+                return gt_call_fail(c, "explode: \"%s\" is both a key and a folder",
+                                    part);
+            if (!next)
+                next = gt_value_new(c->a, &gt_t_map);
+            if (!gt_call_map_set(c, m, gt_str(c->a, part), next))
+                return NULL;
+            m = (struct gt_value *)(uintptr_t)next;
         }
-        gt_map_done(m);
     }
     return l ? top : NULL;
 }
@@ -332,16 +327,16 @@ const struct gt_value *tmpl_by_key(struct gt_call *c)
         m = (struct gt_value *)(uintptr_t)gt_map_get(top, folder);
         if (!m) {
             m = gt_value_new(c->a, &inner);
-            gt_map_put(c->a, top, folder, m);
-            gt_map_done(top);
+            if (!gt_call_map_set(c, top, gt_str(c->a, folder), m))
+                return NULL;
         }
         p = gt_value_new(c->a, &pair_type);
         for (size_t k = 0; k < l->v[i]->n; k++)
             gt_map_put(c->a, p, l->v[i]->k[k]->s,
                        nm_streq(l->v[i]->k[k]->s, "Key") ? gt_str(c->a, slash + 1)
                                                          : l->v[i]->v[k]);
-        gt_map_put(c->a, m, slash + 1, p);
-        gt_map_done(m);
+        if (!gt_call_map_set(c, m, gt_str(c->a, slash + 1), p))
+            return NULL;
     }
     return l ? top : NULL;
 }

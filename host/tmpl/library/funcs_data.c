@@ -243,13 +243,9 @@ gtv fn_by_port(struct gt_call *c)
 
 gtv fn_parse_json(struct gt_call *c)
 {
-    gtv v;
-
     if (c->arg[0]->len == 0)
         return gt_value_new(c->a, &gt_t_map);
-    if (gt_json_parse(c->a, c->arg[0]->s, c->arg[0]->len, &v, c->err) < 0)
-        return NULL;
-    return v;
+    return gt_call_parse_json(c, c->arg[0]);
 }
 
 gtv fn_parse_yaml(struct gt_call *c)
@@ -296,7 +292,7 @@ static gtv call_return_trimmed(struct gt_call *c, struct nm_buf *b)
     gtv v;
 
     gt_trim_space(&s, &n);
-    v = gt_call_reserve(c, n) ? gt_strn(c->a, s, n) : NULL;
+    v = gt_call_reserve(c, b->n) ? gt_strn(c->a, s, n) : NULL;
     nm_buf_done(b);
     return v;
 }
@@ -353,7 +349,7 @@ static void value_dump(struct nm_buf *b, gtv v, int depth)
 {
     enum gt_kind k = v->t->kind;
 
-    if (gt_is_nil(v) || b->n > NM_TMPL_OUT_MAX) {
+    if (gt_is_nil(v) || !gt_output_can_continue(b, 0)) {
         nm_buf_puts(b, gt_is_nil(v) ? "(interface {}) <nil>" : "");
         return;
     }
@@ -370,7 +366,8 @@ static void value_dump(struct nm_buf *b, gtv v, int depth)
     if (k != GT_STRUCT)
         nm_buf_printf(b, k == GT_LIST ? "(len=%zu cap=%zu) " : "(len=%zu) ", v->n, v->n);
     nm_buf_puts(b, "{\n");
-    for (size_t i = 0; i < v->n && depth < NM_DEPTH_MAX; i++) {
+    for (size_t i = 0; i < v->n && depth < NM_DEPTH_MAX && gt_output_can_continue(b, 0);
+         i++) {
         nm_buf_printf(b, "%*s", depth + 1, "");
         if (k == GT_MAP) {
             value_dump(b, v->k[i], depth + 1);

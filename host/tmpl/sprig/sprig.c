@@ -214,15 +214,12 @@ gtv sp_must_to_raw_json(struct gt_call *c)
 
 gtv sp_must_from_json(struct gt_call *c)
 {
-    gtv v;
-
-    return gt_json_parse(c->a, c->arg[0]->s, c->arg[0]->len, &v, c->err) < 0 ? NULL : v;
+    return gt_call_parse_json(c, c->arg[0]);
 }
 
 gtv sp_from_json(struct gt_call *c)
 {
-    gtv v;
+    gtv value = gt_call_parse_json(c, c->arg[0]);
 
-    return gt_json_parse(c->a, c->arg[0]->s, c->arg[0]->len, &v, NM_UNREAD) < 0 ? &gt_nil
-                                                                                : v;
+    return value || c->run->usage->is_exhausted ? value : &gt_nil;
 }

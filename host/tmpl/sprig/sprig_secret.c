@@ -65,7 +65,7 @@ gtv sp_shuffle(struct gt_call *c)
         n++;
     }
     for (size_t i = n; i > 1; i--) {
-        if (!random_below(c, i, &k))
+        if (!gt_call_has_time(c, 0) || !random_below(c, i, &k))
             return NULL;
         was = v[i - 1];
         v[i - 1] = v[k];

@@ -9,7 +9,7 @@
 #include <cmocka.h>
 
 #include "model/model.h"
-#include "tmpl/tmpl.h"
+#include "tmpl/library/funcs.h"
 
 static const char *const env[][2] = {
     { "APP_NAME", "store" },          { "EMPTY", "" },
@@ -208,6 +208,7 @@ static void slow_templates_are_stopped(void **state)
         "{{ regexReplaceAll `(a)[ab]*[cd]` `` .a }}",
         "{{ sprig_regexReplaceAllLiteral `a` .a `` }}",
         "{{ parseYAML .brackets }}",
+        "{{ printf (print (sprig_repeat 2000 (sprig_repeat 500 `%[d`)) .a) }}",
         "{{ byTag (many (sprig_dict `Tags` (sprig_list .ab .ac))) }}",
     };
     static const char *const texts[][2] = {
@@ -244,6 +245,133 @@ static void slow_templates_are_stopped(void **state)
         if (gt_execute(set, dot, arena, &out, &e) == 0 || !strstr(e.what, "CPU time"))
             fail_msg("%s: %s", templates[i], e.what);
     }
+}
+
+/* A clock that advances by one with each reading. */
+static int64_t count_readings(void)
+{
+    static int64_t readings;
+
+    return ++readings;
+}
+
+static size_t show_count;
+
+static void counted_show(const struct gt_value *value, struct nm_buf *out)
+{
+    (void)value;
+    (void)out;
+    show_count++;
+}
+
+static const struct gt_value *list_repeat(struct nm_arena *arena,
+                                          const struct gt_value *item, size_t count)
+{
+    struct gt_value *list = gt_value_new(arena, &gt_t_list);
+
+    while (count--)
+        gt_list_add(arena, list, item);
+    return list;
+}
+
+/* Returns a small map that contains one value a million times. Writing this value
+ * produces no output, but is counted. */
+static const struct gt_value *shared_value_new(struct nm_arena *arena)
+{
+    static const struct gt_type counted = { .name = "counted",
+                                            .kind = GT_BOOL,
+                                            .show = counted_show };
+    struct gt_value *map = gt_value_new(arena, &gt_t_map);
+    const struct gt_value *row = list_repeat(arena, gt_value_new(arena, &counted), 1000);
+
+    gt_map_put(arena, map, "rows", list_repeat(arena, row, 1000));
+    return map;
+}
+
+/* Renders a template that has time for about 5,000 values, and checks that it stops. */
+static int template_run_briefly(const char *text, const struct gt_value *dot)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    _cleanup_(nm_buf_done) struct nm_buf out = { 0 };
+    struct gt_lib sprig = { gt_sprig, gt_sprig_n, NULL, NULL };
+    struct gt_lib library = { gt_library, gt_library_n, NULL, &sprig };
+    struct gt_usage usage = { .cpu_ns = count_readings,
+                              .cpu_deadline_ns = count_readings() + 4 };
+    struct gt_options options = { .libs = &library, .usage = &usage };
+    struct nm_error error = { 0 };
+    struct gt_set *set;
+    int code;
+
+    show_count = 0;
+    assert_int_equal(gt_parse(text, strlen(text), &options, arena, &set, &error), 0);
+    code = gt_execute(set, dot, arena, &out, &error);
+    if (show_count > 10000)
+        fail_msg("%s has written %zu values", text, show_count);
+    return code;
+}
+
+static void each_function_stops_within_shared_values(void **state)
+{
+    static const char *const arguments[] = { ".",      ".rows",     ". .",
+                                             "`%v` .", "`,` .rows", ". `k` ." };
+    const struct gt_lib libraries[] = { { .funcs = gt_library, .n = gt_library_n },
+                                        { .funcs = gt_sprig, .n = gt_sprig_n },
+                                        { .funcs = gt_builtins, .n = gt_builtins_n } };
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    const struct gt_value *dot = shared_value_new(arena);
+
+    (void)state;
+    for (size_t library = 0; library < NM_COUNT(libraries); library++)
+        for (size_t i = 0; i < libraries[library].n; i++)
+            for (size_t k = 0; k < NM_COUNT(arguments); k++)
+                template_run_briefly(nm_arena_printf(arena, "{{ $result := %s %s }}",
+                                                     libraries[library].funcs[i].name,
+                                                     arguments[k]),
+                                     dot);
+    assert_true(template_run_briefly("{{ . }}", dot) < 0); /* no incomplete output */
+}
+
+/* TOML repeats the name of a list for each of its tables. YAML indents each line. */
+static void repeated_names_and_indents_are_limited(void **state)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    _cleanup_(nm_buf_done) struct nm_buf out = { 0 }, lines = { 0 };
+    struct gt_value *map = gt_value_new(arena, &gt_t_map);
+
+    (void)state;
+    nm_buf_reserve(&out, NM_TMPL_OUT_MAX);
+    out.n = NM_TMPL_OUT_MAX;
+    gt_map_put(arena, map, "name",
+               list_repeat(arena, gt_value_new(arena, &gt_t_map), 1000));
+    gt_toml_write(&out, map);
+    assert_in_range(out.n, NM_TMPL_OUT_MAX + 1, NM_TMPL_OUT_MAX + 100);
+
+    out.n = NM_TMPL_OUT_MAX;
+    for (int i = 0; i < 1000; i++)
+        nm_buf_puts(&lines, "line\n");
+    gt_yaml_write(&out, gt_str(arena, nm_buf_cstr(&lines)));
+    assert_in_range(out.n, NM_TMPL_OUT_MAX + 1, NM_TMPL_OUT_MAX + 100);
+}
+
+/* Each text ends with a syntax error, which its parser must not reach. */
+static void large_documents_are_not_parsed(void **state)
+{
+    static const char json[] =
+        "{{ print `[` (sprig_repeat 3000 (sprig_repeat 1000 `0,`)) | parseJSON }}";
+    _cleanup_(nm_buf_done) struct nm_buf text = { 0 }, out = { 0 };
+    struct gt_lib sprig = { gt_sprig, gt_sprig_n, NULL, NULL };
+    struct gt_lib library = { gt_library, gt_library_n, NULL, &sprig };
+    struct gt_options options = { .libs = &library };
+    struct nm_error error = { 0 };
+
+    (void)state;
+    assert_true(template_run(json, strlen(json), &options, &out, &error) < 0);
+    assert_non_null(strstr(error.what, "too much memory"));
+    nm_buf_puts(&text, "{{");
+    for (size_t i = 0; i < NM_MEMBERS_MAX; i++)
+        nm_buf_putc(&text, '|');
+    assert_true(template_run((char *)text.p, text.n, &options, &out, &error) < 0);
+    assert_non_null(strstr(error.what, "tokens"));
 }
 
 /* Long names reach the limit after few comparisons, which keeps this test short. */
@@ -316,6 +444,9 @@ int main(void)
         cmocka_unit_test(sprig_results_are_equal),
         cmocka_unit_test(endless_templates_are_stopped),
         cmocka_unit_test(slow_templates_are_stopped),
+        cmocka_unit_test(each_function_stops_within_shared_values),
+        cmocka_unit_test(repeated_names_and_indents_are_limited),
+        cmocka_unit_test(large_documents_are_not_parsed),
         cmocka_unit_test(too_many_names_are_rejected),
         cmocka_unit_test(deep_nesting_is_rejected),
         cmocka_unit_test(dot_can_be_a_struct),

@@ -292,11 +292,47 @@ static void sockaddr_shares_the_limits_of_its_caller(void **state)
                           "too much CPU time");
 }
 
+/* Returns one key of Consul with 100,000 folders. */
+static const struct nm_value *get_deep_key(void *arena, enum tmpl_kind kind,
+                                           const char *path)
+{
+    _cleanup_(nm_buf_done) struct nm_buf json = { 0 };
+    struct nm_value *value = NULL;
+
+    (void)kind;
+    (void)path;
+    nm_buf_puts(&json, "[{\"Key\": \"");
+    for (int i = 0; i < 100000; i++)
+        nm_buf_puts(&json, "a/");
+    nm_buf_puts(&json, "a\"}]");
+    assert_int_equal(nm_value_from_json(arena, (char *)json.p, json.n, &value, NM_UNREAD),
+                     0);
+    return value;
+}
+
+static void explode_stops_at_the_memory_limit(void **state)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    _cleanup_(nm_buf_done) struct nm_buf out = { 0 };
+    struct gt_usage usage = { .bytes = NM_TMPL_VALUE_MAX - (4 << 20) };
+    struct tmpl_options options = { .left = "", .right = "", .usage = &usage };
+    struct tmpl_io io = { .data = get_deep_key, .arg = arena };
+    struct nm_error error = { 0 };
+    bool missing;
+
+    (void)state;
+    assert_true(tmpl_render("{{ tree `a` | explode }}", &options, &io, arena, &out,
+                            &missing, &error) < 0);
+    assert_non_null(strstr(error.what, "explode: too much memory"));
+    assert_in_range(nm_arena_size(arena), 0, 5 << 20);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(templates_match_recorded_ones),
         cmocka_unit_test(typed_maps_keep_their_types),
+        cmocka_unit_test(explode_stops_at_the_memory_limit),
         cmocka_unit_test(long_lists_of_services_are_rendered),
         cmocka_unit_test(sockaddr_shares_the_limits_of_its_caller),
         cmocka_unit_test(secrets_are_rendered_as_in_nomad),
