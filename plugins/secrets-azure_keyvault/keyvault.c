@@ -47,7 +47,8 @@ static const struct nomad_schema settings_schema =
 
 struct state {
     struct azure_tokens tokens;
-    struct peer peer; /* shared by all vaults, because they share Azure's rate limits */
+    /* shared by all vaults, because they share Azure's rate limits */
+    struct namespace_peers peers;
 };
 
 static int keyvault_init(struct nomad_instance *in)
@@ -70,6 +71,7 @@ struct secret_location {
     char path[300]; /* "secrets/db/VERSION" */
     struct azure_identity identity;
     char owner[200];
+    const char *job_ns;
 };
 
 /* Selects the credentials. If the task has its own identity, only that identity is used,
@@ -82,6 +84,7 @@ static void secret_set_identity(struct nomad_instance *in,
     const char *jwt = session->identity ? in->host->reveal(session->identity, NULL) : "";
 
     w->identity = s->azure;
+    w->job_ns = session->job_ns;
     if (!*jwt)
         return;
     snprintf(w->owner, sizeof w->owner, "%s/%s", session->alloc_id, session->task);
@@ -234,7 +237,8 @@ static int secret_request(struct nomad_instance *in, const struct secret_locatio
         if (!auth)
             return r < 0 ? r : -ENOMEM;
         rq.headers = (nomad_map){ body ? 2 : 1, k, v };
-        r = peer_request(in, &st->peer, "Key Vault", &rq, &status, &a);
+        r = peer_request(in, namespace_peers_get(&st->peers, "", w->job_ns), "Key Vault",
+                         &rq, &status, &a);
         secret_json_free(auth);
         if (r == 0 && status != 200)
             r = keyvault_response_fail(in, w, status, a);

@@ -42,7 +42,7 @@ static const struct nomad_schema settings_schema =
     NOMAD_SCHEMA(struct settings, settings_rows);
 
 struct state {
-    struct peer peer;
+    struct namespace_peers peers;
 };
 
 static int secrets_init(struct nomad_instance *in)
@@ -128,8 +128,10 @@ static int secrets_ask(struct nomad_instance *in, const struct nomad_secrets_que
     if (r < 0)
         return r;
     snprintf(url, sizeof url, "%s/v1/%s:access", url_part_trim(s->endpoint).text, path);
-    r = gcp_request_send(in, &((struct state *)in->state)->peer, &who, url, NULL,
-                         &answer);
+    r = gcp_request_send(
+        in,
+        namespace_peers_get(&((struct state *)in->state)->peers, "", q->session->job_ns),
+        &who, url, NULL, &answer);
     if (r == 0)
         r = answer_write(in, q, answer, out);
     json_decref(answer);

@@ -62,7 +62,7 @@ static int path_resolve(struct nomad_instance *in, const struct cluster *c,
         return 0;
     snprintf(at, sizeof at, "sys/internal/ui/mounts/%s", path);
     r = vault_call(
-        in, &(struct call){ c, "GET", at, q->session->credential, q->session->ns, NULL },
+        in, &(struct call){ c, "GET", at, q->session->credential, q->session, NULL },
         &answer, &status);
     if (r == -EAGAIN)
         return r;
@@ -131,8 +131,7 @@ static int secret_list_names(struct nomad_instance *in, const struct cluster *c,
 
     snprintf(path, sizeof path, "%s?list=true", w->path);
     r = vault_call(
-        in,
-        &(struct call){ c, "GET", path, q->session->credential, q->session->ns, NULL },
+        in, &(struct call){ c, "GET", path, q->session->credential, q->session, NULL },
         &answer, &status);
     if (r < 0 && status != 404)
         return r;
@@ -217,7 +216,7 @@ int vault_ask(struct nomad_instance *in, const struct nomad_secrets_question *q,
         path_set_version(q, &w);
     r = vault_call(in,
                    &(struct call){ c, write ? "PUT" : "GET", w.path,
-                                   q->session->credential, q->session->ns,
+                                   q->session->credential, q->session,
                                    write ? request_parameters(q) : NULL },
                    &answer, &status);
     if (r < 0)

@@ -85,19 +85,6 @@ static int error_code_from_status(int status)
     }
 }
 
-static struct peer *cluster_get_peer(const struct nomad_instance *in,
-                                     const struct cluster *c)
-{
-    struct state *s = in->state;
-    uint32_t i = 0;
-
-    while (cluster_at(in, i) && cluster_at(in, i) != c)
-        i++;
-    /* With more than VAULT_PEERS clusters, some share an entry of `peers`. The only
-     * effect is that a pause requested by one of them also applies to the others. */
-    return &s->peers[i % VAULT_PEERS];
-}
-
 /* Reports an error in the format of Vault's own client, which operators know. */
 static int vault_fail(struct nomad_instance *in, const struct call *q, const char *url,
                       int status, const json_t *answer)
@@ -141,6 +128,10 @@ int vault_call(struct nomad_instance *in, const struct call *q, json_t **ret,
                int *ret_status)
 {
     const struct cluster *c = q->c;
+    struct state *state = in->state;
+    struct peer *peer = namespace_peers_get(&state->peers, c->name,
+                                            q->session ? q->session->job_ns : NULL);
+    const char *ns = q->session && text_or_null(q->session->ns) ? q->session->ns : c->ns;
     const char *keys[4] = { "X-Vault-Request" }, *vals[4] = { "true" };
     char who[100], *body = NULL, *url = call_url_format(q);
     uint32_t n = 1;
@@ -151,15 +142,15 @@ int vault_call(struct nomad_instance *in, const struct call *q, json_t **ret,
         keys[n] = "X-Vault-Token";
         vals[n++] = in->host->reveal(q->token, NULL);
     }
-    if (text_or_null(q->ns) || text_or_null(c->ns)) {
+    if (text_or_null(ns)) {
         keys[n] = "X-Vault-Namespace";
-        vals[n++] = text_or_null(q->ns) ? q->ns : c->ns;
+        vals[n++] = ns;
     }
     if (q->body_take)
         body = json_dumps(q->body_take, JSON_COMPACT);
     json_decref(q->body_take);
     snprintf(who, sizeof who, "Vault \"%s\"", c->name);
-    r = peer_request(in, cluster_get_peer(in, c), who,
+    r = peer_request(in, peer, who,
                      &(struct nomad_http_request){
                          .size = sizeof(struct nomad_http_request),
                          .method = q->method,

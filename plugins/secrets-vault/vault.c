@@ -100,8 +100,8 @@ static int vault_login(struct nomad_instance *in, const struct nomad_secrets_log
     if (*rq->role || *c->role)
         json_object_set_new(body, "role", json_string(*rq->role ? rq->role : c->role));
     snprintf(path, sizeof path, "auth/%s/login", url_part_trim(c->auth_path).text);
-    r = vault_call(in, &(struct call){ c, "PUT", path, NULL, rq->session->ns, body },
-                   &answer, &status);
+    r = vault_call(in, &(struct call){ c, "PUT", path, NULL, rq->session, body }, &answer,
+                   &status);
     return r < 0 ? r : answer_set_token(in, answer, out);
 }
 
@@ -126,14 +126,14 @@ static int vault_renew(struct nomad_instance *in,
     if (!*lease) {
         r = vault_call(in,
                        &(struct call){ c, "PUT", "auth/token/renew-self",
-                                       session->credential, session->ns,
+                                       session->credential, session,
                                        json_pack("{s:i}", "increment", 0) },
                        &answer, &status);
         return r < 0 ? lease_error_code(r) : answer_set_token(in, answer, out);
     }
     r = vault_call(in,
                    &(struct call){ c, "PUT", "sys/leases/renew", session->credential,
-                                   session->ns, json_pack("{s:s}", "lease_id", lease) },
+                                   session, json_pack("{s:s}", "lease_id", lease) },
                    &answer, &status);
     if (r < 0)
         return lease_error_code(r);
@@ -165,8 +165,7 @@ static int revoke_lease(struct nomad_instance *in, const struct cluster *c,
 
         if (i == 0 || own)
             r = vault_call(in,
-                           &(struct call){ c, "PUT", "sys/leases/revoke", who[i],
-                                           session->ns,
+                           &(struct call){ c, "PUT", "sys/leases/revoke", who[i], session,
                                            json_pack("{s:s}", "lease_id", lease) },
                            &answer, &status);
         json_decref(answer);
@@ -193,7 +192,7 @@ static int vault_revoke(struct nomad_instance *in,
         return revoke_lease(in, c, session, lease);
     r = vault_call(in,
                    &(struct call){ c, "PUT", "auth/token/revoke-self",
-                                   session->credential, session->ns, NULL },
+                                   session->credential, session, NULL },
                    &answer, &status);
     json_decref(answer);
     /* the lease no longer exists, so the revocation counts as successful */

@@ -7,8 +7,6 @@
 #include "common/net/peer.h"
 #include "common/text/secret_json.h"
 
-#define VAULT_PEERS 16
-
 struct cluster {
     const char *name, *address, *ns, *role, *auth_path, *token, *jwt_file;
     const char *ca_file, *ca_path, *cert_file, *key_file, *server_name;
@@ -16,8 +14,7 @@ struct cluster {
     nomad_strings namespaces;
 };
 struct state {
-    /* one for each cluster, in the order of the settings */
-    struct peer peers[VAULT_PEERS];
+    struct namespace_peers peers;
 };
 extern const struct nomad_schema settings_schema;
 /* Returns a cluster by name, or NULL after nomad_fail. */
@@ -25,13 +22,13 @@ const struct cluster *cluster_find(struct nomad_instance *in, const char *name);
 /* Returns the i-th cluster of the settings, or NULL. */
 const struct cluster *cluster_at(const struct nomad_instance *in, uint32_t i);
 
-/* One request to Vault. token, ns and body_take can be NULL. */
+/* One request to Vault. token, session and body_take can be NULL. */
 struct call {
     const struct cluster *c;
     const char *method;
     const char *path; /* relative to /v1/, not escaped: "kv/data/a b?version=2" */
     const struct nomad_secret *token;
-    const char *ns;
+    const struct nomad_secrets_session *session;
     json_t *body_take;
 };
 /* Sends the request and frees its body. Returns 0 and the response (NULL if it is empty)

@@ -12,6 +12,17 @@
 #define REST 5       /* pause in seconds, if the service does not specify one */
 #define REST_MAX 120 /* longest pause in seconds, even if the service asks for more */
 
+struct peer *namespace_peers_get(struct namespace_peers *peers, const char *service,
+                                 const char *job_ns)
+{
+    uint64_t hash = text_hash(0, service, strlen(service) + 1);
+
+    if (job_ns)
+        hash = text_hash(hash, job_ns, strlen(job_ns));
+    return &peers->entries[(hash ^ hash >> 32) %
+                           (sizeof peers->entries / sizeof *peers->entries)];
+}
+
 /* Pauses requests to the service until the time in Retry-After, which is a number of
  * seconds or a date. Many services extend the pause for clients that retry earlier. */
 static void peer_pause(struct peer *p, const struct nomad_http_response *rs)

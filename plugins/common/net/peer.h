@@ -14,6 +14,15 @@ struct peer {
     _Atomic int64_t quiet_until_s;
 };
 
+/* The pauses of services that jobs use. A job can cause the status 429, so a pause must
+ * apply only to its own namespace. Two namespaces rarely share an entry. */
+struct namespace_peers {
+    struct peer entries[4096];
+};
+/* Returns the entry for a service and a namespace of jobs. NULL and "" mean the agent. */
+struct peer *namespace_peers_get(struct namespace_peers *peers, const char *service,
+                                 const char *job_ns);
+
 /* Sends one request. Returns 0 with the status in *ret_status and the JSON response in
  * *ret (NULL if the body is empty); a plain text error becomes a JSON string. The caller
  * frees *ret. Returns -EAGAIN after nomad_fail if the service itself did not respond. */

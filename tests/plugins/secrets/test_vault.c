@@ -265,6 +265,33 @@ static void rate_limit_pauses_requests(void **state)
     nomad_mock_free(m);
 }
 
+/* A job can choose the status of sys/health, or exceed the rate limit of its own mount.
+ */
+static void job_cannot_pause_other_namespaces(void **state)
+{
+    static const struct answer responses[] = {
+        { "GET /v1/sys/health?activecode=429", 429, "{}" },
+        { "GET /v1/kv/db", 200, "{\"data\":{}}" },
+        { 0 },
+    };
+    struct nomad_mock *mock = mock_new_with_answers(responses);
+    struct nomad_secrets_session session = {
+        .size = sizeof session, .cluster = "default", .ns = "", .job_ns = "hostile"
+    };
+    struct nomad_secrets_question question = { .verb = NOMAD_SECRETS_READ,
+                                               .session = &session,
+                                               .path = "sys/health?activecode=429" };
+
+    (void)state;
+    assert_int_equal(nomad_mock_ask(mock, "t", &question)->code, -EAGAIN);
+    question.path = "kv/db";
+    session.job_ns = "default";
+    assert_int_equal(nomad_mock_ask(mock, "t", &question)->code, 0);
+    session.job_ns = ""; /* the agent */
+    assert_int_equal(nomad_mock_ask(mock, "t", &question)->code, 0);
+    nomad_mock_free(mock);
+}
+
 static void leases_are_renewed(void **state)
 {
     static const struct answer a[] = {
@@ -423,6 +450,7 @@ int main(void)
         cmocka_unit_test(invalid_responses_are_temporary_errors),
         cmocka_unit_test(foreign_responses_are_temporary_errors),
         cmocka_unit_test(rate_limit_pauses_requests),
+        cmocka_unit_test(job_cannot_pause_other_namespaces),
         cmocka_unit_test(leases_are_revoked),
         cmocka_unit_test(leases_are_renewed),
         cmocka_unit_test(login_can_use_a_token_file),
