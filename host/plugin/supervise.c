@@ -428,6 +428,10 @@ static void request_start_process(struct plugin *p, uint64_t id, struct driver_t
     spec_set_limits(&x, s, &t->m, a);
     spec_set_rlimits(&x, &s->rlimits, a);
     spec_set_filesystem(&x, s, &t->m, a);
+    /* If a driver with isolation starts a plain process, that process is only a helper.
+     */
+    if (plugin_driver_isolation(p) != NOMAD_FS_NONE && nm_empty(x.root) && !s->flags)
+        x.mounts = x.devices = (nomad_blocks){ 0 };
     spec_set_chroot(&x, p->all);
     spec_set_search_path(&x, p->all, &t->m, a);
     if (!t->m.log_disabled && nm_has_prefix(logs, alloc_dir)) {

@@ -19,11 +19,12 @@
 #include <sys/ioctl.h>
 #include <sys/stat.h>
 
+#include "common/task/program.h"
 #include "goplugin.h"
 
 /* maximum wait for the last output of a task, if the carrier copies it */
 #define DRAIN_MS 1000
-#define COPY_MS 20    /* time allowed for a copy between two pipes */
+#define COPY_MS 20 /* time allowed for a copy between two pipes */
 
 static bool output_is_copied(void)
 {
@@ -43,12 +44,15 @@ static char *output_open_fifo(const struct nomad_task *t, int fd)
 int output_start(struct nomad_task *t)
 {
     char *out = output_open_fifo(t, 1), *err = output_open_fifo(t, 2), user[24] = "";
+    /* The carrier has no isolation. With PATH or LD_PRELOAD, a job would control it. */
+    const char *environment[] = { "PATH=" PROGRAM_PATH, NULL };
     const char *sleep[] = { "infinity" };
     const char *copy[] = { "-c", "cat <>\"$0\" & exec cat <>\"$1\" >&2", out, err };
     struct nomad_exec_spec spec = {
         .size = sizeof spec,
         .command = output_is_copied() ? "/bin/sh" : "/bin/sleep",
         .args = { output_is_copied() ? 4 : 1, output_is_copied() ? copy : sleep },
+        .env = environment,
         .cwd = "/",
         .user = user
     };

@@ -4,6 +4,7 @@
  * The output goes through a carrier process (output.c), which survives the end of the
  * agent, this worker and the driver. It runs until the task is destroyed. */
 #include "common/text/text.h"
+#include "common/engine/engine.h"
 #include "goplugin.h"
 
 /* time that the driver gets to stop a task, in addition to the task's own timeout */
@@ -183,6 +184,25 @@ static void task_report_network(const Go__Override *o, struct nomad_network *ret
     }
 }
 
+/* Replaces the sources of mounts that tasks can change, such as the files of templates,
+ * by mount points of the host. The driver trusts these paths, and follows links. */
+static int task_protect_mounts(struct nomad_task *task, Go__Task *message)
+{
+    for (size_t i = 0; i < message->n_mounts; i++) {
+        Go__Mount *mount = message->mounts[i];
+        char source[PATH_MAX];
+        int code = engine_get_source(task, mount->host_path, source);
+
+        if (code < 0)
+            return code;
+        free(mount->host_path);
+        mount->host_path = strdup(source);
+        if (!mount->host_path)
+            abort();
+    }
+    return 0;
+}
+
 int task_start(struct nomad_task *t, struct nomad_network *ret_network)
 {
     const struct grpc_call c = peer_call(DRIVER "StartTask", &go__started__descriptor, 0);
@@ -198,8 +218,11 @@ int task_start(struct nomad_task *t, struct nomad_network *ret_network)
     m.task = describe_task(t);
     if (!m.task)
         return -EINVAL;
-    s = peer_ask(&c, &m, &st);
+    r = task_protect_mounts(t, m.task);
+    s = r < 0 ? NULL : peer_ask(&c, &m, &st);
     grpc_free(m.task);
+    if (r < 0)
+        return r;
     if (!s)
         return nomad_fail(t, error_is_temporary(&st) ? -EAGAIN : -EIO, "%s", st.message);
     if (s->result || !s->handle) {

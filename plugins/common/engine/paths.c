@@ -11,7 +11,6 @@
 #include <unistd.h>
 
 #include "common/engine/engine.h"
-#include "common/engine/rights.h"
 
 /* the plugin that this file is linked into */
 extern const struct nomad_plugin nomad_plugin;
@@ -147,18 +146,6 @@ int engine_get_job_source(struct nomad_task *task, bool volumes_enabled,
                       "volumes are not enabled; cannot mount host path: \"%s\" \"%s\" "
                       "(volumes { enabled } of the agent's plugin \"%s\")%s",
                       source, target, nomad_plugin.name, reason);
-}
-
-const char *engine_get_propagation(const struct nomad_mount *mount, bool is_privileged,
-                                   const nomad_strings *added_capabilities)
-{
-    const char *mode = mount->propagation ? mount->propagation : "";
-
-    if (strcmp(mode, "bidirectional") != 0)
-        return strcmp(mode, "host-to-task") == 0 ? "rslave" : NULL;
-    if (is_privileged || capabilities_contain(added_capabilities, "sys_admin"))
-        return "rshared";
-    return "rslave";
 }
 
 /* Opens a path below a folder. Returns a descriptor or -errno. */

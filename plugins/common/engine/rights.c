@@ -106,6 +106,18 @@ json_t *capabilities_list_dropped(const nomad_strings *allowed,
     return list;
 }
 
+const char *engine_get_propagation(const struct nomad_mount *mount, bool is_privileged,
+                                   const nomad_strings *added_capabilities)
+{
+    const char *mode = mount->propagation ? mount->propagation : "";
+
+    if (strcmp(mode, "bidirectional") != 0)
+        return strcmp(mode, "host-to-task") == 0 ? "rslave" : NULL;
+    if (is_privileged || capabilities_contain(added_capabilities, "sys_admin"))
+        return "rshared";
+    return "rslave";
+}
+
 int rights_check_device(struct nomad_task *task, const nomad_strings *allowed,
                         const char *path)
 {

@@ -40,7 +40,7 @@ def driver_is_healthy(agent):
     return node_get(agent)['Drivers'].get('script', {}).get('Healthy')
 
 
-def job_submit(agent, name, script, kind='service', more='', resources=''):
+def job_submit(agent, name, script, kind='service', more='', resources='', task=''):
     agent.cli('job', 'run', '-detach', agent.job_file(f'''
 job "{name}" {{
   type = "{kind}"
@@ -55,6 +55,7 @@ job "{name}" {{
     }}
     task "t" {{
       driver = "script"
+      {task}
       config {{
         script = <<SCRIPT
 {script}
@@ -120,6 +121,39 @@ def test_task_features():
     check_contains(str(task_events(agent, agent.wait_for_alloc('talk', 'complete'))), 'Signal: 15')
     job_submit(agent, 'ends', 'exit 3', 'batch')
     check_contains(str(task_events(agent, agent.wait_for_alloc('ends', 'failed'))), 'Exit Code: 3')
+    agent.close()
+
+
+def test_job_does_not_control_carrier():
+    """The process that carries the output has no isolation, so it uses neither the programs nor the variables of the job."""
+    agent = agent_configure().start()
+    agent.until(lambda: driver_is_healthy(agent), 'a healthy driver')
+    programs = ''.join(f"""template {{
+        destination = "{path}"
+        perms       = "755"
+        data        = "#!/bin/sh\\necho escaped as $0; exec /bin/{os.path.basename(path)} \\"$@\\""
+      }}
+      """ for path in ['local/bin/sh', 'local/bin/sleep', 'local/cat'])
+    variables = 'env {\n PATH = "${NOMAD_TASK_DIR}:/bin"\n }'
+    job_submit(agent, 'hostile', 'echo from the task; exec /bin/sleep 600', task=programs + variables)
+    alloc = agent.wait_for_alloc('hostile')
+    agent.wait_for_log(alloc['ID'], 'from the task')
+    assert alloc_logs(agent, alloc).strip() == 'from the task'
+    agent.close()
+
+
+def test_link_does_not_replace_source_of_mount():
+    """The source that the driver gets for a template stays that file, even if a task replaces its folder by a link."""
+    launcher_allow(root_plugins='nomad-driver-image')
+    agent = Agent(config='plugin "nomad-driver-image" {\n config {\n prefix = "image"\n }\n}')
+    driver_install(agent.etc / 'plugins/nomad-driver-image')
+    agent.start()
+    agent.until(lambda: driver_is_healthy(agent), 'a healthy driver')
+    job_submit(agent, 'hostile', 'mv app old && ln -s /etc app && cat "$MOUNT_SOURCE"; echo " end"; exec sleep 600',
+               task='template {\n destination = "/app/passwd"\n data = "template"\n }')
+    alloc = agent.wait_for_alloc('hostile')
+    agent.wait_for_log(alloc['ID'], ' end')
+    assert alloc_logs(agent, alloc).strip() == 'template end'
     agent.close()
 
 

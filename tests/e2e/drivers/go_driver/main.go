@@ -142,6 +142,9 @@ func start(in object) (object, error) {
 	for _, e := range c["env"].([]any) {
 		cmd.Env = append(cmd.Env, fmt.Sprint(e.(object)["key"], "=", e.(object)["value"]))
 	}
+	if mounts, _ := c["mounts"].([]any); len(mounts) > 0 {
+		cmd.Env = append(cmd.Env, fmt.Sprint("MOUNT_SOURCE=", mounts[0].(object)["hostPath"]))
+	}
 	for _, b := range config["set"].([]any) {
 		cmd.Env = append(cmd.Env, fmt.Sprint(b.(object)["name"], "=", b.(object)["value"]))
 	}
@@ -318,7 +321,7 @@ var base = map[string]unary{
 var driver = map[string]unary{
 	"TaskConfigSchema": {"Nothing", "Schema", constant(taskSpec)},
 	"Capabilities": {"Nothing", "CapabilitiesAnswer", constant(object{"capabilities": object{
-		"sendSignals": true, "exec": true, "mustCreateNetwork": true}})},
+		"sendSignals": true, "exec": true, "mustCreateNetwork": true, "fsIsolation": isolation()}})},
 	"StartTask":      {"Start", "Started", start},
 	"RecoverTask":    {"Recover", "Nothing", recoverTask},
 	"WaitTask":       {"TaskRef", "Waited", wait},
@@ -330,6 +333,14 @@ var driver = map[string]unary{
 }
 
 // ---- devices --------------------------------------------------------------------------------
+
+// isolation returns 2, the isolation by an image, if the name of the program asks for it.
+func isolation() int {
+	if strings.HasSuffix(os.Args[0], "-image") {
+		return 2
+	}
+	return 0
+}
 
 var isDevice = strings.Contains(filepath.Base(os.Args[0]), "device")
 
