@@ -151,6 +151,13 @@ static struct peer *cluster_get_peer(const struct nomad_instance *in,
     return &s->peers[i % CONSUL_PEERS];
 }
 
+static _Thread_local int last_status;
+
+bool consul_can_serve_others(void)
+{
+    return last_status == 500;
+}
+
 int consul_call(struct nomad_instance *in, const struct call *q, json_t **ret)
 {
     const char *token = text_or_null(q->token)      ? q->token
@@ -188,6 +195,7 @@ int consul_call(struct nomad_instance *in, const struct call *q, json_t **ret)
         nomad_fail(in, r, "the URL of the request to Consul is too long");
     else
         r = peer_request(in, cluster_get_peer(in, q->c), who, &rq, &status, &answer);
+    last_status = status;
     free(body);
     free(user);
     if (r == 0 && status / 100 != 2)

@@ -46,6 +46,10 @@ struct call {
  * is not valid any more. */
 int consul_call(struct nomad_instance *in, const struct call *q, json_t **ret);
 
+/* Returns true if the last request of this thread got the status 500. Consul also uses it
+ * for some invalid requests, so other requests can still succeed. */
+bool consul_can_serve_others(void);
+
 /* services.c */
 int consul_apply(struct nomad_instance *in, const struct nomad_changes *c);
 int consul_list(struct nomad_instance *in, struct nomad_found *out);

@@ -262,7 +262,7 @@ int consul_apply(struct nomad_instance *in, const struct nomad_changes *all)
                             : service_register(in, c, x->service);
         if (r < 0)
             all->result(all->ref, i, r, NULL);
-        if (r == -EAGAIN)
+        if (r == -EAGAIN && !consul_can_serve_others())
             away = c;
         if (done)
             done[i] = r == 0;

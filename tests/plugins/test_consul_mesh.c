@@ -448,12 +448,49 @@ static void key_of_node_needs_a_listed_namespace(void **state)
     nomad_mock_free(m);
 }
 
+static int count_and_fail(void *count, const struct nomad_http_request *request,
+                          struct nomad_http_response *response)
+{
+    ++*(int *)count;
+    response->status = 500;
+    nomad_mock_body(response, "the request is invalid");
+    return strstr(request->url, "unreachable") ? -ECONNREFUSED : 0;
+}
+
+/* Consul also answers some invalid requests with 500. Only an outage skips the other
+ * changes. */
+static void failing_service_does_not_block_others(void **state)
+{
+    const struct nomad_discovery *ops = nomad_plugin.ops;
+    struct nomad_mock *mock = consul_mock_new("", "");
+    struct nomad_service service = { .size = sizeof service,
+                                     .cluster = "default",
+                                     .id = "invalid" };
+    struct nomad_service_change change = { .service = &service, .remove = true };
+    void *list[] = { &change, &change };
+    struct nomad_changes changes = { .size = sizeof changes,
+                                     .changes = { 2, list },
+                                     .result = on_result };
+    int count = 0;
+
+    (void)state;
+    nomad_mock_http(mock, count_and_fail, &count);
+    assert_int_equal(ops->apply(nomad_mock_instance(mock), &changes), 0);
+    assert_int_equal(count, 2);
+    assert_int_equal(result.code, -EAGAIN);
+    service.id = "unreachable";
+    assert_int_equal(ops->apply(nomad_mock_instance(mock), &changes), 0);
+    assert_int_equal(count, 3);
+    nomad_mock_free(mock);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(checks_are_registered_with_all_settings),
         cmocka_unit_test(sidecar_is_registered_with_its_service),
         cmocka_unit_test(gateways_have_their_addresses),
+        cmocka_unit_test(failing_service_does_not_block_others),
         cmocka_unit_test(shared_configuration_is_written),
         cmocka_unit_test(proxy_reaches_consul_through_a_socket),
         cmocka_unit_test(proxy_uses_tls_and_settings),
