@@ -97,8 +97,8 @@ struct ctx {
     /* work: units done since the last pause; slice: units after which the next pause
      * occurs */
     uint64_t work, slice;
-    uint64_t work_before;  /* total units of work before the last pause */
-    uint32_t kept;         /* allocations that store_keep_open_allocs() keeps alive */
+    uint64_t work_before; /* total units of work before the last pause */
+    uint32_t kept;        /* allocations that store_keep_open_allocs() keeps alive */
     /* paused: has paused at least once; canceled: the result is no longer needed */
     bool paused, canceled;
     bool plan_kept; /* the plan is in the view: it was not undone after the evaluation */
@@ -108,8 +108,8 @@ struct ctx {
      * them. */
     bool unfinished;
     struct nm_job_order
-        *order; /* NULL: the job has no start order settings (order/order.h) */
-    bool order_due;          /* see sched_output */
+        *order;     /* NULL: the job has no start order settings (order/order.h) */
+    bool order_due; /* see sched_output */
     struct nm_map *progress; /* jobs that were read for dependencies (dependency.c) */
     /* For jobs with all_or_nothing: the placement failures of the first attempt. If set,
      * the evaluation places no new allocation. NULL during the first attempt. */
@@ -132,7 +132,6 @@ enum {
     WORK_PLACE = 32,     /* create an allocation */
     WORK_PREPARE = 64,   /* prepare a group: its resources and the feasible nodes */
     WORK_CONSTRAINT = 2, /* check a constraint, affinity or spread of a job on one node */
-    WORK_REGEXP = 40,    /* check a constraint with a regular expression */
 };
 void pace_begin(struct ctx *c);
 void pace_pause(struct ctx *c);

@@ -16,7 +16,6 @@
  * [E2] Objects that an evaluation got from the state stay alive until the plan is freed,
  * or at least until the evaluation is over. */
 #include "sched/ctx.h"
-#include "sched/node/constraint.h"
 
 #define THAW_PART 512u /* rows of the frozen store that are released at once */
 #define UNDO_PART 16u  /* changes of the view that are undone at once */
@@ -57,30 +56,28 @@ void pace_pause(struct ctx *c)
     c->slice = UINT64_MAX;
 }
 
-static bool pace_begin_test(struct ctx *c, const char *op, const char *ltarget,
-                            const char *rtarget)
-{
-    size_t work =
-        (strlen(nm_s(ltarget)) + strlen(nm_s(rtarget))) / OPERAND_BYTES_PER_WORK;
-
-    if (c)
-        ctx_count_work(c, nm_streq(op, "regexp") ? (1 + work) * WORK_REGEXP
-                                                 : work + WORK_CONSTRAINT);
-    return !c || !ctx_is_canceled(c);
-}
-
 bool pace_node_meets(struct ctx *c, const struct nm_node *node, const char *op,
                      const char *ltarget, const char *rtarget)
 {
-    return !pace_begin_test(c, op, ltarget, rtarget) ||
-           sched_node_meets(node, op, ltarget, rtarget);
+    uint64_t work = WORK_CONSTRAINT;
+    bool meets =
+        (c && ctx_is_canceled(c)) || sched_node_meets(node, op, ltarget, rtarget, &work);
+
+    if (c)
+        ctx_count_work(c, work);
+    return meets;
 }
 
 bool pace_device_meets(struct ctx *c, const struct nm_node_device_resource *dev,
                        const char *op, const char *ltarget, const char *rtarget)
 {
-    return !pace_begin_test(c, op, ltarget, rtarget) ||
-           sched_device_meets(dev, op, ltarget, rtarget);
+    uint64_t work = WORK_CONSTRAINT;
+    bool meets =
+        (c && ctx_is_canceled(c)) || sched_device_meets(dev, op, ltarget, rtarget, &work);
+
+    if (c)
+        ctx_count_work(c, work);
+    return meets;
 }
 
 static size_t lists_count_allocs(const nm_dict_list *l)

@@ -204,9 +204,10 @@ void sched_stats(const struct sched *s, struct sched_stats *ret);
  * the target names. */
 bool sched_resolve_target(const char *target, const struct nm_node *node,
                           const char **ret);
-/* Applies a constraint operator to two resolved operands. */
+/* Applies a constraint operator to two resolved operands. Adds its cost to *work, in the
+ * units of sched_pace.slice, as do sched_node_meets() and sched_device_meets(). */
 bool sched_check_constraint(const char *op, const char *l, const char *r, bool l_found,
-                            bool r_found);
+                            bool r_found, uint64_t *work);
 struct nm_volume_request;
 /* Returns the id of the CSI volume that an allocation of this name requests, or NULL if
  * the request is not for a CSI volume. */
@@ -216,14 +217,14 @@ bool sched_request_names_volume(const char *alloc_name, const struct nm_volume_r
                                 const char *volume);
 /* Returns true if the node meets a constraint (or an affinity). */
 bool sched_node_meets(const struct nm_node *node, const char *op, const char *ltarget,
-                      const char *rtarget);
+                      const char *rtarget, uint64_t *work);
 /* Returns true if the target names an attribute that is unique to a node. */
 bool sched_target_escapes(const char *target);
 /* Returns true if a device group of a node meets a constraint. Attributes have types and
  * units. */
 struct nm_node_device_resource;
 bool sched_device_meets(const struct nm_node_device_resource *dev, const char *op,
-                        const char *ltarget, const char *rtarget);
+                        const char *ltarget, const char *rtarget, uint64_t *work);
 /* Returns true if the datacenter of a node matches one of the job's patterns. */
 bool sched_datacenter_matches(const nomad_strings *globs, const char *node_dc);
 /* Returns the computed class of a node, "v1:<number>", in arena `a`. Nodes of one class

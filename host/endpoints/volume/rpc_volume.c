@@ -16,6 +16,8 @@
 #include "sched/sched.h"
 #include "base/text/strings.h"
 
+#define PLACEMENT_SLICE 3000 /* work between two pauses; see sched_node_meets() */
+
 /* A request to a node.
  *
  * [R1] The request is allocated outside the call's memory, because the server can free
@@ -239,23 +241,18 @@ static int host_volume_check_update(const struct nm_host_volume *v,
 
 /* ---- choice of the node ------------------------------------------------------------ */
 
-static bool node_fits_host_volume(struct srv_call *c, const struct nm_host_volume *v,
-                                  const struct nm_node *n)
-{
-    char *plugin = nm_arena_printf(c->a, "${attr.plugins.host_volume.%s.version}",
-                                   nm_s(v->plugin_id));
+/* The search for a node. It pauses, because the caller chooses the constraints. */
+struct placement {
+    struct srv_call *call;
+    struct nm_host_volume *volume;
+    nomad_strings node_ids;
+    nm_list constraints; /* those of the volume, and one for its plugin */
+    uint32_t next_node, next_constraint;
+    uint64_t work;                 /* since the last pause */
+    unsigned had, governed, unfit; /* numbers of rejected nodes */
+};
 
-    if (!sched_node_meets(n, "is_set", plugin, ""))
-        return false;
-    for (uint32_t i = 0; i < v->constraints.n; i++) {
-        const struct nm_constraint *k = v->constraints.v[i];
-
-        if (!sched_node_meets(n, nm_empty(k->operand) ? "=" : k->operand,
-                              nm_s(k->l_target), nm_s(k->r_target)))
-            return false;
-    }
-    return true;
-}
+static void host_volume_admit(struct srv_call *c, struct nm_host_volume *v);
 
 /* Returns whether the node has a volume of this name, or is creating one. */
 static bool node_has_host_volume(const struct store *s, const struct nm_node *n,
@@ -271,43 +268,96 @@ static bool node_has_host_volume(const struct store *s, const struct nm_node *n,
     return found;
 }
 
-static int host_volume_choose_node(struct srv_call *c, struct nm_host_volume *v,
-                                   struct nm_error *e)
+/* Continues with the constraints until the slice ends. Returns false if one is not met.
+ */
+static bool placement_check_constraints(struct placement *search,
+                                        const struct nm_node *node)
 {
-    const struct store *s = srv_store(c);
-    const struct nm_namespace *ns = store_namespace(s, v->namespace);
-    struct store_iter it = store_nodes(s, NULL);
-    const struct nm_node *n, *chosen = NULL;
-    unsigned had = 0, governed = 0, unfit = 0;
+    while (search->next_constraint < search->constraints.n &&
+           search->work < PLACEMENT_SLICE) {
+        const struct nm_constraint *rule =
+            search->constraints.v[search->next_constraint++];
 
-    if (!nm_empty(v->node_id)) {
-        chosen = store_node(s, v->node_id);
-        if (!chosen)
-            return nm_fail_http(e, 500, "could not place volume \"%s\": no such node %s",
-                                v->name, v->node_id);
+        search->work++;
+        if (!sched_node_meets(node, nm_empty(rule->operand) ? "=" : rule->operand,
+                              rule->l_target, rule->r_target, &search->work))
+            return false;
     }
-    while (!chosen && (n = store_next(&it)) != NULL) {
-        if (!nm_empty(v->node_pool) && !nm_streq(v->node_pool, n->node_pool))
-            continue;
-        if (node_has_host_volume(s, n, v->name))
-            had++;
-        else if (ns && !namespace_allows_pool(ns, n->node_pool))
-            governed++;
-        else if (!nm_streq(n->status, "ready") || !node_fits_host_volume(c, v, n))
-            unfit++;
-        else
-            chosen = n;
+    return true;
+}
+
+/* Returns false if the node is rejected. It is NULL if it was deleted during a pause. */
+static bool placement_check_node(struct placement *search, const struct nm_node *node)
+{
+    const struct store *store = srv_store(search->call);
+    const struct nm_host_volume *volume = search->volume;
+    const struct nm_namespace *namespace = store_namespace(store, volume->namespace);
+
+    search->work++;
+    if (!node ||
+        (!nm_empty(volume->node_pool) && !nm_streq(volume->node_pool, node->node_pool)))
+        return false;
+    if (node_has_host_volume(store, node, volume->name))
+        search->had++;
+    else if (!namespace || !namespace_allows_pool(namespace, node->node_pool))
+        search->governed++;
+    else if (!nm_streq(node->status, "ready") ||
+             !placement_check_constraints(search, node))
+        search->unfit++;
+    else
+        return true;
+    return false;
+}
+
+static void placement_continue(void *arg)
+{
+    struct placement *search = arg;
+    struct srv_call *call = search->call;
+
+    call->waiting = false;
+    search->work = 0;
+    while (search->next_node < search->node_ids.n) {
+        const char *node_id = search->node_ids.v[search->next_node];
+
+        if (search->work >= PLACEMENT_SLICE) {
+            call->waiting = true; /* a disconnect of the caller ends the call */
+            env_timer(server_env(call->s), &call->timer, 0, placement_continue, search);
+            return;
+        }
+        if (!placement_check_node(search, store_node(srv_store(call), node_id))) {
+            search->next_node++;
+            search->next_constraint = 0;
+        } else if (search->next_constraint == search->constraints.n) {
+            search->volume->node_id = node_id;
+            host_volume_admit(call, search->volume);
+            return;
+        }
     }
-    if (!chosen)
-        return nm_fail_http(
-            e, 500,
-            "could not place volume \"%s\": no node meets constraints: %u nodes "
-            "had existing volume, %u nodes filtered by node pool governance, %u "
-            "nodes were infeasible",
-            v->name, had, governed, unfit);
-    v->node_id = nm_arena_str(c->a, chosen->id);
-    v->node_pool = nm_arena_str(c->a, chosen->node_pool);
-    return 0;
+    srv_fail_http(call, 500,
+                  "could not place volume \"%s\": no node meets constraints: %u nodes "
+                  "had existing volume, %u nodes filtered by node pool governance, %u "
+                  "nodes were infeasible",
+                  search->volume->name, search->had, search->governed, search->unfit);
+}
+
+/* Chooses a node and admits the volume, or fails the call. */
+static void host_volume_place(struct srv_call *call, struct nm_host_volume *volume)
+{
+    struct placement *search = NM_GET(call->a, struct placement);
+    struct nm_constraint *plugin = NM_NEW(call->a, nm_constraint);
+    struct store_iter nodes = store_nodes(srv_store(call), NULL);
+    const struct nm_node *node;
+
+    *search = (struct placement){ .call = call, .volume = volume };
+    plugin->operand = "is_set";
+    plugin->l_target = nm_arena_printf(call->a, "${attr.plugins.host_volume.%s.version}",
+                                       nm_s(volume->plugin_id));
+    nm_list_push(call->a, &search->constraints, plugin);
+    for (uint32_t i = 0; i < volume->constraints.n; i++)
+        nm_list_push(call->a, &search->constraints, volume->constraints.v[i]);
+    while ((node = store_next(&nodes)) != NULL)
+        nm_strings_push(call->a, &search->node_ids, node->id);
+    placement_continue(search);
 }
 
 /* ---- requests to the node ---------------------------------------------------------- */
@@ -560,12 +610,18 @@ static void host_volume_create(struct srv_call *c)
 {
     const struct nm_host_volume *old = NULL;
     struct nm_host_volume *v = host_volume_prepare(c, &old);
-    struct nm_error e = { 0 };
 
     if (!v)
         return;
-    if (!old && host_volume_choose_node(c, v, &e) < 0)
-        srv_fail(c, &e);
+    /* Another plugin would create new storage. The old one would stay on the node with
+     * its data, outside of the quota. */
+    if (old)
+        v->plugin_id = nm_arena_str(c->a, old->plugin_id);
+    if (nm_empty(v->node_id))
+        host_volume_place(c, v);
+    else if (!old && !store_node(srv_store(c), v->node_id))
+        srv_fail_http(c, 500, "could not place volume \"%s\": no such node %s", v->name,
+                      v->node_id);
     else
         host_volume_admit(c, v);
 }

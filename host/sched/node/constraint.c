@@ -12,9 +12,10 @@
 #include "sched/node/constraint.h"
 
 /* The work for one regular expression, in the units of nm_regex_new_metered(): from 5 to
- * 50 ms. A long pattern, such as a list of names, gets more; pace.c counts its length. */
+ * 50 ms. A long pattern, such as a list of names, gets more. */
 #define REGEXP_BUDGET 250000
 #define REGEXP_BUDGET_PER_BYTE 512
+#define REGEXP_BUDGET_PER_WORK 32 /* counts as one unit of ctx_count_work() */
 
 /* Returns the key within a target: "${attr.kernel.name}" with prefix "${attr." gives
  * "kernel.name" in buf. */
@@ -162,16 +163,16 @@ static bool check_order(const char *op, const char *l, const char *r)
     return order_operator_holds(op, c<0, c == 0, c> 0);
 }
 
-static bool check_regexp(const char *text, const char *pattern)
+static bool check_regexp(const char *text, const char *pattern, uint64_t *work)
 {
-    int64_t budget = REGEXP_BUDGET + REGEXP_BUDGET_PER_BYTE * (int64_t)strlen(pattern);
-    struct nm_regex *re;
-    bool match;
+    int64_t limit = REGEXP_BUDGET + REGEXP_BUDGET_PER_BYTE * (int64_t)strlen(pattern);
+    int64_t budget = limit;
+    struct nm_regex *re = NULL;
+    bool match = nm_regex_new_metered(pattern, &budget, &re, NM_UNREAD) == 0 &&
+                 nm_regex_match_metered(re, text, &budget);
 
-    if (nm_regex_new_metered(pattern, &budget, &re, NM_UNREAD) < 0)
-        return false;
-    match = nm_regex_match_metered(re, text, &budget);
     nm_regex_free(re);
+    *work += (uint64_t)(limit - NM_MAX(budget, 0)) / REGEXP_BUDGET_PER_WORK;
     return match;
 }
 
@@ -202,21 +203,21 @@ static bool check_set(const char *l, const char *r, bool any)
     return !any;
 }
 
-bool sched_string_operator(const char *op, const char *l, const char *r, bool *ret_known)
+bool sched_string_operator(const char *op, const char *l, const char *r, uint64_t *work)
 {
+    size_t bytes = strlen(l) + strlen(r);
     bool ok = false;
 
-    *ret_known = true;
-    if (nm_streq(op, "version") || nm_streq(op, "semver"))
+    if (nm_streq(op, "version") || nm_streq(op, "semver")) {
+        *work += bytes; /* A regular expression parses each version. */
         return !nm_version_check(l, r, nm_streq(op, "semver"), &ok) && ok;
+    }
+    *work += bytes / OPERAND_BYTES_PER_WORK;
     if (nm_streq(op, "regexp"))
-        return check_regexp(l, r);
+        return check_regexp(l, r, work);
     if (nm_streq(op, "set_contains") || nm_streq(op, "set_contains_all"))
         return check_set(l, r, false);
-    if (nm_streq(op, "set_contains_any"))
-        return check_set(l, r, true);
-    *ret_known = false;
-    return false;
+    return nm_streq(op, "set_contains_any") && check_set(l, r, true);
 }
 
 bool sched_operator_is_distinct(const char *op)
@@ -241,10 +242,8 @@ bool sched_operator_is_unequal(const char *op)
 }
 
 bool sched_check_constraint(const char *op, const char *l, const char *r, bool l_found,
-                            bool r_found)
+                            bool r_found, uint64_t *work)
 {
-    bool known;
-
     l = l_found ? nm_s(l) : "";
     r = r_found ? nm_s(r) : "";
     /* these operators are checked against the allocations, not the node */
@@ -262,17 +261,18 @@ bool sched_check_constraint(const char *op, const char *l, const char *r, bool l
         return strcmp(l, r) == 0;
     if (sched_operator_is_order(op))
         return check_order(op, l, r);
-    return sched_string_operator(op, l, r, &known) && known;
+    return sched_string_operator(op, l, r, work);
 }
 
 bool sched_node_meets(const struct nm_node *node, const char *op, const char *ltarget,
-                      const char *rtarget)
+                      const char *rtarget, uint64_t *work)
 {
     const char *l, *r;
     bool lf = sched_resolve_target(nm_s(ltarget), node, &l);
     bool rf = sched_resolve_target(nm_s(rtarget), node, &r);
 
-    return sched_check_constraint(nm_s(op), l, r, lf, rf);
+    *work += (strlen(nm_s(ltarget)) + strlen(nm_s(rtarget))) / OPERAND_BYTES_PER_WORK;
+    return sched_check_constraint(nm_s(op), l, r, lf, rf, work);
 }
 
 bool sched_datacenter_matches(const nomad_strings *globs, const char *node_dc)

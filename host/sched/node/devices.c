@@ -69,13 +69,13 @@ static const char *attr_to_text(const struct nm_attr *a, bool ints, char buf[32]
 }
 
 static bool attr_text_operator_holds(const char *op, const struct nm_attr *l,
-                                     const struct nm_attr *r)
+                                     const struct nm_attr *r, uint64_t *work)
 {
-    bool versions = nm_streq(op, "version") || nm_streq(op, "semver"), known;
+    bool versions = nm_streq(op, "version") || nm_streq(op, "semver");
     char lb[32], rb[32];
     const char *ls = attr_to_text(l, versions, lb), *rs = attr_to_text(r, false, rb);
 
-    return ls && rs && sched_string_operator(op, ls, rs, &known);
+    return ls && rs && sched_string_operator(op, ls, rs, work);
 }
 
 static bool attr_order_operator_holds(const char *op, const struct nm_attr *l,
@@ -95,7 +95,7 @@ static bool attr_order_operator_holds(const char *op, const struct nm_attr *l,
 }
 
 static bool attr_operator_holds(const char *op, const struct nm_attr *l,
-                                const struct nm_attr *r, bool lf, bool rf)
+                                const struct nm_attr *r, bool lf, bool rf, uint64_t *work)
 {
     int c;
 
@@ -114,18 +114,19 @@ static bool attr_operator_holds(const char *op, const struct nm_attr *l,
         return false;
     if (sched_operator_is_equal(op) || sched_operator_is_order(op))
         return attr_order_operator_holds(op, l, r);
-    return attr_text_operator_holds(op, l, r);
+    return attr_text_operator_holds(op, l, r, work);
 }
 
 bool sched_device_meets(const struct nm_node_device_resource *dev, const char *op,
-                        const char *ltarget, const char *rtarget)
+                        const char *ltarget, const char *rtarget, uint64_t *work)
 {
     struct nm_attr l, r;
     char *lo, *ro;
     bool lf = device_resolve_target(nm_s(ltarget), dev, &l, &lo);
     bool rf = device_resolve_target(nm_s(rtarget), dev, &r, &ro);
-    bool ok = attr_operator_holds(nm_s(op), &l, &r, lf, rf);
+    bool ok = attr_operator_holds(nm_s(op), &l, &r, lf, rf, work);
 
+    *work += (strlen(nm_s(ltarget)) + strlen(nm_s(rtarget))) / OPERAND_BYTES_PER_WORK;
     free(lo);
     free(ro);
     return ok;
@@ -315,7 +316,7 @@ bool devices_allow_instance(struct ctx *c, const struct nm_requested_device *ask
 {
     for (uint32_t i = 0; i < ask->constraints.n; i++) {
         const struct nm_constraint *k = ask->constraints.v[i];
-        bool known;
+        uint64_t work = 0; /* not needed: the length is counted for all operators */
 
         pace_count_check(c);
         if (!nm_streq(k->l_target, "${device.ids}"))
@@ -325,7 +326,7 @@ bool devices_allow_instance(struct ctx *c, const struct nm_requested_device *ask
         if (sched_operator_is_unequal(nm_s(k->operand)) && nm_streq(k->r_target, id))
             return false;
         if (nm_has_prefix(nm_s(k->operand), "set_contains") &&
-            !sched_string_operator("set_contains", nm_s(k->r_target), nm_s(id), &known))
+            !sched_string_operator("set_contains", nm_s(k->r_target), nm_s(id), &work))
             return false;
     }
     return true;

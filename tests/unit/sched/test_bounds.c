@@ -248,6 +248,33 @@ static void scheduler_pauses_while_it_checks_many_rules(void **state)
     }
 }
 
+static void scheduler_pauses_after_each_expensive_match(void **state)
+{
+    enum { MATCHES = 40, SERVER_SLICE = 3000 };
+    struct world world;
+    struct nm_job *job = job_new("service", 1);
+    struct nm_node *node = node_new("n1");
+    struct counter count = { .w = &world };
+    const struct sched_pace pace = { pause_count, &count, SERVER_SLICE };
+    struct sched_input input = { .pace = &pace, .rng = &world.rng };
+
+    (void)state;
+    world_init(&world);
+    node->name = nm_arena_printf(nm_arena_of(node), "%300s", "!x");
+    world_put_node(&world, node);
+    for (int i = 0; i < MATCHES; i++)
+        job_add_constraint(job, &job->constraints, "${node.unique.name}", "regexp",
+                           "( |y)*x");
+    world_put_job(&world, job);
+    input.eval = world_new_eval(&world, "service", "job-register");
+    input.now_ns = world.now;
+    world.a = nm_arena_new();
+    assert_int_equal(sched_process(world.s, &input, world.a, &world.out, NM_UNREAD), 0);
+    assert_in_range(count.n, MATCHES, INT32_MAX);
+    nm_unref(input.eval);
+    world_done(&world);
+}
+
 /* ---- a job that is purged during its evaluation ------------------------------------ */
 static bool pause_and_purge(void *arg)
 {
@@ -295,6 +322,7 @@ int main(void)
         cmocka_unit_test(large_count_is_placed_by_several_evaluations),
         cmocka_unit_test(billion_canaries_are_counted_not_listed),
         cmocka_unit_test(scheduler_pauses_while_it_checks_many_rules),
+        cmocka_unit_test(scheduler_pauses_after_each_expensive_match),
         cmocka_unit_test(evaluation_ends_when_its_job_is_purged),
     };
 

@@ -5,7 +5,7 @@
 static struct {
     unsigned made, told, removed;
     bool fails;
-    char id[NM_UUID_LEN + 1];
+    char id[NM_UUID_LEN + 1], plugin_id[16];
 } node_calls;
 
 static void node_answer(struct rpc_call *call)
@@ -20,6 +20,7 @@ static void node_answer(struct rpc_call *call)
         return;
     }
     snprintf(node_calls.id, sizeof node_calls.id, "%s", rq->id);
+    snprintf(node_calls.plugin_id, sizeof node_calls.plugin_id, "%s", rq->plugin_id);
     rs->host_path = nm_empty(rq->host_path) ? "/made/here" : rq->host_path;
     rpc_reply(call);
 }
@@ -265,12 +266,50 @@ static void invalid_volume_is_rejected(void **state)
     assert_int_equal(node_calls.made, 1);
 }
 
+static void placement_lets_other_calls_run(void **state)
+{
+    struct world *world = *state;
+    struct nm_host_volume_create_request *request = request_new_volume(world, "slow");
+    struct nm_arena *arena = nm_arena_of(request);
+    struct nm_constraint *rule = NM_NEW(arena, nm_constraint);
+
+    node_report_volume(world, toy_new_with_plugin(world), NULL, NULL);
+    rule->l_target = nm_arena_printf(arena, "%200s", "!x");
+    rule->operand = "regexp";
+    rule->r_target = "( |y)*x";
+    for (int i = 0; i < 40; i++)
+        nm_list_push(arena, &request->volume->constraints, rule);
+    rpc_local(world->rpc, RPC_host_volume_create, request, ignore_answer, NULL);
+    for (int i = 0; i < 3; i++)
+        assert_null(volume_read(world, "other"));
+    assert_int_equal(node_calls.made, 0);
+    world_advance(world, NM_SECOND);
+    assert_int_equal(node_calls.made, 1);
+}
+
+static void update_keeps_the_plugin(void **state)
+{
+    struct world *world = *state;
+    struct nm_host_volume_create_request *update = request_new_volume(world, "data");
+    const struct nm_host_volume_create_response *created;
+
+    node_report_volume(world, toy_new_with_plugin(world), NULL, NULL);
+    created =
+        world_call(world, RPC_host_volume_create, request_new_volume(world, "data"));
+    update->volume->id = created->volume->id;
+    update->volume->plugin_id = "other";
+    world_call(world, RPC_host_volume_create, update);
+    assert_string_equal(node_calls.plugin_id, "mkdir");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         WORLD_TEST(volume_is_created_and_deleted),
         WORLD_TEST(volume_in_use_cannot_be_deleted),
         WORLD_TEST(existing_volume_can_be_registered),
+        WORLD_TEST(placement_lets_other_calls_run),
+        WORLD_TEST(update_keeps_the_plugin),
         WORLD_TEST(invalid_volume_is_rejected),
     };
 

@@ -57,7 +57,7 @@ static void device_constraints_match_recorded_answers(void **state)
     (void)state;
     table_open(&t, "node/constraint_device.tsv");
     for (d = read_device(&t, a, &r); r; r = table_next(&t)) {
-        bool got = sched_device_meets(d, r->c[2], r->c[1], r->c[3]);
+        bool got = sched_device_meets(d, r->c[2], r->c[1], r->c[3], &(uint64_t){ 0 });
 
         all++;
         if (got != cell_is(r, 4, "1")) {
@@ -109,7 +109,7 @@ static void node_constraints_match_recorded_answers(void **state)
     (void)state;
     table_open(&t, "node/constraint_node.tsv");
     for (n = read_node(&t, a, &r); r; r = table_next(&t)) {
-        bool got = sched_node_meets(n, r->c[2], r->c[1], r->c[3]);
+        bool got = sched_node_meets(n, r->c[2], r->c[1], r->c[3], &(uint64_t){ 0 });
 
         all++;
         if (got != cell_is(r, 4, "1")) {
@@ -293,7 +293,8 @@ static void only_shared_properties_change_the_class(void **state)
 
 static bool operands_meet(struct nm_buf *left, const char *op, const char *right)
 {
-    return sched_check_constraint(op, nm_buf_cstr(left), right, true, true);
+    return sched_check_constraint(op, nm_buf_cstr(left), right, true, true,
+                                  &(uint64_t){ 0 });
 }
 
 /* A comparison of each pair of items would exceed the timeout of the test. */
