@@ -267,6 +267,10 @@ static void job_submission_validate(const struct nm_job *j, struct faults *f)
 }
 
 /* ---- placement rules --------------------------------------------------------------- */
+/* In the units of nm_regex_new_metered(): about 5,000 short patterns in a job. */
+#define OPERANDS_BUDGET 8000000
+#define VERSION_BYTE_COST 32
+
 static size_t rule_count(const nm_list *constraints, const nm_list *affinities,
                          const nm_list *spreads)
 {
@@ -318,6 +322,56 @@ static bool rule_counts_validate(const struct nm_job *j, struct faults *f)
     return true;
 }
 
+static void operand_charge(const char *operation, const char *operand, int64_t *budget)
+{
+    struct nm_regex *regex = NULL;
+
+    if (ONE_OF(operation, "version", "semver"))
+        *budget -= VERSION_BYTE_COST * (int64_t)strlen(operand);
+    else if (*budget >= 0 && nm_streq(operation, "regexp") &&
+             nm_regex_new_metered(operand, budget, &regex, NM_UNREAD) == 0)
+        nm_regex_free(regex);
+}
+
+/* Subtracts the cost of parsing all operands in an object, which can be NULL. */
+static void object_charge_operands(const struct nomad_schema *schema, const void *object,
+                                   int64_t *budget)
+{
+    const struct nm_constraint *constraint = object;
+    const struct nm_affinity *affinity = object;
+
+    if (!object)
+        return;
+    if (schema == &nm_constraint_schema)
+        operand_charge(constraint->operand, nm_s(constraint->r_target), budget);
+    if (schema == &nm_affinity_schema)
+        operand_charge(affinity->operand, nm_s(affinity->r_target), budget);
+    for (uint32_t i = 0; i < schema->n; i++) {
+        const struct nomad_field *field = nm_row(schema, i);
+        const void *member = NM_CAT_OFFSET(object, field);
+        const nm_list *blocks = member;
+
+        if (field->kind == NM_K_BLOCK)
+            object_charge_operands(field->sub, *(const void *const *)member, budget);
+        for (uint32_t k = 0; field->kind == NM_K_LIST && k < blocks->n; k++)
+            object_charge_operands(field->sub, blocks->v[k], budget);
+    }
+}
+
+/* Returns false if the validation of the operands would block the event loop. */
+static bool operand_costs_validate(const struct nm_job *job, struct faults *faults)
+{
+    int64_t budget = OPERANDS_BUDGET;
+
+    object_charge_operands(&nm_job_schema, job, &budget);
+    if (budget < 0)
+        faults_add(faults,
+                   "the regular expressions and version constraints of the job are "
+                   "too large in total. Simplify them, move repeated rules from "
+                   "the groups to the job, or split the job");
+    return budget >= 0;
+}
+
 static bool group_sizes_validate(const struct nm_job *job, struct faults *faults)
 {
     struct nm_error error = { 0 };
@@ -339,7 +393,8 @@ int nm_job_validate_by(const struct nm_job *j, const struct nm_admission *admiss
     struct faults f = { .a = a, .v = ret->errors, .admission = admission },
                   w = { .a = a, .v = ret->warnings, .admission = admission };
 
-    if (!rule_counts_validate(j, &f) || !group_sizes_validate(j, &f)) {
+    if (!rule_counts_validate(j, &f) || !group_sizes_validate(j, &f) ||
+        !operand_costs_validate(j, &f)) {
         ret->errors = f.v;
         return -EINVAL;
     }

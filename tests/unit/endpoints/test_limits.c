@@ -158,9 +158,41 @@ static void number_of_cron_expressions_is_limited(void **state)
     CALL(w, nm_job_register_response, RPC_job_register, req);
 }
 
+static void operands_of_a_job_share_a_budget(void **state)
+{
+    static const struct {
+        const char *operation, *part, *end;
+    } rows[] = { { "regexp", "a|", "b" }, { "version", "1,", "1" } };
+
+    for (size_t i = 0; i < NM_COUNT(rows); i++) {
+        struct world *world = *state;
+        struct nm_job *job = job_new_service(world, "rules", 1, "", "null");
+        struct nm_constraint *rule = NM_NEW(nm_arena_of(job), nm_constraint);
+        struct nm_job_register_request *request = REQ(world, nm_job_register_request);
+        _cleanup_(nm_buf_done) struct nm_buf operand = { 0 };
+
+        for (int k = 0; k < 400; k++)
+            nm_buf_puts(&operand, rows[i].part);
+        nm_buf_puts(&operand, rows[i].end);
+        rule->l_target = "${node.class}";
+        rule->operand = rows[i].operation;
+        rule->r_target = nm_buf_cstr(&operand);
+        while (job->constraints.n < 10)
+            nm_list_push(nm_arena_of(job), &job->constraints, rule);
+        job_submit(world, job);
+        while (job->constraints.n < 1000)
+            nm_list_push(nm_arena_of(job), &job->constraints, rule);
+        request->job = NM_COPY(nm_arena_of(request), nm_job, job);
+        world_send(world, RPC_job_register, request);
+        assert_null(world_await(world));
+        assert_non_null(strstr(world->e.what, "too large in total"));
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        WORLD_TEST(operands_of_a_job_share_a_budget),
         WORLD_TEST(scale_respects_the_max_count),
         WORLD_TEST(preserved_counts_respect_the_max_count),
         WORLD_TEST(dispatched_jobs_respect_the_max_count),
