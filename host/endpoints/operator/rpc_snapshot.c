@@ -14,6 +14,10 @@
 
 #define SLICE_BYTES (24u << 10)  /* encoded in one loop iteration */
 #define PIECE_BYTES (512u << 10) /* processed in one step, or returned by one call */
+/* Each transfer keeps a copy of the state on the disk of the Raft log. */
+#define TRANSFERS_MAX 4
+#define ABANDONED_NS                                                                     \
+    (10 * NM_SECOND) /* a new transfer can replace one that is this idle */
 
 struct spool {
     int fd; /* negative: not open */
@@ -27,6 +31,7 @@ struct server_snapshot {
     struct nm_arena *arena; /* contains this struct and its strings */
     const char *transfer_id;
     struct srv_call *call; /* waits for a piece, or NULL */
+    int64_t idle_since_ns; /* monotonic time of the last answer */
     /* arguments of server_snapshot(), or NULL */
     const char *path;
     server_snapshot_cb *cb;
@@ -238,6 +243,7 @@ static void snapshot_reply(void *arg)
     response->meta.known_leader = true;
     response->meta.next_token = "";
     save->call = NULL;
+    save->idle_since_ns = env_mono(save->env);
     if (response->more)
         env_timer(save->env, &save->timer, SNAPSHOT_TRANSFER_IDLE_NS, snapshot_end, save);
     else
@@ -318,6 +324,31 @@ static struct server_snapshot *snapshot_find(struct server *server,
     return NULL;
 }
 
+/* Returns true if another transfer can start. Ends an abandoned one if necessary. */
+static bool snapshot_make_room(struct server *server)
+{
+    struct server_snapshot *abandoned = NULL;
+    unsigned count = 0;
+
+    NM_LIST_EACH(it, &srv_methods(server)->snapshots)
+    {
+        struct server_snapshot *save = NM_CONTAINER(it, struct server_snapshot, node);
+
+        if (save->cb)
+            continue;
+        count++;
+        if (!abandoned && !save->call &&
+            env_mono(save->env) - save->idle_since_ns >= ABANDONED_NS)
+            abandoned = save;
+    }
+    if (count < TRANSFERS_MAX)
+        return true;
+    if (!abandoned)
+        return false;
+    snapshot_end(abandoned);
+    return true;
+}
+
 static void snapshot_save(struct srv_call *call)
 {
     const struct nm_snapshot_save_request *request = call->req;
@@ -326,6 +357,10 @@ static void snapshot_save(struct srv_call *call)
     if (save && request->offset < save->archive.size) {
         save->call = call;
         snapshot_serve_call(save);
+    } else if (request->offset == 0 && !snapshot_make_room(call->s)) {
+        srv_fail_http(call, 429,
+                      "the server is already sending %d snapshots; try again later",
+                      TRANSFERS_MAX);
     } else if (request->offset == 0) {
         save = snapshot_new(call->s);
         save->transfer_id = nm_arena_str(save->arena, request->transfer_id);

@@ -254,6 +254,35 @@ static void server_can_stop_during_transfers(void **state)
     assert_true(store_index(w->s->store, STORE_VARIABLES) > 1000);
 }
 
+static const struct nm_snapshot_save_response *
+world_request_piece(struct world *world, int transfer, uint64_t offset)
+{
+    struct nm_snapshot_save_request *request = REQ(world, nm_snapshot_save_request);
+
+    request->transfer_id = nm_arena_printf(nm_arena_of(request), "%d", transfer);
+    request->offset = offset;
+    world_send(world, RPC_operator_snapshot_save, request);
+    return world_await(world);
+}
+
+static void abandoned_transfers_are_limited(void **state)
+{
+    struct world *world = *state;
+
+    world_advance(world, 5 * NM_SECOND);
+    for (int i = 0; i < 40; i++)
+        world_write_random_variable(world);
+    for (int i = 0; i < 4; i++)
+        assert_true(world_request_piece(world, i, 0)->more);
+    assert_null(world_request_piece(world, 4, 0));
+    assert_int_equal(nm_error_http(&world->e), 429);
+    world_advance(world, 11 * NM_SECOND);
+    for (int i = 0; i < 3; i++)
+        assert_non_null(world_request_piece(world, i, 1));
+    assert_non_null(world_request_piece(world, 4, 0));
+    assert_null(world_request_piece(world, 3, 1));
+}
+
 static void leader_continues_after_a_failed_restore(void **state)
 {
     struct world *w = *state;
@@ -595,6 +624,7 @@ int main(void)
         cmocka_unit_test(huge_state_of_nomad_is_refused_before_it_is_read),
         WORLD_TEST(unusable_root_keys_are_refused),
         WORLD_TEST(server_can_stop_during_transfers),
+        WORLD_TEST(abandoned_transfers_are_limited),
         WORLD_TEST(leader_continues_after_a_failed_restore),
         WORLD_TEST(restore_brings_the_saved_state_back),
         WORLD_TEST(server_answers_reads_during_a_restore),
