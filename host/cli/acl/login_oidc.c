@@ -232,10 +232,10 @@ static int oidc_run_steps(struct cli *c, const char *method, const char *back,
     query = callback_wait(c, listener);
     if (!query)
         return c->err.code;
-    body =
-        json_pack("{s:s, s:s, s:s, s:s, s:s}", "AuthMethodName", method, "RedirectURI",
-                  back, "ClientNonce", once, "State", query_get_member(c, query, "state"),
-                  "Code", query_get_member(c, query, "code"));
+    body = json_pack(
+        "{s:s, s:s, s:s, s:s, s:s, s:s}", "AuthMethodName", method, "RedirectURI", back,
+        "ClientNonce", once, "State", query_get_member(c, query, "state"), "Code",
+        query_get_member(c, query, "code"), "Iss", query_get_member(c, query, "iss"));
     r = cli_request(c, "POST", body, ret, "/v1/acl/oidc/complete-auth");
     json_decref(body);
     return r;

@@ -33,18 +33,27 @@
 /* An authorization URL that was issued and has not been redeemed yet. */
 struct opened {
     int64_t until;
-    char *url, *redirect, *state, *verifier;
+    char *method, *url, *redirect, *state, *verifier;
 };
 
 void auth_url_free(struct opened *o)
 {
     if (!o)
         return;
+    free(o->method);
     free(o->url);
     free(o->redirect);
     free(o->state);
     free(o->verifier);
     free(o);
+}
+
+/* Returns false for the URL of another method, whose rules for redirect URIs and PKCE
+ * can be weaker. `opened` can be NULL. */
+static bool auth_url_is_valid(const struct opened *opened,
+                              const struct nm_acl_auth_method *method, int64_t now)
+{
+    return opened && opened->until > now && nm_streq(opened->method, method->name);
 }
 
 /* ---- text -------------------------------------------------------------------------- */
@@ -297,6 +306,7 @@ static void oidc_on_discovery_for_url(struct sign_in *s, int status, const char 
     }
     o = nm_alloc(sizeof *o);
     o->until = srv_now(c) + OPEN_FOR;
+    o->method = nm_strdup(s->m->name);
     o->redirect = nm_strdup(in->redirect_uri);
     o->state = text_new_random(c, "st_", 20);
     o->verifier = s->m->config->oidc_enable_pkce ? text_new_random(c, "", 43) : NULL;
@@ -319,7 +329,7 @@ static void oidc_get_auth_url(struct srv_call *c)
 
     if (!m)
         srv_fail(c, &e);
-    else if (o && o->until > srv_now(c)) /* the client repeats its request */
+    else if (auth_url_is_valid(o, m, srv_now(c))) /* the client repeats its request */
         oidc_reply_auth_url(c, o);
     else
         oidc_fetch_discovery(sign_in_new(c, m), oidc_on_discovery_for_url);
@@ -622,12 +632,35 @@ static void oidc_on_assertion(struct sign_in *s, const char *assertion,
         oidc_fetch_tokens(s);
 }
 
+/* Returns an error message if the code can be from another provider (RFC 9207), which
+ * this provider must not learn. Returns NULL otherwise. */
+static const char *oidc_check_response_issuer(const struct sign_in *login)
+{
+    const struct nm_acl_oidc_complete_auth_request *request = login->c->req;
+    const struct nm_value *is_sent =
+        nm_value_get(login->provider, "authorization_response_iss_parameter_supported");
+
+    if (nm_streq(request->iss, login->m->config->oidc_discovery_url))
+        return NULL;
+    if (!nm_empty(request->iss))
+        return "the parameter \"iss\" names another provider than OIDCDiscoveryURL";
+    if (is_sent && is_sent->type == NM_BOOL && is_sent->b)
+        return "the provider's parameter \"iss\" is missing: pass it as Iss, or upgrade "
+               "the program that logs in";
+    return NULL;
+}
+
 static void oidc_on_discovery_for_code(struct sign_in *s, int status, const char *body,
                                        const struct nm_value *answer)
 {
+    const char *reason;
+
     if (!oidc_set_provider(s, status, body, answer))
         return;
-    if (s->m->config->oidc_client_assertion)
+    reason = oidc_check_response_issuer(s);
+    if (reason)
+        sign_in_fail(s, 400, reason);
+    else if (s->m->config->oidc_client_assertion)
         oidc_assertion_make(s, oidc_on_assertion);
     else
         oidc_fetch_tokens(s);
@@ -654,7 +687,7 @@ static void oidc_complete_auth(struct srv_call *c)
     if (nm_empty(m->config->oidc_discovery_url))
         /* without a discovery URL, this call fails the login with the right error */
         oidc_fetch_discovery(s, oidc_on_discovery_for_code);
-    else if (!s->opened || s->opened->until < srv_now(c))
+    else if (!auth_url_is_valid(s->opened, m, srv_now(c)))
         sign_in_fail(s, 500, "no OIDC request found for client nonce");
     else if (strcmp(in->state, s->opened->state) != 0)
         sign_in_fail(

@@ -218,6 +218,7 @@ F(nm_acl_oidc_complete_auth_request, STRING, client_nonce, "ClientNonce", NULL, 
 F(nm_acl_oidc_complete_auth_request, STRING, state, "State", NULL, 0, "")
 F(nm_acl_oidc_complete_auth_request, STRING, code, "Code", NULL, 0, "")
 F(nm_acl_oidc_complete_auth_request, STRING, redirect_uri, "RedirectURI", NULL, 0, "")
+F(nm_acl_oidc_complete_auth_request, STRING, iss, "Iss", NULL, 0, "")
 E(nm_acl_oidc_complete_auth_request, opt, nm_write_options)
 END(nm_acl_oidc_complete_auth_request)
 

@@ -53,6 +53,7 @@ class Provider:
         self.change = {}  # replaces claims of the next tokens
         self.port, = free_ports(1)
         self.url = f'http://127.0.0.1:{self.port}'
+        self.response = {'iss': self.url}  # further parameters of the redirection (RFC 9207)
         provider = self
 
         class Handler(http.server.BaseHTTPRequestHandler):
@@ -100,7 +101,7 @@ class Provider:
             status, value = 200, {'issuer': self.url, 'authorization_endpoint': f'{self.url}/auth', 'token_endpoint': f'{self.url}/token',
                                   'jwks_uri': f'{self.url}/keys', 'userinfo_endpoint': f'{self.url}/info',
                                   'id_token_signing_alg_values_supported': ['RS256'], 'response_types_supported': ['code'],
-                                  'subject_types_supported': ['public']}
+                                  'subject_types_supported': ['public'], 'authorization_response_iss_parameter_supported': True}
         elif url.path == '/keys':
             status, value = 200, {'keys': [self.key.public_jwk()]}
         elif url.path == '/token':
@@ -111,7 +112,7 @@ class Provider:
             code = secrets.token_hex(8)
             self.codes[code] = form
             h.send_response(302)
-            h.send_header('Location', f'{form["redirect_uri"]}?{urllib.parse.urlencode({"code": code, "state": form["state"]})}')
+            h.send_header('Location', f'{form["redirect_uri"]}?{urllib.parse.urlencode({"code": code, "state": form["state"], **self.response})}')
             h.end_headers()
             return
         data = json.dumps(value).encode()

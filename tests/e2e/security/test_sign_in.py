@@ -95,6 +95,22 @@ def test_wrong_tokens_are_refused():
     w.agent.stop()
 
 
+def test_code_stays_with_its_provider():
+    """A provider gets no code of another issuer, and none of a login that began with another method."""
+    world, provider = World(), Provider()
+    for name in 'sso', 'other':
+        world.provider_create(name, provider)
+    for provider.response, error in ({'iss': 'http://another'}, 'another provider'), ({}, 'is missing'):
+        assert error in world.login('sso', code=1)
+    begin = {'AuthMethodName': 'other', 'ClientNonce': 'n', 'RedirectURI': 'http://localhost:4649/oidc/callback'}
+    state = world.agent.put('/v1/acl/oidc/auth-url', begin)['AuthURL'].partition('&state=')[2]
+    with pytest.raises(Failure, match='no OIDC request found'):
+        world.agent.put('/v1/acl/oidc/complete-auth', {**begin, 'AuthMethodName': 'sso', 'State': state, 'Code': 'c', 'Iss': provider.url})
+    assert '/token' not in [path for path, _, _ in provider.requests]
+    provider.close()
+    world.agent.stop()
+
+
 def test_single_group_without_list():
     """A claim with one value counts as a list with this value."""
     w, p = World(), Provider()

@@ -64,7 +64,7 @@ export async function completeProviderLogin(query) {
   const { start, back: asked } = JSON.parse(sessionStorage.getItem(PENDING_LOGIN_KEY));
   sessionStorage.removeItem(PENDING_LOGIN_KEY);
   if (!query.get('code')) throw new Error(`The provider refused: ${query.get('error_description') || query.get('error')}`);
-  const token = await callLogin('/v1/acl/oidc/complete-auth', { ...start, State: query.get('state'), Code: query.get('code') });
+  const token = await callLogin('/v1/acl/oidc/complete-auth', { ...start, State: query.get('state'), Code: query.get('code'), Iss: query.get('iss') || '' });
   session.token = token.SecretID;
   showToast(`Logged in as ${token.Name}`);
   return asked;
