@@ -256,6 +256,7 @@ int agent_start_server(struct agent *ag, struct nm_error *e)
         .introduction =
             introduction_get_enforcement(s->client_introduction, ag->flags.dev),
         .verify_node_names = ag->cfg->tls->verify_server_hostname,
+        .csi_controller_node_pools = s->csi_controller_node_pools,
         .keep = server_make_keep_options(s),
         .scheduler = scheduler_make_default(s, ag->arena),
         .autopilot = autopilot_make_default(ag->cfg->autopilot, ag->arena),

@@ -122,6 +122,8 @@ struct server_options {
     enum server_introduction introduction;
     /* true: a node needs the certificate of a client or a server of this region */
     bool verify_node_names;
+    /* pools whose nodes can be CSI controllers without a job; must outlive the server */
+    nomad_strings csi_controller_node_pools;
     struct server_retention keep;
     /* Initial configuration of a new cluster. Both objects must outlive the server
      * [defaults of fsm]. */

@@ -353,6 +353,34 @@ static void node_set_defaults(struct srv_call *c, struct nm_node *n)
     n->computed_class = sched_computed_class(n, c->a);
 }
 
+/* Removes the CSI controllers that neither an allocation nor the operator confirms. */
+static void node_filter_controllers(struct srv_call *call, struct nm_node *node)
+{
+    nm_dict *controllers = &node->csi_controller_plugins;
+    const char *ignored = NULL;
+    uint32_t count = 0;
+
+    if (csi_node_is_trusted(call->s, node))
+        return;
+    for (uint32_t i = 0; i < controllers->n; i++) {
+        if (!store_csi_plugin(srv_store(call), controllers->k[i]) ||
+            !fsm_node_has_csi_controller(srv_store(call), node->id, controllers->k[i],
+                                         false)) {
+            ignored = controllers->k[i];
+            continue;
+        }
+        controllers->k[count] = controllers->k[i];
+        controllers->v[count++] = controllers->v[i];
+    }
+    controllers->n = count;
+    if (ignored)
+        log_warn("server",
+                 "ignoring a storage controller without a job, because its node pool "
+                 "is not in server.csi_controller_node_pools",
+                 "plugin", ignored, "node_id", node->id, "node_pool", node->node_pool,
+                 NULL);
+}
+
 /* Returns the machine ID to store for a node. The ID does not change while an older
  * server would ignore it, because the states of the servers would differ. */
 static const char *node_choose_machine_id(struct srv_call *c, const char *node_id,
@@ -383,6 +411,7 @@ static void node_register(struct srv_call *c)
     n = NM_COPY(c->a, nm_node, in->node);
     node_reset_server_members(n);
     node_set_defaults(c, n);
+    node_filter_controllers(c, n);
     n->machine_id = node_choose_machine_id(c, n->id, n->machine_id);
     if (st->sign) {
         const char *key = keyring_active_id(server_keyring(c->s));

@@ -547,7 +547,11 @@ static int csi_volume_validate(struct work *w, struct nm_csi_volume *v,
         return nm_fail(e, NM_EVALIDATION, "no healthy controllers for CSI plugin: %s",
                        v->plugin_id);
     if (w->create && !p->controller_required)
-        return nm_fail(e, NM_EVALIDATION, "plugin has no controller");
+        return nm_fail(e, NM_EVALIDATION, "plugin has no controller%s",
+                       fsm_csi_plugin_has_jobs(p)
+                           ? ""
+                           : ": without a job, its node pool must be in "
+                             "server.csi_controller_node_pools");
     if (w->create && !CSI_PLUGIN_SUPPORTS(p, create_delete))
         return nm_fail(e, NM_EVALIDATION, "plugin does not support creating volumes");
     v->provider = nm_arena_str(w->c->a, p->provider);

@@ -625,6 +625,8 @@ F(nm_agent_server, STRING, start_timeout, "StartTimeout", "start_timeout", 0,
   "Maximum time for the start of the server.")
 F(nm_agent_server, STRING, upgrade_version, "UpgradeVersion", "upgrade_version", 0,
   "Version of this server for upgrades by autopilot, for example \"1.2.0\".")
+F(nm_agent_server, STRINGS, csi_controller_node_pools, "CSIControllerNodePools", "csi_controller_node_pools", RPC_ONLY,
+  "Node pools whose nodes can be storage controllers without a job, if access control is enabled.")
 END(nm_agent_server)
 
 OBJECT(nm_agent_reserved, "AgentResources", 0)

@@ -29,6 +29,9 @@ void csi_ask_controller(struct server *s, const char *plugin, enum rpc_method_id
                         void *req, bool alone, csi_response_cb *cb, void *arg);
 void csi_ask_node(struct server *s, const char *node_id, enum rpc_method_id id,
                   const void *req, csi_response_cb *cb, void *arg);
+/* Returns true if the operator trusts the node's report of a controller that no
+ * allocation confirms. */
+bool csi_node_is_trusted(struct server *server, const struct nm_node *node);
 /* Returns true if the plugin's controllers have a capability. `flag` is the offset of a
  * flag in nm_csi_controller_info. */
 bool csi_plugin_supports(const struct nm_csi_plugin *p, size_t flag);

@@ -7,6 +7,7 @@
 #include "server/storage/csi.h"
 #include "server/internal.h"
 #include "rpc/rpc.h"
+#include "base/text/strings.h"
 
 #define ANSWER_WAIT (5 * NM_MINUTE)
 
@@ -33,6 +34,15 @@ bool csi_plugin_supports(const struct nm_csi_plugin *p, size_t flag)
 
     return i && i->controller_info &&
            *(const bool *)((const char *)i->controller_info + flag);
+}
+
+bool csi_node_is_trusted(struct server *server, const struct nm_node *node)
+{
+    const struct server_options *options = server_get_options(server);
+
+    /* Without access control, the node could submit a job for the controller. */
+    return !options->acl_enabled ||
+           nm_strings_has(&options->csi_controller_node_pools, node->node_pool);
 }
 
 /* ---- errors ------------------------------------------------------------------------ */
@@ -186,14 +196,15 @@ static bool csi_request_has_secrets(const struct csi_request *q)
 }
 
 /* Returns true if the node can receive the request. Any node can report a controller, and
- * only an allocation confirms the report. Plugins of the agent have no job: they receive
- * requests, but none with secrets, and this function removes the mount flags. */
-static bool csi_request_check_node(struct csi_request *q, const char *node_id,
+ * only an allocation confirms the report. Plugins of the agent have no job: on trusted
+ * nodes they receive requests, but none with secrets, and this function removes the mount
+ * flags. */
+static bool csi_request_check_node(struct csi_request *q, const struct nm_node *node,
                                    const struct nm_csi_plugin *plugin)
 {
-    if (fsm_node_has_csi_controller(server_store(q->s), node_id, plugin->id, true))
+    if (fsm_node_has_csi_controller(server_store(q->s), node->id, plugin->id, true))
         return true;
-    if (fsm_csi_plugin_has_jobs(plugin))
+    if (fsm_csi_plugin_has_jobs(plugin) || !csi_node_is_trusted(q->s, node))
         return false;
     if (!csi_request_has_secrets(q)) {
         object_remove_mount_flags(rpc_method(q->id)->req, q->req);
@@ -225,7 +236,7 @@ static const char *csi_request_choose_controller(struct csi_request *q)
         const struct nm_node *n = store_node(server_store(q->s), id);
 
         if (i->healthy && n && nm_streq(n->status, "ready") &&
-            csi_request_check_node(q, id, p))
+            csi_request_check_node(q, n, p))
             return id;
     }
     if (!q->e.code)

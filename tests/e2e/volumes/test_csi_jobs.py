@@ -291,7 +291,8 @@ def test_storage_plugin_of_agent(user):
     (agent.dir / 'srv').mkdir()
     shutil.chown(agent.dir / 'srv', user)
     agent.install_plugin('storage-template')
-    agent.config.write_text(f'plugin "template" {{\n  config {{\n    path = "{agent.dir}/srv"\n  }}\n}}\n')
+    agent.config.write_text(f'plugin "template" {{\n  config {{\n    path = "{agent.dir}/srv"\n  }}\n}}\n'
+                            'server {\n  csi_controller_node_pools = ["default"]\n}\n')
     agent.start()
     agent.until(lambda: agent.get('/v1/plugin/csi/template')['NodesHealthy'] == 1, 'a healthy storage plugin')
     volume = (VOLUME % {'id': 'one', 'more': ''}).replace('"folders"', '"template"')

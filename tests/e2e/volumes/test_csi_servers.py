@@ -16,7 +16,7 @@ ABLE = {f'Supports{x}': True for x in ('CreateDelete', 'AttachDetach', 'ListVolu
 
 
 def server_start():
-    return Agent(jobs=False, config='server {\n heartbeat_grace = "10m"\n}').start(node=False)
+    return Agent(jobs=False, config='server {\n heartbeat_grace = "10m"\n csi_controller_node_pools = ["default"]\n}').start(node=False)
 
 
 def node_register(server, name, **more):

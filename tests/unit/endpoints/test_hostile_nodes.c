@@ -256,6 +256,11 @@ static void node_cannot_add_a_controller(void **state)
     assert_false(controller_forge(*state, true)->controller_required);
 }
 
+static void controller_without_job_needs_a_listed_pool(void **state)
+{
+    assert_null(controller_forge(*state, true));
+}
+
 static void controller_count_flags(struct rpc_call *call, void *arg)
 {
     const struct nm_client_csi_controller_create_volume_request *req = call->req;
@@ -271,6 +276,7 @@ static void controller_without_job_gets_no_mount_flags(void **state)
 
     rpc_handle(w->rpc, RPC_client_csi_controller_create_volume, controller_count_flags,
                &count);
+    world_trust_default_pool(w);
     controller_forge(w, true);
     SEND(w, RPC_csi_volume_create, MANAGEMENT_TOKEN,
          "{'Volumes':[{'ID':'db','PluginID':'disks','RequestedCapabilities':[{" MODES
@@ -655,6 +661,7 @@ int main(void)
         HOSTILE_TEST(node_cannot_falsify_a_controller),
         HOSTILE_TEST(node_cannot_add_a_controller),
         HOSTILE_TEST(controller_without_job_gets_no_mount_flags),
+        HOSTILE_TEST(controller_without_job_needs_a_listed_pool),
         HOSTILE_TEST(job_cannot_weaken_mount_options),
         HOSTILE_TEST(rights_for_host_volumes_include_the_index),
         HOSTILE_TEST(services_of_other_nodes_stay),

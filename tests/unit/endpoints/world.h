@@ -353,6 +353,15 @@ static inline int world_new_with_acl(void **state)
     return world_make(state, true);
 }
 
+/* Lets the nodes be CSI controllers without a job. */
+static inline void world_trust_default_pool(struct world *world)
+{
+    static const char *pool = "default";
+    struct server_options *options = (void *)(uintptr_t)server_get_options(world->s);
+
+    options->csi_controller_node_pools = (nomad_strings){ 1, &pool };
+}
+
 static inline int world_free(void **state)
 {
     struct world *w = *state;

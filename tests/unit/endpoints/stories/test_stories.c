@@ -580,6 +580,7 @@ static void file_play(void **state)
 
     assert_non_null(file);
     world_new_with_acl(&world);
+    world_trust_default_pool(world);
     story_init(&story, world);
     for (size_t i = 0; i < NM_COUNT(storage_methods); i++)
         rpc_handle(story.world->rpc, storage_methods[i], client_on_storage_request,
