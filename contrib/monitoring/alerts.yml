@@ -33,6 +33,13 @@ groups:
         annotations:
           summary: A server is not well
           description: '"nomad operator autopilot health" says which.'
+      - alert: NomadClocksDiffer
+        expr: max by (job) (nomad_nomad_autopilot_clock_offset_seconds) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The clocks of the servers differ by {{ $value }} s
+          description: '"nomad operator autopilot health" names the servers.'
       - alert: NomadCommitSlow
         expr: rate(nomad_raft_commitTime_sum[5m]) / rate(nomad_raft_commitTime_count[5m]) > 500
         for: 5m
@@ -53,6 +60,22 @@ groups:
         annotations:
           summary: '{{ $value }} evaluations wait for the scheduler'
           description: '"nomad eval list" shows them; a job that is registered in a loop is a usual reason.'
+
+  - name: nomad-certificates
+    rules:
+      # If your certificates are valid for less than two months, lower this limit.
+      - alert: NomadCertificateExpires
+        expr: nomad_agent_tls_cert_expiration_seconds < 14 * 86400
+        labels: {severity: critical}
+        annotations:
+          summary: The certificate of {{ $labels.instance }} expires soon, or has expired
+          description: See "Certificates have expired" on the page "Disasters" of the guide.
+      - alert: NomadAuthorityExpires
+        expr: min by (job) (nomad_agent_tls_ca_expiration_seconds) < 90 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: A certificate authority expires within 90 days, or has expired
+          description: See "Replace the certificate authority" on the page "Disasters" of the guide.
 
   - name: nomad-nodes
     rules:

@@ -71,3 +71,35 @@ tests:
               summary: The task www of web ends again and again
               description: '"nomad alloc logs -stderr -job web" shows its last words.'
       - {eval_time: 16m, alertname: NomadPluginRestarts}
+
+  - name: certificates expire, and clocks differ
+    interval: 30s
+    input_series:
+      - {series: 'nomad_agent_tls_cert_expiration_seconds{job="nomad", instance="a"}', values: '1209900-30x30'}
+      - {series: 'nomad_agent_tls_ca_expiration_seconds{job="nomad", instance="a"}', values: '7776300-30x30'}
+      - {series: 'nomad_nomad_autopilot_clock_offset_seconds{job="nomad", instance="a"}', values: '0x12 25x20'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: NomadCertificateExpires}
+      - {eval_time: 4m, alertname: NomadAuthorityExpires}
+      - {eval_time: 6m, alertname: NomadClocksDiffer}
+      - eval_time: 7m
+        alertname: NomadCertificateExpires
+        exp_alerts:
+          - exp_labels: {severity: critical, job: nomad, instance: a}
+            exp_annotations:
+              summary: The certificate of a expires soon, or has expired
+              description: See "Certificates have expired" on the page "Disasters" of the guide.
+      - eval_time: 7m
+        alertname: NomadAuthorityExpires
+        exp_alerts:
+          - exp_labels: {severity: warning, job: nomad}
+            exp_annotations:
+              summary: A certificate authority expires within 90 days, or has expired
+              description: See "Replace the certificate authority" on the page "Disasters" of the guide.
+      - eval_time: 14m
+        alertname: NomadClocksDiffer
+        exp_alerts:
+          - exp_labels: {severity: warning, job: nomad}
+            exp_annotations:
+              summary: The clocks of the servers differ by 25 s
+              description: '"nomad operator autopilot health" names the servers.'

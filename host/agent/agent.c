@@ -146,7 +146,7 @@ static int agent_configure(struct agent *ag, struct nm_error *e)
     if (r < 0)
         return r;
     ag->written_config = NM_COPY(ag->arena, nm_agent_config, cfg);
-    ag->cfg = cfg;
+    ag->cfg = ag->start_config = cfg;
     cfg->version = NM_NEW(ag->arena, nm_agent_version);
     cfg->version->version = NM_COMPAT_VERSION;
     cfg->version->revision = NM_VERSION;
@@ -545,6 +545,7 @@ static void agent_free(struct agent *ag)
     agent_remove_temporary_dir(ag);
     nm_closep(&ag->lock_fd);
     nm_log_close();
+    nm_arena_unref(ag->reload_arena);
     nm_arena_unref(ag->arena);
 }
 

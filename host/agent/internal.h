@@ -164,7 +164,10 @@ struct schedulers {
 struct agent {
     struct nm_arena *arena; /* memory of the configuration */
     struct agent_flags flags;
-    const struct nm_agent_config *cfg; /* immutable; a reload replaces it */
+    /* Immutable. A reload replaces it, and frees the values of the previous reload. */
+    const struct nm_agent_config *cfg;
+    const struct nm_agent_config *start_config; /* `cfg` before the first reload */
+    struct nm_arena *reload_arena;              /* memory of the last reload, or NULL */
     const struct nm_agent_config
         *written_config; /* the configuration as it was written */
     struct agent_settings set;
@@ -183,9 +186,10 @@ struct agent {
     struct http_server *http;
     /* renewals of the tokens of keyring blocks (external_keys.c) */
     struct token_renewal *renewals;
-    struct audit *audit;            /* log of all requests, or NULL (audit/audit.h) */
+    struct audit *audit; /* log of all requests, or NULL (audit/audit.h) */
     struct responder *dns;
-    struct net_tls *tls; /* NULL: without TLS */
+    struct net_tls *tls;           /* NULL: without TLS */
+    struct cert_expiry tls_expiry; /* of the certificates that `tls` has loaded */
     struct metrics *metrics;
     struct announcing *announcing; /* registration of the agent in Consul, or NULL */
     struct server_discovery

@@ -581,7 +581,7 @@ int agent_start_client(struct agent *ag, struct nm_error *e)
                 ? c->common_plugin_dir
                 : nm_arena_printf(ag->arena, "%s/common_plugins", ag->set.data_dir),
         .artifact = client_get_artifact_limits(c->artifact),
-        .metrics = metrics_get_client_options(ag->cfg->telemetry),
+        .metrics = metrics_get_client_options(ag->start_config->telemetry),
         .no_exec = c->disable_remote_exec,
         .no_services = !c->nomad_service_discovery,
         .reservable_cores = c->reservable_cores,

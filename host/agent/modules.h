@@ -55,6 +55,7 @@ void tls_files_apply_to_rpc(struct agent *ag);
 /* Renewal of certificates by the cluster (cert_renew.c). */
 void renew_register(struct agent *ag); /* for servers, which sign the certificates */
 void renew_start(struct agent *ag);
+void renew_check(struct agent *ag); /* renews the certificate now if that is due */
 void renew_stop(struct agent *ag);
 /* The certificate from a store of secrets (tls.cert_from), and warnings before any
  * certificate of this agent expires (cert_store.c). cert_store_settle() sets cert_file
@@ -79,8 +80,8 @@ int secret_read_once(const struct plugin_settings *settings, size_t settings_n,
 /* Returns the dates of a certificate as Unix times in seconds. */
 int certificate_get_dates(const char *path, int64_t *not_before, int64_t *not_after);
 /* Returns the path of the renewed certificate with its key, if it is valid and expires
- * later than the configured one; or NULL. */
-const char *renew_file(const struct agent *ag, const struct nm_agent_tls *t);
+ * later than the configured one; or NULL. The caller frees the path. */
+char *renew_file(const struct agent *ag, const struct nm_agent_tls *t);
 /* Periodic snapshots (backup.c). backup_plugin() returns the name of the plugin for a
  * storage block. */
 void backup_start(struct agent *ag);

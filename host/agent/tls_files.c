@@ -4,7 +4,10 @@
  * connections keep their certificate, but a client reconnects to its server if the new
  * certificate has another machine ID. */
 #include "agent/modules.h"
+#include "base/clock.h"
 #include "net/net.h"
+
+#define PEM_MAX (1u << 20)
 
 static const char *tls_find_missing_key(const struct nm_agent_tls *t)
 {
@@ -42,10 +45,34 @@ int tls_files_read(const struct nm_agent_tls *t, struct net_tls **ret, struct nm
     return net_tls_new(&o, ret, e) < 0 ? nm_error_prepend(e, "tls") : 0;
 }
 
+static struct cert_expiry file_read_expiry(const char *path, const char *ca_path)
+{
+    _cleanup_(nm_buf_done) struct nm_buf pem = { 0 }, ca = { 0 };
+    struct cert_expiry expiry = { 0 };
+
+    if (!nm_empty(ca_path))
+        agent_io.read_file(NULL, ca_path, PEM_MAX, &ca);
+    if (!nm_empty(path) && agent_io.read_file(NULL, path, PEM_MAX, &pem) == 0)
+        expiry = cert_get_expiry(&pem, &ca, nm_now_ns() / NM_SECOND);
+    nm_wipe(pem.p, pem.n); /* The file can also contain the key. */
+    return expiry;
+}
+
+/* Counts the issuer as an authority, because the next certificate will depend on it. */
+static struct cert_expiry tls_files_read_expiry(const struct nm_agent_tls *files)
+{
+    struct cert_expiry expiry = file_read_expiry(files->cert_file, files->ca_file);
+    struct cert_period issuer = file_read_expiry(files->issuer_file, NULL).own;
+
+    if (issuer.not_after && issuer.not_after < expiry.authority.not_after)
+        expiry.authority = issuer;
+    return expiry;
+}
+
 int tls_files_load(struct agent *ag, const struct nm_agent_tls *t, struct nm_error *e)
 {
     struct nm_agent_tls use = *t;
-    const char *renewed = renew_file(ag, t);
+    _cleanup_free_ char *renewed = renew_file(ag, t);
     struct nm_error err = { 0 };
     struct net_tls *tls;
     int r;
@@ -69,6 +96,7 @@ int tls_files_load(struct agent *ag, const struct nm_agent_tls *t, struct nm_err
     }
     net_tls_free(ag->tls);
     ag->tls = tls;
+    ag->tls_expiry = tls_files_read_expiry(&use);
     if (ag->http && t->http)
         http_set_tls(ag->http, tls);
     tls_files_apply_to_rpc(ag);
@@ -78,14 +106,12 @@ int tls_files_load(struct agent *ag, const struct nm_agent_tls *t, struct nm_err
 void tls_files_apply_to_rpc(struct agent *ag)
 {
     const struct nm_agent_tls *t = ag->cfg->tls;
+    _cleanup_free_ char *name = nm_asprintf("server.%s.nomad", ag->set.region);
 
     if (!t->rpc)
         return;
     rpc_set_tls(ag->rpc, ag->tls, !t->rpc_upgrade_mode);
     if (ag->client_caller)
-        rpc_caller_set_tls(
-            ag->client_caller, ag->tls,
-            t->verify_server_hostname
-                ? nm_arena_printf(ag->arena, "server.%s.nomad", ag->set.region)
-                : "");
+        rpc_caller_set_tls(ag->client_caller, ag->tls,
+                           t->verify_server_hostname ? name : "");
 }

@@ -30,6 +30,7 @@ struct methods {
     struct locks *locks;          /* owned by rpc_variables.c */
     struct keywatch *keywatch;    /* owned by rpc_keyring.c */
     struct store_watch bans;      /* owned by machine.c */
+    struct clocks *clocks;        /* owned by clocks.c */
     struct access *access;        /* owned by access.c */
     struct nm_list snapshots;     /* snapshots in progress (rpc_snapshot.c) */
     struct nm_list uploads;       /* archives that are being received (rpc_restore.c) */

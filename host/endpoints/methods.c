@@ -10,6 +10,7 @@
  * If the caller disconnects, a blocking read ends. A write that was proposed continues,
  * and its answer is dropped. */
 #include "base/logging/log.h"
+#include "endpoints/operator/health.h"
 #include "endpoints/access/admit.h"
 #include "endpoints/job/rollout.h"
 #include "endpoints/list_budget.h"
@@ -625,6 +626,7 @@ static void methods_free(struct server *s)
     rpc_acl_sign_in_free(s);
     rpc_acl_oidc_free(s);
     machine_free(s);
+    clocks_free(s);
     access_free(s);
     rpc_keyring_free(s);
     query_free(s);

@@ -9,6 +9,8 @@
 #include <openssl/x509v3.h>
 
 #define SERIAL_BITS 128
+/* A backdated certificate can begin so many seconds before its new authority. */
+#define BACKDATED_MAX 3600
 
 static void ossl_freep(void *pp)
 {
@@ -73,6 +75,28 @@ static EVP_PKEY *cert_read_private_key(const struct nm_buf *pem, struct nm_error
             "it with 'openssl pkey' first");
     }
     return k;
+}
+
+/* Returns the authority in `pem` that belongs to `key`. The text has several authorities
+ * while one of them replaces another. */
+static X509 *cert_find_authority(const struct nm_buf *pem, EVP_PKEY *key,
+                                 struct nm_error *error)
+{
+    _cleanup_(x509_freep) X509 *first = cert_read_pem(pem, "the CA file", error);
+    _cleanup_(bio_freep) BIO *text = BIO_new_mem_buf(pem->p, (int)pem->n);
+    X509 *authority;
+
+    if (!first)
+        return NULL;
+    while ((authority = PEM_read_bio_X509(text, NULL, NULL, NULL)) &&
+           X509_check_private_key(authority, key) != 1)
+        X509_free(authority);
+    ERR_clear_error();
+    if (!authority)
+        nm_fail(error, -EINVAL,
+                "the CA key does not belong to the CA certificate: use the pair "
+                "that 'tls ca create' wrote");
+    return authority;
 }
 
 /* Reads an elliptic-curve public key, the type that cert_make_key() creates. */
@@ -293,14 +317,14 @@ int cert_make_issuer(const struct cert_subject *subject, const struct nm_buf *ca
                      const struct nm_buf *ca_key, int64_t seconds, int64_t now,
                      struct nm_buf *cert, struct nm_buf *key, struct nm_error *reterr)
 {
-    _cleanup_(x509_freep) X509 *ca = cert_read_pem(ca_pem, "the CA file", reterr),
-                               *x = NULL;
-    _cleanup_(key_freep) EVP_PKEY *signer =
-                                      ca ? cert_read_private_key(ca_key, reterr) : NULL,
-                                  *k = NULL;
+    _cleanup_(key_freep) EVP_PKEY *signer = cert_read_private_key(ca_key, reterr);
+    _cleanup_(x509_freep) X509 *ca =
+        signer ? cert_find_authority(ca_pem, signer, reterr) : NULL;
+    _cleanup_(key_freep) EVP_PKEY *k = NULL;
+    _cleanup_(x509_freep) X509 *x = NULL;
     _cleanup_(ossl_freep) char *serial = NULL;
 
-    if (!signer)
+    if (!ca)
         return -EINVAL;
     k = EVP_EC_gen("P-256");
     x = k ? cert_new_x509(k, seconds, now, &serial) : NULL;
@@ -357,6 +381,13 @@ static int cert_add_alt_names(X509 *x, const struct cert_leaf *w, struct nm_erro
                : cert_fail(e, "error generating certificate");
 }
 
+static int64_t cert_time_to_unix(const ASN1_TIME *t)
+{
+    struct tm tm;
+
+    return ASN1_TIME_to_tm(t, &tm) ? (int64_t)timegm(&tm) : -1;
+}
+
 /* Checks that an agent which trusts the authority accepts the new certificate. An
  * authority may restrict the names for which it signs. */
 static int cert_verify_new(X509 *x, X509 *ca, const char *name, int64_t now,
@@ -364,8 +395,11 @@ static int cert_verify_new(X509 *x, X509 *ca, const char *name, int64_t now,
 {
     X509_STORE *store = X509_STORE_new();
     X509_STORE_CTX *c = X509_STORE_CTX_new();
+    int64_t authority_start = cert_time_to_unix(X509_get0_notBefore(ca));
     int r = 0;
 
+    if (authority_start > now && authority_start - now <= BACKDATED_MAX)
+        now = authority_start;
     if (!store || !c || !X509_STORE_add_cert(store, ca) ||
         !X509_STORE_CTX_init(c, store, x, NULL)) {
         r = cert_fail(e, "cannot check the certificate");
@@ -389,22 +423,16 @@ int cert_make(const struct cert_leaf *what, const struct nm_buf *ca_pem,
               const struct nm_buf *ca_key, int64_t seconds, int64_t now,
               struct nm_buf *cert, struct nm_buf *key, struct nm_error *reterr)
 {
-    _cleanup_(x509_freep) X509 *ca = cert_read_pem(ca_pem, "the CA file", reterr),
-                               *x = NULL;
-    _cleanup_(key_freep) EVP_PKEY *signer =
-                                      ca ? cert_read_private_key(ca_key, reterr) : NULL,
-                                  *k = NULL;
+    _cleanup_(key_freep) EVP_PKEY *signer = cert_read_private_key(ca_key, reterr);
+    _cleanup_(x509_freep) X509 *ca =
+        signer ? cert_find_authority(ca_pem, signer, reterr) : NULL;
+    _cleanup_(key_freep) EVP_PKEY *k = NULL;
+    _cleanup_(x509_freep) X509 *x = NULL;
     _cleanup_(ossl_freep) char *serial = NULL;
     int r;
 
-    if (!signer)
+    if (!ca)
         return -EINVAL;
-    if (X509_check_private_key(ca, signer) != 1) {
-        ERR_clear_error();
-        return nm_fail(reterr, -EINVAL,
-                       "the CA key does not belong to the CA certificate: use the pair "
-                       "that 'tls ca create' wrote");
-    }
     k = what->public_key ? cert_read_public_key(what->public_key, reterr)
                          : EVP_EC_gen("P-256");
     if (what->public_key && !k)
@@ -564,13 +592,6 @@ static void cert_read_alt_names(X509 *x, struct nm_arena *a, struct cert_info *r
     ret->dns = cert_move_text(&dns, a);
     ret->ips = cert_move_text(&ips, a);
     ret->permitted = cert_move_text(&permitted, a);
-}
-
-static int64_t cert_time_to_unix(const ASN1_TIME *t)
-{
-    struct tm tm;
-
-    return ASN1_TIME_to_tm(t, &tm) ? (int64_t)timegm(&tm) : -1;
 }
 
 int cert_read(const struct nm_buf *pem, struct nm_arena *a, struct cert_info *ret,

@@ -88,6 +88,7 @@ struct cert_request {
     struct nm_buf cert;  /* the old certificate, followed by its chain */
     struct nm_buf key;   /* public half of the new key, PEM */
     struct nm_buf proof; /* signature of `key` by the old private key */
+    bool accept_expired; /* set by the issuer, only for its own certificate */
 };
 void cert_request_done(struct cert_request *a);
 /* Creates a request for renewal and a new private key (*key). `old` and `old_key` hold
@@ -101,13 +102,28 @@ int cert_request_new(const struct nm_buf *old, const struct nm_buf *old_key,
 int cert_renew(const struct cert_request *ask, const struct nm_buf *ca,
                const struct nm_buf *issuer, const struct nm_buf *issuer_key, int64_t now,
                struct nm_buf *cert, struct nm_error *reterr);
-/* Returns 0 if the certificate was issued by `ca` and is valid at `now`, else -EACCES. */
+/* Returns 0 if the certificate was issued by an authority in `ca` and is valid at `now`,
+ * else -EACCES. */
 int cert_check(const struct nm_buf *pem, const struct nm_buf *ca, int64_t now,
                struct nm_error *reterr);
 
 /* Returns 0 if the certificate in cert_file was issued by an authority in ca_file, else
  * -EACCES. Ignores the certificate's validity period. */
 int cert_is_trusted(const char *cert_file, const char *ca_file, struct nm_error *reterr);
+
+/* A validity period in Unix seconds. Both members are 0 if there is no certificate. */
+struct cert_period {
+    int64_t not_before, not_after;
+};
+struct cert_expiry {
+    struct cert_period own;
+    struct cert_period authority; /* the authority of the chain that expires first */
+};
+/* Returns the periods of the first certificate in `pem` and of its chain, also if they
+ * are over. The chain consists of certificates in `pem` and in `ca`, which can be empty.
+ * Authorities outside the chain are ignored. */
+struct cert_expiry cert_get_expiry(const struct nm_buf *pem, const struct nm_buf *ca,
+                                   int64_t now);
 
 /* Computes SHA-256 of a certificate's public key, which HTTP clients use for pinning (RFC
  * 7469, 2.4). */

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Renews TLS certificates. cert.h describes how the requester proves that it may renew a
- * certificate. */
+/* Checks the chains of TLS certificates, and renews certificates. cert.h describes how
+ * the requester proves that it may renew a certificate. */
 #include "net/cert.h"
 #include "net/holder.h"
 
@@ -138,36 +138,109 @@ static bool renew_verify_proof(X509 *old, const struct cert_request *a)
     return ok;
 }
 
-int cert_check(const struct nm_buf *pem, const struct nm_buf *ca_pem, int64_t now,
+/* A certificate, and the chain that OpenSSL has found for it. */
+struct chain {
+    STACK_OF(X509) * presented, *trusted;
+    X509_STORE *store;
+    X509_STORE_CTX *context;
+};
+
+static STACK_OF(X509) * chain_read_certs(const struct nm_buf *pem)
+{
+    STACK_OF(X509) *all = sk_X509_new_null();
+    BIO *text = renew_open_text(pem);
+    X509 *certificate;
+
+    while (text && (certificate = PEM_read_bio_X509(text, NULL, NULL, NULL)))
+        sk_X509_push(all, certificate);
+    BIO_free(text);
+    return all;
+}
+
+/* Prepares the verification of the first certificate in `pem`. Returns false if there is
+ * none. Call chain_done() in both cases. */
+static bool chain_init(struct chain *chain, const struct nm_buf *pem,
+                       const struct nm_buf *ca)
+{
+    *chain = (struct chain){ chain_read_certs(pem), chain_read_certs(ca),
+                             X509_STORE_new(), X509_STORE_CTX_new() };
+    if (!chain->store || !chain->context || sk_X509_num(chain->presented) < 1)
+        return false;
+    for (int i = 0; i < sk_X509_num(chain->trusted); i++)
+        X509_STORE_add_cert(chain->store, sk_X509_value(chain->trusted, i));
+    return X509_STORE_CTX_init(chain->context, chain->store,
+                               sk_X509_value(chain->presented, 0), chain->presented) == 1;
+}
+
+static void chain_done(struct chain *chain)
+{
+    X509_STORE_CTX_free(chain->context);
+    X509_STORE_free(chain->store);
+    sk_X509_pop_free(chain->presented, X509_free);
+    sk_X509_pop_free(chain->trusted, X509_free);
+    ERR_clear_error();
+}
+
+/* Tolerates the expiry of the certificate itself, but not that of an authority. */
+static int chain_accept_expired(int ok, X509_STORE_CTX *context)
+{
+    return ok || (X509_STORE_CTX_get_error(context) == X509_V_ERR_CERT_HAS_EXPIRED &&
+                  X509_STORE_CTX_get_error_depth(context) == 0);
+}
+
+static int chain_check(const struct nm_buf *pem, const struct nm_buf *ca, int64_t now,
+                       bool accept_expired, struct nm_error *reterr)
+{
+    _cleanup_(chain_done) struct chain chain = { 0 };
+
+    if (!chain_init(&chain, pem, ca))
+        return renew_fail(reterr, -EACCES, "the certificate cannot be read");
+    X509_STORE_CTX_set_time(chain.context, 0, now);
+    if (accept_expired)
+        X509_STORE_CTX_set_verify_cb(chain.context, chain_accept_expired);
+    if (X509_verify_cert(chain.context) == 1)
+        return 0;
+    return nm_fail(
+        reterr, -EACCES, "the certificate is not valid: %s",
+        X509_verify_cert_error_string(X509_STORE_CTX_get_error(chain.context)));
+}
+
+int cert_check(const struct nm_buf *pem, const struct nm_buf *ca, int64_t now,
                struct nm_error *reterr)
 {
-    X509_STORE *store = X509_STORE_new();
-    X509_STORE_CTX *c = X509_STORE_CTX_new();
-    STACK_OF(X509) *chain = sk_X509_new_null();
-    X509 *ca = renew_read_cert(ca_pem), *x = renew_read_cert(pem), *more;
-    BIO *rest = renew_open_text(pem);
-    int r = -EACCES;
+    return chain_check(pem, ca, now, false, reterr);
+}
 
-    while ((more = PEM_read_bio_X509(rest, NULL, NULL, NULL)))
-        sk_X509_push(chain, more);
-    if (!ca || !x || !X509_STORE_add_cert(store, ca) ||
-        !X509_STORE_CTX_init(c, store, x, chain)) {
-        renew_fail(reterr, r, "the certificate cannot be read");
-    } else {
-        X509_STORE_CTX_set_time(c, 0, now);
-        r = X509_verify_cert(c) == 1
-                ? 0
-                : nm_fail(reterr, r, "the certificate is not valid: %s",
-                          X509_verify_cert_error_string(X509_STORE_CTX_get_error(c)));
+static struct cert_period period_read(const X509 *certificate)
+{
+    struct tm start, end;
+
+    if (!ASN1_TIME_to_tm(X509_get0_notBefore(certificate), &start) ||
+        !ASN1_TIME_to_tm(X509_get0_notAfter(certificate), &end))
+        return (struct cert_period){ 0 };
+    return (struct cert_period){ timegm(&start), timegm(&end) };
+}
+
+struct cert_expiry cert_get_expiry(const struct nm_buf *pem, const struct nm_buf *ca,
+                                   int64_t now)
+{
+    _cleanup_(chain_done) struct chain chain = { 0 };
+    struct cert_expiry expiry = { 0 };
+    STACK_OF(X509) * found;
+
+    if (!chain_init(&chain, pem, ca))
+        return expiry;
+    expiry.own = period_read(sk_X509_value(chain.presented, 0));
+    X509_STORE_CTX_set_time(chain.context, 0, now);
+    (void)X509_verify_cert(chain.context); /* A failure also leaves the chain. */
+    found = X509_STORE_CTX_get0_chain(chain.context);
+    for (int i = 1; i < sk_X509_num(found); i++) {
+        struct cert_period period = period_read(sk_X509_value(found, i));
+
+        if (i == 1 || period.not_after < expiry.authority.not_after)
+            expiry.authority = period;
     }
-    X509_STORE_CTX_free(c);
-    X509_STORE_free(store);
-    sk_X509_pop_free(chain, X509_free);
-    X509_free(ca);
-    X509_free(x);
-    BIO_free(rest);
-    ERR_clear_error();
-    return r;
+    return expiry;
 }
 
 int cert_is_trusted(const char *cert_file, const char *ca_file, struct nm_error *reterr)
@@ -246,16 +319,16 @@ static X509 *renew_new_cert(const X509 *old, EVP_PKEY *k, X509 *issuer, int64_t 
 {
     BIGNUM *n = BN_new();
     X509 *x = X509_new();
-    bool ok =
-        x && n && BN_rand(n, 128, BN_RAND_TOP_ANY, BN_RAND_BOTTOM_ANY) &&
-        BN_to_ASN1_INTEGER(n, X509_get_serialNumber(x)) && X509_set_version(x, 2) &&
-        X509_set_pubkey(x, k) && holder_copy(x, old) &&
-        X509_set_issuer_name(x, X509_get_subject_name(issuer)) &&
-        renew_set_dates(x, old, issuer, now) &&
-        renew_copy_extension(x, old, NID_basic_constraints) &&
-        renew_copy_extension(x, old, NID_key_usage) &&
-        renew_copy_extension(x, old, NID_ext_key_usage) && renew_add_key_ids(x, issuer) &&
-        renew_copy_extension(x, old, NID_subject_alt_name);
+    bool ok = x && n && BN_rand(n, 128, BN_RAND_TOP_ANY, BN_RAND_BOTTOM_ANY) &&
+              BN_to_ASN1_INTEGER(n, X509_get_serialNumber(x)) && X509_set_version(x, 2) &&
+              X509_set_pubkey(x, k) && holder_copy(x, old) &&
+              X509_set_issuer_name(x, X509_get_subject_name(issuer)) &&
+              renew_set_dates(x, old, issuer, now) &&
+              renew_copy_extension(x, old, NID_basic_constraints) &&
+              renew_copy_extension(x, old, NID_key_usage) &&
+              renew_copy_extension(x, old, NID_ext_key_usage) &&
+              renew_add_key_ids(x, issuer) &&
+              renew_copy_extension(x, old, NID_subject_alt_name);
 
     BN_free(n);
     if (ok)
@@ -268,7 +341,7 @@ int cert_renew(const struct cert_request *ask, const struct nm_buf *ca,
                const struct nm_buf *issuer_pem, const struct nm_buf *issuer_key,
                int64_t now, struct nm_buf *cert, struct nm_error *reterr)
 {
-    int r = cert_check(&ask->cert, ca, now, reterr);
+    int r = chain_check(&ask->cert, ca, now, ask->accept_expired, reterr);
     X509 *old = r == 0 ? renew_read_cert(&ask->cert) : NULL,
          *issuer = renew_read_cert(issuer_pem), *x = NULL;
     EVP_PKEY *k = renew_read_public_key(&ask->key),

@@ -73,7 +73,6 @@ static void plugin_reset_failure(struct plugin *p)
         close(p->image.fd);
     p->image = (struct plugin_image){ .fd = -1 };
     p->name = "";
-    p->config = (nm_bytes){ 0 };
     p->inline_ = false;
     p->backoff.pause_ns = 0;
     free(p->error);
@@ -89,16 +88,38 @@ int plugin_fail_as_duplicate(const char *name, const struct plugin *first,
                    name, first->path);
 }
 
+/* Copies a list into `arena` only if it has changed, so that reloads do not fill the
+ * arena. */
+static void strings_update(struct nm_arena *arena, nomad_strings *list,
+                           const nomad_strings *wanted)
+{
+    if (nm_strings_equal(list, wanted))
+        return;
+    *list = (nomad_strings){ 0 };
+    for (uint32_t i = 0; i < wanted->n; i++)
+        nm_strings_push(arena, list, wanted->v[i]);
+}
+
+/* Does the same as strings_update() for the encoded settings. Returns true if they have
+ * changed. */
+static bool plugin_update_config(struct plugin *plugin, nm_bytes config)
+{
+    if (config.n == plugin->config.n &&
+        (!config.n || !memcmp(config.p, plugin->config.p, config.n)))
+        return false;
+    if (config.n)
+        config.p = nm_arena_mem(plugin->arena, config.p, config.n);
+    plugin->config = config;
+    return true;
+}
+
 /* Sets the arguments of a guest program. */
 static int plugin_prepare_guest(struct plugin *p, const struct plugin_settings *settings,
                                 size_t n, struct nm_error *e)
 {
     for (size_t i = 0; i < n; i++)
-        if (plugin_settings_are_for(settings[i].name, p->kind, p->name)) {
-            p->args = (nomad_strings){ 0 };
-            for (uint32_t k = 0; k < settings[i].args.n; k++)
-                nm_strings_push(p->arena, &p->args, settings[i].args.v[k]);
-        }
+        if (plugin_settings_are_for(settings[i].name, p->kind, p->name))
+            strings_update(p->arena, &p->args, &settings[i].args);
     return p->inline_ ? nm_fail(e, -EINVAL,
                                 "isolation = \"inline\" is not possible for a plugin "
                                 "that is an executable program")
@@ -111,6 +132,8 @@ static int plugin_prepare(struct plugin *p, int dir, const char *file,
                           struct nm_error *e)
 {
     struct plugins *all = p->all;
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    nm_bytes config = { 0 };
     struct plugin *first;
     int r = plugin_image_open(dir, file, &p->image, e);
 
@@ -130,8 +153,9 @@ static int plugin_prepare(struct plugin *p, int dir, const char *file,
             first->state != PLUGIN_BAD)
             return plugin_fail_as_duplicate(p->name, first, e);
     }
-    r = plugin_settings_find(all, dir, p->kind, p->name, settings, n, p->arena,
-                             &p->config, &p->inline_, e);
+    r = plugin_settings_find(all, dir, p->kind, p->name, settings, n, arena, &config,
+                             &p->inline_, e);
+    plugin_update_config(p, config);
     return r == 0 && p->image.foreign ? plugin_prepare_guest(p, settings, n, e) : r;
 }
 
@@ -184,10 +208,11 @@ static void plugin_update_settings(struct plugin *p, int dir,
                                    const struct plugin_settings *settings, size_t n)
 {
     struct nm_error e = { 0 };
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     nm_bytes config = { 0 };
     nomad_strings args = p->args;
     bool inline_ = false, same;
-    int r = plugin_settings_find(p->all, dir, p->kind, p->name, settings, n, p->arena,
+    int r = plugin_settings_find(p->all, dir, p->kind, p->name, settings, n, arena,
                                  &config, &inline_, &e);
 
     if (r == 0 && p->image.foreign)
@@ -199,15 +224,13 @@ static void plugin_update_settings(struct plugin *p, int dir,
                  "name", p->name, "reason", e.what, NULL);
         return;
     }
-    same = config.n == p->config.n && inline_ == p->inline_ &&
-           (!config.n || !memcmp(config.p, p->config.p, config.n)) &&
+    same = !plugin_update_config(p, config) && inline_ == p->inline_ &&
            nm_strings_equal(&args, &p->args);
     /* A scaling plugin is stopped when its block is removed, even if the block had no
      * settings. Any other plugin without settings is running because it was called, and
      * continues. */
     if (same && (p->kind != NOMAD_SCALING || !plugin_starts_on_demand(p->all, p)))
         return;
-    p->config = config;
     p->inline_ = inline_;
     if (plugin_starts_on_demand(p->all, p))
         plugin_stop_until_called(p, "the settings were removed");
@@ -374,15 +397,17 @@ static void plugins_report_unused_settings(struct plugins *all)
 
 void plugins_reload(struct plugins *p, const struct plugin_settings *settings, size_t n)
 {
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    nomad_strings names = { 0 };
+
     nm_assert_loop();
     if (p->closing)
         return;
     plugins_end_removed(p);
-    p->configured.n = 0;
     for (size_t i = 0; i < n; i++)
         if (settings[i].by_name)
-            nm_strings_push(p->arena, &p->configured,
-                            nm_arena_str(p->arena, settings[i].name));
+            nm_strings_push(arena, &names, settings[i].name);
+    strings_update(p->arena, &p->configured, &names);
     for (uint32_t i = 0; i < p->dirs.n; i++)
         if (!plugins_dir_was_read(p, i))
             plugins_read_dir(p, p->dirs.v[i], settings, n);

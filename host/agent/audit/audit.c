@@ -33,6 +33,8 @@
 
 struct audit {
     struct nm_env *env;
+    struct nm_arena
+        *arena; /* `cfg` and the options of the sinks, which outlive reloads */
     const struct nm_agent_audit *cfg;
     /* number of sinks, and of sinks that audit_close() has not closed yet */
     uint32_t n, open;
@@ -636,7 +638,7 @@ static int audit_add_sink(struct agent *ag, const struct nm_agent_config *cfg,
         .path = !nm_empty(s->path) ? s->path
                 : !strcmp(type, "syslog")
                     ? "/dev/log"
-                    : nm_arena_printf(ag->arena, "%s/audit/audit.log", ag->set.data_dir),
+                    : nm_arena_printf(a->arena, "%s/audit/audit.log", ag->set.data_dir),
         .mode = mode_parse(s->mode),
         .rotate_bytes = (uint64_t)s->rotate_bytes,
         .rotate_ns = s->rotate_duration.ns > 0 ? s->rotate_duration.ns : ROTATE_NS,
@@ -666,6 +668,7 @@ static void audit_free(void *arg)
     struct audit *a = arg;
 
     a->closed(a->arg);
+    nm_arena_unref(a->arena);
     free(a);
 }
 
@@ -705,11 +708,13 @@ int audit_new(struct agent *ag, const struct nm_agent_config *cfg, struct audit 
         return 0;
     a = nm_alloc(sizeof *a);
     a->env = ag->env;
+    a->arena = nm_arena_new();
+    from = NM_COPY(a->arena, nm_agent_audit, from);
     a->cfg = from;
     a->strangers.credit_bytes = STRANGERS_BURST_BYTES;
     a->strangers.credited_ns = env_mono(ag->env);
     if (!from->sink.n) {
-        usual = NM_NEW(ag->arena, nm_agent_audit_sink);
+        usual = NM_NEW(a->arena, nm_agent_audit_sink);
         usual->name = "audit";
         r = audit_add_sink(ag, cfg, usual, a, e);
     }

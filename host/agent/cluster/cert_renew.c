@@ -5,8 +5,8 @@
  *   its public key, signed with the old key -> Cluster.Renew of any server
  *   the new certificate -> a file in the data folder, also used after a restart
  *
- * A server renews its own certificate. Over the network, it renews only certificates of
- * clients whose node is registered and not banned.
+ * A server renews its own certificate, also after its expiry. Over the network, it renews
+ * only valid certificates of clients whose node is registered and not banned.
  *
  * Existing connections keep their certificate. No private key leaves its machine. The
  * configured files are never written, because they can belong to root; if an operator
@@ -71,9 +71,9 @@ int certificate_get_dates(const char *path, int64_t *not_before, int64_t *not_af
     return r;
 }
 
-const char *renew_file(const struct agent *ag, const struct nm_agent_tls *t)
+char *renew_file(const struct agent *ag, const struct nm_agent_tls *t)
 {
-    const char *path = nm_arena_printf(ag->arena, "%s/" FILE_NAME, ag->set.data_dir);
+    _cleanup_free_ char *path = nm_asprintf("%s/" FILE_NAME, ag->set.data_dir);
     struct nm_buf pem = { 0 }, ca = { 0 };
     struct cert_info given, own;
     bool good;
@@ -87,7 +87,7 @@ const char *renew_file(const struct agent *ag, const struct nm_agent_tls *t)
            cert_check(&pem, &ca, time_get_seconds(), NM_UNREAD) == 0;
     pem_wipe(&pem);
     nm_buf_done(&ca);
-    return good ? path : NULL;
+    return good ? nm_take(&path) : NULL;
 }
 
 /* ---- requesting a certificate ------------------------------------------------------ */
@@ -96,7 +96,7 @@ static void renewal_check(void *arg);
 static void renewal_retry_later(struct renewal *w, const char *reason)
 {
     const struct nm_agent_tls *t = w->ag->cfg->tls;
-    const char *path = renew_file(w->ag, t);
+    _cleanup_free_ char *path = renew_file(w->ag, t);
     struct cert_info i = { 0 };
     int64_t remaining, pause;
 
@@ -106,8 +106,8 @@ static void renewal_retry_later(struct renewal *w, const char *reason)
     log_warn("agent",
              remaining > 0
                  ? "the certificate was not renewed; the agent retries"
-                 : "the certificate has expired and cannot be renewed; let this machine "
-                   "join the cluster again ('nomad cluster invite')",
+                 : "the certificate has expired and cannot be renewed; run "
+                   "'nomad cluster renew' on this machine, and reload the agent",
              "reason", reason, NULL);
     env_timer(w->ag->env, &w->timer, remaining > 0 ? pause : PAUSE_MAX, renewal_check, w);
 }
@@ -186,11 +186,14 @@ static void renewal_check(void *arg)
     struct renewal *w = arg;
     struct agent *ag = w->ag;
     const struct nm_agent_tls *t = ag->cfg->tls;
-    const char *own = renew_file(ag, t);
+    _cleanup_free_ char *own = renew_file(ag, t);
     struct cert_info i;
     int64_t due, share;
     uint32_t chance;
 
+    /* A certificate that was renewed while the clock was far ahead is not valid yet. */
+    if (ag->tls_expiry.own.not_before > time_get_seconds())
+        tls_files_load(ag, t, NM_UNREAD);
     if (certificate_read_info(own ? own : t->cert_file, &i) < 0) {
         renewal_retry_later(w, "the certificate cannot be read");
         return;
@@ -200,7 +203,7 @@ static void renewal_check(void *arg)
     due = i.not_after * NM_SECOND - share - nm_now_ns();
     if (due > 0)
         env_timer(ag->env, &w->timer,
-                  NM_MIN(due + share / 4 * (chance % 1024) / 1024, 24 * NM_HOUR),
+                  NM_MIN(due + share / 4 * (chance % 1024) / 1024, PAUSE_MAX),
                   renewal_check, w);
     else
         renewal_send_request(w, own ? own : t->cert_file, own ? own : t->key_file);
@@ -208,11 +211,11 @@ static void renewal_check(void *arg)
 
 /* ---- signing, on servers ----------------------------------------------------------- */
 static int renewal_sign_certificate(const struct nm_agent_tls *t,
-                                    const struct nm_cert_renew_request *in,
+                                    const struct nm_cert_renew_request *in, bool is_own,
                                     struct nm_buf *cert, struct nm_error *e)
 {
     struct nm_buf ca = { 0 }, issuer = { 0 }, key = { 0 };
-    struct cert_request asked = { 0 };
+    struct cert_request asked = { .accept_expired = is_own };
     int r = nm_empty(t->issuer_file)
                 ? nm_fail(e, -ENOTSUP,
                           "this server cannot sign certificates, because "
@@ -270,7 +273,7 @@ static void certificate_on_renew_request(struct rpc_call *c, void *arg)
     struct nm_error e = { 0 };
 
     if (renewal_check_holder(ag, c, &e) < 0 ||
-        renewal_sign_certificate(ag->cfg->tls, c->req, &cert, &e) < 0) {
+        renewal_sign_certificate(ag->cfg->tls, c->req, c->peer.local, &cert, &e) < 0) {
         log_warn("server", "a certificate was not renewed", "address", c->peer.address,
                  "reason", e.what, NULL);
         rpc_fail(c, &e);
@@ -294,6 +297,12 @@ void renew_start(struct agent *ag)
     ag->renewal = nm_alloc(sizeof *ag->renewal);
     ag->renewal->ag = ag;
     env_timer(ag->env, &ag->renewal->timer, 0, renewal_check, ag->renewal);
+}
+
+void renew_check(struct agent *ag)
+{
+    if (ag->renewal && !ag->renewal->asking)
+        env_timer(ag->env, &ag->renewal->timer, 0, renewal_check, ag->renewal);
 }
 
 void renew_stop(struct agent *ag)

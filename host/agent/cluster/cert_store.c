@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reads the certificate of this agent from a store of secrets (tls.cert_from), and warns
- * before a certificate expires.
+ * before a certificate or an authority expires.
  *
  *   start      a plugin that is started for one request (secret_source.c)
  *   each hour  the running plugin; a changed certificate is used at once
@@ -21,6 +21,8 @@
  * before it expires. */
 #define WARN_SHARE 5
 #define WARN_SECONDS_MAX (30 * 24 * 3600)
+/* The replacement of an authority takes longer, because it involves all machines. */
+#define AUTHORITY_WARN_SECONDS (90 * 24 * 3600)
 
 struct cert_watch {
     struct agent *ag;
@@ -112,15 +114,39 @@ int cert_store_load(struct agent *ag, struct nm_error *e)
 }
 
 /* ---- expiry ------------------------------------------------------------------------ */
-/* Warns if the certificate in use has expired, or will soon. */
+static void authority_warn(const struct agent *agent)
+{
+    int64_t until = agent->tls_expiry.authority.not_after;
+    int64_t left = until - nm_now_ns() / NM_SECOND;
+    char date[48];
+
+    if (!until || left >= AUTHORITY_WARN_SECONDS)
+        return;
+    nm_time_rfc3339((struct nm_time){ .sec = until, .zone_min = -1 }, date);
+    if (left <= 0)
+        log_error(
+            "agent",
+            "a certificate authority of this agent has expired; replace the authority",
+            "expired", date, NULL);
+    else
+        log_warn(
+            "agent",
+            "a certificate authority of this agent expires soon; replace the authority",
+            "expires", date, NULL);
+}
+
+/* Warns if the certificate in use or one of its authorities has expired, or will soon. */
 static void certificate_warn(const struct agent *ag)
 {
     const struct nm_agent_tls *t = ag->cfg->tls;
-    const char *renewed = renew_file(ag, t), *path = renewed ? renewed : t->cert_file;
-    int64_t from, until, left;
+    _cleanup_free_ char *renewed = renew_file(ag, t);
+    const char *path = renewed ? renewed : t->cert_file;
+    int64_t from = ag->tls_expiry.own.not_before, until = ag->tls_expiry.own.not_after;
+    int64_t left;
     char at[48];
 
-    if (certificate_get_dates(path, &from, &until) < 0)
+    authority_warn(ag);
+    if (!until)
         return;
     left = until - nm_now_ns() / NM_SECOND;
     nm_time_rfc3339((struct nm_time){ .sec = until, .zone_min = -1 }, at);

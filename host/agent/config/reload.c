@@ -107,12 +107,13 @@ static void reload_log_result(const nomad_strings *later)
     nm_buf_done(&names);
 }
 
-/* Returns the configuration after a reload: the old one with the values that can change
- * at run time. The old one stays unchanged for code that still uses it. */
+/* Returns the configuration after a reload: that of the start, with the values that can
+ * change at run time. The result refers to no memory of earlier reloads. */
 static const struct nm_agent_config *
-config_make_reloaded(const struct nm_agent_config *old,
-                     const struct nm_agent_config *from, struct nm_arena *a)
+config_make_reloaded(const struct agent *ag, const struct nm_agent_config *from,
+                     struct nm_arena *a)
 {
+    const struct nm_agent_config *old = ag->start_config;
     struct nm_agent_config *c = NM_SHALLOW(a, nm_agent_config, old);
     enum nm_log_level level;
 
@@ -123,12 +124,14 @@ config_make_reloaded(const struct nm_agent_config *old,
     c->telemetry = from->telemetry;
     if (nm_log_level_parse(from->log_level, &level) == 0)
         c->log_level = from->log_level;
+    else
+        c->log_level = nm_arena_str(a, ag->cfg->log_level);
     c->acl = NM_SHALLOW(a, nm_agent_acl, old->acl);
     c->acl->replication_token = from->acl->replication_token;
+    c->tls = NM_COPY(a, nm_agent_tls, ag->cfg->tls);
     if (nm_streq(from->tls->cert_from, old->tls->cert_from)) {
         /* tls_files_load() already uses the new TLS files; certificate renewal must read
          * the same files */
-        c->tls = NM_SHALLOW(a, nm_agent_tls, old->tls);
         c->tls->ca_file = from->tls->ca_file;
         c->tls->cert_file = from->tls->cert_file;
         c->tls->key_file = from->tls->key_file;
@@ -142,12 +145,15 @@ config_make_reloaded(const struct nm_agent_config *old,
 }
 
 /* Applies the values that take effect immediately to the modules that use them. */
-static void reload_apply(struct agent *ag, const struct nm_agent_config *cfg)
+static void reload_apply(struct agent *ag, const struct nm_agent_config *cfg,
+                         struct nm_arena *arena)
 {
+    struct nm_arena *previous = ag->reload_arena;
     const struct nm_agent_config *old = ag->cfg;
     struct nm_error e = { 0 };
 
-    ag->cfg = config_make_reloaded(old, cfg, ag->arena);
+    ag->reload_arena = nm_arena_ref(arena);
+    ag->cfg = config_make_reloaded(ag, cfg, arena);
     metrics_filter(ag->metrics, cfg->telemetry);
     if (ag->server && !nm_streq(cfg->acl->replication_token, old->acl->replication_token))
         server_set_replication_token(ag->server, cfg->acl->replication_token);
@@ -162,6 +168,7 @@ static void reload_apply(struct agent *ag, const struct nm_agent_config *cfg)
     if (ag->http && audit_reload(ag, cfg, &e) < 0)
         log_error("audit", "the previous settings of the audit log stay in use", "reason",
                   e.what, NULL);
+    nm_arena_unref(previous);
 }
 
 int agent_reload(struct agent *ag, struct nm_error *reterr)
@@ -199,16 +206,14 @@ int agent_reload(struct agent *ag, struct nm_error *reterr)
                       "level", cfg->log_level, NULL);
         }
         nm_log_reopen();
-        reload_apply(ag, cfg);
-        /* Plugin settings must stay valid for the agent's lifetime, because the agent can
-         * display them later. */
-        nm_arena_keep(ag->arena, a);
-        n = plugin_settings_make(cfg, ag->arena, &settings);
+        reload_apply(ag, cfg, a);
+        n = plugin_settings_make(cfg, a, &settings);
         if (ag->client)
             agent_hide_private_paths(ag, cfg);
         if (agent_plugins(ag))
             plugins_reload(agent_plugins(ag), settings, n);
         reload_log_result(&later);
+        renew_check(ag);
         cert_watch_check(ag);
     }
     nm_arena_unref(a);

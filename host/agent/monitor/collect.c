@@ -329,6 +329,18 @@ static void process_measure(struct agent *ag)
     }
 }
 
+static void certificates_measure(struct agent *agent)
+{
+    const struct cert_expiry *expiry = &agent->tls_expiry;
+    int64_t now = env_now(agent->env) / NM_SECOND;
+
+    if (expiry->own.not_after)
+        metric_record(agent, NM_M_TLS_CERT_EXPIRY, (double)(expiry->own.not_after - now));
+    if (expiry->authority.not_after)
+        metric_record(agent, NM_M_TLS_CA_EXPIRY,
+                      (double)(expiry->authority.not_after - now));
+}
+
 struct client_metrics_wish metrics_get_client_options(const struct nm_agent_telemetry *t)
 {
     return (struct client_metrics_wish){ .tasks = t->publish_allocation_metrics,
@@ -350,6 +362,7 @@ static void collect_metrics(void *arg)
      * loop was busy. */
     metric_record(ag, NM_M_LOOP_LATE, (double)NM_MAX(late, 0) / 1e6);
     process_measure(ag);
+    certificates_measure(ag);
     metric_record(ag, NM_M_HTTP_CONNECTIONS, (double)http_connections(ag->http));
     if (ag->server)
         state_measure(ag);

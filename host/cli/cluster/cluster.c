@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Commands cluster create, cluster invite and cluster join: create a cluster that
+/* Commands cluster create, invite, join and renew: create a cluster that
  * requires certificates, without editing files. cluster.h describes the parts. */
 #include "cli/cluster/cluster.h"
 #include "base/clock.h"
@@ -125,18 +125,26 @@ static json_t *state_create(struct cli *c, const char *region, const char *addre
     return s;
 }
 
-/* Writes a certificate for operators, and a file with environment variables that point to
- * this certificate. */
-static int save_env(const struct cluster *k)
+static int operator_certificate_save(const struct cluster *k)
 {
     json_t *me = NULL;
-    const char *dir = cli_shell_quote(k->c, k->dir);
     int r = cluster_admit_machine(k, "cli", "", "127.0.0.1", &me);
 
     if (r == 0)
         r = cluster_save(k, "tls/cli.pem", json_text(me, "Cert"), 0644);
     if (r == 0)
         r = cluster_save(k, "tls/cli-key.pem", json_text(me, "Key"), 0600);
+    json_decref(me);
+    return r;
+}
+
+/* Writes a certificate for operators, and a file with environment variables that point to
+ * this certificate. */
+static int save_env(const struct cluster *k)
+{
+    const char *dir = cli_shell_quote(k->c, k->dir);
+    int r = operator_certificate_save(k);
+
     if (r == 0)
         r = cluster_save(k, "env",
                          nm_arena_printf(k->c->arena,
@@ -147,7 +155,6 @@ static int save_env(const struct cluster *k)
                                          "export NOMAD_TOKEN=%s\n",
                                          dir, dir, dir, json_text(k->state, "Token")),
                          0600);
-    json_decref(me);
     return r;
 }
 
@@ -342,13 +349,14 @@ static int join_request(struct cli *c, const struct line *l, const char *body,
 
 /* Requests this machine's certificate and settings from the cluster, with the join token
  * in the first argument. */
-static int join_with_token(const struct cluster *k, const struct line *l, json_t **ret)
+static int join_with_token(const struct cluster *k, const struct line *l, bool as_client,
+                           json_t **ret)
 {
     struct cli *c = k->c;
     struct nm_buf answer = { 0 };
-    json_t *asked = json_pack("{s:s, s:s, s:s}", "Secret", l->secret, "Role",
-                              cli_flag(c, "client") ? "client" : "server", "Name",
-                              cluster_host_name(c));
+    json_t *asked =
+        json_pack("{s:s, s:s, s:s}", "Secret", l->secret, "Role",
+                  as_client ? "client" : "server", "Name", cluster_host_name(c));
     _cleanup_free_ char *body = json_dumps(asked, JSON_COMPACT);
     int r;
 
@@ -378,8 +386,8 @@ int cli_cluster_join(struct cli *c)
     r = cluster_open(&k, c, false);
     if (r)
         return r;
-    r = from ? cluster_join_with_secret(&k, from, &settings)
-             : join_with_token(&k, &l, &settings);
+    r = from ? cluster_join_with_secret(&k, from, cli_flag(c, "client"), &settings)
+             : join_with_token(&k, &l, cli_flag(c, "client"), &settings);
     if (r == 0)
         r = cluster_write_machine(&k, settings);
     if (r == 0)
@@ -394,5 +402,107 @@ int cli_cluster_join(struct cli *c)
     if (r == 0)
         r = start_agent(&k);
     json_decref(settings);
+    return r;
+}
+
+/* ---- renewal ----------------------------------------------------------------------- */
+static int renew_with_authority(struct cluster *cluster, json_t **ret)
+{
+    const char *key =
+        nm_arena_printf(cluster->c->arena, "%s/tls/ca-key.pem", cluster->dir);
+    int r;
+
+    if (access(key, R_OK) < 0)
+        return cli_fail("Not renewed: %s: %s. Without this key, the command needs a join "
+                        "token of 'nomad cluster invite', or -secret-from",
+                        key, cli_errno(errno));
+    r = cluster_load_state(cluster);
+    if (r == 0)
+        r = operator_certificate_save(cluster);
+    return r ? r : cluster_sign_own(cluster, ret);
+}
+
+/* Checks that the agent can use the received certificate in place of `old`. */
+static int renew_check_received(const struct cluster *cluster, const struct nm_buf *old,
+                                const json_t *settings)
+{
+    _cleanup_(nm_buf_done) struct nm_buf ca = { 0 }, received = { 0 };
+    const char *region = json_text(settings, "Region");
+    struct nm_error *error = &cluster->c->err;
+    struct cert_holder before, after;
+
+    nm_buf_puts(&received, json_text(settings, "Cert"));
+    if (cluster_load(cluster, "tls/ca.pem", &ca))
+        return 1;
+    if (cert_check(&received, &ca, nm_now_ns() / NM_SECOND, error) < 0)
+        return cli_fail("Not renewed: %s. Check the clock of this machine. If the "
+                        "cluster has a new authority, first add it to %s/tls/ca.pem",
+                        error->what, cluster->dir);
+    if (cert_get_holder(old, region, &before, error) < 0 ||
+        cert_get_holder(&received, region, &after, error) < 0)
+        return cli_fail("Not renewed: %s", error->what);
+    if (before.is_server != after.is_server || before.is_client != after.is_client)
+        return cli_fail("Not renewed: the token or secret is for a %s of the region %s. "
+                        "Use one for the role and the region of this machine",
+                        json_text(settings, "Role"), region);
+    if (*before.node_pool && !nm_streq(before.node_pool, after.node_pool))
+        return cli_fail("Not renewed: this machine is in another node pool. Create the "
+                        "token or secret with -node-pool=%s",
+                        before.node_pool);
+    return 0;
+}
+
+/* Requests a certificate as a new machine does, with the join secret or the join token.
+ */
+static int renew_with_cluster(const struct cluster *cluster, const char *secret_from,
+                              json_t **ret)
+{
+    _cleanup_(nm_buf_done) struct nm_buf old = { 0 };
+    struct cli *c = cluster->c;
+    struct line token = { 0 };
+    struct cert_info info;
+    bool as_client;
+    int r;
+
+    if (!secret_from && !read_line(c->args[0], &token))
+        return cli_fail(
+            "This is not a join token of 'nomad cluster invite': copy the whole token");
+    if (cluster_load(cluster, "tls/agent.pem", &old))
+        return 1;
+    if (cert_read(&old, c->arena, &info, &c->err) < 0)
+        return cli_fail("%s/tls/agent.pem: %s", cluster->dir, c->err.what);
+    as_client = nm_has_prefix(info.dns, "client.");
+    r = secret_from ? cluster_join_with_secret(cluster, secret_from, as_client, ret)
+                    : join_with_token(cluster, &token, as_client, ret);
+    return r ? r : renew_check_received(cluster, &old, *ret);
+}
+
+int cli_cluster_renew(struct cli *c)
+{
+    const char *secret_from = cli_value(c, "secret-from");
+    const char *config =
+        nm_arena_printf(c->arena, "%s/cluster.json", cli_value(c, "config"));
+    struct cluster cluster;
+    json_t *settings = NULL;
+    int r;
+
+    if (secret_from && c->args_n)
+        return cli_usage_error(c, "This command takes a join token, or -secret-from");
+    if (access(config, R_OK) < 0)
+        return cli_fail("Not renewed: %s: %s. Run this command on a machine of 'nomad "
+                        "cluster create' or 'nomad cluster join'",
+                        config, cli_errno(errno));
+    r = cluster_open(&cluster, c, true);
+    if (r)
+        return r;
+    r = secret_from || c->args_n ? renew_with_cluster(&cluster, secret_from, &settings)
+                                 : renew_with_authority(&cluster, &settings);
+    if (r == 0)
+        r = cluster_write_certificates(&cluster, settings);
+    if (r == 0)
+        puts("This machine has a new certificate. Reload its agent:\n\n    systemctl "
+             "reload nomad");
+    json_decref(settings);
+    json_decref(cluster.state);
     return r;
 }

@@ -2,7 +2,7 @@
 /* Private header of the `nomad cluster` commands, which create a secure cluster and add
  * machines to it.
  *
- *   cluster.c         commands create, invite and join
+ *   cluster.c         commands create, invite, join and renew
  *   cluster_invite.c  the server that machines connect to while a command waits for them
  *   cluster_secret.c  command secret, and joining with a join secret
  *   cluster_files.c   the data that a machine receives, and the files that it writes
@@ -38,7 +38,7 @@ struct cluster {
     const char *dir, *data; /* folders of the agent's configuration and data */
     uid_t agent;            /* user of the agent, who owns the data folder */
     gid_t agent_group;
-    json_t *state; /* shared settings on the first machine; NULL on others */
+    json_t *state;         /* shared settings on the first machine; NULL on others */
     const char *node_pool; /* of the clients that this machine admits */
 };
 
@@ -51,6 +51,11 @@ int cluster_save(const struct cluster *k, const char *name, const char *text, in
 int cluster_load(const struct cluster *k, const char *name, struct nm_buf *ret);
 /* Writes all files that the agent of a machine needs. */
 int cluster_write_machine(const struct cluster *k, const json_t *settings);
+/* Writes only the certificates and keys of the agent, without the authority. */
+int cluster_write_certificates(const struct cluster *k, const json_t *settings);
+/* Creates a new issuer, and returns the data for this server with a new certificate.
+ * Needs k->state. The caller frees *ret, also after a failure. */
+int cluster_sign_own(const struct cluster *k, json_t **ret);
 /* Returns the data for a new machine. Signs its certificate, and records the host name of
  * a server. */
 int cluster_admit_machine(const struct cluster *k, const char *role, const char *name,
@@ -72,9 +77,10 @@ int cluster_get_node_pool(struct cli *c, const char **ret);
 
 /* ---- joining ----------------------------------------------------------------------- */
 /* Requests this machine's certificate and settings from the cluster, with the join secret
- * that `from` names ("file:PATH", "env:NAME" or "PLUGIN:PATH"). Returns 0 or an exit
- * code. */
-int cluster_join_with_secret(const struct cluster *k, const char *from, json_t **ret);
+ * that `from` names ("file:PATH", "env:NAME" or "PLUGIN:PATH"). With `as_client`, it
+ * rejects a secret for servers. Returns 0 or an exit code. */
+int cluster_join_with_secret(const struct cluster *k, const char *from, bool as_client,
+                             json_t **ret);
 
 /* ---- server ------------------------------------------------------------------------ */
 struct cluster_invitation {

@@ -5,6 +5,7 @@
  * the folder, which the agent merges. */
 #include "base/clock.h"
 #include "cli/cluster/cluster.h"
+#include "cli/operator/tls.h"
 #include "net/net.h"
 
 #include <arpa/inet.h>
@@ -49,7 +50,9 @@ int cluster_open(struct cluster *k, struct cli *c, bool member)
         r = folder_create(c, cli_value(c, "data-dir"), 0711, &k->data);
     if (r == 0 && !member && access(file_path(k, "cluster.json"), F_OK) == 0)
         return cli_fail(
-            "This machine already belongs to a cluster: %s/cluster.json exists. To start "
+            "This machine already belongs to a cluster: %s/cluster.json exists. To "
+            "replace "
+            "its certificate, run 'nomad cluster renew'. To start "
             "again, stop the agent and remove %s/cluster.json, %s/tls and %s.",
             k->dir, k->dir, k->dir, k->data);
     if (r == 0)
@@ -222,18 +225,25 @@ static int save_issuer(const struct cluster *k, const json_t *settings)
     return r ? r : file_allow_agent(k, file_path(k, "tls/issuer-key.pem"), 0640);
 }
 
-int cluster_write_machine(const struct cluster *k, const json_t *settings)
+int cluster_write_certificates(const struct cluster *k, const json_t *settings)
 {
-    int r = cluster_save(k, "tls/ca.pem", json_text(settings, "CA"), 0644);
+    int r = cluster_save(k, "tls/agent.pem", json_text(settings, "Cert"), 0644);
 
-    if (r == 0)
-        r = cluster_save(k, "tls/agent.pem", json_text(settings, "Cert"), 0644);
     if (r == 0)
         r = cluster_save(k, "tls/agent-key.pem", json_text(settings, "Key"), 0600);
     if (r == 0)
         r = file_allow_agent(k, file_path(k, "tls/agent-key.pem"), 0640);
     if (r == 0 && *json_text(settings, "Issuer"))
         r = save_issuer(k, settings);
+    return r;
+}
+
+int cluster_write_machine(const struct cluster *k, const json_t *settings)
+{
+    int r = cluster_save(k, "tls/ca.pem", json_text(settings, "CA"), 0644);
+
+    if (r == 0)
+        r = cluster_write_certificates(k, settings);
     if (r == 0 && *json_text(settings, "Token"))
         r = save_token(k, json_text(settings, "Token"));
     /* write the configuration last, because this file marks the machine as a cluster
@@ -304,6 +314,8 @@ static int certificate_sign(const struct cluster *k, const char *role,
     if (r == 0 && cert_make(&leaf, &ca, &ca_key, valid, cluster_certificate_start(valid),
                             &cert, &key, &k->c->err) < 0)
         r = cli_fail("%s", k->c->err.what);
+    if (r == 0 && valid < CLUSTER_CA_LIFE)
+        cli_warn_if_authority_ends_first(&cert, &ca);
     if (r == 0) {
         json_object_set_new(settings, "CA", json_string(nm_buf_cstr(&ca)));
         json_object_set_new(settings, "Cert", json_string(nm_buf_cstr(&cert)));
@@ -364,6 +376,17 @@ static int issuer_add(const struct cluster *k, json_t *settings)
     nm_buf_done(&key);
     nm_buf_done(&cert);
     return r;
+}
+
+int cluster_sign_own(const struct cluster *k, json_t **ret)
+{
+    int r;
+
+    *ret = json_object();
+    r = certificate_sign(k, "server", json_text(k->state, "Address"), *ret);
+    if (r == 0)
+        r = issuer_create(k);
+    return r ? r : issuer_add(k, *ret);
 }
 
 /* Records a new server in the shared settings and in this machine's configuration. Later

@@ -383,7 +383,8 @@ static bool server_ask(const struct cluster *k, const json_t *secret, const char
     return r == 0 && c->status == 200;
 }
 
-int cluster_join_with_secret(const struct cluster *k, const char *from, json_t **ret)
+int cluster_join_with_secret(const struct cluster *k, const char *from, bool as_client,
+                             json_t **ret)
 {
     struct nm_buf public_key = { 0 }, private_key = { 0 }, answer = { 0 };
     json_t *secret = NULL, *server;
@@ -391,8 +392,7 @@ int cluster_join_with_secret(const struct cluster *k, const char *from, json_t *
     size_t i;
     int r = secret_read(k, from, &secret);
 
-    if (r == 0 && cli_flag(k->c, "client") &&
-        !nm_streq(json_text(secret, "Role"), "client"))
+    if (r == 0 && as_client && !nm_streq(json_text(secret, "Role"), "client"))
         r = cli_fail("%s is a join secret for servers. To join as a client, create one "
                      "with 'nomad cluster secret -role client'",
                      from);

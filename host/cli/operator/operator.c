@@ -230,6 +230,13 @@ static void print_health(struct cli *c, const json_t *h)
         json_text(s, "LastContact"), (long long)json_int(s, "LastTerm"),
         (long long)json_int(s, "LastIndex"), cli_go_time(c, json_text(s, "StableSince")));
     cli_table_print(&t, "");
+    json_array_foreach(json_member(h, "Servers"), i, s)
+    {
+        if (*json_text(s, "ClockOffset"))
+            cli_warn("The clock of %s differs from that of the leader by %s. Synchronize "
+                     "the clocks.",
+                     json_text(s, "Name"), json_text(s, "ClockOffset"));
+    }
 }
 
 static json_t *health_order_members(json_t *h)

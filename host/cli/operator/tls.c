@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The `tls` commands create a certificate authority, and certificates for servers,
  * clients and operators. No agent is needed. */
+#include "cli/operator/tls.h"
 #include "net/net.h"
 #include "cli/cli_internal.h"
 #include "base/clock.h"
@@ -204,6 +205,21 @@ static const char *path_insert_domain(struct cli *c, const char *path, const cha
               : path;
 }
 
+void cli_warn_if_authority_ends_first(const struct nm_buf *cert, const struct nm_buf *ca)
+{
+    struct cert_expiry expiry = cert_get_expiry(cert, ca, nm_now_ns() / NM_SECOND);
+    char date[48];
+
+    if (!expiry.authority.not_after || expiry.authority.not_after >= expiry.own.not_after)
+        return;
+    nm_time_rfc3339((struct nm_time){ .sec = expiry.authority.not_after, .zone_min = -1 },
+                    date);
+    cli_warn("==> WARNING: The certificate authority expires at %s, before this\n"
+             "    certificate. Agents reject the certificate from then on. Replace the\n"
+             "    authority before that time.",
+             date);
+}
+
 static int certificate_sign(struct cli *c, const struct kind *k, const char *region,
                             const char *domain, struct nm_buf *cert, struct nm_buf *key)
 {
@@ -234,6 +250,8 @@ static int certificate_sign(struct cli *c, const struct kind *k, const char *reg
                       &c->err) < 0)
             r = cli_fail("%s", c->err.what);
     }
+    if (r == 0)
+        cli_warn_if_authority_ends_first(cert, &ca);
     nm_wipe(ca_key.p, ca_key.n);
     nm_buf_done(&ca_key);
     nm_buf_done(&ca);

@@ -6,6 +6,8 @@
  * and autopilot configuration, and the cluster ID. It also writes the number of job
  * versions to keep, from its own configuration. */
 #include "endpoints/internal.h"
+#include "endpoints/operator/health.h"
+#include "base/logging/metric.h"
 
 /* ---- objects written by a new leader ----------------------------------------------- */
 
@@ -231,12 +233,12 @@ static void autopilot_config_set(struct srv_call *c)
 
 /* Returns whether a server has answered recently. Raft notices the death of a server some
  * seconds earlier than gossip. */
-static bool raft_server_has_contact(struct srv_call *c, int64_t silence)
+static bool raft_server_has_contact(struct server *server, int64_t silence)
 {
-    const struct nm_autopilot_config *cfg = store_autopilot_config(srv_store(c));
+    const struct nm_autopilot_config *cfg = store_autopilot_config(server_store(server));
 
     if (silence == INT64_MAX) /* no answer since this server became leader */
-        silence = server_now(c->s) - server_leader_since(c->s);
+        silence = server_now(server) - server_leader_since(server);
     return silence <= NM_MAX(cfg->last_contact_threshold.ns, CONTACT_MIN);
 }
 
@@ -244,35 +246,80 @@ static bool raft_server_has_contact(struct srv_call *c, int64_t silence)
 
 /* Returns whether the server could become leader: it answers, its log is nearly complete,
  * and its disk is writable. */
-static bool raft_server_is_healthy(struct srv_call *c, const struct consensus_server *s,
+static bool raft_server_is_healthy(struct server *server,
+                                   const struct consensus_server *s,
                                    const struct consensus_disk *disk, uint64_t last)
 {
-    const struct nm_autopilot_config *cfg = store_autopilot_config(srv_store(c));
-    const struct member *m = member_by_id(c->s, s->id);
+    const struct nm_autopilot_config *cfg = store_autopilot_config(server_store(server));
+    const struct member *m = member_by_id(server, s->id);
     uint64_t lag = cfg->max_trailing_logs ? (uint64_t)cfg->max_trailing_logs : LAG_MAX;
 
     if (disk->full || disk->lost || disk->index + lag < last)
         return false;
-    return s->id == server_id(c->s) ||
+    return s->id == server_id(server) ||
            (m && member_is_up(m) &&
             raft_server_has_contact(
-                c, consensus_peer_silence_ns(server_consensus(c->s), s->id)));
+                server, consensus_peer_silence_ns(server_consensus(server), s->id)));
+}
+
+struct health_summary {
+    bool healthy;
+    int64_t failure_tolerance;
+};
+
+static struct health_summary health_summarize(struct server *server)
+{
+    struct consensus_server all[CONSENSUS_SERVERS_MAX];
+    size_t count = consensus_get_servers(server_consensus(server), all);
+    struct health_summary summary = { .healthy = server_is_leader(server) };
+    int64_t voters = 0, healthy_voters = 0;
+    struct consensus_stats stats;
+
+    consensus_get_stats(server_consensus(server), &stats);
+    for (size_t i = 0; i < count; i++) {
+        struct consensus_disk disk;
+        bool healthy;
+
+        consensus_get_disk(server_consensus(server), all[i].id, &disk);
+        healthy = raft_server_is_healthy(server, &all[i], &disk, stats.commit_index);
+        summary.healthy &= healthy;
+        voters += all[i].role == CONSENSUS_VOTER;
+        healthy_voters += all[i].role == CONSENSUS_VOTER && healthy;
+    }
+    summary.failure_tolerance = NM_MAX(healthy_voters - voters / 2 - 1, 0);
+    return summary;
+}
+
+void operator_publish_health(struct server *server)
+{
+    struct nm_env *env = server_env(server);
+    struct health_summary summary;
+
+    if (!store_autopilot_config(server_store(server)))
+        return;
+    summary = health_summarize(server);
+    env_measure(env, NM_M_AUTOPILOT_HEALTHY, NULL, NULL, summary.healthy);
+    env_measure(env, NM_M_AUTOPILOT_TOLERANCE, NULL, NULL,
+                (double)summary.failure_tolerance);
 }
 
 static void operator_get_health(struct srv_call *c)
 {
     struct nm_operator_health_reply *r = c->resp;
     struct consensus_server all[CONSENSUS_SERVERS_MAX];
-    size_t n = consensus_get_servers(server_consensus(c->s), all), voters = 0, up = 0;
+    size_t n = consensus_get_servers(server_consensus(c->s), all);
+    struct health_summary summary = health_summarize(c->s);
     struct consensus_stats st;
 
     consensus_get_stats(server_consensus(c->s), &st);
-    r->healthy = server_is_leader(c->s);
+    r->healthy = summary.healthy;
+    r->failure_tolerance = summary.failure_tolerance;
     r->voters = (nomad_strings){ 0, NM_GET_N(c->a, 1, const char *) };
     for (size_t i = 0; i < n; i++) {
         struct nm_server_health *h = NM_NEW(c->a, nm_server_health);
         const struct member *m = member_by_id(c->s, all[i].id);
         int64_t silence = consensus_peer_silence_ns(server_consensus(c->s), all[i].id);
+        int64_t clock_offset = clocks_get_offset(c->s, all[i].id);
         bool self = all[i].id == server_id(c->s);
         struct consensus_disk disk;
         char text[40];
@@ -288,19 +335,19 @@ static void operator_get_health(struct srv_call *c)
         consensus_get_disk(server_consensus(c->s), all[i].id, &disk);
         h->last_term = disk.term;
         h->last_index = server_state_index(c->s, disk.index);
-        h->healthy = raft_server_is_healthy(c, &all[i], &disk, st.commit_index);
-        r->healthy &= h->healthy;
+        h->healthy = raft_server_is_healthy(c->s, &all[i], &disk, st.commit_index);
+        if (clock_offset) {
+            nm_duration_text(clock_offset, text);
+            h->clock_offset = nm_arena_str(c->a, text);
+        }
         h->voter = all[i].role == CONSENSUS_VOTER;
         h->stable_since = nm_time_from_ns(server_leader_since(c->s));
         if (h->leader)
             r->leader = h->id;
         if (h->voter)
             nm_strings_push(c->a, &r->voters, h->id);
-        voters += h->voter;
-        up += h->voter && h->healthy;
         nm_list_push(c->a, &r->servers, h);
     }
-    r->failure_tolerance = (int64_t)(up > voters / 2 ? up - voters / 2 - 1 : 0);
     srv_reply(c);
 }
 

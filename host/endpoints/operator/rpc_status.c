@@ -152,6 +152,7 @@ static void status_get_raft_stats(struct srv_call *c)
     r->last_contact = st.last_contact_ns < 0   ? "never"
                       : st.last_contact_ns > 0 ? nm_arena_str(c->a, text)
                                                : "0";
+    r->clock_ns = env_now(server_env(c->s));
     r->last_term = st.durable_term;
     r->last_index = server_state_index(c->s, st.durable_index);
     srv_reply(c);

@@ -4,6 +4,7 @@
 #include "base/logging/metric.h"
 #include "model/model.h"
 #include "endpoints/internal.h"
+#include "endpoints/operator/health.h"
 
 #define TYPES_MAX 8
 
@@ -133,8 +134,6 @@ void server_publish_metrics(struct server *s)
         { NM_M_BLOCKED_QUOTA, w.quota },
         { NM_M_PLAN_DEPTH, p.inflight },
         { NM_M_LOCKS, srv_count_locks(s) },
-        { NM_M_AUTOPILOT_HEALTHY, server_is_leader(s) },
-        { NM_M_AUTOPILOT_TOLERANCE, 0 },
     };
     for (size_t i = 0; i < NM_COUNT(v); i++)
         env_measure(server_env(s), v[i].metric, NULL, NULL, (double)v[i].value);
@@ -142,4 +141,10 @@ void server_publish_metrics(struct server *s)
         metrics_publish_missing(s);
     else
         metrics_publish_contact(s);
+    if (server_is_leader(s) && server_is_ready(s)) {
+        operator_publish_health(s);
+        clocks_measure(s);
+    } else {
+        clocks_free(s);
+    }
 }

@@ -105,6 +105,15 @@ def client_joins(cluster, machine):
     return secret, token
 
 
+def client_renews(cluster, machine, secret):
+    """A join secret replaces the certificate of a machine with the same role."""
+    certificate, renew = machine.etc / 'tls/agent.pem', ('cluster', 'renew', '-secret-from=env:SECRET')
+    before = certificate.read_text(), certificate_names(machine)
+    assert 'join secret for servers' in machine.cli(*renew, code=1, env={'SECRET': cluster.create_secret('server')[0]})
+    machine.cli(*renew, env={'SECRET': secret})
+    assert certificate.read_text() != before[0] and certificate_names(machine) == before[1]
+
+
 def server_joins(cluster, machine):
     """The machine reads its secret from Key Vault with its managed identity."""
     secret, _ = cluster.create_secret('server')
@@ -143,6 +152,7 @@ def test_machines_join():
     cluster.create_cluster()
     client, server, other = cluster.machines[1:]
     secret, token = client_joins(cluster, client)
+    client_renews(cluster, client, secret)
     join_is_refused(other, secret_encode({**secret_decode(secret), 'Role': 'server'}), 'Permission denied')
     join_is_refused(other, 'nomad-join-x', 'is not a join secret')
     cluster.first.cli('acl', 'token', 'delete', token, env=cluster.env)

@@ -219,6 +219,10 @@ bind_addr = "{ip}"
             return text in output and output
         return self.until(find_text, f'{text!r} in the output of allocation {alloc_id}')
 
+    def read_gauge(self, name):
+        """Returns the value of a gauge, or None if the agent does not report it."""
+        return next((gauge['Value'] for gauge in self.get('/v1/metrics')['Gauges'] if gauge['Name'] == name), None)
+
     def tail(self, n=40):
         return '\n'.join(self.log.read_text(errors='replace').splitlines()[-n:]) if self.log.exists() else ''
 

@@ -218,6 +218,51 @@ static void renewal_needs_the_old_key(void **state)
     nm_arena_free(mem);
 }
 
+/* The authority is the second one in its file, as during its replacement. */
+static void chain_determines_expiry_and_renewal(void **state)
+{
+    const struct cert_subject subject = { .common_name = "Other" };
+    struct pair ca = authority_make(NULL, 0), both = { 0 }, issuer = { 0 }, own = { 0 },
+                renewed = { 0 };
+    struct cert_request request = { 0 };
+    struct cert_expiry expiry;
+
+    (void)state;
+    assert_int_equal(
+        cert_make_ca(&subject, NULL, 0, DAY, NOW, &both.cert, &both.key, NM_UNREAD), 0);
+    nm_buf_put(&both.cert, ca.cert.p, ca.cert.n);
+    assert_int_equal(cert_make_issuer(&subject, &both.cert, &ca.key, 8 * DAY, NOW,
+                                      &issuer.cert, &issuer.key, NM_UNREAD),
+                     0);
+    assert_int_equal(certificate_make(&issuer, &issuer.key, "server.global.nomad", "::1",
+                                      &own, NM_UNREAD),
+                     0);
+    nm_buf_put(&own.cert, issuer.cert.p, issuer.cert.n);
+    assert_int_equal(
+        cert_request_new(&own.cert, &own.key, &request, &renewed.key, NM_UNREAD), 0);
+    request.accept_expired = true;
+    for (int day = 0; day <= 12; day += 3) {
+        int64_t now = NOW + day * DAY;
+
+        expiry = cert_get_expiry(&own.cert, &both.cert, now);
+        assert_int_equal(expiry.own.not_after, NOW + 5 * DAY);
+        assert_int_equal(expiry.authority.not_after, NOW + 8 * DAY);
+        expiry = cert_get_expiry(&issuer.cert, &both.cert, now);
+        assert_int_equal(expiry.authority.not_after, NOW + 10 * DAY);
+        assert_int_equal(cert_check(&own.cert, &both.cert, now, NM_UNREAD),
+                         day < 5 ? 0 : -EACCES);
+        assert_int_equal(cert_renew(&request, &both.cert, &issuer.cert, &issuer.key, now,
+                                    &renewed.cert, NM_UNREAD),
+                         day < 8 ? 0 : -EACCES);
+    }
+    cert_request_done(&request);
+    pair_done(&renewed);
+    pair_done(&own);
+    pair_done(&issuer);
+    pair_done(&both);
+    pair_done(&ca);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -225,6 +270,7 @@ int main(void)
         cmocka_unit_test(public_key_can_be_signed),
         cmocka_unit_test(certificate_without_permission_is_rejected),
         cmocka_unit_test(renewal_needs_the_old_key),
+        cmocka_unit_test(chain_determines_expiry_and_renewal),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -2,64 +2,15 @@
 """Scenarios in which many callers change the same object, and clocks jump."""
 import concurrent.futures
 import contextlib
-import subprocess
 import time
 
 from lib import Failure, fail_unless
+from lib.clock import clock_create, clock_set
 
 from .checks import (Writers, allocs_alive, check_counts, check_processes, check_state, check_variables, job_request,
                      write_variable)
 from .machines import Cluster, scenario, wait_until
 from .servers import kill_leaders
-
-# Moves the clock of a process by the seconds that a file contains.
-CLOCK = r'''
-#define _GNU_SOURCE
-#include <fcntl.h>
-#include <stdlib.h>
-#include <sys/mman.h>
-#include <sys/syscall.h>
-#include <sys/time.h>
-#include <time.h>
-#include <unistd.h>
-static long offset(void)
-{
-    static volatile long *shared;
-    if (!shared) {
-        const char *path = getenv("TEST_CLOCK");
-        int fd = path ? open(path, O_RDONLY | O_CLOEXEC) : -1;
-        static long none;
-        void *map = fd < 0 ? MAP_FAILED : mmap(NULL, sizeof(long), PROT_READ, MAP_SHARED, fd, 0);
-        shared = map == MAP_FAILED ? &none : map;
-        if (fd >= 0)
-            close(fd);
-    }
-    return *shared;
-}
-int clock_gettime(clockid_t clock, struct timespec *ts)
-{
-    int ret = (int)syscall(SYS_clock_gettime, clock, ts);
-    if (!ret && (clock == CLOCK_REALTIME || clock == CLOCK_REALTIME_COARSE))
-        ts->tv_sec += offset();
-    return ret;
-}
-int gettimeofday(struct timeval *restrict tv, void *restrict zone)
-{
-    struct timespec ts;
-    (void)zone;
-    clock_gettime(CLOCK_REALTIME, &ts);
-    *tv = (struct timeval){ ts.tv_sec, ts.tv_nsec / 1000 };
-    return 0;
-}
-time_t time(time_t *t)
-{
-    struct timespec ts;
-    clock_gettime(CLOCK_REALTIME, &ts);
-    if (t)
-        *t = ts.tv_sec;
-    return ts.tv_sec;
-}
-'''
 
 
 class Clocks:
@@ -67,21 +18,15 @@ class Clocks:
 
     def __init__(self, c):
         self.machines = c.servers + c.clients
-        top = c.servers[0].dir
-        (top / 'clock.c').write_text(CLOCK)
-        subprocess.run(['cc', '-O1', '-shared', '-fPIC', '-o', top / 'clock.so', top / 'clock.c'], check=True)
         for m in self.machines:
-            self.set(m, 0)
-            m.env |= {'LD_PRELOAD': str(top / 'clock.so'), 'TEST_CLOCK': str(m.dir / 'clock'),
-                      'ASAN_OPTIONS': 'verify_asan_link_order=0'}
+            m.env |= clock_create(m.dir)
             m.restart()
         c.settled()
         c.ready()
 
     @staticmethod
     def set(machine, seconds):
-        with open(machine.dir / 'clock', 'r+b' if (machine.dir / 'clock').exists() else 'wb') as f:
-            f.write(int(seconds).to_bytes(8, 'little', signed=True))
+        clock_set(machine.dir, seconds)
 
 
 @scenario()
