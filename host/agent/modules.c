@@ -165,19 +165,6 @@ scheduler_make_default(const struct nm_agent_server *s, struct nm_arena *a)
     return to;
 }
 
-/* Returns the number of servers to wait for. A server with addresses to join but without
- * bootstrap_expect never creates a cluster of its own. */
-static int server_get_bootstrap_expect(struct agent *ag)
-{
-    const struct nm_agent_server *s = ag->cfg->server;
-    const struct nm_agent_server_join *j = s->server_join;
-    bool joins = s->retry_join.n || s->start_join.n ||
-                 (j && (j->retry_join.n || j->start_join.n)) ||
-                 consul_make_discovery_query(ag, false);
-
-    return s->bootstrap_expect ? (int)s->bootstrap_expect : joins ? SERVER_JOINS : 0;
-}
-
 static const struct nm_autopilot_config *
 autopilot_make_default(const struct nm_agent_autopilot *from, struct nm_arena *a)
 {
@@ -239,7 +226,7 @@ int agent_start_server(struct agent *ag, struct nm_error *e)
         .acl_token_min_ttl_ns = ag->cfg->acl->token_min_expiration_ttl.ns,
         .acl_token_max_ttl_ns = ag->cfg->acl->token_max_expiration_ttl.ns,
         .data_dir = basename(name),
-        .bootstrap_expect = server_get_bootstrap_expect(ag),
+        .bootstrap_expect = s->bootstrap_expect ? (int)s->bootstrap_expect : SERVER_JOINS,
         .dev = ag->flags.dev,
         .authoritative_region = s->authoritative_region,
         .replication_token = ag->cfg->acl->replication_token,

@@ -236,6 +236,10 @@ void origin_free(struct server *s);
 /* Records the origin of the cluster, the hash of its first log entry, as soon as this
  * entry exists. */
 void origin_note(struct server *s);
+/* Returns true if this server belongs or has belonged to a cluster. */
+bool origin_is_known(const struct server *s);
+/* Returns true if the data directory has an origin, but no log. Blocks. */
+bool origin_lacks_log(const struct server *s);
 /* Returns true if the member runs an earlier version, which sends no origins. `m` may be
  * NULL. */
 struct member;

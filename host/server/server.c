@@ -234,7 +234,8 @@ static void options_settle(struct server *s, const struct server_options *o)
 }
 
 /* Sets the server's ID from the options, or from the data directory. The first start
- * creates the ID. */
+ * creates the ID. So does a start after the loss of the log: under its old ID, the server
+ * could vote twice in a term, or for a server that lacks the lost entries. */
 static int node_id_load(struct server *s, struct nm_error *e)
 {
     struct nm_env *env = s->env;
@@ -251,9 +252,14 @@ static int node_id_load(struct server *s, struct nm_error *e)
         ssize_t n = env->fs.pread(env, fd, s->node_id, NM_UUID_LEN, 0);
 
         env->fs.close(env, fd);
-        if (n == NM_UUID_LEN && nm_is_uuid(s->node_id))
+        if (n != NM_UUID_LEN || !nm_is_uuid(s->node_id))
+            return nm_fail(e, -NM_ECORRUPT, "'%s' does not contain a valid node ID",
+                           path);
+        if (!origin_lacks_log(s))
             return 0;
-        return nm_fail(e, -NM_ECORRUPT, "'%s' does not contain a valid node ID", path);
+        log_warn("server",
+                 "this server has lost its Raft log, and continues with a new ID",
+                 "previous_id", s->node_id, NULL);
     }
     env_uuid(env, s->node_id);
     fd = env->fs.open(env, tmp, O_CREAT | O_TRUNC | O_RDWR | O_CLOEXEC, 0600);
@@ -265,6 +271,8 @@ static int node_id_load(struct server *s, struct nm_error *e)
     env->fs.close(env, fd);
     if (r >= 0)
         r = env->fs.rename(env, tmp, path);
+    if (r >= 0) /* The ID must be durable before the new log is. */
+        r = fs_sync_dir(env, s->o.data_dir);
     return r < 0 ? nm_fail(e, r, "cannot write '%s': %s", path, nm_code_text(r)) : 0;
 }
 
@@ -316,7 +324,7 @@ static int server_new_consensus(struct server *s, const struct server_options *o
         first[co.bootstrap_n++] =
             (struct consensus_server){ o->peers[i].id, o->peers[i].address,
                                        CONSENSUS_VOTER };
-    if (o->peers_n == 0 && s->o.bootstrap_expect == 1)
+    if (o->peers_n == 0 && s->o.bootstrap_expect == 1 && !origin_is_known(s))
         first[co.bootstrap_n++] =
             (struct consensus_server){ s->id, s->o.rpc_address, CONSENSUS_VOTER };
     return consensus_new(s->o.log_env ? s->o.log_env : s->env, &co, &cb, s, &s->consensus,

@@ -11,7 +11,11 @@
  * have a server in common, whichever servers crash or lose their connection meanwhile.
  *
  * [F2] Only one server writes the first entry, so there are no two different first
- * entries. */
+ * entries.
+ *
+ * [F6] A server that has belonged to a cluster takes no part in creating another one,
+ * even if it has lost its log. Servers that wait to be added are asked, too: if one of
+ * them has a cluster, the new servers must join that cluster. */
 #include <fcntl.h>
 
 #include "base/logging/log.h"
@@ -20,12 +24,18 @@
 #define ROUND_NS (3 * NM_SECOND) /* longest time until all have answered YES */
 /* Log a warning when the server that holds our promise has not answered for this long. */
 #define SILENCE_WARN_NS (60 * NM_SECOND)
+/* Time after which this server reports that it waits to be added to a cluster. */
+#define WAITING_WARN_NS (10 * NM_SECOND)
+/* A member whose proof is pending delays the cluster until its attempts are this far
+ * apart. It may be a server with a cluster, but also a program that never answers. */
+#define PROOF_PAUSE_NS (8 * NM_SECOND)
 
 #define MARK 'F'   /* first byte; a message of the consensus begins with 1 */
 #define MESSAGE 10 /* bytes: MARK, type, number */
 /* MAY_I asks for a promise, which YES or NO answers. WHAT_NOW: "You have my promise. Have
  * you created the cluster?" NOTHING: "No, and I will not." The number in WHAT_NOW and
- * NOTHING identifies the question; in the other messages it identifies the round. */
+ * NOTHING identifies the question; in the other messages it identifies the round.
+ * A round also sends WHAT_NOW, with its own number, to servers that are no founders. */
 enum { MAY_I, YES, NO, WHAT_NOW, NOTHING };
 
 struct form {
@@ -34,11 +44,12 @@ struct form {
     uint64_t round;
     int64_t until; /* monotonic end of the round */
     uint64_t asked[CONSENSUS_SERVERS_MAX];
+    bool is_founder[CONSENSUS_SERVERS_MAX];
     bool said_yes[CONSENSUS_SERVERS_MAX];
     size_t asked_n;
     /* our promise [F1] */
-    uint64_t bound;    /* ID of the server that holds our promise; 0: none */
-    int64_t since;     /* monotonic time of the promise */
+    uint64_t bound; /* ID of the server that holds our promise; 0: none */
+    int64_t since;  /* monotonic time of the promise */
     /* number of our WHAT_NOW question, whose answer releases the promise; 0: none */
     uint64_t question;
     /* round to which we answer YES once the promise is written to disk */
@@ -46,6 +57,7 @@ struct form {
     struct nm_work work;
     struct nm_env *env;
     char *dir, *path;
+    int64_t started_ns; /* monotonic */
     int r;
     bool writing, told_waiting, told_bound;
 };
@@ -64,6 +76,12 @@ static void form_send_message(struct server *s, uint64_t to, int what, uint64_t 
 static bool form_round_is_open(const struct form *f)
 {
     return f->asked_n && env_mono(f->env) <= f->until;
+}
+
+/* Returns true if this server has never belonged to a cluster [F6]. */
+static bool form_server_is_new(const struct server *server)
+{
+    return consensus_is_empty(server->consensus) && !origin_is_known(server);
 }
 
 /* ---- our promise ------------------------------------------------------------------- */
@@ -131,7 +149,7 @@ static void form_on_promise_written(void *arg)
                   "path", f->path, "reason", nm_code_text(f->r), NULL);
         f->bound = 0;
     }
-    yes = f->bound && consensus_is_empty(f->s->consensus);
+    yes = f->bound && form_server_is_new(f->s);
     form_send_message(f->s, to, yes ? YES : NO, f->answer);
 }
 
@@ -217,6 +235,8 @@ static void form_create_cluster(struct form *f)
     for (size_t i = 0; i < f->asked_n; i++) {
         const struct member *m = member_by_id(s, f->asked[i]);
 
+        if (!f->is_founder[i])
+            continue;
         if (!m)
             return;
         first[n++] = (struct consensus_server){ m->id, m->rpc_address, CONSENSUS_VOTER };
@@ -239,25 +259,42 @@ static void form_handle_yes(struct form *f, uint64_t from, uint64_t round)
         f->said_yes[i] |= f->asked[i] == from;
         all &= f->said_yes[i];
     }
-    if (all)
+    if (all && form_server_is_new(f->s))
         form_create_cluster(f);
 }
 
-/* Fills f->asked with the servers of the future cluster and sets *ret to their number.
- * Returns false if another server has a lower ID, or expects a different number of
+/* Returns false if the member waits for a leader to add it. */
+static bool member_is_founder(const struct member *member)
+{
+    return !nm_map_value(&member->pub.tags, "nonvoter") &&
+           !nm_streq(nm_map_value(&member->pub.tags, "expect"), "0");
+}
+
+static bool member_proof_is_pending(const struct member *member)
+{
+    return member->same_region && member->doubted &&
+           member->prove_pause < PROOF_PAUSE_NS && nm_streq(member->pub.status, "alive");
+}
+
+/* Fills f->asked with the other servers and sets *ret to their number. Returns false if
+ * founders are missing, or if a founder has a lower ID or expects a different number of
  * servers. */
 static bool form_choose_servers(struct form *f, size_t *ret)
 {
     struct server *s = f->s;
+    int founders = 1;
     char expect[16];
 
     snprintf(expect, sizeof expect, "%d", s->o.bootstrap_expect);
     *ret = 0;
     for (const struct member *m = member_next(s, NULL); m; m = member_next(s, m)) {
-        if (!member_is_up(m) || m->id == s->id || *ret == CONSENSUS_SERVERS_MAX - 1 ||
-            nm_map_value(&m->pub.tags, "nonvoter") ||
-            nm_streq(nm_map_value(&m->pub.tags, "expect"),
-                     "0")) /* with expect 0, a server waits for a leader to add it */
+        if (member_proof_is_pending(m))
+            return false;
+        if (!member_is_up(m) || m->id == s->id || *ret == CONSENSUS_SERVERS_MAX - 1)
+            continue;
+        f->is_founder[*ret] = member_is_founder(m);
+        f->asked[(*ret)++] = m->id;
+        if (!member_is_founder(m))
             continue;
         if (!nm_streq(nm_map_value(&m->pub.tags, "expect"), expect)) {
             if (!f->told_waiting)
@@ -272,9 +309,23 @@ static bool form_choose_servers(struct form *f, size_t *ret)
         }
         if (m->id < s->id)
             return false; /* the server with the lower ID asks for the promises */
-        f->asked[(*ret)++] = m->id;
+        founders++;
     }
-    return true;
+    return founders >= s->o.bootstrap_expect;
+}
+
+static void form_report_waiting(struct form *form)
+{
+    if (form->told_waiting || env_mono(form->env) - form->started_ns < WAITING_WARN_NS)
+        return;
+    form->told_waiting = true;
+    log_warn(
+        "server", "this server has no Raft log, and waits for a leader to add it", "hint",
+        origin_is_known(form->s)
+            ? "start the other servers of its cluster. If no server has a log, move the "
+              "folder data_dir/server away, restart the agent, and restore a snapshot"
+            : "set server_join to join a cluster, or bootstrap_expect to create one",
+        NULL);
 }
 
 void form_try_bootstrap(struct server *s)
@@ -282,25 +333,28 @@ void form_try_bootstrap(struct server *s)
     struct form *f = s->form;
     size_t n = 0;
 
-    if (form_round_is_open(f) || s->o.reader)
+    if (s->o.bootstrap_expect == SERVER_JOINS || origin_is_known(s)) {
+        form_report_waiting(f);
+        return;
+    }
+    if (form_round_is_open(f) || s->o.reader || s->o.bootstrap_expect < 2)
         return;
     f->asked_n = 0;
-    if (!form_choose_servers(f, &n) || n + 1 < (size_t)s->o.bootstrap_expect ||
-        !form_check_promise_free(f))
+    if (!form_choose_servers(f, &n) || !form_check_promise_free(f))
         return;
     f->asked_n = n;
     memset(f->said_yes, 0, sizeof f->said_yes);
     f->until = env_mono(s->env) + ROUND_NS;
     f->round = nm_rng_u64(&s->rng);
     for (size_t i = 0; i < n; i++)
-        form_send_message(s, f->asked[i], MAY_I, f->round);
+        form_send_message(s, f->asked[i], f->is_founder[i] ? MAY_I : WHAT_NOW, f->round);
 }
 
 /* ---- messages, creation and end ---------------------------------------------------- */
 bool form_receive(struct server *s, uint64_t from, const uint8_t *p, size_t n)
 {
     struct form *f = s->form;
-    bool empty = consensus_is_empty(s->consensus);
+    bool empty = form_server_is_new(s);
     uint64_t number = 0;
 
     if (n != MESSAGE || p[0] != MARK)
@@ -312,7 +366,7 @@ bool form_receive(struct server *s, uint64_t from, const uint8_t *p, size_t n)
         form_promise_server(f, from, number);
     else if (p[1] == MAY_I)
         form_send_message(s, from, NO, number);
-    else if (p[1] == YES)
+    else if (p[1] == YES || (p[1] == NOTHING && number == f->round))
         form_handle_yes(f, from, number);
     else if (p[1] == NO && number == f->round)
         f->asked_n = 0;
@@ -329,6 +383,7 @@ struct form *form_new(struct server *s)
 
     f->s = s;
     f->env = s->env;
+    f->started_ns = env_mono(s->env);
     f->dir = nm_strdup(s->o.data_dir);
     f->path = nm_asprintf("%s/promised", s->o.data_dir);
     f->bound = fs_read_number(s->env, f->dir, "promised");

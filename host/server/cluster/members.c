@@ -354,7 +354,7 @@ void server_tags(const struct server *s, struct nm_arena *a, nomad_map *ret)
     nm_map_set(a, ret, "port", nm_arena_str(a, colon + 1));
     nm_map_set(a, ret, "expect",
                nm_arena_printf(a, "%d", NM_MAX(s->o.bootstrap_expect, 0)));
-    if (s->o.bootstrap_expect == 1)
+    if (s->o.bootstrap_expect == 1 && !consensus_is_empty(s->consensus))
         nm_map_set(a, ret, "bootstrap", "1");
     if (s->o.reader)
         nm_map_set(a, ret, "nonvoter", "1");
@@ -714,7 +714,7 @@ static void members_check(void *arg)
         ms->reconcile = began + RECONCILE_EVERY_NS;
         members_reconcile(s);
         env_measure_since(s->env, NM_M_RPC_TIME, "leader.reconcile", NULL, began);
-    } else if (s->o.bootstrap_expect > 1 && consensus_is_empty(s->consensus)) {
+    } else if (consensus_is_empty(s->consensus)) {
         form_try_bootstrap(s);
     }
     env_timer(s->env, &ms->timer, CHECK_EVERY_NS, members_check, ms);

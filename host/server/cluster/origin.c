@@ -85,6 +85,21 @@ void origin_note(struct server *s)
     origin_get(s);
 }
 
+bool origin_is_known(const struct server *s)
+{
+    return s->origin->now != 0;
+}
+
+bool origin_lacks_log(const struct server *s)
+{
+    _cleanup_free_ char *path = nm_asprintf("%s/log/meta", s->o.data_dir);
+    int fd = s->env->fs.open(s->env, path, O_RDONLY | O_CLOEXEC, 0);
+
+    if (fd >= 0)
+        s->env->fs.close(s->env, fd);
+    return fd == -ENOENT && fs_read_number(s->env, s->o.data_dir, "origin") != 0;
+}
+
 void origin_add_to_message(struct server *s, const void *bytes, size_t n,
                            struct nm_buf *out)
 {

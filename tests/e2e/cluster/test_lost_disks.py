@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from lib import Failure, fail_unless, servers
+from lib import Agent, Failure, check_contains, fail_unless, servers
 from lib.servers import server_erase_disk
 
 
@@ -99,6 +99,16 @@ def test_moved_log():
     shutil.move(lost.data / 'server/log', lost.dir / 'elsewhere')
     lost.spawn()
     c.expect_recovery(lost)
+
+
+def test_server_without_settings_waits():
+    """An empty server without bootstrap_expect and server_join creates no cluster."""
+    server = Agent(jobs=False)
+    with server.cluster_config() as config:
+        del config['server']['bootstrap_expect']
+    server.servers = []
+    server.spawn().until(lambda: 'or bootstrap_expect to create one' in server.log.read_text(), 'the server reports why it waits')
+    check_contains(server.cli('acl', 'bootstrap', code=1), 'No cluster leader')
 
 
 def test_emptied_disk():

@@ -1,0 +1,268 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Tests that new servers and servers with a lost log create no second cluster, and elect
+ * no leader that lacks committed entries. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <cmocka.h>
+
+#include "../../sim/simenv.c"
+#include "base/logging/log.h"
+#include "server/internal.h"
+
+#define MACHINES 5
+
+struct machine {
+    struct sim_node *node;
+    struct server *server; /* NULL: stopped */
+    char address[32];
+};
+
+struct packet {
+    uint64_t from;
+    struct machine *to;
+    size_t size;
+    uint8_t bytes[];
+};
+
+static struct sim *simulation;
+static struct machine machines[MACHINES];
+
+static void packet_deliver(void *arg)
+{
+    struct packet *packet = arg;
+
+    if (packet->to->server)
+        server_receive(packet->to->server, packet->from, packet->bytes, packet->size);
+    free(packet);
+}
+
+/* Delivers by address, so a new server receives the messages for its predecessor. */
+static void machine_send(void *arg, uint64_t to, const char *address, const void *bytes,
+                         size_t size)
+{
+    struct packet *packet = nm_alloc(sizeof *packet + size);
+
+    (void)to;
+    packet->from = ((struct machine *)arg)->server->id;
+    packet->to = &machines[address[strlen("10.0.0.")] - '0'];
+    packet->size = size;
+    memcpy(packet->bytes, bytes, size);
+    sim_at(simulation, NULL, NM_MILLISECOND, packet_deliver, packet, free);
+}
+
+static void machine_announce(const struct machine *machine, struct server *receiver)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct server_member member = { .name = machine->server->name_region,
+                                    .host = "host",
+                                    .status = "alive" };
+
+    server_tags(machine->server, arena, &member.tags);
+    server_update_member(receiver, &member);
+}
+
+static void machine_start(int number, int expect)
+{
+    struct machine *machine = &machines[number];
+    struct server_options options = { .name = machine->address,
+                                      .rpc_address = machine->address,
+                                      .segment_bytes = 65536,
+                                      .bootstrap_expect = expect,
+                                      .send = machine_send,
+                                      .arg = machine };
+    struct nm_error error = { 0 };
+
+    assert_int_equal(
+        server_new(&machine->node->env, &options, NULL, &machine->server, &error), 0);
+    assert_int_equal(server_start(machine->server, &error), 0);
+    for (int i = 0; i < MACHINES; i++)
+        if (machines[i].server) {
+            machine_announce(machine, machines[i].server);
+            machine_announce(&machines[i], machine->server);
+        }
+}
+
+static void machine_stop(int number)
+{
+    server_free(machines[number].server);
+    machines[number].server = NULL;
+    sim_node_stop(machines[number].node);
+}
+
+static void log_file_find(const char *path, size_t size, void *arg)
+{
+    char **found = arg;
+
+    (void)size;
+    if (!*found && nm_has_prefix(path, "server/log/"))
+        *found = nm_strdup(path);
+}
+
+static void machine_lose_log(int number)
+{
+    struct sim_node *node = machines[number].node;
+
+    machine_stop(number);
+    for (;;) {
+        _cleanup_free_ char *path = NULL;
+
+        sim_files(node, log_file_find, &path);
+        if (!path)
+            return;
+        assert_int_equal(node->env.fs.unlink(&node->env, path), 0);
+    }
+}
+
+/* Lets half a minute pass. Returns the only leader, or NULL. */
+static struct server *cluster_run(void)
+{
+    int64_t until = sim_time(simulation) + 30 * NM_SECOND;
+    struct server *leader = NULL;
+
+    while (sim_step(simulation, until))
+        ;
+    for (int i = 0; i < MACHINES; i++)
+        if (machines[i].server && server_is_leader(machines[i].server)) {
+            assert_null(leader);
+            leader = machines[i].server;
+        }
+    return leader;
+}
+
+/* Writes an entry that cluster_check() recognizes. */
+static void cluster_write(void)
+{
+    struct nm_autopilot_config config = { .max_trailing_logs = 77 };
+    struct nm_autopilot_set_config_request request = { .config = &config };
+    struct server *leader = cluster_run();
+
+    assert_non_null(leader);
+    server_propose(leader, FSM_autopilot_config, &nm_autopilot_set_config_request_schema,
+                   &request, NULL, NULL);
+    cluster_run();
+}
+
+/* Checks that the first `count` machines vote, and have the written entry. */
+static void cluster_check(size_t count)
+{
+    struct consensus_server members[CONSENSUS_SERVERS_MAX];
+    struct server *leader = cluster_run();
+
+    assert_non_null(leader);
+    assert_int_equal(consensus_get_servers(leader->consensus, members), count);
+    for (size_t i = 0; i < count; i++) {
+        assert_int_equal(members[i].role, CONSENSUS_VOTER);
+        assert_non_null(member_by_id(leader, members[i].id));
+        assert_int_equal(
+            store_autopilot_config(machines[i].server->store)->max_trailing_logs, 77);
+    }
+}
+
+static int cluster_new(void **state)
+{
+    (void)state;
+    nm_log_set_level(NM_LOG_ERROR + 1);
+    simulation = sim_new(1);
+    for (int i = 0; i < MACHINES; i++) {
+        machines[i].node = sim_node_new(simulation, i + 1);
+        snprintf(machines[i].address, sizeof machines[i].address, "10.0.0.%d:4647", i);
+    }
+    return 0;
+}
+
+static int cluster_free(void **state)
+{
+    (void)state;
+    for (int i = 0; i < MACHINES; i++)
+        machine_stop(i);
+    sim_free(simulation);
+    return 0;
+}
+
+static void server_with_lost_log_elects_no_outdated_leader(void **state)
+{
+    (void)state;
+    for (int i = 0; i < 3; i++)
+        machine_start(i, 3);
+    cluster_run();
+    machine_stop(2);
+    cluster_write();
+    machine_stop(0);
+    machine_lose_log(1);
+    machine_start(1, 3);
+    machine_start(2, 3);
+    assert_null(cluster_run());
+    machine_stop(1);
+    machine_start(1, 3);
+    assert_null(cluster_run());
+    machine_start(0, 3);
+    cluster_check(3);
+}
+
+static void first_server_with_lost_log_joins_again(void **state)
+{
+    (void)state;
+    for (int i = 0; i < 3; i++)
+        machine_start(i, i ? SERVER_JOINS : 1);
+    cluster_write();
+    machine_lose_log(0);
+    machine_start(0, 1);
+    assert_false(consensus_is_leader(machines[0].server->consensus));
+    cluster_check(3);
+}
+
+static void servers_with_lost_logs_create_no_cluster(void **state)
+{
+    (void)state;
+    for (int i = 0; i < MACHINES; i++)
+        machine_start(i, 3);
+    cluster_write();
+    machine_stop(3);
+    machine_stop(4);
+    for (int i = 0; i < 3; i++)
+        machine_lose_log(i);
+    for (int i = 0; i < 3; i++)
+        machine_start(i, 3);
+    assert_null(cluster_run());
+}
+
+static void new_servers_join_a_server_without_bootstrap_expect(void **state)
+{
+    (void)state;
+    machine_start(0, 1);
+    machine_start(1, SERVER_JOINS);
+    cluster_write();
+    machine_stop(0);
+    for (int i = 2; i < MACHINES; i++)
+        machine_start(i, 3);
+    assert_null(cluster_run());
+    machine_start(0, 1);
+    cluster_check(MACHINES);
+}
+
+static void waiting_server_does_not_prevent_a_cluster(void **state)
+{
+    (void)state;
+    for (int i = 0; i < 3; i++)
+        machine_start(i, i ? 3 : SERVER_JOINS);
+    assert_null(cluster_run());
+    machine_start(3, 3);
+    cluster_write();
+    cluster_check(4);
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, cluster_new, cluster_free)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(server_with_lost_log_elects_no_outdated_leader),
+        TEST(first_server_with_lost_log_joins_again),
+        TEST(servers_with_lost_logs_create_no_cluster),
+        TEST(new_servers_join_a_server_without_bootstrap_expect),
+        TEST(waiting_server_does_not_prevent_a_cluster),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
