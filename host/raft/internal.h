@@ -125,7 +125,10 @@ enum c_message_type {
     MSG_TIMEOUT_NOW = RAFT_TIMEOUT_NOW,
     MSG_GET, /* request for a part of a snapshot */
     MSG_CHUNK,
-    MSG_GONE /* the requested snapshot does not exist any more */
+    MSG_GONE,      /* the requested snapshot does not exist any more */
+    MSG_ASK_SPACE, /* asks whether a snapshot fits on the receiver's disk */
+    MSG_HAS_SPACE,
+    MSG_NO_SPACE
 };
 
 /* A decoded message. Its pointers point to the bytes that it was decoded from. */
@@ -203,10 +206,19 @@ struct snapshot_transfer { /* a snapshot that is being fetched from the leader *
 };
 
 struct replacement { /* a new state that this leader prepares (replace.c) */
-    enum { REPLACE_NONE, REPLACE_QUEUED, REPLACE_DRAINING, REPLACE_WRITING } phase;
+    enum {
+        REPLACE_NONE,
+        REPLACE_QUEUED,
+        REPLACE_DRAINING,
+        REPLACE_WRITING,
+        REPLACE_ASKING,
+        REPLACE_STAGING
+    } phase;
     uint64_t index, term; /* of its entry */
     struct wal_writer *writer;
-    bool is_written; /* `next` has returned the last piece */
+    bool is_written;           /* `next` has returned the last piece */
+    uint64_t bytes;            /* of all pieces */
+    int64_t ask_at, ask_until; /* monotonic times of the questions for disk space */
     consensus_next_fn *next;
     consensus_cb *cb;
     void *arg;
@@ -251,6 +263,7 @@ struct consensus {
     struct snapshot_creation taking;
     struct snapshot_transfer recv;
     struct replacement replacement;
+    struct space_probe *space_probe; /* NULL: none is running */
     struct {
         uint64_t index, from;
         unsigned count;
@@ -288,7 +301,9 @@ struct consensus {
         int64_t confirmed; /* monotonic time at which it last confirmed entries */
         /* an index that it confirmed and later lost; 0: it lost no entries */
         uint64_t lost_until;
-        bool disk_full; /* it cannot write its log */
+        bool disk_full;       /* it cannot write its log */
+        uint64_t space_index; /* the replacement to which `has_space` applies */
+        bool has_space;
     } peers[CONSENSUS_SERVERS_MAX];
     /* monotonic start time; 0: the stored term was at most 1, so no leader can rely on
      * this server yet [G11] */
@@ -367,6 +382,16 @@ bool replacement_is_missing(const struct consensus *c, uint64_t index,
 void replacement_fetch(struct consensus *c, uint64_t from, const char *address,
                        uint64_t index, const struct raft_entry *entry);
 void replacement_apply(struct consensus *c, uint64_t index, struct c_entry *entry);
+
+/* space.c */
+/* Asks the voters whether the replacement fits on their disks. Returns 0 if it can be
+ * submitted, -EAGAIN while answers are missing, or -ENOSPC. */
+int space_poll_voters(struct consensus *c);
+void space_on_question(struct consensus *c, uint64_t from,
+                       const struct c_message *question);
+void space_on_answer(struct consensus *c, struct peer *peer,
+                     const struct c_message *answer);
+void space_cancel_probe(struct consensus *c);
 
 /* snapshot.c */
 /* Begins a snapshot file with the applied configuration. */

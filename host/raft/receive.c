@@ -359,6 +359,13 @@ void consensus_receive(struct consensus *c, uint64_t from, const void *bytes, si
     case MSG_GONE:
         consensus_on_gone(c, &m);
         break;
+    case MSG_ASK_SPACE:
+        space_on_question(c, from, &m);
+        break;
+    case MSG_HAS_SPACE:
+    case MSG_NO_SPACE:
+        space_on_answer(c, peer_get(c, from), &m);
+        break;
     case MSG_VOTE:
         if (consensus_must_not_vote_yet(c, &m) ||
             candidate_lacks_committed(c, &m.m.request_vote))

@@ -14,7 +14,9 @@
  * [X2] The file names its index and the members. So the leader appends no entry while it
  *      writes the file.
  * [X3] An applied entry leaves the log at once, with all earlier ones, because its file
- *      does not stay. A follower that lacks the entry gets the current snapshot. */
+ *      does not stay. A follower that lacks the entry gets the current snapshot.
+ * [X4] An entry that most voters cannot accept blocks all later entries. So the leader
+ *      first asks whether the file fits on their disks (space.c). */
 #include "raft/internal.h"
 
 /* ---- the leader -------------------------------------------------------------------- */
@@ -36,7 +38,8 @@ void replacement_fail(struct consensus *c, int code)
     struct nm_error error = { 0 };
 
     replacement_reset(c);
-    nm_fail(&error, code, "the state was not replaced: %s", nm_code_text(code));
+    nm_fail(&error, code, "the state was not replaced: %s%s", nm_code_text(code),
+            code == -ENOSPC ? "; free disk space on the servers, and try again" : "");
     failed.cb(failed.arg, &error, 0);
 }
 
@@ -84,6 +87,21 @@ static void replacement_on_staged(void *arg, int r)
         replacement_reset(c);
 }
 
+static void replacement_stage_if_space(struct consensus *c)
+{
+    struct replacement *state = &c->replacement;
+    int r = replacement_check_leader(c);
+
+    if (r >= 0)
+        r = space_poll_voters(c); /* [X4] */
+    if (r >= 0) {
+        state->phase = REPLACE_STAGING;
+        wal_snapshot_stage(nm_take(&state->writer), replacement_on_staged, c);
+    } else if (r != -EAGAIN) {
+        replacement_fail(c, r);
+    }
+}
+
 /* Writes the next piece. `r` is the result of the previous write. */
 static void replacement_write(void *arg, int r)
 {
@@ -94,7 +112,8 @@ static void replacement_write(void *arg, int r)
     if (r >= 0)
         r = replacement_check_leader(c);
     if (r >= 0 && state->is_written) {
-        wal_snapshot_stage(nm_take(&state->writer), replacement_on_staged, c);
+        state->phase = REPLACE_ASKING;
+        replacement_stage_if_space(c);
         return;
     }
     if (r >= 0)
@@ -104,6 +123,7 @@ static void replacement_write(void *arg, int r)
         return;
     }
     state->is_written = r == 0;
+    state->bytes += piece.n;
     wal_snapshot_write(state->writer, piece.p, piece.n, replacement_write, c);
 }
 
@@ -112,6 +132,8 @@ void replacement_continue(struct consensus *c)
     struct replacement *state = &c->replacement;
     int r;
 
+    if (state->phase == REPLACE_ASKING)
+        replacement_stage_if_space(c);
     if (state->phase != REPLACE_DRAINING)
         return;
     r = replacement_check_leader(c);

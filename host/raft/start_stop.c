@@ -149,8 +149,8 @@ static int consensus_open_log(struct consensus *c, const struct consensus_option
 
         snprintf(e->what + n, sizeof e->what - n,
                  ". Move %s to another place and start the agent again: it receives the "
-                 "state from the other servers. A single server starts with empty state: "
-                 "use nomad operator snapshot restore <file>",
+                 "state from the other servers. On a single server, move the parent "
+                 "folder instead, and use nomad operator snapshot restore <file>",
                  c->dir);
     }
     if (r >= 0 && o->bootstrap_n > 0 && c->log.n == 0 && c->snap_index == 0)
@@ -347,6 +347,7 @@ void consensus_free(struct consensus *c)
     if (replacement_holds_log(c)) /* otherwise its barrier or entry fails below */
         replacement_fail(c, -NM_ESHUTDOWN);
     handover_cancel(c);
+    space_cancel_probe(c);
     wal_close(c->wal);
     consensus_fail_queue(c, -NM_ESHUTDOWN, "shutting down");
     consensus_fail_entries(c, 0, -NM_ESHUTDOWN, "shutting down");

@@ -320,7 +320,7 @@ int raft_message_decode(const void *bytes, size_t n, struct c_message *ret)
         message_read_uint(&crc, 4) != nm_crc32c(0, p + HEAD, n - HEAD))
         return -EBADMSG;
     address_n = (size_t)p[2] | (size_t)p[3] << 8;
-    if (address_n >= CONSENSUS_ADDRESS_MAX || p[1] < MSG_APPEND || p[1] > MSG_GONE)
+    if (address_n >= CONSENSUS_ADDRESS_MAX || p[1] < MSG_APPEND || p[1] > MSG_NO_SPACE)
         return -EBADMSG;
     ret->type = (enum c_message_type)p[1];
     ret->timed = p[0] == WITH_CLOCK;

@@ -675,6 +675,50 @@ static void cluster_run_losses(struct cluster *cl)
     }
 }
 
+/* ---- a restore that does not fit --------------------------------------------------- */
+#define FREE_BYTES (512u << 10) /* enough for the log */
+
+static int large_state_write(void *arg, uint64_t index, struct nm_buf *out)
+{
+    static const char state[2 * FREE_BYTES];
+
+    (void)arg;
+    (void)index;
+    nm_buf_put(out, state, sizeof state);
+    return 0;
+}
+
+static void large_state_on_done(void *arg, const struct nm_error *error, uint64_t index)
+{
+    (void)index;
+    *(int *)arg = error ? error->code : 0;
+}
+
+/* No follower has space for the new state. With every other seed, one is unreachable. */
+static void cluster_check_restore_without_space(struct cluster *cl)
+{
+    struct server *leader = &cl->s[1];
+    uint64_t acked;
+    int result = 0;
+
+    cl->load = 0;
+    cluster_run_until(cl, sim_time(cl->sim) + NM_SECOND);
+    while (!consensus_is_leader(leader->c))
+        leader++;
+    for (int i = 1; i <= cl->n; i++)
+        if (i != leader->id)
+            cl->s[i].node->space = sim_disk_used(cl->s[i].node) + FREE_BYTES;
+    cl->cut[leader->id % cl->n + 1][leader->id] = cl->seed % 2;
+    consensus_replace_state(leader->c, large_state_write, large_state_on_done, &result);
+    cluster_run_until(cl, sim_time(cl->sim) + NM_SECOND);
+    acked = cl->acked;
+    server_submit_entry(cl, leader);
+    cluster_run_until(cl, sim_time(cl->sim) + 2 * NM_SECOND);
+    if (cl->acked == acked || result != -ENOSPC)
+        cluster_report_violation(cl, "a restore that does not fit blocks writes");
+    cluster_stop_faults(cl);
+}
+
 /* ---- a damaged snapshot ------------------------------------------------------------ */
 static void snapshot_damage(const char *path, size_t size, void *arg)
 {
@@ -742,8 +786,10 @@ static uint64_t consensus_run_seed(uint64_t seed, int n, int founders, bool memb
     for (int i = 1; i <= n; i++)
         if (cl->s[i].is_replacing)
             cluster_report_violation(cl, "a restore does not end");
-    if (replacing && n == 3)
+    if (replacing && n == 3) {
         cluster_check_damaged_snapshot(cl);
+        cluster_check_restore_without_space(cl);
+    }
     state = cl->state;
     if (verbose)
         printf("seed %llu: %llu submitted, %llu done, %llu unknown, top %llu, %llu "
