@@ -10,6 +10,8 @@
 #include "fsm/internal.h"
 #include "rules/rules.h"
 
+#define OBSOLETE_RESTORE_COMMAND 129
+
 typedef int apply_fn(struct fsm_tx *tx, void *req);
 
 struct command {
@@ -127,6 +129,16 @@ void fsm_entry_decode(struct fsm_entry *e, uint64_t index, uint8_t cmd, const vo
     struct nm_error err = { 0 };
 
     *e = (struct fsm_entry){ .index = index, .cmd = cmd };
+    if (cmd == OBSOLETE_RESTORE_COMMAND) {
+        nm_fail(
+            &e->error, NM_ECORRUPT,
+            "entry %llu belongs to a snapshot restore by an earlier version, which this "
+            "version cannot repeat. Start the earlier version again, and run 'nomad "
+            "operator snapshot save'. Then stop all servers, move their folders "
+            "data_dir/server away, start this version, and restore that snapshot",
+            (unsigned long long)index);
+        return;
+    }
     if (!c->apply) {
         nm_fail(&e->error, NM_ECORRUPT,
                 "entry %llu contains command %u, which this version does not support",

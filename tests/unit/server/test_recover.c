@@ -141,11 +141,23 @@ static void invalid_peers_file_is_rejected_with_a_reason(void **state)
     sim_free(sim);
 }
 
+static void restore_of_an_earlier_version_names_the_remedy(void **state)
+{
+    struct fsm_entry entry;
+
+    (void)state;
+    fsm_entry_decode(&entry, 7, 129, "\x80", 1);
+    assert_null(entry.req);
+    assert_non_null(strstr(entry.error.what, "Start the earlier version again"));
+    fsm_entry_done(&entry);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(used_peers_file_does_not_reappear),
         cmocka_unit_test(invalid_peers_file_is_rejected_with_a_reason),
+        cmocka_unit_test(restore_of_an_earlier_version_names_the_remedy),
     };
 
     nm_log_set_level(NM_LOG_ERROR);
