@@ -12,13 +12,16 @@
  *      index. The client therefore saves that it has seen the loss.
  * [H3] A restore is a decision of the operator. It increases the cluster's CreateTime.
  * [H4] New writes can hide the lower index of a restored state. After a restore, the next
- *      list of allocations therefore counts as older, whatever its index is. */
+ *      list of allocations therefore counts as older, whatever its index is.
+ * [H5] The operator can accept only servers that the client has rejected. An earlier file
+ *      must not apply to a later accident. */
 #include <unistd.h>
 
 #include "client/client_internal.h"
 
 #define POSITION_KEY "history"
 #define LOSS_KEY "history_lost"
+#define REJECTION_KEY "history_rejected"
 #define ACCEPT_FILE "accept-servers"
 #define UPDATE_RETRY_NS (5 * NM_SECOND)
 #define LOG_INTERVAL_NS NM_MINUTE
@@ -52,8 +55,15 @@ static void history_load(struct client *client)
         client->history->position = position;
 }
 
+static void history_end_rejection(struct client *client)
+{
+    if (statedb_has(client->db, REJECTION_KEY))
+        statedb_put(client->db, REJECTION_KEY, NULL, 0);
+}
+
 static void history_forget(struct client *client)
 {
+    history_end_rejection(client);
     if (client->history->position)
         statedb_put(client->db, POSITION_KEY, NULL, 0);
     if (statedb_has(client->db, LOSS_KEY))
@@ -128,7 +138,14 @@ static int history_reject(struct client *client, const char *reason,
 {
     struct history *history = client->history;
 
-    if (unlink(history->accept_path) == 0) {
+    if (!statedb_has(client->db, REJECTION_KEY)) { /* [H5] */
+        if (unlink(history->accept_path) == 0)
+            log_warn(CLIENT_LOG,
+                     "a file from before the rejection of the servers was removed "
+                     "without effect",
+                     "file", history->accept_path, NULL);
+        statedb_put(client->db, REJECTION_KEY, "true", strlen("true"));
+    } else if (unlink(history->accept_path) == 0) {
         log_warn(CLIENT_LOG, "the operator has accepted the servers", "reason", reason,
                  NULL);
         history_forget(client);
@@ -187,7 +204,7 @@ static int history_verify(const struct nm_error *error, const void *response, vo
         return nm_fail(reterr, NM_ENOLEADER, "%s", nm_code_text(NM_ENOLEADER));
     if (reason && history_reject(client, reason, reterr) < 0)
         return reterr->code;
-    unlink(client->history->accept_path); /* It must not apply to a later accident. */
+    history_end_rejection(client);
     client->history->next_log_ns = 0;
     history_save(client, servers);
     return 0;
@@ -233,8 +250,12 @@ void history_update(struct client *client)
     struct history *history = client->history;
     struct nm_node_specific_request *request;
 
-    if (client->stopping || history->is_unsupported)
+    if (client->stopping)
         return;
+    if (history->is_unsupported) {
+        history_end_rejection(client); /* The servers accept the node's identity. */
+        return;
+    }
     history->is_outdated = history->call != NULL;
     if (history->call)
         return;

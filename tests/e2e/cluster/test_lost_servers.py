@@ -71,6 +71,7 @@ def test_no_server_is_left():
     (server,), (client,) = cluster_start(clients=1)
     task = Task(server, client)
     server.cli('operator', 'snapshot', 'save', 'last.snap')
+    (client.data / 'client/accept-servers').touch()  # left over from an earlier incident
     server.kill()
     shutil.rmtree(server.data / 'server')
     server.token = ''
