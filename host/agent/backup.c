@@ -8,7 +8,9 @@
  *
  *   [B1] The only state is the content of the storage: each snapshot's name contains its
  *        time, so that a new leader continues the schedule.
- *   [B2] Old snapshots are deleted only after a new one is stored. */
+ *   [B2] Old snapshots are deleted only after a new one is stored.
+ *   [B3] A snapshot replaces none with a higher index. Otherwise empty servers would
+ * delete the backups of the lost cluster. */
 #include <fcntl.h>
 #include <sys/stat.h>
 #include <time.h>
@@ -84,7 +86,24 @@ int64_t backup_name_get_time(const char *key)
     return end && *end == '-' ? timegm(&tm) * NM_SECOND : 0;
 }
 
+static uint64_t backup_name_get_index(const char *name)
+{
+    return strtoull(strrchr(name, '-') + 1, NULL, 10);
+}
+
 /* ---- deletion of old snapshots ----------------------------------------------------- */
+void backup_select_surplus(nomad_strings *names, const char *new_name, int64_t retain)
+{
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < names->n; i++)
+        if (!nm_streq(names->v[i], new_name) && /* The same name was overwritten. */
+            backup_name_get_index(names->v[i]) <=
+                backup_name_get_index(new_name)) /* [B3] */
+            names->v[count++] = names->v[i];
+    names->n = retain && count >= retain ? count + 1 - (uint32_t)retain : 0;
+}
+
 static void backup_delete_next(struct keeper *k);
 
 static void backup_on_deleted(const struct nm_error *e, void *arg)
@@ -133,6 +152,7 @@ static void backup_on_stored(const struct nm_error *e, void *arg)
                  "index", LOG_INT(k->index), NULL);
         k->due_ns = backup_name_get_time(k->key) + k->interval_ns;
         k->retry.pause_ns = 0;
+        backup_select_surplus(&k->leaving, k->key, k->retain);
         backup_delete_next(k);
     }
     backup_free_archive(k);
@@ -167,7 +187,6 @@ static void backup_on_listed(const struct nm_error *e, const nm_list *all, void 
 {
     struct keeper *k = arg;
     int64_t now = env_now(k->ag->env), newest = 0;
-    int64_t ours = 0, over;
     const char *name;
 
     k->call = NULL;
@@ -179,25 +198,21 @@ static void backup_on_listed(const struct nm_error *e, const nm_list *all, void 
         int64_t t =
             backup_name_get_time(((const struct nomad_blob_info *)all->v[i])->key);
         newest = NM_MAX(newest, t);
-        ours += t > 0;
     }
     k->due_ns = newest + k->interval_ns;
     if (newest && newest <= now && k->due_ns > now) {
         backup_schedule_check(k, LEADER_POLL_NS);
         return;
     }
-    /* [B2] the old snapshots listed here are deleted after the new one is stored */
+    /* [B2] the oldest of these snapshots are deleted after the new one is stored */
     nm_arena_unref(k->old); /* of a failed attempt */
     k->old = nm_arena_new();
     k->leaving = (nomad_strings){ 0 };
     k->remaining = 0;
-    over = ours + 1 - k->retain;
-    for (uint32_t i = 0; i < all->n && over > 0; i++) {
+    for (uint32_t i = 0; i < all->n; i++) {
         const char *key = ((const struct nomad_blob_info *)all->v[i])->key;
-        if (backup_name_get_time(key)) {
+        if (backup_name_get_time(key))
             nm_strings_push(k->old, &k->leaving, nm_arena_str(k->old, key));
-            over--;
-        }
     }
     name = nm_arena_printf(k->old, "%s-" BACKUP_PREFIX "%lld" ENDING, k->store,
                            (long long)now);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Accesses the storage for `nomad operator snapshot agent`. The command uses the same
- * names, plugins and rules ([B1], [B2]) as the servers' periodic snapshots (backup.c), so
- * either can continue the work of the other. */
+ * names, plugins and rules ([B1] to [B3]) as the servers' periodic snapshots (backup.c),
+ * so either can continue the work of the other. */
 #include <sys/prctl.h>
 
 #include "agent/modules.h"
@@ -46,7 +46,6 @@ static int storage_wait(struct storage_access *s)
 static int storage_add(struct storage_access *s, struct cli_snapshot_access *rq)
 {
     const char *file = nm_arena_printf(s->session.a, "%s/archive", s->session.dir);
-    int64_t surplus = rq->retain ? (int64_t)s->names.n + 1 - rq->retain : 0;
 
     backup_name_format(nm_now_ns(), rq->index, rq->name);
     if (replace_file(file, rq->archive->p, rq->archive->n, 0600, &s->e) < 0)
@@ -55,14 +54,8 @@ static int storage_add(struct storage_access *s, struct cli_snapshot_access *rq)
     if (storage_wait(s) < 0)
         return s->e.code;
     rq->newest_ns = backup_name_get_time(rq->name);
-    /* A snapshot of the same state in the same second has the same name. The new snapshot
-     * has then overwritten the older one, so delete one snapshot fewer. */
-    for (uint32_t i = 0; i < s->names.n; i++)
-        surplus -= nm_streq(s->names.v[i], rq->name);
-    for (uint32_t i = 0; i < s->names.n && surplus > 0; i++) {
-        if (nm_streq(s->names.v[i], rq->name))
-            continue;
-        surplus--;
+    backup_select_surplus(&s->names, rq->name, rq->retain);
+    for (uint32_t i = 0; i < s->names.n; i++) {
         plugin_blob_remove(s->plugin, s->names.v[i], storage_on_done, s);
         if (storage_wait(s) < 0)
             return nm_error_prepend(&s->e, "an old snapshot cannot be deleted");

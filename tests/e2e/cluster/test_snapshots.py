@@ -64,6 +64,19 @@ def test_kept_and_restored():
     other.until(lambda: 'kept' in other.cli('var', 'get', 'a/b'), 'the variable of the snapshot')
 
 
+def test_empty_server_keeps_backups():
+    """The snapshots of a new server replace each other, but not those of the lost cluster."""
+    agent = agent_start(LOCAL)
+    folder = agent.dir / 'snapshots'
+    agent.until(lambda: snapshot_names(folder), 'a snapshot')
+    backup = folder / 'nomad-20200101T000000Z-9000000000.snap'
+    backup.touch()
+    outdated = folder / 'nomad-20200102T000000Z-1.snap'
+    outdated.touch()
+    agent.until(lambda: not outdated.exists(), 'the server deletes old snapshots')
+    fail_unless(backup.exists(), 'the backup of the lost cluster was deleted')
+
+
 JOB = '''
 job "sleeps" {
   group "g" {
