@@ -2,13 +2,14 @@
 /* Measures the size of the state, and the longest steps of work that block the event
  * loop.
  *
- *   bench_state [allocations] [jobs] [nodes]           1000000 10000 5000
+ *   bench_state [allocations] [jobs] [nodes] [archive]          1000000 10000 5000
  *
  * The state contains running allocations of services: each has one task, three events,
  * the scores of five nodes, and resources. The program prints the memory for each
  * allocation and, for comparison, its size as msgpack. Then it prints the time and the
  * longest step of a snapshot and of its restoration, and the time to copy the same number
- * of bytes. */
+ * of bytes. With `archive`, it writes the state to this file instead, for
+ * tests/bench/restore. */
 #include <malloc.h>
 #include <stdio.h>
 #include <unistd.h>
@@ -17,10 +18,12 @@
 #include "base/clock.h"
 #include "fsm/fsm.h"
 #include "sched/sched.h"
+#include "server/state/archive.h"
 #include "store/store.h"
 #include "../unit/store/put.h"
 
 #define PIECE (1u << 16)
+#define ARCHIVE_INDEX UINT64_C(5000000000)
 
 struct world {
     struct store *st;
@@ -274,6 +277,29 @@ static void restore_measure(struct world *w, const struct nm_buf *b)
     store_free(st);
 }
 
+/* Returns the exit code of the program. */
+static int archive_write(struct store *store, const char *path)
+{
+    const struct archive_meta meta = {
+        .index = ARCHIVE_INDEX, .term = 1, .id = "bench", .address = "127.0.0.1:4647"
+    };
+    struct fsm_snapshot *snapshot = fsm_snapshot_begin(store, ARCHIVE_INDEX);
+    _cleanup_(nm_buf_done) struct nm_buf state = { 0 }, archive = { 0 };
+    FILE *file;
+    bool is_written;
+
+    while (fsm_snapshot_next(snapshot, &state, PIECE) > 0)
+        ;
+    fsm_snapshot_end(snapshot);
+    archive_pack(&meta, state.p, state.n, &archive);
+    file = fopen(path, "we");
+    is_written = file && fwrite(archive.p, 1, archive.n, file) == archive.n;
+    if (file && fclose(file) == 0 && is_written)
+        return 0;
+    perror(path);
+    return 1;
+}
+
 static void on_change(int table, const void *old_, const void *new_, uint64_t index,
                       void *arg)
 {
@@ -289,9 +315,12 @@ int main(int argc, char **argv)
     size_t empty, before, after, plain = 0;
     struct nm_buf b = { 0 };
     int64_t began, longest;
+    int exit_code = 0;
 
     nm_rng_seed(&w.rng, 1);
     w.st = store_new();
+    if (argc > 4)
+        fsm_init(w.st);
     w.s = sched_new(w.st);
     store_on_change(w.st, on_change, w.s);
     empty = memory_bytes();
@@ -309,10 +338,14 @@ int main(int argc, char **argv)
     printf("jobs and nodes  %8.0f MB\n", (double)(before - empty) / 1e6);
     printf("insertion       %8.0f ms  longest 100 allocations %6.2f ms\n",
            ns_to_ms(nm_mono_ns() - began), ns_to_ms(longest));
-    snapshot_measure(&w, &b);
-    restore_measure(&w, &b);
+    if (argc > 4) {
+        exit_code = archive_write(w.st, argv[4]);
+    } else {
+        snapshot_measure(&w, &b);
+        restore_measure(&w, &b);
+    }
     nm_buf_done(&b);
     sched_free(w.s);
     store_free(w.st);
-    return 0;
+    return exit_code;
 }
