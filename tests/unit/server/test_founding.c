@@ -216,12 +216,13 @@ static void servers_with_lost_logs_create_no_cluster(void **state)
 {
     (void)state;
     for (int i = 0; i < MACHINES; i++)
-        machine_start(i, 3);
+        machine_start(i, i == 4 ? 1 : SERVER_JOINS);
     cluster_write();
     machine_stop(3);
     machine_stop(4);
     for (int i = 0; i < 3; i++)
         machine_lose_log(i);
+    cluster_run(); /* drops the last messages of the leader */
     for (int i = 0; i < 3; i++)
         machine_start(i, 3);
     assert_null(cluster_run());
