@@ -17,8 +17,10 @@
 #include "endpoints/internal.h"
 
 /* The claim "jti" of a node's identity is a UUID of version 8 (RFC 9562). Its last group
- * is the start of the digest of the secret ID. */
-#define JTI_VERSION_OFFSET 14
+ * is the start of the digest of the secret ID. The two groups before it are a mark,
+ * because Nomad's IDs are random in all digits, including that of the version. */
+#define JTI_MARK "8000-8000"
+#define JTI_MARK_OFFSET 14
 #define JTI_DIGEST_OFFSET 24
 #define JTI_DIGEST_LEN (NM_UUID_LEN - JTI_DIGEST_OFFSET)
 
@@ -166,7 +168,7 @@ const char *machine_make_identity_id(struct srv_call *c, const struct nm_node *n
 
     env_uuid(server_env(c->s), jti);
     fsm_node_digest_secret(node->secret_id, digest);
-    jti[JTI_VERSION_OFFSET] = '8';
+    memcpy(jti + JTI_MARK_OFFSET, JTI_MARK, sizeof JTI_MARK - 1);
     memcpy(jti + JTI_DIGEST_OFFSET, digest, JTI_DIGEST_LEN);
     return nm_arena_str(c->a, jti);
 }
@@ -176,7 +178,7 @@ bool machine_owns_identity(const struct nm_node *node, const char *jti)
     char digest[FSM_NODE_DIGEST_LEN + 1];
 
     /* Identities from older servers or from Nomad stay valid until they expire. */
-    if (!nm_is_uuid(jti) || jti[JTI_VERSION_OFFSET] != '8')
+    if (!nm_is_uuid(jti) || !nm_has_prefix(jti + JTI_MARK_OFFSET, JTI_MARK))
         return true;
     fsm_node_digest_secret(node->secret_id, digest);
     return memcmp(jti + JTI_DIGEST_OFFSET, digest, JTI_DIGEST_LEN) == 0;
