@@ -126,8 +126,11 @@ int agent_at_rest(enum cli_at_rest what, const struct cli_at_rest_options *o,
         [CLI_SNAPSHOT_STATE] = SERVER_ARCHIVE_STATE,
         [CLI_SNAPSHOT_REDACT] = SERVER_ARCHIVE_REDACT,
         [CLI_SNAPSHOT_EXPORT] = SERVER_ARCHIVE_EXPORT,
+        [CLI_SNAPSHOT_CHECK] = SERVER_ARCHIVE_CHECK,
     };
 
+    if (what == CLI_SNAPSHOT_COMPARE)
+        return server_compare_archives(o->earlier_archive, o->archive, out, reterr);
     if (o->archive)
         return server_archive(o->archive->p, o->archive->n, uses[what], o->filter, out,
                               reterr);

@@ -192,7 +192,8 @@ static void request_for_vault(struct kms_request *r)
                           : nm_arena_strn(r->a, r->p, r->n));
 }
 
-/* The encrypted form is "KEY-ID VALUE": the ID names the version of the key. */
+/* The encrypted form is "KEY-ID VALUE": the ID is the URL of a version of the key.
+ * Nomad stores only the version. */
 static void request_for_azure(struct kms_request *r)
 {
     const struct nm_agent_keyring *b = r->block;
@@ -200,13 +201,17 @@ static void request_for_azure(struct kms_request *r)
     const char *text = nm_arena_strn(r->a, r->p, r->n), *space = strchr(text, ' ');
 
     r->plugin = "azure_keyvault";
+    if (!strstr(vault, "://"))
+        vault = nm_arena_printf(
+            r->a, "https://%s.%s", vault,
+            block_get(b, "resource", "AZURE_AD_RESOURCE", "vault.azure.net"));
     if (r->encrypt) {
-        if (!strstr(vault, "://"))
-            vault = nm_arena_printf(
-                r->a, "https://%s.%s", vault,
-                block_get(b, "resource", "AZURE_AD_RESOURCE", "vault.azure.net"));
         r->path = nm_arena_printf(r->a, "%s/keys/%s/wrapkey", vault,
                                   block_get(b, "key_name", NULL, ""));
+    } else if (space && !strchr(text, '/')) {
+        r->path = nm_arena_printf(r->a, "%s/keys/%s/%.*s/unwrapkey", vault,
+                                  block_get(b, "key_name", NULL, ""), (int)(space - text),
+                                  text);
     } else if (space) {
         r->path = nm_arena_printf(r->a, "%.*s/unwrapkey", (int)(space - text), text);
     } else {

@@ -27,11 +27,14 @@ enum cli_at_rest {
     CLI_SNAPSHOT_INSPECT,
     CLI_SNAPSHOT_STATE,
     CLI_SNAPSHOT_REDACT, /* all CLI_SNAPSHOT_* values read `archive` */
-    CLI_SNAPSHOT_EXPORT
+    CLI_SNAPSHOT_EXPORT,
+    CLI_SNAPSHOT_CHECK,
+    CLI_SNAPSHOT_COMPARE
 };
 struct cli_at_rest_options {
     const char *path;
     const struct nm_buf *archive;
+    const struct nm_buf *earlier_archive; /* for CLI_SNAPSHOT_COMPARE */
     uint64_t last_index; /* last entry of the log to apply to the state; 0: all */
     const char *filter;  /* filter for an archive's state, or NULL */
 };

@@ -322,7 +322,7 @@ OPTIONS(operator_snapshot_agent, OPTION("interval", CLI_DURATION, "1h", "<durati
 COMMAND(operator_snapshot_agent, "operator snapshot agent", "[<config file>]", "Snapshot Agent Options", 0, 1, "This command takes at most one argument: <config file>", CLI_CLIENT_NO_NAMESPACE, 1, "Store snapshots at intervals in a folder, in S3 or in Azure Storage.")
 OPTIONS(operator_snapshot_export, OPTION_END)
 COMMAND(operator_snapshot_export, "operator snapshot export", "<file> <new file>", "", 2, 2, "This command takes two arguments: <file> <new file>", CLI_CLIENT_NO_NAMESPACE, 1, "Convert a snapshot to the format of HashiCorp's Nomad.")
-OPTIONS(operator_snapshot_inspect, JSON OPTION_END)
+OPTIONS(operator_snapshot_inspect, JSON OPTION("migration", CLI_FLAG, NULL, NULL, "List the problems of a migration from or to HashiCorp's Nomad. If there are any, the exit code is 2.") OPTION("compare", CLI_VALUE, NULL, "<file>", "List the objects that differ from this earlier snapshot. If there are any, the exit code is 2.") OPTION_END)
 COMMAND(operator_snapshot_inspect, "operator snapshot inspect", "<file>", "Snapshot Inspect Options", 1, 1, "This command takes one argument: <filename>", CLI_CLIENT_NO_NAMESPACE, 1, "Display a summary of a snapshot.")
 OPTIONS(operator_snapshot_redact, OPTION_END)
 COMMAND(operator_snapshot_redact, "operator snapshot redact", "<file>", "", 1, 1, "This command takes one argument: <file>", CLI_CLIENT_NO_NAMESPACE, 1, "Remove the encryption keys from a snapshot.")

@@ -365,6 +365,8 @@ int srv_check_volume_quota(const struct srv_call *c, const struct nm_host_volume
                                              const char *pool),
                            struct nm_error *e);
 
+/* Sends a node the host volumes that it does not report any more (rpc_volume.c). */
+void srv_return_host_volumes(struct srv_call *call, const struct nm_node *node);
 /* Fails if the volume does not fit in the quota of its namespace (rpc_volume.c). */
 int srv_check_host_volume_quota(const struct srv_call *c, const struct nm_host_volume *v,
                                 struct nm_error *e);

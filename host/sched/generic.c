@@ -231,13 +231,6 @@ static bool group_needs_downloads(const struct nm_task_group *tg,
     return false;
 }
 
-/* Returns true if the node runs this project's client, which reports a version number in
- * "nomad.revision". Nomad's client reports a commit hash there, and does not prefetch. */
-static bool node_prefetches(const struct nm_node *n)
-{
-    return n && strchr(nm_s(nm_map_value(&n->attributes, "nomad.revision")), '.');
-}
-
 /* Returns true if the replacement should prefer the node of `old`, because prefetching
  * while `old` still runs works only on the same node. Unless the group enables prefetch
  * explicitly, this also requires that the node supports prefetching, that the update
@@ -259,7 +252,7 @@ static bool update_stays_on_node(const struct ctx *c, const struct nm_alloc *old
         if (NM_AT(nm_task, tg->tasks, i)->affinities.n)
             return false;
     return group_needs_downloads(tg, old_group) &&
-           node_prefetches(store_node(c->st, old->node_id));
+           sched_node_client(store_node(c->st, old->node_id)) == SCHED_CLIENT_OWN;
 }
 
 static const char *placement_preferred_node(const struct ctx *c,

@@ -227,6 +227,9 @@ bool sched_device_meets(const struct nm_node_device_resource *dev, const char *o
                         const char *ltarget, const char *rtarget, uint64_t *work);
 /* Returns true if the datacenter of a node matches one of the job's patterns. */
 bool sched_datacenter_matches(const nomad_strings *globs, const char *node_dc);
+/* The program that runs the client of a node. */
+enum sched_client { SCHED_CLIENT_UNKNOWN, SCHED_CLIENT_OWN, SCHED_CLIENT_NOMAD };
+enum sched_client sched_node_client(const struct nm_node *node); /* NULL is allowed */
 /* Returns the computed class of a node, "v1:<number>", in arena `a`. Nodes of one class
  * are alike for feasibility. */
 char *sched_computed_class(const struct nm_node *node, struct nm_arena *a);

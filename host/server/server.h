@@ -367,10 +367,14 @@ enum server_archive_use {
     SERVER_ARCHIVE_INSPECT, /* {"Meta", "Stats"} */
     SERVER_ARCHIVE_STATE,
     SERVER_ARCHIVE_REDACT, /* writes the archive again, without keys */
-    SERVER_ARCHIVE_EXPORT  /* writes the archive in Nomad's format, without keys */
+    SERVER_ARCHIVE_EXPORT, /* writes the archive in Nomad's format */
+    SERVER_ARCHIVE_CHECK   /* a line for each obstacle to a migration */
 };
 int server_archive(const void *p, size_t n, enum server_archive_use use,
                    const char *filter, struct nm_buf *out, struct nm_error *reterr);
+/* Adds a line to `out` for each object that differs between two archives. */
+int server_compare_archives(const struct nm_buf *before, const struct nm_buf *after,
+                            struct nm_buf *out, struct nm_error *reterr);
 /* Runs simulation_run() on the state in an archive. */
 #include "server/state/simulate.h"
 int server_simulate(const void *p, size_t n, const struct simulation_changes *changes,

@@ -5,25 +5,37 @@
  * prints the result. */
 #include "cli/cli_internal.h"
 
+#define EXIT_FINDINGS 2
+
+static int archive_read(struct cli *cli, const char *path, struct nm_buf *out)
+{
+    int r = cli_read_file(cli, path, SIZE_MAX, out);
+
+    return r < 0 ? nm_fail(&cli->err, r, "open %s: %s", path, cli_errno(r)) : r;
+}
+
 int cli_read_at_rest(struct cli *c, enum cli_at_rest what, struct nm_buf *out)
 {
     struct cli_at_rest_options o = { .path = c->args[0],
                                      .filter = cli_value(c, "filter") };
-    struct nm_buf file = { 0 };
+    struct nm_buf file = { 0 }, earlier = { 0 };
     int r = 0;
 
     nm_parse_u64(nm_s(cli_value(c, "last-index")), &o.last_index);
     if (!c->hooks->at_rest)
         return nm_fail(&c->err, -ENOTSUP, "this program cannot read the files of agents");
     if (what >= CLI_SNAPSHOT_INSPECT) {
-        r = cli_read_file(c, c->args[0], SIZE_MAX, &file);
+        r = archive_read(c, c->args[0], &file);
         o.archive = &file;
-        if (r < 0)
-            nm_fail(&c->err, r, "open %s: %s", c->args[0], cli_errno(r));
+    }
+    if (r == 0 && what == CLI_SNAPSHOT_COMPARE) {
+        r = archive_read(c, cli_value(c, "compare"), &earlier);
+        o.earlier_archive = &earlier;
     }
     if (r == 0)
         r = c->hooks->at_rest(what, &o, out, &c->err);
     nm_buf_done(&file);
+    nm_buf_done(&earlier);
     return r;
 }
 
@@ -160,7 +172,7 @@ static int archive_error(struct cli *c)
                     c->err.what);
 }
 
-int cli_operator_snapshot_inspect(struct cli *c)
+static int snapshot_print_summary(struct cli *c)
 {
     struct nm_buf out = { 0 };
     json_t *v;
@@ -176,6 +188,32 @@ int cli_operator_snapshot_inspect(struct cli *c)
         snapshot_print(c, v);
     json_decref(v);
     return 0;
+}
+
+/* Prints the lines that a check has found, or `none`. Returns the exit code. */
+static int snapshot_print_findings(struct cli *cli, enum cli_at_rest check,
+                                   const char *none)
+{
+    _cleanup_(nm_buf_done) struct nm_buf lines = { 0 };
+
+    if (cli_read_at_rest(cli, check, &lines) < 0)
+        return archive_error(cli);
+    fputs(lines.n ? nm_buf_cstr(&lines) : none, stdout);
+    return lines.n ? EXIT_FINDINGS : 0;
+}
+
+int cli_operator_snapshot_inspect(struct cli *c)
+{
+    bool compares = !nm_empty(cli_value(c, "compare"));
+
+    if (compares + cli_flag(c, "migration") + cli_flag(c, "json") > 1)
+        return cli_fail("Use only one of the options -json, -migration and -compare");
+    if (compares)
+        return snapshot_print_findings(c, CLI_SNAPSHOT_COMPARE,
+                                       "The snapshots contain the same objects\n");
+    if (cli_flag(c, "migration"))
+        return snapshot_print_findings(c, CLI_SNAPSHOT_CHECK, "No problems were found\n");
+    return snapshot_print_summary(c);
 }
 
 int cli_operator_snapshot_state(struct cli *c)
@@ -211,13 +249,9 @@ int cli_operator_snapshot_export(struct cli *c)
         r = cli_replace_file(c->args[1], &out, 0600);
     if (r == 0)
         printf("Snapshot for Nomad written to %s\n"
-               "\nThe snapshot contains jobs with their versions, variables with their "
-               "keys, tokens, policies,\n"
-               "roles, auth methods, namespaces and node pools. It does not contain "
-               "nodes, allocations,\n"
-               "deployments, volumes and services: clients register again, and the jobs "
-               "are placed again.\n",
-               c->args[1]);
+               "\nBefore you restore it, list what Nomad does not support:\n"
+               "    nomad operator snapshot inspect -migration %s\n",
+               c->args[1], c->args[0]);
     nm_buf_done(&out);
     return r;
 }

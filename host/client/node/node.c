@@ -15,6 +15,8 @@
  * [I1] Calls carry the node's identity, a JWT that the servers issue. The identity is
  * empty before their first answer. In that case, if an earlier run has registered the
  * node, calls carry the node's secret instead. */
+#include <fcntl.h>
+
 #include "base/backoff.h"
 #include "client/client_internal.h"
 #include "rpc/rpc.h"
@@ -117,6 +119,21 @@ static int node_load(struct client *c)
     return 0;
 }
 
+/* Reads an ID from a file that Nomad's client has left in the state folder. Returns false
+ * if there is none. */
+static bool node_read_id_of_nomad(struct nm_env *env, const char *file,
+                                  char ret[NM_UUID_LEN + 1])
+{
+    int fd = env->fs.open(env, file, O_RDONLY | O_CLOEXEC, 0);
+
+    if (fd < 0)
+        return false;
+    memset(ret, 0, NM_UUID_LEN + 1);
+    env->fs.pread(env, fd, ret, NM_UUID_LEN, 0);
+    env->fs.close(env, fd);
+    return nm_is_uuid(ret);
+}
+
 int node_init(struct client *c, struct nm_error *reterr)
 {
     struct node *n = &c->node;
@@ -129,11 +146,14 @@ int node_init(struct client *c, struct nm_error *reterr)
         return nm_fail(reterr, NM_EINVALID, "node_id '%s' is not a UUID", c->o.node_id);
     if (node_load(c) == 0 && (nm_empty(c->o.node_id) || nm_streq(c->o.node_id, n->id)))
         return 0;
-    if (nm_empty(c->o.node_id))
-        env_uuid(c->env, n->id);
-    else
+    if (!nm_empty(c->o.node_id)) {
         snprintf(n->id, sizeof n->id, "%s", c->o.node_id);
-    env_uuid(c->env, n->secret);
+        env_uuid(c->env, n->secret);
+    } else if (!node_read_id_of_nomad(c->env, "client-id", n->id) ||
+               !node_read_id_of_nomad(c->env, "secret-id", n->secret)) {
+        env_uuid(c->env, n->id);
+        env_uuid(c->env, n->secret);
+    }
     free(nm_take(&n->identity));
     n->known = false;
     node_save(c);

@@ -415,16 +415,22 @@ static bool path_may_be_folder(const char *path)
     return stat(path, &st) == 0 ? S_ISDIR(st.st_mode) : errno == EACCES;
 }
 
+/* Adds an existing folder. If the request names a plugin, this plugin has created the
+ * volume for an earlier client of the node, and remains responsible for it. */
 void serve_host_volume_register(struct rpc_call *call, void *arg)
 {
     const struct nm_client_host_volume_request *rq = call->req;
     struct client *c = arg;
+    bool has_program = nm_map_value(&c->volume_plugins, nm_s(rq->plugin_id)) != NULL;
+    bool is_made =
+        nm_streq(rq->plugin_id, "mkdir") &&
+        nm_has_suffix(rq->host_path, nm_arena_printf(call->arena, "/%s", rq->id));
 
     if (rq->host_path[0] != '/' || !path_may_be_folder(rq->host_path))
         serve_fail(call, 500, "host path \"%s\" is not a folder on this node",
                    rq->host_path);
     else if (host_volume_check_new(c, call))
-        host_volume_add(c, call, rq->host_path, 0, false, false);
+        host_volume_add(c, call, rq->host_path, 0, is_made || has_program, has_program);
 }
 
 static void host_volume_remove(struct client *c, struct rpc_call *call)

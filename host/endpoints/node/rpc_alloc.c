@@ -307,6 +307,7 @@ static void delivery_add_claims(struct srv_call *c, struct delivery *d,
                                 struct nm_alloc *a)
 {
     const struct nm_task_group *g = a->job ? sched_group(a->job, a->task_group) : NULL;
+    bool can_return_to_nomad = sched_node_client(c->caller.node) == SCHED_CLIENT_NOMAD;
 
     for (uint32_t i = 0; g && i < g->tasks.n; i++) {
         const struct nm_task *t = g->tasks.v[i];
@@ -314,7 +315,8 @@ static void delivery_add_claims(struct srv_call *c, struct delivery *d,
         if (!t->identity)
             continue;
         claims_fill(c, a, t->identity, t->name, false, &d->claims[d->n]);
-        d->claims[d->n].for_servers_only = identity_is_for_servers_only(t->identity);
+        d->claims[d->n].for_servers_only =
+            !can_return_to_nomad && identity_is_for_servers_only(t->identity);
         d->to[d->n].alloc = a;
         d->to[d->n++].task = t->name;
     }

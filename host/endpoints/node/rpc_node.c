@@ -150,7 +150,9 @@ static void node_identity_set_claims(struct srv_call *c, const struct nm_node *n
         .node_pool = n->node_pool,
         .node_dc = n->datacenter,
         .node_class = n->node_class,
-        .for_servers_only = true,
+        /* A client of Nomad can return to Nomad's servers, which verify only signatures.
+         */
+        .for_servers_only = sched_node_client(n) != SCHED_CLIENT_NOMAD,
     };
 }
 
@@ -278,6 +280,21 @@ static int node_check_pool_change(struct srv_call *c, const struct nm_node *old,
                    nm_code_text(NM_EDENIED));
 }
 
+/* Rejects a token that another cluster can have issued. After "Permission denied",
+ * Nomad's client registers as a new node and stops all tasks that the servers do not
+ * list. Servers without jobs can be waiting for a restore, so they answer with another
+ * error. */
+static int node_reject_token(const struct store *store, const struct nm_node *node,
+                             struct nm_error *reterr)
+{
+    if (sched_node_client(node) == SCHED_CLIENT_NOMAD && !store_count(store, STORE_JOBS))
+        return nm_fail(
+            reterr, NM_EVALIDATION,
+            "the servers have no jobs and do not know this node: run 'nomad operator "
+            "snapshot restore'. To stop the tasks of the node instead, register any job");
+    return nm_fail(reterr, NM_EDENIED, "%s", nm_code_text(NM_EDENIED));
+}
+
 /* Checks the token of a registration: it is empty for the first registration, and later
  * must belong to the node. An expired identity is accepted, so that a node can return
  * after a long time, and so is that of a known node whose root key was removed: the
@@ -293,11 +310,11 @@ static int node_check_identity(struct srv_call *c, const struct nm_node *n,
 
     *ret_sign = nm_empty(token) || nm_is_uuid(token);
     if (nm_is_uuid(token) && !store_node_by_secret(srv_store(c), token))
-        return nm_fail(e, NM_EDENIED, "%s", nm_code_text(NM_EDENIED));
+        return node_reject_token(srv_store(c), n, e);
     if (!nm_empty(token) && !nm_is_uuid(token))
         r = keyring_verify(server_keyring(c->s), token, c->a, &claims, NM_UNREAD);
     if (r < 0 && r != -EKEYEXPIRED && !(r == -ENOKEY && old))
-        return nm_fail(e, NM_EDENIED, "%s", nm_code_text(NM_EDENIED));
+        return node_reject_token(srv_store(c), n, e);
     *ret_sign = *ret_sign || r < 0 || !c->caller.node;
     introduced = claims && claims_introduce_node(claims, n);
     if (!old && node_check_introduction(c, n, introduced, e) < 0)
@@ -306,6 +323,34 @@ static int node_check_identity(struct srv_call *c, const struct nm_node *n,
         return nm_fail(e, NM_EVALIDATION,
                        "node secret ID does not match. Not registering node.");
     return old && !introduced ? node_check_pool_change(c, old, n, e) : 0;
+}
+
+static bool node_has_live_allocs(const struct store *s, const char *node_id)
+{
+    struct store_iter it = store_allocs_by_node(s, node_id);
+    const struct nm_alloc *a;
+
+    while ((a = store_next(&it)) != NULL) {
+        if (!fsm_alloc_is_client_terminal(a))
+            return true;
+    }
+    return false;
+}
+
+/* Refuses a change between Nomad's client and ours while the node has tasks. Neither
+ * takes over the tasks of the other, so each task would run twice. */
+static int node_check_client_change(const struct store *store, const struct nm_node *node,
+                                    struct nm_error *reterr)
+{
+    enum sched_client before = sched_node_client(store_node(store, node->id));
+    enum sched_client after = sched_node_client(node);
+
+    if (before == after || before == SCHED_CLIENT_UNKNOWN ||
+        after == SCHED_CLIENT_UNKNOWN || !node_has_live_allocs(store, node->id))
+        return 0;
+    return nm_fail(reterr, NM_EVALIDATION,
+                   "another program has started the tasks of this node: start that "
+                   "program again, and drain the node before you replace it");
 }
 
 static bool node_registration_needs_evals(const struct nm_node *old,
@@ -404,6 +449,7 @@ static void node_register(struct srv_call *c)
 
     if (node_validate(in->node, &e) < 0 ||
         node_check_identity(c, in->node, &st->sign, &e) < 0 ||
+        node_check_client_change(srv_store(c), in->node, &e) < 0 ||
         machine_check_node_id(c->s, in->node, &e) < 0) {
         srv_fail(c, &e);
         return;
@@ -433,18 +479,6 @@ static void node_register(struct srv_call *c)
 }
 
 /* ---- UpdateStatus ------------------------------------------------------------------ */
-
-static bool node_has_live_allocs(const struct store *s, const char *node_id)
-{
-    struct store_iter it = store_allocs_by_node(s, node_id);
-    const struct nm_alloc *a;
-
-    while ((a = store_next(&it)) != NULL) {
-        if (!fsm_alloc_is_client_terminal(a))
-            return true;
-    }
-    return false;
-}
 
 /* Returns the status that the node gets when `expected` is requested
  * (docs/internals/servers.md, "Missed heartbeats"). A node that was disconnected stays
@@ -548,6 +582,7 @@ static void node_update_status(struct srv_call *c)
     rpc_conn_set_node(c->rpc, n->id);
     if (!nm_streq(status, "down"))
         st->resp->heartbeat_ttl = heartbeat_reset(c->s, st->id);
+    srv_return_host_volumes(c, n);
     key = node_identity_get_key(c, n, st->sign);
     machine_id = node_choose_machine_id(c, n->id, in->machine_id);
     /* an ordinary heartbeat, which changes nothing */

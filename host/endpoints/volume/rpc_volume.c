@@ -14,6 +14,7 @@
 #include <inttypes.h>
 
 #include "sched/sched.h"
+#include "base/logging/log.h"
 #include "base/text/strings.h"
 
 #define PLACEMENT_SLICE 3000 /* work between two pauses; see sched_node_meets() */
@@ -401,24 +402,64 @@ static void node_request_on_response(const struct nm_error *e, void *resp, void 
     next(e, resp, c);
 }
 
+/* Sends a request to a node, and calls next(error, response, call). Returns false if the
+ * node cannot be reached. */
+static bool node_request_send(struct server *server, enum rpc_method_id method,
+                              const struct nm_client_host_volume_request *request,
+                              rpc_local_cb *next, struct srv_call *call)
+{
+    struct flight *flight = nm_alloc(sizeof *flight);
+
+    *flight = (struct flight){ .c = call, .next = next };
+    nm_list_add(&srv_methods(server)->flights, &flight->node);
+    flight->pending = rpc_call_node(server_rpc(server), request->node_id, method, request,
+                                    node_request_on_response, flight);
+    if (flight->pending)
+        return true;
+    nm_list_del(&flight->node);
+    free(flight);
+    return false;
+}
+
 /* Sends a request about the volume to its node, and calls next(error, response, c).
  * Stores the volume in c->state. */
 static void host_volume_call_node(struct srv_call *c, struct nm_host_volume *v,
                                   enum rpc_method_id id, rpc_local_cb *next)
 {
-    struct flight *f = nm_alloc(sizeof *f);
+    struct nm_client_host_volume_request *request =
+        host_volume_make_node_request(c->a, v);
 
+    if (id == RPC_client_host_volume_register)
+        request->plugin_id = ""; /* No plugin has created this folder. */
     c->state = v;
-    *f = (struct flight){ .c = c, .next = next };
-    nm_list_add(&srv_methods(c->s)->flights, &f->node);
-    f->pending = rpc_call_node(server_rpc(c->s), v->node_id, id,
-                               host_volume_make_node_request(c->a, v),
-                               node_request_on_response, f);
-    if (f->pending)
-        return;
-    nm_list_del(&f->node);
-    free(f);
-    srv_fail_http(c, 404, "%s", nm_code_text(NM_ENONODE));
+    if (!node_request_send(c->s, id, request, next, c))
+        srv_fail_http(c, 404, "%s", nm_code_text(NM_ENONODE));
+}
+
+static void host_volume_on_returned(const struct nm_error *error, void *response,
+                                    void *arg)
+{
+    (void)response;
+    (void)arg;
+    if (error)
+        log_debug("server", "a node cannot take over its host volume", "reason",
+                  error->what, NULL);
+}
+
+/* Our client cannot read the list of volumes that Nomad's client has left on the node.
+ * Each heartbeat calls this function, which therefore needs no retry. */
+void srv_return_host_volumes(struct srv_call *call, const struct nm_node *node)
+{
+    struct store_iter volumes =
+        store_scan(srv_store(call), STORE_HOST_VOLUMES_BY_NODE, 1, node->id, NULL, NULL);
+
+    for (const struct nm_host_volume *volume; (volume = store_next(&volumes)) != NULL;)
+        if (nm_streq(volume->state, "unavailable") &&
+            sched_node_client(node) == SCHED_CLIENT_OWN)
+            node_request_send(
+                call->s, RPC_client_host_volume_register,
+                host_volume_make_node_request(call->a, srv_keep(call, volume)),
+                host_volume_on_returned, NULL);
 }
 
 static void host_volume_on_created(struct srv_call *c, uint64_t index,

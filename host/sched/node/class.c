@@ -140,3 +140,15 @@ char *sched_state_class(const struct nm_node *node, struct nm_arena *a)
     nm_buf_done(&b);
     return nm_arena_printf(a, "%s\n%" PRIx64, class, h);
 }
+
+/* This project's client reports a version number as its revision, and Nomad's client a
+ * commit hash. */
+enum sched_client sched_node_client(const struct nm_node *node)
+{
+    const char *revision =
+        node ? nm_map_value(&node->attributes, "nomad.revision") : NULL;
+
+    if (nm_empty(revision))
+        return SCHED_CLIENT_UNKNOWN;
+    return strchr(revision, '.') ? SCHED_CLIENT_OWN : SCHED_CLIENT_NOMAD;
+}

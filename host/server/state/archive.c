@@ -181,7 +181,7 @@ struct archive_reader {
     struct nm_buf *content; /* receives the current file; NULL: the file is ignored */
     struct nm_buf meta, sums, extended_header;
     struct nm_buf state; /* bytes that are not decoded yet; all of a state of Nomad */
-    bool is_own_format;
+    bool is_own_format, has_imported;
     struct nm_digest_ctx *state_digest;
     struct fsm_restore *decoder;
     /* It is reported last, because a wrong checksum is the better explanation. */
@@ -366,6 +366,7 @@ int archive_reader_finish(struct archive_reader *reader, struct nm_buf *meta,
 
         if (r < 0)
             return r;
+        reader->has_imported = true;
         archive_reader_decode_state(reader);
     }
     if (meta)
@@ -373,6 +374,11 @@ int archive_reader_finish(struct archive_reader *reader, struct nm_buf *meta,
     if (reader->decoder_error.code)
         *reterr = reader->decoder_error;
     return fsm_restore_end(nm_take(&reader->decoder), reterr);
+}
+
+bool archive_reader_has_imported(const struct archive_reader *reader)
+{
+    return reader->has_imported;
 }
 
 int archive_meta_read(const struct nm_buf *text, struct nm_arena *a,

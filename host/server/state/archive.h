@@ -37,6 +37,8 @@ int archive_reader_add(struct archive_reader *reader, const void *p, size_t n,
  * NULL. */
 int archive_reader_finish(struct archive_reader *reader, struct nm_buf *meta,
                           struct nm_error *reterr);
+/* Returns true if the finished archive has the format of Nomad. */
+bool archive_reader_has_imported(const struct archive_reader *reader);
 void archive_reader_free(struct archive_reader *reader); /* NULL is allowed */
 
 /* Parses meta.json. The strings live in arena `a`. */
@@ -47,16 +49,5 @@ int archive_meta_read(const struct nm_buf *text, struct nm_arena *a,
  * import_state() converts such a state to our format. */
 bool archive_state_is_nomads(const struct nm_buf *state);
 int import_state(struct nm_buf *state, struct nm_error *reterr);
-/* Helpers for import and export. An imported state has no allocations, so each job that
- * should run gets an evaluation. */
-/* the caller owns the reference */
-struct nm_eval *job_new_import_eval(const struct nm_job *j, uint64_t index);
-bool job_runs_after_import(const struct nm_job *j);
-void job_summary_reset(struct nm_job_summary *j);
-/* keyring.c: encrypts the parts of a root key again as Nomad does, without the key's ID
- * as authenticated data. */
-void keyring_wrap_for_nomad(struct nm_wrapped_root_keys *w);
-/* export.c: writes the state in Nomad's format. */
-void export_state(struct store *s, struct nm_buf *out);
 
 #endif

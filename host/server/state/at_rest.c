@@ -14,6 +14,7 @@
 #include "fsm/fsm.h"
 #include "server/state/archive.h"
 #include "raft/raft.h"
+#include "server/state/migration.h"
 #include "server/state/restore.h"
 #include "wal/wal.h"
 
@@ -461,7 +462,8 @@ static void archive_write_redacted(struct store *s, const struct archive_meta *m
     nm_buf_done(&state);
 }
 
-/* Loads the state of an archive into `s`. `text` receives the JSON text of *meta. */
+/* Loads the state of an archive into `s`. `text` receives the JSON text of *meta.
+ * Returns 0, 1 if the archive has the format of Nomad, or an error. */
 static int archive_load(const void *p, size_t n, struct store *s, struct nm_buf *text,
                         struct archive_meta *meta, struct nm_arena *a, struct nm_error *e)
 {
@@ -470,8 +472,12 @@ static int archive_load(const void *p, size_t n, struct store *s, struct nm_buf 
 
     if (r == 0)
         r = archive_reader_finish(reader, text, e);
+    if (r == 0)
+        r = archive_meta_read(text, a, meta, e);
+    if (r == 0)
+        r = archive_reader_has_imported(reader);
     archive_reader_free(reader);
-    return r < 0 ? r : archive_meta_read(text, a, meta, e);
+    return r;
 }
 
 int server_simulate(const void *p, size_t n, const struct simulation_changes *changes,
@@ -483,10 +489,29 @@ int server_simulate(const void *p, size_t n, const struct simulation_changes *ch
     struct archive_meta meta;
     int r = archive_load(p, n, s, &text, &meta, a, reterr);
 
-    if (r == 0)
+    if (r >= 0)
         return simulation_run(s, changes, out, reterr);
     store_free(s);
     return r;
+}
+
+int server_compare_archives(const struct nm_buf *before, const struct nm_buf *after,
+                            struct nm_buf *out, struct nm_error *reterr)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    _cleanup_(nm_buf_done) struct nm_buf text = { 0 };
+    struct store *earlier = store_new(), *later = store_new();
+    struct archive_meta meta;
+    int r = archive_load(before->p, before->n, earlier, &text, &meta, arena, reterr);
+
+    nm_buf_clear(&text);
+    if (r >= 0)
+        r = archive_load(after->p, after->n, later, &text, &meta, arena, reterr);
+    if (r >= 0)
+        migration_compare(earlier, later, out);
+    store_free(earlier);
+    store_free(later);
+    return NM_MIN(r, 0);
 }
 
 int server_archive(const void *p, size_t n, enum server_archive_use use,
@@ -496,18 +521,27 @@ int server_archive(const void *p, size_t n, enum server_archive_use use,
     struct nm_buf state = { 0 }, text = { 0 };
     struct store *s = store_new();
     struct nm_filter *f = NULL;
+    bool is_imported;
     struct archive_meta meta = { 0 };
     int r = nm_empty(filter) ? 0 : nm_filter_parse(filter, a, &f, reterr);
 
     if (r == 0)
         r = archive_load(p, n, s, &text, &meta, a, reterr);
-    if (r == 0 && use == SERVER_ARCHIVE_STATE) {
+    is_imported = r > 0;
+    r = NM_MIN(r, 0);
+    if (is_imported && use == SERVER_ARCHIVE_CHECK) {
+        migration_check_import(nm_take(&s), meta.time_ns, out);
+    } else if (r == 0 && use == SERVER_ARCHIVE_CHECK) {
+        migration_check_export(s, out);
+    } else if (r == 0 && use == SERVER_ARCHIVE_STATE) {
         dump_state(s, f, out);
     } else if (r == 0 && use == SERVER_ARCHIVE_REDACT) {
         archive_write_redacted(s, &meta, out);
     } else if (r == 0 && use == SERVER_ARCHIVE_EXPORT) {
-        export_state(s, &state);
-        archive_pack(&meta, state.p, state.n, out);
+        meta.index += MIGRATION_INDEX_GAP;
+        r = export_state(s, &state, reterr);
+        if (r == 0)
+            archive_pack(&meta, state.p, state.n, out);
     } else if (r == 0) {
         r = backup_check_keys(s, reterr);
         nm_buf_puts(out, "{\"Meta\":");

@@ -1,18 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Writes our state in Nomad's format, the opposite of import.c.
+/* Writes our state in Nomad's format (migration.h), the opposite of import.c.
  *
- * The export contains the tables of import.tbl.h. It does not contain nodes, allocations,
- * deployments, volumes and services: Nomad's clients register again, and its servers
- * place the jobs again. For this, the export adds an evaluation for each job that should
- * run.
+ * The export contains the tables of import.tbl.h. It contains no quotas and Sentinel
+ * policies, because the community edition of Nomad rejects such a snapshot.
  *
- * Tested with Nomad 2.0.5. */
-#include "server/state/archive.h"
-#include "server/internal.h"
-
-#define INDEX_RECORD 2
-#define EVAL_RECORD 3
-#define EMPTY_MAP 0x80
+ * Tested with Nomad 1.11.3. */
+#include "server/state/kek.h"
+#include "server/state/migration.h"
+#include "server/state/restore.h"
 
 static void export_text(struct nm_buf *out, const char *s)
 {
@@ -27,11 +22,16 @@ static void export_bytes(struct nm_buf *out, const char *name, const nm_bytes *b
 
 /* Writes an encrypted key as Nomad stores it: {Ciphertext: bytes}, or nil if it is empty.
  */
-static void export_encrypted_key(struct nm_buf *out, const char *name, const nm_bytes *b)
+static void export_encrypted_key(struct nm_buf *out, const struct nm_wrapped_key *wrapped,
+                                 const char *name, const nm_bytes *b)
 {
     export_text(out, name);
     if (!b->n) {
         nm_msgpack_put_nil(out);
+        return;
+    }
+    if (wrapped_key_has_nomad_form(wrapped)) {
+        nm_buf_put(out, b->p, b->n);
         return;
     }
     nm_msgpack_put_map(out, 1);
@@ -45,9 +45,9 @@ static void export_wrapped_key(struct nm_buf *out, const struct nm_wrapped_key *
     export_text(out, w->provider);
     export_text(out, "ProviderID");
     export_text(out, w->provider_id);
-    export_encrypted_key(out, "WrappedDataEncryptionKey",
+    export_encrypted_key(out, w, "WrappedDataEncryptionKey",
                          &w->wrapped_data_encryption_key);
-    export_encrypted_key(out, "WrappedRSAKey", &w->wrapped_rsa_key);
+    export_encrypted_key(out, w, "WrappedRSAKey", &w->wrapped_rsa_key);
     export_bytes(out, "KeyEncryptionKey", &w->key_encryption_key);
 }
 
@@ -78,35 +78,95 @@ static void export_root_key(struct nm_buf *out, const struct nm_wrapped_root_key
         export_wrapped_key(out, k->wrapped_keys.v[i]);
 }
 
-static void export_row(struct nm_buf *out, enum store_table t, const void *row)
+/* Returns true if a service has encrypted the key in a form that Nomad cannot read. */
+static bool root_key_has_own_form(const struct nm_wrapped_root_keys *root)
 {
-    struct nm_wrapped_root_keys *keys;
-    struct nm_job_summary *bare;
-    struct nm_namespace *unbound;
+    return root->wrapped_keys.n && wrapped_key_is_external(root->wrapped_keys.v[0]) &&
+           !wrapped_key_has_nomad_form(root->wrapped_keys.v[0]);
+}
 
-    if (t == STORE_ROOT_KEYS) {
-        keys = NM_COPY(NULL, nm_wrapped_root_keys, row);
-        keyring_wrap_for_nomad(keys);
-        export_root_key(out, keys);
-        nm_unref(keys);
-    } else if (t == STORE_JOB_SUMMARIES) {
-        bare = NM_COPY(NULL, nm_job_summary, row);
-        job_summary_reset(bare);
-        nm_msgpack_encode(&nm_job_summary_schema, bare, out);
-        nm_unref(bare);
-    } else if (t == STORE_NAMESPACES) { /* quotas are not exported */
-        unbound = NM_COPY(NULL, nm_namespace, row);
-        unbound->quota = "";
-        nm_msgpack_encode(&nm_namespace_schema, unbound, out);
-        nm_unref(unbound);
-    } else {
-        nm_msgpack_encode(store_table_schema(t), row, out);
+int export_check_keys(const struct store *store, struct nm_error *reterr)
+{
+    struct store_iter keys = store_root_keys(store);
+
+    for (const struct nm_wrapped_root_keys *root; (root = store_next(&keys)) != NULL;)
+        if (root_key_has_own_form(root) && root_key_is_needed(store, root))
+            return nm_fail(reterr, -ENOTSUP,
+                           "Nomad cannot decrypt the root key %s. Activate keyring "
+                           "\"aead\", run 'nomad operator root keyring rotate -now "
+                           "-full', and save a new snapshot when the old key is inactive",
+                           root->key_id);
+    return 0;
+}
+
+/* Returns the ID of the root key that was active when the allocation was created. Nomad
+ * deletes an inactive key unless an allocation names it. */
+static const char *alloc_find_signing_key(const struct store *store,
+                                          const struct nm_alloc *alloc)
+{
+    struct store_iter keys = store_root_keys(store);
+    const struct nm_wrapped_root_keys *root, *latest = NULL;
+
+    while ((root = store_next(&keys)) != NULL)
+        if (root->create_index < alloc->create_index &&
+            root->publish_time <= alloc->create_time &&
+            (!latest || root->create_index > latest->create_index))
+            latest = root;
+    return latest ? latest->key_id : "";
+}
+
+static void export_row(const struct store *store, enum store_table table, const void *row,
+                       struct nm_buf *out)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+
+    if (table == STORE_ROOT_KEYS && root_key_has_own_form(row))
+        return; /* It is not in use, and Nomad would wait for its decryption. */
+    nm_buf_putc(out, migration_record_of_table(table));
+    if (table == STORE_ROOT_KEYS) {
+        struct nm_wrapped_root_keys *root = NM_COPY(arena, nm_wrapped_root_keys, row);
+
+        keyring_wrap_for_nomad(root);
+        export_root_key(out, root);
+        return;
     }
+    if (table == STORE_ALLOCS) {
+        struct nm_alloc *alloc = NM_SHALLOW(arena, nm_alloc, row);
+
+        if (nm_empty(alloc->signing_key_id))
+            alloc->signing_key_id = alloc_find_signing_key(store, alloc);
+        row = alloc;
+    } else if (table == STORE_NAMESPACES) {
+        struct nm_namespace *namespace = NM_SHALLOW(arena, nm_namespace, row);
+
+        namespace->quota = "";
+        row = namespace;
+    }
+    nm_msgpack_encode(store_table_schema(table), row, out);
+}
+
+/* Writes the size of the variables of a namespace, which Nomad compares with its quota.
+ */
+static void export_variable_size(const struct store *store,
+                                 const struct nm_namespace *namespace, struct nm_buf *out)
+{
+    struct store_iter variables = store_variables(store, namespace->name, NULL);
+    const struct nm_variable_encrypted *variable;
+    int64_t bytes = 0;
+
+    while ((variable = store_next(&variables)) != NULL)
+        bytes += variable->data.n;
+    nm_buf_putc(out, MIGRATION_RECORD_VARIABLE_SIZE);
+    nm_msgpack_put_map(out, 2);
+    export_text(out, "Namespace");
+    export_text(out, namespace->name);
+    export_text(out, "Size");
+    nm_msgpack_put_int(out, bytes);
 }
 
 static void export_index(struct nm_buf *out, const char *table, uint64_t index)
 {
-    nm_buf_putc(out, INDEX_RECORD);
+    nm_buf_putc(out, MIGRATION_RECORD_INDEX);
     nm_msgpack_put_map(out, 2);
     export_text(out, "Key");
     export_text(out, table);
@@ -114,43 +174,34 @@ static void export_index(struct nm_buf *out, const char *table, uint64_t index)
     nm_msgpack_put_uint(out, index);
 }
 
-void export_state(struct store *s, struct nm_buf *out)
+static void export_table(const struct store *store, enum store_table table,
+                         struct nm_buf *out)
 {
-    static const struct {
-        uint8_t number;
-        enum store_table table;
-    } all[] = {
-#define I(number, table) { number, STORE_##table },
-#include "server/state/import.tbl.h"
-#undef I
-    };
-    struct store_snapshot *sn = store_snapshot_new(s);
-    struct store_iter it;
-    const void *row;
+    struct store_iter rows =
+        store_scan(store, (enum store_index_id)table, 0, NULL, NULL, NULL);
 
-    nm_buf_putc(out, EMPTY_MAP);
-    for (size_t i = 0; i < NM_COUNT(all); i++) {
-        if (store_index(s, all[i].table))
-            export_index(out, store_table_name(all[i].table),
-                         store_index(s, all[i].table));
-        it = store_snapshot_scan(sn, all[i].table);
-        while ((row = store_next(&it)) != NULL) {
-            nm_buf_putc(out, (char)all[i].number);
-            export_row(out, all[i].table, row);
-        }
+    store_iter_set_transient(&rows);
+    for (const void *row; (row = store_next(&rows)) != NULL;) {
+        export_row(store, table, row, out);
+        if (table == STORE_NAMESPACES)
+            export_variable_size(store, row, out);
     }
-    export_index(out, store_table_name(STORE_EVALS), store_latest_index(s));
-    it = store_snapshot_scan(sn, STORE_JOBS);
-    while ((row = store_next(&it)) != NULL) {
-        struct nm_eval *e = job_runs_after_import(row)
-                                ? job_new_import_eval(row, store_latest_index(s))
-                                : NULL;
+}
 
-        if (!e)
-            continue;
-        nm_buf_putc(out, EVAL_RECORD);
-        nm_msgpack_encode(&nm_eval_schema, e, out);
-        nm_unref(e);
+int export_state(struct store *store, struct nm_buf *out, struct nm_error *reterr)
+{
+    int r = export_check_keys(store, reterr);
+
+    if (r < 0)
+        return r;
+    nm_buf_putc(out, MIGRATION_HEADER);
+    for (enum store_table table = 0; table < STORE_TABLES; table++) {
+        /* An index without rows also counts: that of ACL_BOOTSTRAP prevents a second
+         * bootstrap. */
+        if (store_index(store, table))
+            export_index(out, store_table_name(table), store_index(store, table));
+        if (migration_record_of_table(table) >= 0)
+            export_table(store, table, out);
     }
-    store_snapshot_free(sn);
+    return 0;
 }

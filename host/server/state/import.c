@@ -1,58 +1,69 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Converts a state that Nomad has saved to our format.
- *
- *    an empty map, then records: number u8, a msgpack object     (import.tbl.h)
- *    2 is an index number: {Key: table, Value}
+/* Converts a state that Nomad has saved to our format (migration.h).
  *
  * The records are stored in a separate store, which is then written in our format.
+ * Objects keep their IDs and indexes, so clients and the scheduler see no change.
  * Variables stay encrypted: their format is the same, and the root keys are imported,
- * too. Each job that should run gets an evaluation, because no allocation is imported.
+ * too.
  *
- * Tested with archives that Nomad 2.0.5 wrote. */
-#include "base/clock.h"
-#include "base/crypto/entropy.h"
-#include "server/state/archive.h"
-#include "server/internal.h"
+ * Tested with archives that Nomad 1.11.3 and 2.0.5 wrote. */
+#include "server/state/kek.h"
+#include "server/state/migration.h"
 
-#define INDEX_RECORD 2
-#define EMPTY_MAP 0x80
 #define PIECE (1u << 20)
 
 struct import {
     struct store *s;
     uint64_t latest, index[STORE_TABLES];
+    /* Allocations are read in a second pass, because they refer to jobs and nodes. */
+    bool reads_allocs;
+    /* Jobs of allocations whose version is in no table. The map has references. */
+    struct nm_map *removed_jobs;
     struct nm_error *e;
 };
 
-static int record_get_table(uint8_t number)
+/* Returns the table of a record of Nomad Enterprise, or -1. The numbers of these records
+ * are not published, so their members identify them. */
+static int enterprise_record_get_table(const uint8_t *record, size_t size)
 {
-    static const struct {
-        uint8_t number;
-        enum store_table table;
-    } all[] = {
-#define I(number, table) { number, STORE_##table },
-#include "server/state/import.tbl.h"
-#undef I
-    };
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct nm_value *object;
+    size_t used;
 
-    for (size_t i = 0; i < NM_COUNT(all); i++)
-        if (all[i].number == number)
-            return (int)all[i].table;
+    if (nm_msgpack_value(record, size, arena, &object, &used, NM_UNREAD) < 0)
+        return -1;
+    if (nm_value_get(object, "Limits"))
+        return STORE_QUOTAS;
+    return nm_value_get(object, "EnforcementLevel") ? STORE_SENTINEL_POLICIES : -1;
+}
+
+static int record_get_table(uint8_t number, const uint8_t *record, size_t size)
+{
+    if (number >= MIGRATION_RECORD_FIRST_ENTERPRISE)
+        return enterprise_record_get_table(record, size);
+    for (enum store_table table = 0; table < STORE_TABLES; table++)
+        if (migration_record_of_table(table) == number)
+            return (int)table;
     return -1;
 }
 
 /* ---- objects that differ ----------------------------------------------------------- */
-/* Returns the bytes of an encrypted key, which Nomad wraps in an object. */
-static nm_bytes encrypted_key_get_bytes(struct nm_arena *a, const struct nm_value *key,
-                                        const char *name)
+/* Returns an encrypted part of a root key. Nomad wraps the bytes in an object, all of
+ * which an external service needs (nomad_key.c). */
+static nm_bytes key_part_decode(const struct nm_wrapped_key *wrapped,
+                                const struct nm_value *blob)
 {
-    const struct nm_value *v = nm_value_get(key, name);
-    const struct nm_value *text =
-        v && v->type == NM_MAP ? nm_value_get(v, "Ciphertext") : NULL;
+    const struct nm_value *text = nm_value_get(blob, "Ciphertext");
+    _cleanup_(nm_buf_done) struct nm_buf part = { 0 };
 
-    if (!text || text->type != NM_STRING)
+    if (!text || text->type != NM_STRING || !text->len)
         return (nm_bytes){ 0 };
-    return (nm_bytes){ (uint32_t)text->len, nm_arena_mem(a, text->s, text->len) };
+    if (wrapped_key_is_external(wrapped))
+        nm_msgpack_put_value(&part, blob);
+    else
+        nm_buf_put(&part, text->s, text->len);
+    return (nm_bytes){ (uint32_t)part.n,
+                       nm_arena_mem(nm_arena_of(wrapped), part.p, part.n) };
 }
 
 static void *root_key_decode(const uint8_t *p, size_t n, struct nm_error *e)
@@ -80,8 +91,8 @@ static void *root_key_decode(const uint8_t *p, size_t n, struct nm_error *e)
         w->provider = nm_value_get_str(all->v[i], "Provider", "");
         w->provider_id = nm_value_get_str(all->v[i], "ProviderID", "");
         w->wrapped_data_encryption_key =
-            encrypted_key_get_bytes(a, all->v[i], "WrappedDataEncryptionKey");
-        w->wrapped_rsa_key = encrypted_key_get_bytes(a, all->v[i], "WrappedRSAKey");
+            key_part_decode(w, nm_value_get(all->v[i], "WrappedDataEncryptionKey"));
+        w->wrapped_rsa_key = key_part_decode(w, nm_value_get(all->v[i], "WrappedRSAKey"));
         if (kek && kek->type == NM_STRING)
             w->key_encryption_key =
                 (nm_bytes){ (uint32_t)kek->len, nm_arena_mem(a, kek->s, kek->len) };
@@ -105,12 +116,110 @@ static void *record_decode(enum store_table t, const uint8_t *p, size_t n,
     return NULL;
 }
 
-/* Sets all counters to zero, because nothing runs in the new cluster yet. */
-void job_summary_reset(struct nm_job_summary *j)
+/* Returns the one copy of this job version that all its allocations share. */
+static const struct nm_job *import_share_job(struct import *import,
+                                             const struct nm_job *job)
 {
-    for (uint32_t i = 0; i < j->summary.n; i++)
-        *(struct nm_task_group_summary *)j->summary.v[i] =
-            (struct nm_task_group_summary){ 0 };
+    const struct nm_job *shared =
+        store_job_version(import->s, nm_s(job->namespace), nm_s(job->id), job->version);
+    _cleanup_free_ char *key = NULL;
+
+    if (shared && shared->job_modify_index == job->job_modify_index)
+        return shared;
+    key = nm_asprintf("%llu/%s/%s", (unsigned long long)job->job_modify_index,
+                      nm_s(job->namespace), nm_s(job->id));
+    if (!nm_map_get(import->removed_jobs, key))
+        nm_map_put(import->removed_jobs, key, NM_COPY(NULL, nm_job, job));
+    return nm_map_get(import->removed_jobs, key);
+}
+
+/* Claims a volume for the group of an allocation, unless a later allocation has done so.
+ */
+static void import_add_claim(struct import *import, const struct nm_alloc *alloc,
+                             const struct nm_client_host_volume_config *volume)
+{
+    _cleanup_unref_ struct nm_task_group_host_volume_claim *claim =
+        NM_MAKE(nm_task_group_host_volume_claim);
+    struct nm_arena *arena = nm_arena_of(claim);
+    const char *name =
+        nm_arena_printf(arena, "%s/%s/%s", volume->id, alloc->job_id, alloc->task_group);
+    const struct nm_task_group_host_volume_claim *other;
+    char id[NM_UUID_LEN + 1];
+    struct nm_rng rng;
+
+    nm_rng_seed(&rng, nm_hash64(name, strlen(name), 0));
+    nm_rng_uuid(&rng, id);
+    other = store_volume_claim(import->s, id);
+    if (other && other->create_index > alloc->create_index)
+        return;
+    claim->id = nm_arena_str(arena, id);
+    claim->namespace = nm_arena_str(arena, alloc->namespace);
+    claim->job_id = nm_arena_str(arena, alloc->job_id);
+    claim->task_group_name = nm_arena_str(arena, alloc->task_group);
+    claim->alloc_id = nm_arena_str(arena, alloc->id);
+    claim->volume_id = nm_arena_str(arena, volume->id);
+    claim->volume_name = nm_arena_str(arena, volume->name);
+    claim->create_index = claim->modify_index = alloc->create_index;
+    store_put(import->s, STORE_VOLUME_CLAIMS, claim);
+}
+
+/* Derives the claims on sticky volumes, which Nomad does not write into its snapshots. */
+static void import_add_claims(struct import *import, const struct nm_alloc *alloc)
+{
+    const struct nm_task_group *group = sched_group(alloc->job, alloc->task_group);
+    const struct nm_node *node = store_node(import->s, alloc->node_id);
+
+    if (!group || !node || !nm_empty(alloc->next_allocation) ||
+        !store_job(import->s, alloc->namespace, alloc->job_id))
+        return;
+    for (uint32_t i = 0; i < group->volumes.n; i++) {
+        const struct nm_volume_request *request = group->volumes.v[i];
+        const struct nm_client_host_volume_config *volume =
+            request && request->sticky ? nm_dict_get(&node->host_volumes, request->source)
+                                       : NULL;
+
+        if (volume && !nm_empty(volume->id))
+            import_add_claim(import, alloc, volume);
+    }
+}
+
+static void import_put_alloc(struct import *import, struct nm_alloc *alloc)
+{
+    const struct store_alloc *record;
+
+    /* Our servers sign identities on demand. Stored ones would be visible in the API. */
+    alloc->signed_identities = (nomad_map){ 0 };
+    if (alloc->job) {
+        alloc->job = (struct nm_job *)(uintptr_t)import_share_job(import, alloc->job);
+        nm_arena_keep(nm_arena_of(alloc), nm_arena_of(alloc->job));
+        import_add_claims(import, alloc);
+    }
+    record = store_alloc_make(import->s, alloc);
+    store_alloc_pack(record);
+    store_put_alloc_record(import->s, record);
+    store_alloc_unref(record);
+}
+
+/* Removes the copies of allocations, which contain their identities. The IDs remain. */
+static void csi_volume_remove_allocs(struct nm_csi_volume *volume)
+{
+    for (uint32_t i = 0; i < volume->read_allocs.n; i++)
+        volume->read_allocs.v[i] = NULL;
+    for (uint32_t i = 0; i < volume->write_allocs.n; i++)
+        volume->write_allocs.v[i] = NULL;
+}
+
+static void import_put_row(struct import *import, enum store_table table, void *row)
+{
+    if (table == STORE_NODES)
+        ((struct nm_node *)row)->computed_class =
+            sched_computed_class(row, nm_arena_of(row));
+    if (table == STORE_CSI_VOLUMES)
+        csi_volume_remove_allocs(row);
+    if (table == STORE_ALLOCS)
+        import_put_alloc(import, row);
+    else
+        store_put(import->s, table, row);
 }
 
 /* ---- records ----------------------------------------------------------------------- */
@@ -135,21 +244,29 @@ static int import_read_index(struct import *m, const uint8_t *p, size_t n)
 static int import_read_record(struct import *m, uint8_t number, const uint8_t *p,
                               size_t n)
 {
-    int t = record_get_table(number);
+    int t = record_get_table(number, p, n);
     void *o;
 
-    if (number == INDEX_RECORD)
+    if (m->reads_allocs != (t == STORE_ALLOCS))
+        return 0;
+    if (number == MIGRATION_RECORD_INDEX)
         return import_read_index(m, p, n);
+    if (number == MIGRATION_RECORD_KEY_IN_FILE)
+        return nm_fail(m->e, -ENOTSUP,
+                       "it does not contain its root keys; upgrade the servers to Nomad "
+                       "1.9 or later, and save a new snapshot");
+    if (t < 0 && number >= MIGRATION_RECORD_FIRST_UNKNOWN &&
+        number < MIGRATION_RECORD_FIRST_ENTERPRISE)
+        return nm_fail(m->e, -ENOTSUP,
+                       "records of the type %u are unknown and would be lost; this "
+                       "version of Nomad needs a newer version of this program",
+                       number);
     if (t < 0)
         return 0;
     o = record_decode((enum store_table)t, p, n, m->e);
     if (!o)
         return -EINVAL;
-    if (t == STORE_JOB_SUMMARIES)
-        job_summary_reset(o);
-    if (t == STORE_NAMESPACES) /* quotas are not imported */
-        ((struct nm_namespace *)o)->quota = "";
-    store_put(m->s, (enum store_table)t, o);
+    import_put_row(m, (enum store_table)t, o);
     nm_unref(o);
     return 0;
 }
@@ -171,78 +288,40 @@ static int import_read_all(struct import *m, const struct nm_buf *in)
     return r;
 }
 
-/* ---- evaluations ------------------------------------------------------------------- */
-struct nm_eval *job_new_import_eval(const struct nm_job *j, uint64_t index)
-{
-    struct nm_eval *e = NM_MAKE(nm_eval);
-    char *id = nm_arena_get(nm_arena_of(e), NM_UUID_LEN + 1);
-
-    nm_entropy_uuid(id);
-    e->id = id;
-    e->namespace = nm_arena_str(nm_arena_of(e), j->namespace);
-    e->job_id = nm_arena_str(nm_arena_of(e), j->id);
-    e->type = nm_arena_str(nm_arena_of(e), j->type);
-    e->priority = j->priority;
-    e->triggered_by = "job-register";
-    e->status = "pending";
-    e->job_modify_index = j->job_modify_index;
-    e->create_index = e->modify_index = index;
-    e->create_time = e->modify_time = nm_now_ns();
-    return e;
-}
-
-bool job_runs_after_import(const struct nm_job *j)
-{
-    return !j->stop && !fsm_job_is_periodic(j) && !fsm_job_is_parameterized(j) &&
-           !nm_streq(j->status, "dead");
-}
-
-static void import_add_evals(struct import *m)
-{
-    struct store_iter it = store_jobs(m->s, NULL, NULL);
-    const struct nm_job *j;
-
-    while ((j = store_next(&it)) != NULL)
-        if (job_runs_after_import(j)) {
-            struct nm_eval *e = job_new_import_eval(j, m->latest);
-
-            store_put(m->s, STORE_EVALS, e);
-            nm_unref(e);
-        }
-}
-
 bool archive_state_is_nomads(const struct nm_buf *state)
 {
-    return state->n > 0 && state->p[0] == EMPTY_MAP;
+    return state->n > 0 && state->p[0] == MIGRATION_HEADER;
 }
 
 int import_state(struct nm_buf *state, struct nm_error *reterr)
 {
-    struct import m = { .s = store_new(), .e = reterr };
+    struct import m = { .s = store_new(), .removed_jobs = nm_map_new(), .e = reterr };
     struct fsm_snapshot *sn;
     int r;
 
     fsm_init(m.s);
     store_begin(m.s, 1);
     r = import_read_all(&m, state);
+    m.reads_allocs = true;
+    if (r == 0)
+        r = import_read_all(&m, state);
     store_end(m.s);
     if (r == 0 && !m.latest)
         r = nm_fail(reterr, -EINVAL, "the state in the snapshot contains no Raft index");
     if (r == 0) {
-        store_begin(m.s, m.latest);
-        import_add_evals(&m);
-        store_end(m.s);
         for (int t = 0; t < STORE_TABLES; t++)
             if (m.index[t])
                 store_set_index(m.s, (enum store_table)t, m.index[t]);
-        store_set_index(m.s, STORE_EVALS, m.latest);
         nm_wipe(state->p, state->n);
         nm_buf_clear(state);
-        sn = fsm_snapshot_begin(m.s, m.latest);
+        sn = fsm_snapshot_begin(m.s, m.latest + MIGRATION_INDEX_GAP);
         while (fsm_snapshot_next(sn, state, PIECE) > 0)
             ;
         fsm_snapshot_end(sn);
     }
+    for (struct nm_map_iter i = { 0 }; nm_map_next(m.removed_jobs, &i);)
+        nm_unref(i.val);
+    nm_map_free(m.removed_jobs);
     store_free(m.s);
     return r < 0 ? nm_error_prepend(reterr, "a state of Nomad") : 0;
 }

@@ -1,16 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Lists the record types that are imported from a state that Nomad saved, as I(number,
- * table). Other types are ignored: nodes register again, and their allocations are placed
- * again. */
+/* Lists the records of a state in Nomad's format that are rows of a table, as I(number,
+ * table). They are imported and exported. */
+I(0, NODES)
 I(1, JOBS)
+I(3, EVALS)
+I(4, ALLOCS)
 I(6, PERIODIC_LAUNCHES)
 I(7, JOB_SUMMARIES)
 I(9, JOB_VERSIONS)
+I(10, DEPLOYMENTS)
 I(11, ACL_POLICIES)
 I(12, ACL_TOKENS)
 I(13, SCHEDULER_CONFIG)
 I(14, CLUSTER_META)
 I(16, SCALING_POLICIES)
+I(17, CSI_PLUGINS)
+I(18, CSI_VOLUMES)
+I(19, SCALING_EVENTS)
+I(21, SERVICES)
 I(22, VARIABLES)
 I(25, ACL_ROLES)
 I(26, ACL_AUTH_METHODS)
@@ -18,4 +25,5 @@ I(27, ACL_BINDING_RULES)
 I(28, NODE_POOLS)
 I(29, JOB_SUBMISSIONS)
 I(30, ROOT_KEYS)
+I(31, HOST_VOLUMES)
 I(64, NAMESPACES)

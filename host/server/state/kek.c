@@ -22,6 +22,8 @@ struct kek {
     struct kek *next;
     char id[NM_UUID_LEN + 1]; /* ID of the root key */
     uint8_t key[KEK_BYTES];
+    /* For a root key in Nomad's form: its parts, encrypted with `key`. Otherwise NULL. */
+    const struct nm_wrapped_key *converted;
     bool known, asked;
     bool was_stored; /* the state has contained the root key; false while it is created */
     uint32_t at; /* index of the wrapped key that is being decrypted, or was decrypted */
@@ -50,6 +52,7 @@ static void keks_free_all(struct keks *k)
 
         k->first = one->next;
         nm_wipe(one->key, sizeof one->key);
+        nm_unref(one->converted);
         free(one);
     }
     free(k);
@@ -140,6 +143,17 @@ static void kek_on_decrypted(const struct nm_error *e, const void *p, size_t n, 
     keks_end_call(k);
 }
 
+static void kek_on_converted(const struct nm_error *error,
+                             const struct nm_wrapped_key *converted, const uint8_t *kek,
+                             void *arg)
+{
+    struct kek *one = arg;
+
+    if (!error)
+        one->converted = nm_ref(converted);
+    kek_on_decrypted(error, kek, KEK_BYTES, one);
+}
+
 static void kek_request(struct kek *one, const struct nm_wrapped_root_keys *root)
 {
     const struct server_kms *kms = &one->all->s->o.kms;
@@ -157,8 +171,11 @@ static void kek_request(struct kek *one, const struct nm_wrapped_root_keys *root
     }
     one->asked = true;
     one->all->calls++;
-    kms->call(one->all->s->o.arg, wk->provider_id, false, wk->key_encryption_key.p,
-              wk->key_encryption_key.n, kek_on_decrypted, one);
+    if (wrapped_key_has_nomad_form(wk))
+        nomad_key_decrypt(one->all->s, wk, kek_on_converted, one);
+    else
+        kms->call(one->all->s->o.arg, wk->provider_id, false, wk->key_encryption_key.p,
+                  wk->key_encryption_key.n, kek_on_decrypted, one);
 }
 
 const uint8_t *keks_get(struct keks *k, const struct nm_wrapped_root_keys *root,
@@ -178,7 +195,8 @@ const uint8_t *keks_get(struct keks *k, const struct nm_wrapped_root_keys *root,
     one->was_stored = true;
     if (!one->known)
         kek_request(one, root);
-    *ret = root->wrapped_keys.v[one->at % root->wrapped_keys.n];
+    *ret = one->converted ? one->converted
+                          : root->wrapped_keys.v[one->at % root->wrapped_keys.n];
     return one->known ? one->key : NULL;
 }
 
@@ -200,16 +218,31 @@ static void kek_on_encrypted(const struct nm_error *e, const void *p, size_t n, 
     uint32_t count = x->root->wrapped_keys.n;
     struct nm_wrapped_key *wk = x->root->wrapped_keys.v[count - 1];
 
-    if (!e)
+    if (!e && n)
         wk->key_encryption_key = (nm_bytes){ (uint32_t)n, nm_arena_mem(x->a, p, n) };
     if (!e && !k->closed && count < k->s->o.kms.active.n) {
-        nm_list_push(x->a, &x->root->wrapped_keys, NM_SHALLOW(x->a, nm_wrapped_key, wk));
+        const struct nm_wrapped_key *next = x->one->converted ? x->one->converted : wk;
+
+        nm_list_push(x->a, &x->root->wrapped_keys,
+                     NM_SHALLOW(x->a, nm_wrapped_key, next));
         kek_encrypt(x);
     } else {
         x->done(e, x->arg);
         free(x);
     }
     keks_end_call(k);
+}
+
+static void kek_on_encrypted_for_nomad(const struct nm_error *error,
+                                       const struct nm_wrapped_key *converted,
+                                       const uint8_t *kek, void *arg)
+{
+    struct protecting *protecting = arg;
+    nm_list *keys = &protecting->root->wrapped_keys;
+
+    (void)kek;
+    keys->v[keys->n - 1] = NM_COPY(protecting->a, nm_wrapped_key, converted);
+    kek_on_encrypted(error, NULL, 0, protecting);
 }
 
 /* Asks the next active service to encrypt the KEK. The result belongs to the last element
@@ -223,8 +256,20 @@ static void kek_encrypt(struct protecting *x)
     wk->provider_id = kms->active.v[i];
     wk->provider = nm_arena_strn(x->a, wk->provider_id, strcspn(wk->provider_id, "."));
     x->one->all->calls++;
-    kms->call(x->one->all->s->o.arg, wk->provider_id, true, x->one->key, KEK_BYTES,
-              kek_on_encrypted, x);
+    if (x->one->converted)
+        nomad_key_encrypt(x->one->all->s, x->one->id, wk, x->one->key,
+                          kek_on_encrypted_for_nomad, x);
+    else
+        kms->call(x->one->all->s->o.arg, wk->provider_id, true, x->one->key, KEK_BYTES,
+                  kek_on_encrypted, x);
+}
+
+static bool active_key_has_nomad_form(const struct server *server)
+{
+    const char *id = keyring_active_id(server->keyring);
+
+    return id && wrapped_key_has_nomad_form(
+                     store_root_key(server->store, id)->wrapped_keys.v[0]);
 }
 
 void keks_protect(struct keks *k, struct nm_wrapped_root_keys *root,
@@ -243,6 +288,8 @@ void keks_protect(struct keks *k, struct nm_wrapped_root_keys *root,
     x = nm_alloc(sizeof *x);
     *x = (struct protecting){ kek_find(k, root->key_id), root, a, done, arg };
     kek_set(x->one, kek);
+    if (active_key_has_nomad_form(k->s))
+        x->one->converted = NM_COPY(NULL, nm_wrapped_key, wk);
     kek_encrypt(x);
 }
 
@@ -292,6 +339,8 @@ void keks_wipe_removed(struct keks *k)
         if (!one->was_stored || store_root_key(k->s->store, one->id))
             continue;
         nm_wipe(one->key, sizeof one->key);
+        nm_unref(one->converted);
+        one->converted = NULL;
         one->known = false;
     }
 }

@@ -8,6 +8,18 @@
 #include "server/internal.h"
 
 #define KEK_BYTES 32
+#define KEK_NONCE_BYTES 12
+
+/* Encrypt and decrypt with AES-GCM (keyring.c). The encrypted form has nonce, ciphertext
+ * and tag. `id` is the additional authenticated data: the ID of the root key, or "" for
+ * keys that Nomad must read. */
+int kek_encrypt_data(const uint8_t kek[KEK_BYTES], const uint8_t nonce[KEK_NONCE_BYTES],
+                     const char *id, const uint8_t *p, size_t n, struct nm_buf *out);
+int kek_decrypt_data(const uint8_t kek[KEK_BYTES], const char *id, const nm_bytes *in,
+                     struct nm_buf *out);
+/* Encrypts the parts of a root key with a plain KEK again, without the key's ID
+ * (keyring.c). */
+void keyring_wrap_for_nomad(struct nm_wrapped_root_keys *w);
 
 /* Returns true if a service outside of the cluster has encrypted the KEK. */
 bool wrapped_key_is_external(const struct nm_wrapped_key *wrapped);
@@ -15,6 +27,21 @@ bool wrapped_key_is_external(const struct nm_wrapped_key *wrapped);
 bool wrapped_key_is_usable(const struct nm_wrapped_root_keys *root,
                            const struct nm_wrapped_key *wrapped, const void *kek,
                            size_t n);
+
+/* Returns true for a key that a service has encrypted in Nomad's form (nomad_key.c). */
+bool wrapped_key_has_nomad_form(const struct nm_wrapped_key *wrapped);
+/* Receives the result of a conversion. Use nm_ref() to keep `converted`. */
+typedef void nomad_key_done(const struct nm_error *error,
+                            const struct nm_wrapped_key *converted, const uint8_t *kek,
+                            void *arg);
+/* Converts a key in Nomad's form to one that the plain KEK of the result decrypts. */
+void nomad_key_decrypt(const struct server *server, const struct nm_wrapped_key *wrapped,
+                       nomad_key_done *done, void *arg);
+/* Converts a key that `kek` decrypts to Nomad's form, with the service that the key
+ * names. */
+void nomad_key_encrypt(const struct server *server, const char *key_id,
+                       const struct nm_wrapped_key *wrapped, const uint8_t kek[KEK_BYTES],
+                       nomad_key_done *done, void *arg);
 
 struct keks;
 /* Creates the cache of decrypted KEKs. The cache starts to decrypt the KEKs whenever the
@@ -35,7 +62,8 @@ const uint8_t *keks_get(struct keks *k, const struct nm_wrapped_root_keys *root,
 /* Encrypts the KEK of a new root key, then calls done(). `root` has one wrapped key, to
  * which this function adds the provider and the KEK. It adds a copy for each further
  * active service, any of which can decrypt the KEK later. Without a service, done() is
- * called before the function returns. */
+ * called before the function returns. If the active key has Nomad's form, the new key
+ * gets this form, too, so that the cluster can return to Nomad. */
 typedef void keks_done(const struct nm_error *e, void *arg);
 void keks_protect(struct keks *k, struct nm_wrapped_root_keys *root,
                   const uint8_t kek[KEK_BYTES], struct nm_arena *a, keks_done *done,

@@ -23,14 +23,13 @@
 #include "base/crypto/secret.h"
 #include "base/request_limits.h"
 #include "server/internal.h"
-#include "server/state/archive.h"
 #include "server/state/kek.h"
 #include "base/logging/log.h"
 #include "server/watchers.h"
 
 #define RSA_BITS 2048
 #define KEY_BYTES KEK_BYTES
-#define NONCE_BYTES 12
+#define NONCE_BYTES KEK_NONCE_BYTES
 #define TAG_BYTES 16
 #define MAC_BYTES 32
 
@@ -101,10 +100,8 @@ bool keyring_release(struct keyring *k)
 
 /* ---- encryption -------------------------------------------------------------------- */
 
-/* Encrypts with AES-GCM. Appends nonce, ciphertext and tag to `out`. The key's ID `id` is
- * the additional authenticated data; `id` is "" for keys that Nomad itself encrypts. */
-static int aead_encrypt(const uint8_t kek[KEY_BYTES], const uint8_t nonce[NONCE_BYTES],
-                        const char *id, const uint8_t *p, size_t n, struct nm_buf *out)
+int kek_encrypt_data(const uint8_t kek[KEY_BYTES], const uint8_t nonce[NONCE_BYTES],
+                     const char *id, const uint8_t *p, size_t n, struct nm_buf *out)
 {
     EVP_CIPHER_CTX *c = EVP_CIPHER_CTX_new();
     int len = 0, ok;
@@ -128,8 +125,8 @@ static int aead_encrypt(const uint8_t kek[KEY_BYTES], const uint8_t nonce[NONCE_
     return 0;
 }
 
-static int aead_decrypt(const uint8_t kek[KEY_BYTES], const char *id, const nm_bytes *in,
-                        struct nm_buf *out)
+int kek_decrypt_data(const uint8_t kek[KEY_BYTES], const char *id, const nm_bytes *in,
+                     struct nm_buf *out)
 {
     EVP_CIPHER_CTX *c;
     int len = 0, ok;
@@ -158,9 +155,9 @@ static int aead_decrypt(const uint8_t kek[KEY_BYTES], const char *id, const nm_b
 static int root_key_decrypt(const struct nm_wrapped_root_keys *w, const uint8_t *kek,
                             const nm_bytes *in, struct nm_buf *out)
 {
-    int r = aead_decrypt(kek, w->key_id, in, out);
+    int r = kek_decrypt_data(kek, w->key_id, in, out);
 
-    return r == 0 ? 0 : aead_decrypt(kek, "", in, out);
+    return r == 0 ? 0 : kek_decrypt_data(kek, "", in, out);
 }
 
 static void root_key_encrypt_without_id(const struct nm_wrapped_root_keys *w,
@@ -172,7 +169,7 @@ static void root_key_encrypt_without_id(const struct nm_wrapped_root_keys *w,
     /* a nonce must never be used twice with the same key */
     nm_entropy(nonce, sizeof nonce);
     if (root_key_decrypt(w, kek, at, &plain) == 0 &&
-        aead_encrypt(kek, nonce, "", plain.p, plain.n, &out) == 0)
+        kek_encrypt_data(kek, nonce, "", plain.p, plain.n, &out) == 0)
         *at = (nm_bytes){ (uint32_t)out.n, nm_arena_mem(nm_arena_of(w), out.p, out.n) };
     nm_wipe(plain.p, plain.n);
     nm_buf_done(&plain);
@@ -357,10 +354,10 @@ static void new_key_encrypt(struct new_key *m, const uint8_t *der, size_t n,
     w->state = m->meta->state;
     w->create_time = m->meta->create_time;
     w->publish_time = m->meta->publish_time;
-    aead_encrypt(kek, nonce[0], w->key_id, dek, sizeof dek, &b);
+    kek_encrypt_data(kek, nonce[0], w->key_id, dek, sizeof dek, &b);
     bytes_copy(m->a, &wk->wrapped_data_encryption_key, &b);
     nm_buf_clear(&b);
-    aead_encrypt(kek, nonce[1], w->key_id, der, n, &b);
+    kek_encrypt_data(kek, nonce[1], w->key_id, der, n, &b);
     bytes_copy(m->a, &wk->wrapped_rsa_key, &b);
     nm_buf_done(&b);
     nm_list_push(m->a, &w->wrapped_keys, wk);
@@ -369,6 +366,8 @@ static void new_key_encrypt(struct new_key *m, const uint8_t *der, size_t n,
     keks_protect(m->k->keks, w, kek, m->a, done, m);
     nm_wipe(kek, sizeof kek);
 }
+
+static keyring_made keyring_on_first_key;
 
 static void new_key_on_protected(const struct nm_error *e, void *arg)
 {
@@ -381,7 +380,8 @@ static void new_key_on_protected(const struct nm_error *e, void *arg)
         nm_fail(&gone, NM_ENOLEADER, "%s", nm_code_text(NM_ENOLEADER));
         e = &gone;
     }
-    if (e) {
+    /* A restore can have brought an active key while the first key was created. */
+    if (e || (m->done == keyring_on_first_key && keyring_active_id(k))) {
         new_key_finish(m, e, 0);
     } else {
         server_propose(k->s, FSM_root_keys_upsert, &nm_keyring_upsert_request_schema,
@@ -497,7 +497,7 @@ const char *keyring_encrypt(struct keyring *k, const void *p, size_t n,
     if (!key)
         return NULL;
     k->s->env->entropy(k->s->env, nonce, sizeof nonce);
-    return aead_encrypt(key->dek, nonce, id, p, n, out) < 0 ? NULL : id;
+    return kek_encrypt_data(key->dek, nonce, id, p, n, out) < 0 ? NULL : id;
 }
 
 int keyring_decrypt(struct keyring *k, const char *id, const nm_bytes *in,
@@ -505,7 +505,7 @@ int keyring_decrypt(struct keyring *k, const char *id, const nm_bytes *in,
 {
     struct key *key = keyring_find_key(k, id);
 
-    return key ? aead_decrypt(key->dek, id, in, out) : -ENOENT;
+    return key ? kek_decrypt_data(key->dek, id, in, out) : -ENOENT;
 }
 
 /* ---- signing ----------------------------------------------------------------------- */

@@ -12,6 +12,9 @@ void restore_snapshot(struct server *s, uint64_t log_index, struct consensus_sav
 void restore_free(struct server *s);
 /* Ends the restore of a backup. Call it after consensus_free(). */
 void backup_restore_cancel(struct server *s);
+/* Returns true if the key is active or will be, or encrypts a variable. */
+bool root_key_is_needed(const struct store *store,
+                        const struct nm_wrapped_root_keys *root);
 /* Checks the root keys of a backup, as far as this needs no external service. Any thread
  * can call it. */
 int backup_check_keys(const struct store *backup, struct nm_error *reterr);

@@ -122,8 +122,8 @@ static void backup_restore_propose(struct backup_restore *restore)
 }
 
 /* ---- root keys [B3] ---------------------------------------------------------------- */
-static bool root_key_is_needed(const struct store *store,
-                               const struct nm_wrapped_root_keys *root)
+bool root_key_is_needed(const struct store *store,
+                        const struct nm_wrapped_root_keys *root)
 {
     struct store_iter it = store_scan(store, STORE_BY_VARIABLES, 0, NULL, NULL, NULL);
     const struct nm_variable_encrypted *variable;
@@ -154,14 +154,6 @@ static int root_key_check(const struct nm_wrapped_root_keys *root,
     if (!wrapped_key_is_external(first))
         return nm_fail(reterr, -EINVAL, "the root key %s is damaged or incomplete",
                        root->key_id);
-    if (!first->key_encryption_key.n)
-        return nm_fail(reterr, -ENOTSUP,
-                       "Nomad has encrypted the root key %s with the keyring '%s', in a "
-                       "form that is not supported. "
-                       "Activate keyring \"aead\" on Nomad's servers, run 'nomad "
-                       "operator root keyring rotate -now -full', "
-                       "and save a new snapshot when the old key is inactive",
-                       root->key_id, first->provider);
     return 1;
 }
 
@@ -202,15 +194,19 @@ static void backup_restore_check_keys(void *arg)
 
 static void backup_restore_continue(void *arg);
 
-static void backup_restore_on_decrypted(const struct nm_error *error, const void *kek,
-                                        size_t n, void *arg)
+/* `converted` is NULL if the KEK belongs to the wrapped key of the backup. `kek` can be
+ * NULL. */
+static void backup_restore_on_opened(const struct nm_error *error,
+                                     const struct nm_wrapped_key *converted,
+                                     const uint8_t *kek, void *arg)
 {
     struct backup_restore *restore = arg;
     const struct nm_wrapped_root_keys *root =
         restore->external_keys.v[restore->external_keys.n - 1];
     const struct nm_wrapped_key *wrapped = root->wrapped_keys.v[restore->wrapped_index++];
 
-    if (!error && wrapped_key_is_usable(root, wrapped, kek, n)) {
+    if (!error && kek &&
+        wrapped_key_is_usable(root, converted ? converted : wrapped, kek, KEK_BYTES)) {
         restore->external_keys.n--;
         restore->wrapped_index = 0;
     } else if (restore->wrapped_index == root->wrapped_keys.n) {
@@ -220,6 +216,12 @@ static void backup_restore_on_decrypted(const struct nm_error *error, const void
                 error ? error->what : "it has returned a wrong key");
     }
     backup_restore_continue(restore);
+}
+
+static void backup_restore_on_decrypted(const struct nm_error *error, const void *kek,
+                                        size_t n, void *arg)
+{
+    backup_restore_on_opened(error, NULL, n == KEK_BYTES ? kek : NULL, arg);
 }
 
 /* Asks a service to decrypt the next root key. After the last key, proposes the state. */
@@ -250,9 +252,12 @@ static void backup_restore_continue(void *arg)
         backup_restore_finish(restore, &restore->error, 0);
         return;
     }
-    server->o.kms.call(server->o.arg, nm_s(wrapped->provider_id), false,
-                       wrapped->key_encryption_key.p, wrapped->key_encryption_key.n,
-                       backup_restore_on_decrypted, restore);
+    if (wrapped_key_has_nomad_form(wrapped))
+        nomad_key_decrypt(server, wrapped, backup_restore_on_opened, restore);
+    else
+        server->o.kms.call(server->o.arg, nm_s(wrapped->provider_id), false,
+                           wrapped->key_encryption_key.p, wrapped->key_encryption_key.n,
+                           backup_restore_on_decrypted, restore);
 }
 
 /* ---- start and end ----------------------------------------------------------------- */

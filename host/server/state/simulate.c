@@ -26,7 +26,7 @@ struct simulated_job {
     /* a simulated change affects the job; false: it was already waiting before */
     bool affected;
     unsigned evaluations;
-    const struct nm_eval *result; /* the last evaluation, or NULL */
+    const struct nm_eval *result;     /* the last evaluation, or NULL */
     const struct nm_job_order *order; /* of the last evaluation, or NULL */
 };
 
@@ -302,6 +302,15 @@ static void jobs_enqueue_waiting(struct simulation *sim)
             if (!job->stop)
                 job_enqueue(sim, job->namespace, job->id, "node-update");
     }
+}
+
+static void jobs_enqueue_unfinished(struct simulation *sim)
+{
+    struct store_iter jobs = store_jobs(sim->store, NULL, NULL);
+
+    for (const struct nm_job *job; (job = store_next(&jobs)) != NULL;)
+        if (!nm_streq(job->status, "dead"))
+            job_enqueue(sim, job->namespace, job->id, "job-register");
 }
 
 /* ---- the report -------------------------------------------------------------------- */
@@ -580,6 +589,8 @@ int simulation_run(struct store *s, const struct simulation_changes *changes,
     r = simulation_apply_changes(&sim, changes, reterr);
     if (r == 0) {
         jobs_enqueue_waiting(&sim);
+        if (changes->evaluates_all)
+            jobs_enqueue_unfinished(&sim);
         r = simulation_evaluate_queue(&sim, reterr);
     }
     /* A later job can have freed resources for an earlier one. */

@@ -15,6 +15,7 @@ struct simulation_changes {
     nomad_strings drain; /* nodes to drain: names, or prefixes of IDs */
     nomad_strings add;   /* nodes to copy: "NODE" or "NODE=COUNT" */
     nomad_strings jobs;  /* jobs to register, each as JSON of the API */
+    bool evaluates_all;  /* evaluate each job that has not finished */
     int64_t now_ns;      /* time at which the scheduler decides, in Unix nanoseconds */
 };
 

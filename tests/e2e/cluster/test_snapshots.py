@@ -102,7 +102,7 @@ def test_way_out(program):
     agent = Agent().start()
     agent.cli('var', 'put', 'a/b', 'word=kept')
     agent.cli('job', 'run', '-detach', agent.job_file(JOB))
-    agent.wait_for_alloc('sleeps')
+    old = agent.wait_for_alloc('sleeps')
     agent.cli('operator', 'snapshot', 'save', 'ours.snap')
     agent.cli('operator', 'snapshot', 'export', 'ours.snap', 'theirs.snap')
     agent.close()
@@ -110,7 +110,9 @@ def test_way_out(program):
     other.start()
     other.cli('operator', 'snapshot', 'restore', agent.dir / 'theirs.snap')
     other.token = agent.token
-    other.wait_for_alloc('sleeps')
+    check_equal(other.wait_for_alloc('sleeps')['ID'], old['ID'])
+    other.until(lambda: other.put(f'/v1/node/{old["NodeID"]}/purge'), 'the removal of the old node')
+    other.until(lambda: any(alloc['ID'] != old['ID'] for alloc in other.allocs('sleeps', 'running')), 'the job runs on the new node', 120)
     other.until(lambda: 'kept' in other.cli('var', 'get', 'a/b'), 'the variable of the snapshot')
 
 

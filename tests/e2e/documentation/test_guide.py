@@ -44,22 +44,6 @@ PROGRAMS = {
     'redis': ['/usr/bin/redis-server'],
     'python': ['/usr/bin/python3', *map(str, pathlib.Path('/usr/lib').glob('python3.*'))],
 }
-OLD_JOB = """job "web" {
-  group "g" {
-    task "t" {
-      driver = "exec"
-      config {
-        command = "sleep"
-        args    = ["3600"]
-      }
-      resources {
-        cpu    = 50
-        memory = 32
-      }
-    }
-  }
-}
-"""
 
 
 def find_missing_line(text, output):
@@ -146,12 +130,11 @@ class Reader:
                 if body.endswith(RESTART):
                     self.agent.stop()
                     self.agent_start()
-                self.convert_snapshot()
+            elif kind == 'console':
+                self.run_console_block(body)
 
-    def convert_snapshot(self):
-        """Converts old.snap into a snapshot as Nomad writes it, without nodes and allocations."""
-        if (self.dir / 'old.snap').exists() and not (self.dir / 'ours.snap').exists():
-            self.run_block('mv old.snap ours.snap && nomad operator snapshot export ours.snap old.snap', '', False)
+    def run_console_block(self, body):
+        """Does nothing: such commands need systemd or other machines. test_migration.py imitates them."""
 
 
 def installed_agent_create():
@@ -195,21 +178,6 @@ def test_page_with_dev_agent(page):
 def test_page_about_securing():
     """SECURE.md is about an agent with a hand-written configuration, which has no token yet."""
     Reader('SECURE', plain_agent_create(config='acl {\n  enabled = true\n}\n')).agent_start(node=False).run_page()
-
-
-def test_page_about_migration():
-    """The new cluster is the installed one. An agent without TLS, with a token of its own, stands for the old cluster of Nomad."""
-    old = PlainAgent(BUILD, name='old', config='acl {\n  enabled = true\n}\n')
-    new = installed_agent_create()
-    old.start(node=False)
-    old.token = old.put('/v1/acl/bootstrap')['SecretID']
-    old.cli('job', 'run', old.job_file(OLD_JOB), NOMAD_TOKEN=old.token)
-    reader = Reader('13-from-nomad', new).agent_start()
-    reader.run_block(f'OLD={old.addr} NEW=$NOMAD_ADDR NEW_TOKEN=$NOMAD_TOKEN NOMAD_TOKEN={old.token}', '', False)
-    reader.run_page()
-    new.token = old.token
-    new.close()
-    old.close()
 
 
 # ---- examples of the reference ------------------------------------------------------------------

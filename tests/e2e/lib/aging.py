@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Changes the Raft index of a snapshot. A cluster that restores the result continues with this index, as if it had run for years."""
+import gzip
 import hashlib
 import io
 import json
@@ -24,14 +25,16 @@ def snapshot_set_index(archive, index):
     """Returns a copy of the archive of a snapshot, with another index."""
     with tarfile.open(fileobj=io.BytesIO(archive)) as old:
         meta, state = json.load(old.extractfile('meta.json')), old.extractfile('state.bin').read()
-    state = MAGIC + struct.pack('<Q', index) + state[len(MAGIC) + 8:]
-    files = {'meta.json': json.dumps(meta | {'Index': index}).encode(),
-             'state.bin': state[:-4] + struct.pack('<I', _crc32c(state[:-END_RECORD_SIZE]))}
+    if state.startswith(MAGIC):  # Nomad reads the index only from meta.json.
+        state = MAGIC + struct.pack('<Q', index) + state[len(MAGIC) + 8:]
+        state = state[:-4] + struct.pack('<I', _crc32c(state[:-END_RECORD_SIZE]))
+    files = {'meta.json': json.dumps(meta | {'Index': index}).encode(), 'state.bin': state}
     files['SHA256SUMS'] = ''.join(f'{hashlib.sha256(data).hexdigest()}  {name}\n' for name, data in files.items()).encode()
     result = io.BytesIO()
-    with tarfile.open(fileobj=result, mode='w:gz', format=tarfile.USTAR_FORMAT) as new:
+    with tarfile.open(fileobj=result, mode='w', format=tarfile.USTAR_FORMAT) as new:
         for name, data in files.items():
             member = tarfile.TarInfo(name)
             member.size = len(data)
             new.addfile(member, io.BytesIO(data))
-    return result.getvalue()
+        size = result.tell() + 2 * tarfile.BLOCKSIZE  # Nomad rejects padding after the two final blocks.
+    return gzip.compress(result.getvalue()[:size])

@@ -32,8 +32,8 @@ plugin "raw_exec" {
 class RealNomad(PlainAgent):
     """Runs as root, and has a client. With `join`, it is a client of the installed cluster of this server, with TLS and access control."""
 
-    def __init__(self, config='', *, join=None):
-        super().__init__(BUILD, name='hashicorp', dev=False, config=config)
+    def __init__(self, config='', *, join=None, name='hashicorp'):
+        super().__init__(BUILD, name=name, dev=False, config=config)
         self.bin = str(conda_install(f'nomad={VERSION}') / 'nomad')
         self.config.write_text(self.config.read_text() + CONFIG % self.dir)
         self.env.pop('AWS_CA_BUNDLE', None)  # Nomad's client does not start with this variable.

@@ -13,6 +13,7 @@ import pytest
 
 from lib import ROOT, Agent, Failure, check_contains, fail_unless
 from lib.azure import Azure
+from lib.migration import NomadCluster
 from lib.vault import Vault
 
 
@@ -59,8 +60,10 @@ class Kms(http.server.ThreadingHTTPServer):
         if not self.is_signed(headers, body):
             return 400, {'__type': 'InvalidSignatureException', 'message': 'The signature does not match.'}
         q = json.loads(body)
-        if q['KeyId'] != 'alias/nomad':
+        if q.get('KeyId', 'alias/nomad') != 'alias/nomad':  # Decrypt needs no key.
             return 400, {'__type': 'NotFoundException', 'message': f'Alias {q["KeyId"]} is not found.'}
+        if headers['X-Amz-Target'] == 'TrentService.DescribeKey':
+            return 200, {'KeyMetadata': {'KeyId': 'alias/nomad'}}
         if headers['X-Amz-Target'] == 'TrentService.Encrypt':
             blob = base64.b64encode(hashlib.sha256(q['Plaintext'].encode()).digest()).decode()
             self.blobs[blob] = q['Plaintext']
@@ -240,6 +243,34 @@ keyring "awskms" {{
     server.start(aws)
     server.check('first', 'second')
     server.agent.stop()
+
+
+@pytest.mark.full
+def test_envelopes_of_nomad():
+    """This program reads a root key that Nomad has encrypted with AWS KMS, and Nomad reads the next one."""
+    kms = Kms()
+    server = NomadCluster(1, [], f'''
+keyring "awskms" {{
+  active     = true
+  region     = "eu-central-1"
+  access_key = "{kms.ID}"
+  secret_key = "{kms.SECRET}"
+  kms_key_id = "alias/nomad"
+  endpoint   = "http://127.0.0.1:{kms.server_port}"
+}}''', has_acl=False).start_servers().first
+    written = []
+    for program in 'own', 'nomad':
+        server.cli('operator', 'root', 'keyring', 'rotate', '-now')
+        written.append(server.put(f'/v1/var/for-{program}', {'Items': {'word': program}}))
+        server.cli('operator', 'snapshot', 'save', f'{program}.snap')
+        if program == 'nomad':
+            server.cli('operator', 'snapshot', 'export', f'{program}.snap', f'{program}.snap')
+        server.stop()
+        (server.data / 'server').rename(server.data / f'before-{program}')
+        server.install(program)
+        server.spawn().until(lambda: server.get('/.well-known/jwks.json')['keys'], 'the first key')
+        server.cli('operator', 'snapshot', 'restore', f'{program}.snap')
+        server.until(lambda: all(server.get(f'/v1/var/{item["Path"]}')['Items'] == item['Items'] for item in written), 'all variables')
 
 
 def test_machine_of_google():

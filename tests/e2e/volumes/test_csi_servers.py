@@ -7,7 +7,8 @@ import threading
 
 import pytest
 
-from lib import Agent, Failure, check_equal
+from lib import PROGRAM, Agent, Failure, check_equal
+from lib.real_nomad import RealNomad
 from lib.wire_node import Node
 
 MODE = {'AccessMode': 'single-node-writer', 'AttachmentMode': 'file-system'}
@@ -153,6 +154,43 @@ def test_one_writer_at_a_time():
     check_equal(methods_called(n)[-2:], ['ControllerDetachVolume', 'ControllerAttachVolume'])
     n.close()
     server.stop()
+
+
+@pytest.mark.full
+def test_claims_move_from_and_to_nomad():
+    """Each program takes over the claim that the other one has stored, and releases it when the allocation ends."""
+    server = RealNomad('server {\n enabled = true\n bootstrap_expect = 1\n heartbeat_grace = "10m"\n}')
+    server.config.write_text(server.config.read_text().replace('enabled           = true', 'enabled = false'))
+    address, nomad = (server.ip, server.rpc), server.bin
+    server.start(node=False)
+    node = node_register(address, 'n1')
+    node.node['Attributes']['nomad.revision'] = '8f9047b'  # as in a client of Nomad
+    node.register_node()
+    server.put('/v1/volume/csi/db', volume_request('db', ExternalID='disk-1'))
+    for job, program in ('first', PROGRAM), ('second', nomad):
+        job_submit(server, job, 'db')
+        alloc = alloc_wait(server, job)
+        claim_volume(node, alloc, 'db')
+        server.cli('operator', 'snapshot', 'save', f'{job}.snap')
+        if program == nomad:
+            server.cli('operator', 'snapshot', 'export', f'{job}.snap', f'{job}.snap')
+        node.close()
+        server.stop()
+        (server.dir / 'data/server').rename(server.dir / job)
+        server.bin = program
+        server.spawn().until(lambda: server.get('/.well-known/jwks.json')['keys'], 'the first key')
+        server.cli('operator', 'snapshot', 'restore', f'{job}.snap')
+        node.connect_server(address)
+        volume = server.get('/v1/volume/csi/db')
+        check_equal((list(volume['WriteAllocs']), volume['NodesHealthy'], volume['ControllersHealthy']), ([alloc['ID']], 1, 1))
+        node.asked.clear()
+        server.call('DELETE', f'/v1/job/{job}')
+        server.until(lambda: server.get(f'/v1/allocation/{alloc["ID"]}')['DesiredStatus'] == 'stop', 'the allocation must stop')
+        node.update_allocation(alloc, 'complete')
+        node.call('CSIVolume.Unpublish', VolumeID='db', Namespace='default', Claim={
+            'AllocationID': alloc['ID'], 'NodeID': node.id, 'Mode': 1, 'State': 1})
+        server.until(lambda: not server.get('/v1/volume/csi/db')['WriteAllocs'] and 'ControllerDetachVolume' in methods_called(node),
+                     'the volume is free')
 
 
 def test_servers_release_claims():

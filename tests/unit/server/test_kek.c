@@ -23,11 +23,13 @@ static struct {
     struct nm_env *env;
     bool away, second_away;
     int encrypted, decrypted;
+    bool is_slow; /* the test delivers the answer `held` */
+    struct kms_answer *held;
 } kms;
 
 struct kms_answer {
     struct nm_error e;
-    uint8_t text[64];
+    uint8_t text[2048];
     size_t n;
     server_kms_done *done;
     void *arg;
@@ -65,7 +67,10 @@ static void fake_kms_call(void *arg, const char *provider_id, bool encrypt, cons
         kms.encrypted += encrypt;
         kms.decrypted += !encrypt;
     }
-    kms.env->defer(kms.env, kms_on_answer, a);
+    if (kms.is_slow)
+        kms.held = a;
+    else
+        kms.env->defer(kms.env, kms_on_answer, a);
 }
 
 static void methods_do_nothing(struct server *s)
@@ -315,6 +320,100 @@ static void restore_needs_a_service_that_decrypts(void **state)
     sim_free(sim);
 }
 
+static void on_converted(const struct nm_error *error,
+                         const struct nm_wrapped_key *converted, const uint8_t *kek,
+                         void *arg)
+{
+    struct nm_wrapped_root_keys *root = arg;
+
+    (void)kek;
+    assert_null(error);
+    root->wrapped_keys.v[0] = NM_COPY(nm_arena_of(root), nm_wrapped_key, converted);
+}
+
+static void sim_settle(struct sim *sim)
+{
+    for (int64_t until = sim_time(sim) + 5 * NM_SECOND; sim_step(sim, until);) {
+    }
+}
+
+static void form_of_nomad_is_restored_and_kept(void **state)
+{
+    struct sim *sim = sim_new(1);
+    struct sim_node *node = sim_node_new(sim, 1);
+    struct server *server = server_start_and_wait(sim, node, 0);
+    struct store_iter keys = store_root_keys(server->store);
+    _cleanup_unref_ struct nm_wrapped_root_keys *root =
+        NM_COPY(NULL, nm_wrapped_root_keys, store_next(&keys));
+    struct nm_wrapped_key *wrapped = root->wrapped_keys.v[0];
+    const struct nm_wrapped_root_keys *next;
+    struct store *backup = store_new();
+    int result = 1;
+
+    (void)state;
+    memset(&kms, 0, sizeof kms);
+    server_end(server, node);
+    server = server_start_and_wait(sim, node, 1);
+    wrapped->provider = "transit";
+    wrapped->provider_id = services[0];
+    wrapped->key_encryption_key.n = 0;
+    nomad_key_encrypt(server, root->key_id, wrapped, wrapped->key_encryption_key.p,
+                      on_converted, root);
+    sim_settle(sim);
+    store_begin(backup, 1);
+    store_put(backup, STORE_ROOT_KEYS, root);
+    store_end(backup);
+    assert_int_equal(
+        server_restore_backup(server, backup, on_restored, &result, NM_UNREAD), 0);
+    sim_settle(sim);
+    assert_int_equal(result, 0);
+    assert_true(keyring_ready(server->keyring));
+    kms.away = true;
+    assert_int_equal(server_restore_own_key(sim, server), -ENOKEY);
+    kms.away = false;
+
+    keyring_create_key(server->keyring, &(struct keyring_new){ 0 }, NULL, NULL);
+    sim_settle(sim);
+    assert_true(keyring_ready(server->keyring));
+    server_end(server, node);
+    server = server_start_and_wait(sim, node, 1);
+    next = store_root_key(server->store, keyring_active_id(server->keyring));
+    assert_string_not_equal(next->key_id, root->key_id);
+    assert_true(wrapped_key_has_nomad_form(next->wrapped_keys.v[0]));
+    assert_true(keyring_ready(server->keyring));
+    server_end(server, node);
+    sim_free(sim);
+}
+
+static void late_first_key_does_not_replace_a_restored_key(void **state)
+{
+    struct sim *sim = sim_new(1);
+    struct sim_node *node = sim_node_new(sim, 1);
+    struct server *server = server_start_and_wait(sim, node, 0);
+    struct store_iter keys = store_root_keys(server->store);
+    struct store *backup = store_new();
+    int result = 1;
+
+    (void)state;
+    store_begin(backup, 1);
+    store_put(backup, STORE_ROOT_KEYS, store_next(&keys));
+    store_end(backup);
+    server_end(server, node);
+    memset(&kms, 0, sizeof kms);
+    kms.is_slow = true;
+    node = sim_node_new(sim, 2);
+    server = server_start_and_wait(sim, node, 1);
+    assert_int_equal(
+        server_restore_backup(server, backup, on_restored, &result, NM_UNREAD), 0);
+    sim_settle(sim);
+    assert_int_equal(result, 0);
+    kms_on_answer(kms.held);
+    sim_settle(sim);
+    assert_int_equal(store_count(server->store, STORE_ROOT_KEYS), 1);
+    server_end(server, node);
+    sim_free(sim);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -322,6 +421,8 @@ int main(void)
         cmocka_unit_test(cluster_can_change_its_key_provider),
         cmocka_unit_test(any_of_several_services_decrypts),
         cmocka_unit_test(restore_needs_a_service_that_decrypts),
+        cmocka_unit_test(form_of_nomad_is_restored_and_kept),
+        cmocka_unit_test(late_first_key_does_not_replace_a_restored_key),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -216,7 +216,7 @@ static void counted_allocs_cannot_be_deleted(void **state)
     assert_null(store_job(w->s->store, "default", "web"));
 }
 
-/* Nomad's snapshots contain no quotas, so a restored namespace has none. */
+/* An export for Nomad contains no quotas, so a restored namespace has none. */
 static void nomad_snapshot_restores_without_quotas(void **state)
 {
     struct world *w = *state;

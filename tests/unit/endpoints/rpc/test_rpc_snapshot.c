@@ -183,7 +183,7 @@ static void unusable_root_keys_are_refused(void **state)
         bool passes_offline;
         const char *reason;
     } cases[] = { { "aead", 32, false, "is damaged" },
-                  { "transit", 0, false, "Nomad has encrypted the root key" },
+                  { "transit", 0, true, "needs the keyring" },
                   { "transit", 32, true, "needs the keyring" } };
     struct world *w = *state;
 

@@ -1,0 +1,274 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Lists the problems of a migration from or to Nomad, and compares the states before and
+ * after it (migration.h). The functions read snapshots, and need no running server. */
+#include "server/state/migration.h"
+
+#include "rules/rules.h"
+#include "server/state/restore.h"
+
+int migration_record_of_table(enum store_table table)
+{
+    switch ((int)table) {
+#define I(number, name)                                                                  \
+    case STORE_##name:                                                                   \
+        return number;
+#include "server/state/import.tbl.h"
+#undef I
+    default:
+        return -1;
+    }
+}
+
+/* ---- problems of both directions --------------------------------------------------- */
+static void job_check_outage(const struct nm_job *job, struct nm_buf *out)
+{
+    for (uint32_t i = 0; i < job->task_groups.n; i++) {
+        const struct nm_task_group *group = job->task_groups.v[i];
+
+        if (group->disconnect && group->disconnect->stop_on_client_after.ns)
+            nm_buf_printf(
+                out,
+                "Job %s/%s: the group \"%s\" stops if no server answers for %lld "
+                "seconds. Remove stop_on_client_after until the migration is complete.\n",
+                job->namespace, job->id, group->name,
+                (long long)(group->disconnect->stop_on_client_after.ns / NM_SECOND));
+    }
+}
+
+/* ---- from Nomad -------------------------------------------------------------------- */
+static void job_check_valid(const struct nm_job *stored, struct nm_buf *out)
+{
+    _cleanup_unref_ struct nm_job *job = NM_COPY(NULL, nm_job, stored);
+    struct nm_warnings found = { 0 };
+
+    nm_job_canonicalize(job, nm_arena_of(job));
+    (void)nm_job_validate(job, nm_arena_of(job), &found);
+    for (uint32_t i = 0; i < found.errors.n; i++)
+        nm_buf_printf(
+            out, "Job %s/%s: servers with default settings reject its next update: %s\n",
+            job->namespace, job->id, found.errors.v[i]);
+}
+
+/* Reports each allocation that the scheduler changes when it evaluates the jobs. */
+static void scheduler_check_changes(struct store *take, int64_t now_ns,
+                                    struct nm_buf *out)
+{
+    const struct simulation_changes nothing = { .evaluates_all = true, .now_ns = now_ns };
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    _cleanup_(nm_buf_done) struct nm_buf json = { 0 };
+    struct nm_value *result, *changes;
+    struct nm_error error = { 0 };
+
+    if (simulation_run(take, &nothing, &json, &error) < 0 ||
+        nm_value_from_json(arena, (const char *)json.p, json.n, &result, &error) < 0) {
+        nm_buf_printf(out, "The jobs cannot be evaluated: %s\n", error.what);
+        return;
+    }
+    changes = nm_value_get(result, "Changes");
+    for (size_t i = 0; i < changes->n; i++)
+        nm_buf_printf(
+            out,
+            "Job %s/%s: the scheduler will %s the allocation %s. If a deployment "
+            "or a drain is in progress, wait for its end.\n",
+            nm_value_get_str(changes->v[i], "Namespace", ""),
+            nm_value_get_str(changes->v[i], "JobID", ""),
+            nm_value_get_str(changes->v[i], "Change", ""),
+            nm_value_get_str(changes->v[i], "Name", ""));
+}
+
+void migration_check_import(struct store *take, int64_t now_ns, struct nm_buf *out)
+{
+    struct store_iter jobs = store_jobs(take, NULL, NULL);
+    struct nm_error error = { 0 };
+
+    if (backup_check_keys(take, &error) < 0)
+        nm_buf_printf(out, "The restore will fail: %s.\n", error.what);
+    for (const struct nm_job *job; (job = store_next(&jobs)) != NULL;) {
+        if (nm_streq(job->status, "dead") || !nm_empty(job->parent_id))
+            continue;
+        job_check_outage(job, out);
+        job_check_valid(job, out);
+    }
+    scheduler_check_changes(take, now_ns, out);
+}
+
+/* ---- to Nomad ---------------------------------------------------------------------- */
+static void node_check_client(const struct store *store, const struct nm_node *node,
+                              struct nm_buf *out)
+{
+    struct store_iter allocs = store_allocs_by_node(store, node->id);
+    const struct store_alloc *alloc = store_next_alloc(&allocs);
+
+    while (alloc && alloc->is_client_terminal)
+        alloc = store_next_alloc(&allocs);
+    if (alloc && sched_node_client(node) == SCHED_CLIENT_OWN)
+        nm_buf_printf(
+            out,
+            "Node %s: Nomad cannot verify the identities of this client and its "
+            "tasks. Drain the node, and install Nomad on it.\n",
+            node->name);
+}
+
+void migration_check_export(const struct store *store, struct nm_buf *out)
+{
+    static const struct {
+        enum store_table table;
+        const char *objects;
+    } omitted[] = { { STORE_QUOTAS, "quotas" },
+                    { STORE_SENTINEL_POLICIES, "Sentinel policies" },
+                    { STORE_VOLUME_CLAIMS, "claims of sticky volumes" },
+                    { STORE_INTENTIONS, "intentions" },
+                    { STORE_MACHINE_BANS, "bans of machines" } };
+    struct store_iter jobs = store_jobs(store, NULL, NULL),
+                      nodes = store_nodes(store, NULL);
+    struct nm_error error = { 0 };
+
+    if (export_check_keys(store, &error) < 0)
+        nm_buf_printf(out, "The export will fail: %s.\n", error.what);
+    for (size_t i = 0; i < NM_COUNT(omitted); i++)
+        if (store_count(store, omitted[i].table))
+            nm_buf_printf(
+                out,
+                "The export omits all %s (%zu), because Nomad cannot restore them.\n",
+                omitted[i].objects, store_count(store, omitted[i].table));
+    for (const struct nm_node *node; (node = store_next(&nodes)) != NULL;)
+        node_check_client(store, node, out);
+    for (const struct nm_job *job; (job = store_next(&jobs)) != NULL;) {
+        const char *extension = nm_find_extension(&nm_job_schema, job, false);
+
+        if (nm_streq(job->status, "dead") || !nm_empty(job->parent_id))
+            continue;
+        job_check_outage(job, out);
+        if (extension)
+            nm_buf_printf(
+                out,
+                "Job %s/%s: Nomad ignores the field %s. Remove it, or stop the job.\n",
+                job->namespace, job->id, extension);
+    }
+}
+
+/* ---- comparing --------------------------------------------------------------------- */
+/* Returns the primary key of a row, with a slash between its parts. */
+static const char *row_format_key(enum store_table table, const void *row,
+                                  struct nm_arena *arena)
+{
+    static const struct {
+        size_t count;
+        struct {
+            size_t offset;
+            enum { KEY_STR, KEY_DOWN } kind;
+        } parts[4];
+    } keys[] = {
+#define P(object, member, kind)                                                          \
+    {                                                                                    \
+        offsetof(struct object, member), KEY_##kind                                      \
+    }
+#define P_NONE                                                                           \
+    {                                                                                    \
+        0                                                                                \
+    }
+#define T(id, object, name, count, ...) { count, { __VA_ARGS__ } },
+#define X(...)
+#include "store/tables.tbl.h"
+#undef P
+#undef P_NONE
+#undef T
+#undef X
+    };
+    _cleanup_(nm_buf_done) struct nm_buf key = { 0 };
+
+    for (size_t i = 0; i < keys[table].count; i++) {
+        const void *member = (const char *)row + keys[table].parts[i].offset;
+
+        if (i)
+            nm_buf_putc(&key, '/');
+        if (keys[table].parts[i].kind == KEY_STR)
+            nm_buf_puts(&key, nm_s(*(const char *const *)member));
+        else
+            nm_buf_printf(&key, "%llu", (unsigned long long)*(const uint64_t *)member);
+    }
+    return nm_arena_str(arena, nm_buf_cstr(&key));
+}
+
+/* Returns true for members that change without an effect on the work of the cluster. */
+static bool member_is_ignored(const struct nomad_schema *schema, uint32_t position)
+{
+    static const char *const names[] = {
+        "ComputedClass",        "CreateTime", "Events",       "Hash",
+        "IdentitySigningKeyID", "Job",        "JobVersions",  "LastAllocUpdateIndex",
+        "ModifyIndex",          "ModifyTime", "SigningKeyID", "StatusUpdatedAt",
+        "WrappedKeys",
+    };
+
+    for (size_t i = 0; i < NM_COUNT(names); i++)
+        if (nm_streq(names[i], nm_row(schema, position)->api))
+            return true;
+    return nm_row_flags(schema, position) & NM_C_RPC_ONLY &&
+           nm_row_flags(schema, position) & NM_C_ADDED;
+}
+
+/* Names the members that differ. Their values can be secrets. */
+static void rows_compare(enum store_table table, const char *key, const void *before,
+                         const void *after, struct nm_buf *out)
+{
+    const struct nomad_schema *schema = store_table_schema(table);
+    _cleanup_(nm_buf_done) struct nm_buf members = { 0 };
+
+    for (uint32_t i = 0; i < schema->n; i++) {
+        const struct nomad_field *field = nm_row(schema, i);
+
+        if (!member_is_ignored(schema, i) &&
+            !nm_field_equal(field, NM_CAT_OFFSET(before, field),
+                            NM_CAT_OFFSET(after, field)))
+            nm_buf_printf(&members, " %s", nm_s(field->api));
+    }
+    if (members.n)
+        nm_buf_printf(out, "changed  %s %s:%s\n", store_table_name(table), key,
+                      nm_buf_cstr(&members));
+}
+
+/* Returns the next row as tables.tbl.h describes it: an allocation is a record. */
+static const void *table_next_row(enum store_table table, struct store_iter *rows)
+{
+    return table == STORE_ALLOCS ? store_next_alloc(rows) : store_next(rows);
+}
+
+static void tables_compare(enum store_table table, const struct store *before,
+                           const struct store *after, struct nm_buf *out)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    _cleanup_(nm_map_freep) struct nm_map *unmatched = nm_map_new();
+    struct store_iter rows =
+        store_scan(after, (enum store_index_id)table, 0, NULL, NULL, NULL);
+    const void *row;
+
+    while ((row = table_next_row(table, &rows)) != NULL)
+        nm_map_put(unmatched, row_format_key(table, row, arena), (void *)(uintptr_t)row);
+    rows = store_scan(before, (enum store_index_id)table, 0, NULL, NULL, NULL);
+    while ((row = table_next_row(table, &rows)) != NULL) {
+        const char *key = row_format_key(table, row, arena);
+        const void *other = nm_map_del(unmatched, key);
+
+        if (!other)
+            nm_buf_printf(out, "missing  %s %s\n", store_table_name(table), key);
+        else if (table == STORE_ALLOCS)
+            rows_compare(table, key, store_alloc_open(row), store_alloc_open(other), out);
+        else
+            rows_compare(table, key, row, other, out);
+    }
+    for (struct nm_map_iter i = { 0 }; nm_map_next(unmatched, &i);)
+        nm_buf_printf(out, "new      %s %s\n", store_table_name(table), i.key);
+}
+
+void migration_compare(const struct store *before, const struct store *after,
+                       struct nm_buf *out)
+{
+    for (enum store_table table = 0; table < STORE_TABLES; table++) {
+        bool is_enterprise = table == STORE_QUOTAS || table == STORE_SENTINEL_POLICIES;
+
+        /* Each new leader creates evaluations. Their effects show in the allocations. */
+        if (table != STORE_EVALS &&
+            (is_enterprise || migration_record_of_table(table) >= 0))
+            tables_compare(table, before, after, out);
+    }
+}

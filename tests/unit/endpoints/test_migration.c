@@ -1,0 +1,250 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Tests the conversion of a state to Nomad's format and back, its checks, and the
+ * treatment of Nomad's clients. tests/e2e/documentation/test_migration.py uses the real
+ * program. */
+#include "world.h"
+
+#include "endpoints/internal.h"
+#include "server/state/migration.h"
+
+/* Imports a state in Nomad's format, and frees it. */
+static struct store *store_import(struct nm_buf *state)
+{
+    struct store *store = store_new();
+    struct fsm_restore *restore = fsm_restore_new(store);
+
+    assert_int_equal(import_state(state, NM_UNREAD), 0);
+    assert_int_equal(fsm_restore_add(restore, state->p, state->n, NM_UNREAD), 0);
+    assert_int_equal(fsm_restore_end(restore, NM_UNREAD), 0);
+    nm_buf_done(state);
+    return store;
+}
+
+static struct store *store_convert_twice(struct store *store)
+{
+    struct nm_buf state = { 0 };
+
+    assert_int_equal(export_state(store, &state, NM_UNREAD), 0);
+    return store_import(&state);
+}
+
+static void store_put_json(struct store *store, enum store_table table, const char *json)
+{
+    _cleanup_unref_ void *row = nm_make_(store_table_schema(table));
+
+    assert_int_equal(nm_json_decode(store_table_schema(table), row, json, strlen(json),
+                                    NM_JSON_FULL, nm_arena_of(row), NM_UNREAD),
+                     0);
+    store_begin(store, store_latest_index(store) + 1);
+    store_put(store, table, row);
+    store_end(store);
+}
+
+static void world_run_service(struct world *world)
+{
+    toy_new(world);
+    job_submit(world, job_new_service(world, "web", 2, "a", "null"));
+    world_advance(world, 30 * NM_SECOND);
+    assert_int_equal(job_count_running(world, "web", 0), 2);
+}
+
+static void each_table_returns_and_is_compared(void **state)
+{
+    struct store *before = store_new(), *empty = store_new(), *after;
+    _cleanup_(nm_buf_done) struct nm_buf lines = { 0 };
+
+    (void)state;
+    fsm_init(before);
+    for (enum store_table table = 0; table < STORE_TABLES; table++)
+        if (migration_record_of_table(table) >= 0)
+            store_put_json(before, table,
+                           "{\"ID\":\"x\",\"WriteAllocs\":{\"a\":{}},"
+                           "\"WriteClaims\":{\"a\":{\"Mode\":1}}}");
+    store_set_index(before, STORE_ACL_BOOTSTRAP, 7);
+    after = store_convert_twice(before);
+    assert_int_equal(store_index(after, STORE_ACL_BOOTSTRAP), 7);
+    assert_true(store_latest_index(after) > MIGRATION_INDEX_GAP);
+    assert_int_equal(store_csi_volume(after, "", "x")->write_allocs.n, 1);
+    migration_compare(before, after, &lines);
+    assert_string_equal(nm_buf_cstr(&lines), "");
+
+    store_put_json(after, STORE_NODES, "{\"ID\":\"x\",\"SecretID\":\"secret\"}");
+    store_put_json(after, STORE_JOB_VERSIONS,
+                   "{\"ID\":\"x\",\"Namespace\":\"n\",\"Version\":3}");
+    migration_compare(before, after, &lines);
+    assert_string_equal(nm_buf_cstr(&lines),
+                        "changed  nodes x: SecretID\nnew      job_version n/x/3\n");
+    migration_compare(after, empty, &lines);
+    for (enum store_table table = 0; table < STORE_TABLES; table++) {
+        _cleanup_free_ char *line = nm_asprintf("missing  %s ", store_table_name(table));
+
+        if (migration_record_of_table(table) >= 0 && table != STORE_EVALS)
+            assert_non_null(strstr(nm_buf_cstr(&lines), line));
+    }
+    store_free(before);
+    store_free(after);
+    store_free(empty);
+}
+
+static void allocations_share_their_job_and_have_no_identities(void **state)
+{
+    struct store *before = store_new(), *after;
+
+    (void)state;
+    store_put_json(before, STORE_JOB_VERSIONS, "{\"ID\":\"j\",\"JobModifyIndex\":9}");
+    store_put_json(before, STORE_ALLOCS,
+                   "{\"ID\":\"a\",\"Job\":{\"ID\":\"j\",\"JobModifyIndex\":9},"
+                   "\"SignedIdentities\":{\"t\":\"secret\"}}");
+    /* These allocations belong to a purged job with the same ID. */
+    store_put_json(before, STORE_ALLOCS,
+                   "{\"ID\":\"b\",\"Job\":{\"ID\":\"j\",\"JobModifyIndex\":5}}");
+    store_put_json(before, STORE_ALLOCS,
+                   "{\"ID\":\"c\",\"Job\":{\"ID\":\"j\",\"JobModifyIndex\":5}}");
+    after = store_convert_twice(before);
+    assert_ptr_equal(store_alloc(after, "a")->job, store_job_version(after, "", "j", 0));
+    assert_int_equal(store_alloc(after, "a")->signed_identities.n, 0);
+    assert_ptr_equal(store_alloc(after, "b")->job, store_alloc(after, "c")->job);
+    assert_int_equal(store_alloc(after, "b")->job->job_modify_index, 5);
+    store_free(before);
+    store_free(after);
+}
+
+/* Returns a state with an index, and with a quota as the record with this number. */
+static struct nm_buf state_with_record(int number)
+{
+    struct nm_buf state = { 0 };
+
+    nm_buf_printf(&state, "\x80\x02\x81\xa5Value\x07%c\x82\xa4Name\xa1q\xa6Limits\x90",
+                  number);
+    return state;
+}
+
+static void quotas_are_imported_and_unknown_records_are_refused(void **state)
+{
+    static const int refused[] = { MIGRATION_RECORD_KEY_IN_FILE,
+                                   MIGRATION_RECORD_FIRST_UNKNOWN };
+    struct nm_buf bytes = state_with_record(MIGRATION_RECORD_FIRST_ENTERPRISE + 1);
+    struct store *store = store_import(&bytes);
+
+    (void)state;
+    assert_non_null(store_quota(store, "q"));
+    store_free(store);
+    for (size_t i = 0; i < NM_COUNT(refused); i++) {
+        bytes = state_with_record(refused[i]);
+        assert_int_equal(import_state(&bytes, NM_UNREAD), -ENOTSUP);
+        nm_buf_done(&bytes);
+    }
+}
+
+static void check_of_an_import_finds_problems(void **state)
+{
+    struct world *world = *state;
+    _cleanup_(nm_buf_done) struct nm_buf lines = { 0 };
+    _cleanup_unref_ struct nm_job *job = NULL;
+    struct nm_task_group *group;
+    struct store *store;
+
+    world_run_service(world);
+    migration_check_import(store_convert_twice(world->s->store), server_now(world->s),
+                           &lines);
+    assert_string_equal(nm_buf_cstr(&lines), "");
+
+    store = store_convert_twice(world->s->store);
+    job = NM_COPY(NULL, nm_job, store_job(store, "default", "web"));
+    job->priority = 1000;
+    group = job->task_groups.v[0];
+    group->count = 1;
+    group->disconnect = NM_NEW(nm_arena_of(job), nm_disconnect_strategy);
+    group->disconnect->stop_on_client_after.ns = NM_MINUTE;
+    store_begin(store, store_latest_index(store) + 1);
+    store_put(store, STORE_JOBS, job);
+    store_end(store);
+    migration_check_import(store, server_now(world->s), &lines);
+    assert_non_null(strstr(nm_buf_cstr(&lines), "if no server answers for 60 seconds"));
+    assert_non_null(strstr(nm_buf_cstr(&lines), "reject its next update"));
+    assert_non_null(strstr(nm_buf_cstr(&lines), "the scheduler will stop"));
+}
+
+static void check_of_an_export_finds_problems(void **state)
+{
+    static const char *const expected[] = { "The export will fail", "omits all quotas",
+                                            "Node own:", "the field AllOrNothing" };
+    _cleanup_(nm_buf_done) struct nm_buf out = { 0 };
+    struct store *store = store_new();
+
+    (void)state;
+    store_put_json(store, STORE_ROOT_KEYS,
+                   "{\"State\":\"active\",\"WrappedKeys\":[{\"Provider\":\"transit\","
+                   "\"KeyEncryptionKey\":\"eA==\"}]}");
+    store_put_json(store, STORE_QUOTAS, "{\"Name\":\"q\"}");
+    store_put_json(
+        store, STORE_NODES,
+        "{\"ID\":\"n\",\"Name\":\"own\",\"Attributes\":{\"nomad.revision\":\"1.0\"}}");
+    store_put_json(store, STORE_ALLOCS, "{\"ID\":\"a\",\"NodeID\":\"n\"}");
+    store_put_json(store, STORE_JOBS, "{\"ID\":\"j\",\"AllOrNothing\":true}");
+    migration_check_export(store, &out);
+    for (size_t i = 0; i < NM_COUNT(expected); i++)
+        assert_non_null(strstr(nm_buf_cstr(&out), expected[i]));
+    assert_int_equal(export_state(store, &out, NM_UNREAD), -ENOTSUP);
+    store_free(store);
+}
+
+/* Registers the first node again. Returns NULL if the servers reject it. */
+static const struct nm_node_update_response *
+node_register_as(struct world *world, const char *revision, const char *token)
+{
+    struct nm_node_register_request *request = REQ(world, nm_node_register_request);
+    struct nm_arena *arena = nm_arena_of(request);
+
+    request->node =
+        NM_COPY(arena, nm_node, store_node(world->s->store, world->toy[0].id));
+    request->opt.auth_token = token;
+    nm_map_set(arena, &request->node->attributes, "nomad.revision", revision);
+    world_send(world, RPC_node_register, request);
+    return world_await(world);
+}
+
+static void client_of_nomad_keeps_its_tasks(void **state)
+{
+    static const char foreign[] = "20000000-0000-4000-8000-0000000000aa";
+    static const char rs256[] = "eyJhbGciOiJSUzI1NiIs"; /* {"alg":"RS256", */
+    struct world *world = *state;
+
+    toy_new(world);
+    assert_null(node_register_as(world, "8f9047b", foreign));
+    assert_non_null(strstr(world->e.what, "the servers have no jobs"));
+    job_submit(world, job_new_service(world, "web", 1, "a", "null"));
+    world_advance(world, 30 * NM_SECOND);
+    assert_null(node_register_as(world, "8f9047b", foreign));
+    assert_non_null(strstr(world->e.what, "Permission denied"));
+
+    assert_true(
+        nm_has_prefix(node_register_as(world, "8f9047b", "")->signed_identity, rs256));
+    assert_null(node_register_as(world, "1.0.0", ""));
+    assert_non_null(strstr(world->e.what, "another program has started the tasks"));
+}
+
+static void identity_of_nomad_can_have_any_uuid_version(void **state)
+{
+    const struct nm_node node = { .secret_id = "secret" };
+
+    (void)state;
+    assert_true(machine_owns_identity(&node, "f717f9e3-6d65-8fd1-89c1-d4565676e18c"));
+    assert_false(machine_owns_identity(&node, "f717f9e3-6d65-8000-8000-d4565676e18c"));
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(each_table_returns_and_is_compared),
+        cmocka_unit_test(allocations_share_their_job_and_have_no_identities),
+        cmocka_unit_test(quotas_are_imported_and_unknown_records_are_refused),
+        WORLD_TEST(check_of_an_import_finds_problems),
+        cmocka_unit_test(check_of_an_export_finds_problems),
+        WORLD_TEST(client_of_nomad_keeps_its_tasks),
+        cmocka_unit_test(identity_of_nomad_can_have_any_uuid_version),
+    };
+
+    nm_log_set_level(NM_LOG_ERROR);
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
