@@ -469,6 +469,16 @@ static const struct net_conn_ops conn_ops = { .data = yamux_on_data,
                                               .drain = yamux_on_drain,
                                               .closed = yamux_on_closed };
 
+/* Acknowledges the streams that have had no answer yet, such as blocking queries. Nomad
+ * closes the whole session if a stream is not acknowledged within 75 seconds. */
+static void yamux_acknowledge_streams(struct yamux *session)
+{
+    for (struct ystream *stream = session->streams; stream; stream = stream->hh.next)
+        if (stream->ack_due && !stream->reset)
+            yamux_send_frame(session, T_WINDOW, ystream_take_ack_flag(stream), stream->id,
+                             0, NULL);
+}
+
 static void yamux_on_ping_timer(void *arg)
 {
     struct yamux *y = arg;
@@ -479,6 +489,7 @@ static void yamux_on_ping_timer(void *arg)
         yamux_close(y);
         return;
     }
+    yamux_acknowledge_streams(y);
     y->ping_out = true;
     /* The value is random, so that only a peer that reads can answer. */
     env->entropy(env, &y->ping_id, sizeof y->ping_id);

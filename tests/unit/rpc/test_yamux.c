@@ -281,6 +281,32 @@ static void unsent_data_of_a_session_is_limited(void **state)
     session_close(&session);
 }
 
+static void stream_without_an_answer_is_acknowledged(void **state)
+{
+    static const struct yamux_ops ops = { reader_on_open, reader_on_close };
+    static const uint8_t syn[12] = { 0, 1, 0, 1, 0, 0, 0, 1 };
+    static const uint8_t ack[12] = { 0, 1, 0, 2, 0, 0, 0, 1 };
+    struct net_loop *loop = net_loop_new();
+    struct reader reader = { 0 };
+    struct yamux *session;
+    uint8_t frame[12];
+    int fds[2];
+
+    (void)state;
+    assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, fds), 0);
+    session = yamux_new(loop, net_open_fd(loop, fds[0]), false, &ops, &reader);
+    assert_int_equal(write(fds[1], syn, sizeof syn), sizeof syn);
+    while (!reader.stream)
+        net_loop_run_once(loop);
+    yamux_set_ping_interval(session, 20 * NM_MILLISECOND);
+    while (!reader.closed_count) /* The ping gets no answer. */
+        net_loop_run_once(loop);
+    assert_int_equal(read(fds[1], frame, sizeof frame), sizeof frame);
+    assert_memory_equal(frame, ack, sizeof ack);
+    close(fds[1]);
+    net_loop_free(loop);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -290,6 +316,7 @@ int main(void)
         cmocka_unit_test(reset_frees_an_ended_stream_with_unsent_data),
         cmocka_unit_test(ended_stream_extends_the_window),
         cmocka_unit_test(unsent_data_of_a_session_is_limited),
+        cmocka_unit_test(stream_without_an_answer_is_acknowledged),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
