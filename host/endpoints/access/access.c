@@ -345,6 +345,19 @@ const struct nm_alloc *srv_alloc_by_token(struct server *s, const char *token,
     return caller.alloc;
 }
 
+/* Returns true if servers without jobs receive an identity of another cluster. They can
+ * be waiting for a restore, and an empty answer would restart the tasks of a client of
+ * Nomad whose templates read variables or services. */
+static bool token_awaits_restore(struct server *server, const char *token,
+                                 struct nm_arena *arena)
+{
+    struct nm_value *claims;
+
+    return !nm_empty(token) && !store_count(server_store(server), STORE_JOBS) &&
+           keyring_verify(server_keyring(server), token, arena, &claims, NM_UNREAD) ==
+               -ENOKEY;
+}
+
 int srv_resolve_token(struct server *s, const char *token, struct nm_arena *a,
                       struct srv_who *ret, struct nm_error *e)
 {
@@ -353,6 +366,8 @@ int srv_resolve_token(struct server *s, const char *token, struct nm_arena *a,
 
     *ret = (struct srv_who){ .acl = acl_nothing, .anonymous = nm_empty(token) };
     if (!server_get_options(s)->acl_enabled) {
+        if (token_awaits_restore(s, token, a))
+            return srv_denied(e);
         *ret = (struct srv_who){ .acl = acl_management };
         return 0;
     }

@@ -233,6 +233,21 @@ static void identity_of_nomad_can_have_any_uuid_version(void **state)
     assert_false(machine_owns_identity(&node, "f717f9e3-6d65-8000-8000-d4565676e18c"));
 }
 
+static void empty_servers_without_access_control_deny_templates(void **state)
+{
+    struct world *world = *state;
+    struct nm_variables_read_request *request = REQ(world, nm_variables_read_request);
+
+    request->path = "nomad/jobs";
+    world_call(world, RPC_variables_read, request);
+    /* The header is {"alg":"RS256","kid":"x"}. */
+    request->opt.auth_token = "eyJhbGciOiJSUzI1NiIsImtpZCI6IngifQ.e30.eA";
+    world_send(world, RPC_variables_read, request);
+    assert_null(world_await(world));
+    job_submit(world, job_new_service(world, "web", 1, "a", "null"));
+    world_call(world, RPC_variables_read, request);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -243,6 +258,7 @@ int main(void)
         cmocka_unit_test(check_of_an_export_finds_problems),
         WORLD_TEST(client_of_nomad_keeps_its_tasks),
         cmocka_unit_test(identity_of_nomad_can_have_any_uuid_version),
+        WORLD_TEST(empty_servers_without_access_control_deny_templates),
     };
 
     nm_log_set_level(NM_LOG_ERROR);
