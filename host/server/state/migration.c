@@ -190,13 +190,25 @@ static const char *row_format_key(enum store_table table, const void *row,
     return nm_arena_str(arena, nm_buf_cstr(&key));
 }
 
-/* Returns true for members that change without an effect on the work of the cluster. */
+/* Returns true for members that change by themselves: indexes, times, the signing keys,
+ * and the fingerprints that clients report again. */
 static bool member_is_ignored(const struct nomad_schema *schema, uint32_t position)
 {
     static const char *const names[] = {
-        "ComputedClass",        "CreateTime", "Events",       "Hash",
-        "IdentitySigningKeyID", "Job",        "JobVersions",  "LastAllocUpdateIndex",
-        "ModifyIndex",          "ModifyTime", "SigningKeyID", "StatusUpdatedAt",
+        "Attributes",
+        "Drivers",
+        "ComputedClass",
+        "CreateTime",
+        "Events",
+        "Hash",
+        "IdentitySigningKeyID",
+        "Job",
+        "JobVersions",
+        "LastAllocUpdateIndex",
+        "ModifyIndex",
+        "ModifyTime",
+        "SigningKeyID",
+        "StatusUpdatedAt",
         "WrappedKeys",
     };
 

@@ -97,6 +97,9 @@ class Work:
         data = {client.node_id: client.data for client in self.cluster.clients}
         folders = [data[alloc['NodeID']] / 'alloc' / alloc['ID'] for alloc in self.wait_for_allocs(name, 'running', count)]
         self.pids |= {folder: self.api.until((folder / 'alloc/data/pid').read_text, 'the process ID') for folder in folders}
+        # This is the last report about an allocation. If it arrived after a snapshot, the comparison would list it.
+        self.api.until(lambda: all(alloc['JobType'] != 'service' or alloc['DeploymentStatus']['Healthy'] for alloc in self.api.allocs(name)),
+                       'the client reports the health', 180)
         return folders
 
     def run_reader(self, name):
@@ -263,6 +266,7 @@ def test_production_cluster():
     api.cli('operator', 'snapshot', 'restore', 'aged.snap')
     work = Work(cluster.start_clients())
     work.run_web()
+    web_node = api.allocs('web')[0]['NodeID']
     work.run_reader('old-reader')
     work.run_batches('old', 3)
     work.register('system', 'system')
@@ -274,7 +278,8 @@ def test_production_cluster():
 
     print('# the clients meet empty servers')
     operator.follow('1.', '4.')
-    client_restart_with_empty_servers(cluster.clients[0])
+    # Nomad's client fails an allocation if it cannot register its services after a restart, also if no server runs.
+    client_restart_with_empty_servers(next(client for client in cluster.clients if client.node_id != web_node))
     operator.follow('4.', '6.')
     work.check_managed('here')
     fail_unless(api.index > AGED_INDEX, f'the index has fallen to {api.index}')
