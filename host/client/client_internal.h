@@ -118,6 +118,12 @@ struct watch {
     nomad_map tokens; /* ID -> token to read the disk of the predecessor */
 };
 
+struct purged_report {
+    struct nm_map *ids; /* purged allocations whose end the servers wait for, or NULL */
+    struct rpc_pending *call;
+    struct nm_timer timer;
+};
+
 struct report {
     struct rpc_pending *call;
     void *sent; /* struct sent: the allocations of the current call */
@@ -155,6 +161,7 @@ struct client {
     struct node node;
     struct history *history; /* NULL after history_stop() */
     struct watch watch;
+    struct purged_report purged_report;
     struct report report;
     struct statedb *db;
     struct nm_map *allocs;    /* ID -> struct allocrun */
@@ -393,6 +400,12 @@ void report_schedule(struct client *c);
 /* Reports all allocations again, because the servers lost a part of their state. */
 void report_repeat_all(struct client *c);
 void report_stop(struct client *c);
+
+/* purged_report.c */
+void purged_report_set_ids(struct client *client, const nomad_strings *ids);
+/* Reports the purged allocations that have ended, in a later loop iteration. */
+void purged_report_schedule(struct client *client);
+void purged_report_stop(struct client *client);
 
 /* ---- saved state (statedb.c) ------------------------------------------------------- */
 /* Creates a key-value store in one file of state_dir. A worker thread writes the values

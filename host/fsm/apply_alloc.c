@@ -4,6 +4,11 @@
  * owns the client state; a write by one side keeps the fields of the other side
  * (docs/internals/servers.md, "Ownership of fields"). */
 #include "fsm/internal.h"
+#include "rules/rules.h"
+
+/* Time for a client to learn of a purge and to report the end, also across an election.
+ */
+#define TOMBSTONE_GRACE_NS (5 * NM_MINUTE)
 
 /* Sets next_allocation of the allocation that this one replaces. */
 static void alloc_link_previous(struct fsm_tx *tx, const struct nm_alloc *a)
@@ -104,6 +109,42 @@ void alloc_upsert(struct fsm_tx *tx, struct nm_alloc *a, struct touched_jobs *jo
     if (fsm_alloc_is_server_terminal(a))
         csi_plugin_update_for_alloc(tx, a);
     tx_put_owned(tx, STORE_ALLOCS, a, FACT_ALLOC, old);
+}
+
+/* Returns the Unix time until which the tasks of a purged allocation can run, or 0. */
+static int64_t alloc_get_tombstone_expiry(const struct nm_alloc *alloc,
+                                          int64_t purge_time)
+{
+    const struct nm_task_group *group = rules_group(alloc->job, alloc->task_group);
+
+    if (!nm_streq(alloc->client_status, "pending") &&
+        !nm_streq(alloc->client_status, "running"))
+        return nm_alloc_stopping_until(alloc);
+    return purge_time + TOMBSTONE_GRACE_NS +
+           NM_MAX(nm_group_stop_ns(group), nm_group_client_stop_ns(group));
+}
+
+void alloc_delete(struct fsm_tx *tx, const struct nm_alloc *alloc, int64_t tombstone_time)
+{
+    if (tombstone_time && alloc->job) {
+        struct nm_alloc_tombstone tombstone = {
+            .id = alloc->id,
+            .namespace = alloc->namespace,
+            .job_id = alloc->job_id,
+            .parent_id = nm_s(alloc->job->parent_id),
+            .task_group = alloc->task_group,
+            .name = alloc->name,
+            .node_id = alloc->node_id,
+            .client_stop_ns =
+                nm_group_client_stop_ns(rules_group(alloc->job, alloc->task_group)),
+            .expire_time = alloc_get_tombstone_expiry(alloc, tombstone_time),
+        };
+
+        if (tombstone.expire_time > tombstone_time)
+            tx_put_silent(tx, STORE_ALLOC_TOMBSTONES,
+                          NM_COPY(NULL, nm_alloc_tombstone, &tombstone));
+    }
+    tx_delete(tx, STORE_ALLOCS, alloc, FACT_ALLOC_DELETED);
 }
 
 /* ---- updates of clients ------------------------------------------------------------ */

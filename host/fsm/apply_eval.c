@@ -92,7 +92,7 @@ int apply_eval_update(struct fsm_tx *tx, struct nm_eval_update_request *req)
     return 0;
 }
 
-/* Deletes evaluations and allocations (garbage collection). Unknown IDs are ignored. */
+/* Deletes evaluations, allocations and tombstones. Unknown IDs are ignored. */
 int apply_eval_delete(struct fsm_tx *tx, struct nm_eval_reap_request *req)
 {
     struct touched_jobs jobs = { 0 };
@@ -112,7 +112,14 @@ int apply_eval_delete(struct fsm_tx *tx, struct nm_eval_reap_request *req)
             continue;
         if (!fsm_alloc_is_server_terminal(a)) /* its job was purged */
             csi_plugin_update_for_alloc(tx, a);
-        tx_delete(tx, STORE_ALLOCS, a, FACT_ALLOC_DELETED);
+        alloc_delete(tx, a, req->tombstone_time);
+    }
+    for (uint32_t i = 0; i < req->tombstones.n; i++) {
+        const void *tombstone = store_alloc_tombstone(tx->s, req->tombstones.v[i]);
+
+        if (tombstone)
+            tx_delete(tx, STORE_ALLOC_TOMBSTONES, tombstone,
+                      FACT_ALLOC_TOMBSTONE_DELETED);
     }
     touched_jobs_update(tx, &jobs, true);
     return 0;

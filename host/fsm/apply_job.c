@@ -578,7 +578,8 @@ static void job_complete_evals(struct fsm_tx *tx, const struct nm_job *j, int64_
 
 /* Deletes a job and all its data except its evaluations, which are garbage collected
  * later. Clients destroy allocations that the servers no longer have. */
-static void job_purge(struct fsm_tx *tx, const struct nm_job *j, int64_t now_ns)
+static void job_purge(struct fsm_tx *tx, const struct nm_job *j, int64_t now_ns,
+                      int64_t tombstone_time)
 {
     struct store_iter it = store_job_versions(tx->s, j->namespace, j->id);
     const struct nm_job *v;
@@ -607,7 +608,7 @@ static void job_purge(struct fsm_tx *tx, const struct nm_job *j, int64_t now_ns)
     while ((alloc = store_next(&it)) != NULL) {
         assert(nm_streq(alloc->job_id, j->id));
         csi_plugin_update_for_alloc(tx, alloc);
-        tx_delete(tx, STORE_ALLOCS, alloc, FACT_ALLOC_DELETED);
+        alloc_delete(tx, alloc, tombstone_time);
     }
     if ((o = store_summary(tx->s, j->namespace, j->id)) != NULL)
         store_delete(tx->s, STORE_JOB_SUMMARIES, o);
@@ -668,7 +669,7 @@ int apply_job_deregister(struct fsm_tx *tx, struct nm_job_deregister_request *re
     if (j && req->no_shutdown_delay)
         job_skip_shutdown_delay(tx, j, req->submit_time);
     if (j && req->purge)
-        job_purge(tx, j, req->submit_time);
+        job_purge(tx, j, req->submit_time, req->tombstone_time);
     else if (j)
         job_stop(tx, j, req->submit_time);
     tx->res->value = tx->index;
@@ -692,7 +693,7 @@ int apply_job_batch_deregister(struct fsm_tx *tx,
             continue;
         j = store_job(tx->s, nm_arena_strn(tx->a, key, (size_t)(cut - key)), cut + 1);
         if (j && o->purge && !store_job_uses_quota(tx->s, j))
-            job_purge(tx, j, req->submit_time);
+            job_purge(tx, j, req->submit_time, req->tombstone_time);
         else if (j)
             job_stop(tx, j, req->submit_time);
     }

@@ -37,6 +37,7 @@ enum fsm_fact_kind {
     FACT_ALLOC,        /* nm_alloc stored by the servers (plan, transition) */
     FACT_ALLOC_CLIENT, /* nm_alloc stored because of a client's update */
     FACT_ALLOC_DELETED,
+    FACT_ALLOC_TOMBSTONE_DELETED,
     FACT_DEPLOYMENT, /* nm_deployment stored */
     FACT_DEPLOYMENT_DELETED,
     FACT_SCHEDULER_CONFIG, /* nm_scheduler_configuration */

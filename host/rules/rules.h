@@ -183,6 +183,9 @@ enum nm_region_step nm_region_next(const struct nm_multiregion *m,
 void nm_reference(const struct nomad_schema *s, struct nm_buf *out);
 
 /* ---- stopping allocations (stopping.c) --------------------------------------------- */
+/* Returns the longest time that the tasks of a group need to stop. `group` can be NULL.
+ */
+int64_t nm_group_stop_ns(const struct nm_task_group *group);
 /* Returns the time that a client without contact to the servers needs to end the tasks of
  * a group, or 0 if the client keeps them running. `group` can be NULL. */
 int64_t nm_group_client_stop_ns(const struct nm_task_group *group);

@@ -9,15 +9,11 @@ static int64_t duration_clamp(int64_t duration_ns)
     return NM_MIN(NM_MAX(duration_ns, 0), INT64_MAX / 16);
 }
 
-int64_t nm_group_client_stop_ns(const struct nm_task_group *group)
+int64_t nm_group_stop_ns(const struct nm_task_group *group)
 {
-    int64_t silence_ns, leader_ns = 0, others_ns = 0, sidecars_ns = 0;
+    int64_t leader_ns = 0, others_ns = 0, sidecars_ns = 0;
 
     if (!group)
-        return 0;
-    silence_ns = group->disconnect ? group->disconnect->stop_on_client_after.ns
-                                   : group->stop_after_client_disconnect.ns;
-    if (silence_ns <= 0)
         return 0;
     /* The client stops the leader, the other tasks and the sidecars one after another. */
     for (uint32_t i = 0; i < group->tasks.n; i++) {
@@ -32,8 +28,20 @@ int64_t nm_group_client_stop_ns(const struct nm_task_group *group)
         else
             others_ns = NM_MAX(others_ns, task_ns);
     }
-    return duration_clamp(silence_ns) + duration_clamp(group->shutdown_delay.ns) +
-           leader_ns + others_ns + sidecars_ns;
+    return duration_clamp(group->shutdown_delay.ns) + leader_ns + others_ns + sidecars_ns;
+}
+
+int64_t nm_group_client_stop_ns(const struct nm_task_group *group)
+{
+    int64_t silence_ns;
+
+    if (!group)
+        return 0;
+    silence_ns = group->disconnect ? group->disconnect->stop_on_client_after.ns
+                                   : group->stop_after_client_disconnect.ns;
+    if (silence_ns <= 0)
+        return 0;
+    return duration_clamp(silence_ns) + nm_group_stop_ns(group);
 }
 
 static bool alloc_tasks_are_dead(const struct nm_alloc *alloc)

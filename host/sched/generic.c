@@ -137,6 +137,34 @@ static const struct nm_job *job_find_promoted_version(struct ctx *c,
     return job && (!job->update || !job->update->max_parallel) ? job : NULL;
 }
 
+/* Limits the size of a plan, in which each new item of an array lists the old items. */
+#define AWAITED_ITEMS_MAX 100
+
+/* Lets a new allocation wait for the purged allocations that have its name or, with
+ * max_running, its group. The client finds a namesake on its own node by itself. */
+static void alloc_await_tombstones(struct ctx *ctx, struct nm_alloc *alloc,
+                                   const struct nm_task_group *group)
+{
+    nomad_strings *awaited = &alloc->awaited_allocations;
+    const struct nm_alloc_tombstone *old;
+    struct store_iter it;
+
+    if (!store_count(ctx->st, STORE_ALLOC_TOMBSTONES))
+        return;
+    it = store_scan(ctx->st, STORE_ALLOC_TOMBSTONES_BY_JOB, 2, alloc->namespace,
+                    alloc->job_id, alloc->name);
+    while ((old = store_next(&it)) != NULL)
+        if (!nm_streq(old->node_id, alloc->node_id))
+            nm_strings_push(ctx->a, awaited, nm_arena_str(ctx->a, old->id));
+    if (!group->max_running)
+        return;
+    it = store_scan(ctx->st, STORE_ALLOC_TOMBSTONES_BY_JOB, 2, alloc->namespace,
+                    alloc->job_id, NULL);
+    for (int i = 0; i < AWAITED_ITEMS_MAX && (old = store_next(&it)) != NULL; i++)
+        if (nm_streq(old->task_group, group->name) && !nm_streq(old->name, alloc->name))
+            nm_strings_push(ctx->a, awaited, nm_arena_str(ctx->a, old->id));
+}
+
 static struct nm_alloc *placement_new_alloc(struct ctx *c, const struct placement *p,
                                             const struct choice *ch,
                                             const struct nm_task_group *tg)
@@ -163,6 +191,7 @@ static struct nm_alloc *placement_new_alloc(struct ctx *c, const struct placemen
     al->modify_time = c->in->now_ns;
     al->results = placement_get_results(c, p);
     al->awaited_allocations = p->awaited;
+    alloc_await_tombstones(c, al, tg);
     if (p->prev) {
         al->previous_allocation = nm_arena_str(c->a, p->prev->id);
         if (p->reschedule)

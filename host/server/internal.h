@@ -36,6 +36,7 @@ struct csi;
 struct rollouts;
 struct failover;
 struct order_watcher;
+struct tombstones;
 struct autoscale;
 struct task_sizes;
 struct cluster_scale;
@@ -85,6 +86,7 @@ struct server {
     struct rollouts *rollouts;
     struct failover *failover;
     struct order_watcher *order_watcher;
+    struct tombstones *tombstones;
     struct autoscale *autoscale;
     struct task_sizes *task_sizes;
     struct cluster_scale *cluster_scale;
@@ -210,6 +212,13 @@ void order_watcher_init(struct server *s);
 void order_watcher_free(struct server *s);
 /* Returns true if an unfinished job depends on job `j`. */
 bool order_watcher_needs_job(const struct server *s, const struct nm_job *j);
+
+/* tombstones.c */
+void tombstones_init(struct server *server);
+void tombstones_free(struct server *server);
+/* Returns the number of purged children of a job whose tasks can still run. */
+int64_t tombstones_count_children(const struct store *store, const char *ns,
+                                  const char *parent_id);
 
 /* queue.c: creates the request for the next change of a parent job's queue, in arena `a`.
  * Returns NULL if no change is needed. */

@@ -372,6 +372,7 @@ static void duties_init(struct server *s)
     rollout_init(s);
     failover_init(s);
     order_watcher_init(s);
+    tombstones_init(s);
     autoscale_init(s);
     task_sizes_init(s);
 }
@@ -380,6 +381,7 @@ static void duties_free(struct server *s)
 {
     task_sizes_free(s);
     autoscale_free(s);
+    tombstones_free(s);
     order_watcher_free(s);
     failover_free(s);
     rollout_free(s);

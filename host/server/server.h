@@ -228,6 +228,8 @@ void server_outgoing_closed(struct server *s, uint64_t id);
 #define SERVER_SPEAKS_RELEASES 9
 /* Version 9 also supports log entries that replace the state by a snapshot. */
 #define SERVER_SPEAKS_REPLACE 9
+/* Version 9 also stores tombstones of allocations. */
+#define SERVER_SPEAKS_TOMBSTONES 9
 /* The protocol version of this program. Raise it for each new log entry, and for each new
  * member of a stored object: an older server silently drops members that it does not
  * know. */

@@ -96,6 +96,9 @@ void gc_init(struct server *s);
 void gc_free(struct server *s);
 void gc_force(struct server *s); /* Collects all garbage now (PUT /v1/system/gc). */
 
+/* Returns the TombstoneTime for a log entry that purges allocations (tombstones.c). */
+int64_t tombstones_get_time(struct server *server);
+
 void drain_init(struct server *s);
 void drain_free(struct server *s);
 

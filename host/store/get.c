@@ -226,6 +226,12 @@ const struct nm_node *store_node_by_secret(const struct store *s, const char *se
     return index_get_only(s, STORE_NODES_BY_SECRET, 1, secret_id, NULL);
 }
 
+const struct nm_alloc_tombstone *store_alloc_tombstone(const struct store *store,
+                                                       const char *id)
+{
+    return index_get_only(store, STORE_BY_ALLOC_TOMBSTONES, 1, nm_s(id), NULL);
+}
+
 const struct nm_node_tombstone *store_node_tombstone(const struct store *s,
                                                      const char *id)
 {

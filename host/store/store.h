@@ -71,6 +71,8 @@ const struct nm_node *store_node(const struct store *s, const char *id);
 const struct nm_node *store_node_by_secret(const struct store *s, const char *secret_id);
 const struct nm_node_tombstone *store_node_tombstone(const struct store *s,
                                                      const char *id);
+const struct nm_alloc_tombstone *store_alloc_tombstone(const struct store *store,
+                                                       const char *id);
 const struct nm_machine_ban *store_machine_ban(const struct store *s,
                                                const char *machine_id);
 const struct nm_node_pool *store_node_pool(const struct store *s, const char *name);

@@ -85,6 +85,8 @@ T(KEPT_VARIABLES, nm_kept_variable, "kept_variables", 3,
   P(nm_kept_variable, job_id, STR))
 T(MACHINE_BANS, nm_machine_ban, "machine_bans", 1, P(nm_machine_ban, machine_id, STR))
 T(NODE_TOMBSTONES, nm_node_tombstone, "node_tombstones", 1, P(nm_node_tombstone, id, STR))
+T(ALLOC_TOMBSTONES, nm_alloc_tombstone, "alloc_tombstones", 1,
+  P(nm_alloc_tombstone, id, STR))
 
 X(ACL_TOKENS_BY_SECRET, ACL_TOKENS, nm_acl_token, OPT, 2, P(nm_acl_token, secret_id, STR),
   P(nm_acl_token, accessor_id, STR))
@@ -145,6 +147,14 @@ X(ALLOCS_BY_EVAL, ALLOCS, nm_alloc, 0, 2, P(store_alloc, eval_id, STR),
   P(store_alloc, id, STR))
 X(ALLOCS_BY_DEPLOYMENT, ALLOCS, nm_alloc, OPT, 2, P(store_alloc, deployment_id, STR),
   P(store_alloc, id, STR))
+X(ALLOC_TOMBSTONES_BY_JOB, ALLOC_TOMBSTONES, nm_alloc_tombstone, 0, 4,
+  P(nm_alloc_tombstone, namespace, STR), P(nm_alloc_tombstone, job_id, STR),
+  P(nm_alloc_tombstone, name, STR), P(nm_alloc_tombstone, id, STR))
+X(ALLOC_TOMBSTONES_BY_PARENT, ALLOC_TOMBSTONES, nm_alloc_tombstone, OPT, 4,
+  P(nm_alloc_tombstone, parent_id, STR), P(nm_alloc_tombstone, namespace, STR),
+  P(nm_alloc_tombstone, job_id, STR), P(nm_alloc_tombstone, id, STR))
+X(ALLOC_TOMBSTONES_BY_NODE, ALLOC_TOMBSTONES, nm_alloc_tombstone, 0, 2,
+  P(nm_alloc_tombstone, node_id, STR), P(nm_alloc_tombstone, id, STR))
 X(DEPLOYMENTS_BY_CREATE, DEPLOYMENTS, nm_deployment, 0, 2,
   P(nm_deployment, create_index, U64), P(nm_deployment, id, STR))
 X(DEPLOYMENTS_BY_JOB, DEPLOYMENTS, nm_deployment, 0, 4, P(nm_deployment, namespace, STR),

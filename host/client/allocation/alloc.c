@@ -267,6 +267,7 @@ static void alloc_enter_dead(struct allocrun *a)
     log_info(CLIENT_LOG, "allocation ended", "alloc_id", a->id, "status", a->status,
              NULL);
     alloc_wake_successors(a);
+    purged_report_schedule(a->c);
     gc_schedule(a->c);
 }
 

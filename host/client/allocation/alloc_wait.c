@@ -3,7 +3,7 @@
  *
  *   - its predecessor, on this node or on another one,
  *   - other stopping allocations with its name. The scheduler lists them, except for
- * those of a purged job, which only their own node still knows,
+ *     purged allocations on this node, which the client finds and can evict,
  *   - the allocations that it has preempted,
  *   - stopping allocations whose resources it needs. The scheduler assigns these in a few
  *     cases (docs/internals/scheduling.md, "Stopping allocations"), and does not count
@@ -102,6 +102,8 @@ static void remote_wait_on_answer(const struct nm_error *error, void *response, 
     /* The time of creation limits the effect of a clock that is behind the leader's. */
     remaining_ns = (answer->alloc ? nm_alloc_stopping_until(answer->alloc) : 0) -
                    NM_MAX(env_now(alloc->c->env), alloc->alloc->create_time);
+    if (answer->has_tombstone)
+        remaining_ns = BLOCK_TIME;
     if (remaining_ns <= 0) {
         wait->position++;
         wait->is_reported = false;
@@ -109,8 +111,8 @@ static void remote_wait_on_answer(const struct nm_error *error, void *response, 
         return;
     }
     if (!wait->is_reported)
-        alloc_report_wait(alloc, "Waiting for previous allocation", answer->alloc->id,
-                          "is still stopping");
+        alloc_report_wait(alloc, "Waiting for previous allocation",
+                          remote_wait_get_id(alloc), "is still stopping");
     wait->is_reported = true;
     remote_wait_query(alloc, answer->meta.index, NM_MIN(remaining_ns, BLOCK_TIME));
 }

@@ -257,6 +257,7 @@ static void watch_on_list_received(const struct nm_error *e, void *resp, void *a
         nm_map_set(w->tokens_arena, &w->tokens, r->migrate_tokens.k[i],
                    r->migrate_tokens.v[i]);
     watch_destroy_missing(c, &r->allocs);
+    purged_report_set_ids(c, &r->tombstones);
     /* Fetch new allocations first: if a new allocation prefetches, it postpones the stop
      * of its predecessor. */
     watch_add_wanted(c, &r->allocs, false);
@@ -317,6 +318,7 @@ void watch_stop(struct client *c)
 {
     struct watch *w = &c->watch;
 
+    purged_report_stop(c);
     env_timer_cancel(c->env, &w->retry);
     if (w->list)
         rpc_call_cancel(nm_take(&w->list));

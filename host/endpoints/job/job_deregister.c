@@ -65,6 +65,7 @@ static void job_clear_propose_part(struct srv_call *c, bool purge,
         struct nm_eval_reap_request *gone = NM_NEW(c->a, nm_eval_reap_request);
 
         gone->allocs = *ids;
+        gone->tombstone_time = tombstones_get_time(c->s);
         srv_propose(c, FSM_eval_delete, gone, job_clear_on_applied);
         return;
     }
@@ -107,6 +108,7 @@ void job_deregister_in_parts(struct srv_call *c, const struct nm_job *j,
         srv_fail_http(c, 409, STORE_JOB_USES_QUOTA, j->id);
         return;
     }
+    req->tombstone_time = req->purge ? tombstones_get_time(c->s) : 0;
     if ((!req->purge && !req->no_shutdown_delay) || !job_has_many_allocs(c, j)) {
         srv_propose(c, FSM_job_deregister, req, done);
         return;

@@ -543,6 +543,7 @@ static void job_batch_deregister(struct srv_call *c)
     req->submit_time = srv_now(c);
     for (uint32_t i = 0; i < req->jobs.n; i++)
         batch_deregister_add_eval(c, req, req->jobs.k[i]);
+    req->tombstone_time = tombstones_get_time(c->s);
     srv_propose(c, FSM_job_batch_deregister, req, job_on_deregistered);
 }
 

@@ -121,6 +121,8 @@ static void alloc_watch_get(struct srv_call *c, struct store_watch *w)
 
     if (store_alloc(srv_store(c), in->alloc_id))
         store_watch_key(w, STORE_BY_ALLOCS, in->alloc_id, NULL);
+    else if (store_alloc_tombstone(srv_store(c), in->alloc_id))
+        store_watch_key(w, STORE_BY_ALLOC_TOMBSTONES, in->alloc_id, NULL);
     else
         store_watch_table(w, STORE_ALLOCS);
 }
@@ -201,8 +203,10 @@ static int alloc_run_get(struct srv_call *c, struct nm_error *e)
         return e->code;
     a = store_alloc(srv_store(c), in->alloc_id);
     r->alloc = NULL;
+    r->has_tombstone = store_alloc_tombstone(srv_store(c), in->alloc_id) != NULL;
     if (!a) {
         srv_set_index_of_table(c, STORE_ALLOCS);
+        srv_set_index(c, store_index(srv_store(c), STORE_ALLOC_TOMBSTONES));
         return 0;
     }
     r->alloc = srv_alloc_view(c->s, c->a, a);

@@ -56,6 +56,18 @@ static void client_allocs_add_migrate_token(struct srv_call *c, const struct nm_
         nm_map_set(c->a, to, a->id, nm_migrate_token(c->a, prev->id, n->secret_id));
 }
 
+static nomad_strings node_list_tombstones(struct srv_call *call, const char *node_id)
+{
+    struct store_iter it = store_scan(srv_store(call), STORE_ALLOC_TOMBSTONES_BY_NODE, 1,
+                                      node_id, NULL, NULL);
+    const struct nm_alloc_tombstone *tombstone;
+    nomad_strings ids = { 0 };
+
+    while ((tombstone = store_next(&it)) != NULL)
+        nm_strings_push(call->a, &ids, nm_arena_str(call->a, tombstone->id));
+    return ids;
+}
+
 static int client_allocs_run(struct srv_call *c, struct nm_error *e)
 {
     const struct nm_node_specific_request *in = c->req;
@@ -87,6 +99,7 @@ static int client_allocs_run(struct srv_call *c, struct nm_error *e)
         client_allocs_add_migrate_token(c, a, &r->migrate_tokens);
         srv_set_index(c, a->modify_index);
     }
+    r->tombstones = node_list_tombstones(c, in->node_id);
     srv_set_index(c, store_alloc_removal_index(srv_store(c), in->node_id));
     srv_set_index(c, 1);
     return 0;
@@ -329,11 +342,44 @@ static void node_update_alloc_continue(void *arg)
     b->calls[b->n++] = c;
 }
 
+static void node_on_tombstones_deleted(struct srv_call *call, uint64_t index,
+                                       const struct fsm_result *result)
+{
+    struct nm_generic_response *response = call->resp;
+
+    (void)result;
+    response->meta.index = index;
+    srv_reply(call);
+}
+
+/* Deletes the reported tombstones. Ignores those of other nodes. */
+static void node_delete_tombstones(struct srv_call *call, const nomad_strings *ids)
+{
+    struct nm_eval_reap_request *request = NM_NEW(call->a, nm_eval_reap_request);
+    const struct nm_node *node = call->caller.node;
+
+    for (uint32_t i = 0; node && i < ids->n; i++) {
+        const struct nm_alloc_tombstone *tombstone =
+            store_alloc_tombstone(srv_store(call), ids->v[i]);
+
+        if (tombstone && nm_streq(tombstone->node_id, node->id))
+            nm_strings_push(call->a, &request->tombstones, ids->v[i]);
+    }
+    if (request->tombstones.n)
+        srv_propose(call, FSM_eval_delete, request, node_on_tombstones_deleted);
+    else
+        srv_reply(call);
+}
+
 static void node_update_alloc(struct srv_call *c)
 {
     const struct nm_alloc_update_request *in = c->req;
     const struct nm_node *n = c->caller.node;
 
+    if (in->alloc.n == 0 && in->tombstones.n) {
+        node_delete_tombstones(c, &in->tombstones);
+        return;
+    }
     if (in->alloc.n == 0) {
         srv_fail_http(c, 0, "must update at least one allocation");
         return;

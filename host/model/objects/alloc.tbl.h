@@ -200,6 +200,19 @@ F(nm_alloc, BOOL, unready, "Unready", NULL, ADDED | RPC_ONLY, "the allocation ru
 F(nm_alloc, STRINGS, awaited_allocations, "AwaitedAllocations", NULL, ADDED | RPC_ONLY, "stopping allocations, besides the previous one, that must end before this one starts")
 END(nm_alloc)
 
+/* A purged allocation whose tasks can still run. */
+OBJECT(nm_alloc_tombstone, "AllocTombstone", 0)
+F(nm_alloc_tombstone, STRING, id, "ID", NULL, 0, "")
+F(nm_alloc_tombstone, STRING, namespace, "Namespace", NULL, 0, "")
+F(nm_alloc_tombstone, STRING, job_id, "JobID", NULL, 0, "")
+F(nm_alloc_tombstone, STRING, parent_id, "ParentID", NULL, 0, "parent of the job")
+F(nm_alloc_tombstone, STRING, task_group, "TaskGroup", NULL, 0, "")
+F(nm_alloc_tombstone, STRING, name, "Name", NULL, 0, "")
+F(nm_alloc_tombstone, STRING, node_id, "NodeID", NULL, 0, "")
+F(nm_alloc_tombstone, INT, client_stop_ns, "ClientStop", NULL, 0, "time in which a client without contact ends the tasks; 0: never")
+F(nm_alloc_tombstone, INT, expire_time, "ExpireTime", NULL, 0, "Unix time in nanoseconds at which the wait for a report ends")
+END(nm_alloc_tombstone)
+
 OBJECT(nm_alloc_list_stub, "AllocListStub", 0)
 F(nm_alloc_list_stub, STRING, id, "ID", NULL, 0, "")
 F(nm_alloc_list_stub, STRING, eval_id, "EvalID", NULL, 0, "")

@@ -51,7 +51,7 @@ struct placement {
     nomad_strings awaited; /* IDs of further allocations that must end first */
     bool reschedule, canary, downgrade, lost, has_min;
     bool keeps_version; /* it runs the job of `prev`, because the new release waits */
-    bool prev_stopped; /* `prev` is already stopped (see alloc_lacks_replacement()) */
+    bool prev_stopped;  /* `prev` is already stopped (see alloc_lacks_replacement()) */
     /* An additional allocation, not a replacement; `prev` only provides the disk. */
     bool adds;
     bool forced; /* a user requested it: it is placed even if the deployment has failed */
@@ -125,6 +125,8 @@ enum update_kind alloc_compare_with_job(struct ctx *c, const struct nm_alloc *al
 /* ---- deployments, for system jobs, too --------------------------------------------- */
 enum alloc_health { ALLOC_HEALTH_UNKNOWN, ALLOC_HEALTHY, ALLOC_UNHEALTHY };
 enum alloc_health alloc_get_health(const struct nm_alloc *alloc);
+/* Returns true if a new allocation uses one of the max_parallel slots of its update. */
+bool alloc_uses_update_slot(const struct nm_alloc *alloc);
 /* Returns true if changes of the group use deployments: it needs an update block with a
  * max_parallel other than 0. */
 bool task_group_uses_deployments(const struct nm_task_group *tg);

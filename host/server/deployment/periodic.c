@@ -157,7 +157,8 @@ static bool launch_would_overlap(struct server *s, const struct nm_job *j)
 
     if (!j->periodic->prohibit_overlap)
         return false;
-    if (pending_launches_get(s, j))
+    if (pending_launches_get(s, j) ||
+        tombstones_count_children(s->store, j->namespace, j->id))
         return true;
     while ((child = store_next(&it)) != NULL) {
         if (nm_streq(child->namespace, j->namespace) && child_is_running(s->store, child))

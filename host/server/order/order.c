@@ -27,8 +27,9 @@
 #define COALESCE_NS (50 * NM_MILLISECOND)
 #define RETRY_NS NM_SECOND       /* pause after an error, and after a move */
 #define CLOCK_CHECK_NS NM_MINUTE /* [W2] */
-#define RECENT_EVALS 256 /* most evaluations of a job that job_has_open_eval() inspects  \
-                          */
+#define RECENT_EVALS                                                                     \
+    256 /* most evaluations of a job that job_has_open_eval() inspects                   \
+         */
 
 struct watched_job {
     struct order_watcher *w;
@@ -467,6 +468,7 @@ static void watcher_on_fact(struct server *s, uint64_t index, const struct fsm_f
     const struct nm_job *job = f->obj;
     const struct nm_alloc *alloc = f->obj;
     const struct nm_deployment *deployment = f->obj;
+    const struct nm_alloc_tombstone *tombstone = f->obj;
 
     (void)index;
     if (!w->enabled)
@@ -479,6 +481,8 @@ static void watcher_on_fact(struct server *s, uint64_t index, const struct fsm_f
     else if (f->kind == FACT_ALLOC || f->kind == FACT_ALLOC_CLIENT ||
              f->kind == FACT_ALLOC_DELETED)
         watcher_on_alloc(w, alloc);
+    else if (f->kind == FACT_ALLOC_TOMBSTONE_DELETED && !nm_empty(tombstone->parent_id))
+        watched_set_due(watcher_add_job(w, tombstone->namespace, tombstone->parent_id));
     if (!nm_map_count(w->jobs))
         return;
     if (f->kind == FACT_JOB || f->kind == FACT_JOB_DELETED)

@@ -53,7 +53,7 @@ static struct queue_counts queue_count(const struct store *st, const char *ns,
     const struct nm_job_children_summary *all = summary ? summary->children : NULL;
     struct queue_counts n = { 0 };
     const struct nm_queued_job *q;
-    int64_t pending = 0, running = 0, stopping = 0;
+    int64_t pending = 0, running = 0, stopping = tombstones_count_children(st, ns, id);
 
     while ((q = store_next(&it)) != NULL) {
         const struct nm_job *j = store_job(st, ns, q->job_id);

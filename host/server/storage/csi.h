@@ -37,6 +37,10 @@ bool csi_node_is_trusted(struct server *server, const struct nm_node *node);
 bool csi_plugin_supports(const struct nm_csi_plugin *p, size_t flag);
 #define CSI_PLUGIN_SUPPORTS(p, what)                                                     \
     csi_plugin_supports(p, offsetof(struct nm_csi_controller_info, supports_##what))
+/* Returns true if a controller must attach and detach the volume, or if this is unknown
+ * because no controller runs. `plugin` can be NULL. */
+bool csi_volume_needs_attachment(const struct nm_csi_volume *volume,
+                                 const struct nm_csi_plugin *plugin);
 
 /* Processes a list one item after another; an item can finish synchronously or
  * asynchronously. one(arg) processes the next item and calls csi_steps_next() again when

@@ -56,9 +56,7 @@ static bool process_was_withdrawn(const struct process *process)
 /* Returns true if a new process must take the running process `old` into account. */
 static bool process_occupies_place(const struct process *old)
 {
-    if (old->ended_at || process_is_abandoned(old))
-        return false;
-    return old->history->removed_at < old->placed_at; /* A purge forgets allocations. */
+    return !old->ended_at && !process_is_abandoned(old);
 }
 
 /* ---- nothing exclusive is used twice ----------------------------------------------- */
