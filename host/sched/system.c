@@ -312,11 +312,13 @@ static bool alloc_awaits_retry(const struct ctx *c, const struct nm_alloc *a)
                RESCHEDULE_WINDOW_NS;
 }
 
-/* Returns true if the allocation was stopped by the end of its schedule before it had
- * finished its work. */
-static bool alloc_was_cut_by_schedule(const struct nm_alloc *a)
+/* Returns true if the allocation was stopped by the end of its schedule, or by a stop or
+ * a change of its job, before it had finished its work. */
+static bool alloc_was_cut_short(const struct nm_alloc *a)
 {
-    return nm_streq(a->desired_description, WHY_SCHEDULE) && !sched_alloc_has_finished(a);
+    return (nm_streq(a->desired_description, WHY_SCHEDULE) ||
+            nm_streq(a->desired_description, WHY_NOT_NEEDED)) &&
+           !sched_alloc_has_finished(a);
 }
 
 static void system_place_copy(struct system_eval *s, struct system_node *n,
@@ -333,7 +335,7 @@ static void system_place_copy(struct system_eval *s, struct system_node *n,
     if (!is_sysbatch(c) && ended && alloc_awaits_retry(c, ended))
         return;
     if (is_sysbatch(c) && ended && ended->job && !sched_alloc_was_interrupted(ended) &&
-        !alloc_is_retried(ended) && !alloc_was_cut_by_schedule(ended)) {
+        !alloc_is_retried(ended) && !alloc_was_cut_short(ended)) {
         system_check_ended_alloc(s, g, ended);
         return;
     }

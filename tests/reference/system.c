@@ -55,6 +55,7 @@ static void system_reconcile_node(const struct cluster *c, struct decision *deci
     if (newest && alloc_is_live(newest))
         return;
     if (newest && nm_streq(c->job->type, "sysbatch") && !alloc_was_interrupted(newest) &&
+        !nm_streq(newest->desired_description, "alloc not needed due to job update") &&
         !nm_streq(newest->client_status, "lost")) {
         if (APPLIES(SYSBATCH_COMPLETE, alloc_update_kind(c, newest) == UPDATE_NONE))
             return;

@@ -471,21 +471,6 @@ static void user_repair_service(struct job_file *file, const struct nm_job *job)
         user_promote(file);
 }
 
-/* A node that becomes available causes no evaluation of a sysbatch job, and work that a
- * stop of the job has killed runs again only after a change of its tasks. */
-static void user_repair_sysbatch(const struct history *history)
-{
-    bool was_stopped = history->removed_at;
-
-    for (const struct version *version = history->newest; version;
-         version = version->older)
-        was_stopped |= version->job->stop;
-    if (was_stopped && history->newest->job->submit_time < world.settling_at)
-        user_update(history->file);
-    else
-        user_evaluate(history->file);
-}
-
 /* Makes only the decisions that the guide leaves to a person. Any other request could
  * create an evaluation that the servers have forgotten. */
 void users_repair(void)
@@ -503,8 +488,9 @@ void users_repair(void)
             continue;
         if (!job_is_batch(job))
             user_repair_service(history->file, job);
+        /* A node that becomes available causes no evaluation of a sysbatch job. */
         if (history->file->kind == JOB_SYSBATCH)
-            user_repair_sysbatch(history);
+            user_evaluate(history->file);
         else if (job_has_failed_dependency(history->id))
             user_evaluate_job(history->file, history->id);
     }

@@ -261,7 +261,7 @@ static void finished_sysbatch_work_runs_again_only_if_changed(void **state)
                    nm_streq(al->desired_description,
                             "alloc is being updated due to job update");
     assert_int_equal(stopped, 2);
-    /* a job that is stopped and registered again without a change does not run again */
+    /* work that a stop of the job has interrupted is not finished, and runs again */
     world_report_all(&w, "running");
     j = world_copy_job(&w);
     j->stop = true;
@@ -272,7 +272,7 @@ static void finished_sysbatch_work_runs_again_only_if_changed(void **state)
     j->stop = false;
     world_put_job(&w, j);
     world_evaluate_job(&w, "job-register");
-    assert_int_equal(world_count_running(&w), 0);
+    assert_int_equal(world_count_running(&w), 2);
     world_done(&w);
 }
 
