@@ -173,6 +173,18 @@ static void alloc_merge_health(struct fsm_tx *tx, struct nm_alloc *a,
     d->modify_index = tx->index;
 }
 
+/* Marks the health as changed, so that the leader continues an update that has waited for
+ * this allocation to work again. */
+static void alloc_note_recovery(struct fsm_tx *tx, struct nm_alloc *alloc)
+{
+    const struct nm_deployment *deployment =
+        store_deployment(tx->s, alloc->deployment_id);
+    struct nm_alloc_deployment_status *status = alloc->deployment_status;
+
+    if (status && status->healthy && deployment && fsm_deployment_is_active(deployment))
+        status->modify_index = tx->index;
+}
+
 /* Returns true if the report is older than the stored status. After a lost connection, a
  * report can arrive after newer reports. A terminated allocation never runs again. */
 static bool report_is_outdated(const struct nm_alloc *old, const struct nm_alloc *rep)
@@ -219,6 +231,8 @@ static void alloc_update_from_client(struct fsm_tx *tx, const struct nm_alloc *r
     if (nm_streq(old->client_status, "unknown"))
         a->followup_eval_id = "";
     alloc_merge_health(tx, a, rep);
+    if (old->unready && !a->unready)
+        alloc_note_recovery(tx, a);
     a->modify_index = tx->index;
     a->modify_time = rep->modify_time;
     deployment_count_alloc(tx, a, old);

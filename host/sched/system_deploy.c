@@ -111,8 +111,8 @@ const char *system_deployment_id(const struct system_eval *s,
 
 /* ---- rolling updates --------------------------------------------------------------- */
 
-/* Returns how many allocations can be replaced now. Each allocation with unknown health
- * uses one of the max_parallel slots; an unhealthy one stops the update. */
+/* Returns how many allocations can be replaced now. Each new allocation that does not
+ * work now uses one of the max_parallel slots; an unhealthy one stops the update. */
 static int64_t group_free_update_slots(const struct system_eval *s,
                                        const struct system_group *g,
                                        int64_t *ret_canaries)
@@ -133,7 +133,7 @@ static int64_t group_free_update_slots(const struct system_eval *s,
                 continue;
             if (alloc_get_health(a) == ALLOC_UNHEALTHY)
                 return 0;
-            n -= alloc_get_health(a) == ALLOC_HEALTH_UNKNOWN;
+            n -= alloc_uses_update_slot(a);
             *ret_canaries += a->deployment_status && a->deployment_status->canary;
         }
     }

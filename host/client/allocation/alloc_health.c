@@ -241,8 +241,11 @@ static bool alloc_health_ignores_checks(const struct allocrun *alloc)
 static void alloc_health_update_readiness(struct allocrun *alloc)
 {
     int64_t since;
+    /* An allocation is pending again while its task waits for a restart. */
+    bool has_started = nm_streq(alloc->status, "running") ||
+                       (alloc->has_health && nm_streq(alloc->status, "pending"));
     bool is_unready =
-        nm_streq(alloc->status, "running") &&
+        has_started &&
         (alloc_health_of_tasks(alloc, &since) != WELL ||
          (!alloc_health_ignores_checks(alloc) && !alloc_checks_pass(alloc, &since)));
 

@@ -138,6 +138,19 @@ bool sched_alloc_is_healthy_now(const struct nm_alloc *alloc)
            alloc_get_health(alloc) == ALLOC_HEALTHY && !alloc->unready;
 }
 
+bool alloc_uses_update_slot(const struct nm_alloc *alloc)
+{
+    const struct nm_task_group *group;
+
+    if (alloc_get_health(alloc) == ALLOC_HEALTH_UNKNOWN)
+        return true;
+    /* The last report of a disconnected node says nothing about the present. */
+    if (!alloc->unready || nm_streq(alloc->client_status, "unknown"))
+        return false;
+    group = sched_group(alloc->job, alloc->task_group);
+    return !(group && group->update && nm_streq(group->update->health_check, "manual"));
+}
+
 static int64_t group_free_update_slots(const struct group *g)
 {
     struct reconciler *r = g->r;
@@ -160,7 +173,7 @@ static int64_t group_free_update_slots(const struct group *g)
             continue;
         if (alloc_get_health(a) == ALLOC_UNHEALTHY)
             return 0; /* an unhealthy allocation stops the update */
-        n -= alloc_get_health(a) == ALLOC_HEALTH_UNKNOWN;
+        n -= alloc_uses_update_slot(a);
     }
     return NM_MAX(n, 0);
 }

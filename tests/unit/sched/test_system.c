@@ -114,6 +114,27 @@ static void update_replaces_max_parallel_nodes_at_a_time(void **state)
     world_done(&w);
 }
 
+static void unready_alloc_keeps_its_update_slot(void **state)
+{
+    struct nm_alloc *alloc;
+    struct store_iter it;
+    struct world w;
+
+    (void)state;
+    world_init_system_job(&w, 2, 1, 0);
+    world_set_all_healthy(&w);
+    world_change_job(&w, "u");
+    world_set_all_healthy(&w);
+    it = store_allocs_by_deployment(w.st, latest_deployment(&w)->id);
+    alloc = world_copy_alloc(&w, store_next_alloc(&it)->id);
+    alloc->unready = true;
+    w.index++;
+    world_put_alloc(&w, alloc);
+    world_evaluate_job(&w, "deployment-watcher");
+    assert_int_equal(count_version(&w, 1), 1);
+    world_done(&w);
+}
+
 static void unhealthy_alloc_stops_the_update(void **state)
 {
     struct world w;
@@ -257,9 +278,9 @@ static void finished_sysbatch_work_runs_again_only_if_changed(void **state)
     assert_int_equal(world_count_running(&w), 2);
     it = store_allocs_by_job(w.st, "default", "j");
     while ((al = store_next(&it)) != NULL)
-        stopped += nm_streq(al->desired_status, "stop") &&
-                   nm_streq(al->desired_description,
-                            "alloc is being updated due to job update");
+        stopped +=
+            nm_streq(al->desired_status, "stop") &&
+            nm_streq(al->desired_description, "alloc is being updated due to job update");
     assert_int_equal(stopped, 2);
     /* work that a stop of the job has interrupted is not finished, and runs again */
     world_report_all(&w, "running");
@@ -302,6 +323,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(first_deployment_succeeds_when_all_are_healthy),
         cmocka_unit_test(update_replaces_max_parallel_nodes_at_a_time),
+        cmocka_unit_test(unready_alloc_keeps_its_update_slot),
         cmocka_unit_test(unhealthy_alloc_stops_the_update),
         cmocka_unit_test(max_parallel_limits_the_canaries),
         cmocka_unit_test(canaries_wait_for_promotion),

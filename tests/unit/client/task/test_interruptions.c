@@ -447,6 +447,20 @@ static void finished_poststart_task_is_healthy(void **state)
     assert_false(task_get(w)->a->has_health || task_get(w)->a->is_unready);
 }
 
+static void healthy_alloc_is_unready_until_its_restart(void **state)
+{
+    struct world *w = *state;
+
+    group_run(w, "service",
+              "'Migrate':{'MinHealthyTime':1}," ONE_TASK(
+                  ",'RestartPolicy':{'Attempts':1,'Delay':3600000000000,"
+                  "'Interval':36000000000000,'Mode':'fail'}"));
+    UNTIL(w, task_get(w)->a->has_health);
+    fake_task_end(fake_task_find(task_get(w)->task->name), 1, 0);
+    UNTIL(w, alloc_has_status(w, ALLOC, "pending"));
+    assert_true(task_get(w)->a->is_unready);
+}
+
 static void service_identity_has_the_variables_of_its_task(void **state)
 {
     struct world *w = *state;
@@ -499,6 +513,7 @@ int main(void)
         WORLD_TEST(shutdown_delay_ends_with_the_last_task),
         WORLD_TEST(node_limits_the_kill_timeout),
         WORLD_TEST(finished_poststart_task_is_healthy),
+        WORLD_TEST(healthy_alloc_is_unready_until_its_restart),
         WORLD_TEST(service_identity_has_the_variables_of_its_task),
         WORLD_TEST(main_task_waits_for_a_repeated_prestart_task),
     };
