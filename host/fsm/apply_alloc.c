@@ -85,6 +85,19 @@ static bool alloc_keeps_job(const struct nm_alloc *a, const struct nm_alloc *old
                        a->job->create_index == old->job->create_index);
 }
 
+/* Removes the storage plugins of a stopped allocation. While its job runs, they stay
+ * until it has ended: a client keeps it if a download of its successor fails. */
+static void alloc_withdraw_plugins(struct fsm_tx *tx, const struct nm_alloc *alloc)
+{
+    const struct nm_job *job;
+
+    if (!fsm_alloc_is_server_terminal(alloc) || !store_count(tx->s, STORE_CSI_PLUGINS))
+        return;
+    job = store_job(tx->s, alloc->namespace, alloc->job_id);
+    if (!job || job->stop || fsm_alloc_is_client_terminal(alloc))
+        csi_plugin_update_for_alloc(tx, alloc);
+}
+
 void alloc_upsert(struct fsm_tx *tx, struct nm_alloc *a, struct touched_jobs *jobs)
 {
     const struct nm_alloc *old = store_alloc(tx->s, a->id);
@@ -106,8 +119,7 @@ void alloc_upsert(struct fsm_tx *tx, struct nm_alloc *a, struct touched_jobs *jo
     alloc_link_previous(tx, a);
     touched_jobs_add(jobs, a->namespace, a->job_id,
                      fsm_alloc_is_terminal(a) ? NULL : "running");
-    if (fsm_alloc_is_server_terminal(a))
-        csi_plugin_update_for_alloc(tx, a);
+    alloc_withdraw_plugins(tx, a);
     tx_put_owned(tx, STORE_ALLOCS, a, FACT_ALLOC, old);
 }
 
@@ -239,8 +251,10 @@ static void alloc_update_from_client(struct fsm_tx *tx, const struct nm_alloc *r
     summary_update_for_alloc(tx, a, old);
     touched_jobs_add(jobs, a->namespace, a->job_id,
                      fsm_alloc_is_terminal(a) ? NULL : "running");
-    if (fsm_alloc_is_client_terminal(a))
+    if (fsm_alloc_is_client_terminal(a)) {
         alloc_delete_services(tx, a);
+        alloc_withdraw_plugins(tx, a);
+    }
     tx_put_owned(tx, STORE_ALLOCS, a, FACT_ALLOC_CLIENT, old);
 }
 

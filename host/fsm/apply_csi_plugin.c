@@ -6,8 +6,8 @@
  *   nodes        whether a node runs the plugin, and whether it is healthy
  *   jobs         the expected number: the count of the group, or, for a system job, the
  *                number in its summary
- *   allocations  an allocation that must stop no longer provides the plugin, whatever its
- *                node reports
+ *   allocations  a stopped allocation no longer provides the plugin, whatever its
+ *                node reports (alloc_withdraw_plugins)
  *
  * A row is deleted when none of them refers to the plugin any more. The rules are those
  * of Nomad 2.0.5.

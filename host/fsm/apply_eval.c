@@ -110,7 +110,7 @@ int apply_eval_delete(struct fsm_tx *tx, struct nm_eval_reap_request *req)
 
         if (!a)
             continue;
-        if (!fsm_alloc_is_server_terminal(a)) /* its job was purged */
+        if (!fsm_alloc_is_server_terminal(a) || !fsm_alloc_is_client_terminal(a))
             csi_plugin_update_for_alloc(tx, a);
         alloc_delete(tx, a, req->tombstone_time);
     }

@@ -17,6 +17,8 @@ static const struct {
     { "volume max claims reached", RPC_WHY_VOLUME_TAKEN },
     { "currently unschedulable", RPC_WHY_NO_PLUGIN },
     { "failed to find clients running controller plugin", RPC_WHY_NO_PLUGIN },
+    { "failed to find instances of controller plugin", RPC_WHY_NO_PLUGIN },
+    { "plugin missing: ", RPC_WHY_NO_PLUGIN },
     { "rpc: can't find method", RPC_WHY_NO_METHOD },
     { "No cluster leader", RPC_WHY_NO_SERVER },
     { "No path to region", RPC_WHY_NO_REGION },

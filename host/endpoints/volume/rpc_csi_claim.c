@@ -166,7 +166,7 @@ static void csi_claim_on_applied(struct srv_call *c, uint64_t index,
     }
     r->volume = NM_SHALLOW(c->a, nm_csi_volume, v);
     nm_csi_with_plugin(r->volume, p, c->a);
-    if (p && p->controller_required && CSI_PLUGIN_SUPPORTS(p, attach_detach))
+    if (csi_volume_needs_attachment(v, p))
         csi_claim_attach(c, r->volume);
     else
         csi_claim_reply(c, index);

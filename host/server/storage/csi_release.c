@@ -212,16 +212,22 @@ static bool node_has_other_claim(const struct release *r, const struct nm_csi_vo
     return false;
 }
 
+bool csi_volume_needs_attachment(const struct nm_csi_volume *volume,
+                                 const struct nm_csi_plugin *plugin)
+{
+    if (!plugin)
+        return volume->controller_required;
+    return plugin->controller_required &&
+           (!plugin->controllers.n || CSI_PLUGIN_SUPPORTS(plugin, attach_detach));
+}
+
 static void release_detach_by_controller(struct release *r, const struct nm_csi_volume *v)
 {
     const struct nm_csi_plugin *p = store_csi_plugin(server_store(r->s), v->plugin_id);
     struct nm_client_csi_controller_detach_volume_request *q;
     struct nm_error e = { 0 };
 
-    /* Only a controller can tell that its volumes need no detachment. */
-    if (p ? !p->controller_required ||
-                (p->controllers.n && !CSI_PLUGIN_SUPPORTS(p, attach_detach))
-          : !v->controller_required) {
+    if (!csi_volume_needs_attachment(v, p)) {
         release_store_state(r, CSI_FREE);
         return;
     }
