@@ -14,7 +14,10 @@
  * decision is made twice.
  *
  * [W2] The wall clock can be changed, so a job that waits for a time is checked at least
- * once a minute. */
+ * once a minute.
+ *
+ * [W3] A job gets no dry run while it is suspected of crashing leaders. The result of its
+ * evaluation makes the job due again. */
 #include "server/evaluation/fiber_queue.h"
 #include "server/internal.h"
 #include "server/walk.h"
@@ -309,7 +312,7 @@ static void check_run_scheduler(struct fiber_task *t, const struct sched_pace *p
         .rng = &s->rng, .order_only = true, .job = j, .pace = pace
     };
 
-    if (!j)
+    if (!j || evals_find_counted(s, j, "")) /* [W3] */
         return;
     nm_arena_keep(k->a, nm_arena_of(j));
     k->job = j;

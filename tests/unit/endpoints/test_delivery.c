@@ -140,6 +140,27 @@ static void free_place_does_not_repeat_canceled_evaluations(void **state)
     assert_in_range(store_count(w->s->store, STORE_EVALS), 3, 6);
 }
 
+static void delayed_job_gets_no_dry_run(void **state)
+{
+    struct world *w = *state;
+    struct nm_job *job =
+        job_from_json(w, "{\"ID\":\"bad\",\"TaskGroups\":[{\"Name\":\"g\","
+                         "\"DependsOn\":[{\"Job\":\"db\"}],"
+                         "\"Tasks\":[{\"Name\":\"t\",\"Driver\":\"mock\"}]}]}");
+    uint64_t index;
+
+    toy_new(w);
+    job_submit(w, job);
+    world_advance(w, 5 * NM_SECOND);
+    eval_create_delivered(w, "bad", 3);
+    index = store_job_order(w->s->store, "default", "bad")->modify_index;
+    job_submit(w, job_new_service(w, "db", 1, "a", "null"));
+    world_advance(w, 20 * NM_SECOND);
+    assert_int_equal(store_job_order(w->s->store, "default", "bad")->modify_index, index);
+    world_advance(w, 6 * NM_MINUTE);
+    assert_int_equal(job_count_running(w, "bad", 0), 1);
+}
+
 static void delivery_of_a_blocked_evaluation_is_counted(void **state)
 {
     struct world *w = *state;
@@ -176,6 +197,7 @@ int main(void)
         WORLD_TEST(delay_applies_to_the_job_until_it_changes),
         WORLD_TEST(watchers_do_not_repeat_canceled_evaluations),
         WORLD_TEST(free_place_does_not_repeat_canceled_evaluations),
+        WORLD_TEST(delayed_job_gets_no_dry_run),
         WORLD_TEST(delivery_of_a_blocked_evaluation_is_counted),
     };
 
