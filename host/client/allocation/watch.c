@@ -73,6 +73,22 @@ void watch_finished(struct client *c, const struct nm_alloc *a)
         nm_map_put(c->watch.finished, a->id, (void *)(uintptr_t)a->alloc_modify_index);
 }
 
+/* Handles servers that may have lost the reports of ended allocations. A collected
+ * allocation cannot be reported again, so it is fetched, and starts if it should run. */
+static void watch_forget_reported_ends(struct client *client)
+{
+    for (struct nm_map_iter i = { 0 }; nm_map_next(client->watch.finished, &i);)
+        nm_map_del(client->watch.finished, i.key);
+    for (struct nm_map_iter i = { 0 }; nm_map_next(client->allocs, &i);) {
+        struct allocrun *alloc = i.val;
+
+        if (alloc->phase != ALLOC_DESTROYING)
+            alloc->end_reported = false;
+        else if (!alloc->forgotten)
+            alloc->listed_again = true;
+    }
+}
+
 /* Returns true if the allocation has ended. Its folder may already be garbage collected.
  */
 static bool alloc_is_finished(const struct nm_alloc *a)
@@ -218,6 +234,7 @@ static void watch_on_list_received(const struct nm_error *e, void *resp, void *a
     struct client *c = arg;
     const struct nm_node_client_allocs_response *r = resp;
     struct watch *w = &c->watch;
+    bool may_have_missed_restore = !w->index && w->contacted && !e && r->allocs.n;
 
     w->list = NULL;
     if (e) {
@@ -258,12 +275,15 @@ static void watch_on_list_received(const struct nm_error *e, void *resp, void *a
                    r->migrate_tokens.v[i]);
     watch_destroy_missing(c, &r->allocs);
     purged_report_set_ids(c, &r->tombstones);
+    if (w->older)
+        watch_forget_reported_ends(c);
     /* Fetch new allocations first: if a new allocation prefetches, it postpones the stop
      * of its predecessor. */
     watch_add_wanted(c, &r->allocs, false);
     watch_add_wanted(c, &r->allocs, true);
-    if (w->to_fetch.n) {
+    if (w->to_fetch.n || may_have_missed_restore)
         history_update(c);
+    if (w->to_fetch.n) {
         watch_fetch_allocs(c);
         return;
     }

@@ -205,6 +205,46 @@ static void missed_restore_repeats_reports(void **state)
     UNTIL(w, alloc_has_status(w, id, "complete"));
 }
 
+/* The restore changes no allocation, so the client has nothing to fetch. */
+static void restore_during_a_failed_query_repeats_reports(void **state)
+{
+    const char *id = "11111111-0000-4000-8000-000000000001";
+    static int64_t create_time = 1;
+    struct nm_error error = { 0 };
+    struct world *w = *state;
+
+    rpc_handle(w->srv, RPC_status_history, on_history, &create_time);
+    world_speed_up(w, 20);
+    world_start_client(w);
+    world_put_tasks(w, id, "batch", task_json("t", "{\"exit\":0}", ""));
+    UNTIL(w, alloc_has_status(w, id, "complete") && w->held &&
+                 !client_alloc(w->client, id)->dirty && !w->client->report.call);
+    nm_unref(nm_map_del(w->reports, id));
+    create_time++;
+    w->index++;
+    nm_fail(&error, NM_ENOLEADER, "No cluster leader");
+    rpc_fail(nm_take(&w->held), &error);
+    UNTIL(w, alloc_has_status(w, id, "complete"));
+}
+
+/* The restored servers wait for an allocation that the client cannot report any more. */
+static void collected_work_runs_again_after_a_restore(void **state)
+{
+    const char *id = "11111111-0000-4000-8000-000000000001";
+    struct world *w = *state;
+
+    world_put_tasks(w, id, "batch", task_json("t", "{\"exit\":0}", ""));
+    w->index++;
+    world_start_client(w);
+    UNTIL(w, alloc_has_status(w, id, "complete"));
+    allocrun_destroy(client_alloc(w->client, id));
+    UNTIL(w, !client_alloc(w->client, id) && w->held);
+    assert_int_equal(fake_started, 1);
+    w->index--;
+    world_answer_waiting_query(w);
+    UNTIL(w, fake_started == 2);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -218,6 +258,8 @@ int main(void)
         WORLD_TEST(many_allocations_are_fetched_in_several_requests),
         WORLD_TEST(reserved_blocks_do_not_fill_the_disk),
         WORLD_TEST(missed_restore_repeats_reports),
+        WORLD_TEST(restore_during_a_failed_query_repeats_reports),
+        WORLD_TEST(collected_work_runs_again_after_a_restore),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
