@@ -506,10 +506,37 @@ static void alloc_start_prerun(struct allocrun *a)
     alloc_start_step(a, a->prerun_step);
 }
 
+#define MAX_RUN_RECHECK_NS (250 * NM_MILLISECOND)
+/* Longest time for which a driver that cannot find a task delays max_run_duration. */
+#define MAX_RUN_RECOVERY_NS (10 * NM_SECOND)
+
+/* Returns true if the work can be finished although the allocation is not dead yet: a
+ * driver cleans up after a task, or looks for a task after a restart of the agent. */
+static bool alloc_may_have_finished(const struct allocrun *alloc)
+{
+    int64_t overdue_ns = env_mono(alloc->c->env) - MAX_RUN_RECOVERY_NS;
+    bool awaits_driver = false;
+
+    for (size_t i = 0; i < alloc->tasks_n; i++) {
+        const struct taskrun *task = alloc->tasks[i];
+
+        if ((task->st == TASK_RUNNING && !task->task->lifecycle) ||
+            (task->seek_since_ns && task->seek_since_ns < overdue_ns))
+            return false;
+        awaits_driver |= task->st == TASK_RECOVERING || task->st == TASK_CLEANING;
+    }
+    return awaits_driver || allocrun_is_terminal(alloc);
+}
+
 static void alloc_on_max_run_expired(void *arg)
 {
     struct allocrun *a = arg;
 
+    if (alloc_may_have_finished(a)) {
+        env_timer(a->c->env, &a->max_run, MAX_RUN_RECHECK_NS, alloc_on_max_run_expired,
+                  a);
+        return;
+    }
     free(a->description_owned);
     a->description_owned = nm_strdup("allocation exceeded max_run_duration");
     a->timed_out = true;

@@ -202,6 +202,27 @@ static void poststop_waits_for_poststart(void **state)
     UNTIL(w, fake_task_find("last"));
 }
 
+static void time_limit_spares_work_that_ended_before_a_restart(void **state)
+{
+    struct world *w = *state;
+    _cleanup_free_ char *group =
+        nm_asprintf("{\"Name\":\"g\",\"MaxRunDuration\":" HOUR ",\"Tasks\":[%s]}",
+                    task_json("t", "{}", ""));
+    struct allocrun *alloc;
+
+    world_start_client(w);
+    world_put_alloc(w, alloc_new(ALLOC, "batch", group));
+    UNTIL(w, alloc_has_status(w, ALLOC, "running"));
+    alloc = client_alloc(w->client, ALLOC);
+    alloc->run_ns -= 2 * NM_HOUR; /* the time for which the agent is down */
+    allocrun_save(alloc);
+    fake_task_end(fake_task_find("t"), 0, 0);
+    world_stop_client(w, false); /* before the driver has cleaned up */
+    world_start_client(w);
+    UNTIL(w, alloc_has_status(w, ALLOC, "complete"));
+    assert_null(strstr(alloc_last_report(w, ALLOC)->client_description, "exceeded"));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -210,6 +231,7 @@ int main(void)
         WORLD_TEST(time_limit_prevents_poststop),
         WORLD_TEST(time_limit_ends_poststop),
         WORLD_TEST(poststop_waits_for_poststart),
+        WORLD_TEST(time_limit_spares_work_that_ended_before_a_restart),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
