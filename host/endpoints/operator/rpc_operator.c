@@ -45,7 +45,7 @@ static uint64_t options_get_job_versions(const struct server *s)
 }
 
 /* Writes the cluster ID and the number of job versions that this leader keeps. */
-static void cluster_meta_write(struct server *s, struct nm_arena *a, bool is_restored)
+static void cluster_meta_write(struct server *s, struct nm_arena *a)
 {
     const struct nm_cluster_metadata *old = store_cluster_meta(server_store(s));
     struct nm_cluster_metadata *m = NM_NEW(a, nm_cluster_metadata);
@@ -58,8 +58,6 @@ static void cluster_meta_write(struct server *s, struct nm_arena *a, bool is_res
         m->cluster_id = id;
         m->create_time = server_now(s);
     }
-    if (is_restored)
-        m->create_time = NM_MAX(server_now(s), NM_MIN(m->create_time, INT64_MAX - 1) + 1);
     m->job_versions = options_get_job_versions(s);
     server_propose_for_client(s, FSM_cluster_meta, &nm_cluster_metadata_schema, m, NULL,
                               NULL);
@@ -76,22 +74,7 @@ static void configuration_write_missing(struct server *s, void *arg)
         scheduler_write_default(s, a);
     if (!store_cluster_meta(server_store(s)) ||
         store_job_version_limit(server_store(s)) != options_get_job_versions(s))
-        cluster_meta_write(s, a, false);
-}
-
-/* Records a restore, so that clients can distinguish it from a loss of entries. */
-static void cluster_meta_on_fact(struct server *s, uint64_t index,
-                                 const struct fsm_fact *fact, void *arg)
-{
-    _cleanup_(nm_arena_freep) struct nm_arena *a = NULL;
-
-    (void)index;
-    (void)arg;
-    if (fact->kind != FACT_RESTORED || !server_is_ready(s) ||
-        !store_cluster_meta(server_store(s)))
-        return;
-    a = nm_arena_new();
-    cluster_meta_write(s, a, true);
+        cluster_meta_write(s, a);
 }
 
 /* ---- scheduler configuration ------------------------------------------------------- */
@@ -570,5 +553,4 @@ void rpc_operator_init(struct server *s)
 
     srv_register(s, rows, NM_COUNT(rows));
     server_leader_hook(s, "configuration", configuration_write_missing, NULL, NULL);
-    server_on_fact(s, cluster_meta_on_fact, NULL);
 }

@@ -77,6 +77,27 @@ static void backup_restore_finish(struct backup_restore *restore,
 }
 
 /* ---- proposing --------------------------------------------------------------------- */
+/* Increases the cluster's CreateTime in the backup, so that clients can distinguish the
+ * restore from a loss of entries. */
+static void backup_mark_as_restored(struct store *backup, const struct server *server)
+{
+    const struct nm_cluster_metadata *current = store_cluster_meta(server->store);
+    const struct nm_cluster_metadata *saved = store_cluster_meta(backup);
+    struct nm_cluster_metadata *marked;
+    int64_t latest;
+
+    if (!saved)
+        return;
+    latest = NM_MAX(saved->create_time, current ? current->create_time : 0);
+    latest = NM_MIN(latest, INT64_MAX - 1);
+    marked = NM_COPY(NULL, nm_cluster_metadata, saved);
+    marked->create_time = NM_MAX(server_now(server), latest + 1);
+    store_begin(backup, NM_MAX(store_latest_index(backup), 1));
+    store_put_quiet(backup, STORE_CLUSTER_META, marked);
+    store_end(backup);
+    nm_unref(marked);
+}
+
 static int backup_restore_encode(void *arg, uint64_t log_index, struct nm_buf *out)
 {
     struct backup_restore *restore = arg;
@@ -87,6 +108,7 @@ static int backup_restore_encode(void *arg, uint64_t log_index, struct nm_buf *o
         uint64_t saved = store_latest_index(state->store);
 
         fsm_restore_keep_rows(restore->server->store, state->store);
+        backup_mark_as_restored(state->store, restore->server);
         state->encoder =
             fsm_snapshot_begin(state->store, NM_MAX(current, saved) + 1); /* [B1] */
     }

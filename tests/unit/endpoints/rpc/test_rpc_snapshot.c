@@ -136,6 +136,19 @@ static void world_restore_in_random_pieces(struct world *w, const struct nm_buf 
     }
 }
 
+/* Checks that the restored state has a later CreateTime, and resets this time. */
+static void store_remove_restore_mark(struct store *restored, const struct store *saved)
+{
+    _cleanup_unref_ struct nm_cluster_metadata *cluster =
+        NM_COPY(NULL, nm_cluster_metadata, store_cluster_meta(restored));
+
+    assert_true(cluster->create_time > store_cluster_meta(saved)->create_time);
+    cluster->create_time = store_cluster_meta(saved)->create_time;
+    store_begin(restored, store_latest_index(restored));
+    store_put_quiet(restored, STORE_CLUSTER_META, cluster);
+    store_end(restored);
+}
+
 /* A cluster grows in size and age. A new cluster restores each of its snapshots, has the
  * same state, and continues with higher indexes, also after a restart. */
 static void every_saved_state_can_be_restored(void **state)
@@ -165,6 +178,7 @@ static void every_saved_state_can_be_restored(void **state)
         world_new(&other);
         fresh = other;
         world_restore_in_random_pieces(fresh, &archive);
+        store_remove_restore_mark(fresh->s->store, w->s->store);
         assert_int_equal(fsm_hash(fresh->s->store), fsm_hash(w->s->store));
         world_restart_server(fresh, 0, 0);
         world_write_random_variable(fresh);
