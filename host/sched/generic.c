@@ -81,12 +81,12 @@ enum update_kind alloc_compare_with_job(struct ctx *c, const struct nm_alloc *al
     if (alloc->job && alloc->job->job_modify_index == c->job->job_modify_index &&
         alloc->job->version == c->job->version)
         return UPDATE_IGNORE;
-    if (!alloc->job || update_is_destructive(c, alloc->job, tg))
+    if (!alloc->job || update_is_destructive(c, alloc->job, tg) ||
+        dependency_has_run_since(c, tg, alloc))
         return UPDATE_DESTRUCTIVE;
     if (sched_alloc_terminal(alloc))
         return UPDATE_IGNORE;
-    if (!node_matches_job(c, node) || quota_changes_pool(c, alloc->job) ||
-        dependency_has_run_since(c, tg, alloc))
+    if (!node_matches_job(c, node) || quota_changes_pool(c, alloc->job))
         return UPDATE_DESTRUCTIVE;
     /* the view contains all nodes of the state */
     assert(view_find_slot(c->v, node->id) != VIEW_NONE);

@@ -24,6 +24,8 @@ struct group_progress {
     bool has_passed;
     const struct nm_job *compared; /* the older version that `same_work` describes */
     bool same_work;
+    const struct nm_job *inputs_compared; /* the version that `same_inputs` describes */
+    bool same_inputs;
     bool awaits_promotion; /* only for groups of the evaluated job */
 };
 
@@ -74,8 +76,55 @@ static void progress_add_result(struct ctx *c, struct group_progress *g,
     }
 }
 
+static bool progress_has_same_work(struct ctx *ctx, const struct job_progress *job,
+                                   struct group_progress *group, const struct nm_job *old)
+{
+    if (group->compared != old) {
+        group->compared = old;
+        group->same_work = nm_group_has_same_work(old, job->job, group->tg);
+        ctx_count_work(ctx, WORK_PREPARE);
+    }
+    return group->same_work;
+}
+
+/* Returns true if no step of the job that precedes the group has changed since `old`. */
+static bool progress_has_same_inputs(struct ctx *ctx, const struct job_progress *job,
+                                     struct group_progress *group,
+                                     const struct nm_job *old)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = NULL;
+    _cleanup_(nm_map_freep) struct nm_map *visited = NULL;
+    nm_list steps = { 0 };
+
+    if (group->inputs_compared == old)
+        return group->same_inputs;
+    group->inputs_compared = old;
+    group->same_inputs = true;
+    arena = nm_arena_new();
+    visited = nm_map_new();
+    nm_list_push(arena, &steps, group);
+    for (uint32_t i = 0; i < steps.n && group->same_inputs; i++) {
+        const nm_list *dependencies = &NM_AT(group_progress, steps, i)->tg->depends_on;
+
+        for (uint32_t k = 0; k < dependencies->n; k++) {
+            const struct nm_dependency *dependency = dependencies->v[k];
+            struct group_progress *step =
+                nm_map_get(job->groups, nm_s(dependency->group));
+
+            ctx_count_work(ctx, WORK_VISIT);
+            if (!step || !nm_empty(dependency->job) ||
+                nm_map_put(visited, step->tg->name, step))
+                continue;
+            group->same_inputs &= progress_has_same_work(ctx, job, step, old);
+            nm_list_push(arena, &steps, step);
+        }
+    }
+    return group->same_inputs;
+}
+
 /* Returns true if the allocation has the work that its group must do now. A release of a
- * batch job repeats all groups; other jobs replace only the groups that have changed. */
+ * batch job repeats all groups. Other jobs replace the groups that have changed, and a
+ * sysbatch job also repeats the steps that follow these groups. */
 static bool progress_alloc_is_current(struct ctx *c, const struct job_progress *p,
                                       struct group_progress *g, const struct nm_alloc *a)
 {
@@ -87,12 +136,8 @@ static bool progress_alloc_is_current(struct ctx *c, const struct job_progress *
         return true;
     if (p->batch && !p->system)
         return false;
-    if (g->compared != a->job) {
-        g->compared = a->job;
-        g->same_work = nm_group_has_same_work(a->job, p->job, g->tg);
-        ctx_count_work(c, WORK_PREPARE);
-    }
-    return g->same_work;
+    return progress_has_same_work(c, p, g, a->job) &&
+           (!p->batch || progress_has_same_inputs(c, p, g, a->job));
 }
 
 /* Returns true if the evaluated job waits for the update of a group, instead of accepting
@@ -387,7 +432,13 @@ static bool dependencies_have_run_since(struct ctx *c, const nm_list *dependenci
 bool dependency_has_run_since(struct ctx *c, const struct nm_task_group *tg,
                               const struct nm_alloc *alloc)
 {
-    return nm_streq(c->job->type, "batch") &&
+    if (nm_streq(c->job->type, "sysbatch") && tg->depends_on.n) {
+        const struct job_progress *job = progress_get(c, "");
+
+        return !progress_has_same_inputs(c, job, nm_map_get(job->groups, tg->name),
+                                         alloc->job);
+    }
+    return nm_streq(c->job->type, "batch") && !sched_alloc_terminal(alloc) &&
            alloc->job->version < nm_job_release(c->job) &&
            (dependencies_have_run_since(c, &c->job->depends_on, alloc->create_index) ||
             dependencies_have_run_since(c, &tg->depends_on, alloc->create_index));

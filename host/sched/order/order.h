@@ -63,8 +63,8 @@ bool dependency_group_is_outdated(struct ctx *c, const char *group);
 /* Returns true if all allocations of a batch group of the evaluated job have terminated
  * and will not run again. */
 bool dependency_group_has_ended(struct ctx *c, const struct nm_task_group *tg);
-/* Returns true if a batch allocation of an older release must start again, because a step
- * that it depends on has run again. */
+/* Returns true if batch or sysbatch work of an older release must start again, because a
+ * step that it depends on has run again. */
 bool dependency_has_run_since(struct ctx *c, const struct nm_task_group *tg,
                               const struct nm_alloc *alloc);
 /* Returns the environment variables with the results of the dependencies of a group.
