@@ -16,6 +16,7 @@
  *    at once     those delivered too often are marked failed, with a follow-up
  *
  * The behavior is that of Nomad 2.0.5's leader (docs/internals/servers.md). */
+#include "server/evaluation/missed.h"
 #include "server/internal.h"
 #include "server/walk.h"
 
@@ -40,6 +41,7 @@ struct evals {
     struct server *s;
     struct nm_timer cancel, failed, duplicates;
     struct walk all[2]; /* walks over the pending and the blocked evaluations */
+    struct missed_search missed;
     bool enabled;
 };
 
@@ -515,6 +517,7 @@ static void evals_establish(struct server *s, void *arg)
     env_timer(s->env, &v->cancel, CANCEL_EVERY, evals_cancel_superseded, v);
     env_timer(s->env, &v->failed, UNBLOCK_FAILED_EVERY, evals_retry_failed, v);
     evals_add_missing(s);
+    missed_search_start(&v->missed, s);
 }
 
 static void evals_revoke(struct server *s, void *arg)
@@ -522,6 +525,7 @@ static void evals_revoke(struct server *s, void *arg)
     struct evals *v = arg;
 
     v->enabled = false;
+    missed_search_stop(&v->missed);
     env_timer_cancel(s->env, &v->cancel);
     env_timer_cancel(s->env, &v->failed);
     env_timer_cancel(s->env, &v->duplicates);
@@ -545,6 +549,7 @@ void evals_free(struct evals *v)
     env_timer_cancel(v->s->env, &v->cancel);
     env_timer_cancel(v->s->env, &v->failed);
     env_timer_cancel(v->s->env, &v->duplicates);
+    missed_search_stop(&v->missed);
     free(v);
 }
 

@@ -360,6 +360,28 @@ static void step_restart(struct story *story, char **words)
     world_advance(story->world, 5 * NM_SECOND);
 }
 
+static void step_crash(struct story *story, char **words)
+{
+    struct world *world = story->world;
+    struct nm_node_update_status_request *update =
+        REQ(world, nm_node_update_status_request);
+    struct nm_node_deregister_request *purge = REQ(world, nm_node_deregister_request);
+    int index = node_parse_index(words[0]);
+
+    update->node_id = purge->node_id = world->toy[index].id;
+    update->status = words[1];
+    purge->tombstone = true;
+    if (nm_streq(words[1], "purged"))
+        server_propose(world->s, FSM_node_deregister, &nm_node_deregister_request_schema,
+                       purge, NULL, NULL);
+    else
+        server_propose(world->s, FSM_node_update_status,
+                       &nm_node_update_status_request_schema, update, NULL, NULL);
+    story->is_connected[index] = nm_streq(words[1], "ready");
+    world_advance(world, NM_SECOND);
+    step_restart(story, words);
+}
+
 static void step_job(struct story *story, char **words)
 {
     value_set_fields(story, story->job, words);
@@ -466,6 +488,8 @@ static const struct step {
     { "call", step_call, true },       /* METHOD FIELDS */
     { "fails", step_fails, false },    /* MESSAGE METHOD FIELDS */
     { "save", step_save, false },      /* VARIABLE PATH in the last response */
+    /* N STATUS|purged: the server changes the node, and fails before the evaluations */
+    { "crash", step_crash, true },
     /* The arguments of the checks are patterns for fnmatch(). */
     { "expect", step_expect, false },     /* FIELDS of the last response */
     { "allocs", step_allocs, false },     /* NAME/NODE/VERSION/STATUS... until they end */
