@@ -15,6 +15,7 @@ import signal
 import socket
 import subprocess
 import tempfile
+import threading
 import time
 import urllib.error
 import urllib.request
@@ -309,4 +310,6 @@ def _end_agents():
             agent.abandon()
 
 
-signal.signal(signal.SIGTERM, signal.default_int_handler)
+# A worker of pytest-xdist sometimes runs in another thread, which cannot set a handler.
+if threading.current_thread() is threading.main_thread():
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
