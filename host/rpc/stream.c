@@ -17,7 +17,8 @@
  * [I3] Authorization is repeated while a stream is open. If the guard refuses, the stream
  *      ends for both sides.
  * [I4] A sender that cannot pause, such as exec, can be at most NM_STREAM_UNREAD_MAX
- *      bytes ahead of the receiver. Beyond that, the stream ends for both sides. */
+ *      bytes ahead of the receiver. Beyond that, the stream ends for both sides.
+ * [I5] No stream outlives its handler: the removal of a handler closes its streams. */
 #include "base/request_limits.h"
 #include "net/net.h"
 #include "rpc/internal.h"
@@ -52,7 +53,9 @@ struct rpc_stream_call {
     /* guard_called: the guard was called; asking: its answer, or that of the observer, is
      * pending */
     bool guard_called, asking;
-    bool refused; /* the stream ends because of [I3] or [I4] */
+    bool
+        is_handled; /* the handler of this process has the stream; it was not forwarded */
+    bool refused;   /* the stream ends because of [I3] or [I4] */
     struct nm_timer retry;
 };
 
@@ -208,6 +211,7 @@ static void stream_start(struct rpc_stream_call *c)
     if (node_forward_stream(c->server, &c->pub))
         return;
     if (c->server->handlers[id].stream) {
+        c->is_handled = true;
         c->server->handlers[id].stream(&c->pub, c->server->handlers[id].arg);
         return;
     }
@@ -385,6 +389,23 @@ void rpc_stream_end(struct rpc_stream *st, const struct nm_error *e)
     stream_schedule(c);
 }
 
+/* [I5] */
+static void handler_close_streams(struct rpc_server *server, enum rpc_method_id id)
+{
+    struct nm_error error = { 0 };
+
+    nm_fail(&error, NM_ESHUTDOWN, "%s", nm_code_text(NM_ESHUTDOWN));
+    for (struct nm_list *i = server->streams.next; i != &server->streams; i = i->next) {
+        struct rpc_stream_call *call = NM_CONTAINER(i, struct rpc_stream_call, item);
+
+        if (call->pub.method->id != id || !call->is_handled || call->ended)
+            continue;
+        rpc_stream_end(&call->pub, &error);
+        if (call->pub.on_close)
+            call->pub.on_close(&call->pub, call->pub.arg);
+    }
+}
+
 void rpc_handle_stream(struct rpc_server *s, enum rpc_method_id id,
                        rpc_stream_handler *fn, void *arg)
 {
@@ -392,4 +413,6 @@ void rpc_handle_stream(struct rpc_server *s, enum rpc_method_id id,
     assert(!s->handlers[id].stream || !fn);
     s->handlers[id].stream = fn;
     s->handlers[id].arg = arg;
+    if (!fn)
+        handler_close_streams(s, id);
 }

@@ -72,6 +72,17 @@ def test_stop_while_a_write_waits_for_a_leader():
     assert agent.stop() == 1
 
 
+@pytest.mark.quick
+def test_stop_while_a_log_is_followed():
+    agent = PlainAgent(BUILD).start()
+    agent.put('/v1/var/nomad/jobs/busy', {'Items': {'value': '1'}})
+    agent.cli('job', 'run', '-detach', agent.job_file(JOB))
+    with agent.open(f'/v1/client/fs/logs/{agent.wait_for_alloc("busy")["ID"]}?task=t&type=stdout&follow=true') as stream:
+        assert stream.read(2) == b'{}'
+        assert agent.stop() == 1
+    assert 'did not stop in time' not in agent.tail()
+
+
 def requests_send(agent, chance):
     """Sends random requests until the agent has ended."""
     def job_update():
@@ -95,6 +106,8 @@ def requests_send(agent, chance):
         lambda: agent.get(f'/v1/client/allocation/{alloc_get_id()}/stats'),
         lambda: agent.put(f'/v1/client/allocation/{alloc_get_id()}/restart'),
         lambda: agent.get(f'/v1/client/fs/logs/{alloc_get_id()}?task=t&type=stdout'),
+        lambda: agent.open(f'/v1/client/fs/logs/{alloc_get_id()}?task=t&type=stdout&follow=true').read(4),
+        lambda: agent.open('/v1/agent/monitor?log_level=debug').read(4),
     ]
     while agent.proc.poll() is None:
         with contextlib.suppress(Failure, OSError, IndexError, http.client.HTTPException):
