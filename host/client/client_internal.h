@@ -233,6 +233,8 @@ void history_start(struct client *client);
 void history_stop(struct client *client);
 /* Saves the position of the servers' state, because tasks now depend on this state. */
 void history_update(struct client *client);
+/* Checks the accepted servers again. Later calls wait for the result. */
+void history_repeat_check(struct client *client);
 /* Returns 0 if the node can register as a new node after its identity was denied. */
 int history_check_new_identity(struct client *client, struct nm_error *reterr);
 

@@ -401,6 +401,12 @@ void rpc_caller_set_check(struct rpc_caller *c, const struct rpc_session_check *
     c->check_arg = arg;
 }
 
+void rpc_caller_repeat_check(struct rpc_caller *caller)
+{
+    if (caller->session && !caller->check_call)
+        caller_check_session(caller);
+}
+
 const char *rpc_caller_server(const struct rpc_caller *c)
 {
     return c->session && !c->check_call ? c->session->peer : NULL;

@@ -285,6 +285,8 @@ struct rpc_session_check {
 /* Sets the check, which must stay valid. NULL removes it. */
 void rpc_caller_set_check(struct rpc_caller *c, const struct rpc_session_check *check,
                           void *arg);
+/* Repeats the check on the open session, if there is one. Later calls wait for it. */
+void rpc_caller_repeat_check(struct rpc_caller *caller);
 /* Returns the address of the server in use, or NULL. */
 const char *rpc_caller_server(const struct rpc_caller *c);
 /* Fails all pending calls with NM_ESHUTDOWN, before it returns. */
@@ -403,6 +405,8 @@ void rpc_set_bans(struct rpc_server *s, const char *region, rpc_ban_fn *is_banne
                   void *arg);
 /* Closes the sessions of banned machines, with their calls and streams. */
 void rpc_close_banned(struct rpc_server *s);
+/* Closes all sessions except those of servers. Their calls receive no further answer. */
+void rpc_close_clients(struct rpc_server *server);
 /* Limits the number of connections from one address (0: no limit) and the time until a
  * connection has sent its first byte (0: 5 s). */
 void rpc_set_limits(struct rpc_server *s, size_t per_address_max, int64_t handshake_ns);

@@ -177,6 +177,17 @@ void wire_session_close(struct wire_session *s)
         net_close(s->conn);
 }
 
+void rpc_close_clients(struct rpc_server *server)
+{
+    NM_LIST_EACH_SAFE(item, &server->sessions)
+    {
+        struct wire_session *session = NM_CONTAINER(item, struct wire_session, item);
+
+        if (!session->server_id && !*session->region)
+            wire_session_close(session);
+    }
+}
+
 /* ---- accepting --------------------------------------------------------------------- */
 static void session_free(struct wire_session *s, void *arg)
 {

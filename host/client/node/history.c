@@ -14,7 +14,11 @@
  * [H4] New writes can hide the lower index of a restored state. After a restore, the next
  *      list of allocations therefore counts as older, whatever its index is.
  * [H5] The operator can accept only servers that the client has rejected. An earlier file
- *      must not apply to a later accident. */
+ *      must not apply to a later accident.
+ * [H6] A server closes its sessions when it loads the state of another cluster. Until
+ * then, it can forward calls to a leader that has this state already. The client
+ * therefore repeats the check before it registers with servers that have lost its node.
+ */
 #include <unistd.h>
 
 #include "client/client_internal.h"
@@ -221,6 +225,23 @@ int history_check_new_identity(struct client *client, struct nm_error *reterr)
 
 /* ---- following accepted servers ---------------------------------------------------- */
 
+void history_repeat_check(struct client *client) /* [H6] */
+{
+    if (client->history && client->history->position && !client->history->is_unsupported)
+        rpc_caller_repeat_check(client->servers);
+}
+
+/* Saves the answer of accepted servers, unless their history has changed meanwhile. */
+static void history_follow(struct client *client,
+                           const struct nm_history_response *servers)
+{
+    if (client->history->position && history_is_needed(client) &&
+        history_compare(client, servers))
+        history_repeat_check(client);
+    else
+        history_save(client, servers);
+}
+
 static void history_on_retry(void *arg)
 {
     history_update(arg);
@@ -233,7 +254,7 @@ static void history_on_updated(const struct nm_error *error, void *response, voi
 
     history->call = NULL;
     if (!error)
-        history_save(client, response);
+        history_follow(client, response);
     else if (rpc_error_reason(error) == RPC_WHY_NO_METHOD)
         history->is_unsupported = true;
     else

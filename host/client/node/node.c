@@ -364,6 +364,8 @@ static void node_send_register(struct client *c)
         nm_arena_str(nm_arena_of(rq), n->identity ? n->identity
                                       : n->known  ? n->secret
                                                   : nm_s(c->o.intro_token));
+    if (!n->registered || n->failures)
+        history_repeat_check(c);
     n->call = rpc_call(c->servers, RPC_node_register, rq, node_on_registered, c);
     nm_unref(rq);
 }

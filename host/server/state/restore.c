@@ -11,12 +11,16 @@
  * [S1] Until the swap only the worker uses the new state. The old state answers reads,
  * and no entry is applied to it.
  *
- * [S2] The snapshot stays on the disk: after a crash the restore starts again. */
+ * [S2] The snapshot stays on the disk: after a crash the restore starts again.
+ *
+ * [S3] Clients check the cluster's ID when they connect. Their sessions end before the
+ * state of another cluster answers a query. */
 #include "server/internal.h"
 #include "server/state/restore.h"
 #include "server/evaluation/fiber_queue.h"
 
 #include "base/logging/log.h"
+#include "rpc/rpc.h"
 
 #define PART (4u << 20)     /* bytes that the worker decodes in one call */
 #define PART_DEV (4u << 10) /* small, so that small states have several parts, too */
@@ -156,6 +160,17 @@ static void restoring_start_work(struct restoring *r)
     r->env->work(r->env, &r->work);
 }
 
+/* Returns true if another cluster's state replaces a state that has allocations. */
+static bool restoring_abandons_clients(const struct restoring *restoring)
+{
+    const struct store *current = restoring->s->store;
+    const struct nm_cluster_metadata *before = store_cluster_meta(current);
+    const struct nm_cluster_metadata *after = store_cluster_meta(restoring->store);
+
+    return before && store_count(current, STORE_ALLOCS) &&
+           !(after && nm_streq(before->cluster_id, after->cluster_id));
+}
+
 /* Swaps the old and the new state. If an evaluation is paused, waits until it has
  * finished, because it uses the old state. */
 static void restoring_swap(void *arg)
@@ -170,6 +185,8 @@ static void restoring_swap(void *arg)
     }
     r->is_backup = offset != s->index_offset; /* [B1] of restore_backup.c */
     s->index_offset = offset;
+    if (s->rpc && restoring_abandons_clients(r)) /* [S3] */
+        rpc_close_clients(s->rpc);
     store_swap(s->store, r->store);
     sched_swap(s->sched, r->sched);
     env_timer(s->env, &s->restore_timer, 0, restoring_wake_queries, s);

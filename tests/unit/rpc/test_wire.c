@@ -281,6 +281,26 @@ static void rejected_server_receives_no_calls(void **state)
     assert_true(rpc_node_known(w->server, "node-1"));
 }
 
+static void repeated_check_holds_later_calls(void **state)
+{
+    static const struct rpc_session_check check = { RPC_status_leader, check_request_new,
+                                                    check_verify };
+    struct world *w = *state;
+    struct rpc_pending *call;
+
+    rpc_call(w->caller, RPC_status_peers, NM_NEW(w->a, nm_generic_request), on_peers, w);
+    net_loop_run(w->l);
+    rpc_caller_set_check(w->caller, &check, w);
+    rpc_caller_repeat_check(w->caller);
+    call = rpc_call(w->caller, RPC_node_register, NM_NEW(w->a, nm_node_register_request),
+                    on_any, w);
+    net_loop_run(w->l);
+    assert_false(rpc_call_sent(call));
+    w->done = true;
+    net_loop_run(w->l);
+    assert_true(rpc_node_known(w->server, "node-1"));
+}
+
 static void cancel_reaches_the_handler(void **state)
 {
     struct world *w = *state;
@@ -650,6 +670,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(response_can_exceed_the_window, wire_set_up,
                                         wire_tear_down),
         cmocka_unit_test_setup_teardown(rejected_server_receives_no_calls, wire_set_up,
+                                        wire_tear_down),
+        cmocka_unit_test_setup_teardown(repeated_check_holds_later_calls, wire_set_up,
                                         wire_tear_down),
         cmocka_unit_test_setup_teardown(cancel_reaches_the_handler, wire_set_up,
                                         wire_tear_down),
