@@ -4,6 +4,7 @@
 #include "agent/audit/audit.h"
 #include "agent/external_keys.h"
 #include "agent/cluster/agent_discovery.h"
+#include "agent/cluster/gossip.h"
 #include "agent/modules.h"
 #include "agent/http/route.h"
 #include "net/net.h"
@@ -228,6 +229,8 @@ int agent_start_server(struct agent *ag, struct nm_error *e)
         .data_dir = basename(name),
         .bootstrap_expect = s->bootstrap_expect ? (int)s->bootstrap_expect : SERVER_JOINS,
         .dev = ag->flags.dev,
+        .searches_first =
+            s->bootstrap_expect == 1 && !ag->flags.dev && joining_names_others(ag),
         .authoritative_region = s->authoritative_region,
         .replication_token = ag->cfg->acl->replication_token,
         .reader = s->non_voting_server,

@@ -247,6 +247,10 @@ void origin_free(struct server *s);
 void origin_note(struct server *s);
 /* Returns true if this server belongs or has belonged to a cluster. */
 bool origin_is_known(const struct server *s);
+/* Returns the value for the tag SERVER_ORIGIN. */
+const char *origin_format(const struct server *server, struct nm_arena *arena);
+/* Returns true if the member's tags show that it has created another cluster. */
+bool member_has_other_origin(const struct server *server, const struct member *member);
 /* Returns true if the data directory has an origin, but no log. Blocks. */
 bool origin_lacks_log(const struct server *s);
 /* Returns true if the member runs an earlier version, which sends no origins. `m` may be

@@ -324,7 +324,8 @@ static int server_new_consensus(struct server *s, const struct server_options *o
         first[co.bootstrap_n++] =
             (struct consensus_server){ o->peers[i].id, o->peers[i].address,
                                        CONSENSUS_VOTER };
-    if (o->peers_n == 0 && s->o.bootstrap_expect == 1 && !origin_is_known(s))
+    if (o->peers_n == 0 && s->o.bootstrap_expect == 1 && !o->searches_first &&
+        !origin_is_known(s))
         first[co.bootstrap_n++] =
             (struct consensus_server){ s->id, s->o.rpc_address, CONSENSUS_VOTER };
     return consensus_new(s->o.log_env ? s->o.log_env : s->env, &co, &cb, s, &s->consensus,

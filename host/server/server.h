@@ -102,6 +102,8 @@ struct server_options {
     const struct server_peer *peers;
     size_t peers_n;
     bool dev; /* development mode: small files, short timers */
+    /* With bootstrap_expect 1: create no cluster before server_finish_search(). */
+    bool searches_first;
     /* region that writes the objects that all regions share [this one] */
     const char *authoritative_region;
     /* token for requests to the authoritative region [none] */
@@ -241,6 +243,8 @@ bool server_all_speak(const struct server *s, int64_t version);
  * the gossip has not reported yet: server_all_speak() ignores them, and this function
  * does not. */
 bool server_cluster_speaks(const struct server *s, int64_t version);
+/* The gossip tag that identifies the cluster of a server with the tag `bootstrap`. */
+#define SERVER_ORIGIN "origin"
 struct server_member {
     const char *name; /* "web-1.global" */
     const char *host; /* gossip address */
@@ -254,6 +258,10 @@ void server_tags(const struct server *s, struct nm_arena *a, nomad_map *ret);
 /* Adds or updates a member. */
 void server_update_member(struct server *s, const struct server_member *m);
 void server_remove_member(struct server *s, const char *name);
+/* Returns true if the server has no cluster, and waits for server_finish_search(). */
+bool server_awaits_search(const struct server *server);
+/* Reports that each address of server_join has answered with its members. */
+void server_finish_search(struct server *server);
 /* Confirms that the server with this ID runs at this address. */
 void server_confirm_member(struct server *s, uint64_t id, const char *address);
 /* Returns true if the gossip knows a server of this region with this ID. */

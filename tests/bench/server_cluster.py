@@ -14,7 +14,7 @@ server {
   bootstrap_expect = %(n)d
   encrypt          = "cg8StVXbQJ0gPvMd9o7yrg=="
   server_join {
-    retry_join     = ["127.0.0.11:%(serf)d", "127.0.0.12:%(serf)d"]
+    retry_join     = ["127.0.0.11:%(serf)d", "127.0.0.%(second)d:%(serf)d"]
     retry_interval = "1s"
   }
 }
@@ -31,7 +31,8 @@ class Cluster:
         ports, self.all = free_ports(3), []
         for i in range(n):
             s = PlainAgent(build, name=f's{i + 1}', ip=f'127.0.0.{11 + i}', ports=ports, dev=False, args=['-log-level=WARN'])
-            s.config.write_text(s.config.read_text() + CONFIG % {'dir': s.dir, 'ip': s.ip, 'n': n, 'serf': ports[2]} + config)
+            s.config.write_text(s.config.read_text() + CONFIG % {'dir': s.dir, 'ip': s.ip, 'n': n, 'serf': ports[2],
+                                                                 'second': 12 if n > 1 else 11} + config)
             s.env |= env or {}
             self.all.append(s.spawn())
         self.wait_until_stable()

@@ -86,6 +86,7 @@ struct discovery {
     struct nm_arena *found_arena;
     nomad_strings found;
     uint32_t next;
+    bool has_failed;
     struct catalogue_call *call;
     struct nm_timer retry;
     discovery_cb *cb;
@@ -127,12 +128,18 @@ bool discovery_may_change(const struct discovery *p)
     return p->may_change;
 }
 
+bool discovery_has_failed(const struct discovery *discovery)
+{
+    return discovery->has_failed;
+}
+
 static void discovery_continue(void *arg);
 
 /* Logs an error unless it equals the last one logged, because the search is repeated. */
 static void discovery_log_error(struct discovery *p, const char *plugin,
                                 const char *reason)
 {
+    p->has_failed = true;
     if (p->next == p->implied) {
         log_debug("agent", "no servers were found", "provider", plugin, "reason", reason,
                   NULL);
@@ -219,6 +226,7 @@ void discovery_start_search(struct discovery *p, discovery_cb *cb, void *arg)
     p->found_arena = nm_arena_new();
     p->found = (nomad_strings){ 0 };
     p->next = 0;
+    p->has_failed = false;
     p->cb = cb;
     p->arg = arg;
     env_timer(p->ag->env, &p->retry, 0, discovery_continue, p);

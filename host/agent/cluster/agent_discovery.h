@@ -30,6 +30,8 @@ bool discovery_may_change(const struct discovery *p);
  */
 typedef void discovery_cb(const nomad_strings *l, void *arg);
 void discovery_start_search(struct discovery *p, discovery_cb *cb, void *arg);
+/* Returns whether an entry has failed in the last search. */
+bool discovery_has_failed(const struct discovery *discovery);
 
 /* Returns the entry for Consul if it is enabled (consul.*_auto_join), or NULL. */
 const char *consul_make_discovery_query(struct agent *ag, bool for_client);

@@ -62,6 +62,8 @@ void gossip_stats(const struct gossip *g, struct nm_buf *out);
 
 /* server_join.c: joins this server to its first peer, using the configured addresses. */
 struct joining;
+/* Returns true if the configuration has an entry besides this server's own address. */
+bool joining_names_others(struct agent *agent);
 struct joining *joining_new(struct agent *ag);
 void joining_retry(struct joining *j); /* starts at most one retry in 30 s */
 /* answers to earlier join requests can still arrive */

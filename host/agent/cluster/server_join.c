@@ -6,7 +6,8 @@
  *        '---- pause that doubles up to retry_interval '
  *
  * If plugins find the addresses, more servers can appear later. The search then continues
- * until the cluster has as many servers as bootstrap_expect. */
+ * until the cluster has as many servers as bootstrap_expect. A server that can create a
+ * cluster alone continues until all addresses have answered (form.c [F7]). */
 #include "base/backoff.h"
 #include "agent/cluster/gossip.h"
 #include "agent/internal.h"
@@ -42,7 +43,9 @@ static bool joining_is_complete(const struct joining *j)
 static void joining_finish_round(struct joining *j)
 {
     j->busy = false;
-    if (joining_is_complete(j))
+    if (j->answered == j->found.n && !discovery_has_failed(j->places))
+        server_finish_search(j->ag->server);
+    if (joining_is_complete(j) && !server_awaits_search(j->ag->server))
         return;
     /* as in Nomad, an answer from this server itself counts as success */
     if (j->answered) {
@@ -121,6 +124,33 @@ static void strings_append(struct agent *ag, nomad_strings *to, const nomad_stri
         nm_strings_push(ag->arena, to, l->v[i]);
 }
 
+static nomad_strings joining_get_entries(struct agent *agent)
+{
+    const struct nm_agent_server *config = agent->cfg->server;
+    nomad_strings entries = { 0 };
+
+    strings_append(agent, &entries, &config->server_join->start_join);
+    strings_append(agent, &entries, &config->start_join);
+    strings_append(agent, &entries, &config->server_join->retry_join);
+    strings_append(agent, &entries, &config->retry_join);
+    return entries;
+}
+
+bool joining_names_others(struct agent *agent)
+{
+    const nomad_strings entries = joining_get_entries(agent);
+    const char *own = agent->set.serf_advertise;
+
+    for (uint32_t i = 0; i < entries.n; i++) {
+        _cleanup_free_ char *with_port =
+            nm_asprintf("%s:%lld", entries.v[i], (long long)agent->cfg->ports->serf);
+
+        if (!nm_streq(entries.v[i], own) && !nm_streq(with_port, own))
+            return true;
+    }
+    return false;
+}
+
 struct joining *joining_new(struct agent *ag)
 {
     const struct nm_agent_server *s = ag->cfg->server;
@@ -128,15 +158,11 @@ struct joining *joining_new(struct agent *ag)
     int64_t every = w->retry_interval.ns ? w->retry_interval.ns : s->retry_interval.ns;
     int64_t times = w->retry_max ? w->retry_max : s->retry_max;
     struct joining *j = nm_alloc(sizeof *j);
-    nomad_strings all = { 0 };
+    nomad_strings all = joining_get_entries(ag);
     const char *implied;
 
     j->ag = ag;
-    strings_append(ag, &all, &w->start_join);
-    strings_append(ag, &all, &s->start_join);
-    j->required = all.n;
-    strings_append(ag, &all, &w->retry_join);
-    strings_append(ag, &all, &s->retry_join);
+    j->required = w->start_join.n || s->start_join.n;
     implied = j->required ? NULL : consul_make_discovery_query(ag, false);
     j->places = discovery_new(ag, &all, implied, false);
     j->pause = PAUSE_FIRST;

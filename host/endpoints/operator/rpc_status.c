@@ -84,7 +84,8 @@ static void members_add(struct srv_call *c, const struct server_member *from)
     for (uint32_t i = 0; i < from->tags.n; i++) {
         const char *v = from->tags.v[i];
 
-        if (nm_streq(from->tags.k[i], SERVER_SPEAKS))
+        if (nm_streq(from->tags.k[i], SERVER_SPEAKS) ||
+            nm_streq(from->tags.k[i], SERVER_ORIGIN))
             continue;
         nm_map_set(c->a, &m->tags, nm_arena_str(c->a, from->tags.k[i]),
                    nm_streq(v, SERVER_ROLE) ? "nomad" : nm_arena_str(c->a, v));

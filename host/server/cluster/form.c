@@ -15,7 +15,10 @@
  *
  * [F6] A server that has belonged to a cluster takes no part in creating another one,
  * even if it has lost its log. Servers that wait to be added are asked, too: if one of
- * them has a cluster, the new servers must join that cluster. */
+ * them has a cluster, the new servers must join that cluster.
+ *
+ * [F7] A server with bootstrap_expect = 1 and addresses of other servers can be a member
+ * that has lost its disk. It begins a round only after all addresses have answered. */
 #include <fcntl.h>
 
 #include "base/logging/log.h"
@@ -60,6 +63,7 @@ struct form {
     int64_t started_ns; /* monotonic */
     int r;
     bool writing, told_waiting, told_bound;
+    bool has_searched; /* [F7] */
 };
 
 static void form_send_message(struct server *s, uint64_t to, int what, uint64_t number)
@@ -264,16 +268,21 @@ static void form_handle_yes(struct form *f, uint64_t from, uint64_t round)
 }
 
 /* Returns false if the member waits for a leader to add it. */
-static bool member_is_founder(const struct member *member)
+static bool member_is_founder(const struct server *server, const struct member *member)
 {
-    return !nm_map_value(&member->pub.tags, "nonvoter") &&
-           !nm_streq(nm_map_value(&member->pub.tags, "expect"), "0");
+    const char *expect = nm_map_value(&member->pub.tags, "expect");
+
+    if (nm_map_value(&member->pub.tags, "nonvoter"))
+        return false;
+    return server->o.searches_first ? nm_streq(expect, "1") : !nm_streq(expect, "0");
 }
 
-static bool member_proof_is_pending(const struct member *member)
+static bool member_proof_is_pending(const struct server *server,
+                                    const struct member *member)
 {
     return member->same_region && member->doubted &&
-           member->prove_pause < PROOF_PAUSE_NS && nm_streq(member->pub.status, "alive");
+           (member->prove_pause < PROOF_PAUSE_NS || server->o.searches_first) &&
+           nm_streq(member->pub.status, "alive");
 }
 
 /* Fills f->asked with the other servers and sets *ret to their number. Returns false if
@@ -288,13 +297,13 @@ static bool form_choose_servers(struct form *f, size_t *ret)
     snprintf(expect, sizeof expect, "%d", s->o.bootstrap_expect);
     *ret = 0;
     for (const struct member *m = member_next(s, NULL); m; m = member_next(s, m)) {
-        if (member_proof_is_pending(m))
+        if (member_proof_is_pending(s, m))
             return false;
         if (!member_is_up(m) || m->id == s->id || *ret == CONSENSUS_SERVERS_MAX - 1)
             continue;
-        f->is_founder[*ret] = member_is_founder(m);
+        f->is_founder[*ret] = member_is_founder(s, m);
         f->asked[(*ret)++] = m->id;
-        if (!member_is_founder(m))
+        if (!member_is_founder(s, m))
             continue;
         if (!nm_streq(nm_map_value(&m->pub.tags, "expect"), expect)) {
             if (!f->told_waiting)
@@ -314,18 +323,35 @@ static bool form_choose_servers(struct form *f, size_t *ret)
     return founders >= s->o.bootstrap_expect;
 }
 
+bool server_awaits_search(const struct server *server)
+{
+    return server->o.searches_first && !server->form->has_searched &&
+           form_server_is_new(server);
+}
+
+void server_finish_search(struct server *server)
+{
+    server->form->has_searched = true;
+}
+
+static const char *form_get_hint(const struct server *server)
+{
+    if (origin_is_known(server))
+        return "start the other servers of its cluster. If no server has a log, move the "
+               "folder data_dir/server away, restart the agent, and restore a snapshot";
+    if (server->o.searches_first)
+        return "the servers of server_join can have a cluster: start all of them. To "
+               "create a new cluster instead, remove server_join and restart the agent";
+    return "set server_join to join a cluster, or bootstrap_expect to create one";
+}
+
 static void form_report_waiting(struct form *form)
 {
     if (form->told_waiting || env_mono(form->env) - form->started_ns < WAITING_WARN_NS)
         return;
     form->told_waiting = true;
-    log_warn(
-        "server", "this server has no Raft log, and waits for a leader to add it", "hint",
-        origin_is_known(form->s)
-            ? "start the other servers of its cluster. If no server has a log, move the "
-              "folder data_dir/server away, restart the agent, and restore a snapshot"
-            : "set server_join to join a cluster, or bootstrap_expect to create one",
-        NULL);
+    log_warn("server", "this server has no Raft log, and waits for a leader to add it",
+             "hint", form_get_hint(form->s), NULL);
 }
 
 void form_try_bootstrap(struct server *s)
@@ -337,11 +363,18 @@ void form_try_bootstrap(struct server *s)
         form_report_waiting(f);
         return;
     }
-    if (form_round_is_open(f) || s->o.reader || s->o.bootstrap_expect < 2)
+    if (s->o.searches_first)
+        form_report_waiting(f);
+    if (form_round_is_open(f) || s->o.reader ||
+        (s->o.bootstrap_expect < 2 && !f->has_searched))
         return;
     f->asked_n = 0;
     if (!form_choose_servers(f, &n) || !form_check_promise_free(f))
         return;
+    if (n == 0) {
+        form_create_cluster(f);
+        return;
+    }
     f->asked_n = n;
     memset(f->said_yes, 0, sizeof f->said_yes);
     f->until = env_mono(s->env) + ROUND_NS;

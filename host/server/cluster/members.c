@@ -16,7 +16,7 @@
  * its ID, and an operator must have named its host (allowed_servers.c).
  *
  * [F3] A server that has created a cluster of its own (bootstrap_expect = 1) is not added
- * to another cluster, because its log would be lost. */
+ * to another cluster, because its log would be lost. Its own cluster adds it again. */
 #include "server/internal.h"
 
 #include "base/backoff.h"
@@ -354,8 +354,10 @@ void server_tags(const struct server *s, struct nm_arena *a, nomad_map *ret)
     nm_map_set(a, ret, "port", nm_arena_str(a, colon + 1));
     nm_map_set(a, ret, "expect",
                nm_arena_printf(a, "%d", NM_MAX(s->o.bootstrap_expect, 0)));
-    if (s->o.bootstrap_expect == 1 && !consensus_is_empty(s->consensus))
+    if (s->o.bootstrap_expect == 1 && !consensus_is_empty(s->consensus)) {
         nm_map_set(a, ret, "bootstrap", "1");
+        nm_map_set(a, ret, SERVER_ORIGIN, origin_format(s, a));
+    }
     if (s->o.reader)
         nm_map_set(a, ret, "nonvoter", "1");
     if (*s->o.zone)
@@ -649,7 +651,7 @@ static void members_reconcile(struct server *s)
             continue;
         if (inside && nm_streq(m->pub.status, "left"))
             member_change_role(s, m, false, CONSENSUS_VOTER);
-        else if (member_is_up(m) && !inside && nm_map_value(&m->pub.tags, "bootstrap")) {
+        else if (member_is_up(m) && !inside && member_has_other_origin(s, m)) {
             if (!m->refused && /* [F3] */
                 nm_repeat_pass(&s->members->apart, env_mono(s->env), &hidden))
                 log_error(

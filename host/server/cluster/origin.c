@@ -90,6 +90,24 @@ bool origin_is_known(const struct server *s)
     return s->origin->now != 0;
 }
 
+const char *origin_format(const struct server *server, struct nm_arena *arena)
+{
+    uint64_t origin = origin_is_known(server) ? server->origin->now
+                                              : consensus_cluster_hash(server->consensus);
+
+    return nm_arena_printf(arena, "%016llx", (unsigned long long)origin);
+}
+
+bool member_has_other_origin(const struct server *server, const struct member *member)
+{
+    const char *origin = nm_map_value(&member->pub.tags, SERVER_ORIGIN);
+
+    if (!nm_map_value(&member->pub.tags, "bootstrap"))
+        return false;
+    return !origin || !origin_is_known(server) ||
+           strtoull(origin, NULL, 16) != server->origin->now;
+}
+
 bool origin_lacks_log(const struct server *s)
 {
     _cleanup_free_ char *path = nm_asprintf("%s/log/meta", s->o.data_dir);

@@ -170,6 +170,9 @@ def test_foreign_server_is_rejected():
     foreign = c.add_server()
     with foreign.cluster_config() as config:
         config['server']['bootstrap_expect'] = 1
+    foreign.servers = []
+    foreign.start(node=False).stop()
+    foreign.servers = c.servers
     foreign.spawn()
     own = c.servers[:3]
     for s in own:

@@ -98,6 +98,7 @@ plugin "azure" {{
     other = Agent(name='other', ip='127.0.0.31', ports=PORTS, join=servers[0], server=True)
     with other.cluster_config() as config:
         config['server']['bootstrap_expect'] = 1
+    other.servers = []
     other.spawn()
     azure.manager.cards = [('127.0.0.31', {'role': 'nomad'}, None)]
     wait_for_cluster([other], nodes)

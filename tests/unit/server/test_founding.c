@@ -16,6 +16,7 @@ struct machine {
     struct sim_node *node;
     struct server *server; /* NULL: stopped */
     char address[32];
+    bool has_server_join;
 };
 
 struct packet {
@@ -69,6 +70,7 @@ static void machine_start(int number, int expect)
                                       .rpc_address = machine->address,
                                       .segment_bytes = 65536,
                                       .bootstrap_expect = expect,
+                                      .searches_first = machine->has_server_join,
                                       .send = machine_send,
                                       .arg = machine };
     struct nm_error error = { 0 };
@@ -165,7 +167,7 @@ static int cluster_new(void **state)
     nm_log_set_level(NM_LOG_ERROR + 1);
     simulation = sim_new(1);
     for (int i = 0; i < MACHINES; i++) {
-        machines[i].node = sim_node_new(simulation, i + 1);
+        machines[i] = (struct machine){ .node = sim_node_new(simulation, i + 1) };
         snprintf(machines[i].address, sizeof machines[i].address, "10.0.0.%d:4647", i);
     }
     return 0;
@@ -253,6 +255,67 @@ static void waiting_server_does_not_prevent_a_cluster(void **state)
     cluster_check(4);
 }
 
+static void machine_start_and_search(int number)
+{
+    machines[number].has_server_join = true;
+    machine_start(number, 1);
+    server_finish_search(machines[number].server);
+}
+
+static void single_server_waits_for_its_search(void **state)
+{
+    (void)state;
+    machines[0].has_server_join = true;
+    machine_start(0, 1);
+    assert_null(cluster_run());
+    server_finish_search(machines[0].server);
+    cluster_write();
+    cluster_check(1);
+}
+
+static void single_server_joins_a_cluster_without_a_leader(void **state)
+{
+    (void)state;
+    for (int i = 0; i < 2; i++)
+        machine_start(i, 2);
+    cluster_write();
+    machine_stop(0);
+    cluster_run();
+    machine_start_and_search(2);
+    assert_null(cluster_run());
+    machine_start(0, 2);
+    cluster_check(3);
+}
+
+static void single_servers_create_one_cluster(void **state)
+{
+    (void)state;
+    machine_start(0, 3);
+    machine_start_and_search(1);
+    machine_start_and_search(2);
+    cluster_write();
+    cluster_check(3);
+}
+
+static void removed_first_server_is_added_again(void **state)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct server_member left = { .host = "host", .status = "left" };
+
+    (void)state;
+    for (int i = 0; i < 3; i++)
+        machine_start(i, i == 2 ? 1 : SERVER_JOINS);
+    cluster_write();
+    left.name = nm_arena_str(arena, machines[2].server->name_region);
+    server_tags(machines[2].server, arena, &left.tags);
+    for (int i = 0; i < 2; i++)
+        server_update_member(machines[i].server, &left);
+    machine_stop(2);
+    cluster_check(2);
+    machine_start(2, 1);
+    cluster_check(3);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, cluster_new, cluster_free)
 
 int main(void)
@@ -263,6 +326,10 @@ int main(void)
         TEST(servers_with_lost_logs_create_no_cluster),
         TEST(new_servers_join_a_server_without_bootstrap_expect),
         TEST(waiting_server_does_not_prevent_a_cluster),
+        TEST(single_server_waits_for_its_search),
+        TEST(single_server_joins_a_cluster_without_a_leader),
+        TEST(single_servers_create_one_cluster),
+        TEST(removed_first_server_is_added_again),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
