@@ -1,58 +1,16 @@
 # SPDX-License-Identifier: Apache-2.0
-"""A client keeps its tasks and their data while its servers are empty or have an older state."""
+"""A client keeps its tasks and their data while its servers are empty or have an older state. The tests follow "Failures" in docs/CLUSTER.md."""
 import json
-import pathlib
 import shutil
 import subprocess
 
 import pytest
 
-from lib import BUILD, PlainAgent, check_equal, cluster_start, fail_unless
+from lib import BUILD, Agent, PlainAgent, check_equal, cluster_start, fail_unless
+from lib.installed import regions_start
+from lib.live_task import JOB, Task
 from lib.real_nomad import RealNomad
-
-JOB = '''
-job "db" {
-  group "g" {
-    task "t" {
-      driver = "raw_exec"
-      config {
-        command = "/bin/sh"
-        args    = ["-c", "echo $$ >>../alloc/data/pids; exec sleep 600"]
-      }
-      template {
-        data        = "{{ range nomadVarList }}{{ with nomadVar .Path }}{{ .word }}{{ end }}{{ end }}"
-        destination = "local/word"
-        splay       = "0s"
-      }
-    }
-  }
-}
-'''
-
-
-class Task:
-    """Runs the job. Its task restarts if its variable changes or disappears."""
-
-    def __init__(self, server, client, job=JOB):
-        self.server = server
-        server.cli('var', 'put', 'nomad/jobs/db', 'word=first')
-        server.cli('job', 'run', '-detach', server.job_file(job))
-        self.alloc_id = server.wait_for_alloc('db')['ID']
-        self.folder = client.dir / 'data/alloc' / self.alloc_id
-        self.pids = server.until((self.folder / 'alloc/data/pids').read_text, 'the process ID of the task')
-        self.process = pathlib.Path('/proc', self.pids.strip())
-
-    def check_untouched(self):
-        fail_unless(self.process.exists(), 'the task has ended')
-        check_equal((self.folder / 'alloc/data/pids').read_text(), self.pids)
-        check_equal((self.folder / 't/local/word').read_text(), 'first')
-
-    def wait_until_reachable(self):
-        self.server.until(lambda: self.server.cli('alloc', 'fs', self.alloc_id, 'alloc/data/pids', code=None) == self.pids,
-                          'the server reaches the client', 120)
-
-    def wait_until_deleted(self):
-        self.server.until(lambda: not self.process.exists() and not self.folder.exists(), 'the client deletes the allocation', 120)
+from lib.servers import Cluster, server_give_clients_time
 
 
 def client_wait_for_rejection(client, reason, count=1):
@@ -66,9 +24,192 @@ def client_restart(client):
     client.spawn()
 
 
+def server_read_index(server):
+    return int(server.get('/v1/agent/self')['stats']['raft']['applied_index'])
+
+
+def server_lose(server):
+    server.kill()
+    shutil.rmtree(server.data / 'server')
+
+
+def aged_cluster_start():
+    cluster = Cluster(clients=1).start()
+    cluster.servers[0].age()
+    return cluster
+
+
+def step_finish(server, task):
+    """Collects garbage, and compares the process and the data of the task."""
+    server.until(lambda: server.cli('system', 'gc') is not None, 'a garbage collection')
+    task.check_untouched()
+
+
+def recovery_check(cluster, task):
+    """Checks that three known servers vote, and that the task is still the only one of its job."""
+    cluster.until(lambda: cluster.list_voters() == {f'{server.name}.global' for server in cluster.servers}, 'three voters', 120)
+    for server in cluster.servers:
+        server.until(lambda: server.get('/v1/var/nomad/jobs/db?stale'), 'the state of the cluster')
+    task.wait_until_reachable()
+    step_finish(task.server, task)
+    cluster.until(lambda: [(alloc['ID'], alloc['ClientStatus']) for alloc in task.server.allocs('db')] == [(task.alloc_id, 'running')],
+                  'the same allocation')
+
+
+def test_snapshot_of_another_cluster():
+    """The operator restores the wrong file while the client is connected, and then the right one."""
+    (server,), (client,) = cluster_start(clients=1)
+    server.age()
+    task = Task(server, client)
+    other = Agent(jobs=False).start(node=False)
+    other.until(lambda: other.get('/.well-known/jwks.json')['keys'], 'the first key')
+    other.cli('operator', 'snapshot', 'save', server.dir / 'other.snap')
+    other.kill()
+    server.cli('operator', 'snapshot', 'save', 'last.snap')
+    denials = client.log.read_text().count('Permission denied')
+    server.cli('operator', 'snapshot', 'restore', 'other.snap')
+    server.token = other.token
+    client.until(lambda: 'another cluster' in client.log.read_text() or not task.process.exists(), 'a reaction of the client', 120)
+    step_finish(server, task)
+    check_equal(server.get('/v1/nodes'), [])
+    fail_unless(client.log.read_text().count('Permission denied') == denials, 'the other state has answered a query of the client')
+    server.cli('operator', 'snapshot', 'restore', 'last.snap')
+    server.token = server.management_token
+    task.wait_until_reachable()
+    step_finish(server, task)
+
+
+@pytest.mark.full
+def test_one_server_loses_its_disk():
+    cluster = aged_cluster_start()
+    first, second, third = cluster.servers
+    task = Task(first, cluster.clients[0])
+
+    print('# an older disk')
+    second.kill()
+    subprocess.run(['cp', '--archive', second.data / 'server', second.data / 'copy'], check=True)
+    second.spawn()
+    recovery_check(cluster, task)
+    server_lose(second)
+    (second.data / 'copy').rename(second.data / 'server')
+    step_finish(first, task)
+    (second.data / 'server/log').rename(second.data / 'old-log')
+    second.spawn()
+    recovery_check(cluster, task)
+
+    print('# an empty disk and bootstrap_expect = 1, while the other servers are down')
+    cluster.until(lambda: cluster.read_health()['FailureTolerance'] == 1, 'three healthy voters')
+    first.kill()
+    second.kill()
+    server_lose(third)
+    with third.cluster_config() as config:
+        config['server']['bootstrap_expect'] = 1
+    third.spawn().until(lambda: 'remove server_join' in third.log.read_text(), 'the server reports why it waits')
+    first.spawn()
+    second.spawn()
+    recovery_check(cluster, task)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize('loses_changes', [False, True])
+def test_most_servers_are_lost(loses_changes):
+    cluster = aged_cluster_start()
+    (last, *lost), (client,) = cluster.servers, cluster.clients
+    task = Task(last, client)
+    recovery_check(cluster, task)
+    last.until(lambda: last.get(f'/v1/allocation/{task.alloc_id}?stale'), 'the allocation on the remaining server')
+    last.stop()
+    if loses_changes:
+        for number in range(20):
+            cluster.until(lambda: lost[0].put('/v1/var/lost', {'Items': {'number': str(number)}}), 'a write')
+        client.stop()
+        client.start()  # The client saves the index of the servers.
+    for server in lost:
+        server_lose(server)
+
+    peer = {'id': (last.data / 'server/node-id').read_text(), 'address': f'{last.ip}:{last.rpc}'}
+    (last.data / 'server/raft/peers.json').write_text(json.dumps([peer]))
+    recovery_file = server_give_clients_time(last)
+    last.spawn()
+    step_finish(last, task)
+    check_equal(last.cli('operator', 'raft', 'list-peers').count('.global'), 1)
+    if loses_changes:
+        client_wait_for_rejection(client, 'an older state')
+    for command in 'save', 'restore':
+        last.cli('operator', 'snapshot', command, 'now.snap')
+        step_finish(last, task)
+    task.wait_until_reachable()
+    recovery_file.unlink()
+    last.stop()
+    last.spawn()
+    for server in lost:
+        step_finish(last, task)
+        server.spawn()
+    recovery_check(cluster, task)
+
+
+@pytest.mark.full
+@pytest.mark.timeout(400)
+def test_all_three_servers_are_lost():
+    """The snapshot lacks the key that has signed the present identity of the node."""
+    cluster = aged_cluster_start()
+    (first, *others), (client,) = cluster.servers, cluster.clients
+    task = Task(first, client)
+    first.cli('operator', 'snapshot', 'save', 'last.snap')
+    first.cli('operator', 'root', 'keyring', 'rotate', '-now')
+    node_id = first.get('/v1/nodes')[0]['ID']
+    identity = first.cli('node', 'identity', 'get', node_id)
+    first.cli('node', 'identity', 'renew', node_id)
+    first.until(lambda: first.cli('node', 'identity', 'get', node_id) != identity, 'a new identity')
+    client.stop()
+    client.start()
+    for server in cluster.servers:
+        server_lose(server)
+
+    with first.cluster_config() as config:
+        config['server']['bootstrap_expect'] = 1
+    first.servers, first.token = [], ''
+    first.spawn()
+    client_wait_for_rejection(client, 'another cluster')
+    first.token = json.loads(first.cli('acl', 'bootstrap', '-json'))['SecretID']
+    step_finish(first, task)
+    first.cli('operator', 'snapshot', 'restore', 'last.snap')
+    first.token = first.management_token
+    task.wait_until_reachable()
+    step_finish(first, task)
+    first.stop()
+    first.servers = cluster.servers
+    for server in first, *others:
+        with server.cluster_config() as config:
+            del config['server']['bootstrap_expect']
+        server.spawn()
+        step_finish(first, task)
+    recovery_check(cluster, task)
+    first.cli('var', 'put', '-force', 'nomad/jobs/db', 'word=second')
+    first.until(lambda: (task.folder / 't/local/word').read_text() == 'second', 'the template follows the restored cluster', 120)
+
+
+@pytest.mark.full
+def test_no_server_is_left_in_a_further_region():
+    ((west,), _), ((east,), _) = regions_start(['west', 'east'], clients=0)
+    east.age()
+    task = Task(east, east)
+    east.cli('operator', 'snapshot', 'save', 'last.snap')
+    server_lose(east)
+    east.spawn()
+    client_wait_for_rejection(east, 'another cluster')
+    east.cli('acl', 'bootstrap', code=1)
+    west.cli('server', 'join', f'{east.ip}:{east.serf}')
+    step_finish(east, task)
+    east.cli('operator', 'snapshot', 'restore', 'last.snap')
+    task.wait_until_reachable()
+    step_finish(east, task)
+
+
 def test_no_server_is_left():
     """Follows "If no server is left" in docs/CLUSTER.md, with a restart of the client and a garbage collection between the steps."""
     (server,), (client,) = cluster_start(clients=1)
+    server.age()
     task = Task(server, client)
     server.cli('operator', 'snapshot', 'save', 'last.snap')
     (client.data / 'client/accept-servers').touch()  # left over from an earlier incident
@@ -95,13 +236,14 @@ def test_no_server_is_left():
 @pytest.mark.parametrize('remedy', ['accept', pytest.param('restore', marks=pytest.mark.full)])
 def test_older_disk_of_only_server(remedy):
     (server,), (client,) = cluster_start(clients=1)
+    server.age()
     server.stop()
     subprocess.run(['cp', '--archive', server.data / 'server', server.data / 'copy'], check=True)
     server.start()
     task = Task(server, client)
     volume = server.put('/v1/volume/host/create', {'Volume': {'Name': 'files', 'PluginID': 'mkdir'}})['Volume']
     server.cli('operator', 'snapshot', 'save', 'last.snap')
-    index = int(server.get('/v1/agent/self')['stats']['raft']['applied_index'])
+    index = server_read_index(server)
     client_restart(client)
     client.until(client.node_is_ready, 'the client accepts the same server')
     server.kill()
@@ -112,7 +254,7 @@ def test_older_disk_of_only_server(remedy):
 
     print('# the client still waits when the index of the server has overtaken the lost one')
     client.stop()
-    for number in range(index + 10):
+    for number in range(max(index - server_read_index(server), 0) + 10):
         server.put('/v1/var/filler', {'Items': {'number': str(number)}})
     server.stop()
     server.start(node=False)

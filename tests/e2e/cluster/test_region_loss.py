@@ -5,6 +5,7 @@ import re
 import pytest
 
 from lib.installed import regions_start
+from lib.live_task import Task
 
 JOB = '''
 job "web" {
@@ -123,6 +124,33 @@ def test_another_region_runs_the_allocations():
     stopped = [a['DesiredDescription'] for a in north.allocs('web') if a['DesiredStatus'] == 'stop']
     assert 'alloc not needed as its region runs it again' in stopped, stopped
     west.until(lambda: len({r.get('/v1/job/web')['Version'] for r in (west, east, north)}) == 1, 'one version in all regions')
+
+
+@pytest.mark.full
+def test_runbook_keeps_tasks():
+    """Follows "A region is lost" in docs/guide/21-disasters.md with aged regions."""
+    west, east, north = agents_start()
+    for region in west, east, north:
+        region.age()
+    east.cli('job', 'run', east.job_file(JOB % {'seconds': 1000}))
+    wait_for_running(west, 3)
+    original, unrelated = Task(west, west), Task(north, north)
+    west.kill()
+    east.until(lambda: re.search(r'^server1\.west .* failed ', east.cli('server', 'members', code=1), re.M), 'west has failed')
+    east.until(lambda: 'unreachable region: west' in east.cli('job', 'status', 'web'), 'the section "Failover"')
+    wait_for_running(east, 3)
+    moved = Task(east, east)
+    west.spawn()
+    original.wait_until_reachable()
+    for region in west, east, north:
+        region.cli('system', 'gc')
+    original.check_untouched()
+    east.until(lambda: east.get('/v1/job/db?region=west')['Stable'], 'east reaches west again, and the deployment has ended')
+    east.cli('job', 'stop', '-region', 'west', 'db')
+    west.until(lambda: not original.process.exists(), 'the end of the task in west')
+    wait_for_running(east, 1)
+    moved.check_untouched()
+    unrelated.check_untouched()
 
 
 def test_a_stopped_job_stays_stopped():

@@ -16,6 +16,13 @@ def server_erase_disk(server):
             path.unlink()
 
 
+def server_give_clients_time(server):
+    """Writes the file of "Give the clients more time" in docs/guide/21-disasters.md, and returns its path."""
+    path = server.etc / 'recovery.hcl'
+    path.write_text('server {\n  failover_heartbeat_ttl = "24h"\n}\n')
+    return path
+
+
 class Cluster:
     """Three servers that run no jobs, and clients. The agents run after start()."""
 

@@ -12,7 +12,7 @@ import pytest
 from lib import PROGRAM, ROOT, Agent, check_contains, check_equal, cluster_start, fail_unless
 from lib.clock import clock_create
 from lib.installed import Invitation, tls_context
-from lib.servers import SHORT_STABILIZATION
+from lib.servers import SHORT_STABILIZATION, server_give_clients_time
 
 DAY = 86400
 AUTHORITY = 'Replace the certificate authority'
@@ -161,6 +161,8 @@ def test_old_authority_is_replaced(managed, days_left):
         with machine.cluster_config() as config:
             if managed:
                 config['tls'] |= {'renew': False, 'issuer_file': '', 'issuer_key_file': ''}
+    if days_left < 0:
+        server_give_clients_time(book.first)
     for machine in book.machines:
         machine.spawn()
         machine.until(lambda: 'replace the authority' in machine.log.read_text(), 'the remedy in the log')
