@@ -144,6 +144,10 @@ def test_authority_of_created_cluster_is_replaced():
     book.remove_old_authority()
 
     book.restart(second)
+    # The servers renew a certificate only after the node has registered with it.
+    book.client.stop()
+    registrations = book.client.log.read_text().count('node is ready')
+    book.client.spawn().until(lambda: book.client.log.read_text().count('node is ready') > registrations, 'a registration')
     certificate_backdate(book.client.etc / 'tls/agent.pem', book.tls, 1)
     book.restart(book.client)
     book.client.until((book.client.data / 'certificate.pem').exists, 'a renewal by the new issuer')
