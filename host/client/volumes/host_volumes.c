@@ -9,6 +9,7 @@
 
 #include "base/logging/log.h"
 #include "client/serve/serve.h"
+#include "client/volumes/host_volumes.h"
 
 #define VOLUMES_FOLDER "host_volumes"
 #define MKDIR_VERSION "0.0.1"
@@ -16,8 +17,9 @@
 
 struct volume {
     struct nm_client_host_volume_config v; /* owns its strings */
-    bool made; /* created by the client, which also deletes its folder */
-    bool lost; /* the plugin program failed to create the volume again */
+    char *namespace; /* "" if an earlier version has saved the volume */
+    bool made;       /* created by the client, which also deletes its folder */
+    bool lost;       /* the plugin program failed to create the volume again */
     int64_t bytes;
     struct nm_client_host_volume_request
         *rq; /* counted reference to the request for a plugin program, or NULL */
@@ -30,6 +32,7 @@ static void volume_free(struct volume *v)
     free((void *)(uintptr_t)v->v.name);
     free((void *)(uintptr_t)v->v.path);
     free((void *)(uintptr_t)v->v.id);
+    free(v->namespace);
     nm_unref(v->rq);
     free(v);
 }
@@ -47,6 +50,12 @@ static struct volume *volume_new(const char *id, const char *name, const char *p
     return v;
 }
 
+static void volume_set_namespace(struct volume *volume, const char *namespace)
+{
+    free(volume->namespace);
+    volume->namespace = nm_strdup(nm_s(namespace));
+}
+
 static void host_volumes_save(struct client *c)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *a = nm_arena_new();
@@ -58,6 +67,7 @@ static void host_volumes_save(struct client *c)
         struct nm_value *one = nm_value_map(a);
 
         nm_value_put(a, one, "Name", nm_value_str(a, v->v.name));
+        nm_value_put(a, one, "Namespace", nm_value_str(a, v->namespace));
         nm_value_put(a, one, "Path", nm_value_str(a, v->v.path));
         nm_value_put(a, one, "ReadOnly", nm_value_bool(a, v->v.read_only));
         nm_value_put(a, one, "Made", nm_value_bool(a, v->made));
@@ -149,6 +159,7 @@ static void host_volumes_load(struct client *c)
         to = volume_new(all->k[i], nm_value_get_str(v, "Name", ""),
                         nm_value_get_str(v, "Path", ""), value_is_true(v, "ReadOnly"),
                         value_is_true(v, "Made"));
+        volume_set_namespace(to, nm_value_get_str(v, "Namespace", ""));
         volume_free(nm_map_put(c->volumes, all->k[i], to));
         host_volume_load_request(c, to, v);
     }
@@ -177,6 +188,17 @@ const struct nm_client_host_volume_config *host_volumes_find(struct client *c,
             return &v->v;
     }
     return NULL;
+}
+
+bool host_volume_allows_namespace(const struct client *client,
+                                  const struct nm_client_host_volume_config *config,
+                                  const char *namespace)
+{
+    const struct volume *volume =
+        client->volumes ? nm_map_get(client->volumes, nm_s(config->id)) : NULL;
+
+    return !volume || nm_empty(volume->namespace) ||
+           nm_streq(volume->namespace, namespace);
 }
 
 void host_volumes_add_to_node(struct client *c, struct nm_node *n)
@@ -250,6 +272,7 @@ static void host_volume_add(struct client *c, struct rpc_call *call, const char 
     struct volume *v = volume_new(rq->id, rq->name, path, rq->read_only, made);
 
     host_volumes_load(c);
+    volume_set_namespace(v, rq->namespace);
     v->bytes = bytes;
     v->rq = program ? NM_COPY(NULL, nm_client_host_volume_request, rq) : NULL;
     volume_free(nm_map_put(c->volumes, rq->id, v));
@@ -265,7 +288,7 @@ static void host_volume_add(struct client *c, struct rpc_call *call, const char 
 static bool host_volume_check_new(struct client *c, struct rpc_call *call)
 {
     const struct nm_client_host_volume_request *rq = call->req;
-    const struct volume *v;
+    struct volume *v;
     const struct nm_client_host_volume_config *other;
 
     host_volumes_load(c);
@@ -275,6 +298,11 @@ static bool host_volume_check_new(struct client *c, struct rpc_call *call)
     }
     v = nm_map_get(c->volumes, rq->id);
     if (v && nm_streq(v->v.name, rq->name)) {
+        /* Servers that have lost the volume can register it in another namespace. */
+        if (!nm_streq(v->namespace, rq->namespace)) {
+            volume_set_namespace(v, rq->namespace);
+            host_volumes_save(c);
+        }
         host_volume_reply(call, v->v.path, v->bytes);
         return false;
     }

@@ -415,6 +415,54 @@ static void archives_cannot_change_private(void **state)
                      0);
 }
 
+static void volume_on_registered(const struct nm_error *error, void *response, void *done)
+{
+    (void)response;
+    assert_null(error);
+    *(bool *)done = true;
+}
+
+static void volume_register(struct world *world, const char *namespace)
+{
+    _cleanup_unref_ struct nm_client_host_volume_request *request =
+        NM_MAKE(nm_client_host_volume_request);
+    bool done = false;
+
+    request->id = "22222222-0000-4000-8000-000000000001";
+    request->name = "data";
+    request->namespace = namespace;
+    request->host_path = "/usr";
+    rpc_local(world->serve, RPC_client_host_volume_register, request,
+              volume_on_registered, &done);
+    UNTIL(world, done);
+}
+
+/* The name of a deleted volume can belong to another namespace when a task starts. */
+static void volume_of_another_namespace_is_refused(void **state)
+{
+    static const char group[] =
+        "{\"Name\":\"g\",\"Volumes\":{\"v\":{\"Name\":\"v\",\"Type\":\"host\","
+        "\"Source\":\"data\"}},\"Tasks\":[{\"Name\":\"t\",\"Driver\":\"fake\","
+        "\"Config\":{},\"VolumeMounts\":[{\"Volume\":\"v\",\"Destination\":\"/d\"}]}]}";
+    const char *refused = "11111111-0000-4000-8000-000000000001";
+    const char *accepted = "11111111-0000-4000-8000-000000000002";
+    struct world *world = *state;
+
+    world_start_client(world);
+    volume_register(world, "other");
+    host_volumes_done(world->client); /* The client must load the volume from its disk. */
+    world->client->volumes = NULL;
+    world_put_alloc(world, alloc_new(refused, "service", group));
+    UNTIL(world, alloc_has_status(world, refused, "failed") || fake_started);
+    assert_int_equal(fake_started, 0);
+    assert_true(events_contain(world, refused, "belongs to another namespace"));
+
+    /* An operator can register the volume again after the servers have lost it. */
+    volume_register(world, "default");
+    world_put_alloc(world, alloc_new(accepted, "service", group));
+    UNTIL(world, fake_started);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -429,6 +477,7 @@ int main(void)
         WORLD_TEST(archives_cannot_change_private),
         WORLD_TEST(denied_driver_runs_no_task),
         WORLD_TEST(volume_plugin_name_cannot_be_a_path),
+        WORLD_TEST(volume_of_another_namespace_is_refused),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -4,6 +4,7 @@
  * the machine, the hook waits until the plugin has mounted its volumes again. For a
  * driver that cannot mount (raw_exec), the hook fails. */
 #include "client/task/hooks/hooks.h"
+#include "client/volumes/host_volumes.h"
 
 /* Replaces no variables, because the servers have checked the rights for this text. */
 static const char *volume_source_name(const struct taskrun *t, struct nm_arena *a,
@@ -39,6 +40,12 @@ static const char *volume_find_path(struct taskrun *t, const struct nm_volume_mo
     if (!h) {
         nm_fail(reterr, -ENOENT, "volume '%s': this node has no host volume '%s'",
                 m->volume, v->source);
+        return NULL;
+    }
+    if (!host_volume_allows_namespace(t->a->c, h, t->a->alloc->namespace)) {
+        nm_fail(reterr, -EACCES,
+                "volume '%s': the host volume '%s' belongs to another namespace",
+                m->volume, h->name);
         return NULL;
     }
     *ret_read_only = h->read_only;

@@ -1,0 +1,15 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Declares the check that keeps a dynamic host volume inside its namespace. */
+#ifndef CLIENT_VOLUMES_HOST_VOLUMES_H
+#define CLIENT_VOLUMES_HOST_VOLUMES_H
+
+#include "client/client_internal.h"
+
+/* Returns whether tasks of the namespace can mount a result of host_volumes_find(). The
+ * scheduler checks this, too, but the name can have another owner when a task starts.
+ * Volumes of the agent's configuration have no namespace. */
+bool host_volume_allows_namespace(const struct client *client,
+                                  const struct nm_client_host_volume_config *config,
+                                  const char *namespace);
+
+#endif
