@@ -269,6 +269,26 @@ static bool node_has_host_volume(const struct store *s, const struct nm_node *n,
     return found;
 }
 
+/* Returns whether an unfinished call writes another volume of this name to the node. */
+static bool host_volume_name_is_pending(const struct srv_call *call,
+                                        const struct nm_host_volume *volume,
+                                        const char *node_id)
+{
+    NM_LIST_EACH(item, &srv_methods(call->s)->calls)
+    {
+        const struct srv_call *other = NM_CONTAINER(item, struct srv_call, node);
+        const struct nm_host_volume *pending = other->state;
+
+        if (other->row->id != RPC_host_volume_create &&
+            other->row->id != RPC_host_volume_register)
+            continue;
+        if (pending && nm_streq(pending->node_id, node_id) &&
+            nm_streq(pending->name, volume->name) && !nm_streq(pending->id, volume->id))
+            return true;
+    }
+    return false;
+}
+
 /* Continues with the constraints until the slice ends. Returns false if one is not met.
  */
 static bool placement_check_constraints(struct placement *search,
@@ -310,6 +330,17 @@ static bool placement_check_node(struct placement *search, const struct nm_node 
     return false;
 }
 
+/* Returns false if another call has chosen the node for a volume of the same name. This
+ * check reads all calls, so it comes last and ends the slice. */
+static bool placement_check_other_calls(struct placement *search, const char *node_id)
+{
+    if (!host_volume_name_is_pending(search->call, search->volume, node_id))
+        return true;
+    search->had++;
+    search->work += PLACEMENT_SLICE;
+    return false;
+}
+
 static void placement_continue(void *arg)
 {
     struct placement *search = arg;
@@ -325,7 +356,8 @@ static void placement_continue(void *arg)
             env_timer(server_env(call->s), &call->timer, 0, placement_continue, search);
             return;
         }
-        if (!placement_check_node(search, store_node(srv_store(call), node_id))) {
+        if (!placement_check_node(search, store_node(srv_store(call), node_id)) ||
+            !placement_check_other_calls(search, node_id)) {
             search->next_node++;
             search->next_constraint = 0;
         } else if (search->next_constraint == search->constraints.n) {
@@ -640,6 +672,11 @@ static void host_volume_on_admitted(void *arg, const struct nm_error *error,
 
 static void host_volume_admit(struct srv_call *c, struct nm_host_volume *v)
 {
+    if (host_volume_name_is_pending(c, v, v->node_id)) {
+        srv_fail_http(c, 409, "another request is creating a volume \"%s\" on this node",
+                      v->name);
+        return;
+    }
     /* The node decides the pool, whatever the request says. */
     v->node_pool = nm_arena_str(c->a, srv_volume_pool(c->s, v));
     c->state = v;

@@ -302,6 +302,29 @@ static void update_keeps_the_plugin(void **state)
     assert_string_equal(node_calls.plugin_id, "mkdir");
 }
 
+static void concurrent_volumes_of_one_name_get_distinct_nodes(void **state)
+{
+    struct world *world = *state;
+    struct nm_host_volume_create_request *pinned = request_new_volume(world, "data");
+    const struct nm_host_volume *first, *second;
+    struct store_iter volumes;
+
+    node_report_volume(world, toy_new_with_plugin(world), NULL, NULL);
+    node_report_volume(world, toy_new(world), NULL, NULL);
+    for (int i = 0; i < 3; i++)
+        rpc_local(world->rpc, RPC_host_volume_create, request_new_volume(world, "data"),
+                  ignore_answer, NULL);
+    pinned->volume->node_id = world->toy[0].id;
+    call_fails(world, RPC_host_volume_create, pinned, 409,
+               "another request is creating a volume \"data\" on this node");
+    world_advance(world, NM_SECOND);
+    assert_int_equal(node_calls.made, 2);
+    volumes = store_scan(world->s->store, STORE_BY_HOST_VOLUMES, 0, NULL, NULL, NULL);
+    first = store_next(&volumes);
+    second = store_next(&volumes);
+    assert_string_not_equal(first->node_id, second->node_id);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -310,6 +333,7 @@ int main(void)
         WORLD_TEST(existing_volume_can_be_registered),
         WORLD_TEST(placement_lets_other_calls_run),
         WORLD_TEST(update_keeps_the_plugin),
+        WORLD_TEST(concurrent_volumes_of_one_name_get_distinct_nodes),
         WORLD_TEST(invalid_volume_is_rejected),
     };
 
