@@ -36,7 +36,7 @@ struct methods {
     struct nm_list uploads;       /* archives that are being received (rpc_restore.c) */
     struct nm_list flights;       /* requests to nodes in progress (rpc_volume.c) */
     struct nm_list sign_ins;      /* logins in progress (rpc_acl_login.c) */
-    struct nm_map *opened;   /* issued authorization URLs by nonce (rpc_acl_oidc.c) */
+    uint8_t *oidc_key;       /* authenticates started logins, or NULL (rpc_acl_oidc.c) */
     struct nm_list calls;    /* unanswered calls, struct srv_call */
     struct nm_list paused;   /* calls that wait in srv_wait_until_ready() */
     struct answers *answers; /* answers that several calls share (query.c) */

@@ -8,7 +8,6 @@
 #include "endpoints/internal.h"
 
 /* A login in progress. Its requests to the provider run one after another. */
-struct opened;
 struct sign_in;
 typedef void sign_in_next(struct sign_in *s, int status, const char *body,
                           const struct nm_value *answer);
@@ -19,11 +18,15 @@ struct sign_in {
     const struct nm_acl_auth_method *m;
     struct jwt token;
     void *pending; /* current HTTP request */
+    /* URL and authorities of `pending` if other logins can share its response, or NULL */
+    const char *shared_key;
+    struct nm_list followers; /* the logins that share it, by their follower_link */
+    struct nm_list follower_link;
+    unsigned follower_count;
     sign_in_next *next;
     void (*unheard)(struct sign_in *s, const char *reason);
-    /* the authorization URL that the login redeems; this and the following members are
-     * for OIDC only */
-    struct opened *opened;
+    /* The following members are for OIDC only. */
+    bool is_redeeming;               /* the login has begun to exchange its code */
     const struct nm_value *provider; /* the provider's discovery document */
     const char *access;    /* access token for the provider's user information */
     const char *assertion; /* client assertion, see oidc_assertion.h */
@@ -36,7 +39,8 @@ struct sign_in *sign_in_new(struct srv_call *c, const struct nm_acl_auth_method 
 void sign_in_free(struct sign_in *s);
 void sign_in_fail(struct sign_in *s, int http, const char *text);
 /* Sends an HTTP request. `next` gets the response, as text and decoded (NULL if it is not
- * JSON); `unheard` gets the reason if there is no response. */
+ * JSON); `unheard` gets the reason if there is no response. Concurrent requests for the
+ * same public document share one response. */
 void sign_in_fetch(struct sign_in *s, const struct nm_fetch *f, sign_in_next *next,
                    void (*unheard)(struct sign_in *s, const char *reason));
 /* Completes a login with a new token for these claims, or with an error if no binding
@@ -57,8 +61,5 @@ const nomad_strings *sign_in_get_algorithms(const struct nm_acl_auth_method_conf
 /* Returns a leeway of a method in seconds. Zero selects the default, and a negative
  * leeway means none. */
 int64_t sign_in_get_leeway(const char *text, int64_t default_seconds);
-
-/* rpc_acl_oidc.c */
-void auth_url_free(struct opened *o);
 
 #endif

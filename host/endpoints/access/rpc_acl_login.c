@@ -7,8 +7,8 @@
  *     -> map its claims to value.* and list.*
  *     -> binding rules whose selector matches -> policies and roles -> an ACL token
  *
- * Keys that are not in the method's configuration are fetched for each login: they
- * change, and logins are rare. */
+ * Keys that are not in the method's configuration are fetched for each login, because
+ * they change. Logins need no token, so concurrent ones share this request. */
 #include "base/text/strings.h"
 #include "acl/acl.h"
 #include "endpoints/access/login.h"
@@ -18,6 +18,8 @@
 /* Defaults of ExpirationLeeway and NotBeforeLeeway, and of ClockSkewLeeway. */
 #define LEEWAY_SECONDS 150
 #define CLOCK_SKEW_SECONDS 60
+/* Logins that share a response all continue in one loop iteration. */
+#define FOLLOWERS_MAX 512
 
 /* ---- logins in progress ------------------------------------------------------------ */
 struct sign_in *sign_in_new(struct srv_call *c, const struct nm_acl_auth_method *m)
@@ -25,6 +27,7 @@ struct sign_in *sign_in_new(struct srv_call *c, const struct nm_acl_auth_method 
     struct sign_in *s = nm_alloc(sizeof *s);
 
     *s = (struct sign_in){ .c = c, .m = m };
+    nm_list_init(&s->followers);
     nm_list_add(&srv_methods(c->s)->sign_ins, &s->node);
     return s;
 }
@@ -32,7 +35,6 @@ struct sign_in *sign_in_new(struct srv_call *c, const struct nm_acl_auth_method 
 void sign_in_free(struct sign_in *s)
 {
     nm_list_del(&s->node);
-    auth_url_free(s->opened);
     free(s);
 }
 
@@ -45,33 +47,76 @@ void sign_in_fail(struct sign_in *s, int http, const char *text)
 }
 
 /* ---- HTTP requests to providers ---------------------------------------------------- */
-static void sign_in_on_response(const struct nm_error *e, int status, const char *body,
-                                size_t n, void *arg)
+static void sign_in_continue(struct sign_in *login, const struct nm_error *error,
+                             int status, const char *body, size_t size)
 {
-    struct sign_in *s = arg;
-    struct nm_value *v = NULL;
+    struct nm_value *answer = NULL;
 
-    s->pending = NULL;
-    if (e) {
-        s->unheard(s, e->what);
+    if (error) {
+        login->unheard(login, error->what);
         return;
     }
-    if (nm_value_from_json(s->c->a, body, n, &v, NM_UNREAD) < 0 || v->type != NM_MAP)
-        v = NULL;
-    s->next(s, status, body, v);
+    if (nm_value_from_json(login->c->a, body, size, &answer, NM_UNREAD) < 0 ||
+        answer->type != NM_MAP)
+        answer = NULL;
+    login->next(login, status, body, answer);
+}
+
+static void sign_in_on_response(const struct nm_error *error, int status,
+                                const char *body, size_t size, void *arg)
+{
+    struct sign_in *login = arg;
+
+    login->pending = NULL;
+    login->shared_key = NULL;
+    login->follower_count = 0;
+    NM_LIST_EACH_SAFE(item, &login->followers)
+    {
+        nm_list_del(item);
+        sign_in_continue(NM_CONTAINER(item, struct sign_in, follower_link), error, status,
+                         body, size);
+    }
+    sign_in_continue(login, error, status, body, size);
+}
+
+/* Returns the login that is fetching the document with this key, or NULL. */
+static struct sign_in *sign_in_find_fetching(struct server *server, const char *key)
+{
+    NM_LIST_EACH(item, &srv_methods(server)->sign_ins)
+    {
+        struct sign_in *login = NM_CONTAINER(item, struct sign_in, node);
+
+        if (nm_streq(login->shared_key, key))
+            return login;
+    }
+    return NULL;
 }
 
 void sign_in_fetch(struct sign_in *s, const struct nm_fetch *f, sign_in_next *next,
                    void (*unheard)(struct sign_in *s, const char *reason))
 {
     const struct nm_fetcher *by = &server_get_options(s->c->s)->fetcher;
+    struct sign_in *first = NULL;
+    const char *key = NULL;
 
     s->next = next;
     s->unheard = unheard;
-    if (by->fetch)
-        s->pending = by->fetch(by->arg, f, sign_in_on_response, s);
-    else
+    if (!f->form && !f->authorization) {
+        key =
+            nm_arena_printf(s->c->a, "%zu %s%s", strlen(f->url), f->url, nm_s(f->ca_pem));
+        first = sign_in_find_fetching(s->c->s, key);
+    }
+    if (!by->fetch) {
         unheard(s, "this server cannot send requests to external services");
+    } else if (!first) {
+        s->shared_key = key;
+        s->pending = by->fetch(by->arg, f, sign_in_on_response, s);
+    } else if (first->follower_count < FOLLOWERS_MAX) {
+        first->follower_count++;
+        nm_list_add(&first->followers, &s->follower_link);
+    } else {
+        sign_in_fail(s, 429, "too many logins wait for this provider; try again");
+    }
 }
 
 const char *sign_in_status_text(struct nm_arena *a, int status)

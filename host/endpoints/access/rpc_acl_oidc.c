@@ -8,9 +8,10 @@
  *                     provider's keys -> fetch further user information
  *                     -> an ACL token (rpc_acl_login.c)
  *
- * Between the two requests, the leader stores the parameters of the URL, with the
- * client's nonce as the key. The second request removes them, whether it succeeds or not.
- * After a change of the leader, users have to start again. */
+ * Both requests need no token, so the leader stores nothing between them. The parameter
+ * "state" proves that this leader has started the login, and the provider accepts each
+ * code only once. After a change of the leader, users have to start again. */
+#include "base/crypto/secret.h"
 #include "base/text/strings.h"
 #include "endpoints/access/oidc_assertion.h"
 #include "base/text/url.h"
@@ -19,7 +20,13 @@
 #include <time.h>
 
 #define OPEN_FOR (10 * NM_MINUTE) /* time to log in at the provider's page */
-#define OPEN_MAX 10000
+/* Concurrent exchanges of codes. They must not use all requests of net_fetch(). */
+#define REDEEMING_MAX 24
+#define KEY_BYTES 32
+/* A state begins with its prefix, its expiry time in 16 hexadecimal digits, and a UUID.
+ */
+#define STATE_PREFIX "st_"
+#define STATE_HEAD_LEN (sizeof STATE_PREFIX - 1 + 16 + 1 + NM_UUID_LEN)
 #define TEXT_MAX 4096
 /* Without ClockSkewLeeway, the claims of an ID token can be this far in the future. */
 #define ISSUED_EARLY_SECONDS 60
@@ -30,30 +37,70 @@
 #define VERIFY EXCHANGE "id_token failed verification: Provider.VerifyIDToken: "
 #define INFO "failed to retrieve the user info claims: Provider.UserInfo: "
 
-/* An authorization URL that was issued and has not been redeemed yet. */
-struct opened {
-    int64_t until;
-    char *method, *url, *redirect, *state, *verifier;
-};
-
-void auth_url_free(struct opened *o)
+/* ---- the parameter "state" --------------------------------------------------------- */
+/* Returns 43 characters that only this server can compute from the texts. */
+static const char *oidc_authenticate(struct srv_call *call, const char *const *texts,
+                                     size_t count)
 {
-    if (!o)
-        return;
-    free(o->method);
-    free(o->url);
-    free(o->redirect);
-    free(o->state);
-    free(o->verifier);
-    free(o);
+    _cleanup_(nm_buf_done) struct nm_buf message = { 0 }, encoded = { 0 };
+    struct methods *methods = srv_methods(call->s);
+    struct nm_env *env = server_env(call->s);
+    uint8_t code[32];
+
+    if (!methods->oidc_key) {
+        methods->oidc_key = nm_alloc(KEY_BYTES);
+        env->entropy(env, methods->oidc_key, KEY_BYTES);
+    }
+    for (size_t i = 0; i < count; i++)
+        nm_buf_put(&message, texts[i], strlen(texts[i]) + 1);
+    nm_hmac_sha256(methods->oidc_key, KEY_BYTES, message.p, message.n, code);
+    nm_base64(&encoded, code, sizeof code, true);
+    return nm_arena_str(call->a, nm_buf_cstr(&encoded));
 }
 
-/* Returns false for the URL of another method, whose rules for redirect URIs and PKCE
- * can be weaker. `opened` can be NULL. */
-static bool auth_url_is_valid(const struct opened *opened,
-                              const struct nm_acl_auth_method *method, int64_t now)
+/* Returns the state with this head. It is not valid for another method, whose rules for
+ * redirect URIs and PKCE can be weaker. */
+static const char *state_sign(const struct sign_in *login, const char *head,
+                              const char *nonce, const char *redirect_uri)
 {
-    return opened && opened->until > now && nm_streq(opened->method, method->name);
+    const char *const texts[] = { "state", head, login->m->name, nonce, redirect_uri };
+
+    return nm_arena_printf(login->c->a, "%s%s", head,
+                           oidc_authenticate(login->c, texts, NM_COUNT(texts)));
+}
+
+static const char *state_new(const struct sign_in *login)
+{
+    struct srv_call *call = login->c;
+    const struct nm_acl_oidc_auth_url_request *request = call->req;
+    const char *head = nm_arena_printf(call->a, STATE_PREFIX "%016llx_%s",
+                                       (unsigned long long)(srv_now(call) + OPEN_FOR),
+                                       srv_new_uuid(call));
+
+    return state_sign(login, head, request->client_nonce, request->redirect_uri);
+}
+
+static bool state_is_valid(const struct sign_in *login)
+{
+    const struct nm_acl_oidc_complete_auth_request *request = login->c->req;
+    const char *head =
+        nm_arena_printf(login->c->a, "%.*s", (int)STATE_HEAD_LEN, request->state);
+    const char *expected =
+        state_sign(login, head, request->client_nonce, request->redirect_uri);
+
+    return strlen(request->state) == strlen(expected) &&
+           nm_equal_secret(request->state, expected, strlen(expected)) &&
+           strtoll(head + strlen(STATE_PREFIX), NULL, 16) > srv_now(login->c);
+}
+
+/* Returns the code verifier of the login (RFC 7636), or NULL without PKCE. */
+static const char *state_get_verifier(const struct sign_in *login, const char *state)
+{
+    const char *const texts[] = { "verifier", state };
+
+    if (!login->m->config->oidc_enable_pkce)
+        return NULL;
+    return oidc_authenticate(login->c, texts, NM_COUNT(texts));
 }
 
 /* ---- text -------------------------------------------------------------------------- */
@@ -67,20 +114,6 @@ static void url_add_parameter(struct nm_buf *b, const char *name, const char *va
         nm_buf_putc(b, '&');
     nm_buf_printf(b, "%s=", name);
     nm_url_put_query(b, value, strlen(value));
-}
-
-static char *text_new_random(struct srv_call *c, const char *before, size_t n)
-{
-    static const char signs[] =
-        "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz-_";
-    struct nm_buf b = { 0 };
-    uint8_t raw[64];
-
-    server_env(c->s)->entropy(server_env(c->s), raw, n);
-    nm_buf_puts(&b, before);
-    for (size_t i = 0; i < n; i++)
-        nm_buf_putc(&b, signs[raw[i] % 64]);
-    return nm_buf_steal(&b);
 }
 
 static const char *time_format_go(struct nm_arena *a, int64_t seconds)
@@ -229,12 +262,13 @@ static void url_add_pkce_challenge(struct nm_buf *b, const char *verifier)
     nm_buf_done(&text);
 }
 
-static char *oidc_make_auth_url(struct sign_in *s, const char *nonce,
-                                const struct opened *o)
+static const char *oidc_make_auth_url(struct sign_in *s)
 {
+    const struct nm_acl_oidc_auth_url_request *request = s->c->req;
+    const char *state = state_new(s), *verifier = state_get_verifier(s, state);
     const struct nm_acl_auth_method_config *cfg = s->m->config;
     const char *page = nm_value_get_str(s->provider, "authorization_endpoint", "");
-    struct nm_buf b = { 0 }, scope = { 0 };
+    _cleanup_(nm_buf_done) struct nm_buf b = { 0 }, scope = { 0 };
 
     nm_buf_puts(&scope, "openid");
     for (uint32_t i = 0; i < cfg->oidc_scopes.n; i++)
@@ -242,35 +276,14 @@ static char *oidc_make_auth_url(struct sign_in *s, const char *nonce,
             nm_buf_printf(&scope, " %s", cfg->oidc_scopes.v[i]);
     nm_buf_printf(&b, "%s%c", page, strchr(page, '?') ? '&' : '?');
     url_add_parameter(&b, "client_id", cfg->oidc_client_id);
-    if (o->verifier)
-        url_add_pkce_challenge(&b, o->verifier);
-    url_add_parameter(&b, "nonce", nonce);
-    url_add_parameter(&b, "redirect_uri", o->redirect);
+    if (verifier)
+        url_add_pkce_challenge(&b, verifier);
+    url_add_parameter(&b, "nonce", request->client_nonce);
+    url_add_parameter(&b, "redirect_uri", request->redirect_uri);
     url_add_parameter(&b, "response_type", "code");
     url_add_parameter(&b, "scope", nm_buf_cstr(&scope));
-    url_add_parameter(&b, "state", o->state);
-    nm_buf_done(&scope);
-    return nm_buf_steal(&b);
-}
-
-/* Frees the authorization URLs that expired before their users completed the login. */
-static void oidc_free_expired_urls(struct srv_call *c, struct nm_map *all)
-{
-    nomad_strings old = { 0 };
-
-    for (struct nm_map_iter i = { 0 }; nm_map_next(all, &i);)
-        if (((const struct opened *)i.val)->until < srv_now(c))
-            nm_strings_push(c->a, &old, i.key);
-    for (uint32_t i = 0; i < old.n; i++)
-        auth_url_free(nm_map_del(all, old.v[i]));
-}
-
-static void oidc_reply_auth_url(struct srv_call *c, const struct opened *o)
-{
-    struct nm_acloidc_auth_url_response *r = c->resp;
-
-    r->auth_url = nm_arena_str(c->a, o->url);
-    srv_reply(c);
+    url_add_parameter(&b, "state", state);
+    return nm_arena_str(s->c->a, nm_buf_cstr(&b));
 }
 
 static void oidc_on_discovery_for_url(struct sign_in *s, int status, const char *body,
@@ -278,8 +291,7 @@ static void oidc_on_discovery_for_url(struct sign_in *s, int status, const char 
 {
     struct srv_call *c = s->c;
     const struct nm_acl_oidc_auth_url_request *in = c->req;
-    struct nm_map *all = srv_methods(c->s)->opened;
-    struct opened *o;
+    struct nm_acloidc_auth_url_response *response = c->resp;
 
     if (!oidc_set_provider(s, status, body, answer))
         return;
@@ -298,22 +310,9 @@ static void oidc_on_discovery_for_url(struct sign_in *s, int status, const char 
                 in->redirect_uri));
         return;
     }
-    oidc_free_expired_urls(c, all);
-    if (nm_map_count(all) >= OPEN_MAX) {
-        sign_in_fail(s, 429,
-                     "too many people are logging in; try again in a few minutes");
-        return;
-    }
-    o = nm_alloc(sizeof *o);
-    o->until = srv_now(c) + OPEN_FOR;
-    o->method = nm_strdup(s->m->name);
-    o->redirect = nm_strdup(in->redirect_uri);
-    o->state = text_new_random(c, "st_", 20);
-    o->verifier = s->m->config->oidc_enable_pkce ? text_new_random(c, "", 43) : NULL;
-    o->url = oidc_make_auth_url(s, in->client_nonce, o);
-    auth_url_free(nm_map_put(all, in->client_nonce, o));
+    response->auth_url = oidc_make_auth_url(s);
     sign_in_free(s);
-    oidc_reply_auth_url(c, o);
+    srv_reply(c);
 }
 
 static void oidc_get_auth_url(struct srv_call *c)
@@ -324,13 +323,9 @@ static void oidc_get_auth_url(struct srv_call *c)
     struct nm_error e = { 0 };
     const struct nm_acl_auth_method *m = oidc_check_request(
         c, "auth-url", in->auth_method_name, members, NM_COUNT(members), &e);
-    const struct opened *o =
-        m ? nm_map_get(srv_methods(c->s)->opened, in->client_nonce) : NULL;
 
     if (!m)
         srv_fail(c, &e);
-    else if (auth_url_is_valid(o, m, srv_now(c))) /* the client repeats its request */
-        oidc_reply_auth_url(c, o);
     else
         oidc_fetch_discovery(sign_in_new(c, m), oidc_on_discovery_for_url);
 }
@@ -606,9 +601,9 @@ static void oidc_fetch_tokens(struct sign_in *s)
                                                             : cfg->oidc_client_secret);
     }
     url_add_parameter(&form, "code", in->code);
-    url_add_parameter(&form, "code_verifier", s->opened->verifier);
+    url_add_parameter(&form, "code_verifier", state_get_verifier(s, in->state));
     url_add_parameter(&form, "grant_type", "authorization_code");
-    url_add_parameter(&form, "redirect_uri", s->opened->redirect);
+    url_add_parameter(&form, "redirect_uri", in->redirect_uri);
     sign_in_fetch(
         s,
         &(struct nm_fetch){
@@ -650,6 +645,19 @@ static const char *oidc_check_response_issuer(const struct sign_in *login)
     return NULL;
 }
 
+/* Returns false if too many other logins are exchanging their codes. */
+static bool oidc_start_redeeming(struct sign_in *login)
+{
+    unsigned count = 0;
+
+    NM_LIST_EACH(item, &srv_methods(login->c->s)->sign_ins)
+    {
+        count += NM_CONTAINER(item, struct sign_in, node)->is_redeeming;
+    }
+    login->is_redeeming = count < REDEEMING_MAX;
+    return login->is_redeeming;
+}
+
 static void oidc_on_discovery_for_code(struct sign_in *s, int status, const char *body,
                                        const struct nm_value *answer)
 {
@@ -660,6 +668,8 @@ static void oidc_on_discovery_for_code(struct sign_in *s, int status, const char
     reason = oidc_check_response_issuer(s);
     if (reason)
         sign_in_fail(s, 400, reason);
+    else if (!oidc_start_redeeming(s))
+        sign_in_fail(s, 429, "too many people are logging in; try again");
     else if (s->m->config->oidc_client_assertion)
         oidc_assertion_make(s, oidc_on_assertion);
     else
@@ -683,18 +693,9 @@ static void oidc_complete_auth(struct srv_call *c)
         return;
     }
     s = sign_in_new(c, m);
-    s->opened = nm_map_del(srv_methods(c->s)->opened, in->client_nonce);
-    if (nm_empty(m->config->oidc_discovery_url))
-        /* without a discovery URL, this call fails the login with the right error */
-        oidc_fetch_discovery(s, oidc_on_discovery_for_code);
-    else if (!auth_url_is_valid(s->opened, m, srv_now(c)))
+    /* Without a discovery URL, oidc_fetch_discovery() reports the right error. */
+    if (!nm_empty(m->config->oidc_discovery_url) && !state_is_valid(s))
         sign_in_fail(s, 500, "no OIDC request found for client nonce");
-    else if (strcmp(in->state, s->opened->state) != 0)
-        sign_in_fail(
-            s, 500,
-            EXCHANGE
-            "authentication request state and authorization state are not equal: invalid "
-            "parameter");
     else
         oidc_fetch_discovery(s, oidc_on_discovery_for_code);
 }
@@ -705,15 +706,14 @@ void rpc_acl_oidc_init(struct server *s)
                                            { RPC_acl_oidc_complete,
                                              oidc_complete_auth } };
 
-    srv_methods(s)->opened = nm_map_new();
     srv_register(s, rows, NM_COUNT(rows));
 }
 
 void rpc_acl_oidc_free(struct server *s)
 {
-    struct nm_map *all = srv_methods(s)->opened;
+    uint8_t *key = srv_methods(s)->oidc_key;
 
-    for (struct nm_map_iter i = { 0 }; nm_map_next(all, &i);)
-        auth_url_free(i.val);
-    nm_map_free(all);
+    if (key)
+        nm_wipe(key, KEY_BYTES);
+    free(key);
 }

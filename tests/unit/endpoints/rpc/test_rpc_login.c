@@ -1,0 +1,177 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Tests what callers without a token can use up with logins, and what the parameter
+ * "state" of an OIDC login proves. */
+#include "world.h"
+
+#define ISSUER "https://provider.example"
+#define REDIRECT "http://localhost:4649/oidc/callback"
+#define UNKNOWN "no OIDC request found for client nonce"
+
+/* The provider answers GET requests in provider_answer(), and others never. */
+static struct {
+    struct {
+        nm_fetch_done *done;
+        void *arg;
+    } waiting[128];
+    size_t waiting_count, exchange_count;
+} provider;
+
+static void *provider_fetch(void *arg, const struct nm_fetch *request,
+                            nm_fetch_done *done, void *done_arg)
+{
+    (void)arg;
+    if (request->form) {
+        provider.exchange_count++;
+        return &provider;
+    }
+    assert_true(provider.waiting_count < NM_COUNT(provider.waiting));
+    provider.waiting[provider.waiting_count].done = done;
+    provider.waiting[provider.waiting_count++].arg = done_arg;
+    return &provider;
+}
+
+static void provider_cancel(void *pending)
+{
+    (void)pending;
+}
+
+/* Answers all requests for the discovery document, and returns their number. */
+static size_t provider_answer(struct world *world)
+{
+    static const char document[] =
+        "{\"issuer\":\"" ISSUER "\",\"token_endpoint\":\"" ISSUER "/token\"}";
+    size_t count;
+
+    world_advance(world, 100 * NM_MILLISECOND);
+    for (count = 0; count < provider.waiting_count; count++)
+        provider.waiting[count].done(NULL, 200, document, strlen(document),
+                                     provider.waiting[count].arg);
+    provider.waiting_count = 0;
+    return count;
+}
+
+static int login_world_new(void **state)
+{
+    struct nm_acl_auth_methods_upsert_request *request;
+    struct nm_acl_auth_method *method;
+    struct server_options *options;
+    struct world *world;
+
+    world_new_with_acl(state);
+    world = *state;
+    memset(&provider, 0, sizeof provider);
+    options = (void *)(uintptr_t)server_get_options(world->s);
+    options->fetcher = (struct nm_fetcher){ provider_fetch, provider_cancel, NULL };
+    request = REQ(world, nm_acl_auth_methods_upsert_request);
+    method = NM_NEW(nm_arena_of(request), nm_acl_auth_method);
+    method->name = "sso";
+    method->type = "OIDC";
+    method->config = NM_NEW(nm_arena_of(request), nm_acl_auth_method_config);
+    method->config->oidc_discovery_url = ISSUER;
+    method->config->oidc_client_id = "nomad";
+    nm_list_push(nm_arena_of(request), &request->auth_methods, method);
+    server_propose(world->s, FSM_acl_auth_methods_upsert,
+                   &nm_acl_auth_methods_upsert_request_schema, request, NULL, NULL);
+    world_advance(world, NM_SECOND);
+    return 0;
+}
+
+static void login_send_start(struct world *world, int nonce, rpc_local_cb *done)
+{
+    _cleanup_unref_ struct nm_acl_oidc_auth_url_request *request =
+        NM_MAKE(nm_acl_oidc_auth_url_request);
+
+    request->auth_method_name = "sso";
+    request->redirect_uri = REDIRECT;
+    request->client_nonce = nm_arena_printf(nm_arena_of(request), "%d", nonce);
+    rpc_local(world->rpc, RPC_acl_oidc_auth_url, request, done, world);
+}
+
+/* Starts a login, and returns the request that completes it. */
+static struct nm_acl_oidc_complete_auth_request *login_start(struct world *world,
+                                                             int nonce)
+{
+    struct nm_acl_oidc_complete_auth_request *request =
+        REQ(world, nm_acl_oidc_complete_auth_request);
+    const struct nm_acloidc_auth_url_response *response;
+
+    world->answered = false;
+    login_send_start(world, nonce, on_answer);
+    provider_answer(world);
+    response = world_await(world);
+    assert_non_null(response);
+    request->auth_method_name = "sso";
+    request->redirect_uri = REDIRECT;
+    request->client_nonce = nm_arena_printf(nm_arena_of(request), "%d", nonce);
+    request->state = strstr(response->auth_url, "&state=") + strlen("&state=");
+    request->code = "code";
+    return request;
+}
+
+static void login_complete(struct world *world, const void *request)
+{
+    rpc_local(world->rpc, RPC_acl_oidc_complete, request, ignore_answer, NULL);
+    provider_answer(world);
+}
+
+static void unfinished_logins_block_no_others(void **state)
+{
+    struct world *world = *state;
+    const void *early = login_start(world, 0);
+
+    for (int nonce = 1; nonce <= 10000; nonce++) {
+        login_send_start(world, nonce, ignore_answer);
+        if (nonce % 100 == 0)
+            assert_int_equal(provider_answer(world), 1);
+    }
+    login_complete(world, early);
+    login_complete(world, login_start(world, -1));
+    assert_int_equal(provider.exchange_count, 2);
+}
+
+/* The agent has 32 concurrent requests for all purposes. */
+static void false_codes_leave_requests_for_others(void **state)
+{
+    for (int nonce = 0; nonce < 40; nonce++)
+        login_complete(*state, login_start(*state, nonce));
+    assert_int_equal(provider.exchange_count, 24);
+}
+
+static void state_is_valid_only_for_its_login(void **state)
+{
+    struct world *world = *state;
+    struct nm_acl_oidc_complete_auth_request *request = login_start(world, 1);
+    const char **members[] = { &request->client_nonce, &request->redirect_uri,
+                               &request->state };
+
+    for (size_t i = 0; i < NM_COUNT(members); i++) {
+        char *text = nm_arena_str(nm_arena_of(request), *members[i]);
+
+        *members[i] = text;
+        for (; *text; text++) {
+            *text ^= 1;
+            call_fails(world, RPC_acl_oidc_complete, request, 500, UNKNOWN);
+            *text ^= 1;
+        }
+    }
+    login_complete(world, request);
+    assert_int_equal(provider.exchange_count, 1);
+    request = login_start(world, 2);
+    world_advance(world, 10 * NM_MINUTE);
+    call_fails(world, RPC_acl_oidc_complete, request, 500, UNKNOWN);
+}
+
+#define LOGIN_TEST(test)                                                                 \
+    cmocka_unit_test_setup_teardown(test, login_world_new, world_free)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        LOGIN_TEST(unfinished_logins_block_no_others),
+        LOGIN_TEST(false_codes_leave_requests_for_others),
+        LOGIN_TEST(state_is_valid_only_for_its_login),
+    };
+
+    nm_log_set_level(NM_LOG_ERROR);
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
