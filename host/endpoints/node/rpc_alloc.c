@@ -355,12 +355,31 @@ static void delivery_on_signed(void *arg, char **tokens, size_t n)
     srv_reply(c);
 }
 
+/* Keeps each allocation once. Otherwise each repetition of an ID would add a whole job
+ * and its signatures to the answer. */
+static void allocs_remove_duplicates(nm_list *allocs)
+{
+    struct nm_map *seen = nm_map_new();
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < allocs->n; i++) {
+        struct nm_alloc *alloc = allocs->v[i];
+
+        if (!nm_map_put(seen, alloc->id, alloc))
+            allocs->v[count++] = alloc;
+    }
+    allocs->n = count;
+    nm_map_free(seen);
+}
+
 static void delivery_sign_identities(struct srv_call *c)
 {
     struct nm_allocs_get_response *r = c->resp;
     struct delivery *d = c->state = NM_GET(c->a, struct delivery);
-    size_t max = allocs_count_tasks(&r->allocs);
+    size_t max;
 
+    allocs_remove_duplicates(&r->allocs);
+    max = allocs_count_tasks(&r->allocs);
     d->to = NM_GET_N(c->a, max + 1, struct recipient);
     d->claims = NM_GET_N(c->a, max + 1, struct keyring_claims);
     for (uint32_t i = 0; i < r->allocs.n; i++) {

@@ -439,6 +439,22 @@ static const char *node_choose_machine_id(struct srv_call *c, const char *node_i
     return nm_arena_str(c->a, stored);
 }
 
+/* Adds the machine ID that a deleted node had before it returned, for a later ban. */
+static void node_recall_machine_id(struct srv_call *call, struct nm_node *node)
+{
+    const struct nm_node_tombstone *tombstone =
+        store_node_tombstone(srv_store(call), node->id);
+    char digest[FSM_NODE_DIGEST_LEN + 1];
+
+    if (!tombstone || nm_empty(tombstone->machine_id) ||
+        nm_streq(tombstone->machine_id, node->machine_id))
+        return;
+    fsm_node_digest_secret(node->secret_id, digest);
+    if (nm_streq(digest, tombstone->secret_digest))
+        nm_strings_push(call->a, &node->former_machine_ids,
+                        nm_arena_str(call->a, tombstone->machine_id));
+}
+
 static void node_register(struct srv_call *c)
 {
     const struct nm_node_register_request *in = c->req;
@@ -459,6 +475,7 @@ static void node_register(struct srv_call *c)
     node_set_defaults(c, n);
     node_filter_controllers(c, n);
     n->machine_id = node_choose_machine_id(c, n->id, n->machine_id);
+    node_recall_machine_id(c, n);
     if (st->sign) {
         const char *key = keyring_active_id(server_keyring(c->s));
 

@@ -654,6 +654,36 @@ static void identity_for_another_audience_is_no_token(void **state)
 #define HOSTILE_TEST(fn)                                                                 \
     cmocka_unit_test_setup_teardown(fn, hostile_world_new, hostile_world_free)
 
+static void repeated_ids_do_not_multiply_the_answer(void **state)
+{
+    struct world *world = *state;
+    const struct toy *toy = toy_new(world);
+    const char *id = job_place(world, "large", toy, "'Count':1");
+    const struct nm_allocs_get_response *answer = SEND(
+        world, RPC_alloc_get_allocs, toy->secret, "{'AllocIDs':['%s','%s']}", id, id);
+
+    assert_int_equal(answer->allocs.n, 1);
+}
+
+/* The machine was switched off and collected, and returns after 'nomad cluster renew'. */
+static void ban_includes_the_certificate_from_before_a_purge(void **state)
+{
+    struct world *world = *state;
+    const struct toy *toy = toy_new(world);
+    struct nm_node_register_request *registration = registration_new(world, toy);
+
+    registration->opt.auth_token = "";
+    registration->node->machine_id = "old";
+    world_call(world, RPC_node_register, registration);
+    SEND(world, RPC_node_deregister, MANAGEMENT_TOKEN, "{'NodeID':'%s'}", toy->id);
+    registration->node->machine_id = "new";
+    world_call(world, RPC_node_register, registration);
+    SEND(world, RPC_node_deregister, MANAGEMENT_TOKEN, "{'NodeID':'%s','Ban':true}",
+         toy->id);
+    assert_non_null(store_machine_ban(world->s->store, "new"));
+    assert_non_null(store_machine_ban(world->s->store, "old"));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -668,6 +698,8 @@ int main(void)
         HOSTILE_TEST(finished_allocation_gets_no_identities),
         HOSTILE_TEST(node_cannot_choose_the_name_of_a_service),
         HOSTILE_TEST(node_cannot_choose_server_members),
+        HOSTILE_TEST(repeated_ids_do_not_multiply_the_answer),
+        HOSTILE_TEST(ban_includes_the_certificate_from_before_a_purge),
         HOSTILE_TEST(filter_cannot_read_the_secret_of_a_node),
         HOSTILE_TEST(filter_needs_a_right_to_read_tasks),
         HOSTILE_TEST(filter_reads_only_what_the_list_shows),
