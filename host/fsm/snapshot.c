@@ -438,6 +438,8 @@ static int restore_read_row(struct fsm_restore *r, const uint8_t *p, size_t n,
     }
     if (r->table < 0)
         return restore_fail(e, "a row precedes its table");
+    if (r->table == STORE_ALLOCS)
+        return restore_fail(e, "invalid allocation record");
     o = object_decode(store_table_schema((enum store_table)r->table), p, n, e);
     if (!o)
         return -NM_ECORRUPT;

@@ -783,11 +783,12 @@ int keyring_verify(struct keyring *k, const char *token, struct nm_arena *a,
 static void jwks_write_number(struct nm_buf *out, EVP_PKEY *pair, const char *param)
 {
     BIGNUM *bn = NULL;
-    uint8_t bytes[RSA_BITS / 8];
+    _cleanup_free_ uint8_t *bytes = NULL;
     int n;
 
     if (!EVP_PKEY_get_bn_param(pair, param, &bn))
         return;
+    bytes = nm_alloc((size_t)BN_num_bytes(bn) + 1); /* a restored key can have any size */
     n = BN_bn2bin(bn, bytes);
     nm_base64(out, bytes, (size_t)n, true);
     BN_free(bn);

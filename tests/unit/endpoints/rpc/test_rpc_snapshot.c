@@ -629,9 +629,27 @@ static void data_directory_can_be_inspected(void **state)
     nm_buf_done(&out);
 }
 
+/* The table of allocations has records of its own, and no objects. */
+static void plain_row_is_no_allocation(void **state)
+{
+    static const char records[] = "NMSNAP1\n\1\0\0\0\0\0\0\0"
+                                  "\1\16\0\0\0\1\0\0\0\0\0\0\0allocs"
+                                  "\2\1\0\0\0\200";
+    struct store *store = store_new();
+    struct fsm_restore *restore = fsm_restore_new(store);
+    struct nm_error error = { 0 };
+
+    (void)state;
+    fsm_restore_add(restore, records, sizeof records - 1, &error);
+    fsm_restore_abort(restore);
+    store_free(store);
+    assert_string_equal(error.what, "snapshot: invalid allocation record");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(plain_row_is_no_allocation),
         cmocka_unit_test(damaged_archives_are_rejected),
         cmocka_unit_test(table_of_earlier_builds_is_skipped),
         WORLD_TEST(every_saved_state_can_be_restored),
