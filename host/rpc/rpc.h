@@ -213,6 +213,8 @@ struct rpc_stream {
     void *impl;
 };
 typedef void rpc_stream_handler(struct rpc_stream *st, void *arg);
+/* Sets the handler of a method. NULL removes the handler: its open streams end with
+ * NM_ESHUTDOWN, and their on_close is called before this function returns. */
 void rpc_handle_stream(struct rpc_server *s, enum rpc_method_id id,
                        rpc_stream_handler *fn, void *arg);
 /* Sends one payload. Returns the backlog in bytes: above RPC_STREAM_HIGH the handler
