@@ -181,7 +181,7 @@ void client_contact(const struct client *c, int64_t *ret_ttl_ns, int64_t *ret_si
                     size_t *ret_allocs)
 {
     *ret_ttl_ns = c->node.ttl_ns;
-    *ret_since_ns = c->node.contact_ns ? env_mono(c->env) - c->node.contact_ns : 0;
+    *ret_since_ns = c->node.has_contact ? env_mono(c->env) - c->node.contact_ns : 0;
     *ret_allocs = nm_map_count(c->allocs);
 }
 

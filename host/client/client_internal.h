@@ -85,7 +85,8 @@ struct node {
     struct nm_timer dirty_timer, again_timer;
     struct change_wait storage_wait; /* while `holding` */
     int64_t ttl_ns;
-    int64_t contact_ns; /* monotonic time of the last answer to a heartbeat */
+    bool has_contact;   /* a server has answered the node since the start of the agent */
+    int64_t contact_ns; /* monotonic time of the last such answer, or of the start */
     unsigned failures;
     struct nm_map *drivers; /* name -> struct driver_seen                    */
     /* events that have not been sent; own reference */

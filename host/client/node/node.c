@@ -261,6 +261,7 @@ static void node_apply_answer(struct client *c, const struct nm_node_update_resp
     if (n->ready && env_mono(c->env) - n->contact_ns > n->ttl_ns * 3 / 2)
         n->early_heartbeats = EARLY_HEARTBEATS;
     n->failures = 0;
+    n->has_contact = true;
     n->contact_ns = env_mono(c->env);
     if (r->heartbeat_ttl)
         n->ttl_ns = r->heartbeat_ttl;
