@@ -75,9 +75,26 @@ static void call_on_deadline(void *arg)
     plugin_stop_and_retry(p, reason);
 }
 
+static void call_fail_too_large(void *call)
+{
+    _cleanup_free_ char *reason = nm_asprintf(
+        "the request to the plugin exceeds %u MiB: shorten the texts in the job",
+        PW_FRAME_MAX >> 20);
+
+    call_fail(call, -EMSGSIZE, reason);
+}
+
 void call_send(struct pcall *c)
 {
+    struct pw_header header;
+
     assert(!c->sent);
+    memcpy(&header, c->frame.p, sizeof header);
+    /* Such a frame would terminate the worker, which also serves other jobs. */
+    if (header.length > PW_FRAME_MAX) {
+        env_timer(c->p->all->env, &c->deadline, 0, call_fail_too_large, c);
+        return;
+    }
     c->sent = true;
     if (c->deadline_ns > 0)
         env_timer(c->p->all->env, &c->deadline, c->deadline_ns, call_on_deadline, c);

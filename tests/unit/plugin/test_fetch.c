@@ -212,6 +212,28 @@ static void http_download_follows_the_rules(void **state)
     world_done(&w);
 }
 
+static void oversized_request_does_not_end_the_worker(void **state)
+{
+    const size_t size = 33 << 20;
+    _cleanup_free_ char *url = memset(nm_alloc(size + 1), 'x', size);
+    struct nomad_fetch_request request = { .size = sizeof request,
+                                           .url = url,
+                                           .dest = "/missing/file" };
+    struct fetch_result result = { 0 };
+    struct plugin_info info;
+    struct world world;
+
+    (void)state;
+    world_init(&world);
+    world_add(&world, NM_BUILD_DIR "/plugins/fetch-http.so", "fetch-http.so");
+    world_start(&world, NULL, 0);
+    plugin_fetch(plugins_fetcher(world.plugins, "http"), &request, on_fetched, &result);
+    world_until(&world, &result.done);
+    assert_int_equal(result.e.code, -EMSGSIZE);
+    assert_true(plugins_info(world.plugins, 0, &info) && info.running);
+    world_done(&world);
+}
+
 struct rendered {
     bool done;
     char type[64], body[4096];
@@ -304,6 +326,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(http_download_follows_the_rules),
+        cmocka_unit_test(oversized_request_does_not_end_the_worker),
         cmocka_unit_test(metrics_have_the_prometheus_format),
     };
 
