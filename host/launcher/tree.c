@@ -12,6 +12,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "base/crypto/entropy.h"
 #include "launcher/serve.h"
 
 #define OPEN_DEPTH_MAX 64 /* folders held open at the same time */
@@ -48,8 +49,7 @@ static bool name_is_dots(const char *name)
 struct sweep {
     bool unmount; /* mounted file systems are unmounted; otherwise they are an error */
     int top;      /* folder into which too deeply nested folders are moved */
-    unsigned moved; /* number of moved folders, for their names */
-    bool repeat;    /* a folder was moved: another round is needed */
+    bool repeat;  /* a folder was moved: another round is needed */
 };
 
 static int tree_empty_dir(struct sweep *s, DIR *d, int depth);
@@ -85,7 +85,10 @@ static int tree_remove_entry(struct sweep *s, int dir, const char *name, int dep
     if (!S_ISDIR(st.st_mode))
         return -EPERM;
     if (depth >= OPEN_DEPTH_MAX) {
-        snprintf(up, sizeof up, ".nomad-deep-%u", s->moved++);
+        unsigned long long random; /* a task could occupy a predictable name */
+
+        nm_entropy(&random, sizeof random);
+        snprintf(up, sizeof up, ".nomad-deep-%llx", random);
         s->repeat = true;
         return renameat(dir, name, s->top, up) < 0 ? -errno : 0;
     }

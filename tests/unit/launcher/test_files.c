@@ -190,6 +190,7 @@ static void paths_outside_are_rejected(void **state)
     REQUEST_OK(f, write, "a1/up2", "x", 1, 0644, "");
 }
 
+/* The folders have a name like those to which the launcher moves deep folders. */
 static void deep_trees_are_removed(void **state)
 {
     struct fixture *f = *state;
@@ -200,9 +201,9 @@ static void deep_trees_are_removed(void **state)
     snprintf(path, sizeof path, "%s/deep", f->alloc);
     fd = open(path, O_PATH | O_DIRECTORY);
     for (int i = 0; i < 1000; i++) {
-        assert_return_code(mkdirat(fd, "d", 0755), errno);
+        assert_return_code(mkdirat(fd, ".nomad-deep-0", 0755), errno);
         up = fd;
-        fd = openat(up, "d", O_PATH | O_DIRECTORY);
+        fd = openat(up, ".nomad-deep-0", O_PATH | O_DIRECTORY);
         assert_true(fd >= 0);
         close(up);
         if (i % 100 == 0)
