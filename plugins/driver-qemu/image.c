@@ -169,7 +169,8 @@ static int image_follow_backing(struct nomad_task *t, const struct image *m,
  * image_path points into contains exactly one file, selects that file. A task event names
  * the selected file. */
 static bool image_find_only_file(struct nomad_task *t, const char *name,
-                                 const char *missing, char path[QEMU_PATH_MAX])
+                                 const char *missing, const nomad_strings *dirs,
+                                 char path[QEMU_PATH_MAX])
 {
     const char *slash = strrchr(missing, '/');
     char folder[QEMU_PATH_MAX], found[256] = "", text[QEMU_PATH_MAX + 512];
@@ -187,7 +188,7 @@ static bool image_find_only_file(struct nomad_task *t, const char *name,
     if (d)
         closedir(d);
     snprintf(text, sizeof text, "%s/%s", folder, found);
-    if (count != 1 || !realpath(text, path))
+    if (count != 1 || !realpath(text, path) || !image_path_is_allowed(t, path, dirs))
         return false;
     snprintf(
         text, sizeof text,
@@ -211,7 +212,7 @@ int image_find(struct nomad_task *t, const char *name, const nomad_strings *dirs
         memcpy(path, text, sizeof text);
         return 0;
     }
-    if (!realpath(text, path) && !image_find_only_file(t, name, text, path))
+    if (!realpath(text, path) && !image_find_only_file(t, name, text, dirs, path))
         return nomad_fail(t, -ENOENT, "image_path '%s': %s", name, strerror(ENOENT));
     if (!image_path_is_allowed(t, path, dirs))
         return nomad_fail(t, -EACCES, "image_path is not in the allowed paths" PATHS);

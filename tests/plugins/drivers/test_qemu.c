@@ -233,6 +233,7 @@ static void invalid_config_is_rejected(void **state)
 static void only_file_replaces_a_missing_image(void **state)
 {
     struct config c = config("local/ubuntu.qcow2");
+    char closed[] = "/tmp/nomad-closed-XXXXXX", secret[64], image[128];
 
     (void)state;
     check_contains(task_run(&c, 200, NULL),
@@ -243,6 +244,15 @@ static void only_file_replaces_a_missing_image(void **state)
     file[1] = "local/other.img";
     check_contains(task_run(&c, 200, NULL), "No such file or directory");
     file[0] = file[1] = NULL;
+    /* The event reveals no name in a folder that the task cannot use. */
+    assert_non_null(mkdtemp(closed));
+    snprintf(secret, sizeof secret, "%s/secret", closed);
+    close(creat(secret, 0600));
+    snprintf(image, sizeof image, "../../../../../../../..%s/missing", closed);
+    c = config(image);
+    free(task_run(&c, 200, NULL));
+    assert_true(unlink(secret) == 0 && rmdir(closed) == 0);
+    assert_null(strstr(event, "secret"));
 }
 
 /* Writes a qcow2 image of version 3 that is based on another image. */
