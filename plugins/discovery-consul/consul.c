@@ -44,6 +44,10 @@ static const struct nomad_field cluster_rows[] = {
             "Give the client certificate also to proxies and to tasks with native "
             "support of the mesh, if their job is in namespaces."),
     NODE_IDENTITY_FIELD(struct cluster, "the client certificate and its key in the mesh"),
+    CLUSTER(gateway_namespaces, NULL,
+            "Namespaces whose jobs can write the configuration of ingress and "
+            "terminating gateways with the token of a server. \"*\" means all "
+            "namespaces. Empty: no job can."),
 };
 static const struct nomad_schema cluster_schema =
     NOMAD_SCHEMA(struct cluster, cluster_rows);
@@ -181,6 +185,7 @@ int consul_call(struct nomad_instance *in, const struct call *q, json_t **ret)
         .key_file = text_or_null(q->c->key_file),
         .username = user,
         .password = colon ? colon + 1 : NULL,
+        .max = strncmp(q->path, "agent/", strlen("agent/")) ? 0 : CONSUL_ANSWER_MAX,
         .secret = true,
         .direct = true,
     };

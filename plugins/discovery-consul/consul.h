@@ -11,6 +11,8 @@
 #include "nomad/discovery.h"
 
 #define CONSUL_PEERS 16
+/* The lists of a node must fit, even if JSON needs six bytes for each character. */
+#define CONSUL_ANSWER_MAX (192u << 20)
 
 struct cluster {
     const char *name, *address, *token, *auth, *ns;
@@ -19,7 +21,7 @@ struct cluster {
     const char *grpc_address, *grpc_ca_file;
     bool ssl, insecure, share_ssl;
     nomad_duration timeout;
-    nomad_strings namespaces;
+    nomad_strings namespaces, gateway_namespaces;
 };
 struct state {
     bool agent_responded; /* a Consul agent has responded since the plugin started */

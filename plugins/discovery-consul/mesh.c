@@ -295,6 +295,14 @@ int gateway_write(struct nomad_instance *in, const struct cluster *c,
         json_decref(mesh);
         return 0; /* a mesh gateway has no configuration */
     }
+    if (!node_identity_is_allowed(&c->gateway_namespaces, s->owner->ns)) {
+        json_decref(mesh);
+        return nomad_fail(in, -EACCES,
+                          "jobs of the namespace \"%s\" cannot configure gateways. The "
+                          "operator can allow it on the servers with plugin \"consul\" { "
+                          "config { cluster \"%s\" { gateway_namespaces = [\"%s\"] } } }",
+                          s->owner->ns, c->name, s->owner->ns);
+    }
     entry = json_deep_copy(is_ingress ? ingress : terminating);
     json_decref(mesh);
     json_prune(entry);

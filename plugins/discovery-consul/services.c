@@ -243,6 +243,14 @@ static void tokens_revoke_removed(struct nomad_instance *in,
     }
 }
 
+/* Returns true if the last request got the status 500 although the agent works. */
+static bool request_was_rejected(struct nomad_instance *in, const struct cluster *cluster)
+{
+    const struct call probe = { .c = cluster, .method = "GET", .path = "agent/self" };
+
+    return consul_can_serve_others() && consul_call(in, &probe, NULL) == 0;
+}
+
 /* Applies changes. If a Consul cluster does not respond, the remaining changes for that
  * cluster are skipped. */
 int consul_apply(struct nomad_instance *in, const struct nomad_changes *all)
@@ -260,6 +268,8 @@ int consul_apply(struct nomad_instance *in, const struct nomad_changes *all)
                 : x->shared ? gateway_write(in, c, x->service)
                 : x->remove ? service_deregister(in, c, x->service)
                             : service_register(in, c, x->service);
+        if (r == -EAGAIN && c != away && !x->remove && request_was_rejected(in, c))
+            r = -EINVAL;
         if (r < 0)
             all->result(all->ref, i, r, NULL);
         if (r == -EAGAIN && !consul_can_serve_others())

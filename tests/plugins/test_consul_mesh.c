@@ -27,9 +27,12 @@ extern const struct nomad_plugin nomad_plugin;
 #define MESH(connect)                                                                    \
     "{\"Connect\":" connect ",\"Name\":\"web\",\"Port\":\"http\"," PORTS "}"
 
+static const char *job_namespace;
+
 /* Consul: the description of its agent, and the last request with a body. */
 static struct {
     const char *self, *proxy;
+    bool rejects_bodies;
     json_t *body;
     char url[300];
 } consul;
@@ -44,6 +47,9 @@ static int consul_on_request(void *arg, const struct nomad_http_request *rq,
     } else if (strstr(rq->url, "/agent/service/") && !strcmp(rq->method, "GET")) {
         rs->status = consul.proxy ? 200 : 404;
         nomad_mock_body(rs, consul.proxy ? consul.proxy : "unknown service ID");
+    } else if (rq->body_n && consul.rejects_bodies) {
+        rs->status = 500;
+        nomad_mock_body(rs, "invalid check");
     } else if (rq->body_n) {
         json_decref(consul.body);
         consul.body = json_loadb(rq->body, rq->body_n, 0, NULL);
@@ -60,6 +66,7 @@ struct settings {
 static struct nomad_mock *consul_mock_new(const char *grpc_address,
                                           const char *grpc_ca_file)
 {
+    static const char *gateway_namespaces[] = { "edge" };
     static struct cluster c;
     static void *list[] = { &c };
     static struct settings s = { { 1, list } };
@@ -77,7 +84,9 @@ static struct nomad_mock *consul_mock_new(const char *grpc_address,
                           .task_auth_method = "",
                           .grpc_address = grpc_address,
                           .grpc_ca_file = grpc_ca_file,
+                          .gateway_namespaces = { 1, gateway_namespaces },
                           .share_ssl = true };
+    job_namespace = "edge";
     json_decref(consul.body);
     memset(&consul, 0, sizeof consul);
     consul.self =
@@ -106,7 +115,9 @@ static json_t *service_apply_with_checks(struct nomad_mock *m, const char *mesh,
                                          bool shared, nomad_blocks checks)
 {
     const struct nomad_discovery *ops = nomad_plugin.ops;
-    struct nomad_owner owner = { .size = sizeof owner, .node_id = "n" };
+    struct nomad_owner owner = { .size = sizeof owner,
+                                 .node_id = "n",
+                                 .ns = job_namespace };
     struct nomad_service s = { .size = sizeof s,
                                .id = "web-1",
                                .name = "web",
@@ -280,6 +291,34 @@ static void shared_configuration_is_written(void **state)
             "\"Protocol\":\"http\",\"Services\":[{\"Name\":\"api\"}]}]}");
     assert_string_equal(consul.url, "PUT http://127.0.0.1:8500/v1/config");
     nomad_mock_free(m);
+}
+
+static void gateways_need_a_listed_namespace(void **state)
+{
+    struct nomad_mock *mock = consul_mock_new("", "");
+
+    (void)state;
+    job_namespace = "team";
+    assert_null(service_apply(mock, MESH("{\"Gateway\":{\"Ingress\":{}}}"), true));
+    assert_null(service_apply(mock, MESH("{\"Gateway\":{\"Terminating\":{}}}"), true));
+    assert_int_equal(result.code, -EACCES);
+    assert_non_null(strstr(nomad_mock_reason(mock), "gateway_namespaces = [\"team\"]"));
+    nomad_mock_free(mock);
+}
+
+static void rejected_service_is_no_outage(void **state)
+{
+    struct nomad_mock *mock = consul_mock_new("", "");
+
+    (void)state;
+    consul.rejects_bodies = true;
+    service_apply(mock, NULL, false);
+    assert_int_equal(result.code, -EINVAL);
+    assert_non_null(strstr(nomad_mock_reason(mock), "invalid check"));
+    consul.self = "<html>";
+    service_apply(mock, NULL, false);
+    assert_int_equal(result.code, -EAGAIN);
+    nomad_mock_free(mock);
 }
 
 /* ---- start of a proxy -------------------------------------------------------------- */
@@ -491,6 +530,8 @@ int main(void)
         cmocka_unit_test(sidecar_is_registered_with_its_service),
         cmocka_unit_test(gateways_have_their_addresses),
         cmocka_unit_test(failing_service_does_not_block_others),
+        cmocka_unit_test(gateways_need_a_listed_namespace),
+        cmocka_unit_test(rejected_service_is_no_outage),
         cmocka_unit_test(shared_configuration_is_written),
         cmocka_unit_test(proxy_reaches_consul_through_a_socket),
         cmocka_unit_test(proxy_uses_tls_and_settings),

@@ -84,7 +84,8 @@ int peer_request(struct nomad_instance *in, struct peer *p, const char *who,
     *ret = NULL;
     if (time(NULL) < p->quiet_until_s)
         return nomad_fail(in, -EAGAIN, "%s requested a pause between requests", who);
-    rq.max = ANSWER_MAX;
+    if (!rq.max)
+        rq.max = ANSWER_MAX;
     if (in->host->http(in, &rq, &rs) < 0)
         return -EAGAIN; /* the host has reported the reason */
     *ret_status = (int)rs.status;

@@ -34,6 +34,13 @@ consul {
   address = "%(consul)s"
   %(more)s
 }
+plugin "consul" {
+  config {
+    cluster "default" {
+      gateway_namespaces = ["default"]
+    }
+  }
+}
 '''
 
 # Two services: "api" answers with its name, "web" forwards requests to it through the mesh.
