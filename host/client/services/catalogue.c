@@ -27,6 +27,10 @@
 #define LIST_INTERVAL_EXPENSIVE (5 * NM_MINUTE)
 #define LIST_INTERVAL_CHECKS (10 * NM_SECOND) /* the catalog runs some checks itself */
 #define LIST_INTERVAL_FAILING NM_SECOND       /* one of these checks does not pass */
+/* All services of a node share one list and one batch of changes, which must fit into a
+ * message of the plugin. One namespace must not be able to fill either of them. */
+#define NAMESPACE_BYTES_MAX ((size_t)8 << 20)
+#define BATCH_BYTES_MAX (3 * NAMESPACE_BYTES_MAX)
 
 static void catalogue_run(void *arg);
 
@@ -60,6 +64,8 @@ static struct wish *wish_new(struct catalogue *k, struct nm_arena *take,
     *w = (struct wish){ .arena = take,
                         .s = s,
                         .version = ++k->version,
+                        .bytes = catalogue_service_size(s),
+                        .charged_bytes = was ? was->charged_bytes : 0,
                         .dirty = true,
                         .refusal_logged = was && was->refusal_logged,
                         .registered = was && was->registered };
@@ -359,6 +365,55 @@ static void catalogue_on_applied(const struct nm_error *e, const int *codes,
         client_leave_continue(k->c);
 }
 
+/* Returns the counter of the wish's namespace in `usage`, and creates it if necessary. */
+static size_t *wish_get_usage(const struct wish *wish, struct nm_map *usage,
+                              struct nm_arena *arena)
+{
+    size_t *bytes = nm_map_get(usage, wish->s->owner->ns);
+
+    if (!bytes) {
+        bytes = NM_GET(arena, size_t);
+        nm_map_put(usage, wish->s->owner->ns, bytes);
+    }
+    return bytes;
+}
+
+/* Refuses the new and the grown services that exceed the budget of their namespace. */
+static void catalogue_apply_budgets(struct catalogue *catalogue, struct nm_arena *arena)
+{
+    _cleanup_(nm_map_freep) struct nm_map *usage = nm_map_new();
+
+    for (struct nm_map_iter i = { 0 }; nm_map_next(catalogue->wishes, &i);) {
+        const struct wish *wish = i.val;
+
+        /* This wish was never sent. The next list finds an older version as an orphan. */
+        if (wish->remove && wish->bytes > NAMESPACE_BYTES_MAX)
+            catalogue_remove_wish(catalogue, i.key);
+        else
+            *wish_get_usage(wish, usage, arena) += wish->charged_bytes;
+    }
+    for (struct nm_map_iter i = { 0 }; nm_map_next(catalogue->wishes, &i);) {
+        struct wish *wish = i.val;
+        size_t *used = wish_get_usage(wish, usage, arena);
+
+        /* The charge never shrinks, because the catalog can reject a smaller version. */
+        if (wish->remove || wish->refused || wish->bytes <= wish->charged_bytes)
+            continue;
+        if (wish->dirty &&
+            *used + wish->bytes - wish->charged_bytes > NAMESPACE_BYTES_MAX) {
+            wish_set_refused(
+                catalogue, wish,
+                nm_arena_printf(arena,
+                                "the services of its namespace exceed %zu MiB on this "
+                                "node: use fewer checks, or shorter tags and metadata",
+                                NAMESPACE_BYTES_MAX >> 20));
+            continue;
+        }
+        *used += wish->bytes - wish->charged_bytes;
+        wish->charged_bytes = wish->bytes;
+    }
+}
+
 /* Sends the pending changes to the plugin. Returns false if there is nothing to change.
  */
 static bool catalogue_apply_changes(struct catalogue *k)
@@ -366,8 +421,10 @@ static bool catalogue_apply_changes(struct catalogue *k)
     struct nm_arena *a = nm_arena_new();
     size_t n = nm_map_count(k->wishes);
     struct catalogue_change *v = NM_GET_N(a, n + 1, struct catalogue_change);
+    size_t batch_bytes = 0;
     uint32_t to = 0;
 
+    catalogue_apply_budgets(k, a);
     k->ids = (nomad_strings){ 0 };
     k->versions = NM_GET_N(a, n + 1, uint64_t);
     k->registers = NM_GET_N(a, n + 1, bool);
@@ -378,6 +435,9 @@ static bool catalogue_apply_changes(struct catalogue *k)
 
         if (!w->dirty || w->refused || !catalogue_get_credential(k, w, &rights))
             continue;
+        if (batch_bytes + w->bytes > BATCH_BYTES_MAX)
+            continue;
+        batch_bytes += w->bytes;
         nm_strings_push(a, &k->ids, nm_arena_str(a, w->s->id));
         k->versions[to] = w->version;
         k->registers[to] = wish_must_exist(k, w);

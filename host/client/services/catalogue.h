@@ -12,6 +12,9 @@ struct wish {
     /* NULL: the service has ended, or an earlier run registered it */
     struct registration *r;
     uint64_t version;
+    size_t bytes; /* catalogue_service_size() of `s` */
+    size_t
+        charged_bytes; /* its part of the namespace's budget; can be of an older wish */
     bool remove, dirty, seen;
     bool must_register;  /* register it again in any case */
     bool refused;        /* retried after the next list */
@@ -51,6 +54,8 @@ struct catalogue {
 
 /* Converts a service to the form for plugins, in arena `a`. (catalogue_service.c) */
 struct nomad_service *catalogue_service(struct registration *r, struct nm_arena *a);
+/* Estimates the bytes that a service can occupy in a message or in a catalog's list. */
+size_t catalogue_service_size(const struct nomad_service *service);
 /* Returns the worst status of the service's checks. */
 int64_t catalogue_status(const struct registration *r);
 const char *catalogue_namespace(const struct services *s);

@@ -4,6 +4,11 @@
 
 #include "model/model.h"
 
+#define TEXT_OVERHEAD_BYTES 8
+#define SERVICE_OVERHEAD_BYTES 256
+#define CHECK_OUTPUT_BYTES 4096 /* Consul's default limit */
+#define SIDECAR_ENTRIES 3       /* the proxy and its two checks */
+
 bool catalogue_runs_check(const struct check *k)
 {
     return (plugin_driver_flags(k->r->outside->p) & NOMAD_RUNS_CHECKS) &&
@@ -150,4 +155,59 @@ struct nomad_service *catalogue_service(struct registration *r, struct nm_arena 
         nm_list_push(a, &checks, catalogue_new_check(&r->checks[i], a));
     to->checks = (nomad_blocks){ checks.n, checks.v };
     return to;
+}
+
+static size_t texts_size(const char *const *texts, size_t count)
+{
+    size_t bytes = 0;
+
+    for (size_t i = 0; i < count; i++)
+        bytes += strlen(nm_s(texts[i])) + TEXT_OVERHEAD_BYTES;
+    return bytes;
+}
+
+static size_t text_map_size(const nomad_map *map)
+{
+    return texts_size(map->k, map->n) + texts_size(map->v, map->n);
+}
+
+static size_t check_size(const struct nomad_check *check)
+{
+    const char *texts[] = { check->name,         check->address,
+                            check->protocol,     check->method,
+                            check->path,         check->body,
+                            check->grpc_service, check->tls_server_name,
+                            check->notes };
+    size_t bytes = texts_size(texts, NM_COUNT(texts)) + CHECK_OUTPUT_BYTES;
+
+    for (uint32_t i = 0; i < check->headers.n; i++) {
+        const struct nomad_header *header = check->headers.v[i];
+
+        bytes +=
+            texts_size(&header->name, 1) + texts_size(header->values.v, header->values.n);
+    }
+    return bytes;
+}
+
+size_t catalogue_service_size(const struct nomad_service *service)
+{
+    const char *texts[] = { service->id,
+                            service->name,
+                            service->address,
+                            service->cluster,
+                            service->ns,
+                            service->mesh.json,
+                            service->owner->job_id,
+                            service->owner->group,
+                            service->owner->task };
+    size_t bytes = SERVICE_OVERHEAD_BYTES + texts_size(texts, NM_COUNT(texts)) +
+                   texts_size(service->tags.v, service->tags.n) +
+                   text_map_size(&service->meta) +
+                   text_map_size(&service->tagged_addresses);
+
+    /* Consul repeats parts of a service, such as its tags, in each check and proxy. */
+    bytes *= 1 + service->checks.n + (service->mesh.json ? SIDECAR_ENTRIES : 0);
+    for (uint32_t i = 0; i < service->checks.n; i++)
+        bytes += check_size(service->checks.v[i]);
+    return bytes;
 }

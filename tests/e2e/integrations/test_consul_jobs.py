@@ -131,6 +131,18 @@ def test_service_lifetime():
     agent.close()
 
 
+def test_large_service_blocks_no_other():
+    """Consul repeats the tags in each check, so a small job could make the list of the node too large."""
+    consul = Consul().start()
+    agent = agent_start(consul)
+    checks = ''.join(f'check {{\nname = "c{i}"\ntype = "tcp"\ninterval = "1h"\ntimeout = "1s"\n}}\n' for i in range(50))
+    large = job_submit(agent, 'large', f'service {{\nname = "large"\nport = "http"\ntags = ["{"x" * 200_000}"]\n{checks}}}')
+    job_submit(agent, 'j', WEB)
+    agent.until(lambda: agent.get('/v1/job/j/deployment')['Status'] == 'successful', 'the deployment of the other job')
+    agent.until(lambda: 'exceed 8 MiB' in str(agent.get(f'/v1/allocation/{large}')['TaskStates']), 'the reason in an event')
+    agent.close()
+
+
 def test_deployment_reports_failed_check():
     """A deployment fails because of a check in Consul: 'job run' prints the name of the check and its output."""
     consul = Consul().start()

@@ -9,6 +9,7 @@
 
 #define ALLOC_1 "11111111-0000-4000-8000-000000000001"
 #define ALLOC_2 "22222222-0000-4000-8000-000000000002"
+#define ALLOC_3 "33333333-0000-4000-8000-000000000003"
 #define WEB "_nomad-task-" ALLOC_1 "-group-g-web-9"
 #define WORLD_TEST(f)                                                                    \
     cmocka_unit_test_setup_teardown(f, world_new_with_catalogue, world_free)
@@ -59,6 +60,35 @@ static void service_is_registered_while_its_task_runs(void **state)
     assert_string_equal(nm_map_value(&w->node->attributes, "consul.version"), "1.8.7");
     world_set_desired_status(w, ALLOC_1, "stop");
     UNTIL(w, !fake_service(WEB) && alloc_has_status(w, ALLOC_1, "complete"));
+}
+
+/* Runs an allocation whose service needs more than half of the budget of a namespace. */
+static void world_run_large_service(struct world *world, const char *id,
+                                    const char *namespace)
+{
+    struct nm_alloc *alloc = alloc_new_with_service("");
+    const struct nm_task_group *group = alloc->job->task_groups.v[0];
+    struct nm_service *service = group->services.v[0];
+
+    service->tags.v[0] = nm_arena_printf(nm_arena_of(alloc), "%*s", 4 << 20, "");
+    alloc->id = id;
+    alloc->namespace = namespace;
+    world_put_alloc(world, alloc);
+    UNTIL(world, alloc_has_status(world, id, "running"));
+}
+
+static void namespace_cannot_fill_the_catalogue(void **state)
+{
+    struct world *world = *state;
+
+    world_start_client(world);
+    world_run_large_service(world, ALLOC_1, "default");
+    UNTIL(world, fake_service(WEB));
+    world_run_large_service(world, ALLOC_2, "default");
+    world_run_large_service(world, ALLOC_3, "other");
+    UNTIL(world, fake_service("_nomad-task-" ALLOC_3 "-group-g-web-9"));
+    assert_int_equal(fake_catalogue.n, 2);
+    UNTIL(world, strstr(task_event_types(world, ALLOC_2, "t"), "Service"));
 }
 
 /* Services stay registered while the agent restarts, and are not registered again.
@@ -519,6 +549,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         WORLD_TEST(service_is_registered_while_its_task_runs),
+        WORLD_TEST(namespace_cannot_fill_the_catalogue),
         WORLD_TEST(waiting_login_is_reported),
         WORLD_TEST(renamed_service_replaces_the_old_one_when_registered),
         WORLD_TEST(restart_keeps_registered_services),
