@@ -352,19 +352,50 @@ static void node_on_tombstones_deleted(struct srv_call *call, uint64_t index,
     srv_reply(call);
 }
 
-/* Deletes the reported tombstones. Ignores those of other nodes. */
+/* Adds a reported tombstone to the request. Ignores those of other nodes. */
+static void node_select_tombstone(struct srv_call *call, const char *id,
+                                  struct nm_eval_reap_request *request)
+{
+    const struct nm_alloc_tombstone *tombstone =
+        store_alloc_tombstone(srv_store(call), id);
+
+    if (tombstone && call->caller.node &&
+        nm_streq(tombstone->node_id, call->caller.node->id))
+        nm_strings_push(call->a, &request->tombstones, id);
+}
+
+static bool report_ends_all_tasks(const struct nm_alloc *report)
+{
+    for (uint32_t i = 0; i < report->task_states.n; i++) {
+        const struct nm_task_state *task = report->task_states.v[i];
+
+        if (task && !nm_streq(task->state, "dead"))
+            return false;
+    }
+    return srv_alloc_has_finished(report);
+}
+
+/* Deletes tombstones for a client of Nomad, which does not know them, and sends an
+ * ordinary report when a purged allocation has ended. If this fails, the tombstones
+ * expire. */
+static void node_delete_ended_tombstones(struct srv_call *call, const nm_list *reports)
+{
+    struct nm_eval_reap_request *request = NM_NEW(call->a, nm_eval_reap_request);
+
+    for (uint32_t i = 0; i < reports->n; i++)
+        if (report_ends_all_tasks(reports->v[i]))
+            node_select_tombstone(call, NM_AT(nm_alloc, *reports, i)->id, request);
+    if (request->tombstones.n)
+        server_propose_for_client(call->s, FSM_eval_delete, &nm_eval_reap_request_schema,
+                                  request, NULL, NULL);
+}
+
 static void node_delete_tombstones(struct srv_call *call, const nomad_strings *ids)
 {
     struct nm_eval_reap_request *request = NM_NEW(call->a, nm_eval_reap_request);
-    const struct nm_node *node = call->caller.node;
 
-    for (uint32_t i = 0; node && i < ids->n; i++) {
-        const struct nm_alloc_tombstone *tombstone =
-            store_alloc_tombstone(srv_store(call), ids->v[i]);
-
-        if (tombstone && nm_streq(tombstone->node_id, node->id))
-            nm_strings_push(call->a, &request->tombstones, ids->v[i]);
-    }
+    for (uint32_t i = 0; i < ids->n; i++)
+        node_select_tombstone(call, ids->v[i], request);
     if (request->tombstones.n)
         srv_propose(call, FSM_eval_delete, request, node_on_tombstones_deleted);
     else
@@ -393,6 +424,8 @@ static void node_update_alloc(struct srv_call *c)
                       n->id, n->status);
         return;
     }
+    if (sched_node_client(n) != SCHED_CLIENT_OWN)
+        node_delete_ended_tombstones(c, &in->alloc);
     node_update_alloc_continue(c);
 }
 
