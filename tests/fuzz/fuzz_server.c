@@ -18,7 +18,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         strnlen(named.host, sizeof named.host) == sizeof named.host)
         abort();
     nm_buf_put(&state, data, size);
-    if (archive_state_is_nomads(&state) && import_state(&state, &e) == 0) {
+    if (archive_state_is_nomads(&state) && import_finish(import_new(), &state, &e) == 0) {
         struct store *s = store_new();
         struct fsm_restore *r = fsm_restore_new(s);
 

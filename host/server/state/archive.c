@@ -11,8 +11,7 @@
 #define GZIP_WINDOW (15 + 16)
 #define PIECE (256u << 10)
 #define GZIP_HEADER_BYTES 10
-#define META_MAX (64u << 10)       /* bytes of each file other than the state */
-#define NOMAD_STATE_MAX (1u << 30) /* bytes; such a state is converted in memory */
+#define META_MAX (64u << 10) /* bytes of each file other than the state */
 #define DECOMPRESS "failed to decompress snapshot: "
 #define READ "failed to read snapshot file: "
 #define DATA READ "failed to read or write snapshot data: "
@@ -180,7 +179,8 @@ struct archive_reader {
     uint64_t remaining, padding; /* bytes until the next header */
     struct nm_buf *content; /* receives the current file; NULL: the file is ignored */
     struct nm_buf meta, sums, extended_header;
-    struct nm_buf state; /* bytes that are not decoded yet; all of a state of Nomad */
+    struct nm_buf state;   /* bytes that are not decoded yet */
+    struct import *import; /* NULL unless the state has Nomad's format */
     bool is_own_format, has_imported;
     struct nm_digest_ctx *state_digest;
     struct fsm_restore *decoder;
@@ -207,6 +207,7 @@ void archive_reader_free(struct archive_reader *reader)
         return;
     inflateEnd(&reader->gzip);
     digest_free(reader->state_digest);
+    import_free(reader->import);
     fsm_restore_abort(reader->decoder);
     nm_buf_done(&reader->header);
     nm_buf_done(&reader->meta);
@@ -262,7 +263,12 @@ static void archive_reader_add_content(struct archive_reader *reader, const void
     if (reader->content == &reader->state) {
         nm_digest_add(reader->state_digest, p, n);
         nm_buf_put(&reader->state, p, n);
-        if (reader->is_own_format || !archive_state_is_nomads(&reader->state))
+        if (!reader->is_own_format && !reader->import &&
+            archive_state_is_nomads(&reader->state))
+            reader->import = import_new();
+        if (reader->import)
+            import_add(reader->import, &reader->state);
+        else
             archive_reader_decode_state(reader);
     } else if (reader->content) {
         nm_buf_put(reader->content, p, NM_MIN(n, META_MAX - reader->content->n));
@@ -325,12 +331,6 @@ int archive_reader_add(struct archive_reader *reader, const void *p, size_t n,
         reader->gzip_result = inflate(gzip, Z_NO_FLUSH);
         n -= offered - gzip->avail_in;
         archive_reader_add_tar(reader, reader->tar, PIECE - gzip->avail_out);
-        if (reader->state.n && reader->content == &reader->state &&
-            reader->state.n + NM_MIN(reader->remaining, (uint64_t)NOMAD_STATE_MAX) >
-                NOMAD_STATE_MAX)
-            return nm_fail(reterr, -EFBIG,
-                           READ "a state in Nomad's format is limited to 1 GiB; run "
-                                "'nomad system gc' there, and save it again");
     }
     if (reader->gzip_result != Z_OK && reader->gzip_result != Z_STREAM_END)
         return archive_reader_fail(reader, reterr);
@@ -353,8 +353,7 @@ int archive_reader_finish(struct archive_reader *reader, struct nm_buf *meta,
         return archive_reader_fail(reader, reterr);
     if (reader->remaining)
         return nm_fail(reterr, -EINVAL, READ "unexpected EOF");
-    if (!reader->meta.n || !reader->sums.n ||
-        (!reader->is_own_format && !reader->state.n))
+    if (!reader->meta.n || !reader->sums.n || (!reader->is_own_format && !reader->import))
         return nm_fail(reterr, -EINVAL,
                        READ "a required file is missing from the snapshot archive");
     if (!sums_contain(&reader->sums, "meta.json", digest_of(&reader->meta)) ||
@@ -362,7 +361,7 @@ int archive_reader_finish(struct archive_reader *reader, struct nm_buf *meta,
         return nm_fail(reterr, -EINVAL,
                        READ "failed checking integrity of snapshot: hash check failed");
     if (!reader->is_own_format) {
-        int r = import_state(&reader->state, reterr);
+        int r = import_finish(nm_take(&reader->import), &reader->state, reterr);
 
         if (r < 0)
             return r;

@@ -45,9 +45,16 @@ void archive_reader_free(struct archive_reader *reader); /* NULL is allowed */
 int archive_meta_read(const struct nm_buf *text, struct nm_arena *a,
                       struct archive_meta *ret, struct nm_error *reterr);
 
-/* import.c: archive_state_is_nomads() returns true if a state has Nomad's format.
- * import_state() converts such a state to our format. */
+/* ---- states in Nomad's format (import.c) ------------------------------------------- */
+/* Returns true if the first bytes of a state have Nomad's format. */
 bool archive_state_is_nomads(const struct nm_buf *state);
-int import_state(struct nm_buf *state, struct nm_error *reterr);
+struct import *import_new(void);
+/* Reads and removes the complete records of `state`. The caller then appends further
+ * bytes. import_finish() reports the errors. */
+void import_add(struct import *import, struct nm_buf *state);
+/* Replaces the last bytes of the input by the whole state in our format, and frees the
+ * import. */
+int import_finish(struct import *take, struct nm_buf *state, struct nm_error *reterr);
+void import_free(struct import *import); /* NULL is allowed */
 
 #endif

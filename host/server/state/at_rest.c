@@ -397,6 +397,7 @@ static struct table_size table_measure_size(struct store *s,
     if (n < 0 || !p.name || !store_count(s, (enum store_table)n))
         return p;
     it = store_snapshot_scan(sn, (enum store_table)n);
+    store_iter_set_transient(&it);
     while ((row = store_next(&it)) != NULL) {
         nm_buf_clear(scratch);
         nm_msgpack_encode(store_table_schema((enum store_table)n), row, scratch);

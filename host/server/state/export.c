@@ -85,17 +85,48 @@ static bool root_key_has_own_form(const struct nm_wrapped_root_keys *root)
            !wrapped_key_has_nomad_form(root->wrapped_keys.v[0]);
 }
 
+/* Fails if a task or a node can still use an identity of this inactive key. */
+static int root_key_check_identities(const struct store *store,
+                                     const struct nm_wrapped_root_keys *root,
+                                     struct nm_error *reterr)
+{
+    struct store_iter rows = store_allocs(store, NULL);
+
+    for (const struct store_alloc *alloc; (alloc = store_next_alloc(&rows)) != NULL;)
+        if (!alloc->is_client_terminal && alloc->create_index < root->modify_index)
+            return nm_fail(reterr, -ENOTSUP,
+                           "Nomad cannot decrypt the root key %s, which has signed "
+                           "identities of tasks. Replace the allocation %s, and all "
+                           "others from before the key became inactive",
+                           root->key_id, alloc->id);
+    rows = store_nodes(store, NULL);
+    for (const struct nm_node *node; (node = store_next(&rows)) != NULL;)
+        if (nm_streq(node->identity_signing_key_id, root->key_id) &&
+            !nm_streq(node->status, "down"))
+            return nm_fail(
+                reterr, -ENOTSUP,
+                "Nomad cannot decrypt the root key %s, which has signed identities of "
+                "nodes. Run 'nomad node identity renew' for each node",
+                root->key_id);
+    return 0;
+}
+
 int export_check_keys(const struct store *store, struct nm_error *reterr)
 {
     struct store_iter keys = store_root_keys(store);
 
-    for (const struct nm_wrapped_root_keys *root; (root = store_next(&keys)) != NULL;)
-        if (root_key_has_own_form(root) && root_key_is_needed(store, root))
+    for (const struct nm_wrapped_root_keys *root; (root = store_next(&keys)) != NULL;) {
+        if (!root_key_has_own_form(root))
+            continue;
+        if (root_key_is_needed(store, root))
             return nm_fail(reterr, -ENOTSUP,
-                           "Nomad cannot decrypt the root key %s. Activate keyring "
-                           "\"aead\", run 'nomad operator root keyring rotate -now "
-                           "-full', and save a new snapshot when the old key is inactive",
+                           "Nomad cannot decrypt the root key %s. Upgrade all servers, "
+                           "run 'nomad operator root keyring rotate -now -full', and "
+                           "save a new snapshot when the old key is inactive",
                            root->key_id);
+        if (root_key_check_identities(store, root, reterr) < 0)
+            return -ENOTSUP;
+    }
     return 0;
 }
 
@@ -136,6 +167,11 @@ static void export_row(const struct store *store, enum store_table table, const 
         if (nm_empty(alloc->signing_key_id))
             alloc->signing_key_id = alloc_find_signing_key(store, alloc);
         row = alloc;
+    } else if (table == STORE_CSI_VOLUMES) {
+        struct nm_csi_volume *volume = NM_COPY(arena, nm_csi_volume, row);
+
+        migration_clear_volume_allocs(volume);
+        row = volume;
     } else if (table == STORE_NAMESPACES) {
         struct nm_namespace *namespace = NM_SHALLOW(arena, nm_namespace, row);
 

@@ -1,25 +1,30 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Converts a state that Nomad has saved to our format (migration.h).
  *
- * The records are stored in a separate store, which is then written in our format.
+ * The records are stored in a separate store as they arrive. This store is much smaller
+ * than the input, which repeats the job in each allocation. It is then written in our
+ * format.
+ *
  * Objects keep their IDs and indexes, so clients and the scheduler see no change.
  * Variables stay encrypted: their format is the same, and the root keys are imported,
  * too.
  *
  * Tested with archives that Nomad 1.11.3 and 2.0.5 wrote. */
+#include "server/state/archive.h"
 #include "server/state/kek.h"
 #include "server/state/migration.h"
 
 #define PIECE (1u << 20)
+#define RECORD_MAX_BYTES (1u << 30)
 
 struct import {
     struct store *s;
     uint64_t latest, index[STORE_TABLES];
-    /* Allocations are read in a second pass, because they refer to jobs and nodes. */
-    bool reads_allocs;
-    /* Jobs of allocations whose version is in no table. The map has references. */
-    struct nm_map *removed_jobs;
-    struct nm_error *e;
+    /* One copy of each job version that allocations contain. The map has references. */
+    struct nm_map *alloc_jobs;
+    bool has_header;
+    struct nm_msgpack_scan scan; /* of the incomplete record */
+    struct nm_error error;       /* the first one */
 };
 
 /* Returns the table of a record of Nomad Enterprise, or -1. The numbers of these records
@@ -128,9 +133,9 @@ static const struct nm_job *import_share_job(struct import *import,
         return shared;
     key = nm_asprintf("%llu/%s/%s", (unsigned long long)job->job_modify_index,
                       nm_s(job->namespace), nm_s(job->id));
-    if (!nm_map_get(import->removed_jobs, key))
-        nm_map_put(import->removed_jobs, key, NM_COPY(NULL, nm_job, job));
-    return nm_map_get(import->removed_jobs, key);
+    if (!nm_map_get(import->alloc_jobs, key))
+        nm_map_put(import->alloc_jobs, key, NM_COPY(NULL, nm_job, job));
+    return nm_map_get(import->alloc_jobs, key);
 }
 
 /* Claims a volume for the group of an allocation, unless a later allocation has done so.
@@ -183,16 +188,33 @@ static void import_add_claims(struct import *import, const struct nm_alloc *allo
     }
 }
 
+/* Removes the lifecycles of main tasks. Nomad stores nil, which is decoded as an empty
+ * object. After an export, Nomad would not count the resources of such a task. */
+static void lifecycles_remove_empty(nm_dict *lifecycles, struct nm_arena *arena)
+{
+    nm_dict kept = { 0 };
+
+    for (uint32_t i = 0; i < lifecycles->n; i++) {
+        struct nm_task_lifecycle_config *lifecycle = lifecycles->v[i];
+
+        if (lifecycle && !nm_empty(lifecycle->hook))
+            nm_dict_put(arena, &kept, lifecycles->k[i], lifecycle);
+    }
+    *lifecycles = kept;
+}
+
 static void import_put_alloc(struct import *import, struct nm_alloc *alloc)
 {
     const struct store_alloc *record;
 
     /* Our servers sign identities on demand. Stored ones would be visible in the API. */
     alloc->signed_identities = (nomad_map){ 0 };
+    if (alloc->allocated_resources)
+        lifecycles_remove_empty(&alloc->allocated_resources->task_lifecycles,
+                                nm_arena_of(alloc));
     if (alloc->job) {
         alloc->job = (struct nm_job *)(uintptr_t)import_share_job(import, alloc->job);
         nm_arena_keep(nm_arena_of(alloc), nm_arena_of(alloc->job));
-        import_add_claims(import, alloc);
     }
     record = store_alloc_make(import->s, alloc);
     store_alloc_pack(record);
@@ -200,8 +222,28 @@ static void import_put_alloc(struct import *import, struct nm_alloc *alloc)
     store_alloc_unref(record);
 }
 
-/* Removes the copies of allocations, which contain their identities. The IDs remain. */
-static void csi_volume_remove_allocs(struct nm_csi_volume *volume)
+/* Connects the allocations with the job versions and nodes, which can follow them in the
+ * input. */
+static void import_link_allocs(struct import *import)
+{
+    struct store_iter allocs = store_allocs(import->s, NULL);
+
+    store_iter_set_transient(&allocs);
+    for (const struct nm_alloc *stored; (stored = store_next(&allocs)) != NULL;) {
+        _cleanup_unref_ struct nm_alloc *alloc = NULL;
+        struct nm_alloc without_job = *stored;
+
+        if (!stored->job)
+            continue;
+        without_job.job = NULL;
+        alloc = NM_COPY(NULL, nm_alloc, &without_job);
+        alloc->job = stored->job;
+        import_add_claims(import, alloc);
+        import_put_alloc(import, alloc);
+    }
+}
+
+void migration_clear_volume_allocs(struct nm_csi_volume *volume)
 {
     for (uint32_t i = 0; i < volume->read_allocs.n; i++)
         volume->read_allocs.v[i] = NULL;
@@ -215,7 +257,7 @@ static void import_put_row(struct import *import, enum store_table table, void *
         ((struct nm_node *)row)->computed_class =
             sched_computed_class(row, nm_arena_of(row));
     if (table == STORE_CSI_VOLUMES)
-        csi_volume_remove_allocs(row);
+        migration_clear_volume_allocs(row);
     if (table == STORE_ALLOCS)
         import_put_alloc(import, row);
     else
@@ -231,7 +273,7 @@ static int import_read_index(struct import *m, const uint8_t *p, size_t n)
     size_t used;
     int t;
 
-    if (nm_msgpack_value(p, n, a, &v, &used, m->e) < 0)
+    if (nm_msgpack_value(p, n, a, &v, &used, &m->error) < 0)
         return -EINVAL;
     index = (uint64_t)nm_value_get_int(v, "Value", 0);
     t = store_table_find(nm_value_get_str(v, "Key", ""));
@@ -247,23 +289,21 @@ static int import_read_record(struct import *m, uint8_t number, const uint8_t *p
     int t = record_get_table(number, p, n);
     void *o;
 
-    if (m->reads_allocs != (t == STORE_ALLOCS))
-        return 0;
     if (number == MIGRATION_RECORD_INDEX)
         return import_read_index(m, p, n);
     if (number == MIGRATION_RECORD_KEY_IN_FILE)
-        return nm_fail(m->e, -ENOTSUP,
+        return nm_fail(&m->error, -ENOTSUP,
                        "it does not contain its root keys; upgrade the servers to Nomad "
                        "1.9 or later, and save a new snapshot");
     if (t < 0 && number >= MIGRATION_RECORD_FIRST_UNKNOWN &&
         number < MIGRATION_RECORD_FIRST_ENTERPRISE)
-        return nm_fail(m->e, -ENOTSUP,
+        return nm_fail(&m->error, -ENOTSUP,
                        "records of the type %u are unknown and would be lost; this "
                        "version of Nomad needs a newer version of this program",
                        number);
     if (t < 0)
         return 0;
-    o = record_decode((enum store_table)t, p, n, m->e);
+    o = record_decode((enum store_table)t, p, n, &m->error);
     if (!o)
         return -EINVAL;
     import_put_row(m, (enum store_table)t, o);
@@ -271,57 +311,91 @@ static int import_read_record(struct import *m, uint8_t number, const uint8_t *p
     return 0;
 }
 
-static int import_read_all(struct import *m, const struct nm_buf *in)
-{
-    size_t at = 1;
-    int r = 0;
-
-    while (r == 0 && at < in->n) {
-        int64_t n = nm_msgpack_skip(in->p + at + 1, in->n - at - 1);
-
-        if (n <= 0)
-            return nm_fail(m->e, -EINVAL,
-                           "the state in the snapshot ends unexpectedly at byte %zu", at);
-        r = import_read_record(m, in->p[at], in->p + at + 1, (size_t)n);
-        at += (size_t)n + 1;
-    }
-    return r;
-}
-
 bool archive_state_is_nomads(const struct nm_buf *state)
 {
     return state->n > 0 && state->p[0] == MIGRATION_HEADER;
 }
 
-int import_state(struct nm_buf *state, struct nm_error *reterr)
+struct import *import_new(void)
 {
-    struct import m = { .s = store_new(), .removed_jobs = nm_map_new(), .e = reterr };
-    struct fsm_snapshot *sn;
-    int r;
+    struct import *import = nm_alloc(sizeof *import);
 
-    fsm_init(m.s);
-    store_begin(m.s, 1);
-    r = import_read_all(&m, state);
-    m.reads_allocs = true;
-    if (r == 0)
-        r = import_read_all(&m, state);
-    store_end(m.s);
-    if (r == 0 && !m.latest)
-        r = nm_fail(reterr, -EINVAL, "the state in the snapshot contains no Raft index");
-    if (r == 0) {
-        for (int t = 0; t < STORE_TABLES; t++)
-            if (m.index[t])
-                store_set_index(m.s, (enum store_table)t, m.index[t]);
-        nm_wipe(state->p, state->n);
-        nm_buf_clear(state);
-        sn = fsm_snapshot_begin(m.s, m.latest + MIGRATION_INDEX_GAP);
-        while (fsm_snapshot_next(sn, state, PIECE) > 0)
-            ;
-        fsm_snapshot_end(sn);
-    }
-    for (struct nm_map_iter i = { 0 }; nm_map_next(m.removed_jobs, &i);)
+    import->s = store_new();
+    import->alloc_jobs = nm_map_new();
+    fsm_init(import->s);
+    return import;
+}
+
+void import_free(struct import *import)
+{
+    if (!import)
+        return;
+    for (struct nm_map_iter i = { 0 }; nm_map_next(import->alloc_jobs, &i);)
         nm_unref(i.val);
-    nm_map_free(m.removed_jobs);
-    store_free(m.s);
-    return r < 0 ? nm_error_prepend(reterr, "a state of Nomad") : 0;
+    nm_map_free(import->alloc_jobs);
+    store_free(import->s);
+    free(import);
+}
+
+/* Reads the record at the start of the input. Returns its size, or 0 if it is incomplete
+ * or damaged. */
+static size_t import_read_next(struct import *import, const uint8_t *input, size_t size)
+{
+    int result = nm_msgpack_scan(&import->scan, input + 1, size - 1);
+    size_t length = import->scan.at;
+
+    if (result < 0 || (result == 0 && size > RECORD_MAX_BYTES))
+        nm_fail(&import->error, -EINVAL, "a record of the type %u is damaged", input[0]);
+    if (result <= 0)
+        return 0;
+    import->scan = (struct nm_msgpack_scan){ 0 };
+    return import_read_record(import, input[0], input + 1, length) < 0 ? 0 : length + 1;
+}
+
+void import_add(struct import *import, struct nm_buf *state)
+{
+    size_t used = import->has_header ? 0 : 1, length;
+
+    import->has_header = true;
+    store_begin(import->s, 1);
+    while (!import->error.code && used < state->n &&
+           (length = import_read_next(import, state->p + used, state->n - used)) > 0)
+        used += length;
+    store_end(import->s);
+    if (import->error.code)
+        used = state->n;
+    if (!used)
+        return;
+    state->n -= used;
+    memmove(state->p, state->p + used, state->n);
+    nm_wipe(state->p + state->n, used);
+}
+
+int import_finish(struct import *take, struct nm_buf *state, struct nm_error *reterr)
+{
+    struct fsm_snapshot *snapshot;
+
+    import_add(take, state);
+    if (state->n)
+        nm_fail(&take->error, -EINVAL, "the state in the snapshot ends unexpectedly");
+    if (!take->error.code && !take->latest)
+        nm_fail(&take->error, -EINVAL,
+                "the state in the snapshot contains no Raft index");
+    if (take->error.code) {
+        *reterr = take->error;
+        import_free(take);
+        return nm_error_prepend(reterr, "a state of Nomad");
+    }
+    store_begin(take->s, 1);
+    import_link_allocs(take);
+    store_end(take->s);
+    for (enum store_table table = 0; table < STORE_TABLES; table++)
+        if (take->index[table])
+            store_set_index(take->s, table, take->index[table]);
+    snapshot = fsm_snapshot_begin(take->s, take->latest + MIGRATION_INDEX_GAP);
+    while (fsm_snapshot_next(snapshot, state, PIECE) > 0)
+        ;
+    fsm_snapshot_end(snapshot);
+    import_free(take);
+    return 0;
 }

@@ -16,6 +16,8 @@
 
 #define RETRY_MIN_NS (500 * NM_MILLISECOND)
 #define RETRY_MAX_NS (30 * NM_SECOND)
+/* The version that restores the snapshots of Nomad also reads its form of keys. */
+#define SPEAKS_NOMAD_FORM SERVER_SPEAKS_REPLACE
 
 struct kek {
     struct keks *all;
@@ -264,14 +266,6 @@ static void kek_encrypt(struct protecting *x)
                   kek_on_encrypted, x);
 }
 
-static bool active_key_has_nomad_form(const struct server *server)
-{
-    const char *id = keyring_active_id(server->keyring);
-
-    return id && wrapped_key_has_nomad_form(
-                     store_root_key(server->store, id)->wrapped_keys.v[0]);
-}
-
 void keks_protect(struct keks *k, struct nm_wrapped_root_keys *root,
                   const uint8_t kek[KEK_BYTES], struct nm_arena *a, keks_done *done,
                   void *arg)
@@ -288,7 +282,7 @@ void keks_protect(struct keks *k, struct nm_wrapped_root_keys *root,
     x = nm_alloc(sizeof *x);
     *x = (struct protecting){ kek_find(k, root->key_id), root, a, done, arg };
     kek_set(x->one, kek);
-    if (active_key_has_nomad_form(k->s))
+    if (server_cluster_speaks(k->s, SPEAKS_NOMAD_FORM))
         x->one->converted = NM_COPY(NULL, nm_wrapped_key, wk);
     kek_encrypt(x);
 }

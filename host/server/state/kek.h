@@ -62,8 +62,8 @@ const uint8_t *keks_get(struct keks *k, const struct nm_wrapped_root_keys *root,
 /* Encrypts the KEK of a new root key, then calls done(). `root` has one wrapped key, to
  * which this function adds the provider and the KEK. It adds a copy for each further
  * active service, any of which can decrypt the KEK later. Without a service, done() is
- * called before the function returns. If the active key has Nomad's form, the new key
- * gets this form, too, so that the cluster can return to Nomad. */
+ * called before the function returns. If all servers can read Nomad's form, the new key
+ * gets this form, so that the cluster can move to Nomad. */
 typedef void keks_done(const struct nm_error *e, void *arg);
 void keks_protect(struct keks *k, struct nm_wrapped_root_keys *root,
                   const uint8_t kek[KEK_BYTES], struct nm_arena *a, keks_done *done,

@@ -3,6 +3,7 @@
  * after it (migration.h). The functions read snapshots, and need no running server. */
 #include "server/state/migration.h"
 
+#include "acl/acl.h"
 #include "rules/rules.h"
 #include "server/state/restore.h"
 
@@ -35,6 +36,36 @@ static void job_check_outage(const struct nm_job *job, struct nm_buf *out)
     }
 }
 
+/* Reports work with a deadline that can pass while no server answers. */
+static void store_check_deadlines(const struct store *store, struct nm_buf *out)
+{
+    struct store_iter rows = store_deployments(store, NULL);
+    const struct nm_deployment *deployment;
+    const struct nm_variable_encrypted *variable;
+
+    while ((deployment = store_next(&rows)) != NULL)
+        if (nm_streq(deployment->status, "running"))
+            nm_buf_printf(out,
+                          "Job %s/%s: a deployment is running, and fails if its deadline "
+                          "passes during the migration. Wait for its end.\n",
+                          deployment->namespace, deployment->job_id);
+    rows = store_nodes(store, NULL);
+    for (const struct nm_node *node; (node = store_next(&rows)) != NULL;)
+        if (node->drain_strategy)
+            nm_buf_printf(out,
+                          "Node %s: a drain is in progress, and stops all tasks if its "
+                          "deadline passes during the migration. Wait for its end.\n",
+                          node->name);
+    rows = store_scan(store, STORE_BY_VARIABLES, 0, NULL, NULL, NULL);
+    while ((variable = store_next(&rows)) != NULL)
+        if (variable->lock && !nm_empty(variable->lock->id))
+            nm_buf_printf(out,
+                          "Variable %s/%s: the holder cannot renew its lock during the "
+                          "migration, and can stop its work. Use a TTL that is much "
+                          "longer than the migration.\n",
+                          variable->namespace, variable->path);
+}
+
 /* ---- from Nomad -------------------------------------------------------------------- */
 static void job_check_valid(const struct nm_job *stored, struct nm_buf *out)
 {
@@ -47,6 +78,22 @@ static void job_check_valid(const struct nm_job *stored, struct nm_buf *out)
         nm_buf_printf(
             out, "Job %s/%s: servers with default settings reject its next update: %s\n",
             job->namespace, job->id, found.errors.v[i]);
+}
+
+static void policies_check_valid(const struct store *store, struct nm_buf *out)
+{
+    struct store_iter policies =
+        store_scan(store, STORE_BY_ACL_POLICIES, 0, NULL, NULL, NULL);
+
+    for (const struct nm_acl_policy *policy; (policy = store_next(&policies)) != NULL;) {
+        _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+        struct nm_error error = { 0 };
+        struct acl_policy *parsed;
+
+        if (acl_policy_parse(nm_s(policy->rules), false, arena, &parsed, &error) < 0)
+            nm_buf_printf(out, "Policy %s: the servers cannot read its rules: %s\n",
+                          policy->name, error.what);
+    }
 }
 
 /* Reports each allocation that the scheduler changes when it evaluates the jobs. */
@@ -89,6 +136,8 @@ void migration_check_import(struct store *take, int64_t now_ns, struct nm_buf *o
         job_check_outage(job, out);
         job_check_valid(job, out);
     }
+    policies_check_valid(take, out);
+    store_check_deadlines(take, out);
     scheduler_check_changes(take, now_ns, out);
 }
 
@@ -107,6 +156,22 @@ static void node_check_client(const struct store *store, const struct nm_node *n
             "Node %s: Nomad cannot verify the identities of this client and its "
             "tasks. Drain the node, and install Nomad on it.\n",
             node->name);
+}
+
+/* Reports allocations that their client may not have fetched yet. Our servers sign the
+ * default identities at that time, and Nomad's servers when they place the allocation. */
+static void allocs_check_fetched(const struct store *store, struct nm_buf *out)
+{
+    struct store_iter allocs = store_allocs(store, NULL);
+
+    store_iter_set_transient(&allocs);
+    for (const struct nm_alloc *alloc; (alloc = store_next(&allocs)) != NULL;)
+        if (nm_streq(alloc->client_status, "pending") &&
+            nm_streq(alloc->desired_status, "run") && !alloc->task_states.n)
+            nm_buf_printf(out,
+                          "Allocation %s: its client has not reported it, and Nomad "
+                          "would start it without identities. Wait until it runs.\n",
+                          alloc->id);
 }
 
 void migration_check_export(const struct store *store, struct nm_buf *out)
@@ -133,6 +198,8 @@ void migration_check_export(const struct store *store, struct nm_buf *out)
                 omitted[i].objects, store_count(store, omitted[i].table));
     for (const struct nm_node *node; (node = store_next(&nodes)) != NULL;)
         node_check_client(store, node, out);
+    allocs_check_fetched(store, out);
+    store_check_deadlines(store, out);
     for (const struct nm_job *job; (job = store_next(&jobs)) != NULL;) {
         const char *extension = nm_find_extension(&nm_job_schema, job, false);
 

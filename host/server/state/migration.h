@@ -27,6 +27,10 @@ enum migration_record {
  */
 int migration_record_of_table(enum store_table table);
 
+/* Keeps only the IDs of the allocations of a volume. Nomad's copies contain identities,
+ * and ours are empty objects. */
+void migration_clear_volume_allocs(struct nm_csi_volume *volume);
+
 /* Fails if Nomad could not decrypt a root key that is in use. */
 int export_check_keys(const struct store *store, struct nm_error *reterr);
 /* Writes the state in Nomad's format. Fails as export_check_keys() does. */

@@ -246,8 +246,9 @@ keyring "awskms" {{
 
 
 @pytest.mark.full
-def test_envelopes_of_nomad():
-    """This program reads a root key that Nomad has encrypted with AWS KMS, and Nomad reads the next one."""
+@pytest.mark.parametrize('programs', [('nomad', 'own', 'nomad'), ('own', 'nomad')], ids='-'.join)
+def test_envelopes_of_nomad(programs):
+    """Each program reads the root keys that the previous ones have encrypted with AWS KMS."""
     kms = Kms()
     server = NomadCluster(1, [], f'''
 keyring "awskms" {{
@@ -257,9 +258,11 @@ keyring "awskms" {{
   secret_key = "{kms.SECRET}"
   kms_key_id = "alias/nomad"
   endpoint   = "http://127.0.0.1:{kms.server_port}"
-}}''', has_acl=False).start_servers().first
+}}''', has_acl=False).first
+    server.install(programs[0])
+    server.cluster.start_servers()
     written = []
-    for program in 'own', 'nomad':
+    for program in programs[1:]:
         server.cli('operator', 'root', 'keyring', 'rotate', '-now')
         written.append(server.put(f'/v1/var/for-{program}', {'Items': {'word': program}}))
         server.cli('operator', 'snapshot', 'save', f'{program}.snap')

@@ -5,16 +5,24 @@
 #include "world.h"
 
 #include "endpoints/internal.h"
+#include "server/state/archive.h"
 #include "server/state/migration.h"
 
-/* Imports a state in Nomad's format, and frees it. */
+/* Imports a state in Nomad's format in small pieces, and frees it. */
 static struct store *store_import(struct nm_buf *state)
 {
     struct store *store = store_new();
     struct fsm_restore *restore = fsm_restore_new(store);
+    struct import *import = import_new();
+    _cleanup_(nm_buf_done) struct nm_buf rest = { 0 };
 
-    assert_int_equal(import_state(state, NM_UNREAD), 0);
-    assert_int_equal(fsm_restore_add(restore, state->p, state->n, NM_UNREAD), 0);
+    for (size_t at = 0; at < state->n; at += 7) {
+        nm_buf_put(&rest, state->p + at, NM_MIN(state->n - at, 7u));
+        import_add(import, &rest);
+    }
+    assert_int_equal(rest.n, 0);
+    assert_int_equal(import_finish(import, &rest, NM_UNREAD), 0);
+    assert_int_equal(fsm_restore_add(restore, rest.p, rest.n, NM_UNREAD), 0);
     assert_int_equal(fsm_restore_end(restore, NM_UNREAD), 0);
     nm_buf_done(state);
     return store;
@@ -109,6 +117,44 @@ static void allocations_share_their_job_and_have_no_identities(void **state)
     store_free(after);
 }
 
+static void nil_returns_as_no_empty_object(void **state)
+{
+    struct store *before = store_new(), *after;
+    _cleanup_(nm_buf_done) struct nm_buf bytes = { 0 };
+
+    (void)state;
+    store_put_json(before, STORE_ALLOCS,
+                   "{\"ID\":\"a\",\"AllocatedResources\":{\"TaskLifecycles\":"
+                   "{\"main\":{},\"init\":{\"Hook\":\"prestart\"}}}}");
+    store_put_json(before, STORE_CSI_VOLUMES, "{\"WriteAllocs\":{\"writer\":{}}}");
+    after = store_convert_twice(before);
+    assert_int_equal(export_state(after, &bytes, NM_UNREAD), 0);
+    assert_null(memmem(bytes.p, bytes.n, "\xa4main", 5));
+    assert_non_null(memmem(bytes.p, bytes.n, "prestart", 8));
+    assert_non_null(memmem(bytes.p, bytes.n, "writer\xc0", 7));
+    store_free(before);
+    store_free(after);
+}
+
+/* Nomad writes the job versions after the allocations. */
+static void allocation_shares_a_later_job_version(void **state)
+{
+    _cleanup_unref_ struct nm_job *job = NM_MAKE(nm_job);
+    struct store *store = store_new();
+    struct nm_buf bytes = { 0 };
+
+    (void)state;
+    store_put_json(store, STORE_ALLOCS, "{\"ID\":\"a\",\"Job\":{\"ID\":\"j\"}}");
+    assert_int_equal(export_state(store, &bytes, NM_UNREAD), 0);
+    store_free(store);
+    job->id = "j";
+    nm_buf_putc(&bytes, migration_record_of_table(STORE_JOB_VERSIONS));
+    nm_msgpack_encode(&nm_job_schema, job, &bytes);
+    store = store_import(&bytes);
+    assert_ptr_equal(store_alloc(store, "a")->job, store_job_version(store, "", "j", 0));
+    store_free(store);
+}
+
 /* Returns a state with an index, and with a quota as the record with this number. */
 static struct nm_buf state_with_record(int number)
 {
@@ -131,7 +177,7 @@ static void quotas_are_imported_and_unknown_records_are_refused(void **state)
     store_free(store);
     for (size_t i = 0; i < NM_COUNT(refused); i++) {
         bytes = state_with_record(refused[i]);
-        assert_int_equal(import_state(&bytes, NM_UNREAD), -ENOTSUP);
+        assert_int_equal(import_finish(import_new(), &bytes, NM_UNREAD), -ENOTSUP);
         nm_buf_done(&bytes);
     }
 }
@@ -186,6 +232,50 @@ static void check_of_an_export_finds_problems(void **state)
     for (size_t i = 0; i < NM_COUNT(expected); i++)
         assert_non_null(strstr(nm_buf_cstr(&out), expected[i]));
     assert_int_equal(export_state(store, &out, NM_UNREAD), -ENOTSUP);
+    store_free(store);
+}
+
+static void both_checks_list_deadlines(void **state)
+{
+    struct store *store = store_new();
+    struct nm_buf lines[2] = { 0 };
+
+    (void)state;
+    fsm_init(store);
+    store_put_json(store, STORE_DEPLOYMENTS, "{\"ID\":\"d\",\"Status\":\"running\"}");
+    store_put_json(store, STORE_NODES, "{\"ID\":\"n\",\"DrainStrategy\":{}}");
+    store_put_json(store, STORE_VARIABLES, "{\"Path\":\"p\",\"Lock\":{\"ID\":\"l\"}}");
+    store_put_json(store, STORE_ACL_POLICIES, "{\"Name\":\"p\",\"Rules\":\"node {\"}");
+    store_put_json(
+        store, STORE_ALLOCS,
+        "{\"ID\":\"a\",\"ClientStatus\":\"pending\",\"DesiredStatus\":\"run\"}");
+    migration_check_export(store, &lines[0]);
+    assert_non_null(strstr(nm_buf_cstr(&lines[0]), "Allocation a:"));
+    migration_check_import(store, 1, &lines[1]);
+    assert_non_null(strstr(nm_buf_cstr(&lines[1]), "Policy p:"));
+    for (size_t i = 0; i < NM_COUNT(lines); i++) {
+        assert_non_null(strstr(nm_buf_cstr(&lines[i]), "a deployment is running"));
+        assert_non_null(strstr(nm_buf_cstr(&lines[i]), "a drain is in progress"));
+        assert_non_null(strstr(nm_buf_cstr(&lines[i]), "cannot renew its lock"));
+        nm_buf_done(&lines[i]);
+    }
+}
+
+static void export_drops_no_key_of_a_live_identity(void **state)
+{
+    struct store *store = store_new();
+
+    (void)state;
+    store_put_json(
+        store, STORE_ROOT_KEYS,
+        "{\"KeyID\":\"k\",\"State\":\"inactive\",\"ModifyIndex\":9,\"WrappedKeys\":"
+        "[{\"Provider\":\"transit\",\"KeyEncryptionKey\":\"eA==\"}]}");
+    store_put_json(store, STORE_ALLOCS, "{\"ID\":\"a\",\"CreateIndex\":8}");
+    assert_int_equal(export_check_keys(store, NM_UNREAD), -ENOTSUP);
+    store_put_json(store, STORE_ALLOCS, "{\"ID\":\"a\",\"CreateIndex\":10}");
+    assert_int_equal(export_check_keys(store, NM_UNREAD), 0);
+    store_put_json(store, STORE_NODES, "{\"ID\":\"n\",\"IdentitySigningKeyID\":\"k\"}");
+    assert_int_equal(export_check_keys(store, NM_UNREAD), -ENOTSUP);
     store_free(store);
 }
 
@@ -256,6 +346,10 @@ int main(void)
         cmocka_unit_test(quotas_are_imported_and_unknown_records_are_refused),
         WORLD_TEST(check_of_an_import_finds_problems),
         cmocka_unit_test(check_of_an_export_finds_problems),
+        cmocka_unit_test(allocation_shares_a_later_job_version),
+        cmocka_unit_test(both_checks_list_deadlines),
+        cmocka_unit_test(export_drops_no_key_of_a_live_identity),
+        cmocka_unit_test(nil_returns_as_no_empty_object),
         WORLD_TEST(client_of_nomad_keeps_its_tasks),
         cmocka_unit_test(identity_of_nomad_can_have_any_uuid_version),
         WORLD_TEST(empty_servers_without_access_control_deny_templates),

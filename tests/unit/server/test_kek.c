@@ -15,16 +15,17 @@
 
 #define NODE_ID "00000000-0000-4000-8000-000000000001"
 
-static const char *services[] = { "transit.main", "awskms" };
+static const char *services[] = { "transit.main", "transit.second" };
 
 /* Fake key management services. They encrypt by inverting all bits and adding the prefix
  * "sealed:". */
 static struct {
     struct nm_env *env;
     bool away, second_away;
+    bool has_old_server; /* new keys get the earlier form */
     int encrypted, decrypted;
-    bool is_slow; /* the test delivers the answer `held` */
-    struct kms_answer *held;
+    bool is_slow; /* the test delivers the answers `held` */
+    struct kms_answer *held[2];
 } kms;
 
 struct kms_answer {
@@ -68,7 +69,7 @@ static void fake_kms_call(void *arg, const char *provider_id, bool encrypt, cons
         kms.decrypted += !encrypt;
     }
     if (kms.is_slow)
-        kms.held = a;
+        kms.held[kms.held[0] != NULL] = a;
     else
         kms.env->defer(kms.env, kms_on_answer, a);
 }
@@ -84,6 +85,22 @@ static void fatal_error_fail_test(void *arg, const char *what)
 {
     (void)arg;
     fail_msg("%s", what);
+}
+
+/* Reports a server that cannot read keys in Nomad's form. */
+static void server_add_old_member(struct server *server)
+{
+    static const char id[] = "11111111-2222-4333-8444-555555555555";
+    const char *names[] = { "role", "region", "id", "rpc_addr", "port", SERVER_SPEAKS };
+    const char *values[] = { SERVER_ROLE, "global", id, "10.0.0.2", "4647", "8" };
+    const struct server_member member = { .name = "old.global",
+                                          .host = "10.0.0.2",
+                                          .port = 4648,
+                                          .status = "failed",
+                                          .tags = { NM_COUNT(names), names, values } };
+
+    server_update_member(server, &member);
+    server_confirm_member(server, member_id(id), "10.0.0.2:4647");
 }
 
 /* The first `active` services encrypt new keys. */
@@ -106,6 +123,8 @@ static struct server *server_start_and_wait(struct sim *sim, struct sim_node *no
     kms.env = &node->env;
     if (server_new(&node->env, &o, NULL, &s, &e) < 0 || server_start(s, &e) < 0)
         fail_msg("%s", e.what);
+    if (kms.has_old_server)
+        server_add_old_member(s);
     while (sim_step(sim, until)) {
     }
     assert_true(server_is_ready(s));
@@ -131,6 +150,7 @@ static void log_contains_only_the_encrypted_key(void **state)
 
     (void)state;
     memset(&kms, 0, sizeof kms);
+    kms.has_old_server = true;
     /* The service is not available at first: the server retries. */
     kms.away = true;
     s = server_start_and_wait(sim, node, 1);
@@ -242,6 +262,7 @@ static void any_of_several_services_decrypts(void **state)
 
     (void)state;
     memset(&kms, 0, sizeof kms);
+    kms.has_old_server = true;
     /* A key that only one of them could decrypt is not used. */
     kms.second_away = true;
     s = server_start_and_wait(sim, node, 2);
@@ -304,6 +325,7 @@ static int server_restore_own_key(struct sim *sim, struct server *s)
 
 static void restore_needs_a_service_that_decrypts(void **state)
 {
+    const struct nm_wrapped_root_keys *root;
     struct sim *sim = sim_new(1);
     struct sim_node *node = sim_node_new(sim, 1);
     struct server *s;
@@ -311,6 +333,9 @@ static void restore_needs_a_service_that_decrypts(void **state)
     (void)state;
     memset(&kms, 0, sizeof kms);
     s = server_start_and_wait(sim, node, 2);
+    root = store_root_key(s->store, keyring_active_id(s->keyring));
+    for (uint32_t i = 0; i < 2; i++)
+        assert_true(wrapped_key_has_nomad_form(root->wrapped_keys.v[i]));
     kms.away = kms.second_away = true;
     assert_int_equal(server_restore_own_key(sim, s), -ENOKEY);
     kms.second_away = false;
@@ -407,7 +432,8 @@ static void late_first_key_does_not_replace_a_restored_key(void **state)
         server_restore_backup(server, backup, on_restored, &result, NM_UNREAD), 0);
     sim_settle(sim);
     assert_int_equal(result, 0);
-    kms_on_answer(kms.held);
+    kms_on_answer(kms.held[0]);
+    kms_on_answer(kms.held[1]);
     sim_settle(sim);
     assert_int_equal(store_count(server->store, STORE_ROOT_KEYS), 1);
     server_end(server, node);

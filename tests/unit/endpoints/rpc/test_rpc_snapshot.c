@@ -30,7 +30,7 @@ static int archive_inspect(const void *p, size_t n, struct nm_error *e)
     return server_archive(p, n, SERVER_ARCHIVE_INSPECT, NULL, &out, e);
 }
 
-static void huge_state_of_nomad_is_refused_before_it_is_read(void **state)
+static void huge_state_of_nomad_is_read_to_its_end(void **state)
 {
     const struct archive_meta meta = { .index = 1, .id = "x", .address = "y:4647" };
     _cleanup_(nm_buf_done) struct nm_buf archive = { 0 };
@@ -42,7 +42,7 @@ static void huge_state_of_nomad_is_refused_before_it_is_read(void **state)
     archive_writer_finish(writer);
     archive_writer_free(writer);
     assert_true(archive_inspect(archive.p, archive.n, &error) < 0);
-    assert_non_null(strstr(error.what, "limited to 1 GiB"));
+    assert_non_null(strstr(error.what, "unexpected EOF"));
 }
 
 static void damaged_archives_are_rejected(void **state)
@@ -653,7 +653,7 @@ int main(void)
         cmocka_unit_test(damaged_archives_are_rejected),
         cmocka_unit_test(table_of_earlier_builds_is_skipped),
         WORLD_TEST(every_saved_state_can_be_restored),
-        cmocka_unit_test(huge_state_of_nomad_is_refused_before_it_is_read),
+        cmocka_unit_test(huge_state_of_nomad_is_read_to_its_end),
         WORLD_TEST(unusable_root_keys_are_refused),
         WORLD_TEST(server_can_stop_during_transfers),
         WORLD_TEST(abandoned_transfers_are_limited),
