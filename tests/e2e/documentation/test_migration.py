@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """A cluster of HashiCorp Nomad follows the migration guide, here and back. No task restarts, no finished job runs again, and no request fails."""
 import pathlib
+import re
 import subprocess
 import threading
 import time
@@ -42,6 +43,7 @@ update {
   min_healthy_time = "1s"
 }
 network {
+  mode = "%s"
   port "http" { static = %d }
 }
 service {
@@ -69,8 +71,9 @@ VOLUME = 'volume "v" {\n type = "host"\n source = "%s"\n sticky = %s\n}\n'
 class Work:
     """Runs jobs, and records each start of a task in a file."""
 
-    def __init__(self, cluster):
+    def __init__(self, cluster, is_collected=False):
         self.cluster, self.api = cluster, cluster.first
+        self.is_collected = is_collected  # A garbage collection follows each block of the guide.
         self.starts = cluster.dir / 'starts'
         self.starts.touch()
         self.start_count = 0
@@ -83,6 +86,13 @@ class Work:
                     'command': 'true' if 'batch' in kind else 'sleep 3600'}
         self.files[name] = self.api.job_file(JOB % (defaults | parts | {'name': name, 'kind': kind, 'starts': self.starts}))
         self.api.cli('job', 'run', '-detach', self.files[name])
+
+    def submit_again(self, *names):
+        for name in names:
+            if self.api.get(f'/v1/job/{name}')['Type'] != 'batch':  # A plan assumes a new version, which repeats finished work.
+                self.api.cli('job', 'plan', self.files[name])  # The exit code is 0 if no allocation is created or destroyed.
+            self.api.cli('job', 'run', '-detach', self.files[name])
+            check_equal(self.api.get(f'/v1/job/{name}')['Version'], 0)
 
     def wait_for_allocs(self, name, status, count=1):
         """Waits for `count` further tasks. Returns the allocations of the job and its children with this status."""
@@ -107,10 +117,10 @@ class Work:
         self.register(name, task=TEMPLATES)
         self.readers += self.watch(name)
 
-    def run_web(self):
+    def run_web(self, mode='host'):
         """Runs a service, and sends it requests until the test ends."""
         port, = free_ports(1)
-        self.register('web', group=SERVICE % port, command=f'/usr/bin/python3 -m http.server -b 127.0.0.1 -d ../alloc/data {port}')
+        self.register('web', group=SERVICE % (mode, port), command=f'/usr/bin/python3 -m http.server -b 0.0.0.0 -d ../alloc/data {port}')
         folder, = self.watch('web')
 
         def request():
@@ -130,6 +140,7 @@ class Work:
         self.api.until(request, 'the first answer', 180)
         self.api.until(lambda: self.api.get('/v1/job/web')['Stable'] and self.api.get('/v1/service/web'), 'a successful deployment', 180)
         threading.Thread(target=request_repeatedly, daemon=True).start()
+        return port
 
     def run_batches(self, prefix, node_count):
         """Finishes a job of each kind, and two of the three allocations of another one."""
@@ -167,7 +178,8 @@ class Work:
     def check_managed(self, word):
         """Checks that the servers reach all tasks and templates, and that their scheduler changes nothing."""
         def list_allocs():
-            return {alloc['ID']: alloc['DesiredStatus'] for alloc in self.api.get('/v1/allocations')}
+            return {alloc['ID']: alloc['DesiredStatus'] for alloc in self.api.get('/v1/allocations')
+                    if not (self.is_collected and alloc['ClientStatus'] == 'complete')}
 
         self.api.until(lambda: self.api.put('/v1/var/nomad/jobs', {'Items': {'word': word}}), 'the servers can encrypt')
         self.api.until(lambda: all((folder / 't/local/word').read_text() == word for folder in self.readers), 'the templates follow', 180)
@@ -175,9 +187,12 @@ class Work:
                                    for folder, pid in self.pids.items()), 'the servers reach the clients', 180)
         before = list_allocs()
         for job in self.api.get('/v1/jobs'):
+            if self.is_collected and job['Status'] == 'dead':
+                continue
             if job['ParentID'] or not (job['Periodic'] or job['ParameterizedJob']):
                 self.api.put(f'/v1/job/{job["ID"]}/evaluate', {'JobID': job['ID']})
-        self.api.until(lambda: all(item['Status'] != 'pending' for item in self.api.get('/v1/evaluations')), 'all evaluations have ended', 180)
+        self.api.until(lambda: all(item['Status'] != 'pending' or item['StatusDescription'] == 'created for delayed rescheduling'
+                                   for item in self.api.get('/v1/evaluations')), 'all evaluations have ended', 180)
         check_equal(list_allocs(), before)
         self.check_untouched()
 
@@ -193,9 +208,23 @@ class Operator(Reader):
         self.volume = work.create_volume('kept', self.client)
 
     def follow(self, first_heading, next_heading):
-        self.text = self.page[self.page.index(f'## {first_heading}'):self.page.index(f'## {next_heading}')]
+        self.follow_text(f'## {first_heading}', f'## {next_heading}')
+
+    def follow_text(self, start, end):
+        self.text = self.page[self.page.index(start):self.page.index(end)]
         self.run_page()
         self.work.check_untouched()
+
+    def run_block(self, script, text, patient):
+        if self.work.is_collected and '-compare' in script:  # The comparison lists the collected objects.
+            script, text = re.sub('-compare .*', r'\g<0> || true', script), ''
+        super().run_block(script, text, patient)
+        if self.work.is_collected and '-stale' not in script:  # Without a leader, there is no collection.
+            super().run_block('nomad system gc || nomad system gc -token=$temporary', '', True)
+
+    def collect_folders(self):
+        self.cluster.first.put(f'/v1/client/gc?node_id={self.client.node_id}')
+        return not any((self.client.data / 'alloc').iterdir())
 
     def select_machines(self, comment):
         if comment == '# on each server except the leader':
@@ -207,6 +236,8 @@ class Operator(Reader):
     def run_console_block(self, body):
         comment, *lines = body.splitlines()
         machines = self.select_machines(comment)
+        if machines == [self.client] and self.client.runs_nomad:
+            self.client.until(self.collect_folders, 'Nomad has deleted the folders of its allocations')
         for line in lines:
             for machine in machines:
                 if line == 'systemctl stop nomad':
@@ -227,12 +258,12 @@ def client_wait_for_log(client, text):
     client.until(lambda: text in client.log.read_text()[start:], f'"{text}" in the log of {client.name}', 180)
 
 
-def client_restart_with_empty_servers(client):
+def client_restart_with_empty_servers(client, text='the servers have no jobs and do not know this node'):
     """Restarts a client of Nomad, and waits until the servers have rejected it twice. After a denial, it would have dropped its identity."""
     client.stop(timeout=120)
     client.spawn()
     for _ in range(2):
-        client_wait_for_log(client, 'the servers have no jobs and do not know this node')
+        client_wait_for_log(client, text)
 
 
 @pytest.mark.timeout(600)
@@ -245,6 +276,9 @@ def test_page_about_migration():
     work.check_managed('here')
     operator.follow('6.', 'What differs')
     work.check_managed('back')
+    job = work.api.get('/v1/job/reader') | {'ID': 'large'}
+    job['TaskGroups'][0]['Tasks'][0]['Resources']['CPU'] = 1990  # The node has 2000 MHz.
+    fail_unless(work.api.put('/v1/job/large/plan', {'Job': job})['FailedTGAllocs'], 'Nomad does not count the resources of the running task')
 
 
 def transit_start():
@@ -257,14 +291,15 @@ def transit_start():
 
 @pytest.mark.full
 @pytest.mark.timeout(1500)
-def test_production_cluster():
+@pytest.mark.parametrize('is_collected', [False, True], ids=['kept', 'collected'])
+def test_production_cluster(is_collected):
     """Three servers with Vault transit and a high index, three clients with work, and a fourth client that is replaced."""
     cluster = NomadCluster(3, ['dc1', 'dc1', 'dc1', 'spare'], transit_start()).start_servers()
     api = cluster.first
     with api.open('/v1/operator/snapshot') as snapshot:
         (api.dir / 'aged.snap').write_bytes(snapshot_set_index(snapshot.read(), AGED_INDEX))
     api.cli('operator', 'snapshot', 'restore', 'aged.snap')
-    work = Work(cluster.start_clients())
+    work = Work(cluster.start_clients(), is_collected)
     work.run_web()
     web_node = api.allocs('web')[0]['NodeID']
     work.run_reader('old-reader')
@@ -283,8 +318,7 @@ def test_production_cluster():
     operator.follow('4.', '6.')
     work.check_managed('here')
     fail_unless(api.index > AGED_INDEX, f'the index has fallen to {api.index}')
-    for name in 'web', 'old-reader', 'system', 'database':
-        api.cli('job', 'plan', work.files[name])  # The exit code is 0 if no allocation is created or destroyed.
+    work.submit_again('web', 'old-reader', 'system', 'database', 'old-partly')
     claim, = api.get('/v1/volumes/claims')
     check_equal((claim['JobID'], claim['VolumeID']), ('database', volume['ID']))
     api.call('DELETE', f'/v1/volumes/claim/{claim["ID"]}')  # The way back cannot keep it.
@@ -304,6 +338,7 @@ def test_production_cluster():
     work.check_managed('rotated')
 
     operator.follow('The way back', 'What differs')
+    work.submit_again('web', 'old-reader', 'new-reader', 'system', 'database', 'old-partly', 'new-partly')
     work.check_managed('back')
     work.check_volume(volume)
     work.run_batches('last', 3)
@@ -319,8 +354,10 @@ def test_without_access_control():
     cluster = NomadCluster(1, ['dc1'], has_acl=False).start_servers().start_clients()
     api, (client,) = cluster.first, cluster.clients
     work = Work(cluster)
-    work.run_web()
+    port = work.run_web('bridge')
     work.run_reader('reader')
+    work.register('finished', 'batch')
+    work.wait_for_allocs('finished', 'complete')
     operator = Operator(cluster, work)
     operator.follow('1.', '4.')
     cluster.find_leader()
@@ -343,5 +380,93 @@ def test_without_access_control():
     operator.text = operator.page[operator.page.index('## 6.'):operator.page.index('## The way back')]
     operator.run_page()
     check_equal([folder for folder in work.pids if folder.exists()], [])
+    api.until(lambda: urllib.request.urlopen(f'http://127.0.0.1:{port}/pid', timeout=5).read(), 'an answer through the bridge of the new client', 180)
+    check_equal(work.starts.read_text().count('finished'), 1)
     api.call('DELETE', f'/v1/volume/host/{operator.volume["ID"]}')
     fail_unless(not pathlib.Path(operator.volume['HostPath']).exists(), 'the deleted volume still has its folder')
+
+
+CANARY = 'update {\n canary = 1\n min_healthy_time = "1s"\n}\n'
+WAIT_FOR_FILE = "sh -c 'until test -e %s; do sleep 1; done'"
+LATE_RETRY = 'restart {\n attempts = 0\n}\nreschedule {\n delay = "1h"\n}\n'
+
+
+def unfinished_begin(work, name, client):
+    """Begins a deployment, a delayed replacement and a drain, and acquires a lock. Returns a function that completes them."""
+    api = work.api
+    work.register(f'{name}-canary', group=CANARY)
+    old, = work.wait_for_allocs(f'{name}-canary', 'running')
+    api.until(lambda: api.get(f'/v1/job/{name}-canary')['Stable'], 'the first deployment', 180)
+    work.register(f'{name}-canary', group=CANARY, command='sleep 3601')
+    work.start_count += 1
+    api.until(lambda: [alloc['DeploymentStatus']['Healthy'] for alloc in api.allocs(f'{name}-canary')] == [True, True], 'a healthy canary', 180)
+    work.register(f'{name}-failing', 'batch', group=LATE_RETRY, command='false')
+    work.wait_for_allocs(f'{name}-failing', 'failed')
+    api.until(lambda: api.allocs(f'{name}-failing')[0]['FollowupEvalID'], 'the delayed evaluation')
+    work.register(f'{name}-drained', 'batch', datacenter='drained', command=WAIT_FOR_FILE % (api.dir / name))
+    drained, = work.watch(f'{name}-drained')
+    api.cli('node', 'drain', '-enable', '-yes', '-detach', client.node_id)
+    lock = api.put(f'/v1/var/{name}?lock-acquire', {'Items': {'word': name}, 'Lock': {'TTL': '1h', 'LockDelay': '15s'}})['Lock']
+    api.put(f'/v1/acl/policy/{name}', {'Name': name, 'Rules': 'namespace "default" {\n policy = "read"\n}'})
+    role = api.put('/v1/acl/role', {'Name': name, 'Policies': [{'Name': name}]})
+    token = api.put('/v1/acl/token', {'Type': 'client', 'Roles': [{'ID': role['ID']}], 'ExpirationTTL': '2h'})
+
+    def complete():
+        check_equal(api.get(f'/v1/acl/token/{token["AccessorID"]}')['ExpirationTime'], token['ExpirationTime'])
+        api.cli('job', 'inspect', f'-token={token["SecretID"]}', f'{name}-canary')
+        for action in 'renew', 'release':
+            api.put(f'/v1/var/{name}?lock-{action}', {'Path': name, 'Lock': lock})
+        api.cli('job', 'promote', '-detach', f'{name}-canary')
+        api.until(lambda: api.get(f'/v1/allocation/{old["ID"]}')['ClientStatus'] == 'complete', 'the old allocation ends', 180)
+        api.until(lambda: api.get(f'/v1/job/{name}-canary')['Stable'], 'the second deployment', 180)
+        failed, = api.allocs(f'{name}-failing')
+        check_equal(api.get(f'/v1/evaluation/{failed["FollowupEvalID"]}')['Status'], 'pending')
+        del work.pids[drained]
+        (api.dir / name).touch()
+        api.until(lambda: not api.get(f'/v1/node/{client.node_id}')['Drain'], 'the end of the drain', 180)
+        api.cli('node', 'eligibility', '-enable', client.node_id)
+    return complete
+
+
+@pytest.mark.full
+@pytest.mark.timeout(1200)
+def test_unfinished_work():
+    """The operator ignores the warnings of the check. Each program completes the work that the other one has begun."""
+    cluster = NomadCluster(1, ['drained', 'dc1']).start_servers().start_clients()
+    work = Work(cluster)
+    work.run_reader('reader')
+    operator = Operator(cluster, work)
+    complete = unfinished_begin(work, 'old', cluster.clients[0])
+    work.register('meanwhile', 'batch', command=WAIT_FOR_FILE % (cluster.dir / 'end'))
+    work.wait_for_allocs('meanwhile', 'running')
+    operator.follow('2.', '4.')
+    cluster.find_leader()
+    (cluster.dir / 'end').touch()
+    client_wait_for_log(operator.client, 'error updating allocations')
+    operator.follow('4.', '5.')
+    work.api.until(lambda: work.api.allocs('meanwhile')[0]['ClientStatus'] == 'complete', 'the delayed report', 180)
+    operator.follow_text('Otherwise, the command lists each', '## 6.')
+    work.check_managed('here')
+    complete()
+    print("# Nomad's client ends a purged child, and the next child starts long before the tombstone expires")
+    work.register('queue', 'batch', job='parameterized {\n max_running = 1\n}', command='sleep 3600')
+    for child in [work.api.put('/v1/job/queue/dispatch')['DispatchedJobID'] for _ in range(2)]:
+        work.wait_for_allocs('queue', 'running')
+        work.api.cli('job', 'stop', '-purge', '-detach', child)
+    work.api.cli('job', 'stop', '-purge', '-detach', 'queue')
+
+    complete = unfinished_begin(work, 'new', cluster.clients[0])
+    work.run_reader('new-reader')
+    work.api.cli('operator', 'scheduler', 'set-config', '-pause-eval-broker=true')
+    with open(work.api.config, 'a') as config:
+        config.write(re.search(r'```hcl\n(server .*?)```', operator.page, re.S)[1])
+    operator.follow_text('**Without access control, stop', 'Wait until Nomad has')
+    cluster.find_leader()
+    client_restart_with_empty_servers(cluster.clients[0], 'rpc=Node.Register')
+    operator.follow_text('Wait until Nomad has', '## What differs')
+    work.check_managed('back')
+    complete()
+    print('# the tasks keep their identities, although the export has none')
+    operator.client.stop(timeout=120)
+    operator.client.spawn()
+    work.check_managed('restarted')

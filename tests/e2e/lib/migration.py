@@ -9,7 +9,7 @@ from lib import PROGRAM
 from lib.installed import NO_DISK_COLLECTION, tls_context
 from lib.real_nomad import RealNomad
 
-CLIENT = NO_DISK_COLLECTION + 'client {\n  template {\n    nomad_retry {\n      attempts = 0\n      max_backoff = "2s"\n    }\n  }\n}\n'
+CLIENT = NO_DISK_COLLECTION + 'client {\n  cni_path = "/usr/lib/cni"\n  template {\n    nomad_retry {\n      attempts = 0\n      max_backoff = "2s"\n    }\n  }\n}\n'
 
 
 class Machine(RealNomad):
