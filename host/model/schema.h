@@ -181,8 +181,6 @@ void nm_msgpack_encode_compact(const struct nomad_schema *s, const void *obj,
  * for each of its bytes, so do not use this function for requests. */
 int nm_msgpack_decode_stored(const struct nomad_schema *s, void *obj, const void *p,
                              size_t n, struct nm_arena *a, struct nm_error *reterr);
-/* Returns the length of the msgpack value at p; 0: incomplete, negative: malformed. */
-int64_t nm_msgpack_skip(const void *p, size_t n);
 /* Decode and encode values of any type in the same format. */
 int nm_msgpack_value(const void *p, size_t n, struct nm_arena *a, struct nm_value **ret,
                      size_t *ret_used, struct nm_error *reterr);

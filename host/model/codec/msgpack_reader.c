@@ -222,14 +222,6 @@ int nm_msgpack_scan(struct nm_msgpack_scan *s, const void *p, size_t n)
     return 1;
 }
 
-int64_t nm_msgpack_skip(const void *p, size_t n)
-{
-    struct nm_msgpack_scan s = { 0 };
-    int r = nm_msgpack_scan(&s, p, n);
-
-    return r > 0 ? (int64_t)s.at : r;
-}
-
 /* ---- values of any type ------------------------------------------------------------ */
 int msgpack_decode_value(struct msgpack_reader *m, struct nm_value **ret)
 {

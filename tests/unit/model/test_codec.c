@@ -41,6 +41,15 @@ static void check_json(const struct nomad_schema *s, const void *obj, struct nm_
     nm_buf_done(&again);
 }
 
+/* Returns the length of a msgpack value; 0: incomplete, negative: malformed. */
+static int64_t msgpack_measure(const void *bytes, size_t size)
+{
+    struct nm_msgpack_scan scan = { 0 };
+    int result = nm_msgpack_scan(&scan, bytes, size);
+
+    return result > 0 ? (int64_t)scan.at : result;
+}
+
 static void check_msgpack(const struct nomad_schema *s, const void *obj,
                           struct nm_arena *a)
 {
@@ -49,7 +58,7 @@ static void check_msgpack(const struct nomad_schema *s, const void *obj,
     void *back = nm_new_(s, a), *half = nm_new_(s, a);
 
     nm_msgpack_encode(s, obj, &wire);
-    assert_int_equal(nm_msgpack_skip(wire.p, wire.n), (int64_t)wire.n);
+    assert_int_equal(msgpack_measure(wire.p, wire.n), (int64_t)wire.n);
     if (nm_msgpack_decode(s, back, wire.p, wire.n, a, &e) < 0) {
         print_error("%s: %s\n", e.where, e.what);
         fail_comparison(s, "cannot be read", &wire);
