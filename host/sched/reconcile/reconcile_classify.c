@@ -187,8 +187,13 @@ static unsigned alloc_next_attempt(const struct reconciler *r, const struct nm_a
  * allocation. */
 static bool alloc_has_successor(const struct group *g, const struct group_alloc *x)
 {
-    if (nm_empty(x->alloc->next_allocation) || !sched_alloc_terminal(x->alloc))
+    if (!sched_alloc_terminal(x->alloc))
         return false;
+    /* A new version of the job repeats a stopped item without a link to its allocation.
+     * If both succeed, they must not count as two items. */
+    if (nm_empty(x->alloc->next_allocation))
+        return g->r->batch && sched_alloc_server_terminal(x->alloc) &&
+               sched_alloc_has_succeeded(x->alloc) && group_alloc_is_replaced(g, x);
     /* Exception: if a batch allocation completed its work while its client was out of
      * contact, its replacement may have been stopped. Then it has no successor. */
     return !g->r->batch || !sched_alloc_has_finished(x->alloc) ||

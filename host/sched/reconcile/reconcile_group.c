@@ -332,8 +332,8 @@ static int64_t group_count_free_places(const struct group *g)
     return places;
 }
 
-/* Returns how many stopped allocations still run and have no successor, which would count
- * in their place. Includes those that this plan stops, unless they are lost. */
+/* Returns how many stopped allocations can still run and have no successor, which would
+ * count in their place. Includes those that this plan stops, unless they are lost. */
 static int64_t group_count_stopping(const struct group *g)
 {
     int64_t count = 0;
@@ -341,10 +341,13 @@ static int64_t group_count_stopping(const struct group *g)
     for (size_t i = 0; i < g->n; i++) {
         const struct nm_alloc *a = g->v[i].alloc;
         unsigned marks = g->v[i].marks;
+        bool can_run =
+            nm_streq(a->client_status, "running") ||
+            nm_streq(a->client_status, "pending") ||
+            (nm_streq(a->client_status, "lost") && alloc_waits_for_client_stop(g, a));
 
         count += (sched_alloc_server_terminal(a) || (marks & (RA_STOP | RA_GONE))) &&
-                 !(marks & RA_LOST) && nm_streq(a->client_status, "running") &&
-                 nm_empty(a->next_allocation);
+                 !(marks & RA_LOST) && can_run && nm_empty(a->next_allocation);
     }
     return count;
 }
@@ -434,8 +437,12 @@ static void group_find_placements(struct group *g, struct names *names,
         p->prev_stopped = true;
         existing++;
     }
-    for (size_t i = 0; i < g->n && existing < g->tg->count; i++)
-        existing += alloc_waits_for_client_stop(g, g->v[i].alloc);
+    for (size_t i = 0; i < g->n && existing < g->tg->count; i++) {
+        if (!alloc_waits_for_client_stop(g, g->v[i].alloc))
+            continue;
+        (void)names_reserve(names, g->v[i].index); /* for its replacement */
+        existing++;
+    }
     for (size_t i = 0; i < g->n && existing < g->tg->count; i++) {
         struct placement *p;
 

@@ -170,6 +170,19 @@ static void stopping_child_counts_for_prohibit_overlap(void **state)
     assert_start_follows_end(w);
 }
 
+static void item_with_an_unreported_start_counts_for_max_running(void **state)
+{
+    const char *group = "\"Count\":3,\"MaxRunning\":1,";
+    struct world *w = *state;
+
+    toy_new(w)->up = false;
+    job_run(w, BATCH, group);
+    assert_string_equal(alloc_find_live(w)->client_status, "pending");
+    job_stop(w, "j");
+    job_run(w, BATCH, group);
+    assert_start_follows_end(w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -179,6 +192,7 @@ int main(void)
         WORLD_TEST(stopping_item_counts_for_max_running),
         WORLD_TEST(stopping_child_counts_for_max_running),
         WORLD_TEST(stopping_child_counts_for_prohibit_overlap),
+        WORLD_TEST(item_with_an_unreported_start_counts_for_max_running),
     };
 
     nm_log_set_level(NM_LOG_ERROR);

@@ -314,6 +314,18 @@ static void only_a_release_repeats_finished_work(void **state)
     world_done(&w);
 }
 
+/* Reports the end of the stopped items, which count for max_running until then. */
+static void stopped_items_end(struct world *world)
+{
+    struct store_iter allocs = store_allocs(world->st, NULL);
+    const struct nm_alloc *alloc;
+
+    while ((alloc = store_next(&allocs)) != NULL)
+        if (nm_streq(alloc->desired_status, "stop") &&
+            nm_streq(alloc->client_status, "pending"))
+            world_report_alloc(world, alloc, "complete");
+}
+
 static void replacements_keep_a_lowered_limit(void **state)
 {
     static const char *const ends[] = { "failed", "lost", NULL };
@@ -338,6 +350,7 @@ static void replacements_keep_a_lowered_limit(void **state)
             evaluate_and_store(&w);
             assert_int_equal(world_count_running(&w), round < 2 ? 2 : 0);
             world_report_all(&w, "complete");
+            stopped_items_end(&w);
         }
         world_done(&w);
     }
