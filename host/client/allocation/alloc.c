@@ -154,6 +154,9 @@ struct nm_alloc *allocrun_view(struct allocrun *ar, struct nm_arena *a)
     v->node_id = nm_arena_str(a, ar->c->node.id);
     v->job_id = nm_arena_str(a, ar->alloc->job_id);
     v->client_status = ar->status;
+    /* A restore can make the servers forget their stop. */
+    if (alloc_is_stopped_by_servers(ar) && nm_streq(ar->status, "complete"))
+        v->desired_status = "stop";
     v->client_description = nm_arena_str(a, ar->description);
     for (size_t i = 0; i < ar->tasks_n; i++)
         nm_dict_put(a, &v->task_states, ar->tasks[i]->task->name,
@@ -669,6 +672,10 @@ void allocrun_update(struct allocrun *a, const struct nm_alloc *alloc)
         copy->job = (struct nm_job *)old->job; /* keep the job version that is running */
         nm_arena_keep(nm_arena_of(copy), nm_arena_of(old->job));
     }
+    /* A restore cannot undo a stop that has begun. */
+    if (alloc_is_stopped_by_servers(a) && (a->ending || a->phase >= ALLOC_DEAD) &&
+        nm_streq(copy->desired_status, "run"))
+        copy->desired_status = "stop";
     a->alloc = copy;
     a->tg = tenv_group(copy);
     alloc_update_tasks(a);

@@ -233,6 +233,14 @@ static const char *report_get_eval_trigger(struct server *s, const struct nm_all
     return NULL;
 }
 
+/* Returns true if the client has completed a stop that a restore has since undone. */
+static bool report_ends_forgotten_stop(const struct nm_alloc *report,
+                                       const struct nm_alloc *stored)
+{
+    return nm_streq(report->desired_status, "stop") &&
+           nm_streq(report->client_status, "complete") && !fsm_alloc_is_terminal(stored);
+}
+
 static void update_batch_add_eval(struct update_batch *b, const struct nm_alloc *stored,
                                   const char *trigger)
 {
@@ -295,6 +303,8 @@ static void update_batch_add(struct update_batch *b, const struct nm_alloc *rep)
     failed.client_status = rep->client_status;
     failed.task_states = rep->task_states;
     trigger = report_get_eval_trigger(b->s, &failed, stored, now);
+    if (!trigger && report_ends_forgotten_stop(rep, stored))
+        trigger = "alloc-failure";
     if (trigger)
         update_batch_add_eval(b, stored, trigger);
     failed.modify_time = now;

@@ -245,6 +245,25 @@ static void collected_work_runs_again_after_a_restore(void **state)
     UNTIL(w, fake_started == 2);
 }
 
+static void report_names_the_stop_of_the_servers(void **state)
+{
+    const char *id = "11111111-0000-4000-8000-000000000001";
+    struct world *w = *state;
+    uint64_t index;
+
+    world_start_client(w);
+    world_put_tasks(w, id, "service", task_json("t", "{}", ""));
+    UNTIL(w, alloc_has_status(w, id, "running"));
+    assert_true(nm_empty(alloc_last_report(w, id)->desired_status));
+    world_set_desired_status(w, id, "stop");
+    UNTIL(w, alloc_has_status(w, id, "complete"));
+    assert_string_equal(alloc_last_report(w, id)->desired_status, "stop");
+    index = client_alloc(w->client, id)->alloc->alloc_modify_index;
+    world_set_desired_status(w, id, "run");
+    UNTIL(w, client_alloc(w->client, id)->alloc->alloc_modify_index != index);
+    assert_true(alloc_is_stopped_by_servers(client_alloc(w->client, id)));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -260,6 +279,7 @@ int main(void)
         WORLD_TEST(missed_restore_repeats_reports),
         WORLD_TEST(restore_during_a_failed_query_repeats_reports),
         WORLD_TEST(collected_work_runs_again_after_a_restore),
+        WORLD_TEST(report_names_the_stop_of_the_servers),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
