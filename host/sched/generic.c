@@ -140,8 +140,9 @@ static const struct nm_job *job_find_promoted_version(struct ctx *c,
 /* Limits the size of a plan, in which each new item of an array lists the old items. */
 #define AWAITED_ITEMS_MAX 100
 
-/* Lets a new allocation wait for the purged allocations that have its name or, with
- * max_running, its group. The client finds a namesake on its own node by itself. */
+/* Lets a new allocation wait for the purged allocations that have its name, an index
+ * beyond the count or, with max_running, its group. The client finds a namesake on its
+ * own node by itself. */
 static void alloc_await_tombstones(struct ctx *ctx, struct nm_alloc *alloc,
                                    const struct nm_task_group *group)
 {
@@ -156,12 +157,11 @@ static void alloc_await_tombstones(struct ctx *ctx, struct nm_alloc *alloc,
     while ((old = store_next(&it)) != NULL)
         if (!nm_streq(old->node_id, alloc->node_id))
             nm_strings_push(ctx->a, awaited, nm_arena_str(ctx->a, old->id));
-    if (!group->max_running)
-        return;
     it = store_scan(ctx->st, STORE_ALLOC_TOMBSTONES_BY_JOB, 2, alloc->namespace,
                     alloc->job_id, NULL);
     for (int i = 0; i < AWAITED_ITEMS_MAX && (old = store_next(&it)) != NULL; i++)
-        if (nm_streq(old->task_group, group->name) && !nm_streq(old->name, alloc->name))
+        if (nm_streq(old->task_group, group->name) && !nm_streq(old->name, alloc->name) &&
+            (group->max_running || sched_alloc_index(old->name) >= group->count))
             nm_strings_push(ctx->a, awaited, nm_arena_str(ctx->a, old->id));
 }
 
