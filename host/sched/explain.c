@@ -4,6 +4,8 @@
  * that it uses are not free. */
 #include "sched/node/select.h"
 #include "sched/order/order.h"
+#include "sched/reconcile/reconcile.h"
+#include "sched/reconcile/reschedule.h"
 
 /* The checks, in the order in which they run. The later the check that a node fails, the
  * closer the node is to being usable. */
@@ -159,6 +161,32 @@ static const struct nm_task_group *job_find_waiting_group(struct ctx *c)
     return c->job->task_groups.n ? c->job->task_groups.v[0] : NULL;
 }
 
+/* Describes a replacement that waits for stop_on_client_after, or returns NULL. */
+static struct nm_group_order *group_explain_lost_alloc(struct ctx *ctx, const char *group)
+{
+    struct store_iter allocs =
+        store_allocs_by_job(ctx->st, ctx->job->namespace, ctx->job->id);
+    const struct nm_alloc *alloc;
+    struct nm_group_order *order;
+
+    while ((alloc = store_next(&allocs)) != NULL) {
+        if (nm_streq(alloc->task_group, group) &&
+            alloc_waits_for_client_stop(ctx, alloc) &&
+            !(ctx->batch && sched_alloc_has_succeeded(alloc)))
+            break;
+        ctx_count_work(ctx, WORK_DECODE);
+    }
+    if (!alloc || ctx->job->stop)
+        return NULL;
+    order = NM_NEW(ctx->a, nm_group_order);
+    order->name = group;
+    order->state = "waiting";
+    order->since = alloc->modify_time;
+    order->reason = nm_arena_printf(
+        ctx->a, "lost allocation %.8s is replaced after stop_on_client_after", alloc->id);
+    return order;
+}
+
 struct nm_group_explanation *explain_group(struct ctx *c, const char *name,
                                            uint32_t max_nodes)
 {
@@ -179,6 +207,8 @@ struct nm_group_explanation *explain_group(struct ctx *c, const char *name,
     order = order_find_group(c, c->order, tg->name, 0);
     if (sched_group_is_delayed(order))
         ret->order = NM_COPY(c->a, nm_group_order, order);
+    else
+        ret->order = group_explain_lost_alloc(c, ret->task_group);
     s = selector_get(c, c->job, tg);
     found = NM_GET_N(c->scratch, slots + 1, struct finding);
     for (uint32_t i = 0; i < slots && !ctx_is_canceled(c); i++) {

@@ -159,6 +159,9 @@ void group_create_followups(struct group *g);
 /* Returns true if the job was stopped in a version after the allocation's. The
  * allocation's unfinished work then no longer matters to the job. */
 bool job_was_stopped_since(const struct reconciler *r, const struct nm_alloc *a);
+/* Returns true if a lost allocation can still be running, because its client stops it
+ * only after stop_on_client_after. A follow-up evaluation replaces it at that time. */
+bool alloc_waits_for_client_stop(const struct ctx *ctx, const struct nm_alloc *alloc);
 /* Returns the allocations that have the mark. */
 struct group_alloc **group_collect_allocs(struct group *g, unsigned mark, size_t *ret_n);
 /* Creates follow-up evaluations for the times v[i]->at_ns; times within

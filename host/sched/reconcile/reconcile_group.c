@@ -241,19 +241,17 @@ static bool alloc_lacks_replacement(const struct group *g, const struct group_al
            a->job->create_index == r->job->create_index;
 }
 
-/* Returns true if a lost allocation can still be running, because its client stops it
- * only after stop_on_client_after. A follow-up evaluation replaces the allocation at that
- * time. */
-static bool alloc_waits_for_client_stop(const struct group *g, const struct nm_alloc *a)
+bool alloc_waits_for_client_stop(const struct ctx *ctx, const struct nm_alloc *alloc)
 {
-    const struct nm_eval *next =
-        nm_empty(a->followup_eval_id) || !nm_streq(a->desired_description, WHY_LOST)
-            ? NULL
-            : store_eval(g->r->c->st, a->followup_eval_id);
+    const struct nm_eval *next;
 
-    return next && nm_streq(next->status, "pending") && nm_empty(a->next_allocation) &&
-           !nm_streq(next->id, g->r->c->eval->id) &&
-           nm_time_to_ns(next->wait_until) > g->r->c->in->now_ns;
+    if (nm_empty(alloc->followup_eval_id) ||
+        !nm_streq(alloc->desired_description, WHY_LOST))
+        return false;
+    next = store_eval(ctx->st, alloc->followup_eval_id);
+    return next && nm_streq(next->status, "pending") &&
+           nm_empty(alloc->next_allocation) && !nm_streq(next->id, ctx->eval->id) &&
+           nm_time_to_ns(next->wait_until) > ctx->in->now_ns;
 }
 
 /* Returns true if an earlier evaluation stopped this allocation for a replacement that
@@ -272,7 +270,7 @@ static bool alloc_replacement_is_pending(const struct group *g,
            nm_empty(a->next_allocation) && !alloc_is_canary(a) &&
            (nm_streq(a->desired_status, "evict") || sched_stop_needs_replacement(a)) &&
            a->job && a->job->create_index == g->r->job->create_index &&
-           !alloc_waits_for_client_stop(g, a) && !job_was_stopped_since(g->r, a);
+           !alloc_waits_for_client_stop(g->r->c, a) && !job_was_stopped_since(g->r, a);
 }
 
 /* Returns the newest allocation with this name whose disk is retained, or NULL. `*at` is
@@ -341,10 +339,10 @@ static int64_t group_count_stopping(const struct group *g)
     for (size_t i = 0; i < g->n; i++) {
         const struct nm_alloc *a = g->v[i].alloc;
         unsigned marks = g->v[i].marks;
-        bool can_run =
-            nm_streq(a->client_status, "running") ||
-            nm_streq(a->client_status, "pending") ||
-            (nm_streq(a->client_status, "lost") && alloc_waits_for_client_stop(g, a));
+        bool can_run = nm_streq(a->client_status, "running") ||
+                       nm_streq(a->client_status, "pending") ||
+                       (nm_streq(a->client_status, "lost") &&
+                        alloc_waits_for_client_stop(g->r->c, a));
 
         count += (sched_alloc_server_terminal(a) || (marks & (RA_STOP | RA_GONE))) &&
                  !(marks & RA_LOST) && can_run && nm_empty(a->next_allocation);
@@ -438,7 +436,7 @@ static void group_find_placements(struct group *g, struct names *names,
         existing++;
     }
     for (size_t i = 0; i < g->n && existing < g->tg->count; i++) {
-        if (!alloc_waits_for_client_stop(g, g->v[i].alloc))
+        if (!alloc_waits_for_client_stop(g->r->c, g->v[i].alloc))
             continue;
         (void)names_reserve(names, g->v[i].index); /* for its replacement */
         existing++;
