@@ -231,7 +231,7 @@ static bool group_is_complete(const struct system_eval *s, const struct system_g
 
             if (nm_streq(a->task_group, g->tg->name) &&
                 nm_streq(a->deployment_id, s->rec.deployment->id) &&
-                alloc_get_health(a) != ALLOC_HEALTHY)
+                (alloc_get_health(a) != ALLOC_HEALTHY || alloc_uses_update_slot(a)))
                 return false;
         }
     }

@@ -675,6 +675,15 @@ static bool group_is_healthy(const struct group *g)
         return false;
     if (!s)
         return true;
+    /* The deployment's count includes allocations that have stopped working since. */
+    for (size_t i = 0; i < g->n; i++) {
+        const struct nm_alloc *alloc = g->v[i].alloc;
+
+        if (group_counts_alloc(g, &g->v[i]) && !sched_alloc_terminal(alloc) &&
+            nm_streq(alloc->deployment_id, g->r->deployment->id) &&
+            alloc_get_health(alloc) == ALLOC_HEALTHY && alloc_uses_update_slot(alloc))
+            return false;
+    }
     return s->healthy_allocs >= NM_MAX(s->desired_total, s->desired_canaries) &&
            !(s->desired_canaries > 0 && !s->promoted);
 }

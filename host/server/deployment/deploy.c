@@ -325,6 +325,27 @@ static bool group_is_done(const struct watched *x, const char *name,
            survey_healthy(&x->survey, name) >= g->desired_total;
 }
 
+/* Returns the latest deadline of all groups if the deployment only waits for allocations
+ * that have stopped working, and otherwise 0. A group that has finished early thus gets
+ * time to recover. */
+static int64_t deployment_get_recovery_deadline(const struct watched *watched,
+                                                const struct nm_deployment *deployment)
+{
+    int64_t last = 0;
+
+    if (!watched->survey.has_unready)
+        return 0;
+    for (uint32_t i = 0; i < deployment->task_groups.n; i++) {
+        const struct nm_deployment_state *group = deployment->task_groups.v[i];
+
+        if (!group_is_done(watched, deployment->task_groups.k[i], group))
+            return 0;
+        if (!nm_time_is_zero(group->require_progress_by))
+            last = NM_MAX(last, nm_time_to_ns(group->require_progress_by));
+    }
+    return last;
+}
+
 /* Returns the earliest time by which an unfinished group must make progress, or 0. */
 static int64_t deployment_get_deadline(const struct watched *x,
                                        const struct nm_deployment *d)
@@ -345,7 +366,7 @@ static int64_t deployment_get_deadline(const struct watched *x,
         if (!group_is_done(x, d->task_groups.k[i], g))
             first = by;
     }
-    return first;
+    return first ? first : deployment_get_recovery_deadline(x, d);
 }
 
 /* Returns true if a group has too few healthy allocations, and sets *ret_rollback if that
@@ -356,6 +377,10 @@ static bool deployment_lacks_progress(const struct watched *x,
 {
     bool fails = false;
 
+    if (deployment_get_recovery_deadline(x, d)) {
+        *ret_rollback = x->survey.unready_reverts;
+        return true;
+    }
     for (uint32_t i = 0; i < d->task_groups.n; i++) {
         const struct nm_deployment_state *g = d->task_groups.v[i];
         bool canary = g->desired_canaries > 0 && !g->promoted;

@@ -116,6 +116,10 @@ static void survey_visit_alloc(struct survey *v, const struct store_alloc *r)
         v->healthy[i] += sched_alloc_is_healthy_now(a);
     else
         v->healthy[i] += !r->is_terminal && survey_is_healthy(a);
+    if (!r->is_terminal && survey_is_healthy(a) && a->unready) {
+        v->has_unready = true;
+        v->unready_reverts |= g->auto_revert;
+    }
     survey_add_alloc(v, a, g);
 }
 

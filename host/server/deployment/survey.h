@@ -18,6 +18,9 @@ struct survey {
     /* fail: an unhealthy allocation cannot be replaced. rollback: its group has
      * auto_revert. */
     bool fail, rollback;
+    /* has_unready: an allocation was healthy, and does not work now. unready_reverts: its
+     * group has auto_revert. */
+    bool has_unready, unready_reverts;
     bool replace;             /* an allocation can be replaced and is not marked */
     nomad_strings to_replace; /* IDs of all allocations to mark */
     /* private members of survey.c */
