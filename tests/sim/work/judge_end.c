@@ -62,8 +62,8 @@ static int64_t machine_count_places(const struct machine *machine,
     if (!group_allows_machine(group, machine))
         return 0;
     for (EACH_PROCESS(process)) {
-        if (process->ended_at || !process->is_main || process->machine != machine ||
-            job_is_batch(process->version->job))
+        if (process->ended_at || process->signaled_at || !process->is_main ||
+            process->machine != machine || job_is_batch(process->version->job))
             continue;
         if ((is_distinct && process_is_in_group(process, history, group)) ||
             (group_has_static_port(group) && group_has_static_port(process->group)))
