@@ -198,6 +198,8 @@ static void gc_propose_reap(struct run *r)
         return;
     r->evals += r->reap->evals.n;
     r->allocs += r->reap->allocs.n;
+    /* A stopped allocation can be running although its client has reported nothing. */
+    r->reap->tombstone_time = tombstones_get_time(r->s);
     gc_propose(r, FSM_eval_delete, r->reap, NULL, 0);
     r->reap = NULL;
 }

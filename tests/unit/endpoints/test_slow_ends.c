@@ -183,6 +183,28 @@ static void item_with_an_unreported_start_counts_for_max_running(void **state)
     assert_start_follows_end(w);
 }
 
+static void collected_instance_with_an_unreported_start_is_awaited(void **state)
+{
+    struct world *w = *state;
+    struct nm_node_update_eligibility_request *exclude =
+        REQ(w, nm_node_update_eligibility_request);
+    const struct nm_alloc *first;
+
+    toy_new(w)->up = false;
+    job_run(w, SERVICE, "");
+    first = alloc_find_live(w);
+    exclude->node_id = first->node_id;
+    exclude->eligibility = "ineligible";
+    world_call(w, RPC_node_update_eligibility, exclude);
+    job_stop(w, "j");
+    world_call(w, RPC_system_gc, REQ(w, nm_generic_request));
+    world_advance(w, 2 * NM_SECOND);
+    assert_null(store_alloc(w->s->store, first->id));
+    toy_new(w);
+    job_run(w, SERVICE, "");
+    assert_awaited(w, first);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -193,6 +215,7 @@ int main(void)
         WORLD_TEST(stopping_child_counts_for_max_running),
         WORLD_TEST(stopping_child_counts_for_prohibit_overlap),
         WORLD_TEST(item_with_an_unreported_start_counts_for_max_running),
+        WORLD_TEST(collected_instance_with_an_unreported_start_is_awaited),
     };
 
     nm_log_set_level(NM_LOG_ERROR);
