@@ -94,7 +94,7 @@ static unsigned alloc_class(const struct reconciler *r, const struct nm_alloc *a
             return m;
     }
     if (a->desired_transition && a->desired_transition->migrate &&
-        !alloc_has_client_status(a, "unknown"))
+        !sched_alloc_server_terminal(a) && !alloc_has_client_status(a, "unknown"))
         return RA_MIGRATE;
     if (supports && alloc_is_expired(a, now))
         return RA_EXPIRING;
