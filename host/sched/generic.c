@@ -318,6 +318,9 @@ static void placement_postpone(struct ctx *c, const struct placement *p)
 
     if (!p->reschedule || !nm_streq(p->prev->client_status, "failed"))
         return;
+    /* A stop for another reason stays, and needs no attempt of the reschedule policy. */
+    if (p->prev_stopped && !nm_empty(p->prev->desired_description))
+        return;
     (void)plan_cancel_stop(
         c, p->prev); /* false if a part of this plan was applied already */
     if (sched_last_reschedule_failed(p->prev) && !sched_alloc_server_terminal(p->prev))
