@@ -419,6 +419,9 @@ static void group_find_placements(struct group *g, struct names *names,
 
         if (!(g->v[i].marks & RA_LOST))
             continue;
+        if (nm_streq(g->v[i].alloc->client_status, "unknown") &&
+            group_alloc_is_replaced(g, &g->v[i]))
+            continue; /* it was replaced before its lost_after had passed */
         p = placements_add(r, &to->v, &to->n, &to->cap);
         *p = placement_to_replace(g, g->v[i].alloc);
         p->lost = true;
