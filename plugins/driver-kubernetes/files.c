@@ -23,6 +23,8 @@
 
 #define BYTES_MAX (1 << 20) /* size limit of a secret in the cluster */
 #define DEPTH_MAX 16
+/* Empty files also need memory and time, and another task can create any number. */
+#define ENTRIES_MAX 4096
 #define REVISION ".nomad-revision"
 #define FILES_NOTE "nomad.files" /* annotation with the latest revision */
 #define SHOW_S 90                /* maximum wait for the kubelet to update the files */
@@ -76,7 +78,7 @@ struct walk {
     struct nomad_task *t;
     json_t *data;  /* content of the secret */
     json_t *items; /* maps keys to paths */
-    size_t bytes;
+    size_t bytes, entries;
     uint64_t hash;
     int r;
 };
@@ -151,12 +153,19 @@ static void walk_add_folder(struct walk *w, const char *root, const char *path, 
 
         if (!strcmp(e->d_name, ".") || !strcmp(e->d_name, ".."))
             continue;
+        if (++w->entries > ENTRIES_MAX) {
+            w->r =
+                nomad_fail(w->t, -EFBIG,
+                           "the task's folders local and secrets contain more than %d "
+                           "files and folders: add them to the image, or mount a volume",
+                           ENTRIES_MAX);
+            break;
+        }
         f = openat(dirfd(d), e->d_name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
         if (f < 0 && errno == EACCES && e->d_type != DT_SOCK)
-            w->r =
-                nomad_fail(w->t, -EACCES,
-                           "the agent's user cannot read '%s' in the folder %s",
-                           e->d_name, root);
+            w->r = nomad_fail(w->t, -EACCES,
+                              "the agent's user cannot read '%s' in the folder %s",
+                              e->d_name, root);
         if (f < 0 || asprintf(&sub, "%s%s%s", path, *path ? "/" : "", e->d_name) < 0)
             continue;
         if (fstat(f, &st) == 0 && S_ISDIR(st.st_mode) && depth < DEPTH_MAX) {

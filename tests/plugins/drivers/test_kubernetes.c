@@ -9,6 +9,7 @@
 #include <cmocka.h>
 
 #include <pthread.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "../../../plugins/common/text/text.h"
@@ -333,6 +334,33 @@ static void reserved_devices_become_limits(void **state)
     nomad_mock_free(m);
 }
 
+/* Empty files do not count toward the limit of bytes. */
+static void number_of_files_is_limited(void **state)
+{
+    enum { FILES = 4097 };
+    struct nomad_mock *mock = nomad_mock_new(&nomad_plugin, &settings);
+    struct nomad_task *task = nomad_mock_task(mock, &config);
+    char folder[] = "/tmp/nomad-files-XXXXXX", path[64];
+    struct plan plan;
+    int code;
+
+    (void)state;
+    task->secrets_dir = mkdtemp(folder);
+    for (int i = 0; i < FILES; i++) {
+        snprintf(path, sizeof path, "%s/%d", folder, i);
+        assert_int_equal(mknod(path, S_IFREG | 0600, 0), 0);
+    }
+    code = plan_make(task, &plan);
+    for (int i = 0; i < FILES; i++) {
+        snprintf(path, sizeof path, "%s/%d", folder, i);
+        unlink(path);
+    }
+    rmdir(folder);
+    assert_true(code < 0);
+    assert_non_null(strstr(nomad_mock_reason(mock), "more than 4096 files"));
+    nomad_mock_free(mock);
+}
+
 static void privileged_pod_is_rejected(void **state)
 {
     static const struct {
@@ -604,6 +632,7 @@ int main(void)
         cmocka_unit_test(urls_are_escaped),
         cmocka_unit_test(pod_follows_the_config),
         cmocka_unit_test(reserved_devices_become_limits),
+        cmocka_unit_test(number_of_files_is_limited),
         cmocka_unit_test(privileged_pod_is_rejected),
         cmocka_unit_test(unlisted_fields_are_rejected),
         cmocka_unit_test_teardown(pods_use_only_listed_accounts, settings_reset),
