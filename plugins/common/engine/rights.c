@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <fnmatch.h>
+#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
@@ -419,43 +420,123 @@ static bool log_option_names_file(const char *key, const char *text)
            (strstr(key, "address") && strcasestr(text, "unix") == text);
 }
 
+/* Skips one token inside "{{" and "}}". Returns NULL for anything that can repeat or
+ * enlarge a text, such as a variable, range, pad or printf. */
+static const char *log_template_skip_token(const char *text)
+{
+    static const char *const words[] = { "else",  "end",      "eq",    "if",    "index",
+                                         "lower", "nil",      "or",    "slice", "split",
+                                         "title", "truncate", "upper", "with" };
+    size_t length = strspn(text, LETTERS DIGITS "_");
+
+    if (*text && strchr(" ()|-" DIGITS, *text))
+        return text + 1;
+    if (*text == '.')
+        return text + 1 + strspn(text + 1, LETTERS DIGITS "_");
+    if (*text == '"') {
+        text += 1 + strcspn(text + 1, "\"\\");
+        return *text == '"' ? text + 1 : NULL;
+    }
+    for (size_t i = 0; i < sizeof words / sizeof *words; i++)
+        if (strlen(words[i]) == length && text_has_prefix(text, words[i]))
+            return text + length;
+    return NULL;
+}
+
+static bool log_template_is_plain(const char *text)
+{
+    while ((text = strstr(text, "{{"))) {
+        text += strlen("{{");
+        while (text && !text_has_prefix(text, "}}"))
+            text = log_template_skip_token(text);
+        if (!text)
+            return false;
+    }
+    return true;
+}
+
+/* Returns true if a number with an optional unit, such as "4m", is at most `limit`. */
+static bool log_size_is_within(const char *text, double limit)
+{
+    char *unit;
+    double size = strtod(text, &unit);
+
+    unit += strspn(unit, " ");
+    if (*unit && strchr("kKmM", *unit))
+        size *= strchr("kK", *unit++) ? 1 << 10 : 1 << 20;
+    return !unit[strspn(unit, "iIbB")] && size >= 0 && size <= limit;
+}
+
+/* Returns the reason why a log option needs the operator's permission, or NULL. The
+ * engine evaluates these options in its own process, outside of the task's limits. */
+static const char *log_option_get_risk(const char *key, const char *text)
+{
+    static const struct {
+        const char *key;
+        double limit;
+        const char *risk;
+    } sizes[] = {
+        { "fluentd-buffer-limit", 16 << 20, "is not a size of at most 16m" },
+        { "max-buffer-size", 128 << 20, "is not a size of at most 128m" },
+        { "max-file", 10000, "is not a number of at most 10000" },
+    };
+    bool is_template = !strcmp(key, "tag") && strstr(text, "{{");
+
+    if (log_option_names_file(key, text))
+        return "names a file of the node";
+    if ((is_template || strstr(key, "-regex")) && strlen(text) > 256)
+        return "is longer than 256 bytes";
+    if (is_template && !log_template_is_plain(text))
+        return "has a template that can exhaust the memory of the engine";
+    for (size_t i = 0; i < sizeof sizes / sizeof *sizes; i++)
+        if (!strcmp(key, sizes[i].key) && !log_size_is_within(text, sizes[i].limit))
+            return sizes[i].risk;
+    return NULL;
+}
+
 static int log_config_check(const struct option_value *value)
 {
     const struct rights *rights = value->rights;
+    const char *driver = *rights->log_driver ? rights->log_driver : "json-file";
+    const char *risk = log_option_get_risk(value->key, value->text);
 
-    if (!log_option_names_file(value->key, value->text) ||
-        list_contains(&rights->allow_log_drivers, rights->log_driver))
+    if (!risk || list_contains(&rights->allow_log_drivers, driver))
         return 0;
     return nomad_fail(value->task, -EPERM,
-                      "the log option \"%s\" names a file of the node: add \"%s\" to "
+                      "the log option \"%s\" %s: add \"%s\" to "
                       "allow_log_drivers of the agent's plugin \"%s\"",
-                      value->key, rights->log_driver, nomad_plugin.name);
+                      value->key, risk, driver, nomad_plugin.name);
 }
 
-/* Does the same for a map of options, or a list of such maps. */
-static bool log_options_name_file(json_t *options)
+/* Checks a map of Podman's log options, or a list of such maps. */
+static int log_options_check_json(struct nomad_task *task, json_t *options)
 {
     const char *key;
     json_t *member;
 
     for (size_t i = 0; i < json_array_size(options); i++)
-        if (log_options_name_file(json_array_get(options, i)))
-            return true;
+        if (log_options_check_json(task, json_array_get(options, i)) < 0)
+            return -EPERM;
     json_object_foreach(options, key, member)
     {
-        if (log_option_names_file(key, json_text(options, key)))
-            return true;
+        const char *risk = log_option_get_risk(key, json_text(options, key));
+
+        if (risk)
+            return nomad_fail(task, -EPERM,
+                              "the log option \"%s\" %s: set allow_privileged of the "
+                              "agent's plugin \"%s\"",
+                              key, risk, nomad_plugin.name);
     }
-    return false;
+    return 0;
 }
 
 static int log_options_check(const struct option_value *value)
 {
     json_t *options = json_loads(value->text, 0, NULL);
-    bool names_file = log_options_name_file(options);
+    int code = log_options_check_json(value->task, options);
 
     json_decref(options);
-    return names_file ? rights_refuse(value->task, "a log option that names a file") : 0;
+    return code;
 }
 
 /* Checks both ends of the range, because engines read a negative limit as none. */

@@ -450,6 +450,50 @@ static void log_drivers_use_no_files_of_the_node(void **state)
     }
 }
 
+static void log_options_cannot_exhaust_the_engine(void **state)
+{
+    static char long_pattern[300];
+    static const struct {
+        const char *key, *value;
+        bool is_accepted;
+    } options[] = {
+        { "tag", "pad-{{.ImageName}}/{{- .Name | lower -}}", true },
+        { "tag", "{{ (.ExtraAttributes nil).NOMAD_JOB_NAME }}", true },
+        { "tag", "{{index .ContainerLabels \"a.b\"}}{{truncate .ID 8}}", true },
+        { "tag", "{{pad \"x\" 200000000000 0}}", false },
+        { "tag", "{{.ID}}{{$a := .ID}}{{$a = print $a $a}}", false },
+        { "tag", "{{or \"}}\" (pad .ID 9 9)}}", false },
+        { "tag", "{{or \"\\\"}}\" (pad .ID 9 9)}}", false },
+        { "tag", "{{range 9999999999}}x{{end}}", false },
+        { "tag", "{{.ID", false },
+        { "env-regex", long_pattern, false },
+        { "fluentd-buffer-limit", "8MB", true },
+        { "fluentd-buffer-limit", "30g", false },
+        { "fluentd-buffer-limit", "1e10", false },
+        { "max-buffer-size", "128m", true },
+        { "max-buffer-size", "129 MiB", false },
+        { "max-file", "10", true },
+        { "max-file", "2000000000", false },
+    };
+    struct world *world = *state;
+    const char *key, *value, *driver = "json-file";
+    struct logging logging = { .type = "", .driver = "", .config = { 1, &key, &value } };
+
+    memset(long_pattern, 'a', sizeof long_pattern - 1);
+    world->config.logging = &logging;
+    for (size_t i = 0; i < sizeof options / sizeof *options; i++) {
+        key = options[i].key;
+        value = options[i].value;
+        world->settings.allow_log_drivers = (nomad_strings){ 0, NULL };
+        if (!options[i].is_accepted) {
+            check_rejected(world, value, "add \"json-file\" to allow_log_drivers");
+            world->settings.allow_log_drivers = (nomad_strings){ 1, &driver };
+        }
+        assert_null(job_rejection(world));
+    }
+    world->config.logging = NULL;
+}
+
 static void cpu_shares_stay_in_the_range_of_the_kernel(void **state)
 {
     struct world *w = *state;
@@ -481,6 +525,7 @@ int main(void)
         WORLD_TEST(named_networks_belong_to_namespaces),
         WORLD_TEST(limits_have_two_ends),
         WORLD_TEST(log_drivers_use_no_files_of_the_node),
+        WORLD_TEST(log_options_cannot_exhaust_the_engine),
         WORLD_TEST(cpu_shares_stay_in_the_range_of_the_kernel),
     };
 

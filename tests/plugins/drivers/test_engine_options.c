@@ -81,6 +81,7 @@ static const struct attack {
     { "logging.config", "syslog-tls-key=/etc/key", "allow_log_drivers", NULL },
     { "logging.options", "{\"path\": \"/etc/passwd\"}", "allow_privileged", NULL },
     { "logging.options", "[{\"path\": \"/etc/passwd\"}]", "allow_privileged", NULL },
+    { "logging.options", "{\"tag\": \"{{$a := .ID}}\"}", "allow_privileged", NULL },
     { "cpu_cfs_period", "-1", "cpu_cfs_period", NULL },
     { "memory_hard_limit", "9000000000000000", "memory_hard_limit", NULL },
     { "oom_score_adj", "-1000", "allow_privileged", NULL },
