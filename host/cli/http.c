@@ -19,6 +19,7 @@
 
 #define ANSWER_MAX (512u << 20)
 #define CA_FILE_MAX (1u << 20)
+#define DIGEST_PREFIX "sha-256="
 
 static const char *env_get(const char *name)
 {
@@ -107,6 +108,8 @@ static size_t request_on_body(char *p, size_t size, size_t n, void *arg)
     if (a->data) {
         curl_easy_getinfo(a->h, CURLINFO_RESPONSE_CODE, &status);
         if (status == 200) {
+            if (a->received && a->digest)
+                nm_digest_add(a->received, p, n);
             if (a->data(p, n, a->arg))
                 return n;
             a->stopped = true;
@@ -144,6 +147,8 @@ static size_t request_on_header(char *p, size_t size, size_t n, void *arg)
         nm_parse_u64(value, &c->index);
     else if (!strcasecmp(line, "X-Nomad-NextToken"))
         c->next_token = nm_arena_str(c->arena, value);
+    else if (!strcasecmp(line, "Digest") && nm_has_prefix(value, DIGEST_PREFIX))
+        a->digest = nm_arena_str(c->arena, value + strlen(DIGEST_PREFIX));
     return n;
 }
 
@@ -693,6 +698,18 @@ int cli_delete(struct cli *c, json_t **ret, const char *fmt, ...)
     return request_decode(c, &a, request_run(c, "DELETE", path, NULL, &a), ret);
 }
 
+/* Frees the hash of a stream. Returns false if it differs from the announced digest. An
+ * interrupted stream can look complete, for example behind a proxy that uses HTTP/1.0. */
+static bool request_finish_digest(struct request *request)
+{
+    _cleanup_(nm_buf_done) struct nm_buf text = { 0 };
+    uint8_t sum[64];
+
+    nm_base64(&text, sum, nm_digest_end(nm_take(&request->received), sum), false);
+    return !request->digest || request->stopped ||
+           nm_streq(request->digest, nm_buf_cstr(&text));
+}
+
 int cli_stream(struct cli *c, bool (*data)(const char *p, size_t n, void *arg), void *arg,
                const char *fmt, ...)
 {
@@ -704,7 +721,12 @@ int cli_stream(struct cli *c, bool (*data)(const char *p, size_t n, void *arg), 
     va_start(ap, fmt);
     path = arena_vformat(c, fmt, ap);
     va_end(ap);
+    a.received = nm_digest_new(NM_SHA256);
     r = request_run(c, "GET", path, NULL, &a);
+    if (!request_finish_digest(&a) && r == 0)
+        r = nm_fail(&c->err, -EBADMSG,
+                    "the response is incomplete or damaged: its digest does not match; "
+                    "try again");
     nm_buf_done(&a.body);
     return r;
 }

@@ -14,9 +14,11 @@ struct request {
     bool (*data)(const char *p, size_t n, void *arg);
     void *arg;
     bool stopped, too_large;
-    char detail[CURL_ERROR_SIZE]; /* libcurl's description of the error */
-    struct cli_raw *raw;          /* NULL except for cli_send() */
-    struct curl_slist *resolve;   /* see url_for_server_name() */
+    const char *digest; /* SHA-256 in Base64, from the header Digest, or NULL */
+    struct nm_digest_ctx *received; /* hashes the stream if `digest` is set */
+    char detail[CURL_ERROR_SIZE];   /* libcurl's description of the error */
+    struct cli_raw *raw;            /* NULL except for cli_send() */
+    struct curl_slist *resolve;     /* see url_for_server_name() */
 };
 
 /* Prepares a->h for a request. Returns the URL for error messages. The caller frees

@@ -3,9 +3,11 @@
 import base64
 import gzip
 import hashlib
+import http.server
 import json
 import pathlib
 import subprocess
+import threading
 import time
 import urllib.error
 import urllib.request
@@ -13,6 +15,7 @@ import urllib.request
 import pytest
 
 from lib import BUILD, Agent, check_contains, check_equal, cluster_start, fail_unless
+from lib.installed import PROGRAM
 from lib.real_nomad import RealNomad
 from lib.stores import Azurite, Minio
 
@@ -285,3 +288,20 @@ def test_large_archive():
     client.cli('operator', 'snapshot', 'restore', file)
     check_equal({variable['Path'] for variable in server.get('/v1/vars')}, {f'v{i}' for i in range(30)})
     check_equal(server.get('/v1/var/v29')['Items'], {'k': 'x' * 60000})
+
+
+def test_interrupted_save_leaves_no_file(tmp_path):
+    """With HTTP/1.0, which proxies use, only the digest shows that the end of the archive is missing."""
+    class Interrupted(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            self.send_response(200)
+            self.send_header('Digest', 'sha-256=' + base64.b64encode(hashlib.sha256(b'first piece, last piece').digest()).decode())
+            self.end_headers()
+            self.wfile.write(b'first piece')
+
+    with http.server.HTTPServer(('127.0.0.1', 0), Interrupted) as proxy:
+        threading.Thread(target=proxy.handle_request, daemon=True).start()
+        result = subprocess.run([PROGRAM, 'operator', 'snapshot', 'save', f'-address=http://127.0.0.1:{proxy.server_port}', tmp_path / 'last.snap'],
+                                capture_output=True, text=True, check=False)
+    check_equal((result.returncode, list(tmp_path.glob('last.snap*'))), (1, []))
+    check_contains(result.stderr, 'incomplete or damaged')
