@@ -430,6 +430,8 @@ void srv_forward_to_region(struct srv_call *c, const char *region);
 /* If the authoritative region must answer the method, forwards the call there and returns
  * true (replicate.c). */
 bool replicate_forward_call(struct srv_call *c);
+/* Sets this leader's number of job versions in `cluster`, and proposes the object. */
+void cluster_meta_propose(struct server *server, struct nm_cluster_metadata *cluster);
 
 /* Sends the request to one server of each region in parallel, and calls `done` when all
  * have answered or failed (region_requests.c). The answers are valid as long as the call.

@@ -8,13 +8,16 @@
  *                                   -> changed and deleted rows -> log of this region
  *                                   -> repeat until nothing differs
  *
- *   [P1] The only saved progress is the index to wait for: a new or reconnected leader
+ *   [P1] The only progress is the index to wait for: a new or reconnected leader
  *        compares the rows again and continues from there.
  *   [P2] An answer has at most SLICE rows, with a pause between two requests, so that a
  *        new region does not slow down the others.
  *   [P3] Local tokens belong to their region: they are neither sent nor deleted.
  *   [P4] A namespace or node pool that is in use here is not deleted, even if it does
  *        not exist in the authoritative region. A region that joins later keeps its jobs.
+ *   [P5] Only the leader compares rows, because another server can lack the newest ones.
+ *   [P6] Nothing is copied from servers that are empty, older or of another cluster. The
+ *        rules are those of clients: [H1] to [H3] and [H5] in client/node/history.c.
  */
 #include "base/backoff.h"
 #include "endpoints/internal.h"
@@ -24,6 +27,7 @@
 #define SLICE 256
 #define PAUSE (100 * NM_MILLISECOND)
 #define PAUSE_MAX (30 * NM_SECOND)
+#define ACCEPT_FILE "accept-region"
 
 static const struct kind {
     const char *name;
@@ -166,6 +170,24 @@ static void differences_find(struct srv_call *c, const struct kind *k, nm_list *
         nm_strings_push(c->a, &r->gone, i.key);
 }
 
+static struct nm_region_history *history_describe(struct srv_call *call)
+{
+    const struct nm_cluster_metadata *cluster = store_cluster_meta(srv_store(call));
+    struct nm_region_history *history = NM_NEW(call->a, nm_region_history);
+
+    history->region = nm_arena_str(call->a, server_region(call->s));
+    if (cluster) {
+        history->cluster_id = nm_arena_str(call->a, cluster->cluster_id);
+        history->create_time = cluster->create_time;
+    }
+    history->election_time = srv_methods(call->s)->election_time;
+    history->election_index = srv_methods(call->s)->election_index;
+    for (size_t i = 0; i < KINDS; i++)
+        history->index =
+            NM_MAX(history->index, store_index(srv_store(call), kinds[i].table));
+    return history;
+}
+
 static int differences_run(struct srv_call *c, struct nm_error *e)
 {
     const struct nm_region_difference_request *in = c->req;
@@ -174,8 +196,10 @@ static int differences_run(struct srv_call *c, struct nm_error *e)
 
     (void)e;
     r->sum = kind_get_checksum(srv_store(c), k);
-    if (in->compare)
+    if (in->compare) {
         differences_find(c, k, (nm_list *)((char *)r + k->offset));
+        r->history = history_describe(c);
+    }
     srv_set_index_from_one(c, k->table);
     return 0;
 }
@@ -210,9 +234,81 @@ struct copier {
 struct replica {
     struct server *s;
     bool enabled;
+    bool is_rejecting; /* [P6] */
     struct copier all[KINDS];
     char logged[300]; /* last logged error, to log each error once */
 };
+
+/* Proposes the history. The entry precedes those with the rows of this history. */
+static void history_save(struct server *server, const struct nm_region_history *history,
+                         bool is_lost)
+{
+    _cleanup_unref_ struct nm_cluster_metadata *cluster =
+        NM_COPY(NULL, nm_cluster_metadata, store_cluster_meta(server_store(server)));
+
+    cluster->copied_from = NM_COPY(nm_arena_of(cluster), nm_region_history, history);
+    cluster->copied_from->is_lost = is_lost;
+    cluster_meta_propose(server, cluster);
+}
+
+/* Returns the reason why this region must not copy the offered state, or NULL. */
+static const char *history_compare(struct server *server,
+                                   const struct nm_region_history *known,
+                                   const struct nm_region_history *offered)
+{
+    static const char older[] = "has an older state than this region";
+
+    if (!known || !nm_streq(known->region, offered->region))
+        return NULL; /* The operator has chosen this authoritative region. */
+    if (!nm_streq(known->cluster_id, offered->cluster_id))
+        return "is empty or belongs to another cluster";
+    if (offered->create_time != known->create_time)
+        return offered->create_time > known->create_time ? NULL : older;
+    if (offered->election_time == known->election_time)
+        return NULL;
+    if (known->is_lost)
+        return older;
+    if (offered->election_index >= known->index)
+        return NULL;
+    history_save(server, known, true);
+    return older;
+}
+
+/* Removes the operator's file. Returns true if it was created during the rejection. */
+static bool replica_take_acceptance(const struct replica *replica)
+{
+    struct nm_env *env = server_env(replica->s);
+    _cleanup_free_ char *path =
+        nm_asprintf("%s/" ACCEPT_FILE, server_get_options(replica->s)->data_dir);
+
+    return env->fs.unlink(env, path) == 0 && replica->is_rejecting;
+}
+
+/* Returns 0 if this region can copy the offered state [P6]. */
+static int replica_check_history(struct replica *replica,
+                                 const struct nm_region_history *offered,
+                                 struct nm_error *reterr)
+{
+    const struct nm_cluster_metadata *own = store_cluster_meta(server_store(replica->s));
+    const char *reason;
+
+    if (!offered) /* The answer has only a checksum, or is from an earlier version. */
+        return 0;
+    if (!own || nm_empty(offered->cluster_id))
+        return nm_fail(reterr, -EAGAIN, "a new cluster has no ID yet");
+    reason = history_compare(replica->s, own->copied_from, offered);
+    replica->is_rejecting = reason && !replica_take_acceptance(replica);
+    if (replica->is_rejecting)
+        return nm_fail(reterr, -ESTALE,
+                       "the authoritative region %s: restore a snapshot there. To delete "
+                       "the objects that it lacks instead, create the file "
+                       "data_dir/server/" ACCEPT_FILE " on this server",
+                       reason);
+    if (!own->copied_from ||
+        !nm_equal(&nm_region_history_schema, own->copied_from, offered))
+        history_save(replica->s, offered, false);
+    return 0;
+}
 
 static void copier_send_request(void *arg);
 
@@ -225,6 +321,8 @@ static void copier_on_error(struct copier *x, const struct nm_error *e)
 {
     struct replica *w = x->replica;
 
+    x->index = 0; /* The next servers can have another history. */
+    x->comparing = true;
     x->pause = nm_backoff_double(x->pause, NM_SECOND, PAUSE_MAX);
     if (strncmp(w->logged, e->what, sizeof w->logged - 1))
         log_warn("replication",
@@ -363,19 +461,23 @@ static void copier_on_response(const struct nm_error *e, void *resp, void *arg)
 {
     struct copier *x = arg;
     struct nm_region_difference_response *r = resp;
+    struct nm_error rejection = { 0 };
 
     x->call = NULL;
+    if (!e && replica_check_history(x->replica, r->history, &rejection) < 0)
+        e = &rejection;
     if (e) {
         copier_on_error(x, e);
         return;
     }
     x->pause = 0;
-    if (*x->replica->logged)
+    if (*x->replica->logged && x->comparing) {
         log_info("replication",
                  "the objects that all regions share are replicated "
                  "again",
                  "from", server_get_options(x->replica->s)->authoritative_region, NULL);
-    *x->replica->logged = '\0';
+        *x->replica->logged = '\0';
+    }
     if (x->comparing) {
         copier_apply_response(x, r);
         return;
@@ -418,7 +520,7 @@ static void copier_send_request(void *arg)
     req->kind = x->k->name;
     req->opt.region = server_get_options(s)->authoritative_region;
     req->opt.auth_token = server_replication_token(s);
-    req->opt.allow_stale = true;
+    req->opt.allow_stale = !x->comparing; /* [P5] */
     if (x->comparing)
         copier_add_own_rows(x, req);
     else
@@ -435,12 +537,13 @@ static void replicate_start(struct server *s, void *arg)
     if (server_is_authoritative(s))
         return;
     w->enabled = true;
+    w->is_rejecting = false;
     for (size_t i = 0; i < KINDS; i++) {
         struct copier *x = &w->all[i];
 
         x->index = 0;
         x->pause = 0;
-        x->comparing = false;
+        x->comparing = true; /* The answer contains the history. */
         if (!server_get_options(s)->acl_enabled &&
             nm_has_prefix(store_table_name(x->k->table), "acl"))
             continue;

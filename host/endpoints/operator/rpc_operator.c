@@ -44,6 +44,13 @@ static uint64_t options_get_job_versions(const struct server *s)
     return kept > 0 ? (uint64_t)kept : STORE_JOB_VERSIONS_DEFAULT;
 }
 
+void cluster_meta_propose(struct server *server, struct nm_cluster_metadata *cluster)
+{
+    cluster->job_versions = options_get_job_versions(server);
+    server_propose_for_client(server, FSM_cluster_meta, &nm_cluster_metadata_schema,
+                              cluster, NULL, NULL);
+}
+
 /* Writes the cluster ID and the number of job versions that this leader keeps. */
 static void cluster_meta_write(struct server *s, struct nm_arena *a)
 {
@@ -58,9 +65,7 @@ static void cluster_meta_write(struct server *s, struct nm_arena *a)
         m->cluster_id = id;
         m->create_time = server_now(s);
     }
-    m->job_versions = options_get_job_versions(s);
-    server_propose_for_client(s, FSM_cluster_meta, &nm_cluster_metadata_schema, m, NULL,
-                              NULL);
+    cluster_meta_propose(s, m);
 }
 
 static void configuration_write_missing(struct server *s, void *arg)

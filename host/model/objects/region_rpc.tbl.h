@@ -96,6 +96,17 @@ F(nm_region_difference_request, MAP, have, "Have", NULL, 0, "")
 E(nm_region_difference_request, opt, nm_query_options)
 END(nm_region_difference_request)
 
+/* Identifies a state of the authoritative region. */
+OBJECT(nm_region_history, "RegionHistory", 0)
+F(nm_region_history, STRING, region, "Region", NULL, 0, "")
+F(nm_region_history, STRING, cluster_id, "ClusterID", NULL, 0, "")
+F(nm_region_history, INT, create_time, "CreateTime", NULL, 0, "When the cluster was created or last restored.")
+F(nm_region_history, INT, election_time, "ElectionTime", NULL, 0, "Identifies the leadership.")
+F(nm_region_history, UINT, election_index, "ElectionIndex", NULL, 0, "Index of the state with which the leadership began.")
+F(nm_region_history, UINT, index, "Index", NULL, 0, "Index of the last change of a shared object.")
+F(nm_region_history, BOOL, is_lost, "IsLost", NULL, 0, "The region has reported an older state since then.")
+END(nm_region_history)
+
 OBJECT(nm_region_difference_response, "RegionDifferenceResponse", 0)
 F(nm_region_difference_response, UINT, sum, "Sum", NULL, 0, "")
 F(nm_region_difference_response, BOOL, more, "More", NULL, 0, "")
@@ -109,6 +120,7 @@ S(nm_region_difference_response, LIST, namespaces, "Namespaces", NULL, nm_namesp
 S(nm_region_difference_response, LIST, quotas, "Quotas", NULL, nm_quota_spec, 0, "")
 S(nm_region_difference_response, LIST, sentinel, "Sentinel", NULL, nm_sentinel_policy, 0, "")
 S(nm_region_difference_response, LIST, node_pools, "NodePools", NULL, nm_node_pool, 0, "")
+S(nm_region_difference_response, BLOCK, history, "History", NULL, nm_region_history, 0, "")
 E(nm_region_difference_response, meta, nm_query_meta)
 END(nm_region_difference_response)
 

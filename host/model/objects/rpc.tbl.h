@@ -1520,6 +1520,7 @@ OBJECT(nm_cluster_metadata, "ClusterMetadata", 0)
 F(nm_cluster_metadata, STRING, cluster_id, "ClusterID", NULL, 0, "")
 F(nm_cluster_metadata, INT, create_time, "CreateTime", NULL, 0, "When the cluster was created or last restored.")
 F(nm_cluster_metadata, UINT, job_versions, "JobVersions", NULL, 0, "Versions that are kept of each job; 0: 6.")
+S(nm_cluster_metadata, BLOCK, copied_from, "CopiedFrom", NULL, nm_region_history, 0, "The state from which this region has copied the shared objects.")
 END(nm_cluster_metadata)
 
 OBJECT(nm_server_check_response, "ServerCheckResponse", 0)

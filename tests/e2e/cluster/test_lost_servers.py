@@ -206,6 +206,82 @@ def test_no_server_is_left_in_a_further_region():
     step_finish(east, task)
 
 
+SHARED_OBJECTS = {'/v1/namespace/apps': {'Name': 'apps'}, '/v1/node/pool/gpu': {'Name': 'gpu'},
+                  '/v1/acl/policy/reads': {'Name': 'reads', 'Rules': 'node { policy = "read" }'}}
+
+
+def shared_objects_list(server):
+    return {row['Name'] for kind in ('namespaces', 'node/pools', 'acl/policies', 'acl/tokens') for row in server.get(f'/v1/{kind}')}
+
+
+def shared_objects_create(authoritative, other):
+    """Returns the names of all shared objects when the other region has them."""
+    for path, body in SHARED_OBJECTS.items():
+        authoritative.put(path, body)
+    authoritative.put('/v1/acl/token', {'Name': 'reader', 'Type': 'client', 'Policies': ['reads'], 'Global': True})
+    names = shared_objects_list(authoritative)
+    other.until(lambda: shared_objects_list(other) == names, 'the copies')
+    return names
+
+
+def region_check_rejection(authoritative, other, reason, names):
+    """Starts the stopped server `other`, and checks that it reports the reason and keeps its objects."""
+    reported = other.log.read_text().count(reason)
+    other.start(node=False)
+    authoritative.until(lambda: authoritative.cli('server', 'join', f'{other.ip}:{other.serf}'), 'connected regions')
+    other.until(lambda: other.log.read_text().count(reason) > reported or shared_objects_list(other) != names, 'a reaction', 120)
+    check_equal(shared_objects_list(other), names)
+
+
+def test_no_server_is_left_in_the_authoritative_region():
+    """The operator gives the empty server the same first token, so it answers the other region."""
+    ((west,), _), ((east,), _) = regions_start(['west', 'east'], clients=0)
+    names = shared_objects_create(west, east)
+    west.cli('operator', 'snapshot', 'save', 'last.snap')
+    east.stop()
+    (east.data / 'server/accept-region').touch()  # left over from an earlier incident
+    server_lose(west)
+    west.token = ''
+    west.spawn().until(lambda: west.get('/v1/status/leader'), 'a leader')
+    west.put('/v1/acl/bootstrap', {'BootstrapSecret': west.management_token})
+    west.token = west.management_token
+    region_check_rejection(west, east, 'region is empty or belongs to another cluster', names)
+    west.cli('operator', 'snapshot', 'restore', 'last.snap')
+    west.call('DELETE', '/v1/acl/policy/reads')
+    east.until(lambda: shared_objects_list(east) == names - {'reads'}, 'a deletion after the restore', 120)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize('remedy', ['accept', 'restore'])
+def test_older_disk_in_the_authoritative_region(remedy):
+    ((west,), _), ((east,), _) = regions_start(['west', 'east'], clients=0)
+    west.stop()
+    subprocess.run(['cp', '--archive', west.data / 'server', west.data / 'copy'], check=True)
+    west.start(node=False)
+    names = shared_objects_create(west, east)
+    index = server_read_index(west)
+    east.stop()
+    server_lose(west)
+    (west.data / 'copy').rename(west.data / 'server')
+    west.start(node=False)
+    region_check_rejection(west, east, 'an older state than this region', names)
+
+    print('# the region still waits when the index has overtaken the lost one')
+    east.put('/v1/var/barrier', {'Items': {'follows': 'the entry that records the loss'}})
+    east.stop()
+    for number in range(index):
+        west.put('/v1/var/filler', {'Items': {'number': str(number)}})
+    west.stop()
+    west.start(node=False)
+    region_check_rejection(west, east, 'an older state than this region', names)
+    if remedy == 'accept':
+        (east.data / 'server/accept-region').touch()
+    else:
+        for command in 'save', 'restore':
+            west.cli('operator', 'snapshot', command, 'now.snap')
+    east.until(lambda: shared_objects_list(east) == shared_objects_list(west), 'the objects of the older state', 120)
+
+
 def test_no_server_is_left():
     """Follows "If no server is left" in docs/CLUSTER.md, with a restart of the client and a garbage collection between the steps."""
     (server,), (client,) = cluster_start(clients=1)
