@@ -2,10 +2,13 @@
 /* Tests snapshots of the state: saving them, restoring them in the same and another
  * cluster, and reading them without a server. */
 #include <fcntl.h>
+#include <openssl/evp.h>
+#include <openssl/rsa.h>
 
 #include "restart.h"
 
 #include "server/state/archive.h"
+#include "server/state/kek.h"
 #include "server/watchers.h"
 #include "sched/ctx.h"
 
@@ -226,6 +229,58 @@ static void unusable_root_keys_are_refused(void **state)
         assert_int_equal(archive_inspect(req->archive.p, req->archive.n, NM_UNREAD) == 0,
                          cases[i].passes_offline);
     }
+}
+
+static void root_key_replace_pair(struct nm_wrapped_root_keys *root, EVP_PKEY *pair)
+{
+    static const uint8_t nonce[KEK_NONCE_BYTES];
+    _cleanup_(nm_buf_done) struct nm_buf encrypted = { 0 };
+    struct nm_wrapped_key *wrapped = root->wrapped_keys.v[0];
+    uint8_t *der = NULL;
+    int size = i2d_PrivateKey(pair, &der);
+
+    assert_true(size > 0);
+    assert_int_equal(kek_encrypt_data(wrapped->key_encryption_key.p, nonce, root->key_id,
+                                      der, (size_t)size, &encrypted),
+                     0);
+    wrapped->wrapped_rsa_key.n = (uint32_t)encrypted.n;
+    wrapped->wrapped_rsa_key.p =
+        nm_arena_mem(nm_arena_of(root), encrypted.p, encrypted.n);
+    OPENSSL_free(der);
+}
+
+/* The servers create keys of 2048 bits. A slightly longer one is quick to generate. */
+static void longer_restored_key_is_published_completely(void **state)
+{
+    struct world *world = *state;
+    struct nm_snapshot_restore_request *request = REQ(world, nm_snapshot_restore_request);
+    _cleanup_(nm_buf_done) struct nm_buf expected = { 0 }, published = { 0 };
+    uint8_t bytes[2560 / 8];
+    EVP_PKEY *pair = EVP_RSA_gen(8 * sizeof bytes);
+    struct store *backup = store_new();
+    struct nm_wrapped_root_keys *root;
+    struct store_iter keys;
+    BIGNUM *modulus = NULL;
+
+    world_advance(world, 5 * NM_SECOND);
+    keys = store_root_keys(world->s->store);
+    root = world_keep(world, NM_COPY(NULL, nm_wrapped_root_keys, store_next(&keys)));
+    root_key_replace_pair(root, pair);
+    store_begin(backup, 1);
+    store_put(backup, STORE_ROOT_KEYS, root);
+    store_end(backup);
+    request->archive = store_pack(backup, 1, nm_arena_of(request));
+    store_free(backup);
+    world_call(world, RPC_operator_snapshot_restore, request);
+    world_advance(world, NM_SECOND);
+
+    assert_true(EVP_PKEY_get_bn_param(pair, "n", &modulus));
+    assert_int_equal(BN_bn2bin(modulus, bytes), sizeof bytes);
+    nm_base64(&expected, bytes, sizeof bytes, true);
+    keyring_jwks(world->s->keyring, &published);
+    assert_non_null(strstr(nm_buf_cstr(&published), nm_buf_cstr(&expected)));
+    BN_free(modulus);
+    EVP_PKEY_free(pair);
 }
 
 static void world_write_peers(struct world *w)
@@ -655,6 +710,7 @@ int main(void)
         WORLD_TEST(every_saved_state_can_be_restored),
         cmocka_unit_test(huge_state_of_nomad_is_read_to_its_end),
         WORLD_TEST(unusable_root_keys_are_refused),
+        WORLD_TEST(longer_restored_key_is_published_completely),
         WORLD_TEST(server_can_stop_during_transfers),
         WORLD_TEST(abandoned_transfers_are_limited),
         WORLD_TEST(leader_continues_after_a_failed_restore),
