@@ -12,6 +12,7 @@
  * "state" proves that this leader has started the login, and the provider accepts each
  * code only once. After a change of the leader, users have to start again. */
 #include "base/crypto/secret.h"
+#include "base/request_limits.h"
 #include "base/text/strings.h"
 #include "endpoints/access/oidc_assertion.h"
 #include "base/text/url.h"
@@ -143,20 +144,23 @@ static bool oidc_set_provider(struct sign_in *s, int status, const char *body,
     const char *expected = s->m->config->oidc_discovery_url,
                *is = answer ? nm_value_get_str(answer, "issuer", "") : "";
 
-    if (status != 200 || !answer)
+    if (status != 200 || !answer) {
         oidc_on_discovery_failed(s, nm_arena_printf(s->c->a, "%s: %.200s",
                                                     sign_in_status_text(s->c->a, status),
                                                     body));
-    else if (strcmp(expected, is) != 0)
+        return false;
+    }
+    if (strcmp(expected, is) != 0) {
         oidc_on_discovery_failed(
             s,
             nm_arena_printf(s->c->a,
                             "oidc: issuer did not match the issuer returned by provider, "
                             "expected \"%s\" got \"%s\"",
                             expected, is));
-    else
-        s->provider = answer;
-    return s->provider && s->provider == answer;
+        return false;
+    }
+    s->provider = answer;
+    return true;
 }
 
 static const char *oidc_get_ca_pem(const struct sign_in *s)
@@ -208,6 +212,10 @@ oidc_check_request(struct srv_call *c, const char *what, const char *name,
         if (nm_empty(members[i][1]))
             nm_strings_push(c->a, &invalid,
                             nm_arena_printf(c->a, "missing %s", members[i][0]));
+        else if (strnlen(members[i][1], NM_TOKEN_MAX + 1) > NM_TOKEN_MAX)
+            nm_strings_push(c->a, &invalid,
+                            nm_arena_printf(c->a, "the %s has more than %u bytes",
+                                            members[i][0], NM_TOKEN_MAX));
     m = invalid.n ? NULL : srv_keep(c, store_acl_auth_method(srv_store(c), name));
     if (invalid.n)
         nm_fail_http(e, 400, "invalid OIDC %s request: %s", what,

@@ -161,6 +161,34 @@ static void state_is_valid_only_for_its_login(void **state)
     call_fails(world, RPC_acl_oidc_complete, request, 500, UNKNOWN);
 }
 
+static void long_code_is_not_sent_to_the_provider(void **state)
+{
+    struct world *world = *state;
+    struct nm_acl_oidc_complete_auth_request *request = login_start(world, 1);
+
+    request->code = nm_arena_printf(nm_arena_of(request), "%016385d", 0);
+    login_complete(world, request);
+    assert_int_equal(provider.exchange_count, 0);
+}
+
+static void wrong_discovery_document_fails_waiting_logins(void **state)
+{
+    static const int statuses[] = { 503, 200 };
+    struct world *world = *state;
+
+    for (size_t i = 0; i < NM_COUNT(statuses); i++) {
+        world->answered = false;
+        login_send_start(world, 1, ignore_answer);
+        login_send_start(world, 2, on_answer);
+        world_advance(world, 100 * NM_MILLISECOND);
+        assert_int_equal(provider.waiting_count, 1);
+        provider.waiting_count = 0;
+        provider.waiting[0].done(NULL, statuses[i], "{}", 2, provider.waiting[0].arg);
+        assert_null(world_await(world));
+        assert_non_null(strstr(world->e.what, "unable to create provider"));
+    }
+}
+
 #define LOGIN_TEST(test)                                                                 \
     cmocka_unit_test_setup_teardown(test, login_world_new, world_free)
 
@@ -170,6 +198,8 @@ int main(void)
         LOGIN_TEST(unfinished_logins_block_no_others),
         LOGIN_TEST(false_codes_leave_requests_for_others),
         LOGIN_TEST(state_is_valid_only_for_its_login),
+        LOGIN_TEST(long_code_is_not_sent_to_the_provider),
+        LOGIN_TEST(wrong_discovery_document_fails_waiting_logins),
     };
 
     nm_log_set_level(NM_LOG_ERROR);
