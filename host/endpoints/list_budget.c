@@ -1,13 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Limits the lists and maps in the requests of tenants, so that code with quadratic cost
+/* Limits the lists and maps in the requests of tenants and nodes, so that one request
  * cannot block the event loop for minutes.
  *
- * Each list or map is charged for comparing all of its entries with each other, and a
- * request has one budget for the sum. This also bounds a loop over one list inside a loop
- * over another one, because a * b <= (a * a + b * b) / 2. The code follows the schema, so
- * it covers new methods and members. Free-form values cost nothing: their maps have a
- * hash index, and servers do not search their lists. */
+ * A tenant's list or map is charged for comparing all of its entries with each other, and
+ * a request has one budget for the sum. This also bounds a loop over one list inside a
+ * loop over another one, because a * b <= (a * a + b * b) / 2. The code follows the
+ * schema, so it covers new methods and members. Free-form values cost nothing: their maps
+ * have a hash index, and servers do not search their lists.
+ *
+ * An entry in the request of a node can cost a signature or a row of the state. So these
+ * requests have limits for each method, for their longest list and for their size. */
 #include "endpoints/list_budget.h"
+
+#include <inttypes.h>
 
 #include "acl/acl.h"
 
@@ -15,8 +20,32 @@
 #define COST_MAX ((uint64_t)ENTRIES_MAX * ENTRIES_MAX)
 /* A comparison of this many bytes counts as one more comparison. */
 #define COMPARISON_BYTES 256
+/* Each entry of a list or map adds this to the size of a request, besides its texts. */
+#define ENTRY_BYTES 32
+
+struct node_limit {
+    uint64_t entries; /* of each list or map */
+    uint64_t bytes;
+};
+
+static const struct node_limit node_limit_default = { 4096, 1u << 20 };
+
+/* The limits must allow the largest task group (rules/validate/validate_size.c). */
+static const struct node_limit node_limits[RPC_METHODS_N] = {
+    [RPC_alloc_sign_identities] = { 2048, 1u << 20 },
+    [RPC_service_upsert] = { 4096, 8u << 20 },
+    [RPC_node_register] = { 65536, 8u << 20 },
+    [RPC_node_update_drain] = { 65536, 8u << 20 },
+    /* Nomad's client fetches and reports all of its allocations in one call. */
+    [RPC_alloc_get_allocs] = { 65536, 8u << 20 },
+    /* Jobs influence this size, and must not be able to block the reports of a node. The
+     * method reads the reports in several loop iterations. */
+    [RPC_node_update_alloc] = { 65536, UINT64_MAX },
+};
 
 struct list_cost {
+    const struct node_limit *node_limit; /* NULL for the request of a tenant */
+    uint64_t longest_count, bytes;
     uint64_t total;
     /* the most expensive list */
     uint64_t largest;
@@ -26,6 +55,43 @@ struct list_cost {
 
 static uint64_t cost_add_object(struct list_cost *cost, const struct nomad_schema *schema,
                                 const void *object);
+
+static bool cost_exceeds_node_limit(const struct list_cost *cost)
+{
+    return cost->node_limit && (cost->longest_count > cost->node_limit->entries ||
+                                cost->bytes > cost->node_limit->bytes);
+}
+
+static void cost_count_entries(struct list_cost *cost, uint64_t count)
+{
+    cost->longest_count = NM_MAX(cost->longest_count, count);
+    cost->bytes += count * ENTRY_BYTES;
+}
+
+/* Adds the texts to the size of the request, and returns their bytes. */
+static uint64_t cost_count_texts(struct list_cost *cost, const char *const *texts,
+                                 size_t count)
+{
+    uint64_t bytes = 0;
+
+    for (size_t i = 0; i < count; i++)
+        bytes += strlen(nm_s(texts[i]));
+    cost->bytes += bytes;
+    return bytes;
+}
+
+static void cost_count_value(struct list_cost *cost, const struct nm_value *value)
+{
+    if (value && value->type == NM_STRING)
+        cost->bytes += value->len;
+    if (!value || (value->type != NM_LIST && value->type != NM_MAP))
+        return;
+    cost_count_entries(cost, value->n);
+    if (value->type == NM_MAP)
+        cost_count_texts(cost, value->k, value->n);
+    for (size_t i = 0; i < value->n && !cost_exceeds_node_limit(cost); i++)
+        cost_count_value(cost, value->v[i]);
+}
 
 static void cost_add(struct list_cost *cost, const struct nomad_field *field,
                      uint32_t count, uint64_t bytes)
@@ -43,11 +109,8 @@ static void cost_add(struct list_cost *cost, const struct nomad_field *field,
 static void cost_add_texts(struct list_cost *cost, const struct nomad_field *field,
                            const char *const *texts, uint32_t count)
 {
-    uint64_t bytes = 0;
-
-    for (uint32_t i = 0; i < count; i++)
-        bytes += strlen(nm_s(texts[i]));
-    cost_add(cost, field, count, bytes);
+    cost_count_entries(cost, count);
+    cost_add(cost, field, count, cost_count_texts(cost, texts, count));
 }
 
 static void cost_add_blocks(struct list_cost *cost, const struct nomad_field *field,
@@ -55,6 +118,7 @@ static void cost_add_blocks(struct list_cost *cost, const struct nomad_field *fi
 {
     uint64_t bytes = 0;
 
+    cost_count_entries(cost, blocks->n);
     for (uint32_t i = 0; i < blocks->n; i++)
         bytes += cost_add_object(cost, field->sub, blocks->v[i]);
     cost_add(cost, field, blocks->n, bytes);
@@ -84,11 +148,20 @@ static void cost_add_member(struct list_cost *cost, const struct nomad_field *fi
     case NM_K_STRINGS:
         cost_add_texts(cost, field, strings->v, strings->n);
         break;
+    case NM_K_BYTES:
+        cost->bytes += ((const nm_bytes *)member)->n;
+        break;
+    case NM_K_ANY:
+        if (cost->node_limit)
+            cost_count_value(cost, *(const struct nm_value *const *)member);
+        break;
     case NM_K_INTS:
+        cost_count_entries(cost, ((const nm_ints *)member)->n);
         cost_add(cost, field, ((const nm_ints *)member)->n, 0);
         break;
     case NM_K_MAP:
         cost_add_texts(cost, field, map->k, map->n);
+        cost_count_texts(cost, map->v, map->n);
         break;
     case NM_K_INTMAP:
     case NM_K_UINTMAP:
@@ -125,12 +198,14 @@ static uint64_t cost_add_object(struct list_cost *cost, const struct nomad_schem
 {
     uint64_t bytes = 0;
 
+    if (cost_exceeds_node_limit(cost))
+        return 0;
     for (uint32_t i = 0; object && i < schema->n; i++) {
         const struct nomad_field *field = nm_row(schema, i);
         const void *member = NM_CAT_OFFSET(object, field);
 
         if (field->kind == NM_K_STRING)
-            bytes += strlen(nm_s(*(const char *const *)member));
+            bytes += cost_count_texts(cost, member, 1);
         else
             cost_add_member(cost, field, member);
     }
@@ -145,12 +220,37 @@ static bool method_needs_operator(const struct rpc_method *method)
            kind == ACL_NEED_OPERATOR;
 }
 
+static int node_request_check(const struct rpc_method *method, const void *request,
+                              struct nm_error *reterr)
+{
+    const struct node_limit *limit = &node_limits[method->id];
+    struct list_cost cost = { .node_limit =
+                                  limit->entries ? limit : &node_limit_default };
+
+    cost_add_object(&cost, method->req, request);
+    if (cost.longest_count > cost.node_limit->entries)
+        return nm_fail_http(reterr, 400,
+                            "the request is too large: %s accepts %" PRIu64
+                            " entries in one list or map. Use fewer entries",
+                            method->name, cost.node_limit->entries);
+    if (cost.bytes > cost.node_limit->bytes)
+        return nm_fail_http(reterr, 400,
+                            "the request is too large: %s accepts %" PRIu64
+                            " bytes. Use shorter texts or fewer entries",
+                            method->name, cost.node_limit->bytes);
+    return 0;
+}
+
 int list_budget_check(const struct rpc_method *method, const void *request,
                       struct nm_error *reterr)
 {
     struct list_cost cost = { .largest_name = "" };
 
-    /* The lists of servers, nodes and operators grow with the cluster. */
+    /* Methods that both nodes and tenants can call have the budget of tenants. */
+    if (method->audience == RPC_NODE ||
+        (method->whose.thing && method_needs_operator(method)))
+        return node_request_check(method, request, reterr);
+    /* The lists of servers and operators grow with the cluster. */
     if (method->audience != RPC_USER && method->audience != RPC_ANY)
         return 0;
     cost_add_object(&cost, method->req, request);

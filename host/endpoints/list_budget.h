@@ -5,7 +5,7 @@
 
 #include "rpc/rpc.h"
 
-/* Fails if a tenant can call the method, and the lists of the request are too long. */
+/* Fails if a tenant or a node can call the method, and the request is too large. */
 int list_budget_check(const struct rpc_method *method, const void *request,
                       struct nm_error *reterr);
 

@@ -406,13 +406,32 @@ static void alloc_get_many(struct srv_call *c)
 
 /* ---- SignIdentities: the requested identities -------------------------------------- */
 
+/* Limit for the claims of one request, which can name a large identity repeatedly. */
+#define SIGNING_BYTES_MAX (4u << 20)
+
 enum { WORKLOAD_TASK, WORKLOAD_SERVICE };
 
 struct signing {
     struct nm_signed_workload_identity **to;
     struct keyring_claims *claims;
     size_t n;
+    size_t bytes; /* of the texts in `claims` */
 };
+
+/* Returns the bytes of the texts that a job or a node can choose. The subject contains
+ * the names of the job and the workload. */
+static size_t claims_count_bytes(const struct keyring_claims *claims)
+{
+    size_t bytes = strlen(claims->sub) + strlen(nm_s(claims->consul_namespace)) +
+                   strlen(nm_s(claims->vault_namespace)) +
+                   strlen(nm_s(claims->vault_role));
+
+    for (size_t i = 0; i < claims->aud_n; i++)
+        bytes += strlen(claims->aud[i]);
+    for (uint32_t i = 0; i < claims->extra.n; i++)
+        bytes += strlen(claims->extra.k[i]) + strlen(claims->extra.v[i]);
+    return bytes;
+}
 
 static void signing_reject(struct srv_call *c,
                            const struct nm_workload_identity_request *q,
@@ -507,6 +526,7 @@ static void signing_add(struct srv_call *c, struct signing *g,
     claims_fill(c, a, id, workload, service, &g->claims[g->n]);
     if (g->claims[g->n].exp)
         to->expiration = nm_time_from_ns(g->claims[g->n].exp * NM_SECOND);
+    g->bytes += claims_count_bytes(&g->claims[g->n]);
     g->to[g->n++] = to;
 }
 
@@ -559,10 +579,24 @@ static void signing_on_signed(void *arg, char **tokens, size_t n)
     srv_reply(c);
 }
 
+/* Prepares the claims once, after the wait, however often the state has changed. */
 static void signing_start(struct srv_call *c)
 {
-    struct signing *g = c->state;
+    const struct nm_alloc_identities_request *in = c->req;
+    struct signing *g = c->state = NM_GET(c->a, struct signing);
 
+    g->to = nm_arena_get_n(c->a, in->identities.n, sizeof *g->to);
+    g->claims = NM_GET_N(c->a, in->identities.n, struct keyring_claims);
+    for (uint32_t i = 0; i < in->identities.n; i++) {
+        signing_add_or_reject(c, g, in->identities.v[i]);
+        if (g->bytes > SIGNING_BYTES_MAX) {
+            srv_fail_http(c, 400,
+                          "the claims of the identities have more than %u bytes; use "
+                          "fewer identities, or shorter audiences and claims",
+                          SIGNING_BYTES_MAX);
+            return;
+        }
+    }
     if (g->n)
         keyring_sign(server_keyring(c->s), g->claims, g->n, signing_on_signed, c);
     else
@@ -579,17 +613,7 @@ static void signing_watch(struct srv_call *c, struct store_watch *w)
  * sent, because this server can lag behind the leader. */
 static int signing_run(struct srv_call *c, struct nm_error *e)
 {
-    const struct nm_alloc_identities_request *in = c->req;
-    struct nm_alloc_identities_response *r = c->resp;
-    struct signing *g = c->state = NM_GET(c->a, struct signing);
-    uint32_t n = in->identities.n;
-
     (void)e;
-    r->signed_identities = r->rejections = (nm_list){ 0 };
-    g->to = nm_arena_get_n(c->a, n + 1, sizeof *g->to);
-    g->claims = NM_GET_N(c->a, n + 1, struct keyring_claims);
-    for (uint32_t i = 0; i < n; i++)
-        signing_add_or_reject(c, g, in->identities.v[i]);
     srv_set_index_of_table(c, STORE_ALLOCS);
     return 0;
 }

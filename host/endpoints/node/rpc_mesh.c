@@ -215,6 +215,11 @@ static void intention_delete(struct srv_call *c)
 
 /* ---- Mesh.View: all that one proxy needs to know ----------------------------------- */
 
+/* A job can name an upstream several times. This limit for the repeated endpoints keeps
+ * a short request from multiplying the size of the state. */
+#define VIEW_REPEATED_BYTES_MAX (16u << 20)
+#define ENDPOINT_BYTES 64 /* of an endpoint without its address */
+
 static void view_watch(struct srv_call *c, struct store_watch *w)
 {
     const struct nm_mesh_view_request *in = c->req;
@@ -251,6 +256,45 @@ static struct nm_mesh_upstream *view_resolve_upstream(struct srv_call *c,
     return found;
 }
 
+static struct nm_mesh_upstream *upstreams_find(const nm_list *upstreams,
+                                               const struct nm_mesh_upstream *wanted)
+{
+    for (uint32_t i = 0; i < upstreams->n; i++) {
+        struct nm_mesh_upstream *upstream = upstreams->v[i];
+
+        if (nm_streq(upstream->name, wanted->name) &&
+            nm_streq(upstream->namespace, wanted->namespace))
+            return upstream;
+    }
+    return NULL;
+}
+
+static int view_resolve_upstreams(struct srv_call *call, nm_list *ret,
+                                  struct nm_error *reterr)
+{
+    const struct nm_mesh_view_request *request = call->req;
+    size_t repeated_bytes = 0;
+
+    *ret = (nm_list){ 0 };
+    for (uint32_t i = 0; i < request->upstreams.n; i++) {
+        struct nm_mesh_upstream *found = upstreams_find(ret, request->upstreams.v[i]);
+
+        for (uint32_t k = 0; found && k < found->endpoints.n; k++)
+            repeated_bytes +=
+                ENDPOINT_BYTES +
+                strlen(nm_s(NM_AT(nm_mesh_endpoint, found->endpoints, k)->address));
+        if (repeated_bytes > VIEW_REPEATED_BYTES_MAX)
+            return nm_fail_http(reterr, 400,
+                                "the endpoints of repeated upstreams have more than %u "
+                                "bytes; name each destination once",
+                                VIEW_REPEATED_BYTES_MAX);
+        if (!found)
+            found = view_resolve_upstream(call, request->upstreams.v[i]);
+        nm_list_push(call->a, ret, found);
+    }
+    return 0;
+}
+
 static int view_run(struct srv_call *c, struct nm_error *e)
 {
     const struct nm_mesh_view_request *in = c->req;
@@ -262,9 +306,8 @@ static int view_run(struct srv_call *c, struct nm_error *e)
     if (in->upstreams.n > NM_MESH_UPSTREAMS_MAX)
         return nm_fail_http(e, 400, "more than %d upstreams", NM_MESH_UPSTREAMS_MAX);
     intentions_list_ordered(c, a->namespace, nm_s(in->service), &r->intentions);
-    r->upstreams = (nm_list){ 0 };
-    for (uint32_t i = 0; i < in->upstreams.n; i++)
-        nm_list_push(c->a, &r->upstreams, view_resolve_upstream(c, in->upstreams.v[i]));
+    if (view_resolve_upstreams(c, &r->upstreams, e) < 0)
+        return e->code;
     srv_set_index_from_one(c, STORE_INTENTIONS);
     if (in->upstreams.n)
         srv_set_index_of_table(c, STORE_SERVICES);

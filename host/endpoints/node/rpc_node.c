@@ -6,6 +6,10 @@
 #include "rules/rules.h"
 
 #define DEFAULT_IDENTITY_TTL (24 * NM_HOUR)
+/* Limit for the texts of a node that are copied into allocations and identities. */
+#define NODE_LABEL_BYTES_MAX 1024
+#define NODE_ADDRESSES_MAX 2048
+#define RESERVED_PORTS_BYTES_MAX (128u << 10) /* for all addresses together */
 
 struct node_step {
     struct nm_node_update_response *resp;
@@ -205,6 +209,38 @@ static bool node_status_is_valid(const char *s)
            nm_streq(s, "disconnected");
 }
 
+/* Limits the table of ports, in which the scheduler repeats the reserved ports of the
+ * node for each address (sched/node/ports.c). */
+static int node_validate_ports(const struct nm_node *node, struct nm_error *reterr)
+{
+    const struct nm_node_reserved_resources *reserved = node->reserved_resources;
+    const struct nm_node_resources *resources = node->node_resources;
+    uint64_t address_count, bytes = 0;
+
+    if (!resources)
+        return 0;
+    address_count = resources->networks.n;
+    for (uint32_t i = 0; i < resources->node_networks.n; i++) {
+        const struct nm_node_network_resource *network = resources->node_networks.v[i];
+
+        address_count += network->addresses.n;
+        for (uint32_t k = 0; k < network->addresses.n; k++) {
+            const struct nm_node_network_address *address = network->addresses.v[k];
+
+            bytes += strlen(nm_s(address->reserved_ports));
+        }
+    }
+    if (reserved && reserved->networks)
+        bytes += address_count * strlen(nm_s(reserved->networks->reserved_host_ports));
+    if (address_count <= NODE_ADDRESSES_MAX && bytes <= RESERVED_PORTS_BYTES_MAX)
+        return 0;
+    return nm_fail(
+        reterr, NM_EVALIDATION,
+        "a node can have %d addresses, with %u bytes of reserved_ports for all "
+        "of them together; use fewer host networks, or ranges of ports",
+        NODE_ADDRESSES_MAX, RESERVED_PORTS_BYTES_MAX);
+}
+
 static int node_validate(const struct nm_node *n, struct nm_error *e)
 {
     if (!n)
@@ -217,6 +253,13 @@ static int node_validate(const struct nm_node *n, struct nm_error *e)
         return nm_fail(e, NM_EVALIDATION, "missing datacenter for client registration");
     if (nm_empty(n->name))
         return nm_fail(e, NM_EVALIDATION, "missing node name for client registration");
+    if (strlen(n->name) > NODE_LABEL_BYTES_MAX ||
+        strlen(n->datacenter) > NODE_LABEL_BYTES_MAX ||
+        strlen(nm_s(n->node_class)) > NODE_LABEL_BYTES_MAX)
+        return nm_fail(e, NM_EVALIDATION,
+                       "name, datacenter and client.node_class can each have %d bytes; "
+                       "shorten the setting",
+                       NODE_LABEL_BYTES_MAX);
     if (n->attributes.n == 0 || nm_empty(n->secret_id))
         return nm_fail(e, NM_EVALIDATION, "missing attributes for client registration");
     if (!nm_empty(n->status) && !node_status_is_valid(n->status))
@@ -229,7 +272,7 @@ static int node_validate(const struct nm_node *n, struct nm_error *e)
     if (nm_streq(n->node_pool, "all"))
         return nm_fail(e, NM_EVALIDATION,
                        "node is not allowed to register in node pool \"all\"");
-    return 0;
+    return node_validate_ports(n, e);
 }
 
 /* Returns whether the claims belong to an introduction token that permits this new node.

@@ -12,6 +12,9 @@
 #define BATCH_WAIT (50 * NM_MILLISECOND)
 #define BATCH_MAX 12u /* reports in one log entry, so that applying it stays short */
 #define TAKE_MAX 16u  /* reports of a request that are read in one loop iteration */
+/* A larger report gets a log entry of its own. If the log refuses this entry, the reports
+ * of other nodes are not lost with it. */
+#define BATCH_BYTES_MAX (1u << 20)
 
 /* ---- GetClientAllocs --------------------------------------------------------------- */
 
@@ -122,6 +125,7 @@ struct update_batch {
     struct nm_arena *a;
     struct nm_alloc_update_request *req;
     struct nm_map *jobs; /* jobs that have an evaluation in this batch */
+    size_t bytes;        /* of the encoded reports */
     struct srv_call **calls;
     size_t n, cap;
     struct nm_timer timer;
@@ -322,6 +326,14 @@ static struct update_batch *update_batch_get(struct server *s)
     return m->updates;
 }
 
+static size_t report_measure(const struct nm_alloc *report)
+{
+    _cleanup_(nm_buf_done) struct nm_buf encoded = { 0 };
+
+    nm_msgpack_encode(&nm_alloc_schema, report, &encoded);
+    return encoded.n;
+}
+
 /* Adds up to TAKE_MAX reports of the request to the open batch, starting at position
  * c->state. If reports remain, continues in the next loop iteration. */
 static void node_update_alloc_continue(void *arg)
@@ -332,10 +344,14 @@ static void node_update_alloc_continue(void *arg)
     struct update_batch *b = update_batch_get(c->s);
 
     for (; at < end; at++) {
-        if (b->req->alloc.n == BATCH_MAX) {
+        size_t bytes = report_measure(in->alloc.v[at]);
+
+        if (b->req->alloc.n == BATCH_MAX ||
+            (b->bytes && b->bytes + bytes > BATCH_BYTES_MAX)) {
             update_batch_send(b);
             b = update_batch_get(c->s);
         }
+        b->bytes += bytes;
         update_batch_add(b, in->alloc.v[at]);
     }
     if (at < in->alloc.n) {

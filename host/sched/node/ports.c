@@ -370,10 +370,33 @@ static bool offer_can_use_port(const struct offer *o, const char *ip, int64_t po
     return true;
 }
 
+/* Returns how many ranges of the address contain each dynamic port, from the lowest one
+ * to `last`. The caller frees the array. */
+static int32_t *ports_count_uses(const struct ports *ports, const char *ip, int64_t last)
+{
+    int64_t count = NM_MAX(last - ports->min + 1, 0);
+    int32_t *uses = nm_alloc((size_t)(count + 1) * sizeof *uses);
+
+    for (size_t i = 0; i < ports->n; i++) {
+        int64_t from = NM_MAX((int64_t)ports->v[i].lo, ports->min);
+        int64_t to = NM_MIN((int64_t)ports->v[i].hi, last);
+
+        if (from <= to && nm_streq(ports->v[i].ip, ip)) {
+            uses[from - ports->min]++;
+            uses[to - ports->min + 1]--;
+        }
+    }
+    for (int64_t i = 1; i < count; i++)
+        uses[i] += uses[i - 1];
+    return uses;
+}
+
 /* Returns a free dynamic port on the address, or -1. */
 static int64_t offer_choose_dynamic_port(const struct offer *o, const char *ip)
 {
     int64_t min = o->p->min, span = o->p->max - min + 1, from;
+    int64_t last = NM_MIN(o->p->max, (int64_t)PORT_END);
+    _cleanup_free_ int32_t *uses = NULL;
 
     if (span <= 0)
         return -1;
@@ -384,9 +407,12 @@ static int64_t offer_choose_dynamic_port(const struct offer *o, const char *ip)
             return port;
     }
     from = (int64_t)nm_rng_below(o->rng, (uint64_t)span);
+    uses = ports_count_uses(o->p, ip, last); /* avoids a search for each used port */
     for (int64_t i = 0; i < span; i++) {
         int64_t port = min + (from + i) % span;
 
+        if (port <= last && uses[port - min])
+            continue;
         if (offer_can_use_port(o, ip, port))
             return port;
     }

@@ -665,6 +665,151 @@ static void repeated_ids_do_not_multiply_the_answer(void **state)
     assert_int_equal(answer->allocs.n, 1);
 }
 
+static const char *long_text_new(const void *owner, size_t length)
+{
+    return memset(nm_arena_get(nm_arena_of(owner), length + 1), 'x', length);
+}
+
+static void list_repeat_first(const void *owner, nm_list *list, uint32_t count)
+{
+    void *first = list->v[0];
+
+    *list = (nm_list){ 0 };
+    while (list->n < count)
+        nm_list_push(nm_arena_of(owner), list, first);
+}
+
+static void call_is_refused(struct world *world, enum rpc_method_id id,
+                            const void *request, const char *reason)
+{
+    world_send(world, id, request);
+    assert_null(world_await(world));
+    assert_non_null(strstr(world->e.what, reason));
+}
+
+static void signatures_of_a_request_are_limited(void **state)
+{
+    struct world *world = *state;
+    const struct toy *toy = toy_new(world);
+    struct nm_job_register_request *submission =
+        job_request_new(world, "large", toy, "'Count':1");
+    struct nm_task_group *group = submission->job->task_groups.v[0];
+    struct nm_arena *arena = nm_arena_of(submission);
+    struct nm_workload_identity *identity = NM_NEW(arena, nm_workload_identity);
+    const struct nm_alloc_identities_response *answer;
+    struct nm_alloc_identities_request *request;
+
+    identity->name = "long";
+    nm_strings_push(arena, &identity->audience, long_text_new(submission, 64u << 10));
+    nm_list_push(arena, &NM_AT(nm_task, group->tasks, 0)->identities, identity);
+    world_call(world, RPC_job_register, submission);
+    world_advance(world, 2 * NM_SECOND);
+    request = request_from_json(world, RPC_alloc_sign_identities, toy->secret,
+                                "{'Identities':[{'AllocID':'%s','IdentityName':'long','"
+                                "WorkloadIdentifier':'t'}]}",
+                                job_first_alloc(world, "default", "large")->id);
+    list_repeat_first(request, &request->identities, 2);
+    answer = world_call(world, RPC_alloc_sign_identities, request);
+    assert_int_equal(answer->signed_identities.n, 2);
+    list_repeat_first(request, &request->identities, 64);
+    call_is_refused(world, RPC_alloc_sign_identities, request,
+                    "claims of the identities");
+    list_repeat_first(request, &request->identities, 2049);
+    call_is_refused(world, RPC_alloc_sign_identities, request, "accepts 2048 entries");
+}
+
+static void size_of_a_node_is_limited(void **state)
+{
+    struct world *world = *state;
+    struct nm_node_register_request *request = registration_new(world, toy_new(world));
+    struct nm_node *node = request->node;
+    const char **labels[] = { &node->name, &node->datacenter, &node->node_class };
+    const char *huge = long_text_new(request, 8u << 20);
+
+    for (size_t i = 0; i < NM_COUNT(labels); i++) {
+        *labels[i] = long_text_new(request, 1025);
+        call_is_refused(world, RPC_node_register, request, "can each have 1024 bytes");
+        *labels[i] = long_text_new(request, 1024);
+        world_call(world, RPC_node_register, request);
+    }
+    node->resources = nm_value_str(nm_arena_of(request), huge);
+    call_is_refused(world, RPC_node_register, request, "accepts 8388608 bytes");
+    node->resources = NULL;
+    nm_map_set(nm_arena_of(request), &node->meta, "key", huge);
+    call_is_refused(world, RPC_node_register, request, "accepts 8388608 bytes");
+}
+
+static void addresses_do_not_multiply_reserved_ports(void **state)
+{
+    struct world *world = *state;
+    struct nm_node_register_request *request = registration_new(world, toy_new(world));
+    struct nm_arena *arena = nm_arena_of(request);
+    struct nm_node_reserved_resources *reserved =
+        NM_NEW(arena, nm_node_reserved_resources);
+    nm_list *networks = &request->node->node_resources->networks;
+
+    request->node->reserved_resources = reserved;
+    reserved->networks = NM_NEW(arena, nm_node_reserved_network_resources);
+    nm_list_push(arena, networks, NM_NEW(arena, nm_network_resource));
+    list_repeat_first(request, networks, 2049);
+    call_is_refused(world, RPC_node_register, request, "2048 addresses");
+    reserved->networks->reserved_host_ports = nm_arena_printf(arena, "%1000d", 22);
+    networks->n = 200;
+    call_is_refused(world, RPC_node_register, request, "bytes of reserved_ports");
+    networks->n = 100;
+    world_call(world, RPC_node_register, request);
+}
+
+static void repeated_upstreams_do_not_multiply_the_answer(void **state)
+{
+    struct world *world = *state;
+    const struct toy *toy = toy_new(world);
+    const char *id = job_place(world, "large", toy, "'Count':1");
+    struct nm_service_registration_upsert_request *registration = request_from_json(
+        world, RPC_service_upsert, toy->secret,
+        "{'Services':[{'ID':'long','ServiceName':'long','Namespace':'default',"
+        "'JobID':'large','AllocID':'%s','NodeID':'%s'}]}",
+        id, toy->id);
+    struct nm_service_registration *service = registration->services.v[0];
+    struct nm_mesh_view_request *request = request_from_json(
+        world, RPC_mesh_view, toy->secret,
+        "{'AllocID':'%s','Upstreams':[{'Namespace':'default','Name':'long'}]}", id);
+    const struct nm_mesh_view_response *answer;
+
+    service->proxy = NM_NEW(nm_arena_of(registration), nm_mesh_endpoint);
+    service->proxy->address = long_text_new(registration, 128u << 10);
+    world_call(world, RPC_service_upsert, registration);
+    list_repeat_first(request, &request->upstreams, 2);
+    answer = world_call(world, RPC_mesh_view, request);
+    assert_int_equal(NM_AT(nm_mesh_upstream, answer->upstreams, 1)->endpoints.n, 1);
+    list_repeat_first(request, &request->upstreams, 256);
+    call_is_refused(world, RPC_mesh_view, request, "repeated upstreams");
+}
+
+/* With the huge report, the 12 honest ones would fill more than one log entry. */
+static void huge_report_destroys_no_report_of_another_node(void **state)
+{
+    struct world *world = *state;
+    const struct toy *attacker = toy_new(world), *victim = toy_new(world);
+    const char *id = job_place(world, "honest", victim, "'Count':1");
+    struct nm_alloc_update_request *huge =
+        request_from_json(world, RPC_node_update_alloc, attacker->secret,
+                          "{'Alloc':[{'ID':'%s','ClientStatus':'running'}]}",
+                          job_place(world, "hostile", attacker, "'Count':1"));
+    struct nm_alloc_update_request *honest =
+        request_from_json(world, RPC_node_update_alloc, victim->secret,
+                          "{'Alloc':[{'ID':'%s','ClientStatus':'complete'}]}", id);
+    struct nm_alloc *last = NM_COPY(nm_arena_of(honest), nm_alloc, honest->alloc.v[0]);
+
+    last->id = job_place(world, "last", victim, "'Count':1");
+    list_repeat_first(honest, &honest->alloc, 11);
+    nm_list_push(nm_arena_of(honest), &honest->alloc, last);
+    NM_AT(nm_alloc, huge->alloc, 0)->client_description = long_text_new(huge, 33u << 20);
+    rpc_local(world->rpc, RPC_node_update_alloc, huge, ignore_answer, NULL);
+    world_call(world, RPC_node_update_alloc, honest);
+    assert_string_equal(store_alloc(world->s->store, id)->client_status, "complete");
+}
+
 /* The machine was switched off and collected, and returns after 'nomad cluster renew'. */
 static void ban_includes_the_certificate_from_before_a_purge(void **state)
 {
@@ -699,6 +844,11 @@ int main(void)
         HOSTILE_TEST(node_cannot_choose_the_name_of_a_service),
         HOSTILE_TEST(node_cannot_choose_server_members),
         HOSTILE_TEST(repeated_ids_do_not_multiply_the_answer),
+        HOSTILE_TEST(signatures_of_a_request_are_limited),
+        HOSTILE_TEST(size_of_a_node_is_limited),
+        HOSTILE_TEST(addresses_do_not_multiply_reserved_ports),
+        HOSTILE_TEST(repeated_upstreams_do_not_multiply_the_answer),
+        HOSTILE_TEST(huge_report_destroys_no_report_of_another_node),
         HOSTILE_TEST(ban_includes_the_certificate_from_before_a_purge),
         HOSTILE_TEST(filter_cannot_read_the_secret_of_a_node),
         HOSTILE_TEST(filter_needs_a_right_to_read_tasks),

@@ -1,13 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tests the limit for each list of each request of a tenant, and the work for lists that
- * grow in the state. The tests count comparisons of texts, and measure no time. */
+/* Tests the limit for each list of each request of a tenant or node, and the work for
+ * lists that grow in the state. The tests count comparisons of texts, and measure no
+ * time. */
 #include "world.h"
 
 #include "acl/acl.h"
 #include "endpoints/list_budget.h"
+#include "sched/node/ports.h"
 #include "server/deployment/deploy.h"
 
 #define TOO_MANY 16385
+#define TOO_MANY_FOR_NODES 65537
 #define ROW_COUNT 1000
 #define COMPARISONS_PER_ROW_MAX 100
 
@@ -28,6 +31,7 @@ __attribute__((no_sanitize("address", "thread"))) int strcmp(const char *a, cons
 struct request_walk {
     const struct rpc_method *method;
     void *request;
+    uint32_t too_many;
     unsigned list_count;
 };
 
@@ -67,8 +71,8 @@ static size_t field_get_container_size(const struct nomad_field *field)
 static void object_try_lists(struct request_walk *walk, const struct nomad_schema *schema,
                              void *object)
 {
-    static nm_list zeros[TOO_MANY];
-    const nm_dict too_long = { TOO_MANY, (void *)zeros, (void *)zeros };
+    static nm_list zeros[TOO_MANY_FOR_NODES];
+    const nm_dict too_long = { walk->too_many, (void *)zeros, (void *)zeros };
 
     for (uint32_t i = 0; i < schema->n; i++) {
         const struct nomad_field *field = nm_row(schema, i);
@@ -90,7 +94,7 @@ static void object_try_lists(struct request_walk *walk, const struct nomad_schem
 
 static void each_list_of_a_tenant_is_limited(void **state)
 {
-    struct request_walk walk = { 0 };
+    struct request_walk walk = { .too_many = TOO_MANY };
 
     for (int id = 0; id < RPC_METHODS_N; id++) {
         const struct rpc_method *method = rpc_method((enum rpc_method_id)id);
@@ -103,6 +107,21 @@ static void each_list_of_a_tenant_is_limited(void **state)
         walk.request = world_keep(*state, nm_make_(method->req));
         object_try_lists(&walk, method->req, walk.request);
         assert_int_equal(list_budget_check(method, walk.request, NM_UNREAD), 0);
+    }
+    assert_true(walk.list_count > 100);
+}
+
+static void each_list_of_a_node_is_limited(void **state)
+{
+    struct request_walk walk = { .too_many = TOO_MANY_FOR_NODES };
+
+    for (int id = 0; id < RPC_METHODS_N; id++) {
+        walk.method = rpc_method((enum rpc_method_id)id);
+        if (!walk.method->whose.thing)
+            continue;
+        walk.request = world_keep(*state, nm_make_(walk.method->req));
+        object_try_lists(&walk, walk.method->req, walk.request);
+        assert_int_equal(list_budget_check(walk.method, walk.request, NM_UNREAD), 0);
     }
     assert_true(walk.list_count > 100);
 }
@@ -272,11 +291,42 @@ static void purge_ignores_policies_of_other_jobs(void **state)
     store_free(store);
 }
 
+static void search_for_a_port_is_linear_in_ranges(void **state)
+{
+    struct nm_node *node = REQ(*state, nm_node);
+    struct nm_arena *arena = nm_arena_of(node);
+    struct nm_node_network_resource *network = NM_NEW(arena, nm_node_network_resource);
+    struct nm_network_resource *wanted = NM_NEW(arena, nm_network_resource);
+    struct nm_rng rng;
+    struct ports ports;
+    nm_list assigned;
+
+    for (int i = 0; i < 20; i++) {
+        struct nm_node_network_address *address = NM_NEW(arena, nm_node_network_address);
+
+        address->alias = "default";
+        address->address = nm_arena_printf(arena, "10.0.0.%d", i);
+        address->reserved_ports = i < 19 ? "1-65535" : "1-24999,25001-65535";
+        nm_list_push(arena, &network->addresses, address);
+    }
+    node->node_resources = NM_NEW(arena, nm_node_resources);
+    nm_list_push(arena, &node->node_resources->node_networks, network);
+    nm_list_push(arena, &wanted->dynamic_ports, NM_NEW(arena, nm_port));
+    nm_rng_seed(&rng, 1);
+    assert_int_equal(ports_init(&ports, node, arena, NM_UNREAD), 0);
+    comparison_count = 0;
+    assert_int_equal(ports_assign(&ports, wanted, &rng, &assigned, NM_UNREAD), 0);
+    assert_in_range(comparison_count, 1, 10000);
+    assert_int_equal(NM_AT(nm_allocated_port_mapping, assigned, 0)->value, 25000);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         WORLD_TEST(each_list_of_a_tenant_is_limited),
+        WORLD_TEST(each_list_of_a_node_is_limited),
         WORLD_TEST(lists_share_one_budget),
+        WORLD_TEST(search_for_a_port_is_linear_in_ranges),
         WORLD_TEST(promotion_is_linear_in_canaries),
         WORLD_TEST(each_version_is_compared_once),
         WORLD_TEST(purge_ignores_policies_of_other_jobs),
