@@ -294,7 +294,9 @@ static void update_batch_add(struct update_batch *b, const struct nm_alloc *rep)
         return;
     copy = NM_COPY(b->a, nm_alloc, rep);
     copy->modify_time = now;
+    /* Both are unused, and a deep free-form value in them would fail the whole batch. */
     copy->job = NULL;
+    copy->services = NULL;
     if (copy->deployment_status) /* the scheduler chooses the canaries */
         copy->deployment_status->canary = false;
     /* A lost allocation can run again, so one that has finished must not become lost. */

@@ -810,6 +810,25 @@ static void huge_report_destroys_no_report_of_another_node(void **state)
     assert_string_equal(store_alloc(world->s->store, id)->client_status, "complete");
 }
 
+static void deep_value_in_a_report_does_not_fail_the_batch(void **state)
+{
+    struct world *world = *state;
+    struct nm_alloc_update_request *request = request_from_json(
+        world, RPC_node_update_alloc, world->toy[0].secret,
+        "{'Alloc':[{'ID':'%s','ClientStatus':'running'}]}", tokens.alloc->id);
+    struct nm_arena *arena = nm_arena_of(request);
+    struct nm_value *value = nm_value_map(arena);
+
+    for (int depth = 0; depth < 60; depth++) {
+        struct nm_value *outer = nm_value_map(arena);
+
+        nm_value_put(arena, outer, "key", value);
+        value = outer;
+    }
+    NM_AT(nm_alloc, request->alloc, 0)->services = value;
+    world_call(world, RPC_node_update_alloc, request);
+}
+
 /* The machine was switched off and collected, and returns after 'nomad cluster renew'. */
 static void ban_includes_the_certificate_from_before_a_purge(void **state)
 {
@@ -849,6 +868,7 @@ int main(void)
         HOSTILE_TEST(addresses_do_not_multiply_reserved_ports),
         HOSTILE_TEST(repeated_upstreams_do_not_multiply_the_answer),
         HOSTILE_TEST(huge_report_destroys_no_report_of_another_node),
+        HOSTILE_TEST(deep_value_in_a_report_does_not_fail_the_batch),
         HOSTILE_TEST(ban_includes_the_certificate_from_before_a_purge),
         HOSTILE_TEST(filter_cannot_read_the_secret_of_a_node),
         HOSTILE_TEST(filter_needs_a_right_to_read_tasks),
