@@ -7,6 +7,7 @@ import http.server
 import json
 import pathlib
 import subprocess
+import tempfile
 import threading
 import time
 import urllib.error
@@ -290,8 +291,10 @@ def test_large_archive():
     check_equal(server.get('/v1/var/v29')['Items'], {'k': 'x' * 60000})
 
 
-def test_interrupted_save_leaves_no_file(tmp_path):
+def test_interrupted_save_leaves_no_file():
     """With HTTP/1.0, which proxies use, only the digest shows that the end of the archive is missing."""
+    folder = pathlib.Path(tempfile.mkdtemp())
+
     class Interrupted(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
             self.send_response(200)
@@ -301,7 +304,7 @@ def test_interrupted_save_leaves_no_file(tmp_path):
 
     with http.server.HTTPServer(('127.0.0.1', 0), Interrupted) as proxy:
         threading.Thread(target=proxy.handle_request, daemon=True).start()
-        result = subprocess.run([PROGRAM, 'operator', 'snapshot', 'save', f'-address=http://127.0.0.1:{proxy.server_port}', tmp_path / 'last.snap'],
+        result = subprocess.run([PROGRAM, 'operator', 'snapshot', 'save', f'-address=http://127.0.0.1:{proxy.server_port}', folder / 'last.snap'],
                                 capture_output=True, text=True, check=False)
-    check_equal((result.returncode, list(tmp_path.glob('last.snap*'))), (1, []))
+    check_equal((result.returncode, list(folder.glob('last.snap*'))), (1, []))
     check_contains(result.stderr, 'incomplete or damaged')
