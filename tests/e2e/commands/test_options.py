@@ -171,8 +171,8 @@ def test_operator_settings(agent):
     node = agent.get('/v1/nodes')[0]['ID']
     agent.cli('node', 'meta', 'apply', f'-node-id={node}', 'rack=7')
     agent.until(lambda: agent.get(f'/v1/node/{node}')['Meta']['rack'] == '7', 'the new metadata')
-    agent.cli('node', 'drain', '-enable', '-detach', '-yes', '-meta=ticket=12', node)
-    assert agent.get(f'/v1/node/{node}')['LastDrain']['Meta'] == {'ticket': '12'}
+    agent.cli('node', 'drain', '-enable', '-detach', '-yes', '-meta=ticket=id=12', node)
+    assert agent.get(f'/v1/node/{node}')['LastDrain']['Meta'] == {'ticket': 'id=12'}
 
 
 def test_certificates():

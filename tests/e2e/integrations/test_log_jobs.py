@@ -135,6 +135,15 @@ def test_collector_is_unreachable():
         fail_unless(arrived == ['end', 'next'], f'other lines than the refused and the new one arrived after a restart: {arrived}')
 
 
+@pytest.mark.parametrize('sink', ['loki', 'elasticsearch'])
+def test_lines_wait_for_a_correction(sink):
+    """Wrong credentials and a wrong address are no reason to discard lines."""
+    with World(sink, peer := Http(), url=f'"{peer.url}"') as w:
+        peer.faults += [401, 403, 404]
+        w.job_submit('a', 'echo line')
+        w.wait_for_lines(['line'])
+
+
 def test_elasticsearch_receives_logs():
     """Elasticsearch stores a repeated line once. A line that it refuses does not delay the others. A line for which it is
     too busy is sent again."""

@@ -147,11 +147,13 @@ def test_templates_and_results_read_private_files():
       template {
         data        = "{{ with nomadVar \\"nomad/jobs/templates\\" }}{{ .word }}{{ end }}"
         destination = "local/always"
+        gid         = 998
         change_mode = "noop"
       }''')
     local, tasks = agent.data / f'alloc/{alloc}/t/local', wait_for_sleepers(agent)
     assert agent.cli('alloc', 'logs', '-task', 't', alloc) == 'source\nready\n'
     assert owner_and_mode(local / 'once') == (999, 999, 0o600)
+    assert owner_and_mode(local / 'always') == (0, 998, 0o644)
     agent.cli('var', 'put', '-force', 'nomad/jobs/templates', 'word=second')
     agent.until(lambda: (local / 'always').read_text() == 'second', 'the second value')
     agent.stop()
@@ -284,10 +286,12 @@ MIGRATE = 'ephemeral_disk {\n migrate = true\n sticky = true\n}'
 
 
 def tree_describe(top):
-    """Returns the names, owners, modes and contents of the migrated files of an allocation."""
+    """Returns the names, owners, modes, contents and modification times of the migrated files of an allocation."""
+    def describe(path):
+        return owner_and_mode(path), path.is_file() and (path.read_bytes(), int(path.stat().st_mtime))
+
     paths = [path for folder in ('alloc/data', 't/local') for path in (top / folder, *(top / folder).rglob('*'))]
-    return {str(path.relative_to(top)): os.readlink(path) if path.is_symlink() else (owner_and_mode(path), path.is_file() and path.read_bytes())
-            for path in paths}
+    return {str(path.relative_to(top)): os.readlink(path) if path.is_symlink() else describe(path) for path in paths}
 
 
 def alloc_find_folder(agents, alloc):
@@ -366,10 +370,12 @@ def test_failed_migration_is_reported_and_data_is_kept():
     assert (top / 'alloc/data/db/rows').read_text() == 'rows\n'
 
 
-def test_sticky_disk_keeps_private_files():
-    """The successor on the same node gets the private files of a sticky disk."""
+@pytest.mark.parametrize('enforce', ['false', 'true'])
+def test_sticky_disk_keeps_private_files(enforce):
+    """The successor on the same node gets the private files of a sticky disk. An enforced disk is copied, and another one is moved."""
     agent = Agent().start()
-    alloc = job_start(agent, 'db', DATABASE, group='ephemeral_disk {\n sticky = true\n}')
+    alloc = job_start(agent, 'db', DATABASE, group=f'ephemeral_disk {{\n sticky = true\n enforce = {enforce}\n}}')
+    os.utime(agent.data / 'alloc' / alloc / 'alloc/data/db/rows', (1e9, 1e9))
     expected = tree_describe(agent.data / 'alloc' / alloc)
     agent.cli('alloc', 'stop', '-detach', alloc)
     successor = agent.until(lambda: agent.get(f'/v1/allocation/{alloc}')['NextAllocation'], 'a successor')
