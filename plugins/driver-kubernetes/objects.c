@@ -202,6 +202,28 @@ static int object_check_owner(struct nomad_task *t, const char *path, const char
     return r;
 }
 
+/* Checks that the task can write an object of its manifest. */
+static int object_check(struct nomad_task *task, const char *namespace,
+                        const json_t *object)
+{
+    const json_t *meta = json_object_get(object, "metadata");
+    const char *kind = json_text(object, "kind"), *name = json_text(meta, "name");
+    bool namespaced;
+    char path[600];
+    int code =
+        object_path_format(task, namespace, object, path, sizeof path, &namespaced);
+
+    if (code == 0 && *json_text(meta, "namespace") && namespaced &&
+        strcmp(json_text(meta, "namespace"), namespace))
+        code = nomad_fail(task, -EINVAL,
+                          "%s '%s' belongs to the namespace '%s', but the task's pod to "
+                          "'%s'",
+                          kind, name, json_text(meta, "namespace"), namespace);
+    if (code == 0)
+        code = object_check_owner(task, path, kind, name, namespaced);
+    return code;
+}
+
 static int object_apply(struct nomad_task *t, const char *namespace, const json_t *given,
                         json_t *made)
 {
@@ -212,14 +234,6 @@ static int object_apply(struct nomad_task *t, const char *namespace, const json_
     struct answer a;
     int r = object_path_format(t, namespace, o, path, sizeof path, &namespaced);
 
-    if (r == 0 && *json_text(meta, "namespace") && namespaced &&
-        strcmp(json_text(meta, "namespace"), namespace))
-        r = nomad_fail(t, -EINVAL,
-                       "%s '%s' belongs to the namespace '%s', but the task's pod to "
-                       "'%s'",
-                       kind, name, json_text(meta, "namespace"), namespace);
-    if (r == 0)
-        r = object_check_owner(t, path, kind, name, namespaced);
     if (r == 0) {
         object_set_labels(t, meta);
         service_complete(o);
@@ -248,6 +262,11 @@ int objects_apply(struct nomad_task *t, const char *namespace, const json_t *obj
     json_t *o;
     int r = 0;
 
+    /* Check all objects first. Otherwise a deployment could mount a secret of the
+     * operator before the manifest's object with the same name is refused ([C3] in
+     * confine.c). */
+    for (i = 0; r == 0 && i < json_array_size(objects); i++)
+        r = object_check(t, namespace, json_array_get(objects, i));
     json_array_foreach(objects, i, o) if (r == 0) r = object_apply(t, namespace, o, made);
     return r;
 }

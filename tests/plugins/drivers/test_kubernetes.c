@@ -463,6 +463,40 @@ static void unlisted_fields_are_rejected(void **state)
     check_refusals(cases, sizeof cases / sizeof *cases);
 }
 
+/* Answers as a cluster whose only object is the operator's secret "token". */
+static int cluster_count_writes(void *write_count,
+                                const struct nomad_http_request *request,
+                                struct nomad_http_response *response)
+{
+    bool is_write = strcmp(request->method, "GET") != 0;
+
+    *(int *)write_count += is_write;
+    response->status = is_write || strstr(request->url, "/secrets/token") ? 200 : 404;
+    nomad_mock_body(response, "{}");
+    return 0;
+}
+
+static void manifest_with_a_foreign_object_creates_nothing(void **state)
+{
+    static const char manifest[] =
+        "{apiVersion: v1, kind: Service, metadata: {name: first}}\n---\n"
+        "{apiVersion: v1, kind: Secret, metadata: {name: token}}";
+    struct nomad_mock *mock = nomad_mock_new(&nomad_plugin, &settings);
+    struct nomad_task *task = nomad_mock_task(mock, &config);
+    char reason[200];
+    json_t *objects = yaml_json(manifest, strlen(manifest), reason, sizeof reason);
+    json_t *created_objects = json_array();
+    int write_count = 0;
+
+    (void)state;
+    nomad_mock_http(mock, cluster_count_writes, &write_count);
+    assert_int_equal(objects_apply(task, "jobs", objects, created_objects), -EEXIST);
+    assert_int_equal(write_count, 0);
+    json_decref(objects);
+    json_decref(created_objects);
+    nomad_mock_free(mock);
+}
+
 static int settings_reset(void **state)
 {
     (void)state;
@@ -635,6 +669,7 @@ int main(void)
         cmocka_unit_test(number_of_files_is_limited),
         cmocka_unit_test(privileged_pod_is_rejected),
         cmocka_unit_test(unlisted_fields_are_rejected),
+        cmocka_unit_test(manifest_with_a_foreign_object_creates_nothing),
         cmocka_unit_test_teardown(pods_use_only_listed_accounts, settings_reset),
         cmocka_unit_test_teardown(pods_stay_in_the_namespaces_of_their_job,
                                   settings_reset),
