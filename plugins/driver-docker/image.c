@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "common/engine/rights.h"
+#include "common/engine/private_images.h"
 #include "docker.h"
 
 #define ID_MAX 96
@@ -137,6 +138,7 @@ void images_collect(struct nomad_instance *in)
 /* ---- references -------------------------------------------------------------------- */
 struct reference {
     char repo[512], tag[256]; /* tag: the tag, or a digest including "sha256:" */
+    char name[512 + 256 + 2]; /* repo with tag or digest */
     char registry[256];       /* "": Docker Hub */
 };
 
@@ -160,6 +162,8 @@ static int reference_parse(const char *image, struct reference *r)
         strcpy(r->tag, "latest");
     }
     snprintf(r->repo, sizeof r->repo, "%.*s", (int)n, name);
+    snprintf(r->name, sizeof r->name, "%s%c%s", r->repo, strchr(r->tag, ':') ? '@' : ':',
+             r->tag);
     /* The Engine must select the same registry, because it sends the password there. */
     if (slash && (name + strcspn(name, ".:ABCDEFGHIJKLMNOPQRSTUVWXYZ") < slash ||
                   !strncmp(name, "localhost/", 10)))
@@ -418,6 +422,8 @@ static int image_pull(struct nomad_task *t, const struct config *c,
         t->host->http_free(&rs);
     }
     free(auth);
+    if (ret == 0 && s->hardened)
+        ret = image_record_pull(t, r->name, c->auth && *c->auth->username);
     return ret;
 }
 
@@ -450,16 +456,14 @@ int image_get(struct nomad_task *t, const struct config *c, char **ret_id)
 {
     const struct settings *settings = t->instance->config;
     struct reference ref;
-    char name[sizeof ref.repo + sizeof ref.tag + 2];
-    bool digest, latest, away = false;
+    const char *name = ref.name;
+    bool latest, away = false;
     int r, pulled = 0;
 
     *ret_id = NULL;
     if (reference_parse(c->image, &ref) < 0)
         return nomad_fail(t, -EINVAL, "image name required for docker driver");
-    digest = strchr(ref.tag, ':') != NULL;
     latest = !strcmp(ref.tag, "latest");
-    snprintf(name, sizeof name, "%s%c%s", ref.repo, digest ? '@' : ':', ref.tag);
     if (*c->load) {
         r = rights_check_archive(t, settings->hardened, &settings->archive_namespaces);
         if (r == 0 && !c->force_pull && !latest)
@@ -478,6 +482,10 @@ int image_get(struct nomad_task *t, const struct config *c, char **ret_id)
             return pulled;
     }
     r = *ret_id ? 0 : image_inspect(t, name, ret_id);
+    if (*ret_id && !*c->load && settings->hardened && image_is_withheld(t, *ret_id)) {
+        free(*ret_id);
+        *ret_id = NULL;
+    }
     if (r == 0 && !*ret_id && pulled < 0)
         return pulled;
     if (pulled < 0) {

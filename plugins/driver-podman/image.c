@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Makes a task's image available in Podman: uses an existing image, loads an archive, or
  * pulls the image. */
+#include "common/engine/private_images.h"
 #include "common/engine/rights.h"
 #include "podman.h"
 
@@ -44,6 +45,21 @@ static bool image_exists(struct nomad_task *t, const char *image)
     return here;
 }
 
+/* Returns true if the node has a copy of the image that the task can use. */
+static bool image_is_usable(struct nomad_task *task, const char *name)
+{
+    const struct settings *settings = task->instance->config;
+    bool is_usable = image_exists(task, name);
+    struct answer image;
+
+    if (!is_usable || !settings->hardened)
+        return is_usable;
+    is_usable = image_describe(task, name, &image) == 0 &&
+                !image_is_withheld(task, json_text(image.json, "Id"));
+    answer_done(&image);
+    return is_usable;
+}
+
 /* Checks the response of a pull, which has a JSON line for each step. An error is one of
  * these lines. */
 static int image_check_pull(struct nomad_task *t, const char *image,
@@ -73,6 +89,7 @@ static int image_check_pull(struct nomad_task *t, const char *image,
 
 static int image_pull(struct nomad_task *t, const char *image, const struct auth *auth)
 {
+    const struct settings *settings = t->instance->config;
     const struct config *c = t->config;
     struct nomad_http_request rq = { .method = "POST", .timeout = c->image_pull_timeout };
     struct nomad_http_response rs = { 0 };
@@ -98,6 +115,8 @@ static int image_pull(struct nomad_task *t, const char *image, const struct auth
                        image);
     else if (r == 0)
         r = image_check_pull(t, image, &rs);
+    if (r == 0 && settings->hardened)
+        r = image_record_pull(t, image, o != NULL);
     t->host->http_free(&rs);
     json_decref(o);
     free(text);
@@ -109,9 +128,16 @@ static int image_pull(struct nomad_task *t, const char *image, const struct auth
 static bool image_has_transport(const char *name)
 {
     static const char *const transports[] = {
-        "containers-storage:", "dir:", "docker://",    "docker-archive:",
-        "docker-daemon:",      "oci:", "oci-archive:", "ostree:",
-        "sif:",                "tarball:",
+        "containers-storage:",
+        "dir:",
+        "docker://",
+        "docker-archive:",
+        "docker-daemon:",
+        "oci:",
+        "oci-archive:",
+        "ostree:",
+        "sif:",
+        "tarball:",
     };
 
     for (size_t i = 0; i < sizeof transports / sizeof *transports; i++)
@@ -141,7 +167,7 @@ static char *image_find_complete_name(struct nomad_task *task, const char *name)
 
         if (asprintf(&complete, "%s%s", prefixes[i], name) < 0)
             abort();
-        if (image_exists(task, complete))
+        if (image_is_usable(task, complete))
             return complete;
         free(complete);
     }
@@ -155,7 +181,7 @@ static int image_pull_if_needed(struct nomad_task *task, const char *name)
     const struct config *config = task->config;
     int code;
 
-    if (!config->force_pull && image_exists(task, name))
+    if (!config->force_pull && image_is_usable(task, name))
         return 0;
     code = rights_check_pull(task, settings->hardened, name);
     if (code < 0)

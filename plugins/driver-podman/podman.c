@@ -12,6 +12,9 @@
 /* Maximum number of polls until Podman responds again, at two per second. Podman does not
  * announce that it has started. */
 #define ENGINE_POLLS_MAX 120
+#define INFO_TIMEOUT_NS 60000000000
+#define INFO_REFRESH_TIMEOUT_NS 15000000000 /* if INFO_FILE exists */
+#define INFO_FILE "info.json" /* a response to "/info", in the plugin's folder */
 
 /* ---- the socket -------------------------------------------------------------------- */
 struct plugin_state {
@@ -57,21 +60,65 @@ int engine_send(const void *ref, struct nomad_instance *in, struct nomad_http_re
     return r;
 }
 
+/* Returns the saved description of Podman if Podman still answers, or NULL. */
+static json_t *info_read_saved(struct nomad_instance *instance, const char *path)
+{
+    struct answer ping;
+    bool responds =
+        engine_request(instance, instance, "GET", NULL, &ping, "/_ping") == 0 &&
+        ping.status < 300;
+
+    answer_done(&ping);
+    if (!responds)
+        return NULL;
+    nomad_warn(instance, "Podman does not describe itself in time; a container may hang. "
+                         "If this continues, restart podman.service");
+    return json_load_file(path, 0, NULL);
+}
+
+/* Returns the description of Podman, which the caller frees, or NULL. *ret_code is the
+ * result of the request.
+ *
+ * For this request, Podman waits for the lock of each container. A job can block its lock
+ * forever, for example with a named pipe as /etc/passwd. Other tasks can still start, so
+ * the driver then uses an earlier response, also after its own restart. */
+static json_t *info_read(struct nomad_instance *instance, int *ret_code)
+{
+    const struct plugin_state *plugin = instance->state;
+    struct nomad_http_request request = { .method = "GET",
+                                          .timeout = { INFO_TIMEOUT_NS } };
+    struct nomad_http_response response = { 0 };
+    char path[PATH_MAX];
+    json_t *info = NULL;
+
+    snprintf(path, sizeof path, "%s/" INFO_FILE, instance->data_dir);
+    if (access(path, F_OK) == 0)
+        request.timeout.ns = INFO_REFRESH_TIMEOUT_NS;
+    *ret_code = engine_request_raw(instance, instance, &request, &response, "/info");
+    if (*ret_code == 0 && response.status < 300)
+        info = json_loadb(response.body, response.body_n, 0, NULL);
+    instance->host->http_free(&response);
+    if (info && cgroup_manager_parse(info) != plugin->cgroup_manager &&
+        json_dump_file(info, path, JSON_COMPACT) < 0)
+        nomad_warn(instance, "cannot write '%s': %s", path, strerror(errno));
+    return *ret_code == -ETIMEDOUT ? info_read_saved(instance, path) : info;
+}
+
 static int podman_fingerprint(struct nomad_instance *in, struct nomad_fingerprint *out)
 {
     struct plugin_state *p = in->state;
     char socket[256], text[400];
-    struct answer a;
-    int r = engine_request(in, in, "GET", NULL, &a, "/info");
+    int r;
+    json_t *info = info_read(in, &r);
 
-    if (r == 0 && a.status < 300) {
-        const json_t *host = json_object_get(a.json, "host");
+    if (info) {
+        const json_t *host = json_object_get(info, "host");
 
         p->engine_responded = true;
-        p->cgroup_manager = cgroup_manager_parse(a.json);
+        p->cgroup_manager = cgroup_manager_parse(info);
         out->set(out->ref, "driver.podman", "1");
         out->set(out->ref, "driver.podman.version",
-                 json_text(json_object_get(a.json, "version"), "Version"));
+                 json_text(json_object_get(info, "version"), "Version"));
         out->set(out->ref, "driver.podman.cgroupVersion",
                  json_text(host, "cgroupVersion"));
         out->set(out->ref, "driver.podman.ociRuntime",
@@ -94,7 +141,7 @@ static int podman_fingerprint(struct nomad_instance *in, struct nomad_fingerprin
         out->health(out->ref, p->engine_responded ? NOMAD_UNHEALTHY : NOMAD_UNDETECTED,
                     text);
     }
-    answer_done(&a);
+    json_decref(info);
     return 0;
 }
 
@@ -257,10 +304,14 @@ static int container_run(struct nomad_task *t, const char *id)
 {
     struct answer a;
     int r = engine_request(t, t->instance, "POST", NULL, &a, "/containers/%s/start", id);
+    const char *hint = "";
 
+    if (images_are_confined(t) && strstr(a.message, "workdir"))
+        hint = "; add this folder to the image or to tmpfs (hardened of the agent's "
+               "plugin \"podman\")";
     if (r == 0 && a.status >= 300 && a.status != 304)
-        r = nomad_fail(t, -EIO, "failed to start task, could not start container: %s",
-                       a.message);
+        r = nomad_fail(t, -EIO, "failed to start task, could not start container: %s%s",
+                       a.message, hint);
     answer_done(&a);
     return r;
 }
@@ -296,8 +347,12 @@ static int container_start_once(struct nomad_task *t, char *id, size_t size)
         r = metadata_set_parent(t, plugin->cgroup_manager, body, "cgroup_parent");
     if (r == 0 && strstr(config->network_mode, "slirp4netns") == config->network_mode)
         r = metadata_report_gap(t, "slirp4netns connects from outside of the container");
+    if (r == 0 && images_are_confined(t))
+        r = request_confine_image(t, body);
     if (r == 0)
         r = container_create(t, body, id, size);
+    if (r == 0 && images_are_confined(t))
+        r = container_check_annotations(t, id);
     st->output.out_mark = t->host->driver->output_mark(t, NOMAD_STDOUT);
     st->output.err_mark = t->host->driver->output_mark(t, NOMAD_STDERR);
     if (r == 0)

@@ -5,6 +5,7 @@
  *   podman.c   functions of the driver        config.c   settings and configuration
  *   create.c   a task's container as JSON     image.c    pulls and archives
  *   rights.c   settings for the checks of options
+ *   confine.c  settings inside images
  *
  * Podman has no daemon that containers depend on: each has its own monitor, which keeps
  * its output and exit code. So requests are simply repeated if the socket is unavailable.
@@ -75,5 +76,14 @@ struct rights task_get_rights(const struct nomad_task *task, const struct config
  * caller frees. */
 int image_get(struct nomad_task *t, char **ret);
 int image_prefetch(struct nomad_task *t);
+
+/* confine.c: returns true if a start must call the next two functions. They return 0, or
+ * a negative code after nomad_fail(). */
+bool images_are_confined(const struct nomad_task *task);
+/* Checks the image in the result of container_json(), and overrides its settings. */
+int request_confine_image(struct nomad_task *task, json_t *request);
+/* Checks the annotations that older versions of Podman copy from the image to a new
+ * container. */
+int container_check_annotations(struct nomad_task *task, const char *container_id);
 
 #endif

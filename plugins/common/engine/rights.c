@@ -396,6 +396,18 @@ static int network_mode_check(const struct option_value *value)
                          "network_mode with a container of another allocation");
 }
 
+/* Runtimes refuse the parameters of the node's namespaces. However, crun does not notice
+ * if the network of another container is that of the node. */
+static int sysctl_check(const struct option_value *value)
+{
+    const char *mode = value->rights->network_mode;
+
+    if (!value->rights->hardened || !text_has_prefix(value->key, "net") ||
+        !(text_has_prefix(mode, "container:") || text_has_prefix(mode, "task:")))
+        return 0;
+    return rights_refuse(value->task, "sysctl for the network of another task");
+}
+
 static int log_driver_check(const struct option_value *value)
 {
     /* These drivers use neither the node's cloud identity nor a plugin of the engine. */
@@ -616,7 +628,7 @@ static const struct option_rule option_rules[] = {
     PRIVILEGE("uts_mode", uts_mode_check),
     PRIVILEGE("userns", userns_check),
     ACCEPTED("cgroupns"),
-    HARMLESS("sysctl"), /* runtimes refuse parameters of the node's namespaces */
+    PRIVILEGE("sysctl", sysctl_check),
     HARMLESS("group_add"),
     HARMLESS("isolation"),
 

@@ -73,6 +73,7 @@ static const struct attack {
     { "mount*.driver_config.options", "device=/", "cannot mount volume", "volume" },
     { "network_mode", "container:other", "allow_privileged", NULL },
     { "network_mode", "bank", "bank", NULL },
+    { "sysctl", "net.ipv4.ip_forward=0", "sysctl for the network", NULL },
     { "ipv4_address", "172.17.0.2", "allow_networks", NULL },
     { "ipv6_address", "fd00::2", "allow_networks", NULL },
     { "mac_address", "02:42:ac:11:00:02", "allow_networks", NULL },
@@ -229,7 +230,7 @@ static bool request_contains(const char *text)
 
 static void attack_check(const struct attack *attack, const char *name)
 {
-    char type_option[64];
+    char type_option[64], network[128];
 
     hardened_task_init();
     assert_true(request_contains(""));
@@ -237,6 +238,9 @@ static void attack_check(const struct attack *attack, const char *name)
     snprintf(type_option, sizeof type_option, "%.*s.type", (int)strcspn(name, "."), name);
     if (attack->mount_type)
         option_set(&config_schema, &world.config, type_option, attack->mount_type);
+    snprintf(network, sizeof network, "container:main-%s", world.task->alloc_id);
+    if (!strcmp(name, "sysctl"))
+        world.config.network_mode = network;
     if (request_contains(attack->reason ? "" : attack->value))
         fail_msg("%s = %s is accepted", name, attack->value);
     if (attack->reason && !strstr(nomad_mock_reason(world.mock), attack->reason))

@@ -214,10 +214,64 @@ static void volumes_keep_their_options(void **state)
     nomad_mock_free(mock);
 }
 
+/* Answers as a Podman whose paths that contain *hanging_path do not respond. */
+static int podman_answer_or_hang(void *hanging_path,
+                                 const struct nomad_http_request *request,
+                                 struct nomad_http_response *response)
+{
+    if (strstr(request->url, *(const char **)hanging_path))
+        return -ETIMEDOUT;
+    response->status = 200;
+    nomad_mock_body(response, "{\"host\": {\"cgroupManager\": \"systemd\"}}");
+    return 0;
+}
+
+static void attribute_ignore(void *ref, const char *key, const char *value)
+{
+    (void)ref;
+    (void)key;
+    (void)value;
+}
+
+static void health_store(void *is_healthy, int health, const char *reason)
+{
+    (void)reason;
+    *(bool *)is_healthy = health == NOMAD_HEALTHY;
+}
+
+static void hanging_container_does_not_disable_the_driver(void **state)
+{
+    static const struct {
+        const char *hanging_path;
+        bool is_healthy;
+    } steps[] = { { "/nothing", true }, { "/info", true }, { "/", false } };
+    const struct nomad_driver *driver = nomad_plugin.ops;
+    struct settings settings = { 0 };
+    const char *hanging_path;
+    bool is_healthy = false;
+    struct nomad_fingerprint result = { .size = sizeof result,
+                                        .ref = &is_healthy,
+                                        .set = attribute_ignore,
+                                        .health = health_store };
+    struct nomad_mock *mock;
+
+    (void)state;
+    object_set_empty_texts(&settings_schema, &settings);
+    mock = nomad_mock_new(&nomad_plugin, &settings);
+    nomad_mock_http(mock, podman_answer_or_hang, &hanging_path);
+    for (size_t i = 0; i < sizeof steps / sizeof *steps; i++) {
+        hanging_path = steps[i].hanging_path;
+        assert_int_equal(driver->fingerprint(nomad_mock_instance(mock), &result), 0);
+        assert_int_equal(is_healthy, steps[i].is_healthy);
+    }
+    nomad_mock_free(mock);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(interrupted_start_runs_the_task_once),
+        cmocka_unit_test(hanging_container_does_not_disable_the_driver),
         cmocka_unit_test(restart_of_the_machine_is_an_interruption),
         cmocka_unit_test(volumes_keep_their_options),
     };
