@@ -187,7 +187,7 @@ class RealKube:
                 continue
             at = '/api/v1' if o['apiVersion'] == 'v1' else f'/apis/{o["apiVersion"]}'
             if o['kind'] == 'Role':
-                o['rules'] += [{'apiGroups': [''], 'resources': ['configmaps'], 'verbs': ['get', 'create', 'patch', 'delete']},
+                o['rules'] += [{'apiGroups': [''], 'resources': ['configmaps', 'services'], 'verbs': ['get', 'create', 'patch', 'delete']},
                                {'apiGroups': [''], 'resources': ['services', 'endpoints'], 'verbs': ['get', 'list', 'watch']}]
             namespace = o['metadata'].pop('namespace', None)
             for place in [namespace, 'shop'] if namespace == 'jobs' else [namespace]:
