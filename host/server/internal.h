@@ -212,6 +212,10 @@ void order_watcher_init(struct server *s);
 void order_watcher_free(struct server *s);
 /* Returns true if an unfinished job depends on job `j`. */
 bool order_watcher_needs_job(const struct server *s, const struct nm_job *j);
+/* Makes this leader's first dry run of the evaluation's job, if that is still due. Runs
+ * in the fiber of the evaluation. Returns the error of sched_process(), or 0. */
+int order_watcher_try_job(struct server *server, const struct sched_input *input,
+                          struct nm_error *error);
 
 /* tombstones.c */
 void tombstones_init(struct server *server);

@@ -24,6 +24,7 @@ endforeach()
 
 # The same servers with a job that crashes each leader that evaluates it.
 add_executable(sim_poison sim_poison.c)
+target_link_options(sim_poison PRIVATE -Wl,--wrap=sched_process)
 target_link_libraries(sim_poison PRIVATE sim_env module_server)
 add_test(NAME sim.poison COMMAND sim_poison)
 set_tests_properties(sim.poison PROPERTIES LABELS "fast;sim")

@@ -6,7 +6,8 @@
  *   ----> the evaluation fails, its follow-up waits, and all other jobs run
  *
  * The program checks the number of lost leaders, that the state contains the reason, that
- * other jobs run, and that the job can be stopped while its evaluation waits. */
+ * other jobs run, and that the job can be stopped while its evaluation waits. In some
+ * seeds, only the dry runs of a job that already runs crash the leaders. */
 int sim_server_main(int argc, char **argv);
 #define main sim_server_main
 #include "sim_server.c"
@@ -18,12 +19,28 @@ int sim_server_main(int argc, char **argv);
 #define LOST_AT_FIRST 3 /* number of leaders that are lost until the evaluation fails */
 
 static int poisoned; /* number of lost leaders */
+static enum { CRASH_NEVER, CRASH_IN_EVALUATION, CRASH_IN_DRY_RUN } crash_place;
+static const struct sched *crashed_scheduler;
+
+__typeof__(sched_process) __real_sched_process, __wrap_sched_process;
+
+int __wrap_sched_process(struct sched *scheduler, const struct sched_input *input,
+                         struct nm_arena *arena, struct sched_output *output,
+                         struct nm_error *error)
+{
+    if (crash_place != CRASH_IN_DRY_RUN || !input->order_only)
+        return __real_sched_process(scheduler, input, arena, output, error);
+    crashed_scheduler = scheduler;
+    return nm_fail(error, -NM_ESHUTDOWN, "the server crashes");
+}
 
 static bool server_processes_poison(struct world *w, const struct srv *v)
 {
     const struct nm_job *j = store_job(v->s->store, "default", w->job[POISON].id);
     struct planner_stats ps;
 
+    if (crash_place != CRASH_IN_EVALUATION)
+        return v->s->sched == crashed_scheduler;
     planner_get_stats(v->s, &ps);
     return ps.deciding && j && !j->stop && nm_streq(ps.deciding->job_id, j->id);
 }
@@ -36,6 +53,7 @@ static void world_crash_poisoned_leaders(struct world *w)
         if (!v->s || v->node->dead || !server_processes_poison(w, v))
             continue;
         server_crash(v);
+        crashed_scheduler = NULL;
         poisoned++;
     }
 }
@@ -131,18 +149,41 @@ static void job_register_without_order(struct world *w, int job)
     w->seed = seed;
 }
 
+/* Runs a job with `rebalance`, and then replaces the leader while no evaluation is open.
+ */
+static void poison_dry_runs(struct world *world)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct nm_job_register_request *request = NM_NEW(arena, nm_job_register_request);
+    struct server *leader = world_wait_leader(world);
+
+    request->job = user_job_new(world, arena, &world->job[POISON], 1);
+    NM_AT(nm_task_group, request->job->task_groups, 0)->rebalance =
+        NM_NEW(arena, nm_rebalance);
+    request->eval = eval_new(leader, arena, request->job, "job-register", NULL);
+    server_propose(leader, FSM_job_register, &nm_job_register_request_schema, request,
+                   NULL, NULL);
+    world_run_for(world, 5);
+    crash_place = CRASH_IN_DRY_RUN;
+    server_crash(&world->srv[world_wait_leader(world)->id]);
+    world_run_for(world, 20);
+}
+
 static void run_seed_with_poison(uint64_t seed, void *arg)
 {
     struct world *w = nm_alloc(sizeof *w);
     bool stopped = seed % 2;
     bool is_busy = seed / 2 % 2;
+    const bool *in_dry_runs = arg;
 
-    (void)arg;
     poisoned = 0;
+    crash_place = *in_dry_runs ? CRASH_NEVER : CRASH_IN_EVALUATION;
     w->sim = sim_new(seed);
     /* With this number, the scheduler pauses as often as possible, and there is no quota.
      */
     w->seed = 6 * seed + 1;
+    if (*in_dry_runs && !world_has_order(w))
+        w->seed += 6;
     w->n = SERVERS;
     for (int i = 1; i <= w->n; i++) {
         w->srv[i] = (struct srv){ .w = w, .id = i };
@@ -154,7 +195,10 @@ static void run_seed_with_poison(uint64_t seed, void *arg)
     for (int i = 0; i < JOBS; i++)
         snprintf(w->job[i].id, sizeof w->job[i].id, "job-%d", i);
     world_run_for(w, 10);
-    user_register_job(w, &w->job[POISON], world_wait_leader(w));
+    if (*in_dry_runs)
+        poison_dry_runs(w);
+    else
+        user_register_job(w, &w->job[POISON], world_wait_leader(w));
     job_register_without_order(w, GOOD);
     poison_evaluate_for(w, 30, is_busy ? 1 : 30);
     if (poisoned != LOST_AT_FIRST)
@@ -185,6 +229,7 @@ int main(void)
     verbose = sim_verbose();
     if (!verbose)
         nm_log_set_level(NM_LOG_ERROR + 1);
-    sim_seeds("sim_poison", 4, run_seed_with_poison, NULL);
+    sim_seeds("sim_poison", 4, run_seed_with_poison, &(bool){ false });
+    sim_seeds("sim_poison in dry runs", 2, run_seed_with_poison, &(bool){ true });
     return 0;
 }

@@ -17,7 +17,10 @@
  * once a minute.
  *
  * [W3] A job gets no dry run while it is suspected of crashing leaders. The result of its
- * evaluation makes the job due again. */
+ * evaluation makes the job due again.
+ *
+ * [W4] A dry run can have crashed the previous leader. So a new leader makes the first
+ * dry run of each job within an evaluation, for which the log counts the lost leaders. */
 #include "server/evaluation/fiber_queue.h"
 #include "server/internal.h"
 #include "server/walk.h"
@@ -30,6 +33,8 @@
 #define COALESCE_NS (50 * NM_MILLISECOND)
 #define RETRY_NS NM_SECOND       /* pause after an error, and after a move */
 #define CLOCK_CHECK_NS NM_MINUTE /* [W2] */
+/* number of log entries that the previous leader may not have checked */
+#define RECENT_ENTRIES 1024
 #define RECENT_EVALS                                                                     \
     256 /* most evaluations of a job that job_has_open_eval() inspects                   \
          */
@@ -45,6 +50,7 @@ struct watched_job {
     bool due;    /* something has changed since the last check began */
     bool queued; /* the job waits for its check */
     bool rebalances;
+    bool is_untried; /* its first dry run is still due [W4] */
     /* check that is running or whose log entry is not applied yet [W1], or NULL */
     struct check *check;
     uint64_t job_modify_index; /* index of the job version that `needs` describes */
@@ -106,6 +112,7 @@ static struct watched_job *watcher_add_job(struct order_watcher *w, const char *
     a = nm_arena_new();
     x = NM_GET(a, struct watched_job);
     *x = (struct watched_job){ .w = w, .a = a, .key = nm_arena_str(a, key) };
+    x->is_untried = w->walk.running;
     x->ns = nm_arena_str(a, ns);
     x->id = nm_arena_str(a, id);
     nm_map_put(w->jobs, key, x);
@@ -216,16 +223,17 @@ static void check_propose(struct check *k, enum fsm_command cmd, const void *req
     server_propose(k->s, cmd, fsm_command_schema((uint8_t)cmd), req, check_on_applied, k);
 }
 
-/* Returns true if an evaluation of the job is about to run, waits for a node, or is
- * delayed after lost leaders. */
-static bool job_has_open_eval(const struct server *s, const struct nm_job *j)
+/* Returns true if an evaluation of the job is about to run, is delayed after lost
+ * leaders or, if `with_blocked` is true, waits for a node. */
+static bool job_has_open_eval(const struct server *s, const struct nm_job *j,
+                              bool with_blocked)
 {
     struct store_iter it = store_evals_by_job(s->store, j->namespace, j->id);
     const struct nm_eval *e;
 
     store_iter_reverse(&it);
     for (int n = 0; n < RECENT_EVALS && (e = store_next(&it)) != NULL; n++) {
-        if (nm_streq(e->status, "blocked") ||
+        if ((with_blocked && nm_streq(e->status, "blocked")) ||
             (nm_streq(e->status, "pending") && !e->wait.ns &&
              !nm_time_to_ns(e->wait_until)))
             return true;
@@ -270,7 +278,7 @@ static const char *check_find_trigger(struct check *k)
     struct watched_job *x = k->x;
     int64_t now = env_mono(k->s->env);
 
-    if (!k->out.order_due || job_has_open_eval(k->s, k->job))
+    if (!k->out.order_due || job_has_open_eval(k->s, k->job, true))
         return NULL;
     if (!k->out.order->moves.n)
         return SCHED_TRIGGER_ORDER;
@@ -368,6 +376,72 @@ static bool job_has_future_children(const struct server *s, const struct nm_job 
            (!j->stop || queue_has_waiting_jobs(s->store, j));
 }
 
+/* Returns true if only a user can start the job again. A dead job can have a
+ * schedule. If it has just become dead, replacements can still wait for max_running. */
+static bool job_has_ended(const struct server *server, const struct nm_job *job)
+{
+    bool is_array = false;
+
+    if (!nm_streq(job->status, "dead") || job->schedule)
+        return false;
+    for (uint32_t i = 0; i < job->task_groups.n; i++) {
+        const struct nm_task_group *group = job->task_groups.v[i];
+
+        if (group->schedule)
+            return false;
+        is_array |= group->max_running > 0;
+    }
+    return !is_array ||
+           job->modify_index + RECENT_ENTRIES < store_latest_index(server->store);
+}
+
+/* Ensures that the job has an evaluation for its first dry run [W4]. */
+static void check_request_trial(struct check *check, const struct nm_job *job)
+{
+    struct nm_eval_update_request *request = NM_NEW(check->a, nm_eval_update_request);
+    struct watched_job *watched = check->x;
+
+    if (job_has_open_eval(check->s, job, false)) {
+        check_finish(check);
+    } else if (job_has_ended(check->s, job)) {
+        check_finish(check);
+        watched_remove(watched);
+    } else {
+        nm_list_push(check->a, &request->evals,
+                     evals_make(check->s, check->a, job->namespace, job->type,
+                                job->priority, SCHED_TRIGGER_ORDER, job->id));
+        check_propose(check, FSM_eval_update, request);
+    }
+}
+
+int order_watcher_try_job(struct server *server, const struct sched_input *input,
+                          struct nm_error *error)
+{
+    const struct nm_job *job =
+        store_job(server->store, input->eval->namespace, input->eval->job_id);
+    struct sched_input dry_run = *input;
+    struct watched_job *watched;
+    struct sched_output output;
+    struct nm_arena *arena;
+    int result;
+
+    if (!server->order_watcher || !server->order_watcher->enabled ||
+        !job_needs_dry_runs(server, job))
+        return 0;
+    watched = watcher_add_job(server->order_watcher, job->namespace, job->id);
+    if (!watched->is_untried)
+        return 0;
+    watched->is_untried = false;
+    watched_set_due(watched);
+    dry_run.job = job;
+    dry_run.order_only = true;
+    dry_run.inflight = dry_run.annotate = false;
+    arena = nm_arena_new();
+    result = sched_process(server->sched, &dry_run, arena, &output, error);
+    nm_arena_unref(arena);
+    return result;
+}
+
 static void watched_check(struct watched_job *x)
 {
     struct server *s = x->w->s;
@@ -380,6 +454,10 @@ static void watched_check(struct watched_job *x)
     *k = (struct check){ .s = s, .a = a, .x = x };
     x->due = false;
     env_timer_cancel(s->env, &x->timer);
+    if (x->is_untried && job_needs_dry_runs(s, j)) {
+        check_request_trial(k, j);
+        return;
+    }
     if (job_needs_dry_runs(s, j)) {
         x->w->check = k;
         k->task =
@@ -490,7 +568,8 @@ static void watcher_on_fact(struct server *s, uint64_t index, const struct fsm_f
         return;
     if (f->kind == FACT_JOB || f->kind == FACT_JOB_DELETED)
         watcher_touch_job(w, job->namespace, job->id);
-    else if (f->kind == FACT_ALLOC || f->kind == FACT_ALLOC_CLIENT)
+    else if (f->kind == FACT_ALLOC || f->kind == FACT_ALLOC_CLIENT ||
+             f->kind == FACT_ALLOC_DELETED)
         watcher_touch_job(w, alloc->namespace, alloc->job_id);
     else if (f->kind == FACT_DEPLOYMENT)
         watcher_touch_job(w, deployment->namespace, deployment->job_id);
@@ -539,7 +618,7 @@ void order_watcher_init(struct server *s)
 
 void order_watcher_free(struct server *s)
 {
-    struct order_watcher *w = s->order_watcher;
+    struct order_watcher *w = nm_take(&s->order_watcher);
 
     watcher_revoke(s, w);
     nm_map_free(w->dependents);
