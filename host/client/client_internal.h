@@ -495,6 +495,7 @@ struct allocrun {
     bool has_own_disk;             /* its folder is a file system of the requested size */
     bool is_mounting;              /* its disk and its secrets are being mounted again */
     bool has_data;                 /* it has taken the data of its predecessor */
+    bool lacks_data;               /* the data of its predecessor has not arrived */
     bool data_moved;               /* a successor has taken the data of its disk */
     struct nm_timer delay;         /* shutdown_delay of the group */
     struct change_wait users_wait; /* a storage plugin delays its stop for its users */

@@ -150,6 +150,8 @@ void alloc_delete(struct fsm_tx *tx, const struct nm_alloc *alloc, int64_t tombs
             .client_stop_ns =
                 nm_group_client_stop_ns(rules_group(alloc->job, alloc->task_group)),
             .expire_time = alloc_get_tombstone_expiry(alloc, tombstone_time),
+            .no_shutdown_delay =
+                alloc->desired_transition && alloc->desired_transition->no_shutdown_delay,
         };
 
         if (tombstone.expire_time > tombstone_time)
@@ -239,6 +241,12 @@ static void alloc_update_from_client(struct fsm_tx *tx, const struct nm_alloc *r
                             ? NM_COPY(m, nm_alloc_network_status, rep->network_status)
                             : NULL;
     a->unready = rep->unready;
+    /* The leader adds this description if it accepts a stop that the client reports. */
+    if (nm_streq(rep->desired_status, "stop") && !nm_empty(rep->desired_description) &&
+        !fsm_alloc_is_server_terminal(old)) {
+        a->desired_status = "stop";
+        a->desired_description = nm_arena_str(m, rep->desired_description);
+    }
     /* The evaluation for lost_after must not count as that of a later failure. */
     if (nm_streq(old->client_status, "unknown"))
         a->followup_eval_id = "";

@@ -627,7 +627,7 @@ static void job_purge(struct fsm_tx *tx, const struct nm_job *j, int64_t now_ns,
 }
 
 static void job_skip_shutdown_delay(struct fsm_tx *tx, const struct nm_job *j,
-                                    int64_t now_ns)
+                                    bool with_stopping, int64_t now_ns)
 {
     struct store_iter it = store_allocs_by_job(tx->s, j->namespace, j->id);
     struct nm_desired_transition *t = NM_NEW(tx->a, nm_desired_transition);
@@ -636,7 +636,7 @@ static void job_skip_shutdown_delay(struct fsm_tx *tx, const struct nm_job *j,
     t->no_shutdown_delay = true;
     NM_SET(nm_desired_transition, t, no_shutdown_delay);
     while ((a = store_next(&it)) != NULL) {
-        if (!fsm_alloc_is_terminal(a))
+        if (with_stopping ? !fsm_alloc_is_client_terminal(a) : !fsm_alloc_is_terminal(a))
             alloc_set_transition(tx, a, t, now_ns);
     }
 }
@@ -667,7 +667,7 @@ int apply_job_deregister(struct fsm_tx *tx, struct nm_job_deregister_request *re
     if (j && req->purge && store_job_uses_quota(tx->s, j))
         return tx_fail(tx, 409, STORE_JOB_USES_QUOTA, j->id);
     if (j && req->no_shutdown_delay)
-        job_skip_shutdown_delay(tx, j, req->submit_time);
+        job_skip_shutdown_delay(tx, j, req->purge, req->submit_time);
     if (j && req->purge)
         job_purge(tx, j, req->submit_time, req->tombstone_time);
     else if (j)

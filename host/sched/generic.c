@@ -137,12 +137,21 @@ static const struct nm_job *job_find_promoted_version(struct ctx *c,
     return job && (!job->update || !job->update->max_parallel) ? job : NULL;
 }
 
+struct store_iter sched_group_tombstones(const struct store *store,
+                                         const struct nm_alloc *alloc,
+                                         struct nm_arena *arena)
+{
+    return store_scan(store, STORE_ALLOC_TOMBSTONES_BY_JOB, 2, alloc->namespace,
+                      alloc->job_id,
+                      nm_arena_printf(arena, "%s.%s[", alloc->job_id, alloc->task_group));
+}
+
 /* Limits the size of a plan, in which each new item of an array lists the old items. */
 #define AWAITED_ITEMS_MAX 100
 
 /* Lets a new allocation wait for the purged allocations that have its name, an index
  * beyond the count or, with max_running, its group. The client finds a namesake on its
- * own node by itself. */
+ * own node by itself. If the group has too many to list, the allocation waits for all. */
 static void alloc_await_tombstones(struct ctx *ctx, struct nm_alloc *alloc,
                                    const struct nm_task_group *group)
 {
@@ -152,16 +161,18 @@ static void alloc_await_tombstones(struct ctx *ctx, struct nm_alloc *alloc,
 
     if (!store_count(ctx->st, STORE_ALLOC_TOMBSTONES))
         return;
-    it = store_scan(ctx->st, STORE_ALLOC_TOMBSTONES_BY_JOB, 2, alloc->namespace,
-                    alloc->job_id, alloc->name);
+    it = sched_group_tombstones(ctx->st, alloc, ctx->a);
+    for (int count = 1; store_next(&it); count++) {
+        if (count > AWAITED_ITEMS_MAX) {
+            alloc->needs_clearance = true;
+            return;
+        }
+    }
+    it = sched_group_tombstones(ctx->st, alloc, ctx->a);
     while ((old = store_next(&it)) != NULL)
-        if (!nm_streq(old->node_id, alloc->node_id))
-            nm_strings_push(ctx->a, awaited, nm_arena_str(ctx->a, old->id));
-    it = store_scan(ctx->st, STORE_ALLOC_TOMBSTONES_BY_JOB, 2, alloc->namespace,
-                    alloc->job_id, NULL);
-    for (int i = 0; i < AWAITED_ITEMS_MAX && (old = store_next(&it)) != NULL; i++)
-        if (nm_streq(old->task_group, group->name) && !nm_streq(old->name, alloc->name) &&
-            (group->max_running || sched_alloc_index(old->name) >= group->count))
+        if (nm_streq(old->name, alloc->name)
+                ? !nm_streq(old->node_id, alloc->node_id)
+                : group->max_running || sched_alloc_index(old->name) >= group->count)
             nm_strings_push(ctx->a, awaited, nm_arena_str(ctx->a, old->id));
 }
 
@@ -191,6 +202,7 @@ static struct nm_alloc *placement_new_alloc(struct ctx *c, const struct placemen
     al->modify_time = c->in->now_ns;
     al->results = placement_get_results(c, p);
     al->awaited_allocations = p->awaited;
+    al->needs_clearance = c->batch && (p->prev || p->awaited.n);
     alloc_await_tombstones(c, al, tg);
     if (p->prev) {
         al->previous_allocation = nm_arena_str(c->a, p->prev->id);

@@ -21,6 +21,7 @@
 #include "model/model.h"
 
 struct store;
+struct store_iter;
 struct sched;
 
 /* ---- creation and changes of the state ---------------------------------------------
@@ -309,6 +310,20 @@ bool sched_alloc_has_failed(const struct nm_alloc *alloc);
 /* Returns true if the allocation has succeeded in the present release of the batch job,
  * so that its work must not run again. */
 bool sched_alloc_stays_done(const struct nm_alloc *alloc, const struct nm_job *job);
+/* Returns an allocation that `alloc` replaces or awaits, and that has done the same work
+ * for `job` although it was stopped or lost. Returns NULL if there is none, or no job. */
+const struct nm_alloc *sched_alloc_find_late_success(const struct store *store,
+                                                     const struct nm_alloc *alloc,
+                                                     const struct nm_job *job);
+/* Returns true if the allocation was stopped or lost, has ended, and stays done. */
+bool sched_alloc_is_late_success(const struct nm_alloc *alloc, const struct nm_job *job);
+/* Returns an iterator over the tombstones of the allocation's group. */
+struct store_iter sched_group_tombstones(const struct store *store,
+                                         const struct nm_alloc *alloc,
+                                         struct nm_arena *arena);
+/* Reasons for the stop of batch work. */
+#define SCHED_WHY_DONE "alloc not needed as an earlier alloc has done its work"
+#define SCHED_WHY_CLIENT_STOP "alloc was stopped before a snapshot was restored"
 /* Returns the index n of a name "job.group[n]", or -1 if the name has none. */
 int64_t sched_alloc_index(const char *name);
 bool sched_deployment_active(const struct nm_deployment *d);

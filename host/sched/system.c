@@ -312,11 +312,13 @@ static bool alloc_awaits_retry(const struct ctx *c, const struct nm_alloc *a)
                RESCHEDULE_WINDOW_NS;
 }
 
-/* Returns true if the allocation was stopped by the end of its schedule, or by a stop or
- * a change of its job, before it had finished its work. */
+/* Returns true if the allocation was stopped by the end of its schedule, by a stop or
+ * a change of its job, or by its client, before it had finished its work. */
 static bool alloc_was_cut_short(const struct nm_alloc *a)
 {
     return (nm_streq(a->desired_description, WHY_SCHEDULE) ||
+            nm_streq(a->desired_description, SCHED_WHY_DONE) ||
+            nm_streq(a->desired_description, SCHED_WHY_CLIENT_STOP) ||
             nm_streq(a->desired_description, WHY_NOT_NEEDED)) &&
            !sched_alloc_has_finished(a);
 }
@@ -334,6 +336,10 @@ static void system_place_copy(struct system_eval *s, struct system_node *n,
         return;
     if (!is_sysbatch(c) && ended && alloc_awaits_retry(c, ended))
         return;
+    if (is_sysbatch(c) && sched_alloc_find_late_success(c->st, ended, c->job)) {
+        g->desired->ignore++;
+        return;
+    }
     if (is_sysbatch(c) && ended && ended->job && !sched_alloc_was_interrupted(ended) &&
         !alloc_is_retried(ended) && !alloc_was_cut_short(ended)) {
         system_check_ended_alloc(s, g, ended);
@@ -474,6 +480,7 @@ static void placement_record_alloc(struct system_eval *s, const struct placement
     al->modify_time = c->in->now_ns;
     al->results = placement_get_results(c, p);
     al->previous_allocation = p->prev ? nm_arena_str(c->a, p->prev->id) : "";
+    al->needs_clearance = c->batch && p->prev;
     if (!p->downgrade)
         al->deployment_id = system_deployment_id(s, g);
     if (p->canary) {

@@ -154,7 +154,7 @@ struct nm_alloc *allocrun_view(struct allocrun *ar, struct nm_arena *a)
     v->node_id = nm_arena_str(a, ar->c->node.id);
     v->job_id = nm_arena_str(a, ar->alloc->job_id);
     v->client_status = ar->status;
-    /* A restore can make the servers forget their stop. */
+    /* The servers do not know the stop after a restore, or after a refused clearance. */
     if (alloc_is_stopped_by_servers(ar) && nm_streq(ar->status, "complete"))
         v->desired_status = "stop";
     v->client_description = nm_arena_str(a, ar->description);
@@ -200,6 +200,7 @@ void allocrun_save(struct allocrun *a)
     nm_value_put(ar, m, "TimedOut", nm_value_bool(ar, a->timed_out));
     nm_value_put(ar, m, "OwnDisk", nm_value_bool(ar, a->has_own_disk));
     nm_value_put(ar, m, "HasData", nm_value_bool(ar, a->has_data));
+    nm_value_put(ar, m, "LacksData", nm_value_bool(ar, a->lacks_data));
     nm_value_put(ar, m, "DataMoved", nm_value_bool(ar, a->data_moved));
     nm_value_put(ar, m, "Why", nm_value_str(ar, nm_s(a->description_owned)));
     nm_value_put(ar, m, "Checks", alloc_checks_save(a, ar));
@@ -370,6 +371,8 @@ static void alloc_process_changes(void *arg)
         if ((a->phase == ALLOC_RUNNING || a->phase == ALLOC_STOPPING) &&
             allocrun_is_terminal(a))
             alloc_enter_dead(a);
+        else if (a->phase == ALLOC_DEAD && (a->end_reported || a->forgotten))
+            alloc_wake_successors(a); /* they can ask for their clearance now */
         if (a->destroy && alloc_is_removable(a))
             alloc_start_removal(a);
         report_schedule_alloc(a);
@@ -925,6 +928,7 @@ static void alloc_restore_fields(struct allocrun *a, const struct nm_value *m)
     a->timed_out = alloc_get_saved_bool(m, "TimedOut");
     a->has_own_disk = alloc_get_saved_bool(m, "OwnDisk");
     a->has_data = alloc_get_saved_bool(m, "HasData");
+    a->lacks_data = alloc_get_saved_bool(m, "LacksData");
     a->data_moved = alloc_get_saved_bool(m, "DataMoved");
     a->dead_ns = nm_value_get_int(m, "DeadTime", 0);
     a->run_ns = nm_value_get_int(m, "RunTime", 0);

@@ -61,6 +61,7 @@ void alloc_migrate_report_failure(struct allocrun *a, const char *reason)
 
     log_warn(CLIENT_LOG, "the data of the previous allocation was not copied", "alloc_id",
              a->id, "from", a->alloc->previous_allocation, "reason", reason, NULL);
+    a->lacks_data = true;
     for (size_t i = 0; i < a->tasks_n && !a->detached; i++)
         taskrun_message(a->tasks[i], "Disk Not Migrated", text);
 }
@@ -102,10 +103,14 @@ void alloc_migrate(struct allocrun *a, void (*done)(struct allocrun *a))
     const struct nm_ephemeral_disk *d = a->tg->ephemeral_disk;
     const struct allocrun *source;
 
-    if (a->has_data) { /* the agent has restarted after this step */
+    if (a->has_data) {     /* the agent has restarted after this step */
+        if (a->lacks_data) /* The events of tasks that have not started are not saved. */
+            alloc_migrate_report_failure(
+                a, "it was not available before the agent restarted");
         done(a);
         return;
     }
+    a->lacks_data = false;
     if (!alloc_find_predecessor(a) && !nm_empty(prev) && d && d->migrate &&
         !a->restored) {
         alloc_disk_fetch(a, done);
@@ -120,6 +125,9 @@ void alloc_migrate(struct allocrun *a, void (*done)(struct allocrun *a))
         return;
     }
     source = alloc_find_data_source(a);
+    if (source->lacks_data && !alloc_has_started(source))
+        alloc_migrate_report_failure(
+            a, "that allocation has not received the data of its own predecessor");
     a->pending_done = done;
     alloc_migrate_move_folder(a, source, "alloc/data");
     for (size_t i = 0; i < a->tasks_n; i++) {

@@ -9,6 +9,8 @@
  *     cases (docs/internals/scheduling.md, "Stopping allocations"), and does not count
  *     purged and lost allocations at all.
  *
+ * With needs_clearance, the client also asks the leader whether the allocation can start.
+ *
  * An allocation that waits holds no resources, so waits cannot form a cycle. */
 #include "base/backoff.h"
 #include "base/text/strings.h"
@@ -24,7 +26,8 @@ struct remote_wait {
     struct nm_timer retry;
     unsigned failures;
     bool is_reported; /* the tasks have an event about the wait */
-    /* The awaited allocation: 0 is the predecessor, and awaited_allocations follow. */
+    /* The awaited allocation: 0 is the predecessor, and awaited_allocations follow. The
+     * clearance is last. */
     uint32_t position;
 };
 
@@ -70,6 +73,35 @@ static void remote_wait_retry(void *arg)
     remote_wait_query(arg, 0, BLOCK_TIME);
 }
 
+static bool remote_wait_is_for_clearance(const struct allocrun *alloc)
+{
+    return alloc->alloc->needs_clearance &&
+           alloc->remote_wait->position == alloc->alloc->awaited_allocations.n + 1;
+}
+
+/* Stops an allocation whose work is done. The servers record the stop with its report. */
+static void alloc_withdraw(struct allocrun *alloc)
+{
+    _cleanup_unref_ struct nm_alloc *copy = NM_COPY(NULL, nm_alloc, alloc->alloc);
+
+    copy->desired_status = "stop";
+    allocrun_update(alloc, copy);
+}
+
+static void remote_wait_report(struct allocrun *alloc, const char *other_id)
+{
+    static const char type[] = "Waiting for previous allocation";
+
+    if (!remote_wait_is_for_clearance(alloc)) {
+        alloc_report_wait(alloc, type, other_id, "is still stopping");
+        return;
+    }
+    for (size_t i = 0; i < alloc->tasks_n; i++)
+        taskrun_message(
+            alloc->tasks[i], type,
+            "The task starts when the purged allocations of its group have ended");
+}
+
 /* Returns the ID of the awaited allocation, or NULL if all have ended. */
 static const char *remote_wait_get_id(const struct allocrun *alloc)
 {
@@ -78,6 +110,8 @@ static const char *remote_wait_get_id(const struct allocrun *alloc)
 
     if (position == 0)
         return alloc->alloc->previous_allocation;
+    if (remote_wait_is_for_clearance(alloc))
+        return alloc->id;
     return position <= others->n ? others->v[position - 1] : NULL;
 }
 
@@ -104,15 +138,20 @@ static void remote_wait_on_answer(const struct nm_error *error, void *response, 
                    NM_MAX(env_now(alloc->c->env), alloc->alloc->create_time);
     if (answer->has_tombstone)
         remaining_ns = BLOCK_TIME;
+    if (remote_wait_is_for_clearance(alloc))
+        remaining_ns = answer->awaits_purged ? BLOCK_TIME : 0;
     if (remaining_ns <= 0) {
+        bool is_needless = remote_wait_is_for_clearance(alloc) && answer->work_is_done;
+
         wait->position++;
         wait->is_reported = false;
+        if (is_needless)
+            alloc_withdraw(alloc);
         allocrun_changed(alloc);
         return;
     }
     if (!wait->is_reported)
-        alloc_report_wait(alloc, "Waiting for previous allocation",
-                          remote_wait_get_id(alloc), "is still stopping");
+        remote_wait_report(alloc, remote_wait_get_id(alloc));
     wait->is_reported = true;
     remote_wait_query(alloc, answer->meta.index, NM_MIN(remaining_ns, BLOCK_TIME));
 }
@@ -145,6 +184,12 @@ bool alloc_wait_for_predecessor(struct allocrun *alloc)
     }
     if (alloc->has_data)
         return false;
+    if (previous && alloc->alloc->needs_clearance && !previous->end_reported &&
+        !previous->forgotten && previous->phase == ALLOC_DEAD) {
+        alloc_wait_cancel(alloc);
+        alloc_wait_for(alloc, previous); /* The leader must know its result first. */
+        return true;
+    }
     if (!alloc->remote_wait) {
         alloc->remote_wait = nm_alloc(sizeof *alloc->remote_wait);
         if (previous || nm_empty(alloc->alloc->previous_allocation))

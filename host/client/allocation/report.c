@@ -29,7 +29,7 @@ static void report_mark_accepted(struct allocrun *alloc)
         nm_streq(alloc->reported_status, "running"))
         return;
     alloc->end_reported = true;
-    if (alloc->destroy)
+    if (alloc->destroy || alloc->is_awaited)
         allocrun_changed(alloc);
 }
 

@@ -44,6 +44,25 @@ static void watch_forget_alloc(struct allocrun *alloc)
     allocrun_changed(alloc); /* an earlier removal may wait for a report */
 }
 
+/* Applies -no-shutdown-delay to purged allocations, which the client cannot fetch. */
+static void watch_skip_shutdown_delays(struct client *client, const nomad_strings *ids)
+{
+    for (uint32_t i = 0; i < ids->n; i++) {
+        struct allocrun *alloc = client_alloc(client, ids->v[i]);
+        struct nm_alloc *copy;
+
+        if (!alloc || alloc->forgotten || alloc->phase >= ALLOC_DEAD)
+            continue;
+        copy = NM_COPY(NULL, nm_alloc, alloc->alloc);
+        copy->desired_status = "stop";
+        copy->desired_transition = NM_NEW(nm_arena_of(copy), nm_desired_transition);
+        copy->desired_transition->no_shutdown_delay = true;
+        NM_SET(nm_desired_transition, copy->desired_transition, no_shutdown_delay);
+        allocrun_update(alloc, copy);
+        nm_unref(copy);
+    }
+}
+
 static void watch_destroy_missing(struct client *c, const nm_int_map *have)
 {
     nomad_strings gone = { 0 };
@@ -273,6 +292,7 @@ static void watch_on_list_received(const struct nm_error *e, void *resp, void *a
     for (uint32_t i = 0; i < r->migrate_tokens.n; i++)
         nm_map_set(w->tokens_arena, &w->tokens, r->migrate_tokens.k[i],
                    r->migrate_tokens.v[i]);
+    watch_skip_shutdown_delays(c, &r->no_shutdown_delay);
     watch_destroy_missing(c, &r->allocs);
     purged_report_set_ids(c, &r->tombstones);
     if (w->older)

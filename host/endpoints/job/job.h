@@ -116,6 +116,9 @@ void job_keep_template_versions(struct nm_job *j, const struct nm_job *old);
 void job_roll_out_templates(struct srv_call *c);
 
 /* ---- job_deregister.c -------------------------------------------------------------- */
+/* Fails the call and returns true if a purge would forget tasks that can still run,
+ * because not all servers store tombstones. */
+bool job_refuse_unsafe_purge(struct srv_call *call, const struct nm_job *job);
 /* Stops or purges the job. If it has many allocations, first deletes or marks the
  * allocations in several log entries (job_deregister.c). */
 void job_deregister_in_parts(struct srv_call *c, const struct nm_job *j,

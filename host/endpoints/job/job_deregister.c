@@ -5,7 +5,7 @@
  *
  *   purge      stop the job, so that nothing is placed --> delete its allocations, a few
  *              in each entry --> delete the job and the remaining allocations
- *   no delay   mark its allocations, a few in each entry --> stop the job */
+ *   no delay   mark its allocations, a few in each entry --> stop or purge the job */
 #include "endpoints/job/job.h"
 
 #define VISITS_MAX 1000u /* allocations read in one loop iteration */
@@ -14,6 +14,7 @@
 struct clearing {
     struct nm_job_deregister_request *last;
     void (*done)(struct srv_call *c, uint64_t index, const struct fsm_result *res);
+    const struct nm_job *job;
     void *caller_state; /* c->state, which `done` expects */
 };
 
@@ -40,6 +41,7 @@ static void job_clear_on_applied(struct srv_call *c, uint64_t index,
 /* Adds the next allocations to change to *ret. Returns false if there are no more. */
 static bool job_clear_find_allocs(struct srv_call *c, bool purge, nomad_strings *ret)
 {
+    const struct clearing *clearing = c->state;
     bool has_quota = store_namespace_has_quota(srv_store(c), srv_ns(c));
     const struct store_alloc *r = NULL;
 
@@ -49,7 +51,7 @@ static bool job_clear_find_allocs(struct srv_call *c, bool purge, nomad_strings 
             return false;
         if (purge && has_quota && !r->is_client_terminal)
             continue; /* placed meanwhile; the last entry refuses the purge */
-        if (purge || !r->is_terminal)
+        if (purge || !(clearing->last->purge ? r->is_client_terminal : r->is_terminal))
             nm_strings_push(c->a, ret, r->id);
     }
     return true;
@@ -78,17 +80,41 @@ static void job_clear_propose_part(struct srv_call *c, bool purge,
     srv_propose(c, FSM_alloc_desired_transition, told, job_clear_on_applied);
 }
 
+/* Starts a pass over the allocations, which marks or deletes them. */
+static void job_clear_start_pass(struct srv_call *call)
+{
+    const struct clearing *clearing = call->state;
+    const struct nm_job *job = clearing->job;
+    struct nm_job_deregister_request *stop;
+
+    call->page->it = store_allocs_by_job(srv_store(call), job->namespace, job->id);
+    store_iter_hold(&call->page->it);
+    if (clearing->last->no_shutdown_delay || job->stop) {
+        job_clear_continue(call);
+        return;
+    }
+    stop = NM_COPY(call->a, nm_job_deregister_request, clearing->last);
+    stop->purge = false;
+    stop->eval = NULL;
+    srv_propose(call, FSM_job_deregister, stop, job_clear_on_applied);
+}
+
 static void job_clear_continue(void *arg)
 {
     struct srv_call *c = arg;
     struct clearing *x = c->state;
     nomad_strings ids = { 0 };
-    bool more = job_clear_find_allocs(c, x->last->purge, &ids);
+    bool deletes = !x->last->no_shutdown_delay;
+    bool more = job_clear_find_allocs(c, deletes, &ids);
 
     if (ids.n) {
-        job_clear_propose_part(c, x->last->purge, &ids);
+        job_clear_propose_part(c, deletes, &ids);
     } else if (more) {
         env_timer(server_env(c->s), &c->timer, 0, job_clear_continue, c);
+    } else if (x->last->purge && !deletes) {
+        x->last->no_shutdown_delay = false;
+        store_iter_release(&c->page->it);
+        job_clear_start_pass(c);
     } else {
         x->last->no_shutdown_delay = false; /* the allocations are marked already */
         c->state = x->caller_state;
@@ -96,36 +122,58 @@ static void job_clear_continue(void *arg)
     }
 }
 
+/* Returns true if tasks of the job can run now, or can be placed at any moment. */
+static bool job_can_have_tasks(struct srv_call *call, const struct nm_job *job)
+{
+    struct store_iter it = store_allocs_by_job(srv_store(call), job->namespace, job->id);
+    const struct nm_alloc *alloc;
+
+    if (!job->stop && !nm_streq(job->status, "dead"))
+        return true;
+    store_iter_set_transient(&it);
+    while ((alloc = store_next(&it)) != NULL)
+        if (!fsm_alloc_is_terminal(alloc) ||
+            nm_alloc_stopping_until(alloc) > srv_now(call))
+            return true;
+    return false;
+}
+
+bool job_refuse_unsafe_purge(struct srv_call *call, const struct nm_job *job)
+{
+    if (tombstones_get_time(call->s) || !job_can_have_tasks(call, job))
+        return false;
+    srv_fail_http(
+        call, 409,
+        "job \"%s\" cannot be purged while its tasks can run, because a server has an "
+        "older or unknown version; stop the job, and purge it when its tasks have ended",
+        job->id);
+    return true;
+}
+
 void job_deregister_in_parts(struct srv_call *c, const struct nm_job *j,
                              struct nm_job_deregister_request *req,
                              void (*done)(struct srv_call *c, uint64_t index,
                                           const struct fsm_result *res))
 {
-    struct nm_job_deregister_request *stop;
     struct clearing *x;
 
     if (req->purge && store_job_uses_quota(srv_store(c), j)) {
         srv_fail_http(c, 409, STORE_JOB_USES_QUOTA, j->id);
         return;
     }
+    if (req->purge && job_refuse_unsafe_purge(c, j))
+        return;
     req->tombstone_time = req->purge ? tombstones_get_time(c->s) : 0;
     if ((!req->purge && !req->no_shutdown_delay) || !job_has_many_allocs(c, j)) {
         srv_propose(c, FSM_job_deregister, req, done);
         return;
     }
     x = NM_GET(c->a, struct clearing);
-    *x = (struct clearing){ .last = req, .done = done, .caller_state = c->state };
+    *x = (struct clearing){
+        .last = req, .done = done, .job = j, .caller_state = c->state
+    };
     c->state = x;
     srv_keep(c, j);
     c->page = NM_GET(c->a, struct srv_page); /* the iterator is released with the call */
-    c->page->it = store_allocs_by_job(srv_store(c), j->namespace, j->id);
-    store_iter_hold(&c->page->it);
-    if (!req->purge || j->stop) {
-        job_clear_continue(c);
-        return;
-    }
-    stop = NM_COPY(c->a, nm_job_deregister_request, req);
-    stop->purge = stop->no_shutdown_delay = false;
-    stop->eval = NULL;
-    srv_propose(c, FSM_job_deregister, stop, job_clear_on_applied);
+    job_clear_start_pass(c);
 }

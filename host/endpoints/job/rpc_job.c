@@ -526,6 +526,18 @@ static void batch_deregister_add_eval(struct srv_call *c,
     nm_list_push(c->a, &req->evals, eval);
 }
 
+/* Returns the job with the key "namespace/id", or NULL. */
+static const struct nm_job *batch_deregister_find_job(struct srv_call *call,
+                                                      const char *key)
+{
+    const char *cut = strchr(key, '/');
+
+    if (!cut)
+        return NULL;
+    return store_job(srv_store(call), nm_arena_strn(call->a, key, (size_t)(cut - key)),
+                     cut + 1);
+}
+
 static void job_batch_deregister(struct srv_call *c)
 {
     const struct nm_job_batch_deregister_request *in = c->req;
@@ -541,8 +553,14 @@ static void job_batch_deregister(struct srv_call *c)
     }
     req = NM_COPY(c->a, nm_job_batch_deregister_request, in);
     req->submit_time = srv_now(c);
-    for (uint32_t i = 0; i < req->jobs.n; i++)
+    for (uint32_t i = 0; i < req->jobs.n; i++) {
+        const struct nm_job_deregister_options *options = req->jobs.v[i];
+        const struct nm_job *job = batch_deregister_find_job(c, req->jobs.k[i]);
+
+        if (job && options && options->purge && job_refuse_unsafe_purge(c, job))
+            return;
         batch_deregister_add_eval(c, req, req->jobs.k[i]);
+    }
     req->tombstone_time = tombstones_get_time(c->s);
     srv_propose(c, FSM_job_batch_deregister, req, job_on_deregistered);
 }

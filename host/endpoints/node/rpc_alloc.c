@@ -115,11 +115,42 @@ static void alloc_list(struct srv_call *c)
 
 /* ---- GetAlloc ---------------------------------------------------------------------- */
 
+/* Returns a tombstone that delays the clearance of the allocation (NULL: none), or NULL.
+ */
+static const struct nm_alloc_tombstone *
+alloc_find_awaited_tombstone(struct srv_call *call, const struct nm_alloc *alloc)
+{
+    struct store_iter it;
+
+    if (!alloc || !alloc->needs_clearance)
+        return NULL;
+    it = sched_group_tombstones(srv_store(call), alloc, call->a);
+    return store_next(&it);
+}
+
+/* Answers whether the allocation can start (docs/internals/scheduling.md, "Clearance").
+ */
+static void alloc_answer_clearance(struct srv_call *call, const struct nm_alloc *alloc,
+                                   struct nm_single_alloc_response *response)
+{
+    const struct store *store = srv_store(call);
+    const struct nm_job *job = store_job(store, alloc->namespace, alloc->job_id);
+
+    response->awaits_purged = alloc_find_awaited_tombstone(call, alloc) != NULL;
+    response->work_is_done = server_all_speak(call->s, SERVER_SPEAKS_RELEASES) &&
+                             sched_alloc_find_late_success(store, alloc, job);
+    srv_set_index(call, store_index(store, STORE_ALLOC_TOMBSTONES));
+}
+
 static void alloc_watch_get(struct srv_call *c, struct store_watch *w)
 {
     const struct nm_alloc_specific_request *in = c->req;
+    const struct nm_alloc *alloc = store_alloc(srv_store(c), in->alloc_id);
+    const struct nm_alloc_tombstone *awaited = alloc_find_awaited_tombstone(c, alloc);
 
-    if (store_alloc(srv_store(c), in->alloc_id))
+    if (awaited)
+        store_watch_key(w, STORE_BY_ALLOC_TOMBSTONES, awaited->id, NULL);
+    if (alloc)
         store_watch_key(w, STORE_BY_ALLOCS, in->alloc_id, NULL);
     else if (store_alloc_tombstone(srv_store(c), in->alloc_id))
         store_watch_key(w, STORE_BY_ALLOC_TOMBSTONES, in->alloc_id, NULL);
@@ -210,6 +241,8 @@ static int alloc_run_get(struct srv_call *c, struct nm_error *e)
         return 0;
     }
     r->alloc = srv_alloc_view(c->s, c->a, a);
+    if (a->needs_clearance)
+        alloc_answer_clearance(c, a, r);
     srv_set_index(c, a->modify_index);
     return 0;
 }

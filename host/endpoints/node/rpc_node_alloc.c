@@ -59,16 +59,21 @@ static void client_allocs_add_migrate_token(struct srv_call *c, const struct nm_
         nm_map_set(c->a, to, a->id, nm_migrate_token(c->a, prev->id, n->secret_id));
 }
 
-static nomad_strings node_list_tombstones(struct srv_call *call, const char *node_id)
+static void node_list_tombstones(struct srv_call *call, const char *node_id,
+                                 struct nm_node_client_allocs_response *response)
 {
     struct store_iter it = store_scan(srv_store(call), STORE_ALLOC_TOMBSTONES_BY_NODE, 1,
                                       node_id, NULL, NULL);
     const struct nm_alloc_tombstone *tombstone;
-    nomad_strings ids = { 0 };
 
-    while ((tombstone = store_next(&it)) != NULL)
-        nm_strings_push(call->a, &ids, nm_arena_str(call->a, tombstone->id));
-    return ids;
+    response->tombstones = response->no_shutdown_delay = (nomad_strings){ 0 };
+    while ((tombstone = store_next(&it)) != NULL) {
+        const char *id = nm_arena_str(call->a, tombstone->id);
+
+        nm_strings_push(call->a, &response->tombstones, id);
+        if (tombstone->no_shutdown_delay)
+            nm_strings_push(call->a, &response->no_shutdown_delay, id);
+    }
 }
 
 static int client_allocs_run(struct srv_call *c, struct nm_error *e)
@@ -102,7 +107,7 @@ static int client_allocs_run(struct srv_call *c, struct nm_error *e)
         client_allocs_add_migrate_token(c, a, &r->migrate_tokens);
         srv_set_index(c, a->modify_index);
     }
-    r->tombstones = node_list_tombstones(c, in->node_id);
+    node_list_tombstones(c, in->node_id, r);
     srv_set_index(c, store_alloc_removal_index(srv_store(c), in->node_id));
     srv_set_index(c, 1);
     return 0;
@@ -234,6 +239,9 @@ static const char *report_get_eval_trigger(struct server *s, const struct nm_all
     if (nm_streq(rep->client_status, "failed") && nm_empty(stored->followup_eval_id) &&
         sched_group(job, stored->task_group) && sched_should_reschedule(rep, now))
         return "alloc-failure";
+    if (!job->stop && sched_alloc_is_late_success(rep, job) &&
+        !sched_alloc_is_late_success(stored, job))
+        return "alloc-stop"; /* its replacement is not needed */
     return NULL;
 }
 
@@ -243,6 +251,25 @@ static bool report_ends_forgotten_stop(const struct nm_alloc *report,
 {
     return nm_streq(report->desired_status, "stop") &&
            nm_streq(report->client_status, "complete") && !fsm_alloc_is_terminal(stored);
+}
+
+/* Returns the reason with which the servers record a stop of batch work that only the
+ * client knows, or "". Without this stop, the work would count as failed. `updated` is
+ * `stored` after the report. */
+static const char *report_get_stop_reason(struct server *server,
+                                          const struct nm_alloc *stored,
+                                          const struct nm_alloc *updated)
+{
+    const struct store *store = server_store(server);
+
+    if (!nm_streq(updated->client_status, "complete") ||
+        !sched_alloc_has_failed(updated) || sched_alloc_has_succeeded(stored) ||
+        !server_all_speak(server, SERVER_SPEAKS_RELEASES))
+        return "";
+    if (sched_alloc_find_late_success(
+            store, stored, store_job(store, stored->namespace, stored->job_id)))
+        return SCHED_WHY_DONE;
+    return SCHED_WHY_CLIENT_STOP;
 }
 
 static void update_batch_add_eval(struct update_batch *b, const struct nm_alloc *stored,
@@ -308,8 +335,12 @@ static void update_batch_add(struct update_batch *b, const struct nm_alloc *rep)
     failed = *stored;
     failed.client_status = rep->client_status;
     failed.task_states = rep->task_states;
+    copy->desired_description = nm_streq(rep->desired_status, "stop")
+                                    ? report_get_stop_reason(b->s, stored, &failed)
+                                    : "";
     trigger = report_get_eval_trigger(b->s, &failed, stored, now);
-    if (!trigger && report_ends_forgotten_stop(rep, stored))
+    if (!trigger &&
+        (*copy->desired_description || report_ends_forgotten_stop(rep, stored)))
         trigger = "alloc-failure";
     if (trigger)
         update_batch_add_eval(b, stored, trigger);

@@ -198,6 +198,7 @@ F(nm_alloc, INT, modify_time, "ModifyTime", NULL, 0, "")
 F(nm_alloc, MAP, results, "Results", NULL, ADDED, "environment variables with the results of the dependencies")
 F(nm_alloc, BOOL, unready, "Unready", NULL, ADDED | RPC_ONLY, "the allocation runs, but a task is down or a check does not pass now; set by the client")
 F(nm_alloc, STRINGS, awaited_allocations, "AwaitedAllocations", NULL, ADDED | RPC_ONLY, "stopping allocations, besides the previous one, that must end before this one starts")
+F(nm_alloc, BOOL, needs_clearance, "NeedsClearance", NULL, ADDED | RPC_ONLY, "The client asks the leader before it starts the allocation.")
 END(nm_alloc)
 
 /* A purged allocation whose tasks can still run. */
@@ -211,6 +212,7 @@ F(nm_alloc_tombstone, STRING, name, "Name", NULL, 0, "")
 F(nm_alloc_tombstone, STRING, node_id, "NodeID", NULL, 0, "")
 F(nm_alloc_tombstone, INT, client_stop_ns, "ClientStop", NULL, 0, "time in which a client without contact ends the tasks; 0: never")
 F(nm_alloc_tombstone, INT, expire_time, "ExpireTime", NULL, 0, "Unix time in nanoseconds at which the wait for a report ends")
+F(nm_alloc_tombstone, BOOL, no_shutdown_delay, "NoShutdownDelay", NULL, 0, "")
 END(nm_alloc_tombstone)
 
 OBJECT(nm_alloc_list_stub, "AllocListStub", 0)

@@ -171,6 +171,11 @@ static void progress_count_alloc(struct ctx *c, struct job_progress *p,
     current = progress_alloc_is_current(c, p, g, a);
     if ((p->batch && !current) || (sysbatch && !nm_empty(a->next_allocation)))
         return;
+    if (sysbatch && sched_alloc_terminal(a)) {
+        const struct nm_alloc *done = sched_alloc_find_late_success(c->st, a, p->job);
+
+        a = done ? done : a;
+    }
     g->newest_index = NM_MAX(g->newest_index, a->create_index);
     if (current && p->job == c->job && !g->received.n &&
         (p->batch || !sched_alloc_terminal(a)) && !sched_alloc_has_failed(a))

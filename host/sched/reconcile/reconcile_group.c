@@ -748,6 +748,28 @@ static void group_ignore_old_work(struct group *g)
     }
 }
 
+/* Stops the replacements of batch work that has succeeded after its stop or loss. */
+static void group_stop_repeated_work(struct group *group)
+{
+    const struct group_alloc *done = NULL;
+
+    for (size_t i = 0; i < group->n && group->r->batch; i++) {
+        struct group_alloc *item = &group->v[i];
+
+        if (item->marks & RA_GONE)
+            continue;
+        if (sched_alloc_is_late_success(item->alloc, group->r->job))
+            done = item;
+        if (!done || done->index != item->index || sched_alloc_has_succeeded(item->alloc))
+            continue;
+        item->marks = RA_GONE;
+        if (sched_alloc_server_terminal(item->alloc))
+            continue;
+        reconciler_stop_alloc(group->r, item->alloc, "", SCHED_WHY_DONE, "");
+        group->desired->stop++;
+    }
+}
+
 static void group_count_ignored(struct group *g)
 {
     for (size_t i = 0; i < g->n; i++)
@@ -772,6 +794,7 @@ static void group_count_step(struct group *g)
 static void group_classify(struct group *g, bool *ret_delayed)
 {
     group_ignore_old_work(g);
+    group_stop_repeated_work(g);
     group_stop_old_canaries(g);
     group_count_step(g);
     group_classify_allocs(g);

@@ -126,6 +126,36 @@ bool sched_alloc_stays_done(const struct nm_alloc *a, const struct nm_job *job)
            a->job->version >= nm_job_release(job) && sched_alloc_has_succeeded(a);
 }
 
+bool sched_alloc_is_late_success(const struct nm_alloc *alloc, const struct nm_job *job)
+{
+    return sched_alloc_server_terminal(alloc) && sched_alloc_client_terminal(alloc) &&
+           (nm_streq(job->type, "batch") || nm_streq(job->type, "sysbatch")) &&
+           sched_alloc_stays_done(alloc, job);
+}
+
+/* Limits the work for an item that has failed again and again. */
+#define PREDECESSORS_MAX 16
+
+const struct nm_alloc *sched_alloc_find_late_success(const struct store *store,
+                                                     const struct nm_alloc *alloc,
+                                                     const struct nm_job *job)
+{
+    for (int depth = 0; job && alloc && depth < PREDECESSORS_MAX; depth++) {
+        for (uint32_t i = 0; i < alloc->awaited_allocations.n; i++) {
+            const struct nm_alloc *other =
+                store_alloc(store, alloc->awaited_allocations.v[i]);
+
+            if (other && nm_streq(other->name, alloc->name) &&
+                sched_alloc_is_late_success(other, job))
+                return other;
+        }
+        alloc = store_alloc(store, nm_s(alloc->previous_allocation));
+        if (alloc && sched_alloc_is_late_success(alloc, job))
+            return alloc;
+    }
+    return NULL;
+}
+
 int64_t sched_alloc_index(const char *name)
 {
     const char *open = name ? strrchr(name, '[') : NULL;

@@ -37,6 +37,7 @@
  * [G8] A job stays while its queue has children, and while other jobs need its results.
  */
 #include "base/logging/log.h"
+#include "rules/rules.h"
 #include "server/internal.h"
 #include "server/object_lock.h"
 #include "server/watchers.h"
@@ -153,9 +154,11 @@ static bool alloc_may_reschedule(const struct nm_alloc *a, int64_t now)
 /* Returns true if a client may run the allocation, or may start it when it reconnects. A
  * client does not start an allocation that was stopped before the client received it. An
  * allocation that a quota counts, or that a successor waits for, stays until its client
- * confirms that. */
+ * confirms that. So does each allocation that would get no tombstone. */
 static bool alloc_may_run_on_client(const struct run *r, const struct nm_alloc *a)
 {
+    if (nm_alloc_stopping_until(a) > r->now && !tombstones_get_time(r->s))
+        return store_node(r->store, a->node_id) != NULL;
     if (fsm_alloc_is_client_terminal(a))
         return false;
     if (fsm_alloc_is_server_terminal(a) && nm_streq(a->client_status, "pending") &&
@@ -218,9 +221,11 @@ static void gc_add_to_reap(struct run *r, const char *eval, const nomad_strings 
 
 /* Returns true if the scheduler would repeat the work of an older job version without
  * this allocation [G3]. */
-static bool alloc_prevents_rerun(const struct nm_alloc *alloc, const struct nm_job *job)
+static bool alloc_prevents_rerun(const struct store *store, const struct nm_alloc *alloc,
+                                 const struct nm_job *job)
 {
     return sched_alloc_stays_done(alloc, job) ||
+           (alloc->needs_clearance && sched_alloc_find_late_success(store, alloc, job)) ||
            (nm_streq(job->type, "sysbatch") && nm_empty(alloc->next_allocation) &&
             !fsm_alloc_is_server_terminal(alloc));
 }
@@ -243,8 +248,9 @@ static bool eval_is_collectable(struct run *r, const struct nm_eval *e, int64_t 
     it = store_allocs_by_eval(r->store, e->id);
     store_iter_set_transient(&it);
     while ((a = store_next(&it)) != NULL) {
-        bool older = !a->job || !j || a->job->create_index < j->create_index ||
-                     (a->job->version < j->version && !alloc_prevents_rerun(a, j));
+        bool older =
+            !a->job || !j || a->job->create_index < j->create_index ||
+            (a->job->version < j->version && !alloc_prevents_rerun(r->store, a, j));
 
         if (stays ? older && fsm_alloc_is_terminal(a) && a->modify_time <= cutoff &&
                         !alloc_may_run_on_client(r, a)

@@ -89,6 +89,14 @@ static void judge_single_instance(const struct process *process)
 
 /* ---- finished work is not repeated ------------------------------------------------- */
 
+/* A process waits for the result of its predecessor, unless that node was given up. */
+static bool process_can_know_success(const struct process *process,
+                                     const struct process *done)
+{
+    return done->confirmed_at &&
+           (done->confirmed_at < process->placed_at || !process_is_abandoned(done));
+}
+
 static void judge_repetition(const struct process *process)
 {
     for (EACH_PROCESS(done)) {
@@ -97,7 +105,8 @@ static void judge_repetition(const struct process *process)
             continue;
         if (processes_share_alloc(done, process)
                 ? done->is_collected
-                : done->is_confirmed && done->version->round == process->version->round &&
+                : process_can_know_success(process, done) &&
+                      done->version->round == process->version->round &&
                       !process_was_withdrawn(done))
             violation("finished work runs again: %s after %s", process->name, done->name);
     }
@@ -306,6 +315,22 @@ static const struct process *process_find_last_of_item(const struct process *pro
     return NULL;
 }
 
+/* Returns true if the count has fallen since the placement. A lower count removes failed
+ * and migrating instances first, whatever their index. */
+static bool process_saw_lower_count(const struct process *process)
+{
+    int64_t later_count = INT64_MAX;
+
+    for (EACH_VERSION_SINCE(version, process->history, process->placed_at)) {
+        int64_t count = rules_group(version->job, process->group->name)->count;
+
+        if (later_count < count)
+            return true;
+        later_count = count;
+    }
+    return false;
+}
+
 /* Checks that a service finds the data of its last process, or reports the loss. */
 static void judge_data(const struct process *process)
 {
@@ -320,7 +345,8 @@ static void judge_data(const struct process *process)
         process_has_canaries(process) ||
         process->history->removed_at >= last->placed_at ||
         (!disk->retain.ns &&
-         (process_was_withdrawn(last) || world.collected_at > last->ended_at)))
+         (process_was_withdrawn(last) || process_saw_lower_count(last) ||
+          world.collected_at > last->ended_at)))
         return;
     /* An allocation between the two, which never ran, can have reported the loss. */
     if (!process_has_event(process, DATA_LOSS_EVENT) &&

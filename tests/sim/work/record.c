@@ -189,14 +189,26 @@ static void record_observe_removal(const struct store *store, struct history *hi
         judge_collection(history);
 }
 
+/* Returns true if the client has begun to kill the main task, which then has no result.
+ */
+static bool alloc_was_told_to_end(const struct nm_alloc *alloc)
+{
+    const struct nm_task_state *task = nm_dict_get(&alloc->task_states, "main");
+
+    for (uint32_t i = 0; task && i < task->events.n; i++)
+        if (nm_streq(NM_AT(nm_task_event, task->events, i)->type, "Killing"))
+            return true;
+    return false;
+}
+
 static void record_observe_success(const struct store *store, struct process *process)
 {
     const struct nm_alloc *alloc = store_alloc(store, process->alloc_id);
 
-    process->is_confirmed = alloc && nm_streq(alloc->client_status, "complete") &&
-                            nm_streq(alloc->desired_status, "run") &&
-                            nm_empty(alloc->next_allocation) &&
-                            !strstr(alloc->client_description, "max_run_duration");
+    if (alloc && nm_streq(alloc->client_status, "complete") &&
+        !strstr(alloc->client_description, "max_run_duration") &&
+        (nm_streq(alloc->desired_status, "run") || !alloc_was_told_to_end(alloc)))
+        process->confirmed_at = world_now();
 }
 
 void record_observe(const struct store *store)
@@ -217,7 +229,7 @@ void record_observe(const struct store *store)
     }
     for (EACH_PROCESS(process))
         if (process->is_main && process->outcome == OUTCOME_SUCCEEDED &&
-            !process->is_confirmed)
+            !process->confirmed_at)
             record_observe_success(store, process);
 }
 

@@ -47,6 +47,9 @@ R(download_cancel)
 R(fp_cpu)
 R(cni_watch)
 
+/* servers.c */
+R(server_cluster_speaks)
+
 /* keys.c */
 R(nm_entropy)
 R(nm_jws_sign_rs256)

@@ -1,13 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Runs one or three servers with their RPC methods. They crash at any file operation,
  * pause, lose messages, and are isolated from each other. */
-#include "world.h"
+#include "replaced.h"
 
 #include "endpoints/endpoints.h"
 #include "server/server.h"
 
 #define report_violation(w, ...) violation(__VA_ARGS__)
 #include "sim_packets.h"
+
+/* Stands for the gossip. In some seeds, it never reports the versions of the servers. */
+bool REPLACED(server_cluster_speaks)(const struct server *server, int64_t version)
+{
+    return world.server_count == 1 || world.seed % 7 > 1;
+}
 
 static void srv_free_server(struct srv *srv)
 {

@@ -102,10 +102,10 @@ struct process {
     enum outcome outcome;
     int exit_code;
     struct driver_task *handle;
-    bool is_forgotten; /* The driver cannot recover it. */
-    bool is_collected; /* The client has saved its exit. */
-    bool is_confirmed; /* The servers have learned of its success before any stop. */
-    bool is_restarted; /* A user has requested that it runs again. */
+    bool is_forgotten;    /* The driver cannot recover it. */
+    bool is_collected;    /* The client has saved its exit. */
+    int64_t confirmed_at; /* when the servers learned of its success, or 0 */
+    bool is_restarted;    /* A user has requested that it runs again. */
 };
 
 enum job_kind {

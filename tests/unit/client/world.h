@@ -28,6 +28,8 @@ struct world {
     struct nm_map *services;   /* ID -> nm_service_registration */
     struct rpc_call *held;     /* the blocking Node.GetClientAllocs, or NULL */
     const char *remote_status; /* of stopped allocations on other nodes; NULL: deleted */
+    bool awaits_purged, work_is_done; /* the answer to a request for clearance */
+    nomad_strings purged_without_delay;
     struct rpc_call *held_remote; /* the blocking Alloc.GetAlloc, or NULL */
     bool stopped;
     int64_t gc_max_allocs, agent_port;
@@ -90,6 +92,7 @@ static void world_answer_alloc_query(struct world *w, struct rpc_call *c)
 {
     struct nm_node_client_allocs_response *r = c->resp;
 
+    r->no_shutdown_delay = w->purged_without_delay;
     r->allocs.v = NM_GET_N(c->arena, 1, int64_t);
     for (struct nm_map_iter i = { 0 }; nm_map_next(w->allocs, &i);) {
         const struct nm_alloc *a = i.val;
@@ -140,6 +143,8 @@ static void world_answer_remote_query(void *arg)
     const struct nm_alloc_specific_request *rq = c->req;
     struct nm_single_alloc_response *r = c->resp;
 
+    r->awaits_purged = w->awaits_purged;
+    r->work_is_done = w->work_is_done;
     if (w->remote_status) {
         r->alloc = NM_NEW(c->arena, nm_alloc);
         r->alloc->id = nm_arena_str(c->arena, rq->alloc_id);

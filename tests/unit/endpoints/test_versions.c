@@ -105,6 +105,29 @@ static void start_order_waits_for_servers_that_store_releases(void **state)
     world_call(w, RPC_job_register, req);
 }
 
+static void purge_without_tombstones_needs_ended_tasks(void **state)
+{
+    struct world *w = *state;
+    struct nm_job_deregister_request *req = REQ(w, nm_job_deregister_request);
+    struct toy *toy = toy_new(w);
+
+    member_announce(w->s, "8");
+    job_submit(w, job_new_service(w, "db", 1, "a", "null"));
+    world_advance(w, 2 * NM_SECOND);
+    toy->up = false;
+    req->job_id = "db";
+    world_call(w, RPC_job_deregister, req);
+    world_advance(w, NM_SECOND);
+    req->purge = true;
+    world_send(w, RPC_job_deregister, req);
+    assert_null(world_await(w));
+    assert_non_null(strstr(w->e.what, "purge it when its tasks have ended"));
+    toy->up = true;
+    world_advance(w, 2 * NM_SECOND);
+    world_call(w, RPC_job_deregister, req);
+    assert_null(store_job(w->s->store, "default", "db"));
+}
+
 struct log_search {
     const char *text;
     int lines;
@@ -192,6 +215,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         WORLD_TEST(compact_format_waits_for_all_servers),
         WORLD_TEST(machine_ids_and_tombstones_wait_for_all_servers),
+        WORLD_TEST(purge_without_tombstones_needs_ended_tasks),
         WORLD_TEST(start_order_waits_for_servers_that_store_releases),
         WORLD_TEST(leader_refuses_an_older_server),
         WORLD_TEST(mixed_cluster_accepts_its_oldest_version),

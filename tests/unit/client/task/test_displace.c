@@ -204,6 +204,70 @@ static void task_waits_for_the_instance_of_a_purged_job(void **state)
     UNTIL(w, alloc_has_status(w, NEW, "running"));
 }
 
+static void task_does_not_start_without_clearance(void **state)
+{
+    struct world *w = *state;
+
+    world_start_client(w);
+    w->awaits_purged = true;
+    world_put_slow(w, NEW, "new")->needs_clearance = true;
+    UNTIL(w, w->held_remote || fake_started);
+    assert_int_equal(fake_started, 0);
+    w->awaits_purged = false;
+    w->work_is_done = true;
+    world_answer_remote_query(w);
+    UNTIL(w, alloc_has_status(w, NEW, "complete") || fake_started);
+    assert_int_equal(fake_started, 0);
+    assert_string_equal(alloc_last_report(w, NEW)->desired_status, "stop");
+    /* Without this event, the servers would count the allocation as a success. */
+    assert_non_null(strstr(task_event_types(w, NEW, "new"), "Killing"));
+}
+
+static void purge_can_skip_the_shutdown_delay(void **state)
+{
+    static const char *purged[] = { OLD };
+    struct world *w = *state;
+
+    world_start_client(w);
+    world_put_alloc(
+        w, alloc_new(OLD, "service",
+                     "{\"Name\":\"g\",\"ShutdownDelay\":3600000000000,\"Tasks\":["
+                     "{\"Name\":\"old\",\"Driver\":\"fake\",\"Config\":{},"
+                     "\"ShutdownDelay\":3600000000000}]}"));
+    UNTIL(w, alloc_has_status(w, OLD, "running"));
+    w->purged_without_delay = (nomad_strings){ 1, purged };
+    world_remove_alloc(w, OLD);
+    UNTIL(w, !client_alloc(w->client, OLD));
+}
+
+static void world_put_sticky(struct world *world, const char *id, const char *previous_id)
+{
+    struct nm_alloc *alloc =
+        alloc_new(id, "service",
+                  "{\"Name\":\"g\",\"EphemeralDisk\":{\"Sticky\":true},\"Tasks\":["
+                  "{\"Name\":\"t\",\"Driver\":\"fake\",\"Config\":{}}]}");
+
+    alloc->previous_allocation = previous_id;
+    world_put_alloc(world, alloc);
+}
+
+static void second_successor_reports_the_missing_disk(void **state)
+{
+    struct world *w = *state;
+
+    world_start_client(w);
+    w->remote_status = "running";
+    world_put_sticky(w, NEW, OLD);
+    UNTIL(w, w->held_remote);
+    world_set_desired_status(w, NEW, "stop");
+    world_put_sticky(w, THIRD, NEW);
+    UNTIL(w, client_alloc(w->client, THIRD) && client_alloc(w->client, NEW)->ending);
+    w->remote_status = "complete";
+    world_answer_remote_query(w);
+    UNTIL(w, alloc_has_status(w, THIRD, "running"));
+    assert_non_null(strstr(task_event_types(w, THIRD, "t"), "Disk Not Migrated"));
+}
+
 static void world_check_eviction(struct world *w, enum conflict conflict)
 {
     struct nm_alloc *alloc =
@@ -252,6 +316,9 @@ int main(void)
         WORLD_TEST(task_waits_for_a_volume),
         WORLD_TEST(task_waits_for_its_victim),
         WORLD_TEST(task_waits_for_each_awaited_alloc),
+        WORLD_TEST(task_does_not_start_without_clearance),
+        WORLD_TEST(purge_can_skip_the_shutdown_delay),
+        WORLD_TEST(second_successor_reports_the_missing_disk),
         WORLD_TEST(task_waits_for_the_instance_of_a_purged_job),
         WORLD_TEST(victim_delays_its_preemptor_for_a_limited_time),
         WORLD_TEST(stopped_job_delays_a_higher_priority_for_a_limited_time),

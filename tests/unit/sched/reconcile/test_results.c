@@ -193,7 +193,7 @@ static void drained_batch_work_is_replaced(void **state)
         if (waits)
             world_put_node(&w, node_new("n2"));
         world_evaluate_job(&w, "queued-allocs");
-        assert_int_equal(world_count_running(&w), !waits || !done);
+        assert_int_equal(world_count_running(&w), !done);
         if (world_count_running(&w))
             assert_string_equal(world_find_alloc(&w, 0)->previous_allocation, id);
         free(id);
