@@ -29,6 +29,9 @@
 #define ABANDONED_TIMEOUT_NS (5 * NM_MINUTE)
 /* The next address of a name is tried after about 7 seconds. */
 #define SYN_RETRIES 2
+/* A download is not repeated soon, so it waits for about 30 seconds. */
+#define STREAM_SYN_RETRIES 4
+#define STREAM_BUFFER_BYTES (256L << 10)
 /* Limit for net_fetch(), because users without a token can start logins. */
 #define FETCHES_MAX 32
 /* Each lookup of [F1] keeps a thread and descriptors. A job can let its lookups hang.
@@ -59,12 +62,13 @@ struct net_transfer {
     CURL *curl;
     struct curl_slist *headers, *connect_to;
     struct net_tls *tls;
-    const char *url, *allowed_networks, *wanted_header, *tenant;
+    const char *url, *allowed_networks, *wanted_header, *tenant, *certificate_names;
+    bool (*on_body)(const void *bytes, size_t size, void *arg);
     size_t body_bytes_max;
     bool accepts_partial_body, only_connects, is_grpc;
     struct nm_timer timer;
     int64_t timeout_ns, deadline_ns;
-    bool is_extended, is_resolving, is_truncated, has_all_headers;
+    bool is_extended, is_resolving, is_truncated, has_all_headers, is_paused;
     net_response_cb *done; /* NULL: the transfer was reported or canceled */
     void *arg;
     struct {
@@ -82,6 +86,15 @@ struct net_transfer {
     struct nm_error refusal; /* why an address was not tried */
     char detail[CURL_ERROR_SIZE];
 };
+
+/* Returns true if the body of the response is passed to `on_body`. */
+static bool transfer_is_streamed(struct net_transfer *transfer)
+{
+    long status = 0;
+
+    curl_easy_getinfo(transfer->curl, CURLINFO_RESPONSE_CODE, &status);
+    return transfer->on_body && status == 200;
+}
 
 /* ---- the end of a transfer --------------------------------------------------------- */
 static void transfer_free(struct net_transfer *transfer)
@@ -144,6 +157,15 @@ static void transfer_on_timeout(void *arg)
     }
     nm_fail(&transfer->error, -ETIME, "context deadline exceeded");
     transfer_report(transfer);
+}
+
+static void transfer_start_timeout(struct net_transfer *transfer)
+{
+    struct nm_env *env = &transfer->fetcher->loop->env;
+
+    transfer->is_extended = false;
+    transfer->deadline_ns = env_mono(env) + transfer->timeout_ns;
+    env_timer(env, &transfer->timer, transfer->timeout_ns, transfer_on_timeout, transfer);
 }
 
 /* Records errno if it means that this process or machine lacks resources. */
@@ -233,7 +255,7 @@ static void transfer_finish(struct net_transfer *transfer, CURLcode code)
 
     transfer->is_resolving = false;
     curl_easy_getinfo(transfer->curl, CURLINFO_RESPONSE_CODE, &transfer->status);
-    if (is_partial && transfer->accepts_partial_body)
+    if (is_partial && transfer->accepts_partial_body && !transfer_is_streamed(transfer))
         code = CURLE_OK;
     if (code != CURLE_OK &&
         (transfer->is_truncated || transfer->header_bytes > HEADER_BYTES_MAX))
@@ -380,7 +402,7 @@ static curl_socket_t transfer_open_socket(void *arg, curlsocktype purpose,
 {
     struct net_transfer *transfer = arg;
     const char *allowed = transfer->allowed_networks;
-    int fd;
+    int fd, retries = transfer->on_body ? STREAM_SYN_RETRIES : SYN_RETRIES;
 
     (void)purpose;
     transfer->is_resolving = false;
@@ -392,7 +414,7 @@ static curl_socket_t transfer_open_socket(void *arg, curlsocktype purpose,
     if (fd < 0)
         transfer_record_shortage(transfer);
     else if (!allowed && address->family != AF_UNIX) /* A job sets its own timeout. */
-        setsockopt(fd, IPPROTO_TCP, TCP_SYNCNT, &(int){ SYN_RETRIES }, sizeof(int));
+        setsockopt(fd, IPPROTO_TCP, TCP_SYNCNT, &retries, sizeof retries);
     return fd;
 }
 
@@ -408,6 +430,9 @@ static CURLcode transfer_on_tls(CURL *curl, void *context, void *arg)
     (void)curl;
     if (!*tls && net_tls_new(&defaults, tls, NM_UNREAD) < 0)
         return CURLE_SSL_CACERT_BADFILE;
+    if (transfer->certificate_names &&
+        !tls_require_names(context, transfer->certificate_names))
+        return CURLE_SSL_CERTPROBLEM;
     return tls_apply_settings(*tls, context) ? CURLE_OK : CURLE_SSL_CERTPROBLEM;
 }
 
@@ -448,11 +473,36 @@ static size_t transfer_on_header(char *bytes, size_t size, size_t count, void *a
     return size * count;
 }
 
+/* Passes a part of the body to the caller. The timeout does not run during a pause,
+ * because the server is not its cause. */
+static size_t transfer_stream(struct net_transfer *transfer, const char *bytes,
+                              size_t size)
+{
+    transfer->is_paused = !transfer->on_body(bytes, size, transfer->arg);
+    if (transfer->is_paused) {
+        env_timer_cancel(&transfer->fetcher->loop->env, &transfer->timer);
+        return CURL_WRITEFUNC_PAUSE;
+    }
+    transfer_start_timeout(transfer);
+    return size;
+}
+
+void net_request_resume(struct net_transfer *transfer)
+{
+    if (!transfer->is_paused)
+        return;
+    transfer->is_paused = false;
+    transfer_start_timeout(transfer);
+    curl_easy_pause(transfer->curl, CURLPAUSE_CONT);
+}
+
 static size_t transfer_on_body(char *bytes, size_t size, size_t count, void *arg)
 {
     struct net_transfer *transfer = arg;
     size_t taken = NM_MIN(size * count, transfer->body_bytes_max - transfer->body.n);
 
+    if (transfer->done && transfer_is_streamed(transfer))
+        return transfer_stream(transfer, bytes, size * count);
     nm_buf_put(&transfer->body, bytes, taken);
     transfer->is_truncated |= taken < size * count;
     return taken;
@@ -579,6 +629,8 @@ static void transfer_set_tls(struct net_transfer *transfer,
     if (nm_empty(fetch->ca_pem)) {
         curl_easy_setopt(curl, CURLOPT_SSL_CTX_FUNCTION, transfer_on_tls);
         curl_easy_setopt(curl, CURLOPT_SSL_CTX_DATA, transfer);
+        if (transfer->certificate_names) /* OpenSSL compares them. */
+            curl_easy_setopt(curl, CURLOPT_SSL_VERIFYHOST, 0L);
     } else {
         _cleanup_free_ char *pem = nm_strdup(fetch->ca_pem);
         struct curl_blob blob = { pem, strlen(pem), CURL_BLOB_COPY };
@@ -604,9 +656,12 @@ static void transfer_set_connection(struct net_transfer *transfer,
     curl_easy_setopt(curl, CURLOPT_FORBID_REUSE, 1L);
     curl_easy_setopt(curl, CURLOPT_DNS_CACHE_TIMEOUT, 0L);
     curl_easy_setopt(curl, CURLOPT_NOSIGNAL, 1L);
-    curl_easy_setopt(
-        curl, CURLOPT_TIMEOUT,
-        (long)(transfer->timeout_ns / NM_SECOND + ABANDONED_TIMEOUT_NS / NM_SECOND));
+    if (request->on_body)
+        curl_easy_setopt(curl, CURLOPT_BUFFERSIZE, STREAM_BUFFER_BYTES);
+    else
+        curl_easy_setopt(
+            curl, CURLOPT_TIMEOUT,
+            (long)(transfer->timeout_ns / NM_SECOND + ABANDONED_TIMEOUT_NS / NM_SECOND));
     curl_easy_setopt(curl, CURLOPT_PRIVATE, transfer);
     curl_easy_setopt(curl, CURLOPT_ERRORBUFFER, transfer->detail);
     curl_easy_setopt(curl, CURLOPT_RESOLVER_START_FUNCTION, transfer_on_lookup);
@@ -644,6 +699,7 @@ static struct net_transfer *transfer_new(struct net_loop *loop,
             request->body_bytes_max ? request->body_bytes_max : BODY_BYTES_MAX,
         .accepts_partial_body = request->accepts_partial_body,
         .only_connects = request->only_connects,
+        .on_body = request->on_body,
         .is_grpc = fetch->grpc != NULL,
         .timeout_ns = fetch->timeout_ns > 0 ? fetch->timeout_ns : DEFAULT_TIMEOUT_NS,
     };
@@ -654,6 +710,8 @@ static struct net_transfer *transfer_new(struct net_loop *loop,
         transfer->allowed_networks = nm_arena_str(arena, fetch->allowed_networks);
     if (request->wanted_header)
         transfer->wanted_header = nm_arena_str(arena, request->wanted_header);
+    if (request->certificate_names)
+        transfer->certificate_names = nm_arena_str(arena, request->certificate_names);
     transfer_set_connection(transfer, request);
     transfer_set_message(transfer, request);
     transfer_set_tls(transfer, request);
@@ -668,7 +726,6 @@ static void transfer_start(struct net_transfer *transfer, net_response_cb *done,
 
     transfer->done = done;
     transfer->arg = arg;
-    transfer->deadline_ns = env_mono(env) + transfer->timeout_ns;
     curl_easy_setopt(transfer->curl, CURLOPT_HTTPHEADER, transfer->headers);
     if (!transfer->error.code &&
         curl_multi_add_handle(transfer->fetcher->multi, transfer->curl) != CURLM_OK)
@@ -676,8 +733,7 @@ static void transfer_start(struct net_transfer *transfer, net_response_cb *done,
     if (transfer->error.code)
         env_timer(env, &transfer->timer, 0, transfer_report, transfer);
     else
-        env_timer(env, &transfer->timer, transfer->timeout_ns, transfer_on_timeout,
-                  transfer);
+        transfer_start_timeout(transfer);
 }
 
 /* Returns true if a job requests a host name while too many old lookups still run. */

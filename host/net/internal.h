@@ -94,6 +94,8 @@ void tls_done(struct conn_tls *t); /* ignores NULL */
 struct net_tls *tls_ref(struct net_tls *tls);
 /* Applies the settings to an SSL_CTX of libcurl. Returns false on failure. */
 bool tls_apply_settings(const struct net_tls *tls, void *context);
+/* Makes an SSL_CTX of libcurl require one of the names, which commas separate. */
+bool tls_require_names(void *context, const char *names);
 
 /* fetch.c */
 void fetcher_free(struct net_fetcher *fetcher); /* ignores NULL */

@@ -156,7 +156,7 @@ void net_tls_free(struct net_tls *t); /* ignores NULL */
  * from one of our certificate authorities. */
 void net_tls_accept(struct net_conn *c, struct net_tls *t, bool ask);
 /* Switches a connection to TLS, as the client. The peer's certificate must come from one
- * of our authorities and be valid for this name ("": any name; "a,b": one of them). */
+ * of our authorities and be valid for this name ("": any name). */
 void net_tls_connect(struct net_conn *c, struct net_tls *t, const char *name);
 /* Returns the reason why TLS failed on a connection, for example whose certificate was
  * rejected, or "". The text lives as long as the connection. */
@@ -187,6 +187,14 @@ struct net_request {
     size_t body_bytes_max;     /* of the response; 0: 1 MiB */
     bool accepts_partial_body; /* A longer body is truncated, and is not an error. */
     bool only_connects;        /* Send nothing. The status of the response is 0. */
+    /* Names, separated by commas, of which the server's certificate must have one. The
+     * host of the URL is not compared then. */
+    const char *certificate_names;
+    /* Receives the body of a response with the status 200 in parts, with the `arg` of
+     * `done`. The body then has no limit, and the timeout applies to each part. If this
+     * function returns false, it gets the same part again after net_request_resume(). It
+     * must not cancel the request. */
+    bool (*on_body)(const void *bytes, size_t size, void *arg);
 };
 struct net_response {
     /* Not NULL if no response arrived. The code is -EAGAIN if this process lacks
@@ -203,6 +211,8 @@ typedef void net_response_cb(const struct net_response *response, void *arg);
 struct net_transfer *net_request_send(struct net_loop *loop,
                                       const struct net_request *request,
                                       net_response_cb *done, void *arg);
+/* Continues a request if its `on_body` has returned false. Can call `on_body` at once. */
+void net_request_resume(struct net_transfer *transfer);
 /* Resolves the target of a redirect against the URL `base`. Returns NULL unless the
  * result is an HTTP or HTTPS URL. The caller frees the result. */
 char *net_url_resolve(const char *base, const char *location);

@@ -215,6 +215,20 @@ bool tls_apply_settings(const struct net_tls *tls, void *context)
            SSL_CTX_set1_verify_cert_store(context, store) == 1;
 }
 
+bool tls_require_names(void *context, const char *names)
+{
+    _cleanup_free_ char *copy = nm_strdup(names);
+
+    for (char *rest = copy; rest;) {
+        const char *name = strsep(&rest, ",");
+
+        if (!*name ||
+            X509_VERIFY_PARAM_add1_host(SSL_CTX_get0_param(context), name, 0) != 1)
+            return false;
+    }
+    return true;
+}
+
 /* ---- connections ------------------------------------------------------------------- */
 static struct conn_tls *conn_tls_new(struct net_conn *c, struct net_tls *t)
 {
@@ -404,12 +418,9 @@ static bool tls_name_is_address(const char *name)
     return strchr(name, ':') || name[strspn(name, "0123456789.")] == '\0';
 }
 
-void net_tls_connect(struct net_conn *c, struct net_tls *t, const char *names)
+void net_tls_connect(struct net_conn *c, struct net_tls *t, const char *name)
 {
     struct conn_tls *s = conn_tls_new(c, t);
-    _cleanup_free_ char *copy = nm_strdup(nm_s(names));
-    char *rest = copy;
-    const char *name = strsep(&rest, ",");
 
     SSL_set_connect_state(s->ssl);
     SSL_set_verify(s->ssl, SSL_VERIFY_PEER, NULL);
@@ -417,8 +428,6 @@ void net_tls_connect(struct net_conn *c, struct net_tls *t, const char *names)
         SSL_set_tlsext_host_name(s->ssl, name);
     if (!nm_empty(name))
         SSL_set1_host(s->ssl, name);
-    while (rest)
-        SSL_add1_host(s->ssl, strsep(&rest, ","));
     tls_continue_handshake(c, s);
 }
 

@@ -1,19 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Downloads a file from another agent (download.h). The request uses HTTP/1.0, so that
- * the body has no chunks. A worker thread writes the file; the connection pauses if the
- * disk is slower than the network.
+/* Downloads a file from another agent (download.h). A worker thread writes the file; the
+ * request pauses if the disk is slower than the network.
  *
- * [D1] The download ends when it has neither a connection nor a write in progress. */
+ * [D1] The download ends when it has neither a request nor a write in progress. */
 #include "client/allocation/download.h"
 
 #include <fcntl.h>
 #include <unistd.h>
 
-#include "base/text/url.h"
-
-#define CONNECT_TIMEOUT_NS (30 * NM_SECOND)
 #define IDLE_TIMEOUT_NS (2 * NM_MINUTE)
-#define HEAD_BYTES_MAX (64u << 10)
 #define FILE_BLOCK 4096       /* unit in which file systems store data or holes */
 #define REFUSAL_BYTES_MAX 200 /* part of an error response that is reported */
 
@@ -21,12 +16,8 @@ struct download {
     struct client *client;
     download_cb *done;
     void *arg;
-    char *request;
-    bool uses_tls;
-    struct net_dial *dial;
-    struct net_conn *conn;
+    struct net_transfer *transfer;
     struct nm_timer timer;
-    int status;             /* of the response; 0: its head has not arrived yet */
     struct nm_buf received; /* bytes of the body that wait for the next write */
     struct nm_error error;  /* the first error */
     bool is_writing;
@@ -42,13 +33,13 @@ struct download {
 
 static void download_continue(struct download *download);
 
-/* Records the first error, and closes the connection. */
+/* Records the first error, and cancels the request. */
 static void download_fail(struct download *download, int code, const char *reason)
 {
     if (!download->error.code)
         nm_fail(&download->error, code, "%s", reason);
-    if (download->conn)
-        net_close(download->conn);
+    if (download->transfer)
+        net_fetch_cancel(nm_take(&download->transfer));
 }
 
 /* ---- the file ---------------------------------------------------------------------- */
@@ -110,20 +101,11 @@ static void download_on_written(void *arg)
 
 static void download_finish(struct download *download)
 {
-    const struct nm_buf *body = &download->received;
-
-    if (!download->error.code && !download->status)
-        nm_fail(&download->error, -EPIPE, "the connection was closed without a response");
-    if (!download->error.code && download->status != 200)
-        nm_fail(&download->error, -EIO, "the response is %d: %.*s", download->status,
-                (int)NM_MIN(body->n, (size_t)REFUSAL_BYTES_MAX),
-                nm_s((const char *)body->p));
     env_timer_cancel(download->client->env, &download->timer);
     nm_closep(&download->fd);
     download->done(download->error.code ? &download->error : NULL, download->arg);
     nm_buf_done(&download->received);
     nm_buf_done(&download->writing);
-    free(download->request);
     free(download);
 }
 
@@ -133,8 +115,7 @@ static void download_continue(struct download *download)
     struct nm_env *env = download->client->env;
     struct nm_buf empty = download->writing;
 
-    if (!download->is_writing && download->status == 200 && download->received.n &&
-        !download->error.code) {
+    if (!download->is_writing && download->received.n && !download->error.code) {
         download->writing = download->received;
         download->received = empty;
         download->is_writing = true;
@@ -143,102 +124,70 @@ static void download_continue(struct download *download)
                                            .arg = download };
         env->work(env, &download->work);
     }
-    if (download->conn)
-        net_pause(download->conn, download->received.n >= NET_HIGH);
-    else if (!download->is_writing)
+    if (download->transfer && download->received.n < NET_HIGH)
+        net_request_resume(download->transfer);
+    else if (!download->transfer && !download->is_writing)
         download_finish(download);
 }
 
-/* ---- the connection ---------------------------------------------------------------- */
-static void download_on_timer(void *arg)
+/* ---- the request ------------------------------------------------------------------- */
+static bool download_on_body(const void *bytes, size_t size, void *arg)
 {
     struct download *download = arg;
 
-    download_fail(download, -ETIMEDOUT, "no data has arrived for two minutes");
+    if (download->received.n >= NET_HIGH)
+        return false;
+    nm_buf_put(&download->received, bytes, size);
     download_continue(download);
+    return true;
 }
 
-/* Removes the head of the response from `received`, if it is complete. */
-static void download_read_head(struct download *download)
-{
-    struct nm_buf *in = &download->received;
-    const char *head = nm_buf_cstr(in), *end = strstr(head, "\r\n\r\n");
-
-    if (!end && in->n <= HEAD_BYTES_MAX)
-        return;
-    if (end && sscanf(head, "HTTP/%*1d.%*1d %3d", &download->status) == 1)
-        nm_buf_drop(in, (size_t)(end + 4 - head));
-    else
-        download_fail(download, -EPROTO, "the response is not HTTP");
-}
-
-static void download_on_data(struct net_conn *conn, struct nm_buf *in, void *arg)
+static void download_on_response(const struct net_response *response, void *arg)
 {
     struct download *download = arg;
 
-    env_timer(download->client->env, &download->timer, IDLE_TIMEOUT_NS, download_on_timer,
-              download);
-    nm_buf_put(&download->received, in->p, in->n);
-    nm_buf_drop(in, in->n);
-    if (!download->status)
-        download_read_head(download);
-    if (!download->status)
-        return;
-    if (download->status != 200 && download->received.n >= REFUSAL_BYTES_MAX)
-        net_close(conn);
+    download->transfer = NULL;
+    if (response->error && response->error->code == -ETIME)
+        download_fail(download, -ETIMEDOUT, "no data has arrived for two minutes");
+    else if (response->error)
+        download_fail(download, -EIO, response->error->what);
+    else if (response->status != 200)
+        nm_fail(&download->error, -EIO, "the response is %d: %s", response->status,
+                response->body);
     download_continue(download);
 }
 
-static void download_on_closed(struct net_conn *conn, int code, void *arg)
-{
-    struct download *download = arg;
-
-    download->conn = NULL;
-    if (*net_tls_error_text(conn))
-        download_fail(download, -EPROTO, net_tls_error_text(conn));
-    else if (code < 0)
-        download_fail(download, code, nm_code_text(code));
-    download_continue(download);
-}
-
-/* Starts TLS. An agent that is both server and client has the certificate of a server. */
-static void download_start_tls(struct download *download)
+/* Sends the request. An agent that is both server and client
+ * has the certificate of a server. */
+static void download_send(struct download *download, const char *url, const char *token,
+                          struct net_tls *tls)
 {
     const struct client_options *options = &download->client->o;
     _cleanup_free_ char *names =
         nm_asprintf("client.%s.nomad,server.%s.nomad", options->region, options->region);
+    const struct net_request request = {
+        .fetch = { .url = url, .timeout_ns = IDLE_TIMEOUT_NS },
+        .header_names = (const char *[]){ "X-Nomad-Token" },
+        .header_values = &token,
+        .header_count = 1,
+        .tls = tls,
+        .certificate_names = names,
+        .body_bytes_max = REFUSAL_BYTES_MAX,
+        .accepts_partial_body = true,
+        .on_body = download_on_body,
+    };
 
-    if (options->agent_tls && *options->agent_tls)
-        net_tls_connect(download->conn, *options->agent_tls, names);
-    else
-        download_fail(download, -EPROTO, "that agent uses TLS, but this agent does not");
-}
-
-static void download_on_connected(struct net_conn *conn, const struct nm_error *error,
-                                  void *arg)
-{
-    static const struct net_conn_ops ops = { .data = download_on_data,
-                                             .closed = download_on_closed };
-    struct download *download = arg;
-
-    download->dial = NULL;
-    if (!conn) {
-        download_fail(download, error->code, error->what);
-        download_finish(download);
-        return;
-    }
-    download->conn = conn;
-    net_start(conn, &ops, download);
-    env_timer(download->client->env, &download->timer, IDLE_TIMEOUT_NS, download_on_timer,
-              download);
-    if (download->uses_tls)
-        download_start_tls(download);
-    if (!download->error.code)
-        net_write(conn, download->request, strlen(download->request));
+    download->transfer =
+        net_request_send(options->loop, &request, download_on_response, download);
 }
 
 /* ---- public functions -------------------------------------------------------------- */
-/* Fails a download that has no connection, in the next loop iteration. */
+static void download_on_timer(void *arg)
+{
+    download_continue(arg);
+}
+
+/* Fails the download, but calls `done` in a later loop iteration. */
 static void download_fail_later(struct download *download, int code, const char *reason)
 {
     download_fail(download, code, reason);
@@ -249,36 +198,30 @@ struct download *download_start(struct client *client, const struct nm_node *nod
                                 const char *path, const char *token, const char *file,
                                 int64_t bytes_max, download_cb *done, void *arg)
 {
-    _cleanup_free_ char *address = nm_asprintf("tcp://%s", node->http_addr);
+    _cleanup_free_ char *url = nm_asprintf(
+        "%s://%s%s", node->tls_enabled ? "https" : "http", node->http_addr, path);
+    struct net_tls *tls = client->o.agent_tls ? *client->o.agent_tls : NULL;
     struct download *download = nm_alloc(sizeof *download);
 
     download->client = client;
     download->done = done;
     download->arg = arg;
     download->bytes_left = bytes_max;
-    download->uses_tls = node->tls_enabled;
-    download->request =
-        nm_asprintf("GET %s HTTP/1.0\r\nHost: %s\r\nX-Nomad-Token: %s\r\n\r\n", path,
-                    node->http_addr, token);
     download->fd = open(file, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (download->fd < 0)
         download_fail_later(download, -errno, nm_code_text(-errno));
-    else if (!nm_http_is_target(path) || !nm_http_is_value(node->http_addr))
-        download_fail_later(download, -EINVAL, "the address has a control character");
+    else if (nm_empty(node->http_addr) || strpbrk(node->http_addr, "/?#@\\"))
+        /* The other node must not choose the path of a request with our certificate. */
+        download_fail_later(download, -EINVAL, "the address is not a host and a port");
+    else if (node->tls_enabled && !tls)
+        download_fail_later(download, -EPROTO,
+                            "that agent uses TLS, but this agent does not");
     else
-        download->dial = net_dial(client->o.loop, address, CONNECT_TIMEOUT_NS,
-                                  download_on_connected, download);
+        download_send(download, url, token, tls);
     return download;
 }
 
 void download_cancel(struct download *download)
 {
-    static const char reason[] = "the download was canceled";
-
-    if (download->dial) {
-        net_dial_cancel(nm_take(&download->dial));
-        download_fail_later(download, -ECANCELED, reason);
-    } else {
-        download_fail(download, -ECANCELED, reason);
-    }
+    download_fail_later(download, -ECANCELED, "the download was canceled");
 }

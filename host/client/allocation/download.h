@@ -10,7 +10,7 @@ struct download;
 typedef void download_cb(const struct nm_error *error, void *arg);
 
 /* Requests `path` from the agent of `node`, and writes the body to `file`, which must not
- * exist. The end of the connection ends the body, so the caller must check that the file
+ * exist. The other agent can end the body early, so the caller must check that the file
  * is complete. Zeros become holes; the download fails with -EFBIG if the other data
  * needs more than `bytes_max` on the disk. Calls `done` exactly once, later, and then
  * frees the download. */

@@ -37,6 +37,7 @@ struct world {
     nomad_map meta, options;
     nm_list host_volumes;
     struct client_consul consul;
+    struct net_tls *agent_tls;
     uint32_t most_fetched; /* largest number of allocations that one request asked for */
 };
 
@@ -293,6 +294,7 @@ static inline void world_start_client(struct world *w)
     snprintf(cni, sizeof cni, "%s/cni/config", w->dir);
     o.cni_config_dir = cni;
     o.meta = w->meta;
+    o.agent_tls = &w->agent_tls;
     o.options = w->options;
     o.host_volumes = &w->host_volumes;
     o.consul = &w->consul;
