@@ -12,6 +12,7 @@
  * configured files are never written, because they can belong to root; if an operator
  * replaces them with a certificate that expires later, the agent uses that one. */
 #include "agent/modules.h"
+#include "base/backoff.h"
 #include "base/clock.h"
 #include "endpoints/endpoints.h"
 #include "net/net.h"
@@ -20,12 +21,14 @@
 #define PEM_MAX (1u << 20)
 #define PAUSE_MIN NM_SECOND
 #define PAUSE_MAX NM_HOUR
+#define RETRY_MAX_NS (5 * NM_MINUTE)
 
 struct renewal {
     struct agent *ag;
     struct nm_timer timer;
     struct nm_buf key;          /* key for the requested certificate */
     struct rpc_pending *asking; /* request in progress, or NULL */
+    int64_t retry_ns;           /* pause after the last failure; 0 after a success */
 };
 
 static int64_t time_get_seconds(void)
@@ -102,7 +105,9 @@ static void renewal_retry_later(struct renewal *w, const char *reason)
 
     certificate_read_info(path ? path : t->cert_file, &i);
     remaining = (i.not_after - time_get_seconds()) * NM_SECOND;
-    pause = NM_MIN(NM_MAX(remaining / 20, PAUSE_MIN), PAUSE_MAX);
+    /* The first request can precede the registration of the node. */
+    w->retry_ns = nm_backoff_double(w->retry_ns, PAUSE_MIN, RETRY_MAX_NS);
+    pause = NM_MIN(NM_MAX(remaining / 20, PAUSE_MIN), w->retry_ns);
     log_warn("agent",
              remaining > 0
                  ? "the certificate was not renewed; the agent retries"
@@ -128,6 +133,7 @@ static void renewal_store_certificate(struct renewal *w, const char *cert,
         r = tls_files_load(ag, ag->cfg->tls, e);
     if (r < 0)
         return;
+    w->retry_ns = 0;
     log_info("agent", "the certificate was renewed", "file", path, NULL);
     env_timer(ag->env, &w->timer, PAUSE_MIN, renewal_check, w);
 }

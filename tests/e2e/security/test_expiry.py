@@ -144,10 +144,6 @@ def test_authority_of_created_cluster_is_replaced():
     book.remove_old_authority()
 
     book.restart(second)
-    # The servers renew a certificate only after the node has registered with it.
-    book.client.stop()
-    registrations = book.client.log.read_text().count('node is ready')
-    book.client.spawn().until(lambda: book.client.log.read_text().count('node is ready') > registrations, 'a registration')
     certificate_backdate(book.client.etc / 'tls/agent.pem', book.tls, 1)
     book.restart(book.client)
     book.client.until((book.client.data / 'certificate.pem').exists, 'a renewal by the new issuer')
@@ -182,6 +178,17 @@ def test_old_authority_is_replaced(managed, days_left):
         book.run(AUTHORITY, 5, book.client, TOKEN=book.invite(AUTHORITY, 4, '-servers=0'))
     book.remove_old_authority()
     book.restart(book.client)
+
+
+def test_refused_renewal_is_repeated():
+    """The servers refuse the certificate of a client until its node has registered."""
+    server = Agent(jobs=False).start(node=False)
+    client = Agent(name='client', join=server)
+    certificate_backdate(client.etc / 'tls/agent.pem', server.etc / 'tls', 30)
+    server.stop()
+    client.spawn().until(lambda: 'the certificate was not renewed' in client.log.read_text(), 'a failed attempt', 120)
+    server.start(node=False)
+    client.until((client.data / 'certificate.pem').exists, 'a renewal', 120)
 
 
 def test_end_of_authority_is_announced():
