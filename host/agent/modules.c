@@ -11,6 +11,7 @@
 
 #include <libgen.h>
 #include <sys/statvfs.h>
+#include <unistd.h>
 
 const char *agent_program_path(struct agent *ag, const char *name)
 {
@@ -209,6 +210,22 @@ static void server_set_limits(const struct nm_agent_server *s, struct server_opt
     o->trailing_entries = (uint64_t)s->raft_trailing_logs;
 }
 
+/* Sets when an empty server creates a cluster. The file create-cluster has the effect of
+ * bootstrap_expect = 1, but is lost together with the state. */
+static void server_set_founding(struct agent *agent, struct server_options *options)
+{
+    _cleanup_free_ char *path = nm_asprintf("%s/create-cluster", agent->set.server_dir);
+    int configured = (int)agent->cfg->server->bootstrap_expect;
+
+    options->bootstrap_expect = configured;
+    if (!configured)
+        options->bootstrap_expect = access(path, F_OK) == 0 ? 1 : SERVER_JOINS;
+    if (options->bootstrap_expect != 1 || agent->flags.dev)
+        return;
+    options->searches_first = joining_names_others(agent);
+    options->founds_again = configured && !options->searches_first;
+}
+
 int agent_start_server(struct agent *ag, struct nm_error *e)
 {
     const struct nm_agent_server *s = ag->cfg->server;
@@ -227,10 +244,7 @@ int agent_start_server(struct agent *ag, struct nm_error *e)
         .acl_token_min_ttl_ns = ag->cfg->acl->token_min_expiration_ttl.ns,
         .acl_token_max_ttl_ns = ag->cfg->acl->token_max_expiration_ttl.ns,
         .data_dir = basename(name),
-        .bootstrap_expect = s->bootstrap_expect ? (int)s->bootstrap_expect : SERVER_JOINS,
         .dev = ag->flags.dev,
-        .searches_first =
-            s->bootstrap_expect == 1 && !ag->flags.dev && joining_names_others(ag),
         .authoritative_region = s->authoritative_region,
         .replication_token = ag->cfg->acl->replication_token,
         .reader = s->non_voting_server,
@@ -264,6 +278,7 @@ int agent_start_server(struct agent *ag, struct nm_error *e)
     struct nm_env *env;
     int r;
 
+    server_set_founding(ag, &o);
     server_set_limits(s, &o);
     external_keys_options(ag, &o.kms);
     if (s->raft_logstore && s->raft_logstore->wal)

@@ -104,6 +104,8 @@ struct server_options {
     bool dev; /* development mode: small files, short timers */
     /* With bootstrap_expect 1: create no cluster before server_finish_search(). */
     bool searches_first;
+    /* After the loss of its disk, the server would create a cluster without a search. */
+    bool founds_again;
     /* region that writes the objects that all regions share [this one] */
     const char *authoritative_region;
     /* token for requests to the authoritative region [none] */

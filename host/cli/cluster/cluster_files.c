@@ -103,10 +103,21 @@ static int save_json(const struct cluster *k, const char *name, const json_t *v)
 }
 
 /* ---- the agent's configuration ----------------------------------------------------- */
+/* Returns true for a server that creates its cluster without other servers. Its data
+ * folder permits this, and not its configuration: after the loss of the folder, the
+ * server must not create a second cluster. */
+static bool server_founds_alone(const json_t *settings)
+{
+    return json_int(settings, "Expect") == 1;
+}
+
 static json_t *server_block(const json_t *settings)
 {
+    json_t *expect =
+        server_founds_alone(settings) ? NULL : json_member(settings, "Expect");
+
     return json_pack("{s:b, s:O*, s:O, s:{s:O, s:s}}", "enabled", true,
-                     "bootstrap_expect", json_member(settings, "Expect"), "encrypt",
+                     "bootstrap_expect", expect, "encrypt",
                      json_member(settings, "Encrypt"), "server_join", "retry_join",
                      json_member(settings, "Servers"), "retry_interval", "3s");
 }
@@ -171,33 +182,30 @@ static int agent_write_config(const struct cluster *k, const json_t *settings)
     return r;
 }
 
-/* Writes the secret of the first ACL token to the file where the first leader reads it.
- */
-static int write_token(const struct cluster *k, const char *token)
+static int server_file_write(const struct cluster *k, const char *name, const char *text)
 {
     struct nm_buf b = { 0 };
     const char *dir;
     int r = folder_create(k->c, nm_arena_printf(k->c->arena, "%s/server", k->data), 0700,
                           &dir);
 
-    nm_buf_puts(&b, token);
+    nm_buf_puts(&b, text);
     if (r == 0)
-        r = cli_replace_file(nm_arena_printf(k->c->arena, "%s/acl-bootstrap-token", dir),
-                             &b, 0600);
+        r = cli_replace_file(nm_arena_printf(k->c->arena, "%s/%s", dir, name), &b, 0600);
     nm_wipe(b.p, b.n);
     nm_buf_done(&b);
     return r;
 }
 
-/* Writes the token file in the data folder with the user ID of the folder's owner,
+/* Writes a file in data_dir/server with the user ID of the folder's owner,
  * because the agent's user could have created links there. */
-static int save_token(const struct cluster *k, const char *token)
+static int server_file_save(const struct cluster *k, const char *name, const char *text)
 {
     int status = 0;
     pid_t pid;
 
     if (!k->agent)
-        return write_token(k, token);
+        return server_file_write(k, name, text);
     pid = fork();
     if (pid == 0) {
         if (setgroups(0, NULL) < 0 ||
@@ -206,7 +214,7 @@ static int save_token(const struct cluster *k, const char *token)
             _exit(cli_fail("Cannot switch to the user that owns %s: "
                            "%s",
                            k->data, cli_errno(errno)));
-        _exit(write_token(k, token) ? 1 : 0);
+        _exit(server_file_write(k, name, text) ? 1 : 0);
     }
     if (pid < 0)
         return cli_fail("Cannot create a process: %s", cli_errno(errno));
@@ -245,7 +253,9 @@ int cluster_write_machine(const struct cluster *k, const json_t *settings)
     if (r == 0)
         r = cluster_write_certificates(k, settings);
     if (r == 0 && *json_text(settings, "Token"))
-        r = save_token(k, json_text(settings, "Token"));
+        r = server_file_save(k, "acl-bootstrap-token", json_text(settings, "Token"));
+    if (r == 0 && server_founds_alone(settings))
+        r = server_file_save(k, "create-cluster", "");
     /* write the configuration last, because this file marks the machine as a cluster
      * member */
     return r ? r : agent_write_config(k, settings);

@@ -57,6 +57,7 @@ struct members {
     struct nm_repeat doubts, others, apart; /* limits for log lines of one kind */
     /* true once it was logged that the other servers have a newer version */
     bool outdated;
+    bool has_reported_founding; /* members_report_founding() has logged */
 };
 
 /* ---- members ----------------------------------------------------------------------- */
@@ -687,6 +688,22 @@ static void members_reconcile(struct server *s)
 }
 
 /* ---- periodic check ---------------------------------------------------------------- */
+/* Logs once that the settings of a single server are unsafe in a larger cluster. */
+static void members_report_founding(struct members *members)
+{
+    struct consensus_server servers[CONSENSUS_SERVERS_MAX];
+
+    if (!members->s->o.founds_again || members->has_reported_founding ||
+        consensus_get_servers(members->s->consensus, servers) < 2)
+        return;
+    members->has_reported_founding = true;
+    log_warn("server",
+             "the cluster has several servers, but this server would create a second "
+             "cluster after the loss of its disk. Replace bootstrap_expect = 1 by "
+             "server_join with the addresses of the other servers",
+             NULL);
+}
+
 static void members_check(void *arg)
 {
     struct members *ms = arg;
@@ -696,6 +713,7 @@ static void members_check(void *arg)
     if (s->stopping || s->dead)
         return;
     members_name_known_hosts(s);
+    members_report_founding(ms);
     if (!ms->outdated)
         ms->outdated = server_report_if_outdated(s);
     NM_LIST_EACH(i, &ms->all)

@@ -104,8 +104,7 @@ def test_moved_log():
 def test_server_without_settings_waits():
     """An empty server without bootstrap_expect and server_join creates no cluster."""
     server = Agent(jobs=False)
-    with server.cluster_config() as config:
-        del config['server']['bootstrap_expect']
+    server_erase_disk(server)
     server.servers = []
     server.spawn().until(lambda: 'or bootstrap_expect to create one' in server.log.read_text(), 'the server reports why it waits')
     check_contains(server.cli('acl', 'bootstrap', code=1), 'No cluster leader')

@@ -33,6 +33,14 @@ def server_lose(server):
     shutil.rmtree(server.data / 'server')
 
 
+def server_start_new_cluster(server):
+    """Does step 1 of "If no server is left"."""
+    with server.cluster_config() as config:
+        config['server']['bootstrap_expect'] = 1
+    server.token = ''
+    server.spawn().until(lambda: server.get('/v1/status/leader'), 'a leader')
+
+
 def aged_cluster_start():
     cluster = Cluster(clients=1).start()
     cluster.servers[0].age()
@@ -166,10 +174,8 @@ def test_all_three_servers_are_lost():
     for server in cluster.servers:
         server_lose(server)
 
-    with first.cluster_config() as config:
-        config['server']['bootstrap_expect'] = 1
-    first.servers, first.token = [], ''
-    first.spawn()
+    first.servers = []
+    server_start_new_cluster(first)
     client_wait_for_rejection(client, 'another cluster')
     first.token = json.loads(first.cli('acl', 'bootstrap', '-json'))['SecretID']
     step_finish(first, task)
@@ -241,8 +247,7 @@ def test_no_server_is_left_in_the_authoritative_region():
     east.stop()
     (east.data / 'server/accept-region').touch()  # left over from an earlier incident
     server_lose(west)
-    west.token = ''
-    west.spawn().until(lambda: west.get('/v1/status/leader'), 'a leader')
+    server_start_new_cluster(west)
     west.put('/v1/acl/bootstrap', {'BootstrapSecret': west.management_token})
     west.token = west.management_token
     region_check_rejection(west, east, 'region is empty or belongs to another cluster', names)
@@ -291,8 +296,7 @@ def test_no_server_is_left():
     (client.data / 'client/accept-servers').touch()  # left over from an earlier incident
     server.kill()
     shutil.rmtree(server.data / 'server')
-    server.token = ''
-    server.spawn().until(lambda: server.get('/v1/status/leader'), 'a leader')
+    server_start_new_cluster(server)
     client_wait_for_rejection(client, 'the servers')
     client_restart(client)
     client_wait_for_rejection(client, 'the servers', 2)

@@ -206,7 +206,8 @@ def test_ban_survives_the_loss_of_all_servers():
     server.cli('node', 'purge', '-ban', node.id)
     server.cli('operator', 'snapshot', 'save', 'after.snap')
     server.stop()
-    subprocess.run(['find', server.data / 'server', '-mindepth', '1', '!', '-name', 'acl-bootstrap-token', '-delete'], check=True)
+    subprocess.run(['find', server.data / 'server', '-mindepth', '1', '!', '-name', 'acl-bootstrap-token', '!', '-name', 'create-cluster',
+                    '-delete'], check=True)
     server.start(node=False)
     replacement.call(server, 'Status.Ping')
     server.cli('operator', 'snapshot', 'restore', 'after.snap')
