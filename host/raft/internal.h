@@ -322,6 +322,7 @@ struct consensus {
     } handover;        /* a leadership transfer that waits for commits [G14] */
     /* the error that this server cannot be elected was already logged */
     bool logged_behind;
+    bool has_older_log; /* consensus_check_progress() has found a loss */
     /* the leader that sent the last message, and its clock in that message */
     uint64_t clock_of;
     int64_t leader_clock;

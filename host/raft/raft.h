@@ -162,6 +162,13 @@ void consensus_receive_closed(struct consensus *c, uint64_t id);
  * was none. */
 int64_t consensus_peer_silence_ns(const struct consensus *c, uint64_t id);
 
+/* Returns the index of the last entry that is committed and durable here, or 0 while this
+ * server has not caught up with a leader. An intact log never ends before this index. */
+uint64_t consensus_get_progress(struct consensus *c);
+/* Compares the log with an earlier result of consensus_get_progress(). If the log is
+ * shorter, the server takes no part in elections until it has caught up with a leader. */
+void consensus_check_progress(struct consensus *c, uint64_t earlier);
+
 bool consensus_is_leader(const struct consensus *c);
 /* Returns true if this server is the leader and no other server can have become leader.
  * Every write whose result a client has received is then applied here, or is among the

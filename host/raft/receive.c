@@ -129,6 +129,30 @@ bool consensus_lacks_committed(struct consensus *c)
     return last < c->committed || consensus_term_at(c, last) < c->committed_term;
 }
 
+uint64_t consensus_get_progress(struct consensus *c)
+{
+    uint64_t index = NM_MIN(raft_commit_index(&c->raft), c->raft.last_stored);
+
+    if (c->installing || !(c->leader || c->committed) || consensus_lacks_committed(c))
+        return 0;
+    /* A new leader knows what is committed only when an entry of its own term is. */
+    return consensus_term_at(c, index) == raft_current_term(&c->raft) ? index : 0;
+}
+
+void consensus_check_progress(struct consensus *c, uint64_t earlier)
+{
+    uint64_t last = c->log.n ? clog_last_index(&c->log) : c->snap_index;
+
+    if (last >= earlier || c->has_older_log || c->leader || c->installing)
+        return;
+    c->has_older_log = true;
+    log_error("consensus",
+              "this server has an older copy of its log, and does not vote until a "
+              "leader has sent the lost entries. Start the other servers; if they elect "
+              "no leader, recover with peers.json",
+              "last_index", LOG_INT(last), "confirmed", LOG_INT(earlier), NULL);
+}
+
 static bool candidate_lacks_committed(const struct consensus *c,
                                       const struct raft_request_vote *v)
 {
@@ -346,6 +370,8 @@ void consensus_receive(struct consensus *c, uint64_t from, const void *bytes, si
     switch (m.type) {
     case MSG_APPEND:
         consensus_on_append(c, from, &m);
+        if (c->has_older_log && consensus_get_progress(c))
+            c->has_older_log = false;
         break;
     case MSG_OFFER:
         consensus_on_offer(c, from, &m);
@@ -367,7 +393,7 @@ void consensus_receive(struct consensus *c, uint64_t from, const void *bytes, si
         space_on_answer(c, peer_get(c, from), &m);
         break;
     case MSG_VOTE:
-        if (consensus_must_not_vote_yet(c, &m) ||
+        if (c->has_older_log || consensus_must_not_vote_yet(c, &m) ||
             candidate_lacks_committed(c, &m.m.request_vote))
             break;
         if (raft_state(&c->raft) == RAFT_FOLLOWER && !consensus_is_voter(c))
@@ -381,7 +407,8 @@ void consensus_receive(struct consensus *c, uint64_t from, const void *bytes, si
         consensus_on_append_result(c, from, &m);
         break;
     case MSG_VOTE_RESULT:
-        engine_receive_message(c, from, &m);
+        if (!c->has_older_log) /* A candidate counts its own vote. */
+            engine_receive_message(c, from, &m);
         break;
     case MSG_TIMEOUT_NOW:
         engine_receive_message(c, from, &m);

@@ -73,6 +73,7 @@ struct server {
     struct members *members;
     struct form *form;
     struct origin *origin;
+    struct progress *progress;
     struct nm_repeat strangers; /* limits log lines about unknown servers */
 
     /* This member and those up to `locks` are NULL if the server was created without
@@ -242,6 +243,19 @@ int fs_write_number(struct nm_env *env, const char *dir, const char *name,
 uint64_t fs_read_number(struct nm_env *env, const char *dir, const char *name);
 /* Makes the directory's list of files durable. Returns 0 or a negative code. Blocks. */
 int fs_sync_dir(struct nm_env *env, const char *dir);
+
+/* progress.c: detects servers that have an older copy of their disk */
+struct progress *progress_new(const struct server *server);
+void progress_free(struct progress *progress); /* NULL is allowed */
+/* Deletes all reports before the server starts. Blocks. Returns 0 or -errno. */
+int progress_forget(struct server *server);
+/* Sends the progress of this server to the others, and saves their reports. */
+void progress_report(struct server *server);
+/* Returns its last report to another server, if an election can be in progress. */
+void progress_remind(struct server *server, uint64_t to, const char *address);
+/* Returns false if the message is neither a report nor a reminder. */
+bool progress_receive(struct server *server, uint64_t from, const uint8_t *message,
+                      size_t size);
 
 /* origin.c: prevents servers of different clusters from mixing their logs */
 void origin_new(struct server *s);

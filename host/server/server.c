@@ -73,8 +73,10 @@ static void server_send_message(void *arg, uint64_t to, const char *address,
         origin_add_to_message(s, bytes, n, &out);
     /* Prefer the address from the gossip: `address` comes from the Raft log, and is the
      * address that the server had when it was added. */
-    s->o.send(s->o.arg, to, m && !m->doubted && !m->foreign ? m->rpc_address : address,
-              out.p, out.n);
+    if (m && !m->doubted && !m->foreign)
+        address = m->rpc_address;
+    progress_remind(s, to, address);
+    s->o.send(s->o.arg, to, address, out.p, out.n);
     nm_buf_done(&out);
 }
 
@@ -356,6 +358,7 @@ static void server_new_parts(struct server *s)
     s->members = members_new(s);
     s->form = form_new(s);
     origin_new(s);
+    s->progress = progress_new(s);
     server_on_fact(s, server_on_restored, NULL);
 }
 
@@ -493,6 +496,7 @@ void server_free(struct server *s)
     fiber_queue_free(s->fiber_queue);
     form_free(s->form);
     origin_free(s);
+    progress_free(s->progress);
     members_free(s->members);
     evals_free(s->evals);
     planner_free(s->planner);
@@ -509,7 +513,7 @@ void server_free(struct server *s)
 void server_receive(struct server *s, uint64_t from, const void *bytes, size_t n)
 {
     if (s->started && !s->dead && !form_receive(s, from, bytes, n) &&
-        !named_receive(s, from, bytes, n) &&
+        !named_receive(s, from, bytes, n) && !progress_receive(s, from, bytes, n) &&
         origin_strip_from_message(s, from, &bytes, &n))
         consensus_receive(s->consensus, from, bytes, n);
 }

@@ -714,6 +714,7 @@ static void members_check(void *arg)
         return;
     members_name_known_hosts(s);
     members_report_founding(ms);
+    progress_report(s);
     if (!ms->outdated)
         ms->outdated = server_report_if_outdated(s);
     NM_LIST_EACH(i, &ms->all)

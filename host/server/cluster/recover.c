@@ -187,6 +187,8 @@ int recover_from_peers(struct server *s, struct nm_error *reterr)
     r = log_replace_by_snapshot(w, &rec, servers, n, &last, &e);
     wal_recovered_done(&rec);
     wal_close(w);
+    if (r >= 0) /* The operator accepts the loss of entries. */
+        r = progress_forget(s);
     if (r >= 0)
         r = s->env->fs.unlink(s->env, path);
     if (r >= 0) /* otherwise the deleted file could reappear after a power failure */

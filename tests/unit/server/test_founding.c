@@ -202,6 +202,77 @@ static void server_with_lost_log_elects_no_outdated_leader(void **state)
     cluster_check(3);
 }
 
+/* Stops the cluster. Only server 0 has the written entry: server 2 was down, and server 1
+ * has a copy of its disk from before the last election that server 2 saw. */
+static void cluster_restore_older_disk(void)
+{
+    struct sim_disk *copy;
+
+    for (int i = 0; i < 3; i++)
+        machine_start(i, 3);
+    cluster_run();
+    for (int i = 0; i < 3; i++)
+        machine_stop(i);
+    copy = sim_disk_copy(machines[1].node);
+    for (int i = 0; i < 3; i++)
+        machine_start(i, 3);
+    cluster_run();
+    machine_stop(2);
+    cluster_write();
+    machine_stop(0);
+    machine_stop(1);
+    cluster_run(); /* drops the last messages of the leader */
+    sim_disk_set(machines[1].node, copy);
+    sim_disk_free(copy);
+}
+
+static void server_with_older_disk_elects_no_outdated_leader(void **state)
+{
+    (void)state;
+    cluster_restore_older_disk();
+    machine_start(1, 3);
+    machine_start(2, 3);
+    assert_null(cluster_run());
+    machine_stop(1);
+    machine_start(1, 3);
+    assert_null(cluster_run());
+    machine_start(0, 3);
+    cluster_check(3);
+    /* Server 1 votes again. */
+    machine_stop(0);
+    machine_stop(2);
+    cluster_run();
+    machine_start(2, 3);
+    assert_non_null(cluster_run());
+}
+
+static void server_with_older_disk_votes_after_a_recovery(void **state)
+{
+    _cleanup_(nm_buf_done) struct nm_buf peers = { 0 };
+
+    (void)state;
+    cluster_restore_older_disk();
+    for (int i = 0; i < 2; i++) {
+        machine_start(i, 3);
+        nm_buf_printf(&peers, "%c{\"id\":\"%s\",\"address\":\"%s\"}", i ? ',' : '[',
+                      machines[i].server->node_id, machines[i].address);
+    }
+    nm_buf_putc(&peers, ']');
+    assert_null(cluster_run());
+    for (int i = 0; i < 2; i++) {
+        struct nm_env *env = &machines[i].node->env;
+        int fd = env->fs.open(env, "server/raft/peers.json", O_CREAT | O_RDWR, 0600);
+
+        assert_int_equal(env->fs.pwrite(env, fd, peers.p, peers.n, 0), peers.n);
+        env->fs.close(env, fd);
+        machine_stop(i);
+    }
+    cluster_run();
+    for (int i = 0; i < 2; i++)
+        machine_start(i, 3);
+    cluster_check(2);
+}
+
 static void first_server_with_lost_log_joins_again(void **state)
 {
     (void)state;
@@ -322,6 +393,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(server_with_lost_log_elects_no_outdated_leader),
+        TEST(server_with_older_disk_elects_no_outdated_leader),
+        TEST(server_with_older_disk_votes_after_a_recovery),
         TEST(first_server_with_lost_log_joins_again),
         TEST(servers_with_lost_logs_create_no_cluster),
         TEST(new_servers_join_a_server_without_bootstrap_expect),
