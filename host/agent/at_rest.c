@@ -123,6 +123,7 @@ int agent_at_rest(enum cli_at_rest what, const struct cli_at_rest_options *o,
 {
     static const enum server_archive_use uses[] = {
         [CLI_SNAPSHOT_INSPECT] = SERVER_ARCHIVE_INSPECT,
+        [CLI_SNAPSHOT_VERIFY] = SERVER_ARCHIVE_VERIFY,
         [CLI_SNAPSHOT_STATE] = SERVER_ARCHIVE_STATE,
         [CLI_SNAPSHOT_REDACT] = SERVER_ARCHIVE_REDACT,
         [CLI_SNAPSHOT_EXPORT] = SERVER_ARCHIVE_EXPORT,
@@ -132,7 +133,7 @@ int agent_at_rest(enum cli_at_rest what, const struct cli_at_rest_options *o,
     if (what == CLI_SNAPSHOT_COMPARE)
         return server_compare_archives(o->earlier_archive, o->archive, out, reterr);
     if (o->archive)
-        return server_archive(o->archive->p, o->archive->n, uses[what], o->filter, out,
+        return server_archive(o->archive, uses[what], o->filter, o->converted, out,
                               reterr);
     return what == CLI_CLIENT_STATE
                ? client_state_inspect(o->path, out, reterr)
@@ -159,5 +160,5 @@ int agent_simulate(const struct cli_simulation *in, struct nm_buf *out,
         .now_ns = nm_now_ns(),
     };
 
-    return server_simulate(in->archive->p, in->archive->n, &changes, out, reterr);
+    return server_simulate(in->archive, &changes, out, reterr);
 }

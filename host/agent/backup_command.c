@@ -2,11 +2,16 @@
 /* Accesses the storage for `nomad operator snapshot agent`. The command uses the same
  * names, plugins and rules ([B1] to [B3]) as the servers' periodic snapshots (backup.c),
  * so either can continue the work of the other. */
+#include <fcntl.h>
 #include <sys/prctl.h>
+#include <sys/sendfile.h>
+#include <unistd.h>
 
 #include "agent/modules.h"
 #include "agent/plugin_session.h"
 #include "base/clock.h"
+
+#define COPY_BYTES (1u << 30) /* in one system call */
 
 struct storage_access {
     struct plugin_session session;
@@ -43,12 +48,28 @@ static int storage_wait(struct storage_access *s)
     return s->e.code;
 }
 
+/* Copies the archive into the folder that the plugin can read. */
+static int archive_copy(FILE *archive, const char *path, struct nm_error *reterr)
+{
+    int fd = open(path, O_CREAT | O_EXCL | O_WRONLY | O_CLOEXEC, 0600), result = 0;
+    ssize_t copied = fd < 0 ? -1 : 1;
+    off_t offset = 0;
+
+    while (copied > 0)
+        copied = sendfile(fd, fileno(archive), &offset, COPY_BYTES);
+    if (copied < 0)
+        result = nm_fail(reterr, -errno, "cannot write '%s': %s", path, strerror(errno));
+    if (fd >= 0)
+        close(fd);
+    return result;
+}
+
 static int storage_add(struct storage_access *s, struct cli_snapshot_access *rq)
 {
     const char *file = nm_arena_printf(s->session.a, "%s/archive", s->session.dir);
 
     backup_name_format(nm_now_ns(), rq->index, rq->name);
-    if (replace_file(file, rq->archive->p, rq->archive->n, 0600, &s->e) < 0)
+    if (archive_copy(rq->archive, file, &s->e) < 0)
         return s->e.code;
     plugin_blob_put(s->plugin, rq->name, file, storage_on_done, s);
     if (storage_wait(s) < 0)

@@ -12,10 +12,12 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <stdio.h>
 
 struct hcl_io;
 struct nm_agent_snapshot_storage;
 struct nm_buf;
+struct nm_byte_source;
 struct nm_error;
 
 /* Selects what to read from the files of a stopped agent, or from a snapshot archive. */
@@ -25,6 +27,7 @@ enum cli_at_rest {
     CLI_RAFT_STATE,
     CLI_CLIENT_STATE, /* this and the previous values read the data directory `path` */
     CLI_SNAPSHOT_INSPECT,
+    CLI_SNAPSHOT_VERIFY,
     CLI_SNAPSHOT_STATE,
     CLI_SNAPSHOT_REDACT, /* all CLI_SNAPSHOT_* values read `archive` */
     CLI_SNAPSHOT_EXPORT,
@@ -33,15 +36,16 @@ enum cli_at_rest {
 };
 struct cli_at_rest_options {
     const char *path;
-    const struct nm_buf *archive;
-    const struct nm_buf *earlier_archive; /* for CLI_SNAPSHOT_COMPARE */
+    const struct nm_byte_source *archive;
+    const struct nm_byte_source *earlier_archive; /* for CLI_SNAPSHOT_COMPARE */
+    FILE *converted;     /* receives the archive of CLI_SNAPSHOT_REDACT and _EXPORT */
     uint64_t last_index; /* last entry of the log to apply to the state; 0: all */
     const char *filter;  /* filter for an archive's state, or NULL */
 };
 
 /* A snapshot, and the changes whose effect the command simulate predicts. */
 struct cli_simulation {
-    const struct nm_buf *archive;
+    const struct nm_byte_source *archive;
     const char *const *drain; /* names of nodes, or prefixes of their IDs */
     const char *const *add;   /* nodes to copy: "NODE" or "NODE=COUNT" */
     const char *const *jobs;  /* jobs as JSON of the API */
@@ -51,9 +55,9 @@ struct cli_simulation {
 /* One access to a storage of snapshots. */
 struct cli_snapshot_access {
     const struct nm_agent_snapshot_storage *storage;
-    const struct nm_buf *archive; /* the snapshot to store; NULL: only read the list */
-    uint64_t index;               /* last entry of the log that the archive contains */
-    int64_t retain;               /* number of snapshots to keep; 0: all */
+    FILE *archive;     /* the snapshot to store; NULL: only read the list */
+    uint64_t index;    /* last entry of the log that the archive contains */
+    int64_t retain;    /* number of snapshots to keep; 0: all */
     int64_t newest_ns; /* result: time of the newest stored snapshot; 0: there is none */
     char name[64];     /* result: name under which the archive was stored */
 };
@@ -77,8 +81,8 @@ struct cli_hooks {
      * configuration is valid or the driver is not available here. On failure, reterr
      * lists all errors. */
     int (*check_task)(const char *driver, const char *config, struct nm_error *reterr);
-    /* Appends the content of the files as JSON to out; for CLI_SNAPSHOT_REDACT, appends
-     * the new archive instead. */
+    /* Appends the content of the files as JSON to out, or the lines that a check has
+     * found. */
     int (*at_rest)(enum cli_at_rest what, const struct cli_at_rest_options *o,
                    struct nm_buf *out, struct nm_error *reterr);
     /* Runs the scheduler on a snapshot, and appends the result as JSON to out. */

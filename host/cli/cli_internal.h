@@ -387,8 +387,6 @@ int cli_post_direct(struct cli *c, const struct cli_post *p, struct nm_buf *answ
                     const char **ret_reason);
 /* Reads a file or stdin ("-") of at most max bytes. Returns 0 or -errno. */
 int cli_read_file(struct cli *c, const char *path, size_t max, struct nm_buf *out);
-/* Appends a new snapshot of the cluster to `out`. Returns 0, or a code with c->err. */
-int cli_snapshot_download(struct cli *c, bool stale, struct nm_buf *out);
 /* Reads the data directory or the snapshot of the first argument, with the hook at_rest.
  * Returns 0, or a negative code with c->err. */
 int cli_read_at_rest(struct cli *c, enum cli_at_rest what, struct nm_buf *out);

@@ -9,6 +9,7 @@
 #define SERVER_SERVER_H
 
 #include "base/base.h"
+#include "base/byte_source.h"
 #include "base/env.h"
 #include "base/fetch.h"
 #include "model/model.h"
@@ -373,24 +374,29 @@ enum server_rest {
 int server_at_rest(struct nm_env *env, const char *dir, enum server_rest what,
                    uint64_t last, struct nm_buf *out, struct nm_error *reterr);
 
-/* Converts an archive of the state (`n` bytes at `p`) and adds the result to `out`.
- * `filter` is an expression that selects rows of the state, or NULL. */
 enum server_archive_use {
     SERVER_ARCHIVE_INSPECT, /* {"Meta", "Stats"} */
+    SERVER_ARCHIVE_VERIFY,  /* {"Meta"}; checks the sums, and does not load the state */
     SERVER_ARCHIVE_STATE,
     SERVER_ARCHIVE_REDACT, /* writes the archive again, without keys */
-    SERVER_ARCHIVE_EXPORT, /* writes the archive in Nomad's format */
+    SERVER_ARCHIVE_EXPORT, /* writes Nomad's format; a line for each omission */
     SERVER_ARCHIVE_CHECK   /* a line for each obstacle to a migration */
 };
-int server_archive(const void *p, size_t n, enum server_archive_use use,
-                   const char *filter, struct nm_buf *out, struct nm_error *reterr);
+/* Reads an archive of the state, and adds the resulting text to `out`. `filter` is an
+ * expression that selects rows of the state, or NULL. A new archive is written to
+ * `converted`, whose errors the caller checks. */
+int server_archive(const struct nm_byte_source *archive, enum server_archive_use use,
+                   const char *filter, FILE *converted, struct nm_buf *out,
+                   struct nm_error *reterr);
 /* Adds a line to `out` for each object that differs between two archives. */
-int server_compare_archives(const struct nm_buf *before, const struct nm_buf *after,
-                            struct nm_buf *out, struct nm_error *reterr);
+int server_compare_archives(const struct nm_byte_source *before,
+                            const struct nm_byte_source *after, struct nm_buf *out,
+                            struct nm_error *reterr);
 /* Runs simulation_run() on the state in an archive. */
 #include "server/state/simulate.h"
-int server_simulate(const void *p, size_t n, const struct simulation_changes *changes,
-                    struct nm_buf *out, struct nm_error *reterr);
+int server_simulate(const struct nm_byte_source *archive,
+                    const struct simulation_changes *changes, struct nm_buf *out,
+                    struct nm_error *reterr);
 
 /* ---- parts of a server that the endpoints use -------------------------------------- */
 #include "raft/raft.h"

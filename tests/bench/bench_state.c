@@ -283,17 +283,12 @@ static int archive_write(struct store *store, const char *path)
     const struct archive_meta meta = {
         .index = ARCHIVE_INDEX, .term = 1, .id = "bench", .address = "127.0.0.1:4647"
     };
-    struct fsm_snapshot *snapshot = fsm_snapshot_begin(store, ARCHIVE_INDEX);
-    _cleanup_(nm_buf_done) struct nm_buf state = { 0 }, archive = { 0 };
-    FILE *file;
+    FILE *file = fopen(path, "we");
     bool is_written;
 
-    while (fsm_snapshot_next(snapshot, &state, PIECE) > 0)
-        ;
-    fsm_snapshot_end(snapshot);
-    archive_pack(&meta, state.p, state.n, &archive);
-    file = fopen(path, "we");
-    is_written = file && fwrite(archive.p, 1, archive.n, file) == archive.n;
+    if (file)
+        archive_write_file(&meta, store, state_encode, file);
+    is_written = file && !ferror(file);
     if (file && fclose(file) == 0 && is_written)
         return 0;
     perror(path);

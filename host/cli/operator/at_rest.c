@@ -4,39 +4,34 @@
  * stopped agents. The hook at_rest calls the module that decodes the format; this file
  * prints the result. */
 #include "cli/cli_internal.h"
+#include "cli/operator/snapshot_file.h"
 
 #define EXIT_FINDINGS 2
 
-static int archive_read(struct cli *cli, const char *path, struct nm_buf *out)
+static int at_rest_call(struct cli *cli, enum cli_at_rest what, FILE *converted,
+                        struct nm_buf *out)
 {
-    int r = cli_read_file(cli, path, SIZE_MAX, out);
+    const struct nm_byte_source archive = cli_snapshot_from_path(cli->args[0]);
+    const struct nm_byte_source earlier =
+        cli_snapshot_from_path(cli_value(cli, "compare"));
+    struct cli_at_rest_options options = {
+        .path = cli->args[0],
+        .archive = what >= CLI_SNAPSHOT_INSPECT ? &archive : NULL,
+        .earlier_archive = &earlier,
+        .converted = converted,
+        .filter = cli_value(cli, "filter"),
+    };
 
-    return r < 0 ? nm_fail(&cli->err, r, "open %s: %s", path, cli_errno(r)) : r;
+    nm_parse_u64(nm_s(cli_value(cli, "last-index")), &options.last_index);
+    if (!cli->hooks->at_rest)
+        return nm_fail(&cli->err, -ENOTSUP,
+                       "this program cannot read the files of agents");
+    return cli->hooks->at_rest(what, &options, out, &cli->err);
 }
 
 int cli_read_at_rest(struct cli *c, enum cli_at_rest what, struct nm_buf *out)
 {
-    struct cli_at_rest_options o = { .path = c->args[0],
-                                     .filter = cli_value(c, "filter") };
-    struct nm_buf file = { 0 }, earlier = { 0 };
-    int r = 0;
-
-    nm_parse_u64(nm_s(cli_value(c, "last-index")), &o.last_index);
-    if (!c->hooks->at_rest)
-        return nm_fail(&c->err, -ENOTSUP, "this program cannot read the files of agents");
-    if (what >= CLI_SNAPSHOT_INSPECT) {
-        r = archive_read(c, c->args[0], &file);
-        o.archive = &file;
-    }
-    if (r == 0 && what == CLI_SNAPSHOT_COMPARE) {
-        r = archive_read(c, cli_value(c, "compare"), &earlier);
-        o.earlier_archive = &earlier;
-    }
-    if (r == 0)
-        r = c->hooks->at_rest(what, &o, out, &c->err);
-    nm_buf_done(&file);
-    nm_buf_done(&earlier);
-    return r;
+    return at_rest_call(c, what, NULL, out);
 }
 
 /* Prints JSON unchanged, or indented by 2 with the same order of members. */
@@ -227,31 +222,36 @@ int cli_operator_snapshot_state(struct cli *c)
     return r;
 }
 
+static int archive_redact(struct cli *cli, FILE *file)
+{
+    return at_rest_call(cli, CLI_SNAPSHOT_REDACT, file, NULL) < 0 ? archive_error(cli)
+                                                                  : 0;
+}
+
 int cli_operator_snapshot_redact(struct cli *c)
 {
-    struct nm_buf out = { 0 };
-    int r = cli_read_at_rest(c, CLI_SNAPSHOT_REDACT, &out) < 0 ? archive_error(c) : 0;
+    int r = cli_snapshot_write(c, c->args[0], archive_redact);
 
     if (r == 0)
-        r = cli_replace_file(c->args[0], &out, 0600);
-    if (r == 0)
         puts("Snapshot redacted");
-    nm_buf_done(&out);
     return r;
+}
+
+static int archive_export(struct cli *cli, FILE *file)
+{
+    _cleanup_(nm_buf_done) struct nm_buf omissions = { 0 };
+
+    if (at_rest_call(cli, CLI_SNAPSHOT_EXPORT, file, &omissions) < 0)
+        return archive_error(cli);
+    fputs(nm_buf_cstr(&omissions), stdout);
+    return 0;
 }
 
 int cli_operator_snapshot_export(struct cli *c)
 {
-    struct nm_buf out = { 0 };
-    int r = cli_read_at_rest(c, CLI_SNAPSHOT_EXPORT, &out) < 0 ? archive_error(c) : 0;
+    int r = cli_snapshot_write(c, c->args[1], archive_export);
 
     if (r == 0)
-        r = cli_replace_file(c->args[1], &out, 0600);
-    if (r == 0)
-        printf("Snapshot for Nomad written to %s\n"
-               "\nBefore you restore it, list what Nomad does not support:\n"
-               "    nomad operator snapshot inspect -migration %s\n",
-               c->args[1], c->args[0]);
-    nm_buf_done(&out);
+        printf("Snapshot for Nomad written to %s\n", c->args[1]);
     return r;
 }

@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Commands for the servers' root keyring, the gossip keyring, and snapshots. */
-#include <fcntl.h>
-
 #include "cli/cli_internal.h"
+#include "cli/operator/snapshot_file.h"
 
 #include <sys/random.h>
 #include <time.h>
@@ -200,75 +199,40 @@ static const char *snapshot_name(struct cli *c)
     return nm_arena_printf(c->arena, "nomad-state-%s-%lld.snap", day, (long long)now);
 }
 
-static bool snapshot_add_to_buffer(const char *p, size_t n, void *arg)
+static int snapshot_write_complete(struct cli *cli, FILE *file)
 {
-    nm_buf_put(arg, p, n);
-    return true;
-}
-
-static bool snapshot_add_to_file(const char *p, size_t n, void *arg)
-{
-    return fwrite(p, 1, n, arg) == n;
-}
-
-static const char *snapshot_url(bool stale)
-{
-    return stale ? "/v1/operator/snapshot?stale=" : "/v1/operator/snapshot";
-}
-
-int cli_snapshot_download(struct cli *c, bool stale, struct nm_buf *out)
-{
-    return cli_stream(c, snapshot_add_to_buffer, out, "%s", snapshot_url(stale));
+    if (cli_snapshot_download(cli, file) < 0)
+        return cli_fail("Failed to get snapshot file: %s", cli->err.what);
+    return 0;
 }
 
 /* Writes a redacted archive. The keys are removed in memory, so they never reach the
  * disk. */
 static int snapshot_write_redacted(struct cli *c, FILE *file)
 {
-    _cleanup_(nm_buf_done) struct nm_buf archive = { 0 };
-    _cleanup_(nm_buf_done) struct nm_buf bare = { 0 };
-    const struct cli_at_rest_options o = { .archive = &archive };
+    const struct nm_byte_source archive = cli_snapshot_from_cluster(c);
+    const struct cli_at_rest_options o = { .archive = &archive, .converted = file };
 
-    if (cli_snapshot_download(c, cli_flag(c, "stale"), &archive) < 0)
-        return cli_fail("Failed to get snapshot file: %s", c->err.what);
     if (!c->hooks->at_rest ||
-        c->hooks->at_rest(CLI_SNAPSHOT_REDACT, &o, &bare, &c->err) < 0)
-        return cli_fail("Error redacting snapshot: %s", c->err.what);
-    fwrite(bare.p, 1, bare.n, file);
+        c->hooks->at_rest(CLI_SNAPSHOT_REDACT, &o, NULL, &c->err) < 0)
+        return cli_fail("Failed to get snapshot file: %s", c->err.what);
     return 0;
 }
 
-/* The file gets its name when it is complete, so that an interrupted command leaves
- * nothing that looks like a backup. */
 int cli_operator_snapshot_save(struct cli *c)
 {
     const char *path = snapshot_name(c);
-    _cleanup_free_ char *partial = nm_asprintf("%s.XXXXXX.tmp", path);
-    FILE *file;
-    int fd, r = 0;
+    int r;
 
     if (access(path, F_OK) == 0)
         return cli_usage_error(
             c,
             nm_arena_printf(c->arena, "Destination file already exists: \"%s\"", path));
-    fd = mkostemps(partial, strlen(".tmp"), O_CLOEXEC); /* mode 0600: it contains keys */
-    file = fd < 0 ? NULL : fdopen(fd, "w");
-    if (!file)
-        return cli_fail("Error opening snapshot file: open %s: %s", path,
-                        cli_errno(errno));
-    if (cli_flag(c, "redact"))
-        r = snapshot_write_redacted(c, file);
-    else if (cli_stream(c, snapshot_add_to_file, file, "%s",
-                        snapshot_url(cli_flag(c, "stale"))) < 0)
-        r = cli_fail("Failed to get snapshot file: %s", c->err.what);
-    if (r == 0 &&
-        (fflush(file) || ferror(file) || fsync(fd) < 0 || rename(partial, path) < 0))
-        r = cli_fail("Failed to write the snapshot to \"%s\": %s", path, strerror(errno));
-    fclose(file);
+    r = cli_snapshot_write(c, path,
+                           cli_flag(c, "redact") ? snapshot_write_redacted
+                                                 : snapshot_write_complete);
     if (r == 0)
         printf("State file written to %s\n", path);
-    else
-        unlink(partial);
     return r;
 }
 

@@ -3,25 +3,10 @@
  * runs in this process, on a snapshot (hook `simulate`); this file collects its input and
  * prints its result. */
 #include "cli/cli_internal.h"
+#include "cli/operator/snapshot_file.h"
 
 #define EXIT_UNPLACED 2
 #define CHANGES_SHOWN 50 /* rows of the table without -verbose */
-
-/* Reads the snapshot from the file of the argument, or else from the cluster. */
-static int snapshot_read(struct cli *c, struct nm_buf *ret)
-{
-    int r;
-
-    if (c->args_n) {
-        r = cli_read_file(c, c->args[0], SIZE_MAX, ret);
-        return r < 0 ? cli_fail("Error opening snapshot file: open %s: %s", c->args[0],
-                                cli_errno(r))
-                     : 0;
-    }
-    if (cli_snapshot_download(c, false, ret) < 0)
-        return cli_fail("Error requesting a snapshot: %s", c->err.what);
-    return 0;
-}
 
 /* Converts the files of -job to JSON texts. Returns 0 or an exit code. */
 static int jobs_read(struct cli *c, struct cli_simulation *simulation)
@@ -153,7 +138,8 @@ static int result_print(struct cli *c, const struct nm_buf *text)
 
 int cli_simulate(struct cli *c)
 {
-    _cleanup_(nm_buf_done) struct nm_buf archive = { 0 };
+    const struct nm_byte_source archive =
+        c->args_n ? cli_snapshot_from_path(c->args[0]) : cli_snapshot_from_cluster(c);
     _cleanup_(nm_buf_done) struct nm_buf result = { 0 };
     struct cli_simulation simulation = { .archive = &archive };
     int r;
@@ -165,8 +151,6 @@ int cli_simulate(struct cli *c)
     if (!c->hooks->simulate)
         return cli_fail("This program has no scheduler");
     r = jobs_read(c, &simulation);
-    if (r == 0)
-        r = snapshot_read(c, &archive);
     if (r == 0 && c->hooks->simulate(&simulation, &result, &c->err) < 0)
         r = cli_fail("Error simulating: %s", c->err.what);
     return r ? r : result_print(c, &result);

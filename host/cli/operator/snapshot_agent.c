@@ -11,6 +11,7 @@
 
 #include "base/clock.h"
 #include "cli/operator/snapshot_agent.h"
+#include "cli/operator/snapshot_file.h"
 #include "model/model.h"
 
 #define RETRY_NS (10 * NM_SECOND)
@@ -207,22 +208,37 @@ static uint64_t summary_get_index(const struct nm_buf *summary)
     return index;
 }
 
+/* Downloads a snapshot and checks its sums: a damaged snapshot must not replace intact
+ * ones. */
+static int snapshot_download_verified(struct cli *cli, FILE *file, struct nm_buf *summary)
+{
+    const struct nm_byte_source archive = cli_snapshot_from_file(file);
+    const struct cli_at_rest_options check = { .archive = &archive };
+    int result = cli_snapshot_download(cli, file);
+
+    if (ferror(file) || fseek(file, 0, SEEK_SET) < 0)
+        return nm_fail(&cli->err, -EIO,
+                       "cannot write a file in /tmp; check its free space");
+    if (result < 0)
+        return result;
+    return cli->hooks->at_rest(CLI_SNAPSHOT_VERIFY, &check, summary, &cli->err);
+}
+
 static int snapshot_store(struct cli *c, struct cli_snapshot_access *s)
 {
     _cleanup_(nm_buf_done) struct nm_buf summary = { 0 };
-    _cleanup_(nm_buf_done) struct nm_buf archive = { 0 };
-    const struct cli_at_rest_options check = { .archive = &archive };
-    int r = cli_snapshot_download(c, cli_flag(c, "stale"), &archive);
+    int r;
 
-    /* Verify the archive first: a damaged snapshot must not replace intact ones. */
-    if (r >= 0)
-        r = c->hooks->at_rest(CLI_SNAPSHOT_INSPECT, &check, &summary, &c->err);
+    s->archive = tmpfile();
+    if (!s->archive)
+        return nm_fail(&c->err, -errno, "cannot create a file in /tmp: %s",
+                       cli_errno(errno));
+    r = snapshot_download_verified(c, s->archive, &summary);
     if (r >= 0) {
-        s->archive = &archive;
         s->index = summary_get_index(&summary);
         r = storage_access(c, s);
-        s->archive = NULL;
     }
+    fclose(nm_take(&s->archive));
     if (r >= 0)
         cli_print_event(c, "", "Stored the snapshot %s", s->name);
     fflush(stdout);

@@ -159,14 +159,55 @@ void archive_writer_free(struct archive_writer *writer)
     free(writer);
 }
 
-void archive_pack(const struct archive_meta *meta, const void *state, size_t n,
-                  struct nm_buf *out)
+void state_encode(struct store *store, uint64_t index, struct state_output *output)
 {
-    struct archive_writer *writer = archive_writer_new(meta, n, out);
+    struct fsm_snapshot *snapshot = fsm_snapshot_begin(store, index);
 
-    archive_writer_add(writer, state, n);
-    archive_writer_finish(writer);
-    archive_writer_free(writer);
+    while (fsm_snapshot_next(snapshot, &output->piece, PIECE) > 0)
+        output->flush(output);
+    output->flush(output);
+    fsm_snapshot_end(snapshot);
+}
+
+struct archive_file {
+    struct state_output output;
+    uint64_t state_bytes;
+    struct archive_writer *writer;
+    struct nm_buf compressed;
+    FILE *file;
+};
+
+static void archive_file_flush(struct state_output *output)
+{
+    struct archive_file *archive = NM_CONTAINER(output, struct archive_file, output);
+
+    archive->state_bytes += output->piece.n;
+    if (!output->only_measures) {
+        archive_writer_add(archive->writer, output->piece.p, output->piece.n);
+        fwrite(archive->compressed.p, 1, archive->compressed.n, archive->file);
+        nm_buf_clear(&archive->compressed);
+    }
+    nm_buf_clear(&output->piece);
+}
+
+void archive_write_file(const struct archive_meta *meta, struct store *store,
+                        state_encoder *encode, FILE *file)
+{
+    struct archive_file archive = {
+        .output = { .flush = archive_file_flush, .only_measures = true }, .file = file
+    };
+
+    encode(store, meta->index, &archive.output);
+    archive.writer = archive_writer_new(meta, archive.state_bytes, &archive.compressed);
+    archive.state_bytes = 0;
+    archive.output.only_measures = false;
+    encode(store, meta->index, &archive.output);
+    assert(archive.state_bytes == archive.writer->state_bytes);
+    archive_writer_finish(archive.writer);
+    fwrite(archive.compressed.p, 1, archive.compressed.n, file);
+    archive_writer_free(archive.writer);
+    nm_buf_done(&archive.compressed);
+    nm_buf_done(&archive.output.piece);
 }
 
 /* ---- reading ----------------------------------------------------------------------- */
@@ -181,9 +222,9 @@ struct archive_reader {
     struct nm_buf meta, sums, extended_header;
     struct nm_buf state;   /* bytes that are not decoded yet */
     struct import *import; /* NULL unless the state has Nomad's format */
-    bool is_own_format, has_imported;
+    bool has_state, is_own_format, has_imported;
     struct nm_digest_ctx *state_digest;
-    struct fsm_restore *decoder;
+    struct fsm_restore *decoder; /* NULL: only the sums are checked */
     /* It is reported last, because a wrong checksum is the better explanation. */
     struct nm_error decoder_error;
     uint8_t tar[PIECE];
@@ -196,6 +237,8 @@ struct archive_reader *archive_reader_new(struct store *to)
     if (inflateInit2(&reader->gzip, GZIP_WINDOW) != Z_OK)
         abort(); /* out of memory, as in nm_alloc() */
     reader->state_digest = nm_digest_new(NM_SHA256);
+    if (!to)
+        return reader;
     reader->decoder = fsm_restore_new(to);
     fsm_restore_set_untrusted(reader->decoder);
     return reader;
@@ -262,6 +305,9 @@ static void archive_reader_add_content(struct archive_reader *reader, const void
 {
     if (reader->content == &reader->state) {
         nm_digest_add(reader->state_digest, p, n);
+        reader->has_state = true;
+        if (!reader->decoder)
+            return;
         nm_buf_put(&reader->state, p, n);
         if (!reader->is_own_format && !reader->import &&
             archive_state_is_nomads(&reader->state))
@@ -353,14 +399,14 @@ int archive_reader_finish(struct archive_reader *reader, struct nm_buf *meta,
         return archive_reader_fail(reader, reterr);
     if (reader->remaining)
         return nm_fail(reterr, -EINVAL, READ "unexpected EOF");
-    if (!reader->meta.n || !reader->sums.n || (!reader->is_own_format && !reader->import))
+    if (!reader->meta.n || !reader->sums.n || !reader->has_state)
         return nm_fail(reterr, -EINVAL,
                        READ "a required file is missing from the snapshot archive");
     if (!sums_contain(&reader->sums, "meta.json", digest_of(&reader->meta)) ||
         !sums_contain(&reader->sums, "state.bin", nm_take(&reader->state_digest)))
         return nm_fail(reterr, -EINVAL,
                        READ "failed checking integrity of snapshot: hash check failed");
-    if (!reader->is_own_format) {
+    if (reader->import) {
         int r = import_finish(nm_take(&reader->import), &reader->state, reterr);
 
         if (r < 0)
@@ -372,7 +418,7 @@ int archive_reader_finish(struct archive_reader *reader, struct nm_buf *meta,
         nm_buf_put(meta, reader->meta.p, reader->meta.n);
     if (reader->decoder_error.code)
         *reterr = reader->decoder_error;
-    return fsm_restore_end(nm_take(&reader->decoder), reterr);
+    return reader->decoder ? fsm_restore_end(nm_take(&reader->decoder), reterr) : 0;
 }
 
 bool archive_reader_has_imported(const struct archive_reader *reader)

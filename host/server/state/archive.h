@@ -23,12 +23,27 @@ struct archive_writer *archive_writer_new(const struct archive_meta *meta,
 void archive_writer_add(struct archive_writer *writer, const void *state, size_t n);
 void archive_writer_finish(struct archive_writer *writer);
 void archive_writer_free(struct archive_writer *writer); /* NULL is allowed */
-/* Writes the archive of a state that is in memory. */
-void archive_pack(const struct archive_meta *meta, const void *state, size_t n,
-                  struct nm_buf *out);
+
+/* Receives an encoded state in pieces. */
+struct state_output {
+    struct nm_buf piece;
+    /* Consumes and empties `piece`. The encoder calls it after each addition. */
+    void (*flush)(struct state_output *output);
+    bool only_measures; /* Only the number of bytes matters. */
+};
+typedef void state_encoder(struct store *store, uint64_t index,
+                           struct state_output *output);
+/* Encodes a state in our format. */
+state_encoder state_encode;
+/* Writes the archive of a store; the caller checks the errors of `file`. The size
+ * precedes the state, so `encode` runs twice, and must return the same number of bytes.
+ */
+void archive_write_file(const struct archive_meta *meta, struct store *store,
+                        state_encoder *encode, FILE *file);
 
 /* Starts to load an archive into the empty store `to`. A state that Nomad saved is
- * converted to our format. Errors have Nomad's texts; after an error, free the reader. */
+ * converted to our format. Errors have Nomad's texts; after an error, free the reader.
+ * If `to` is NULL, the reader only checks the sums. */
 struct archive_reader;
 struct archive_reader *archive_reader_new(struct store *to);
 int archive_reader_add(struct archive_reader *reader, const void *p, size_t n,

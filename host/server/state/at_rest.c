@@ -18,8 +18,6 @@
 #include "server/state/restore.h"
 #include "wal/wal.h"
 
-#define PIECE (1u << 20)
-
 /* ---- the state --------------------------------------------------------------------- */
 /* Nomad's names of a table: in a dump of the state, and in the list of an archive's
  * parts. */
@@ -435,10 +433,8 @@ static void dump_table_sizes(struct store *s, struct nm_buf *out)
 
 /* Writes the state without the root keys, so that encrypted variables cannot be read. */
 static void archive_write_redacted(struct store *s, const struct archive_meta *meta,
-                                   struct nm_buf *out)
+                                   FILE *file)
 {
-    struct nm_buf state = { 0 };
-    struct fsm_snapshot *sn;
     struct store_iter it;
     const struct nm_wrapped_root_keys *k;
     uint64_t index = store_index(s, STORE_ROOT_KEYS);
@@ -455,22 +451,52 @@ static void archive_write_redacted(struct store *s, const struct archive_meta *m
         store_end(s);
     }
     store_iter_release(&it);
-    sn = fsm_snapshot_begin(s, meta->index);
-    while (fsm_snapshot_next(sn, &state, PIECE) > 0)
-        ;
-    fsm_snapshot_end(sn);
-    archive_pack(meta, state.p, state.n, out);
-    nm_buf_done(&state);
+    archive_write_file(meta, s, state_encode, file);
 }
 
-/* Loads the state of an archive into `s`. `text` receives the JSON text of *meta.
- * Returns 0, 1 if the archive has the format of Nomad, or an error. */
-static int archive_load(const void *p, size_t n, struct store *s, struct nm_buf *text,
-                        struct archive_meta *meta, struct nm_arena *a, struct nm_error *e)
+static int archive_export(struct store *store, struct archive_meta meta, FILE *file,
+                          struct nm_buf *omissions, struct nm_error *reterr)
+{
+    int result = export_check_keys(store, reterr);
+
+    if (result < 0)
+        return result;
+    meta.index += MIGRATION_INDEX_GAP;
+    archive_write_file(&meta, store, export_state, file);
+    migration_check_export(store, omissions);
+    migration_list_minor_omissions(store, omissions);
+    return 0;
+}
+
+struct archive_loading {
+    struct archive_reader *reader;
+    struct nm_error error;
+    int result;
+};
+
+static bool archive_load_piece(const char *piece, size_t size, void *arg)
+{
+    struct archive_loading *loading = arg;
+
+    loading->result = archive_reader_add(loading->reader, piece, size, &loading->error);
+    return loading->result == 0;
+}
+
+/* Loads the state of an archive into `s`, which can be NULL. `text` receives the JSON
+ * text of *meta. Returns 0, 1 if the state was imported from Nomad's format, or an error.
+ */
+static int archive_load(const struct nm_byte_source *archive, struct store *s,
+                        struct nm_buf *text, struct archive_meta *meta,
+                        struct nm_arena *a, struct nm_error *e)
 {
     struct archive_reader *reader = archive_reader_new(s);
-    int r = archive_reader_add(reader, p, n, e);
+    struct archive_loading loading = { .reader = reader };
+    int r = archive->deliver(archive->input, archive_load_piece, &loading, e);
 
+    if (loading.result < 0) {
+        *e = loading.error;
+        r = loading.result;
+    }
     if (r == 0)
         r = archive_reader_finish(reader, text, e);
     if (r == 0)
@@ -481,14 +507,15 @@ static int archive_load(const void *p, size_t n, struct store *s, struct nm_buf 
     return r;
 }
 
-int server_simulate(const void *p, size_t n, const struct simulation_changes *changes,
-                    struct nm_buf *out, struct nm_error *reterr)
+int server_simulate(const struct nm_byte_source *archive,
+                    const struct simulation_changes *changes, struct nm_buf *out,
+                    struct nm_error *reterr)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *a = nm_arena_new();
     _cleanup_(nm_buf_done) struct nm_buf text = { 0 };
     struct store *s = store_new();
     struct archive_meta meta;
-    int r = archive_load(p, n, s, &text, &meta, a, reterr);
+    int r = archive_load(archive, s, &text, &meta, a, reterr);
 
     if (r >= 0)
         return simulation_run(s, changes, out, reterr);
@@ -496,18 +523,19 @@ int server_simulate(const void *p, size_t n, const struct simulation_changes *ch
     return r;
 }
 
-int server_compare_archives(const struct nm_buf *before, const struct nm_buf *after,
-                            struct nm_buf *out, struct nm_error *reterr)
+int server_compare_archives(const struct nm_byte_source *before,
+                            const struct nm_byte_source *after, struct nm_buf *out,
+                            struct nm_error *reterr)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     _cleanup_(nm_buf_done) struct nm_buf text = { 0 };
     struct store *earlier = store_new(), *later = store_new();
     struct archive_meta meta;
-    int r = archive_load(before->p, before->n, earlier, &text, &meta, arena, reterr);
+    int r = archive_load(before, earlier, &text, &meta, arena, reterr);
 
     nm_buf_clear(&text);
     if (r >= 0)
-        r = archive_load(after->p, after->n, later, &text, &meta, arena, reterr);
+        r = archive_load(after, later, &text, &meta, arena, reterr);
     if (r >= 0)
         migration_compare(earlier, later, out);
     store_free(earlier);
@@ -515,11 +543,12 @@ int server_compare_archives(const struct nm_buf *before, const struct nm_buf *af
     return NM_MIN(r, 0);
 }
 
-int server_archive(const void *p, size_t n, enum server_archive_use use,
-                   const char *filter, struct nm_buf *out, struct nm_error *reterr)
+int server_archive(const struct nm_byte_source *archive, enum server_archive_use use,
+                   const char *filter, FILE *converted, struct nm_buf *out,
+                   struct nm_error *reterr)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *a = nm_arena_new();
-    struct nm_buf state = { 0 }, text = { 0 };
+    struct nm_buf text = { 0 };
     struct store *s = store_new();
     struct nm_filter *f = NULL;
     bool is_imported;
@@ -527,7 +556,8 @@ int server_archive(const void *p, size_t n, enum server_archive_use use,
     int r = nm_empty(filter) ? 0 : nm_filter_parse(filter, a, &f, reterr);
 
     if (r == 0)
-        r = archive_load(p, n, s, &text, &meta, a, reterr);
+        r = archive_load(archive, use == SERVER_ARCHIVE_VERIFY ? NULL : s, &text, &meta,
+                         a, reterr);
     is_imported = r > 0;
     r = NM_MIN(r, 0);
     if (is_imported && use == SERVER_ARCHIVE_CHECK) {
@@ -537,12 +567,11 @@ int server_archive(const void *p, size_t n, enum server_archive_use use,
     } else if (r == 0 && use == SERVER_ARCHIVE_STATE) {
         dump_state(s, f, out);
     } else if (r == 0 && use == SERVER_ARCHIVE_REDACT) {
-        archive_write_redacted(s, &meta, out);
+        archive_write_redacted(s, &meta, converted);
     } else if (r == 0 && use == SERVER_ARCHIVE_EXPORT) {
-        meta.index += MIGRATION_INDEX_GAP;
-        r = export_state(s, &state, reterr);
-        if (r == 0)
-            archive_pack(&meta, state.p, state.n, out);
+        r = archive_export(s, meta, converted, out, reterr);
+    } else if (r == 0 && use == SERVER_ARCHIVE_VERIFY) {
+        nm_buf_printf(out, "{\"Meta\":%s}", nm_buf_cstr(&text));
     } else if (r == 0) {
         r = backup_check_keys(s, reterr);
         nm_buf_puts(out, "{\"Meta\":");
@@ -550,7 +579,6 @@ int server_archive(const void *p, size_t n, enum server_archive_use use,
         dump_table_sizes(s, out);
         nm_buf_putc(out, '}');
     }
-    nm_buf_done(&state);
     nm_buf_done(&text);
     store_free(s);
     return r;

@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Writes our state in Nomad's format (migration.h), the opposite of import.c.
  *
- * The export contains the tables of import.tbl.h. It contains no quotas and Sentinel
- * policies, because the community edition of Nomad rejects such a snapshot.
+ * The export contains the tables of import.tbl.h. migration.c reports all other tables as
+ * omitted. The community edition of Nomad rejects quotas and Sentinel policies.
  *
  * Tested with Nomad 1.11.3. */
 #include "server/state/kek.h"
 #include "server/state/migration.h"
 #include "server/state/restore.h"
+#include "server/watchers.h"
 
 static void export_text(struct nm_buf *out, const char *s)
 {
@@ -138,6 +139,8 @@ static const char *alloc_find_signing_key(const struct store *store,
     struct store_iter keys = store_root_keys(store);
     const struct nm_wrapped_root_keys *root, *latest = NULL;
 
+    if (!nm_empty(alloc->signing_key_id))
+        return alloc->signing_key_id;
     while ((root = store_next(&keys)) != NULL)
         if (root->create_index < alloc->create_index &&
             root->publish_time <= alloc->create_time &&
@@ -146,8 +149,69 @@ static const char *alloc_find_signing_key(const struct store *store,
     return latest ? latest->key_id : "";
 }
 
-static void export_row(const struct store *store, enum store_table table, const void *row,
-                       struct nm_buf *out)
+bool export_can_sign(const struct store *store, const struct nm_alloc *alloc)
+{
+    const struct nm_wrapped_root_keys *root =
+        store_root_key(store, alloc_find_signing_key(store, alloc));
+
+    return root && root->wrapped_keys.n &&
+           !wrapped_key_is_external(root->wrapped_keys.v[0]);
+}
+
+/* Returns the claims that Nomad would have signed when it placed the allocation. The
+ * issuer and the extra claims are missing: they depend on the settings of the servers. */
+static struct keyring_claims task_get_default_claims(const struct nm_alloc *alloc,
+                                                     const struct nm_task *task,
+                                                     struct nm_arena *arena)
+{
+    const struct nm_workload_identity *identity = task->identity;
+    struct keyring_claims claims = {
+        .iat = alloc->create_time / NM_SECOND,
+        .ns = alloc->namespace,
+        .job = nm_empty(alloc->job->parent_id) ? alloc->job_id : alloc->job->parent_id,
+        .alloc = alloc->id,
+        .task = task->name,
+    };
+
+    if (identity->ttl.ns > 0)
+        claims.exp = claims.iat + identity->ttl.ns / NM_SECOND;
+    for (uint32_t i = 0; i < identity->audience.n && i < NM_COUNT(claims.aud); i++)
+        claims.aud[claims.aud_n++] = identity->audience.v[i];
+    if (!claims.aud_n)
+        claims.aud[claims.aud_n++] = "nomadproject.io";
+    claims.sub = nm_arena_printf(arena, "%s:%s:%s:%s:%s:default", alloc->job->region,
+                                 claims.ns, claims.job, alloc->task_group, task->name);
+    return claims;
+}
+
+/* Adds the default identities, which Nomad stores and our servers sign on demand. */
+static void alloc_sign_identities(struct nm_alloc *alloc,
+                                  const struct offline_signer *signer,
+                                  struct nm_arena *arena)
+{
+    const struct nm_task_group *group =
+        alloc->job ? sched_group(alloc->job, alloc->task_group) : NULL;
+
+    if (!group || fsm_alloc_is_client_terminal(alloc))
+        return;
+    alloc->signed_identities = (nomad_map){ 0 };
+    for (uint32_t i = 0; i < group->tasks.n; i++) {
+        const struct nm_task *task = group->tasks.v[i];
+        _cleanup_free_ char *token = NULL;
+        struct keyring_claims claims;
+
+        if (!task->identity)
+            continue;
+        claims = task_get_default_claims(alloc, task, arena);
+        token = offline_signer_sign(signer, alloc->signing_key_id, &claims);
+        if (token)
+            nm_map_set(arena, &alloc->signed_identities, task->name,
+                       nm_arena_str(arena, token));
+    }
+}
+
+static void export_row(const struct store *store, const struct offline_signer *signer,
+                       enum store_table table, const void *row, struct nm_buf *out)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
 
@@ -164,8 +228,8 @@ static void export_row(const struct store *store, enum store_table table, const 
     if (table == STORE_ALLOCS) {
         struct nm_alloc *alloc = NM_SHALLOW(arena, nm_alloc, row);
 
-        if (nm_empty(alloc->signing_key_id))
-            alloc->signing_key_id = alloc_find_signing_key(store, alloc);
+        alloc->signing_key_id = alloc_find_signing_key(store, alloc);
+        alloc_sign_identities(alloc, signer, arena);
         row = alloc;
     } else if (table == STORE_CSI_VOLUMES) {
         struct nm_csi_volume *volume = NM_COPY(arena, nm_csi_volume, row);
@@ -210,26 +274,27 @@ static void export_index(struct nm_buf *out, const char *table, uint64_t index)
     nm_msgpack_put_uint(out, index);
 }
 
-static void export_table(const struct store *store, enum store_table table,
-                         struct nm_buf *out)
+static void export_table(const struct store *store, const struct offline_signer *signer,
+                         enum store_table table, struct state_output *output)
 {
     struct store_iter rows =
         store_scan(store, (enum store_index_id)table, 0, NULL, NULL, NULL);
 
     store_iter_set_transient(&rows);
     for (const void *row; (row = store_next(&rows)) != NULL;) {
-        export_row(store, table, row, out);
+        export_row(store, signer, table, row, &output->piece);
         if (table == STORE_NAMESPACES)
-            export_variable_size(store, row, out);
+            export_variable_size(store, row, &output->piece);
+        output->flush(output);
     }
 }
 
-int export_state(struct store *store, struct nm_buf *out, struct nm_error *reterr)
+void export_state(struct store *store, uint64_t index, struct state_output *output)
 {
-    int r = export_check_keys(store, reterr);
+    struct offline_signer *signer = offline_signer_new(store, output->only_measures);
+    struct nm_buf *out = &output->piece;
 
-    if (r < 0)
-        return r;
+    (void)index; /* Nomad reads it from meta.json. */
     nm_buf_putc(out, MIGRATION_HEADER);
     for (enum store_table table = 0; table < STORE_TABLES; table++) {
         /* An index without rows also counts: that of ACL_BOOTSTRAP prevents a second
@@ -237,7 +302,8 @@ int export_state(struct store *store, struct nm_buf *out, struct nm_error *reter
         if (store_index(store, table))
             export_index(out, store_table_name(table), store_index(store, table));
         if (migration_record_of_table(table) >= 0)
-            export_table(store, table, out);
+            export_table(store, signer, table, output);
     }
-    return 0;
+    output->flush(output);
+    offline_signer_free(signer);
 }

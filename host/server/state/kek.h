@@ -28,6 +28,15 @@ bool wrapped_key_is_usable(const struct nm_wrapped_root_keys *root,
                            const struct nm_wrapped_key *wrapped, const void *kek,
                            size_t n);
 
+/* Signs tokens without a server, with the root keys that have a plain KEK (keyring.c). If
+ * `only_measures` is set, signatures have their size, but are not valid. */
+struct keyring_claims;
+struct offline_signer *offline_signer_new(const struct store *store, bool only_measures);
+void offline_signer_free(struct offline_signer *signer);
+/* Returns a token that the caller frees, or NULL if the signer lacks the key. */
+char *offline_signer_sign(const struct offline_signer *signer, const char *key_id,
+                          const struct keyring_claims *claims);
+
 /* Returns true for a key that a service has encrypted in Nomad's form (nomad_key.c). */
 bool wrapped_key_has_nomad_form(const struct nm_wrapped_key *wrapped);
 /* Receives the result of a conversion. Use nm_ref() to keep `converted`. */

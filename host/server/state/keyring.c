@@ -648,6 +648,21 @@ static void token_write_header(struct nm_buf *b, const struct keyring_claims *c,
     nm_buf_putc(b, '}');
 }
 
+/* Writes "header.payload". The claims can override `issuer` and `token_id`. */
+static void token_write_unsigned(struct nm_buf *out, const struct keyring_claims *claims,
+                                 const char *key_id, const char *issuer,
+                                 const char *token_id)
+{
+    _cleanup_(nm_buf_done) struct nm_buf head = { 0 }, body = { 0 };
+
+    token_write_header(&head, claims, key_id);
+    claims_write(&body, claims, claims->iss ? claims->iss : issuer,
+                 claims->jti ? claims->jti : token_id);
+    nm_base64(out, head.p, head.n, true);
+    nm_buf_putc(out, '.');
+    nm_base64(out, body.p, body.n, true);
+}
+
 void keyring_sign(struct keyring *k, const struct keyring_claims *claims, size_t n,
                   keyring_done *done, void *arg)
 {
@@ -666,27 +681,73 @@ void keyring_sign(struct keyring *k, const struct keyring_claims *claims, size_t
         EVP_PKEY_up_ref(g->pair);
     }
     for (size_t i = 0; i < n; i++) {
-        struct nm_buf head = { 0 }, body = { 0 }, out = { 0 };
+        struct nm_buf out = { 0 };
         char jti[NM_UUID_LEN + 1];
 
         env_uuid(k->s->env, jti);
-        token_write_header(&head, &claims[i], nm_s(id));
-        claims_write(&body, &claims[i],
-                     claims[i].iss ? claims[i].iss : k->s->o.oidc_issuer,
-                     claims[i].jti ? claims[i].jti : jti);
-        nm_base64(&out, head.p, head.n, true);
-        nm_buf_putc(&out, '.');
-        nm_base64(&out, body.p, body.n, true);
+        token_write_unsigned(&out, &claims[i], nm_s(id), k->s->o.oidc_issuer, jti);
         g->is_whole[i] = key && claims[i].for_servers_only;
         if (g->is_whole[i])
             token_authenticate(key, &out);
         g->text[i] = nm_buf_steal(&out);
-        nm_buf_done(&head);
-        nm_buf_done(&body);
     }
     k->works++;
     g->work = (struct nm_work){ .run = signing_run, .done = signing_on_done, .arg = g };
     k->s->env->work(k->s->env, &g->work);
+}
+
+/* ---- signing without a server ------------------------------------------------------ */
+
+struct offline_signer {
+    struct nm_map *keys; /* struct key by its ID */
+    bool only_measures;
+};
+
+struct offline_signer *offline_signer_new(const struct store *store, bool only_measures)
+{
+    struct offline_signer *signer = nm_alloc(sizeof *signer);
+    struct store_iter roots = store_root_keys(store);
+
+    *signer = (struct offline_signer){ nm_map_new(), only_measures };
+    for (const struct nm_wrapped_root_keys *root; (root = store_next(&roots)) != NULL;) {
+        const struct nm_wrapped_key *wrapped =
+            root->wrapped_keys.n ? root->wrapped_keys.v[0] : NULL;
+        struct key *key = NULL;
+
+        if (wrapped && wrapped->key_encryption_key.n == KEY_BYTES)
+            key = key_unwrap(root, wrapped, wrapped->key_encryption_key.p);
+        if (key)
+            nm_map_put(signer->keys, root->key_id, key);
+    }
+    return signer;
+}
+
+void offline_signer_free(struct offline_signer *signer)
+{
+    for (struct nm_map_iter i = { 0 }; nm_map_next(signer->keys, &i);)
+        key_free(i.val);
+    nm_map_free(signer->keys);
+    free(signer);
+}
+
+char *offline_signer_sign(const struct offline_signer *signer, const char *key_id,
+                          const struct keyring_claims *claims)
+{
+    const struct key *key = nm_map_get(signer->keys, key_id);
+    _cleanup_(nm_buf_done) struct nm_buf token = { 0 }, signature = { 0 };
+    char token_id[NM_UUID_LEN + 1];
+
+    if (!key)
+        return NULL;
+    nm_entropy_uuid(token_id);
+    token_write_unsigned(&token, claims, key_id, NULL, token_id);
+    if (!signer->only_measures)
+        nm_jws_sign_rs256(key->pair, nm_buf_cstr(&token), token.n, &signature);
+    for (int size = EVP_PKEY_get_size(key->pair); (int)signature.n < size;)
+        nm_buf_putc(&signature, 0);
+    nm_buf_putc(&token, '.');
+    nm_base64(&token, signature.p, signature.n, true);
+    return nm_buf_steal(&token);
 }
 
 /* ---- verifying --------------------------------------------------------------------- */

@@ -167,35 +167,80 @@ static void allocs_check_fetched(const struct store *store, struct nm_buf *out)
     store_iter_set_transient(&allocs);
     for (const struct nm_alloc *alloc; (alloc = store_next(&allocs)) != NULL;)
         if (nm_streq(alloc->client_status, "pending") &&
-            nm_streq(alloc->desired_status, "run") && !alloc->task_states.n)
+            nm_streq(alloc->desired_status, "run") && !alloc->task_states.n &&
+            !export_can_sign(store, alloc))
             nm_buf_printf(out,
                           "Allocation %s: its client has not reported it, and Nomad "
                           "would start it without identities. Wait until it runs.\n",
                           alloc->id);
 }
 
-void migration_check_export(const struct store *store, struct nm_buf *out)
+/* Lists the tables that have rows and no record in Nomad's format. A table without a
+ * description counts as an obstacle, so that no new table is omitted silently. */
+static void tables_list_omitted(const struct store *store, bool is_minor,
+                                struct nm_buf *out)
 {
     static const struct {
-        enum store_table table;
         const char *objects;
-    } omitted[] = { { STORE_QUOTAS, "quotas" },
-                    { STORE_SENTINEL_POLICIES, "Sentinel policies" },
-                    { STORE_VOLUME_CLAIMS, "claims of sticky volumes" },
-                    { STORE_INTENTIONS, "intentions" },
-                    { STORE_MACHINE_BANS, "bans of machines" } };
+        bool is_minor;
+    } tables[STORE_TABLES] = {
+        [STORE_QUOTAS] = { "quotas", false },
+        [STORE_SENTINEL_POLICIES] = { "Sentinel policies", false },
+        [STORE_VOLUME_CLAIMS] = { "claims of sticky volumes", false },
+        [STORE_INTENTIONS] = { "intentions", false },
+        [STORE_MACHINE_BANS] = { "bans of machines", false },
+        [STORE_QUEUED_JOBS] = { "places of jobs in queues", false },
+        [STORE_RECOMMENDATIONS] = { "recommendations", true },
+        [STORE_ONE_TIME_TOKENS] = { "one-time tokens", true },
+        [STORE_AUTOPILOT_CONFIG] = { "settings of autopilot", true },
+        [STORE_AUTHORITY] = { "certificate authorities for tasks", true },
+        [STORE_ROLLOUTS] = { "records of rollouts", true },
+        [STORE_REGION_OUTAGES] = { "records of unreachable regions", true },
+        [STORE_JOB_FAILOVERS] = { "records of failovers", true },
+        [STORE_JOB_ORDERS] = { "records of start orders", true },
+        [STORE_KEPT_VARIABLES] = { "earlier versions of variables", true },
+        [STORE_NODE_TOMBSTONES] = { "records of deleted nodes", true },
+        [STORE_ALLOC_TOMBSTONES] = { "records of deleted allocations", true },
+    };
+
+    for (enum store_table table = 0; table < STORE_TABLES; table++)
+        if (migration_record_of_table(table) < 0 && store_count(store, table) &&
+            tables[table].is_minor == is_minor)
+            nm_buf_printf(
+                out,
+                "The export omits all %s (%zu), because Nomad cannot restore them.\n",
+                tables[table].objects ? tables[table].objects : store_table_name(table),
+                store_count(store, table));
+}
+
+void migration_list_minor_omissions(const struct store *store, struct nm_buf *out)
+{
+    struct store_iter allocs = store_allocs(store, NULL);
+    size_t unsigned_count = 0;
+
+    tables_list_omitted(store, true, out);
+    store_iter_set_transient(&allocs);
+    for (const struct nm_alloc *alloc; (alloc = store_next(&allocs)) != NULL;)
+        unsigned_count +=
+            !fsm_alloc_is_client_terminal(alloc) && !export_can_sign(store, alloc);
+    if (unsigned_count)
+        nm_buf_printf(
+            out,
+            "The export omits the default identities of allocations whose root key is "
+            "external or missing (%zu). Running tasks keep their identities. If Nomad "
+            "later denies the requests of a task, replace it with 'nomad alloc stop'.\n",
+            unsigned_count);
+}
+
+void migration_check_export(const struct store *store, struct nm_buf *out)
+{
     struct store_iter jobs = store_jobs(store, NULL, NULL),
                       nodes = store_nodes(store, NULL);
     struct nm_error error = { 0 };
 
     if (export_check_keys(store, &error) < 0)
         nm_buf_printf(out, "The export will fail: %s.\n", error.what);
-    for (size_t i = 0; i < NM_COUNT(omitted); i++)
-        if (store_count(store, omitted[i].table))
-            nm_buf_printf(
-                out,
-                "The export omits all %s (%zu), because Nomad cannot restore them.\n",
-                omitted[i].objects, store_count(store, omitted[i].table));
+    tables_list_omitted(store, false, out);
     for (const struct nm_node *node; (node = store_next(&nodes)) != NULL;)
         node_check_client(store, node, out);
     allocs_check_fetched(store, out);

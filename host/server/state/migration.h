@@ -7,6 +7,7 @@
 #define SERVER_STATE_MIGRATION_H
 
 #include "server/internal.h"
+#include "server/state/archive.h"
 
 #define MIGRATION_HEADER 0x80 /* an empty map */
 /* Each conversion increases the Raft index by this number. The old servers can have
@@ -33,13 +34,18 @@ void migration_clear_volume_allocs(struct nm_csi_volume *volume);
 
 /* Fails if Nomad could not decrypt a root key that is in use. */
 int export_check_keys(const struct store *store, struct nm_error *reterr);
-/* Writes the state in Nomad's format. Fails as export_check_keys() does. */
-int export_state(struct store *store, struct nm_buf *out, struct nm_error *reterr);
+/* Encodes a state in Nomad's format. Call export_check_keys() first. */
+state_encoder export_state;
+/* Returns true if the export has the key for the default identities of an allocation. */
+bool export_can_sign(const struct store *store, const struct nm_alloc *alloc);
 
 /* These functions add a line to `out` for each problem that an imported state has here,
  * or that an exported state has in Nomad. The first one frees the store. */
 void migration_check_import(struct store *take, int64_t now_ns, struct nm_buf *out);
 void migration_check_export(const struct store *store, struct nm_buf *out);
+/* Adds a line to `out` for each omission of the export that is no obstacle by itself.
+ * migration_check_export() lists the others. */
+void migration_list_minor_omissions(const struct store *store, struct nm_buf *out);
 /* Adds a line to `out` for each object that is missing, changed or new in `after`. */
 void migration_compare(const struct store *before, const struct store *after,
                        struct nm_buf *out);

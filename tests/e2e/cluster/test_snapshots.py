@@ -190,6 +190,21 @@ def test_failure_is_logged():
     fail_unless(str(agent.log) in agent_log(agent), 'the log does not name the path')
 
 
+def test_commands_read_archives_in_pieces():
+    """Each command has less memory than the file, whose end consists of zeros."""
+    agent = Agent().start()
+    agent.until(lambda: agent.get('/.well-known/jwks.json')['keys'], 'the first key')
+    agent.cli('operator', 'snapshot', 'save', 'large.snap')
+    agent.cli('operator', 'snapshot', 'save', '-redact', 'bare.snap')
+    check_contains(agent.cli('operator', 'snapshot', 'state', 'large.snap'), '"aead"')
+    with open(agent.dir / 'large.snap', 'ab') as file:
+        file.truncate(256 << 20)
+    for command in 'inspect large.snap', 'export large.snap theirs.snap', 'redact large.snap':
+        subprocess.run(['prlimit', f'--data={128 << 20}', agent.bin, 'operator', 'snapshot', *command.split()], cwd=agent.dir, check=True)
+    for name in 'large.snap', 'bare.snap':
+        fail_unless('"aead"' not in agent.cli('operator', 'snapshot', 'state', name), f'{name} contains a key')
+
+
 def test_command_needs_no_root():
     """The user of the agent can store a snapshot with `operator snapshot agent`."""
     agent = Agent().start()

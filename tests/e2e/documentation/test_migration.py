@@ -281,6 +281,24 @@ def test_page_about_migration():
     fail_unless(work.api.put('/v1/job/large/plan', {'Job': job})['FailedTGAllocs'], 'Nomad does not count the resources of the running task')
 
 
+@pytest.mark.full
+@pytest.mark.timeout(600)
+def test_exported_identity_is_valid():
+    """The client fetches an allocation only after the way back, so its templates use the identity of the export."""
+    cluster = NomadCluster(1, ['dc1'])
+    api, (client,) = cluster.first, cluster.clients
+    api.install('own')
+    work = Work(cluster.start_servers().start_clients())
+    operator = Operator(cluster, work)
+    client.stop(timeout=120)
+    work.register('reader', task=TEMPLATES)
+    placed, = api.until(lambda: api.allocs('reader'), 'an allocation')
+    operator.follow_text('**Without access control, stop', '## What differs')
+    client.spawn()
+    folder, = work.watch('reader')
+    check_equal((folder.name, (folder / 't/local/word').read_text()), (placed['ID'], 'first'))
+
+
 def transit_start():
     """Starts Vault, and returns the block `keyring` for it."""
     vault = Vault().start()
@@ -466,7 +484,7 @@ def test_unfinished_work():
     operator.follow_text('Wait until Nomad has', '## What differs')
     work.check_managed('back')
     complete()
-    print('# the tasks keep their identities, although the export has none')
+    print('# the tasks keep valid identities')
     operator.client.stop(timeout=120)
     operator.client.spawn()
     work.check_managed('restarted')

@@ -28,11 +28,24 @@ static struct store *store_import(struct nm_buf *state)
     return store;
 }
 
+static void output_keep(struct state_output *output)
+{
+    (void)output;
+}
+
+static struct nm_buf store_export(struct store *store)
+{
+    struct state_output output = { .flush = output_keep };
+
+    assert_int_equal(export_check_keys(store, NM_UNREAD), 0);
+    export_state(store, 0, &output);
+    return output.piece;
+}
+
 static struct store *store_convert_twice(struct store *store)
 {
-    struct nm_buf state = { 0 };
+    struct nm_buf state = store_export(store);
 
-    assert_int_equal(export_state(store, &state, NM_UNREAD), 0);
     return store_import(&state);
 }
 
@@ -128,7 +141,7 @@ static void nil_returns_as_no_empty_object(void **state)
                    "{\"main\":{},\"init\":{\"Hook\":\"prestart\"}}}}");
     store_put_json(before, STORE_CSI_VOLUMES, "{\"WriteAllocs\":{\"writer\":{}}}");
     after = store_convert_twice(before);
-    assert_int_equal(export_state(after, &bytes, NM_UNREAD), 0);
+    bytes = store_export(after);
     assert_null(memmem(bytes.p, bytes.n, "\xa4main", 5));
     assert_non_null(memmem(bytes.p, bytes.n, "prestart", 8));
     assert_non_null(memmem(bytes.p, bytes.n, "writer\xc0", 7));
@@ -145,7 +158,7 @@ static void allocation_shares_a_later_job_version(void **state)
 
     (void)state;
     store_put_json(store, STORE_ALLOCS, "{\"ID\":\"a\",\"Job\":{\"ID\":\"j\"}}");
-    assert_int_equal(export_state(store, &bytes, NM_UNREAD), 0);
+    bytes = store_export(store);
     store_free(store);
     job->id = "j";
     nm_buf_putc(&bytes, migration_record_of_table(STORE_JOB_VERSIONS));
@@ -231,8 +244,26 @@ static void check_of_an_export_finds_problems(void **state)
     migration_check_export(store, &out);
     for (size_t i = 0; i < NM_COUNT(expected); i++)
         assert_non_null(strstr(nm_buf_cstr(&out), expected[i]));
-    assert_int_equal(export_state(store, &out, NM_UNREAD), -ENOTSUP);
+    assert_int_equal(export_check_keys(store, NM_UNREAD), -ENOTSUP);
     store_free(store);
+}
+
+static void each_table_is_exported_or_reported(void **state)
+{
+    (void)state;
+    for (enum store_table table = 0; table < STORE_TABLES; table++) {
+        _cleanup_(nm_buf_done) struct nm_buf lines = { 0 };
+        struct store *store;
+
+        if (migration_record_of_table(table) >= 0)
+            continue;
+        store = store_new();
+        store_put_json(store, table, "{}");
+        migration_check_export(store, &lines);
+        migration_list_minor_omissions(store, &lines);
+        assert_non_null(strstr(nm_buf_cstr(&lines), "The export omits all"));
+        store_free(store);
+    }
 }
 
 static void both_checks_list_deadlines(void **state)
@@ -347,6 +378,7 @@ int main(void)
         WORLD_TEST(check_of_an_import_finds_problems),
         cmocka_unit_test(check_of_an_export_finds_problems),
         cmocka_unit_test(allocation_shares_a_later_job_version),
+        cmocka_unit_test(each_table_is_exported_or_reported),
         cmocka_unit_test(both_checks_list_deadlines),
         cmocka_unit_test(export_drops_no_key_of_a_live_identity),
         cmocka_unit_test(nil_returns_as_no_empty_object),

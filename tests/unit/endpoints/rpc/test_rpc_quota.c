@@ -2,6 +2,8 @@
 /* Tests quotas with a complete server: waiting jobs run as soon as the quota has room. */
 #include "world.h"
 
+#include "archive_bytes.h"
+
 /* Sets the quota "team" to this number of MHz. */
 static void quota_set(struct world *w, int64_t mhz)
 {
@@ -230,8 +232,8 @@ static void nomad_snapshot_restores_without_quotas(void **state)
     file = &CALL(w, nm_snapshot_save_response, RPC_operator_snapshot_save,
                  REQ(w, nm_snapshot_save_request))
                 ->archive;
-    assert_int_equal(
-        server_archive(file->p, file->n, SERVER_ARCHIVE_EXPORT, NULL, &out, &e), 0);
+    assert_int_equal(archive_use(file->p, file->n, SERVER_ARCHIVE_EXPORT, NULL, &out, &e),
+                     0);
     req->archive = (nm_bytes){ (uint32_t)out.n, out.p };
     CALL(w, nm_generic_response, RPC_operator_snapshot_restore, req);
     assert_string_equal(store_namespace(w->s->store, "default")->quota, "");

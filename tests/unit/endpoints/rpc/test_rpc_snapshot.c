@@ -7,6 +7,7 @@
 
 #include "restart.h"
 
+#include "archive_bytes.h"
 #include "server/state/archive.h"
 #include "server/state/kek.h"
 #include "server/watchers.h"
@@ -16,21 +17,20 @@
 static nm_bytes store_pack(struct store *store, uint64_t index, struct nm_arena *arena)
 {
     const struct archive_meta meta = { .index = index, .id = "x", .address = "y:4647" };
-    struct fsm_snapshot *encoder = fsm_snapshot_begin(store, index);
-    _cleanup_(nm_buf_done) struct nm_buf state = { 0 };
-    _cleanup_(nm_buf_done) struct nm_buf archive = { 0 };
+    _cleanup_free_ char *archive = NULL;
+    size_t size = 0;
+    FILE *file = open_memstream(&archive, &size);
 
-    fsm_snapshot_next(encoder, &state, SIZE_MAX);
-    fsm_snapshot_end(encoder);
-    archive_pack(&meta, state.p, state.n, &archive);
-    return (nm_bytes){ (uint32_t)archive.n, nm_arena_mem(arena, archive.p, archive.n) };
+    archive_write_file(&meta, store, state_encode, file);
+    fclose(file);
+    return (nm_bytes){ (uint32_t)size, nm_arena_mem(arena, archive, size) };
 }
 
 static int archive_inspect(const void *p, size_t n, struct nm_error *e)
 {
     _cleanup_(nm_buf_done) struct nm_buf out = { 0 };
 
-    return server_archive(p, n, SERVER_ARCHIVE_INSPECT, NULL, &out, e);
+    return archive_use(p, n, SERVER_ARCHIVE_INSPECT, NULL, &out, e);
 }
 
 static void huge_state_of_nomad_is_read_to_its_end(void **state)
@@ -608,7 +608,7 @@ static const char *archive_convert(const nm_bytes *file, enum server_archive_use
     struct nm_error e = { 0 };
 
     nm_buf_clear(out);
-    assert_int_equal(server_archive(file->p, file->n, use, filter, out, &e), 0);
+    assert_int_equal(archive_use(file->p, file->n, use, filter, out, &e), 0);
     return nm_buf_cstr(out);
 }
 
@@ -651,9 +651,13 @@ static void snapshot_can_be_inspected_and_redacted(void **state)
     it = store_root_keys(w->s->store);
     assert_int_equal(
         ((const struct nm_wrapped_root_keys *)store_next(&it))->wrapped_keys.n, 1);
-    assert_true(server_archive("junk", 4, SERVER_ARCHIVE_STATE, NULL, &out, &e) < 0);
-    assert_true(
-        server_archive(file->p, file->n, SERVER_ARCHIVE_STATE, "ID ==", &out, &e) < 0);
+    assert_non_null(
+        strstr(archive_convert(file, SERVER_ARCHIVE_VERIFY, NULL, &out), "\"Index\":"));
+    assert_true(archive_use(file->p, file->n - 1, SERVER_ARCHIVE_VERIFY, NULL, &out, &e) <
+                0);
+    assert_true(archive_use("junk", 4, SERVER_ARCHIVE_STATE, NULL, &out, &e) < 0);
+    assert_true(archive_use(file->p, file->n, SERVER_ARCHIVE_STATE, "ID ==", &out, &e) <
+                0);
     nm_buf_done(&out);
     nm_buf_done(&bare);
 }
