@@ -66,6 +66,20 @@ void alloc_migrate_report_failure(struct allocrun *a, const char *reason)
         taskrun_message(a->tasks[i], "Disk Not Migrated", text);
 }
 
+/* A canary runs beside the allocation with its name, so it cannot take over the data. */
+static void alloc_report_empty_canary(struct allocrun *run)
+{
+    const struct nm_alloc_deployment_status *status = run->alloc->deployment_status;
+
+    if (!status || !status->canary || !nm_empty(run->alloc->previous_allocation) ||
+        run->restored)
+        return;
+    for (size_t i = 0; i < run->tasks_n && !run->detached; i++)
+        taskrun_message(
+            run->tasks[i], "Disk Not Migrated",
+            "A canary starts with an empty disk, and gets no data at its promotion");
+}
+
 /* A failed copy fails the tasks, because they must not start with incomplete data. */
 static void alloc_migrate_on_copied(const struct launcher_answer *r, void *arg)
 {
@@ -120,6 +134,8 @@ void alloc_migrate(struct allocrun *a, void (*done)(struct allocrun *a))
         alloc_migrate_report_failure(
             a,
             "this node does not have the data, and ephemeral_disk does not set migrate");
+    if (d && (d->sticky || d->migrate))
+        alloc_report_empty_canary(a);
     if (!alloc_find_predecessor(a) || !d || !(d->sticky || d->migrate)) {
         done(a);
         return;

@@ -388,9 +388,8 @@ static void job_add_vault_warnings(const struct nm_job *j, struct faults *f)
     }
 }
 
-static void group_add_schedule_warning(const struct nm_job *job,
-                                       const struct nm_task_group *group,
-                                       struct faults *f)
+static void group_add_disk_warnings(const struct nm_job *job,
+                                    const struct nm_task_group *group, struct faults *f)
 {
     const struct nm_ephemeral_disk *disk = group->ephemeral_disk;
     bool reopens = (job->schedule && job->schedule->cron) ||
@@ -401,6 +400,11 @@ static void group_add_schedule_warning(const struct nm_job *job,
         !disk->retain.ns)
         faults_add(f, "the ephemeral disk is empty each time the schedule starts the "
                       "group: set sticky and retain to keep the data");
+    if (nm_streq(job->type, "service") && disk && disk->retain.ns && group->update &&
+        group->update->canary)
+        faults_add(f,
+                   "a canary starts with an empty disk, and then replaces an instance: "
+                   "set canary = 0 to keep the data in updates");
 }
 
 void job_add_warnings(const struct nm_job *j, struct faults *f)
@@ -412,7 +416,7 @@ void job_add_warnings(const struct nm_job *j, struct faults *f)
         const struct nm_update_strategy *u = tg->update;
         struct faults inner = { .a = f->a };
         group_add_warnings(tg, &inner);
-        group_add_schedule_warning(j, tg, &inner);
+        group_add_disk_warnings(j, tg, &inner);
         if (inner.v.n)
             faults_add(f, "Group %s has warnings: %s", nm_quoted(f->a, tg->name),
                        list_to_text(f->a, &inner.v));

@@ -669,6 +669,22 @@ static void sticky_disk_outlasts_the_wait_for_a_port(void **state)
     assert_int_equal(access(path, F_OK), 0);
 }
 
+static void canary_reports_its_empty_sticky_disk(void **state)
+{
+    struct world *world = *state;
+    struct nm_alloc *canary =
+        alloc_new(ALLOC_1, "service",
+                  "{\"Name\":\"g\",\"EphemeralDisk\":{\"Sticky\":true},\"Tasks\":["
+                  "{\"Name\":\"t\",\"Driver\":\"fake\",\"Config\":{}}]}");
+
+    canary->deployment_status = NM_NEW(nm_arena_of(canary), nm_alloc_deployment_status);
+    canary->deployment_status->canary = true;
+    world_start_client(world);
+    world_put_alloc(world, canary);
+    UNTIL(world, alloc_has_status(world, ALLOC_1, "running"));
+    assert_non_null(strstr(task_event_types(world, ALLOC_1, "t"), "Disk Not Migrated"));
+}
+
 static void ignore_collision_shares_a_port(void **state)
 {
     struct world *w = *state;
@@ -973,6 +989,7 @@ int main(void)
         WORLD_TEST(allocs_get_a_port_one_after_another),
         WORLD_TEST(purged_alloc_gives_up_its_port),
         WORLD_TEST(sticky_disk_outlasts_the_wait_for_a_port),
+        WORLD_TEST(canary_reports_its_empty_sticky_disk),
         WORLD_TEST(ignore_collision_shares_a_port),
         WORLD_TEST(health_is_reported_for_deployments),
         WORLD_TEST(stopped_alloc_is_not_unhealthy),
