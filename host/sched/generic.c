@@ -109,34 +109,6 @@ enum update_kind alloc_compare_with_job(struct ctx *c, const struct nm_alloc *al
 
 /* ---- one placement ----------------------------------------------------------------- */
 
-/* Returns the job version for allocations that are placed while canaries of the group
- * run: the latest promoted one. */
-static const struct nm_job *job_find_promoted_version(struct ctx *c,
-                                                      const struct placement *p,
-                                                      const char **ret_deployment)
-{
-    struct store_iter it = store_deployments_by_job(c->st, c->job->namespace, c->job->id);
-    const struct nm_deployment *d, *best = NULL;
-    const struct nm_job *job;
-
-    while ((d = store_next(&it)) != NULL) {
-        const struct nm_deployment_state *s = nm_dict_get(&d->task_groups, p->tg->name);
-
-        if (s && (s->promoted || !s->desired_canaries) &&
-            (!best || d->job_version >= best->job_version))
-            best = d;
-    }
-    if (best) {
-        *ret_deployment = nm_arena_str(c->a, best->id); /* the plan outlives the row */
-        return store_job_version(c->st, c->job->namespace, c->job->id, best->job_version);
-    }
-    *ret_deployment = "";
-    job = p->has_min
-              ? store_job_version(c->st, c->job->namespace, c->job->id, p->min_version)
-              : NULL;
-    return job && (!job->update || !job->update->max_parallel) ? job : NULL;
-}
-
 struct store_iter sched_group_tombstones(const struct store *store,
                                          const struct nm_alloc *alloc,
                                          struct nm_arena *arena)
@@ -380,7 +352,7 @@ void generic_place_replacement(struct ctx *c, const struct nm_alloc *prev,
 static void placement_try(struct ctx *c, const struct placement *p)
 {
     const struct nm_task_group *tg = p->tg;
-    const struct nm_job *other = NULL;
+    const struct nm_job *other = p->job;
     const char *deployment =
         sched_deployment_active(c->deployment) ? c->deployment->id : "";
     struct nm_alloc_metric *failed = nm_dict_get(&c->failed, tg->name);
@@ -401,20 +373,11 @@ static void placement_try(struct ctx *c, const struct placement *p)
         placement_postpone(c, p);
         return;
     }
-    if (p->keeps_version) {
-        other = p->prev->job;
+    if (other) {
         nm_arena_keep(c->a, nm_arena_of(other));
-        tg = sched_alloc_group(p->prev);
-        deployment = "";
-    } else if (p->downgrade) {
-        other = job_find_promoted_version(c, p, &deployment);
-        if (other && !nm_streq(deployment, c->deployment ? c->deployment->id : NULL) &&
-            sched_group(other, tg->name))
-            tg = sched_group(other, tg->name);
-        else
-            other = NULL;
-        if (!other && c->deployment && sched_deployment_active(c->deployment))
-            deployment = c->deployment->id;
+        tg = sched_group(other, tg->name);
+        deployment =
+            p->keeps_deployment ? nm_arena_str(c->a, nm_s(p->prev->deployment_id)) : "";
     }
     placement_set_penalties(c, p, &o);
     o.replaces = p->prev ? p->prev->id : NULL;

@@ -330,6 +330,10 @@ bool sched_deployment_active(const struct nm_deployment *d);
 /* Returns true if all unfinished groups of a running deployment (NULL: none) wait for
  * their dependencies. That can take days, so the job can be scaled and restarted. */
 bool sched_deployment_only_waits(const struct store *s, const struct nm_deployment *d);
+/* Returns true if a repeated schedule starts a group of this job, and the last stable
+ * version is another release. A failed update is then held even while nothing runs. */
+bool sched_schedule_starts_new_release(const struct store *store,
+                                       const struct nm_job *job);
 bool sched_deployment_requires_promotion(const struct nm_deployment *d);
 bool sched_deployment_has_auto_promote(const struct nm_deployment *d);
 const struct nm_task_group *sched_group(const struct nm_job *job, const char *name);

@@ -223,6 +223,8 @@ static void system_check_alloc(struct system_eval *s, struct system_node *n,
         nm_list_push(c->a, &g->inplace, updated);
         break;
     case UPDATE_DESTRUCTIVE:
+        if (!g->oldest || (a->job && a->job->version < g->oldest->version))
+            g->oldest = a->job;
         nm_list_push(c->a, &g->update, (void *)a);
         break;
     case UPDATE_IGNORE:
@@ -267,10 +269,32 @@ static bool placement_follow_canaries(struct system_eval *s, const struct system
         return false;
     p->canary = ended->deployment_status && ended->deployment_status->canary &&
                 nm_streq(ended->deployment_id, system_deployment_id(s, g));
-    p->downgrade = !alloc_is_current(s->c, ended);
-    if (p->downgrade)
+    if (!alloc_is_current(s->c, ended)) {
+        p->job = ended->job;
         p->tg = sched_group(ended->job, g->tg->name);
-    return p->tg && (p->canary || p->downgrade);
+    }
+    return p->tg && (p->canary || p->job);
+}
+
+/* Returns the job version for a node without a live allocation while the update is held,
+ * or NULL if the ordinary rules apply. `ended` is its last allocation, or NULL. */
+static const struct nm_job *node_find_held_version(struct system_eval *eval,
+                                                   const struct system_node *node,
+                                                   const struct system_group *group,
+                                                   const struct nm_alloc *ended)
+{
+    bool is_halted = eval->rec.paused || eval->rec.failed;
+
+    /* On an infeasible node, the next evaluation would stop an older version again. */
+    if (!(is_halted || group->unpromoted) || !group_order_is_released(group->order) ||
+        !system_node_is_feasible(eval, group, node))
+        return NULL;
+    if (ended && ended->job && !sched_alloc_server_terminal(ended) &&
+        ended->job->create_index == eval->c->job->create_index)
+        return alloc_is_current(eval->c, ended) ? NULL : ended->job;
+    if (is_halted && group->oldest)
+        return group->oldest;
+    return group_find_held_start(&eval->rec, group->tg, group->order);
 }
 
 /* Handles a terminal allocation on this node. The allocation is replaced only if the job
@@ -345,7 +369,10 @@ static void system_place_copy(struct system_eval *s, struct system_node *n,
         system_check_ended_alloc(s, g, ended);
         return;
     }
-    if (!group_order_is_released(g->order)) {
+    p.job = node_find_held_version(s, n, g, ended);
+    if (p.job) {
+        p.tg = sched_group(p.job, g->tg->name);
+    } else if (!group_order_is_released(g->order)) {
         /* While a release waits, only the release that runs is kept complete. */
         if (!placement_follow_canaries(s, g, ended, &p) ||
             ended->job->create_index != c->job->create_index ||
@@ -462,7 +489,6 @@ static void placement_record_alloc(struct system_eval *s, const struct placement
     struct nm_alloc *al = NM_NEW(c->a, nm_alloc);
 
     assert(g && ch->slot == view_find_slot(c->v, n->id));
-    assert(p->prev || !p->downgrade); /* a downgrade uses the job of its predecessor */
     al->id = ctx_new_uuid(c);
     al->namespace = c->job->namespace;
     al->eval_id = c->eval->id;
@@ -481,7 +507,9 @@ static void placement_record_alloc(struct system_eval *s, const struct placement
     al->results = placement_get_results(c, p);
     al->previous_allocation = p->prev ? nm_arena_str(c->a, p->prev->id) : "";
     al->needs_clearance = c->batch && p->prev;
-    if (!p->downgrade)
+    if (p->job)
+        nm_arena_keep(c->a, nm_arena_of(p->job));
+    else
         al->deployment_id = system_deployment_id(s, g);
     if (p->canary) {
         al->deployment_status = NM_NEW(c->a, nm_alloc_deployment_status);
@@ -495,7 +523,9 @@ static void placement_record_alloc(struct system_eval *s, const struct placement
         nm_strings_push(c->a, &al->preempted_allocations, victim->id);
     }
     volumes_add_claims(c, al, p->tg, n->node);
-    plan_place_alloc(c, al, p->downgrade ? p->prev->job : NULL, true);
+    plan_place_alloc(c, al, p->job, true);
+    /* After a scheduled start, the next evaluation chooses the nodes of the canaries. */
+    c->unfinished |= p->job && g->unpromoted && !g->has_live;
     g->busy = true;
     queued_set(c, p->tg->name, queued_get(c, p->tg->name) - 1);
     c->s->stats.placed++;
@@ -511,7 +541,7 @@ static void system_place_all(struct system_eval *s)
     for (size_t i = 0; i < s->n; i++) {
         const struct placement *p = &s->place[i];
         struct choice_options o = { .alloc_name = p->name, .preempt = c->preempt };
-        const struct nm_job *job = p->downgrade ? p->prev->job : c->job;
+        const struct nm_job *job = p->job ? p->job : c->job;
         uint32_t slot = view_find_slot(c->v, s->placement_nodes[i]->id);
         struct choice ch;
 

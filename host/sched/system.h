@@ -11,7 +11,7 @@
 struct system_node {
     const char *id;
     const struct nm_node *node; /* NULL: deleted from the store */
-    bool eligible;       /* the node is ready, and in the job's pool and datacenters */
+    bool eligible; /* the node is ready, and in the job's pool and datacenters */
     /* the job's nm_alloc on this node; in `ended`, the newest comes last */
     nm_list live, ended;
     struct system_node *next;
@@ -25,9 +25,11 @@ struct system_group {
     nm_list update;                 /* live nm_alloc that must be replaced */
     nm_list inplace;  /* changed copies of allocations that are updated in place */
     int64_t feasible; /* number of nodes that can run the group */
-    bool has_allocs;  /* this version of the job already has allocations */
-    bool has_live;    /* the group has allocations that have not ended */
-    bool fresh;       /* this evaluation created `ds` */
+    /* oldest job version in `update`, or NULL */
+    const struct nm_job *oldest;
+    bool has_allocs; /* this version of the job already has allocations */
+    bool has_live;   /* the group has allocations that have not ended */
+    bool fresh;      /* this evaluation created `ds` */
     bool unpromoted; /* canaries await promotion, and the other nodes wait until then */
     bool busy;       /* an allocation was placed, or must be */
 };
@@ -69,5 +71,8 @@ void system_deploy_end(struct system_eval *s);
 /* Returns the id of the deployment for new allocations of the group, or "". */
 const char *system_deployment_id(const struct system_eval *s,
                                  const struct system_group *g);
+/* Returns true if the node is eligible and can run the newest version of the group. */
+bool system_node_is_feasible(struct system_eval *s, const struct system_group *g,
+                             const struct system_node *n);
 
 #endif

@@ -15,8 +15,8 @@
 
 /* ---- before anything is placed ----------------------------------------------------- */
 
-static bool system_node_is_feasible(struct system_eval *s, const struct system_group *g,
-                                    const struct system_node *n)
+bool system_node_is_feasible(struct system_eval *s, const struct system_group *g,
+                             const struct system_node *n)
 {
     struct ctx *c = s->c;
 
@@ -124,6 +124,9 @@ static int64_t group_free_update_slots(const struct system_eval *s,
     *ret_canaries = 0;
     if (r->paused || r->failed)
         return 0;
+    for (uint32_t i = 0; r->rolls_out_data && i < g->inplace.n; i++)
+        n -= reconciler_inherits_outage(
+            r, store_alloc(s->c->st, NM_AT(nm_alloc, g->inplace, i)->id));
     for (const struct system_node *x = s->first; x; x = x->next) {
         for (uint32_t i = 0; i < x->live.n; i++) {
             const struct nm_alloc *a = x->live.v[i];
@@ -152,6 +155,19 @@ static void system_replace_alloc(struct system_eval *s, struct system_group *g,
     else
         plan_stop_alloc(s->c, a, WHY_UPDATING, "", "");
     system_add_placement(s, system_get_node(s, a->node_id), &p);
+}
+
+static void group_put_outages_first(const struct system_eval *eval,
+                                    struct system_group *group)
+{
+    for (uint32_t i = 0, first = 0; i < group->update.n; i++) {
+        void *alloc = group->update.v[i];
+
+        if (!reconciler_inherits_outage(&eval->rec, alloc))
+            continue;
+        group->update.v[i] = group->update.v[first];
+        group->update.v[first++] = alloc;
+    }
 }
 
 static void group_update_next_nodes(struct system_eval *s, struct system_group *g)
@@ -212,6 +228,7 @@ void system_deploy_update(struct system_eval *s)
             continue;
         }
         group_add_inplace_updates(s, g);
+        group_put_outages_first(s, g);
         group_update_next_nodes(s, g);
     }
 }

@@ -365,38 +365,16 @@ static void pass_stop_excess(struct pass *s)
 
 /* ---- new allocations --------------------------------------------------------------- */
 
-/* Returns the job version of allocations that are no canaries while canaries wait: the
- * newest version whose deployment needs no promotion, or that of the predecessor. */
-static const struct nm_job *pass_stable_job(const struct pass *s,
-                                            const struct nm_alloc *previous)
-{
-    const struct nm_job *job = s->c->job, *stable = previous ? previous->job : NULL;
-    struct store_iter it = store_deployments_by_job(s->c->store, job->namespace, job->id);
-    uint64_t version = 0;
-    const struct nm_deployment *deployment;
-    bool found = false;
-
-    while ((deployment = store_next(&it)) != NULL) {
-        const struct nm_deployment_state *state =
-            nm_dict_get(&deployment->task_groups, s->group->name);
-
-        if (state && (state->promoted || !state->desired_canaries)) {
-            version = NM_MAX(version, deployment->job_version);
-            found = true;
-        }
-    }
-    if (found)
-        stable = store_job_version(s->c->store, job->namespace, job->id, version);
-    return stable && job_find_group(stable, s->group->name) ? stable : job;
-}
-
 static void pass_place(struct pass *s, struct placement p)
 {
     if (p.previous) {
         p.index = alloc_index(p.previous);
         p.is_canary = !p.is_update && alloc_is_canary(p.previous);
     }
-    p.job = s->is_canarying && !p.is_canary ? pass_stable_job(s, p.previous) : s->c->job;
+    p.job = s->c->job;
+    if ((s->is_canarying || s->is_halted) && p.previous &&
+        p.previous->job->version != p.job->version)
+        p.job = p.previous->job;
     p.group = job_find_group(p.job, s->group->name);
     APPLIES(OLD_VERSION, p.job != s->c->job);
     decision_place(s->decision, p);

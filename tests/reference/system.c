@@ -46,11 +46,31 @@ static const struct nm_alloc *node_newest_alloc(const struct cluster *c,
     return newest;
 }
 
+/* Returns the version for a node without a live allocation during a halted update. */
+static const struct nm_job *placement_halted_job(const struct placement *placement,
+                                                 const struct allocs *outdated)
+{
+    const struct nm_job *oldest = placement->job;
+
+    if (placement->previous && nm_streq(placement->previous->desired_status, "run"))
+        return placement->previous->job;
+    FOR_EACH (nm_alloc, alloc, *outdated)
+        if (nm_streq(alloc->task_group, placement->group->name) &&
+            alloc->job->version < oldest->version)
+            oldest = alloc->job;
+    return oldest;
+}
+
 static void system_reconcile_node(const struct cluster *c, struct decision *decision,
                                   const struct nm_node *node,
-                                  const struct nm_task_group *group)
+                                  const struct nm_task_group *group,
+                                  const struct nm_deployment *deployment,
+                                  const struct allocs *outdated)
 {
     const struct nm_alloc *newest = node_newest_alloc(c, node, group);
+    struct placement placement = {
+        .job = c->job, .group = group, .previous = newest, .node = node
+    };
 
     if (newest && alloc_is_live(newest))
         return;
@@ -62,9 +82,14 @@ static void system_reconcile_node(const struct cluster *c, struct decision *deci
         decision_stop(c, decision, newest);
     }
     EXERCISE(SYSTEM_PLACE);
-    decision_place(decision,
-                   (struct placement){
-                       .job = c->job, .group = group, .previous = newest, .node = node });
+    if (deployment &&
+        (nm_streq(deployment->status, "paused") ||
+         nm_streq(deployment->status, "failed")) &&
+        node_is_suitable(node, &placement)) {
+        placement.job = placement_halted_job(&placement, outdated);
+        placement.group = job_find_group(placement.job, group->name);
+    }
+    decision_place(decision, placement);
 }
 
 static bool group_needs_deployment(const struct cluster *c,
@@ -135,7 +160,7 @@ static void system_reconcile_group(const struct cluster *c, struct decision *dec
                                        : INT32_MAX);
     FOR_EACH (nm_node, node, c->nodes)
         if (node_is_ready(node) && node_is_in_scope(node, c->job))
-            system_reconcile_node(c, decision, node, group);
+            system_reconcile_node(c, decision, node, group, deployment, outdated);
 }
 
 void system_job_decide(const struct cluster *c, struct decision *decision)

@@ -13,6 +13,10 @@
 struct group_progress {
     const struct nm_task_group *tg;
     int64_t live, running, healthy, complete;
+    int64_t stopping;      /* stopped batch work whose tasks still run */
+    int64_t finishing;     /* the part of `complete` that is stopping */
+    int64_t unplaced;      /* sysbatch work that waits for capacity */
+    bool is_released;      /* according to the stored start order */
     int64_t outdated;      /* live allocations of an older release */
     nomad_map received;    /* results that an allocation of this release has received */
     uint64_t newest_index; /* highest create index of its counted allocations */
@@ -180,12 +184,17 @@ static void progress_count_alloc(struct ctx *c, struct job_progress *p,
     if (current && p->job == c->job && !g->received.n &&
         (p->batch || !sched_alloc_terminal(a)) && !sched_alloc_has_failed(a))
         results_copy(c, &g->received, &a->results);
+    g->stopping += p->batch && nm_alloc_stopping_until(a) == INT64_MAX;
     if (!sched_alloc_terminal(a)) {
         bool running = nm_streq(a->client_status, "running");
 
         g->live++;
         g->outdated += !current;
         if (!current && progress_needs_update(c, p, g->tg))
+            return;
+        /* The update of another job can still be rejected while it has only canaries. */
+        if (p->job != c->job && !p->system && a->deployment_status &&
+            a->deployment_status->canary)
             return;
         g->running += running;
         g->healthy += running && (p->batch || sched_alloc_is_healthy_now(a));
@@ -194,28 +203,33 @@ static void progress_count_alloc(struct ctx *c, struct job_progress *p,
         if (!sysbatch && nm_map_put(p->succeeded, a->name, g))
             return;
         g->complete++;
+        g->finishing += nm_streq(a->client_status, "running");
         progress_add_result(c, g, a);
     } else if (sysbatch || a->job->version == p->job->version) {
         g->failed += alloc_has_failed_permanently(a);
     }
 }
 
-/* Marks the groups that will not start because their own stored start order state is
- * "failed" or "expired". */
+/* Marks the groups that are released, and those that will not start because their own
+ * stored start order state is "failed" or "expired". */
 static void progress_read_order(struct ctx *c, struct job_progress *p)
 {
     const struct nm_job *j = p->job;
     const struct nm_job_order *o = store_job_order(c->st, j->namespace, j->id);
+    bool failures_stand =
+        !(j == c->job && order_is_preview(c)) && order_failures_stand(c, j, o);
 
-    if ((j == c->job && order_is_preview(c)) || !order_failures_stand(c, j, o))
+    if (!o || o->job_modify_index != j->job_modify_index)
         return;
     for (uint32_t i = 0; i < o->groups.n; i++) {
         const struct nm_group_order *stored = o->groups.v[i];
         struct group_progress *g = nm_map_get(p->groups, stored->name);
 
-        if (g && nm_streq(stored->state, "failed"))
+        if (g)
+            g->is_released = group_order_is_released(stored);
+        if (g && failures_stand && nm_streq(stored->state, "failed"))
             g->obstacle = "its own dependency has failed";
-        else if (g && nm_streq(stored->state, "expired"))
+        else if (g && failures_stand && nm_streq(stored->state, "expired"))
             g->obstacle = "its schedule has ended";
         ctx_count_work(c, WORK_VISIT);
     }
@@ -232,6 +246,17 @@ static bool group_awaits_promotion(const struct nm_job *job,
         return false;
     state = nm_dict_get(&deployment->task_groups, group->name);
     return state && state->desired_canaries && !state->promoted;
+}
+
+static int64_t group_count_unplaced(const struct ctx *ctx, const struct nm_job *job,
+                                    const char *group)
+{
+    const struct nm_job_summary *summary =
+        store_summary(ctx->st, job->namespace, job->id);
+    const struct nm_task_group_summary *counts =
+        summary ? nm_dict_get(&summary->summary, group) : NULL;
+
+    return counts ? counts->queued : 0;
 }
 
 static struct job_progress *progress_new(struct ctx *c, const struct nm_job *j)
@@ -253,6 +278,8 @@ static struct job_progress *progress_new(struct ctx *c, const struct nm_job *j)
 
         g->tg = j->task_groups.v[i];
         g->awaits_promotion = j == c->job && group_awaits_promotion(j, g->tg, d);
+        if (p->batch && p->system)
+            g->unplaced = group_count_unplaced(c, j, g->tg->name);
         nm_map_put(p->groups, g->tg->name, g);
         ctx_count_work(c, WORK_VISIT);
     }
@@ -320,6 +347,8 @@ struct verdict {
     int64_t reached, wanted, failed;
     size_t result_bytes;
     const char *obstacle;
+    bool is_working;    /* batch work runs, stops, or continues after a failed item */
+    bool skipped_waits; /* a group with the count 0 has not been released */
 };
 
 static void verdict_add_group(const struct job_progress *p,
@@ -329,7 +358,8 @@ static void verdict_add_group(const struct job_progress *p,
     int64_t wanted = g->tg->count, reached = g->complete;
 
     if (p->system && wanted)
-        wanted = NM_MAX(g->live + g->complete + (p->batch ? g->failed : 0), 1);
+        wanted =
+            NM_MAX(g->live + g->complete + g->unplaced + (p->batch ? g->failed : 0), 1);
     /* The group grows only after the promotion, which needs the canaries of all groups.
      */
     if (g->awaits_promotion)
@@ -338,10 +368,17 @@ static void verdict_add_group(const struct job_progress *p,
         reached += g->running;
     else if (nm_streq(condition, "healthy"))
         reached += g->healthy;
+    else
+        reached -= g->finishing;
+    v->is_working |= g->live || g->stopping ||
+                     (g->failed && !g->obstacle && g->complete + g->failed < wanted);
     v->wanted += wanted;
     v->reached += NM_MIN(reached, wanted);
     v->result_bytes += g->result_bytes;
-    if (reached >= wanted)
+    /* A skipped step keeps the steps before and after it in order. */
+    if (!wanted && !g->is_released && (g->tg->depends_on.n || p->job->depends_on.n))
+        v->skipped_waits = true;
+    else if (reached >= wanted)
         return;
     v->failed += g->failed;
     if (g->obstacle)
@@ -404,8 +441,14 @@ struct nm_dependency_status *dependency_check(struct ctx *c,
                              (long long)v.wanted, s->condition);
     if (v.result_bytes > RESULTS_MAX)
         return status_set(s, "failed", "its results are larger than 32 KiB together");
-    if (v.reached == v.wanted)
+    if (v.reached == v.wanted && !v.skipped_waits)
         return status_set(s, "met", counts);
+    if (v.reached == v.wanted)
+        counts = "a group with the count 0 waits for its own dependencies";
+    /* A step that cleans up must not run beside the work. */
+    if (v.is_working && nm_streq(s->condition, "complete") &&
+        nm_streq(d->on_failure, "start"))
+        return status_set(s, "waiting", counts);
     if (v.failed)
         return status_set(
             s, "failed",
@@ -504,7 +547,7 @@ nomad_map placement_get_results(struct ctx *c, const struct placement *p)
 {
     nomad_map results = { 0 };
 
-    if (!p->prev || !(p->keeps_version || p->downgrade))
+    if (!p->job || !p->prev || !p->prev->job || p->prev->job->version != p->job->version)
         return dependency_get_results(c, p->tg);
     results_copy(c, &results, &p->prev->results);
     return results;

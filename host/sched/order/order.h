@@ -75,6 +75,18 @@ nomad_map dependency_get_results(struct ctx *c, const struct nm_task_group *tg);
 nomad_map placement_get_results(struct ctx *c, const struct placement *p);
 void dependency_free_all(struct ctx *c);
 
+/* ---- held.c ------------------------------------------------------------------------ */
+/* Returns true if a group with a schedule was released after the creation of the
+ * deployment. `order` and `deployment` can be NULL. */
+bool group_opened_during(const struct ctx *ctx, const struct nm_task_group *group,
+                         const struct nm_group_order *order,
+                         const struct nm_deployment *deployment);
+/* Returns the job version with which a schedule starts a group although the update is
+ * held, or NULL if the group gets no additional allocations. */
+const struct nm_job *group_find_held_start(const struct reconciler *reconciler,
+                                           const struct nm_task_group *group,
+                                           const struct nm_group_order *order);
+
 /* ---- rebalance.c ------------------------------------------------------------------- */
 /* Returns a sentence about the rebalance block of a group, or "" if it has none. */
 const char *rebalance_describe(struct ctx *c, const struct nm_task_group *tg);

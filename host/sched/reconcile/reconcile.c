@@ -21,6 +21,7 @@ const char WHY_SCHEDULE[] = "alloc not needed outside of its schedule";
 static const char FAILED_BY_DEPENDENCY[] = "Failed because group";
 static const char CANCELED_BY_SCHEDULE[] =
     "Cancelled because the schedule of a group ended";
+static const char CANCELED_BY_START[] = "Cancelled because the schedule of a group began";
 
 void reconciler_stop_alloc(struct reconciler *r, const struct nm_alloc *alloc,
                            const char *status, const char *reason, const char *followup)
@@ -124,32 +125,77 @@ static bool job_uses_deployments(const struct nm_job *j)
     return false;
 }
 
+/* Returns why the schedules cancel an active deployment, or NULL. A deployment that waits
+ * for a person stays, because its successor would not wait. */
+static const char *deployment_find_cancellation(struct ctx *ctx,
+                                                const struct nm_deployment *deployment)
+{
+    bool is_paused = nm_streq(deployment->status, "paused");
+    const char *reason = NULL;
+
+    for (uint32_t i = 0; i < ctx->order->groups.n; i++) {
+        const struct nm_group_order *order = ctx->order->groups.v[i];
+        const struct nm_deployment_state *state =
+            nm_dict_get(&deployment->task_groups, order->name);
+
+        if (is_paused && !nm_streq(order->state, "expired"))
+            return NULL;
+        if (state && state->desired_canaries && !state->promoted &&
+            nm_streq(order->state, "scheduled"))
+            return NULL;
+        if (state && group_order_is_closed(order))
+            reason = CANCELED_BY_SCHEDULE;
+        /* The group has started during a pause. Its update needs a new deployment. */
+        if (!state && nm_streq(deployment->status, "running") &&
+            group_opened_during(ctx, ctx->job->task_groups.v[i], order, deployment) &&
+            dependency_group_is_outdated(ctx, order->name))
+            reason = CANCELED_BY_START;
+    }
+    return reason;
+}
+
+/* Returns true if a failed deployment must not block a group that has started again
+ * since. A rejected update stays rejected while any group has an earlier release. */
+static bool deployment_failure_is_obsolete(struct ctx *ctx,
+                                           const struct nm_deployment *deployment)
+{
+    bool starts_again = false, is_outdated = false;
+
+    if (!store_job_order(ctx->st, deployment->namespace, deployment->job_id))
+        return false;
+    for (uint32_t i = 0; i < ctx->order->groups.n; i++) {
+        const struct nm_group_order *order = ctx->order->groups.v[i];
+
+        is_outdated |= dependency_group_is_outdated(ctx, order->name);
+        starts_again |= nm_dict_get(&deployment->task_groups, order->name) &&
+                        !nm_streq(order->state, "failed") &&
+                        !group_order_is_closed(order) &&
+                        order->since > deployment->modify_time;
+    }
+    if (nm_has_prefix(nm_s(deployment->status_description), FAILED_BY_DEPENDENCY))
+        return starts_again;
+    return starts_again && !is_outdated &&
+           !sched_schedule_starts_new_release(ctx->st, ctx->job);
+}
+
 /* Returns true if the start order makes a deployment of the current job version obsolete.
- * A deployment is canceled when the schedule of one of its groups ends. A failed
- * deployment must not block a group that starts again later, but a rejected update stays
- * rejected when its dependency is met. */
+ * Cancels such a deployment if it is active. */
 static bool reconciler_retire_deployment(struct reconciler *r,
                                          const struct nm_deployment *d)
 {
-    const struct nm_job_order *order = r->c->order;
+    const char *reason;
 
-    for (uint32_t i = 0; order && i < order->groups.n; i++) {
-        const struct nm_group_order *g = order->groups.v[i];
-
-        if (!nm_dict_get(&d->task_groups, g->name))
-            continue;
-        if (sched_deployment_active(d) && group_order_is_closed(g)) {
-            reconciler_update_deployment(r, d, "cancelled", CANCELED_BY_SCHEDULE);
-            return true;
-        }
-        if (nm_streq(d->status, "failed") && !nm_streq(g->state, "failed") &&
-            !group_order_is_closed(g) && g->since > d->modify_time &&
-            store_job_order(r->c->st, d->namespace, d->job_id) &&
-            (nm_has_prefix(nm_s(d->status_description), FAILED_BY_DEPENDENCY) ||
-             !dependency_group_is_outdated(r->c, g->name)))
-            return true;
-    }
-    return order && nm_streq(d->status_description, CANCELED_BY_SCHEDULE);
+    if (!r->c->order)
+        return false;
+    if (nm_streq(d->status, "failed"))
+        return deployment_failure_is_obsolete(r->c, d);
+    if (!sched_deployment_active(d))
+        return nm_streq(d->status_description, CANCELED_BY_SCHEDULE) ||
+               nm_streq(d->status_description, CANCELED_BY_START);
+    reason = deployment_find_cancellation(r->c, d);
+    if (reason)
+        reconciler_update_deployment(r, d, "cancelled", reason);
+    return reason != NULL;
 }
 
 /* Fails the deployment if one of its groups will never start. Returns true if it did. */
@@ -185,6 +231,9 @@ void reconciler_choose_deployment(struct reconciler *r, const struct nm_deployme
     bool other;
 
     assert(!r->deployment && !r->old_deployment);
+    for (uint32_t i = 0; job && job->version && i < job->task_groups.n; i++)
+        r->rolls_out_data |=
+            NM_AT(nm_task_group, job->task_groups, i)->template_version == job->version;
     r->regions = r->paused =
         job && !job->stop && job_uses_deployments(job) &&
         store_rollout(r->c->st, job->namespace, job->id, job->version);
@@ -432,6 +481,9 @@ void reconcile_job(struct reconciler *r, struct ctx *c,
             group_stop_all(g);
         else
             complete = group_reconcile(g) && complete;
+        if (group_order_is_closed(g->order) && r->deployment &&
+            nm_dict_get(&r->deployment->task_groups, g->name))
+            complete = false;
     }
     nm_map_free(groups);
     assert(!stopped || (!r->n_place && !r->n_destroy && !r->created));

@@ -49,13 +49,14 @@ struct placement {
     /* allocation that stops when this one is placed (destructive update) */
     const struct nm_alloc *stop;
     nomad_strings awaited; /* IDs of further allocations that must end first */
-    bool reschedule, canary, downgrade, lost, has_min;
-    bool keeps_version; /* it runs the job of `prev`, because the new release waits */
-    bool prev_stopped;  /* `prev` is already stopped (see alloc_lacks_replacement()) */
+    /* the job version to run while the newest one waits or is held; NULL: the newest */
+    const struct nm_job *job;
+    bool keeps_deployment; /* with `job`: it joins the deployment of `prev` */
+    bool reschedule, canary, lost;
+    bool prev_stopped; /* `prev` is already stopped (see alloc_lacks_replacement()) */
     /* An additional allocation, not a replacement; `prev` only provides the disk. */
     bool adds;
     bool forced; /* a user requested it: it is placed even if the deployment has failed */
-    uint64_t min_version;
     const char *why; /* DesiredDescription of the new allocation; NULL: none */
     /* number of further allocations like this one, which are counted but not listed */
     int64_t more;
@@ -77,6 +78,9 @@ struct reconciler {
     struct nm_deployment *deployment;
     bool created, paused, failed;
     bool regions; /* this version of the job is deployed in several regions */
+    /* Changed data has created this version. That can happen during an update, so the
+     * instances that this update has taken down count for max_parallel. */
+    bool rolls_out_data;
     /* The changes that the plan must contain. */
     struct planned_stop *stop;
     size_t n_stop, cap_stop;
@@ -90,6 +94,14 @@ struct reconciler {
     nm_dict desired; /* group -> nm_desired_updates */
     nm_list groups;  /* struct group: those of the job, in its order */
 };
+
+/* Returns true if a rollout of data must count this allocation of an older version as
+ * down. The rollout replaces such allocations first. */
+static inline bool reconciler_inherits_outage(const struct reconciler *reconciler,
+                                              const struct nm_alloc *alloc)
+{
+    return reconciler->rolls_out_data && !sched_alloc_is_healthy_now(alloc);
+}
 
 struct names;
 

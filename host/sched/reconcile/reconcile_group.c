@@ -160,11 +160,13 @@ static int64_t group_free_update_slots(const struct group *g)
     if (!task_group_uses_deployments(g->tg) ||
         !(group_count_live(g, RA_DESTRUCTIVE) + group_count_live(g, RA_MIGRATE)))
         return g->tg->count;
+    n = g->tg->update->max_parallel;
+    for (size_t i = 0; r->rolls_out_data && i < g->n; i++)
+        n -= (g->v[i].marks & RA_INPLACE) && reconciler_inherits_outage(r, g->v[i].alloc);
     if (!r->deployment)
-        return g->tg->update->max_parallel;
+        return NM_MAX(n, 0);
     if (r->paused || r->failed || group_has_unpromoted_canaries(g))
         return 0;
-    n = g->tg->update->max_parallel;
     for (size_t i = 0; i < g->n; i++) {
         const struct nm_alloc *a = g->v[i].alloc;
 
@@ -205,18 +207,24 @@ static bool alloc_is_canary(const struct nm_alloc *a)
     return a->deployment_status && a->deployment_status->canary;
 }
 
+/* Returns true if only canaries can get the newest version of the group now. */
+static bool group_is_held(const struct group *group)
+{
+    return group->r->paused || group->r->failed || group_has_unpromoted_canaries(group) ||
+           !group_order_is_released(group->order);
+}
+
 static struct placement placement_to_replace(const struct group *g,
                                              const struct nm_alloc *prev)
 {
     struct placement p = { .name = prev->name, .tg = g->tg, .prev = prev };
 
     p.canary = alloc_is_canary(prev);
-    p.downgrade = group_has_unpromoted_canaries(g) && !p.canary;
-    p.keeps_version = !group_order_is_released(g->order) && prev->job &&
-                      prev->job->create_index == g->r->job->create_index &&
-                      prev->job->version != g->r->job->version;
-    p.has_min = prev->job != NULL;
-    p.min_version = prev->job ? prev->job->version : 0;
+    if (group_is_held(g) && prev->job &&
+        prev->job->create_index == g->r->job->create_index &&
+        prev->job->version != g->r->job->version)
+        p.job = prev->job;
+    p.keeps_deployment = group_has_unpromoted_canaries(g);
     p.why = group_explain_alloc(g, prev->name);
     return p;
 }
@@ -399,6 +407,8 @@ static void group_find_placements(struct group *g, struct names *names,
 {
     struct reconciler *r = g->r;
     int64_t existing = group_count_kept(g) + (int64_t)group_count_live(g, RA_MIGRATE);
+    const struct nm_job *held_start =
+        group_is_held(g) ? group_find_held_start(r, g->tg, g->order) : NULL;
     size_t retained_at = 0;
     int64_t wanted;
 
@@ -452,8 +462,6 @@ static void group_find_placements(struct group *g, struct names *names,
             continue;
         p = placements_add(r, &to->v, &to->n, &to->cap);
         *p = placement_to_replace(g, g->v[i].alloc);
-        if (r->paused || r->failed || group_has_unpromoted_canaries(g))
-            p->keeps_version = p->prev->job->version != r->job->version;
         existing++;
     }
     wanted = group_limit_running(g, to, NM_MAX(g->tg->count - existing, 0));
@@ -465,7 +473,7 @@ static void group_find_placements(struct group *g, struct names *names,
 
         *p = (struct placement){ .name = names_reserve_next(names),
                                  .tg = g->tg,
-                                 .downgrade = group_has_unpromoted_canaries(g) };
+                                 .job = held_start };
         p->why = group_explain_alloc(g, p->name);
         p->prev = group_find_retained_disk(g, p->name, &retained_at);
         p->adds = true;
@@ -527,7 +535,7 @@ static int64_t group_add_placements(struct group *g, const struct placement_list
         bool of_failed =
             r->failed && prev && nm_streq(prev->deployment_id, r->deployment->id);
 
-        if (p->v[i].prev_stopped || (p->v[i].keeps_version && !p->v[i].reschedule)) {
+        if (p->v[i].prev_stopped || (p->v[i].job && !p->v[i].reschedule)) {
             group_add_placement(g, &p->v[i]);
         } else if (p->v[i].lost && lost > 0) {
             group_add_placement(g, &p->v[i]);
@@ -541,7 +549,9 @@ static int64_t group_add_placements(struct group *g, const struct placement_list
     return slots;
 }
 
-static void group_add_destructive_updates(struct group *g, int64_t slots)
+/* Replaces the outdated allocations for which reconciler_inherits_outage() returns
+ * `is_down`. Returns how many updates are still possible. */
+static int64_t group_add_destructive_updates(struct group *g, int64_t slots, bool is_down)
 {
     struct reconciler *r = g->r;
 
@@ -549,7 +559,8 @@ static void group_add_destructive_updates(struct group *g, int64_t slots)
         struct group_alloc *x = &g->v[i];
         struct placement p;
 
-        if (!(x->marks & RA_DESTRUCTIVE) || (x->marks & RA_STOP))
+        if (!(x->marks & RA_DESTRUCTIVE) || (x->marks & RA_STOP) ||
+            reconciler_inherits_outage(r, x->alloc) != is_down)
             continue;
         if (slots <= 0) {
             g->desired->ignore++;
@@ -565,6 +576,7 @@ static void group_add_destructive_updates(struct group *g, int64_t slots)
     }
     /* each placement stops an allocation */
     assert(!r->n_destroy || r->destroy[r->n_destroy - 1].stop);
+    return slots;
 }
 
 static void group_migrate_allocs(struct group *g)
@@ -857,17 +869,18 @@ bool group_reconcile(struct group *g)
     if (!g->existing)
         g->ds->desired_total =
             NM_MIN(g->ds->desired_total + (int64_t)places.n + places.more, g->tg->count);
-    ready = !r->paused && !r->failed && !group_has_unpromoted_canaries(g) &&
-            group_order_is_released(g->order);
+    ready = !group_is_held(g);
     quiet = !places.n && !canaries && before == r->n_place &&
             !group_count_live(g, RA_DESTRUCTIVE | RA_INPLACE | RA_MIGRATE | RA_NOW |
                                      RA_LATER);
     group_count_step(g);
     slots = group_add_placements(g, &places, ready, slots);
-    if (ready)
-        group_add_destructive_updates(g, slots);
-    else
+    if (ready) {
+        slots = group_add_destructive_updates(g, slots, true);
+        (void)group_add_destructive_updates(g, slots, false);
+    } else {
         g->desired->ignore += (int64_t)group_count_live(g, RA_DESTRUCTIVE);
+    }
     group_count_step(g);
     group_migrate_allocs(g);
     group_rename_duplicates(g, &names, before, destroyed_before);

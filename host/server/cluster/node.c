@@ -39,7 +39,7 @@ struct node_search {
     uint64_t node_index, index;
     struct nm_map *seen; /* jobs that already have an evaluation */
     struct store_iter it;
-    enum { HAS, COULD_HAVE, DONE } phase;
+    enum { HAS, COULD_HAVE, SYSBATCH, DONE } phase;
     /* evaluations that are not proposed yet, in an arena of their own */
     struct nm_eval_update_request *req;
     size_t busy;       /* number of proposals that are not applied yet */
@@ -131,6 +131,20 @@ static bool alloc_is_affected_by_node(const struct store *store,
            sched_alloc_was_interrupted(store_alloc_open(alloc));
 }
 
+/* Returns true if other steps can wait for work of this sysbatch job that has found no
+ * capacity. They must not wait for a node that is lost. */
+static bool job_delays_steps(const struct server *server, const struct nm_job *job)
+{
+    const struct nm_job_summary *summary =
+        store_summary(server->store, job->namespace, job->id);
+
+    for (uint32_t i = 0; !job->stop && summary && i < summary->summary.n; i++)
+        if (NM_AT(nm_task_group_summary, summary->summary, i)->queued)
+            return store_job_order(server->store, job->namespace, job->id) ||
+                   order_watcher_needs_job(server, job);
+    return false;
+}
+
 /* Visits the next row. Returns false if there are no more. */
 static bool node_search_visit_next(struct node_search *l)
 {
@@ -144,6 +158,8 @@ static bool node_search_visit_next(struct node_search *l)
         return alloc != NULL;
     }
     j = store_next(&l->it);
+    if (j && l->phase == SYSBATCH && !job_delays_steps(l->s, j))
+        return true;
     if (j && node_dc_matches(&j->datacenters, l->n->datacenter) &&
         node_is_in_pool(l->n, j->node_pool))
         node_search_add_eval(l, j);
@@ -167,7 +183,7 @@ static void node_search_continue(void *arg)
         if (node_search_visit_next(l))
             continue;
         store_iter_release(&l->it);
-        l->it = store_jobs_by_type(l->s->store, "system");
+        l->it = store_jobs_by_type(l->s->store, l->phase == HAS ? "system" : "sysbatch");
         store_iter_hold(&l->it);
         l->phase++;
     }

@@ -182,7 +182,8 @@ int deploy_check_not_held(const struct store *store, const struct nm_job *job,
                             "deployment %.8s is paused: resume it, or revert the job",
                             d->id);
     if (nm_streq(d->status, "failed") &&
-        job_has_outdated_alloc(store, job, with_new_data))
+        (job_has_outdated_alloc(store, job, with_new_data) ||
+         sched_schedule_starts_new_release(store, job)))
         return nm_fail_http(reterr, 409,
                             "deployment %.8s has failed, and this change would deploy "
                             "its version again: revert the job, or run a new version",

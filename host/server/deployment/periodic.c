@@ -443,7 +443,9 @@ static void periodic_launch_missed(struct periodic *p, const struct nm_job *j)
 
     if (!l)
         return;
-    missed = nm_time_to_ns(periodic_next(j, nm_time_to_ns(l->launch)));
+    /* Before this version, the job can have had other times, or have been disabled. */
+    missed =
+        nm_time_to_ns(periodic_next(j, NM_MAX(nm_time_to_ns(l->launch), j->submit_time)));
     if (!missed || missed > now || nm_streq(j->periodic->catch_up, "none") ||
         launch_would_overlap(p->s, j))
         return;

@@ -13,6 +13,7 @@
  *   $a1             the ID of the first allocation of the story
  *   $deployment     the ID of the job's latest deployment
  *   $job            the job that the step "run" would submit
+ *   $schedule       a schedule that is closed during the minute after the step "minute"
  *   $root           the management token */
 #include <fnmatch.h>
 
@@ -353,6 +354,28 @@ static void step_wait(struct story *story, char **words)
     story_advance(story, value_parse(story, words[0])->i);
 }
 
+static void step_minute(struct story *story, char **words)
+{
+    int64_t now_ns = server_now(story->world->s), end = now_ns / NM_MINUTE + 2;
+    const char *schedule = nm_arena_printf(
+        story->arena, "{\"Cron\":{\"Start\":\"%d * * * * *\",\"End\":\"%d %d\"}}",
+        (int)((end + 1) % 60), (int)(end % 60), (int)(end / 60 % 24));
+
+    (void)words;
+    nm_value_put(story->arena, story->variables, "$schedule",
+                 value_parse(story, schedule));
+    story_advance(story, NM_MINUTE - now_ns % NM_MINUTE);
+}
+
+static void step_group(struct story *story, char **words)
+{
+    struct nm_value *group =
+        nm_value_copy(story->arena, value_find(story->arena, story->job, "group"));
+
+    value_set_fields(story, group, words);
+    nm_value_add(story->arena, value_find(story->arena, story->job, "TaskGroups"), group);
+}
+
 static void step_restart(struct story *story, char **words)
 {
     (void)words;
@@ -475,12 +498,14 @@ static const struct step {
     void (*run)(struct story *story, char **words);
     bool settles; /* SETTLE_NS pass after the step */
 } steps[] = {
-    { "node", step_node, true },       /* N FIELDS: registers the node */
-    { "cut", step_cut, true },         /* N: the node misses its heartbeats */
-    { "back", step_back, true },       /* N...: the nodes report again */
-    { "exit", step_exit, true },       /* ALLOC complete|failed */
-    { "hold", step_hold, true },       /* starts|health|stops|nothing: delays reports */
-    { "wait", step_wait, false },      /* DURATION */
+    { "node", step_node, true },     /* N FIELDS: registers the node */
+    { "cut", step_cut, true },       /* N: the node misses its heartbeats */
+    { "back", step_back, true },     /* N...: the nodes report again */
+    { "exit", step_exit, true },     /* ALLOC complete|failed */
+    { "hold", step_hold, true },     /* starts|health|stops|nothing: delays reports */
+    { "wait", step_wait, false },    /* DURATION */
+    { "minute", step_minute, true }, /* waits for the next full minute */
+    { "group", step_group, false },  /* FIELDS: adds a changed copy of the first group */
     { "restart", step_restart, true }, /* restarts the server */
     { "job", step_job, false },        /* FIELDS: changes $job */
     { "run", step_run, true },         /* FIELDS: changes and submits $job */
@@ -644,6 +669,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         STORIES("disconnect"), STORIES("deployments"), STORIES("placement"),
         STORIES("jobs"),       STORIES("volumes"),     STORIES("access"),
+        STORIES("held"),       STORIES("order"),
     };
 
     nm_log_set_level(NM_LOG_ERROR);
