@@ -4,8 +4,8 @@
  *
  * Reports of many nodes are combined into one log entry. The first report opens a batch,
  * which is proposed in the next loop iteration if no other batch is being applied.
- * Otherwise the batch waits for that one, at most 50 ms. All callers of the batch are
- * answered when it is applied. */
+ * Otherwise the batch waits for that one, at most 50 ms. The reports of one call can be
+ * in several batches. The call is answered after all of them, and fails if one fails. */
 #include "acl/acl.h"
 #include "endpoints/internal.h"
 
@@ -131,10 +131,48 @@ struct update_batch {
     struct nm_alloc_update_request *req;
     struct nm_map *jobs; /* jobs that have an evaluation in this batch */
     size_t bytes;        /* of the encoded reports */
-    struct srv_call **calls;
-    size_t n, cap;
+    nm_list calls;       /* struct srv_call */
     struct nm_timer timer;
 };
+
+/* The state of one call of Node.UpdateAlloc. */
+struct update_call {
+    uint32_t next_report;
+    /* unfinished batches of the call, plus one while it has reports in no batch */
+    unsigned wait_count;
+    struct nm_error *error; /* of the first batch that has failed, or NULL */
+};
+
+/* Ends one wait of the call, and answers the call after its last wait. */
+static void update_call_end_wait(struct srv_call *call, const struct nm_error *error,
+                                 uint64_t index)
+{
+    struct update_call *update = call->state;
+    struct nm_generic_response *response = call->resp;
+
+    if (error && !update->error) {
+        update->error = NM_GET(call->a, struct nm_error);
+        *update->error = *error;
+    }
+    response->meta.index = NM_MAX(response->meta.index, index);
+    if (--update->wait_count)
+        return;
+    if (update->error)
+        srv_fail(call, update->error);
+    else
+        srv_reply(call);
+}
+
+/* Lets the call wait for the result of the batch. */
+static void update_batch_add_call(struct update_batch *batch, struct srv_call *call)
+{
+    struct update_call *update = call->state;
+
+    if (batch->calls.n && batch->calls.v[batch->calls.n - 1] == call)
+        return;
+    nm_list_push(batch->a, &batch->calls, call);
+    update->wait_count++;
+}
 
 static struct update_batch *update_batch_new(struct server *s)
 {
@@ -154,7 +192,6 @@ static void update_batch_free(struct update_batch *b)
         return;
     env_timer_cancel(server_env(b->s), &b->timer);
     nm_map_free(b->jobs);
-    free(b->calls);
     nm_arena_unref(b->a);
 }
 
@@ -167,17 +204,8 @@ static void update_batch_on_applied(void *arg, const struct nm_error *e, uint64_
     (void)res;
     if (--srv_methods(b->s)->updates_applying == 0)
         update_batch_schedule(b->s);
-    for (size_t i = 0; i < b->n; i++) {
-        struct srv_call *c = b->calls[i];
-        struct nm_generic_response *r = c->resp;
-
-        if (e) {
-            srv_fail(c, e);
-        } else {
-            r->meta.index = index;
-            srv_reply(c);
-        }
-    }
+    for (uint32_t i = 0; i < b->calls.n; i++)
+        update_call_end_wait(b->calls.v[i], e, index);
     update_batch_free(b);
 }
 
@@ -367,13 +395,14 @@ static size_t report_measure(const struct nm_alloc *report)
     return encoded.n;
 }
 
-/* Adds up to TAKE_MAX reports of the request to the open batch, starting at position
- * c->state. If reports remain, continues in the next loop iteration. */
+/* Adds up to TAKE_MAX reports of the request to the open batch. If reports remain,
+ * continues in the next loop iteration. */
 static void node_update_alloc_continue(void *arg)
 {
     struct srv_call *c = arg;
     const struct nm_alloc_update_request *in = c->req;
-    uint32_t at = (uint32_t)(uintptr_t)c->state, end = NM_MIN(in->alloc.n, at + TAKE_MAX);
+    struct update_call *update = c->state;
+    uint32_t at = update->next_report, end = NM_MIN(in->alloc.n, at + TAKE_MAX);
     struct update_batch *b = update_batch_get(c->s);
 
     for (; at < end; at++) {
@@ -385,20 +414,15 @@ static void node_update_alloc_continue(void *arg)
             b = update_batch_get(c->s);
         }
         b->bytes += bytes;
+        update_batch_add_call(b, c);
         update_batch_add(b, in->alloc.v[at]);
     }
     if (at < in->alloc.n) {
-        c->state = (void *)(uintptr_t)at;
+        update->next_report = at;
         env_timer(server_env(c->s), &c->timer, 0, node_update_alloc_continue, c);
         return;
     }
-    /* Answer the call when this batch is applied. The call's reports in earlier batches
-     * precede this batch in the log, so they are applied by then. */
-    if (b->n == b->cap) {
-        b->cap = b->cap ? b->cap * 2 : 8;
-        b->calls = nm_realloc(b->calls, b->cap, sizeof(struct srv_call *));
-    }
-    b->calls[b->n++] = c;
+    update_call_end_wait(c, NULL, 0);
 }
 
 static void node_on_tombstones_deleted(struct srv_call *call, uint64_t index,
@@ -465,6 +489,7 @@ static void node_update_alloc(struct srv_call *c)
 {
     const struct nm_alloc_update_request *in = c->req;
     const struct nm_node *n = c->caller.node;
+    struct update_call *update;
 
     if (in->alloc.n == 0 && in->tombstones.n) {
         node_delete_tombstones(c, &in->tombstones);
@@ -485,6 +510,8 @@ static void node_update_alloc(struct srv_call *c)
     }
     if (sched_node_client(n) != SCHED_CLIENT_OWN)
         node_delete_ended_tombstones(c, &in->alloc);
+    update = c->state = NM_GET(c->a, struct update_call);
+    update->wait_count = 1;
     node_update_alloc_continue(c);
 }
 
