@@ -124,6 +124,7 @@ HANDLER(cluster_join_client);
 HANDLER(cluster_join_server);
 /* routes_access.c */
 PREPARE(prepare_acl_item);
+PREPARE(prepare_login);
 FINISH(finish_acl_first);
 FINISH(finish_self);
 FINISH(finish_own_policies);

@@ -287,9 +287,9 @@ R(GET, "/v1/acl/binding-rule/:_ID", acl_rule_get, 0, "", NULL, "ACLBindingRule",
 R(PUT, "/v1/acl/binding-rule/:_ID", acl_rule_upsert, 0, "", "ACLBindingRules+", NULL, NULL, prepare_acl_item, finish_acl_first)
 R(DELETE, "/v1/acl/binding-rule/:_ID", acl_rule_delete, 0, "", NULL, "", NULL, prepare_acl_item, NULL)
 H(GET, "/v1/acl/allows", acl_rights, 0)
-R(PUT, "/v1/acl/login", acl_login, 0, "", ".", "ACLToken", NULL, NULL, NULL)
-R(PUT, "/v1/acl/oidc/auth-url", acl_oidc_auth_url, NOMETA, "", ".", NULL, NULL, NULL, NULL)
-R(PUT, "/v1/acl/oidc/complete-auth", acl_oidc_complete, 0, "", ".", "ACLToken", NULL, NULL, NULL)
+R(PUT, "/v1/acl/login", acl_login, 0, "", ".", "ACLToken", NULL, prepare_login, NULL)
+R(PUT, "/v1/acl/oidc/auth-url", acl_oidc_auth_url, NOMETA, "", ".", NULL, NULL, prepare_login, NULL)
+R(PUT, "/v1/acl/oidc/complete-auth", acl_oidc_complete, 0, "", ".", "ACLToken", NULL, prepare_login, NULL)
 R(PUT, "/v1/acl/identity/client-introduction-token", acl_client_introduction, NOMETA, "", ".", NULL, NULL, NULL, NULL)
 
 /* pages */

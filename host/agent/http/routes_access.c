@@ -41,6 +41,19 @@ static const char *object_get_text(const struct nomad_schema *s, const void *obj
     return "";
 }
 
+/* Writes the caller's address into a login, so that the leader can recognize a flood. */
+bool prepare_login(struct route_call *call)
+{
+    static const char name[] = "CallerAddress";
+    uint32_t index;
+    const struct nomad_field *field =
+        route_field(call->method->req, name, strlen(name), &index);
+    void *member = (char *)call->req + field->offset;
+
+    *(const char **)member = nm_arena_str(call->a, http_peer(call->r));
+    return true;
+}
+
 /* Copies the ID in the URL path into the request or, if the body contains an object,
  * checks that the object has this ID. */
 bool prepare_acl_item(struct route_call *c)

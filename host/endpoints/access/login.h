@@ -17,23 +17,32 @@ struct sign_in {
     struct srv_call *c;
     const struct nm_acl_auth_method *m;
     struct jwt token;
-    void *pending; /* current HTTP request */
+    uint64_t source; /* identifies the caller's network and the method */
+    unsigned rank;   /* logins of this source that were in progress at its arrival */
+    bool is_waiting; /* for a shared response, or for its turn to exchange a code */
+    void *pending;   /* current HTTP request */
     /* URL and authorities of `pending` if other logins can share its response, or NULL */
     const char *shared_key;
     struct nm_list followers; /* the logins that share it, by their follower_link */
     struct nm_list follower_link;
-    unsigned follower_count;
     sign_in_next *next;
     void (*unheard)(struct sign_in *s, const char *reason);
     /* The following members are for OIDC only. */
     bool is_redeeming;               /* the login has begun to exchange its code */
+    void (*redeem)(void *login);     /* set while the login waits for its turn */
     const struct nm_value *provider; /* the provider's discovery document */
     const char *access;    /* access token for the provider's user information */
     const char *assertion; /* client assertion, see oidc_assertion.h */
     bool in_form; /* send the client's credentials in the form instead of a header */
 };
 
-struct sign_in *sign_in_new(struct srv_call *c, const struct nm_acl_auth_method *m);
+/* Starts a login. If `caller_address` is empty, the peer of the call is the caller. */
+struct sign_in *sign_in_new(struct srv_call *call,
+                            const struct nm_acl_auth_method *method,
+                            const char *caller_address);
+/* Calls redeem(login) in a later loop iteration, when the login can exchange its code.
+ * The login fails instead if it loses its place among the waiting logins. */
+void sign_in_wait_for_turn(struct sign_in *login, void (*redeem)(void *login));
 /* These functions terminate a login. sign_in_free() does not answer the caller;
  * sign_in_fail() answers with an error. */
 void sign_in_free(struct sign_in *s);

@@ -8,33 +8,120 @@
  *     -> binding rules whose selector matches -> policies and roles -> an ACL token
  *
  * Keys that are not in the method's configuration are fetched for each login, because
- * they change. Logins need no token, so concurrent ones share this request. */
+ * they change. Logins need no token, so concurrent ones share this request.
+ *
+ * A flood must not block other callers. Each login has a rank, which grows with the
+ * unfinished logins of its address. The lowest rank gets the next turn at the provider,
+ * and the highest rank fails if too many logins wait. */
 #include "base/text/strings.h"
 #include "acl/acl.h"
 #include "endpoints/access/login.h"
 #include "base/crypto/jws.h"
+#include "base/ip.h"
 #include "base/logging/log.h"
+#include "base/memory/hash.h"
 
 /* Defaults of ExpirationLeeway and NotBeforeLeeway, and of ClockSkewLeeway. */
 #define LEEWAY_SECONDS 150
 #define CLOCK_SKEW_SECONDS 60
 /* Logins that share a response all continue in one loop iteration. */
-#define FOLLOWERS_MAX 512
+#define WAITING_MAX 512
+/* Concurrent exchanges of codes. They must not use all requests of net_fetch(). */
+#define REDEEMING_MAX 24
+#define IPV6_NETWORK_BITS 64 /* one machine can use all addresses of such a network */
 
 /* ---- logins in progress ------------------------------------------------------------ */
-struct sign_in *sign_in_new(struct srv_call *c, const struct nm_acl_auth_method *m)
+/* Returns a hash of the IPv4 address or the IPv6 network in "host:port". */
+static uint64_t address_hash_network(const char *address)
 {
-    struct sign_in *s = nm_alloc(sizeof *s);
+    char host[NM_IP_TEXT];
+    struct nm_ip ip;
+    bool is_ipv6 = *address == '[';
 
-    *s = (struct sign_in){ .c = c, .m = m };
-    nm_list_init(&s->followers);
-    nm_list_add(&srv_methods(c->s)->sign_ins, &s->node);
-    return s;
+    snprintf(host, sizeof host, "%.*s", (int)sizeof host - 1, address + is_ipv6);
+    host[strcspn(host, is_ipv6 ? "]%" : ":")] = '\0';
+    if (is_ipv6 && !strchr(host, '.') && nm_ip_parse(host, &ip) == 0) {
+        ip.addr &= nm_ip_mask(ip.width, NM_MIN(ip.width, IPV6_NETWORK_BITS));
+        nm_ip_text(&ip, host);
+    }
+    return nm_hash_text(host, strlen(host));
+}
+
+struct sign_in *sign_in_new(struct srv_call *call,
+                            const struct nm_acl_auth_method *method,
+                            const char *caller_address)
+{
+    const char *address =
+        nm_empty(caller_address) ? call->rpc->peer.address : caller_address;
+    struct nm_list *logins = &srv_methods(call->s)->sign_ins;
+    struct sign_in *login = nm_alloc(sizeof *login);
+
+    *login = (struct sign_in){ .c = call, .m = method };
+    login->source =
+        nm_hash64(method->name, strlen(method->name), address_hash_network(address));
+    NM_LIST_EACH(item, logins)
+    {
+        login->rank += NM_CONTAINER(item, struct sign_in, node)->source == login->source;
+    }
+    nm_list_init(&login->followers);
+    nm_list_add(logins, &login->node);
+    return login;
+}
+
+/* Gives a free turn to the oldest login with the lowest rank. */
+static void sign_ins_assign_turn(struct server *server)
+{
+    struct sign_in *next = NULL;
+    unsigned redeeming_count = 0;
+
+    NM_LIST_EACH(item, &srv_methods(server)->sign_ins)
+    {
+        struct sign_in *login = NM_CONTAINER(item, struct sign_in, node);
+
+        redeeming_count += login->is_redeeming;
+        if (login->redeem && (!next || login->rank < next->rank))
+            next = login;
+    }
+    if (!next || redeeming_count >= REDEEMING_MAX)
+        return;
+    env_timer(server_env(server), &next->c->timer, 0, next->redeem, next);
+    next->redeem = NULL;
+    next->is_waiting = false;
+    next->is_redeeming = true;
+}
+
+/* Fails the newest waiting login with the highest rank, if too many logins wait. */
+static void sign_ins_limit_waiting(struct server *server)
+{
+    struct sign_in *last = NULL;
+    unsigned waiting_count = 0;
+
+    NM_LIST_EACH(item, &srv_methods(server)->sign_ins)
+    {
+        struct sign_in *login = NM_CONTAINER(item, struct sign_in, node);
+
+        waiting_count += login->is_waiting;
+        if (login->is_waiting && (!last || login->rank >= last->rank))
+            last = login;
+    }
+    if (waiting_count > WAITING_MAX)
+        sign_in_fail(last, 429, "too many logins wait for the provider; try again");
+}
+
+void sign_in_wait_for_turn(struct sign_in *login, void (*redeem)(void *login))
+{
+    login->redeem = redeem;
+    login->is_waiting = true;
+    sign_ins_assign_turn(login->c->s);
+    sign_ins_limit_waiting(login->c->s);
 }
 
 void sign_in_free(struct sign_in *s)
 {
     nm_list_del(&s->node);
+    nm_list_del(&s->follower_link);
+    if (s->is_redeeming)
+        sign_ins_assign_turn(s->c->s);
     free(s);
 }
 
@@ -52,6 +139,7 @@ static void sign_in_continue(struct sign_in *login, const struct nm_error *error
 {
     struct nm_value *answer = NULL;
 
+    login->is_waiting = false;
     if (error) {
         login->unheard(login, error->what);
         return;
@@ -69,9 +157,10 @@ static void sign_in_on_response(const struct nm_error *error, int status,
 
     login->pending = NULL;
     login->shared_key = NULL;
-    login->follower_count = 0;
-    NM_LIST_EACH_SAFE(item, &login->followers)
-    {
+    /* A login that continues can make any other waiting login fail. */
+    while (!nm_list_empty(&login->followers)) {
+        struct nm_list *item = login->followers.next;
+
         nm_list_del(item);
         sign_in_continue(NM_CONTAINER(item, struct sign_in, follower_link), error, status,
                          body, size);
@@ -111,11 +200,10 @@ void sign_in_fetch(struct sign_in *s, const struct nm_fetch *f, sign_in_next *ne
     } else if (!first) {
         s->shared_key = key;
         s->pending = by->fetch(by->arg, f, sign_in_on_response, s);
-    } else if (first->follower_count < FOLLOWERS_MAX) {
-        first->follower_count++;
-        nm_list_add(&first->followers, &s->follower_link);
     } else {
-        sign_in_fail(s, 429, "too many logins wait for this provider; try again");
+        s->is_waiting = true;
+        nm_list_add(&first->followers, &s->follower_link);
+        sign_ins_limit_waiting(s->c->s);
     }
 }
 
@@ -644,7 +732,7 @@ static void jwt_login(struct srv_call *c)
         srv_fail(c, &e);
         return;
     }
-    s = sign_in_new(c, m);
+    s = sign_in_new(c, m, in->caller_address);
     own_keys = m->config->jwt_validation_pub_keys.n;
     if (jwt_parse(in->login_token, c->a, &s->token, &e) < 0)
         sign_in_fail(s, 401,
@@ -683,6 +771,7 @@ void rpc_acl_sign_in_free(struct server *s)
 
         if (x->pending)
             server_get_options(s)->fetcher.cancel(x->pending);
-        sign_in_free(x);
+        nm_list_del(&x->node); /* its call is already freed */
+        free(x);
     }
 }

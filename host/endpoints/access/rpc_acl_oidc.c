@@ -21,8 +21,6 @@
 #include <time.h>
 
 #define OPEN_FOR (10 * NM_MINUTE) /* time to log in at the provider's page */
-/* Concurrent exchanges of codes. They must not use all requests of net_fetch(). */
-#define REDEEMING_MAX 24
 #define KEY_BYTES 32
 /* A state begins with its prefix, its expiry time in 16 hexadecimal digits, and a UUID.
  */
@@ -335,7 +333,8 @@ static void oidc_get_auth_url(struct srv_call *c)
     if (!m)
         srv_fail(c, &e);
     else
-        oidc_fetch_discovery(sign_in_new(c, m), oidc_on_discovery_for_url);
+        oidc_fetch_discovery(sign_in_new(c, m, in->caller_address),
+                             oidc_on_discovery_for_url);
 }
 
 /* ---- user information -------------------------------------------------------------- */
@@ -653,17 +652,14 @@ static const char *oidc_check_response_issuer(const struct sign_in *login)
     return NULL;
 }
 
-/* Returns false if too many other logins are exchanging their codes. */
-static bool oidc_start_redeeming(struct sign_in *login)
+static void oidc_redeem_code(void *arg)
 {
-    unsigned count = 0;
+    struct sign_in *login = arg;
 
-    NM_LIST_EACH(item, &srv_methods(login->c->s)->sign_ins)
-    {
-        count += NM_CONTAINER(item, struct sign_in, node)->is_redeeming;
-    }
-    login->is_redeeming = count < REDEEMING_MAX;
-    return login->is_redeeming;
+    if (login->m->config->oidc_client_assertion)
+        oidc_assertion_make(login, oidc_on_assertion);
+    else
+        oidc_fetch_tokens(login);
 }
 
 static void oidc_on_discovery_for_code(struct sign_in *s, int status, const char *body,
@@ -676,12 +672,8 @@ static void oidc_on_discovery_for_code(struct sign_in *s, int status, const char
     reason = oidc_check_response_issuer(s);
     if (reason)
         sign_in_fail(s, 400, reason);
-    else if (!oidc_start_redeeming(s))
-        sign_in_fail(s, 429, "too many people are logging in; try again");
-    else if (s->m->config->oidc_client_assertion)
-        oidc_assertion_make(s, oidc_on_assertion);
     else
-        oidc_fetch_tokens(s);
+        sign_in_wait_for_turn(s, oidc_redeem_code);
 }
 
 static void oidc_complete_auth(struct srv_call *c)
@@ -700,7 +692,7 @@ static void oidc_complete_auth(struct srv_call *c)
         srv_fail(c, &e);
         return;
     }
-    s = sign_in_new(c, m);
+    s = sign_in_new(c, m, in->caller_address);
     /* Without a discovery URL, oidc_fetch_discovery() reports the right error. */
     if (!nm_empty(m->config->oidc_discovery_url) && !state_is_valid(s))
         sign_in_fail(s, 500, "no OIDC request found for client nonce");

@@ -7,12 +7,13 @@
 #define REDIRECT "http://localhost:4649/oidc/callback"
 #define UNKNOWN "no OIDC request found for client nonce"
 
-/* The provider answers GET requests in provider_answer(), and others never. */
+/* The provider answers GET requests in provider_answer(). Others stay open. */
 static struct {
     struct {
         nm_fetch_done *done;
         void *arg;
-    } waiting[128];
+    } waiting[128], last_exchange;
+    bool has_true_code;
     size_t waiting_count, exchange_count;
 } provider;
 
@@ -22,6 +23,9 @@ static void *provider_fetch(void *arg, const struct nm_fetch *request,
     (void)arg;
     if (request->form) {
         provider.exchange_count++;
+        provider.has_true_code |= strstr(request->form, "code=true") != NULL;
+        provider.last_exchange.done = done;
+        provider.last_exchange.arg = done_arg;
         return &provider;
     }
     assert_true(provider.waiting_count < NM_COUNT(provider.waiting));
@@ -47,6 +51,7 @@ static size_t provider_answer(struct world *world)
         provider.waiting[count].done(NULL, 200, document, strlen(document),
                                      provider.waiting[count].arg);
     provider.waiting_count = 0;
+    world_advance(world, NM_MILLISECOND);
     return count;
 }
 
@@ -137,6 +142,44 @@ static void false_codes_leave_requests_for_others(void **state)
     assert_int_equal(provider.exchange_count, 24);
 }
 
+/* Sends more false codes than can wait. `format` makes an address from a number. */
+static void flood_send(struct world *world,
+                       const struct nm_acl_oidc_complete_auth_request *model,
+                       const char *format)
+{
+    for (int i = 1; i <= 600; i++) {
+        _cleanup_unref_ struct nm_acl_oidc_complete_auth_request *request =
+            NM_COPY(NULL, nm_acl_oidc_complete_auth_request, model);
+
+        request->caller_address = nm_arena_printf(nm_arena_of(request), format, i);
+        rpc_local(world->rpc, RPC_acl_oidc_complete, request, ignore_answer, NULL);
+    }
+}
+
+static void flood_does_not_block_another_address(void **state)
+{
+    struct world *world = *state;
+    const struct nm_acl_oidc_complete_auth_request *hostile = login_start(world, 1);
+    struct nm_acl_oidc_complete_auth_request *honest;
+
+    flood_send(world, hostile, "[2001:db8::%d]:5000");
+    provider_answer(world);
+    flood_send(world, hostile, "[2001:db8::%d]:5000");
+    honest = login_start(world, 2);
+    honest->caller_address = "192.0.2.2:5000";
+    honest->code = "true";
+    flood_send(world, hostile, "192.0.2.1:%d");
+    login_complete(world, honest);
+    assert_int_equal(provider.exchange_count, 24);
+    /* Only the first request of each attacker is ahead of the honest login. */
+    for (int i = 0; i < 3; i++) {
+        provider.last_exchange.done(NULL, 400, "{}", 2, provider.last_exchange.arg);
+        world_advance(world, NM_MILLISECOND);
+    }
+    assert_int_equal(provider.exchange_count, 27);
+    assert_true(provider.has_true_code);
+}
+
 static void state_is_valid_only_for_its_login(void **state)
 {
     struct world *world = *state;
@@ -197,6 +240,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         LOGIN_TEST(unfinished_logins_block_no_others),
         LOGIN_TEST(false_codes_leave_requests_for_others),
+        LOGIN_TEST(flood_does_not_block_another_address),
         LOGIN_TEST(state_is_valid_only_for_its_login),
         LOGIN_TEST(long_code_is_not_sent_to_the_provider),
         LOGIN_TEST(wrong_discovery_document_fails_waiting_logins),
