@@ -30,6 +30,7 @@ struct methods {
     struct locks *locks;          /* owned by rpc_variables.c */
     struct keywatch *keywatch;    /* owned by rpc_keyring.c */
     struct store_watch bans;      /* owned by machine.c */
+    struct nm_map *node_loads;    /* owned by node_load.c */
     struct clocks *clocks;        /* owned by clocks.c */
     struct access *access;        /* owned by access.c */
     struct nm_list snapshots;     /* snapshots in progress (rpc_snapshot.c) */
@@ -111,6 +112,10 @@ struct srv_call {
     int64_t deadline; /* monotonic time at which waiting ends */
     /* monotonic time of arrival, or of the latest run of a blocking query */
     int64_t arrived_ns;
+
+    /* The load of a node or machine that includes this call, or NULL (node_load.c). */
+    struct node_load *load;
+    uint64_t load_bytes;
 
     /* admission policy (policy.c) */
     struct policy_asked *policy; /* set while the policy decides */

@@ -212,6 +212,15 @@ static uint64_t cost_add_object(struct list_cost *cost, const struct nomad_schem
     return bytes;
 }
 
+uint64_t list_budget_measure(const struct nomad_schema *schema, const void *object)
+{
+    static const struct node_limit unlimited = { UINT64_MAX, UINT64_MAX };
+    struct list_cost cost = { .node_limit = &unlimited };
+
+    cost_add_object(&cost, schema, object);
+    return cost.bytes;
+}
+
 static bool method_needs_operator(const struct rpc_method *method)
 {
     enum acl_need_kind kind = acl_need_find(method->capability)->kind;

@@ -8,5 +8,7 @@
 /* Fails if a tenant or a node can call the method, and the request is too large. */
 int list_budget_check(const struct rpc_method *method, const void *request,
                       struct nm_error *reterr);
+/* Returns the size of an object, as the limits for the requests of nodes count it. */
+uint64_t list_budget_measure(const struct nomad_schema *schema, const void *object);
 
 #endif

@@ -14,6 +14,7 @@
 #include "endpoints/access/admit.h"
 #include "endpoints/job/rollout.h"
 #include "endpoints/list_budget.h"
+#include "endpoints/node_load.h"
 
 #define LEADER_WAIT (5 * NM_SECOND)
 /* Longest time that a call waits for the cluster's first key. Creating this key is slow
@@ -37,6 +38,7 @@ static void call_free(struct srv_call *c)
     if (c->inner)
         rpc_local_cancel(c->inner);
     gateways_cancel(c);
+    node_load_remove_call(c);
     env_timer_cancel(server_env(c->s), &c->timer);
     store_watch_done(&c->watch);
     if (c->page)
@@ -323,6 +325,10 @@ static void call_begin(void *arg)
             srv_fail(c, &e);
         return;
     }
+    if (c->caller.node && node_load_add_call(c, c->caller.node->id, &e) < 0) {
+        srv_fail(c, &e);
+        return;
+    }
     if (policy_request_verdict(c, call_begin))
         return;
     if (turn_acquire_for_call(c, call_begin))
@@ -363,7 +369,7 @@ static void call_on_request(struct rpc_call *rpc, void *arg)
     c->deadline = c->arrived_ns + LEADER_WAIT;
     nm_list_add(&srv_methods(c->s)->calls, &c->node);
     rpc_on_cancel(rpc, call_on_cancel, c);
-    if (machine_check_call(c, &e) < 0 || list_budget_check(rpc->method, c->req, &e) < 0) {
+    if (list_budget_check(rpc->method, c->req, &e) < 0 || machine_check_call(c, &e) < 0) {
         srv_fail(c, &e);
         return;
     }
@@ -544,6 +550,7 @@ static void methods_init(struct server *s)
     struct methods *m = nm_alloc(sizeof *m);
 
     m->s = s;
+    m->node_loads = nm_map_new();
     server_set_endpoints(s, m);
     nm_list_init(&m->calls);
     nm_list_init(&m->paused);
@@ -630,6 +637,7 @@ static void methods_free(struct server *s)
     access_free(s);
     rpc_keyring_free(s);
     query_free(s);
+    nm_map_free(m->node_loads);
     free(m);
     server_set_endpoints(s, NULL);
 }

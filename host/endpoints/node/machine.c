@@ -15,6 +15,12 @@
  *        a tombstone reserves the ID while such objects exist, and the identity of a node
  *        is valid only together with the secret ID for which it was issued. */
 #include "endpoints/internal.h"
+#include "endpoints/node_load.h"
+
+/* Nodes of one certificate. A machine that has joined has its own certificate, but gets a
+ * new node ID when it loses its data. Many machines can share other certificates. */
+#define JOINED_NODES_MAX 32u
+#define SHARED_NODES_MAX 20000u
 
 /* The claim "jti" of a node's identity is a UUID of version 8 (RFC 9562). Its last group
  * is the start of the digest of the secret ID. The two groups before it are a mark,
@@ -75,6 +81,43 @@ static int machine_check_former_pool(const struct srv_call *c, const char *node_
                    "pool. " NEW_ID_REMEDY);
 }
 
+static size_t machine_count_nodes(const struct store *store, const char *machine_id)
+{
+    struct store_iter nodes =
+        store_scan(store, STORE_NODES_BY_MACHINE, 1, machine_id, NULL, NULL);
+    size_t count = 0;
+
+    while (store_next(&nodes))
+        count++;
+    return count;
+}
+
+/* Refuses a new node if its certificate has too many nodes, including those whose
+ * registrations this server has not answered yet. */
+static int machine_check_node_count(struct srv_call *call, const struct nm_node *node,
+                                    struct nm_error *reterr)
+{
+    unsigned limit =
+        nm_empty(call->rpc->peer.node_pool) ? SHARED_NODES_MAX : JOINED_NODES_MAX;
+    const struct store *store = srv_store(call);
+    size_t pending;
+
+    if (nm_empty(node->machine_id) || store_node(store, nm_s(node->id)))
+        return 0;
+    if (node_load_add_call(call, nm_arena_printf(call->a, "machine %s", node->machine_id),
+                           reterr) < 0)
+        return reterr->code;
+    pending = node_load_count_calls(call);
+    if (pending + store_count(store, STORE_NODES) <= limit || /* avoids the scan */
+        pending + machine_count_nodes(store, node->machine_id) <= limit)
+        return 0;
+    return nm_fail(reterr, NM_EVALIDATION,
+                   "the certificate of this machine has reached the limit of %u nodes. "
+                   "Remove unused nodes with 'nomad node purge', or give each machine "
+                   "its own certificate",
+                   limit);
+}
+
 /* Checks that the node whose token the call has is in the pool of the certificate. */
 static int machine_check_caller_pool(struct srv_call *c, struct nm_error *e)
 {
@@ -120,7 +163,8 @@ int machine_check_call(struct srv_call *c, struct nm_error *e)
         return machine_check_caller_pool(c, e);
     machine_write_id(peer, &registration->node->machine_id);
     if (machine_check_region(c, e) < 0 ||
-        machine_check_node_pool(peer, registration->node, e) < 0)
+        machine_check_node_pool(peer, registration->node, e) < 0 ||
+        machine_check_node_count(c, registration->node, e) < 0)
         return e->code;
     return machine_check_former_pool(c, nm_s(registration->node->id), e);
 }

@@ -3,6 +3,7 @@
  * heartbeats"). */
 #include "base/logging/log.h"
 #include "endpoints/internal.h"
+#include "endpoints/node_load.h"
 #include "rules/rules.h"
 
 #define DEFAULT_IDENTITY_TTL (24 * NM_HOUR)
@@ -509,7 +510,9 @@ static void node_register(struct srv_call *c)
     if (node_validate(in->node, &e) < 0 ||
         node_check_identity(c, in->node, &st->sign, &e) < 0 ||
         node_check_client_change(srv_store(c), in->node, &e) < 0 ||
-        machine_check_node_id(c->s, in->node, &e) < 0) {
+        machine_check_node_id(c->s, in->node, &e) < 0 ||
+        /* A registration without a token is not counted yet. */
+        node_load_add_call(c, in->node->id, &e) < 0) {
         srv_fail(c, &e);
         return;
     }

@@ -4,9 +4,13 @@
 #include "acl/acl.h"
 #include "base/memory/hash.h"
 #include "endpoints/internal.h"
+#include "endpoints/list_budget.h"
 
 /* A longer key of `choose` is hashed once, and not again for each registration. */
 #define CHOOSE_KEY_SHORT_BYTES 128
+/* Limit for the registrations of one allocation. A group has at most 512 services. */
+#define ALLOC_SERVICES_BYTES_MAX (16u << 20)
+#define SERVICE_OVERHEAD_BYTES 4096u
 
 /* ---- List: names of services with the tags of all registrations -------------------- */
 
@@ -182,6 +186,54 @@ static void service_on_upserted(struct srv_call *c, uint64_t index,
     srv_reply(c);
 }
 
+static int64_t service_measure(const struct nm_service_registration *service)
+{
+    return SERVICE_OVERHEAD_BYTES +
+           (int64_t)list_budget_measure(&nm_service_registration_schema, service);
+}
+
+/* Returns the size of the allocation's stored registrations, except for these IDs. */
+static int64_t alloc_measure_other_services(const struct store *store,
+                                            const char *alloc_id,
+                                            const struct nm_map *ids)
+{
+    struct store_iter services = store_services_by_alloc(store, alloc_id);
+    const struct nm_service_registration *service;
+    int64_t bytes = 0;
+
+    while ((service = store_next(&services)) != NULL) {
+        const struct nm_service_registration *replacement = nm_map_get(ids, service->id);
+
+        if (!replacement || !nm_streq(replacement->namespace, service->namespace))
+            bytes += service_measure(service);
+    }
+    return bytes;
+}
+
+/* Returns true if each allocation stays within its limit after these registrations. */
+static bool services_fit_allocs(struct srv_call *call, const nm_list *services)
+{
+    _cleanup_(nm_map_freep) struct nm_map *ids = nm_map_new(), *sizes = nm_map_new();
+
+    for (uint32_t i = 0; i < services->n; i++)
+        nm_map_put(ids, NM_AT(nm_service_registration, *services, i)->id, services->v[i]);
+    for (uint32_t i = 0; i < services->n; i++) {
+        const struct nm_service_registration *service = services->v[i];
+        int64_t *bytes = nm_map_get(sizes, service->alloc_id);
+
+        if (!bytes) {
+            bytes = NM_GET(call->a, int64_t);
+            *bytes =
+                alloc_measure_other_services(srv_store(call), service->alloc_id, ids);
+            nm_map_put(sizes, service->alloc_id, bytes);
+        }
+        *bytes += service_measure(service);
+        if (*bytes > ALLOC_SERVICES_BYTES_MAX)
+            return false;
+    }
+    return true;
+}
+
 static void service_upsert(struct srv_call *c)
 {
     const struct nm_service_registration_upsert_request *in = c->req;
@@ -193,6 +245,13 @@ static void service_upsert(struct srv_call *c)
             srv_fail_http(c, 0, "invalid service registration");
             return;
         }
+    }
+    if (!services_fit_allocs(c, &in->services)) {
+        srv_fail_http(c, 400,
+                      "the services of an allocation exceed %u MiB: use fewer services, "
+                      "or shorter tags",
+                      ALLOC_SERVICES_BYTES_MAX >> 20);
+        return;
     }
     srv_propose(c, FSM_services_upsert, in, service_on_upserted);
 }

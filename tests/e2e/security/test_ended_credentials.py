@@ -263,6 +263,26 @@ def test_replaced_certificate():
         new.register(server)
 
 
+def test_nodes_of_a_certificate_are_limited():
+    server = Agent(jobs=False).start(node=False)
+    token = secret_create(server)
+    attacker, secret = machine_join(server, token), str(uuid.uuid4())
+    first = attacker.register(server, SecretID=secret)
+    with concurrent.futures.ThreadPoolExecutor(8) as pool:
+        errors = [call.exception() for call in [pool.submit(attacker.register, server) for _ in range(40)]]
+    for error in filter(None, errors):
+        check_contains(str(error), 'limit of 32 nodes')
+    for _ in range(32 - len(node_ids(server))):  # A node counts twice between its storage and the answer.
+        attacker.register(server)
+    with pytest.raises(RuntimeError, match='limit of 32 nodes'):
+        attacker.register(server)
+    check_equal(len(node_ids(server)), 32)
+    attacker.register(server, ID=first, SecretID=secret)
+    machine_join(server, token).register(server)
+    server.put(f'/v1/node/{first}/purge', {})
+    attacker.register(server)
+
+
 def test_node_id_stays_with_its_machine():
     """Another machine gets neither the allocations nor the identity of a node by using its ID. The node itself can return."""
     server = Agent(jobs=False).start(node=False)

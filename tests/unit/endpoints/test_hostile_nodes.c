@@ -810,6 +810,83 @@ static void huge_report_destroys_no_report_of_another_node(void **state)
     assert_string_equal(store_alloc(world->s->store, id)->client_status, "complete");
 }
 
+static void report_fails_if_any_of_its_batches_fails(void **state)
+{
+    struct world *world = *state;
+    const struct toy *toy = toy_new(world);
+    const char *first = job_place(world, "first", toy, "'Count':1");
+    const char *last = job_place(world, "last", toy, "'Count':1");
+    struct nm_alloc_update_request *request =
+        request_from_json(world, RPC_node_update_alloc, toy->secret,
+                          "{'Alloc':[{'ID':'%s','ClientStatus':'complete'},"
+                          "{'ID':'%s','ClientStatus':'complete'}]}",
+                          first, last);
+
+    NM_AT(nm_alloc, request->alloc, 0)->client_description =
+        long_text_new(request, 33u << 20);
+    world_send(world, RPC_node_update_alloc, request);
+    assert_null(world_await(world));
+    assert_string_not_equal(store_alloc(world->s->store, first)->client_status,
+                            "complete");
+    assert_string_equal(store_alloc(world->s->store, last)->client_status, "complete");
+}
+
+static void refusals_count(const struct nm_error *error, void *response, void *count)
+{
+    (void)response;
+    *(unsigned *)count += error && error->http == 429;
+}
+
+static void unanswered_calls_of_a_node_are_limited(void **state)
+{
+    struct world *world = *state;
+    const struct toy *attacker = toy_new(world), *victim = toy_new(world);
+    struct nm_node_specific_request *query = request_from_json(
+        world, RPC_node_get_client_allocs, attacker->secret,
+        "{'NodeID':'%s','SecretID':'%s'}", attacker->id, attacker->secret);
+    const void *change =
+        request_from_json(world, RPC_node_update_status, attacker->secret,
+                          "{'NodeID':'%s','Status':'initializing'}", attacker->id);
+    unsigned refused = 0;
+
+    for (int i = 0; i < 70; i++)
+        rpc_local(world->rpc, RPC_node_update_status, change, refusals_count, &refused);
+    SEND(world, RPC_node_update_status, victim->secret,
+         "{'NodeID':'%s','Status':'ready'}", victim->id);
+    world_advance(world, NM_SECOND);
+    assert_int_equal(refused, 70 - 64);
+
+    refused = 0;
+    query->opt.min_query_index = UINT32_MAX;
+    query->opt.max_query_time.ns = 2 * NM_SECOND;
+    query->opt.prefix = long_text_new(query, 512u << 10);
+    for (int i = 0; i < 70; i++)
+        rpc_local(world->rpc, RPC_node_get_client_allocs, query, refusals_count,
+                  &refused);
+    world_call(world, RPC_node_update_status, change);
+    world_advance(world, 3 * NM_SECOND);
+    assert_int_equal(refused, 70 - 64);
+}
+
+static void services_of_an_allocation_are_limited(void **state)
+{
+    struct world *world = *state;
+    const struct toy *toy = toy_new(world);
+    struct nm_service_registration_upsert_request *request =
+        request_from_json(world, RPC_service_upsert, toy->secret, SERVICE, "first", "",
+                          toy->id, job_place(world, "own", toy, "'Count':1"));
+    struct nm_service_registration *service = request->services.v[0];
+
+    service->address = long_text_new(request, 6u << 20);
+    world_call(world, RPC_service_upsert, request);
+    service->id = "second";
+    world_call(world, RPC_service_upsert, request);
+    world_call(world, RPC_service_upsert, request);
+    service->id = "third";
+    call_is_refused(world, RPC_service_upsert, request, "exceed 16 MiB");
+    assert_null(store_service(world->s->store, "default", "third"));
+}
+
 static void deep_value_in_a_report_does_not_fail_the_batch(void **state)
 {
     struct world *world = *state;
@@ -868,6 +945,9 @@ int main(void)
         HOSTILE_TEST(addresses_do_not_multiply_reserved_ports),
         HOSTILE_TEST(repeated_upstreams_do_not_multiply_the_answer),
         HOSTILE_TEST(huge_report_destroys_no_report_of_another_node),
+        HOSTILE_TEST(report_fails_if_any_of_its_batches_fails),
+        HOSTILE_TEST(unanswered_calls_of_a_node_are_limited),
+        HOSTILE_TEST(services_of_an_allocation_are_limited),
         HOSTILE_TEST(deep_value_in_a_report_does_not_fail_the_batch),
         HOSTILE_TEST(ban_includes_the_certificate_from_before_a_purge),
         HOSTILE_TEST(filter_cannot_read_the_secret_of_a_node),
