@@ -381,6 +381,20 @@ client_get_artifact_limits(const struct nm_agent_artifact *f)
     };
 }
 
+/* Returns the number in a file of the kernel, or 0 if the file is unreadable. */
+static int64_t kernel_read_limit(const char *path)
+{
+    FILE *file = fopen(path, "re");
+    char text[32];
+    int64_t limit;
+
+    if (!file)
+        return 0;
+    limit = fgets(text, sizeof text, file) ? strtoll(text, NULL, 10) : 0;
+    fclose(file);
+    return limit;
+}
+
 static void client_set_sizes(struct agent *ag, struct client_options *o)
 {
     const struct nm_agent_client *c = ag->cfg->client;
@@ -399,6 +413,9 @@ static void client_set_sizes(struct agent *ag, struct client_options *o)
     o->min_dynamic_port = c->min_dynamic_port;
     o->max_dynamic_port = c->max_dynamic_port;
     o->max_kill_timeout_ns = duration_or_zero(c->max_kill_timeout);
+    o->task_pids_limit = c->task_pids_limit;
+    o->node_pids_max = NM_MIN(kernel_read_limit("/proc/sys/kernel/pid_max"),
+                              kernel_read_limit("/proc/sys/kernel/threads-max"));
     o->gc_interval_ns = c->gc_interval.ns;
     o->gc_disk_usage_threshold = c->gc_disk_usage_threshold;
     o->gc_inode_usage_threshold = c->gc_inode_usage_threshold;

@@ -71,7 +71,7 @@ struct client_options {
     /* CPU, memory, disk and cores that tasks do not get */
     const struct nm_resources *reserved;
     const char *reserved_ports; /* "22,80-90"                                      */
-    int64_t agent_ports[4]; /* never forwarded to a task; unused entries are 0     */
+    int64_t agent_ports[4];     /* never forwarded to a task; unused entries are 0     */
     int64_t min_dynamic_port, max_dynamic_port; /* [20000, 32000]                    */
     nomad_map meta, options;
     nomad_map chroot_env; /* [Nomad's list]                                  */
@@ -83,8 +83,10 @@ struct client_options {
     int64_t max_kill_timeout_ns; /* [30 s]                                          */
     int64_t gc_interval_ns;      /* [1 min]                                         */
     double gc_disk_usage_threshold, gc_inode_usage_threshold; /* [80, 70]            */
-    int64_t gc_max_allocs; /* [50]                                            */
-    int64_t gc_parallel;   /* allocations removed at the same time [2] */
+    int64_t gc_max_allocs;   /* [50]                                            */
+    int64_t gc_parallel;     /* allocations removed at the same time [2] */
+    int64_t task_pids_limit; /* negative: none [see task_get_pids_limit()] */
+    int64_t node_pids_max; /* processes and threads that the kernel allows; 0: unknown */
     struct client_artifact_limits artifact;
     int64_t node_max_allocs; /* [0: no limit] */
     const char *reservable_cores,

@@ -33,7 +33,7 @@ ROWS(pw_ref, R(pw_ref, task));
 ROWS(nomad_resources, R(nomad_resources, cpu_mhz), R(nomad_resources, cores),
      R(nomad_resources, cpuset), R(nomad_resources, memory_bytes),
      R(nomad_resources, memory_max_bytes), R(nomad_resources, node_cpu_mhz),
-     R(nomad_resources, cpu_percent));
+     R(nomad_resources, cpu_percent), R(nomad_resources, pids_max));
 ROWS(nomad_port, R(nomad_port, label), R(nomad_port, value), R(nomad_port, to),
      R(nomad_port, host_ip));
 ROWS(nomad_mount, R(nomad_mount, host_path), R(nomad_mount, task_path),

@@ -325,6 +325,7 @@ static void spec_set_limits(struct exec_spec *x, const struct pw_spec *s,
     x->cpu_shares = rs->cpu_mhz;
     if (!(s->flags & NOMAD_CGROUP))
         return;
+    x->pids_max = rs->pids_max;
     x->memory_bytes = rs->memory_bytes;
     x->memory_max_bytes = rs->memory_max_bytes;
     if (s->memory_overhead_bytes > 0)

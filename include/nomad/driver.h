@@ -43,6 +43,9 @@ struct nomad_resources {
     int64_t memory_max_bytes; /* hard memory limit; 0: memory_bytes is the limit */
     int64_t node_cpu_mhz;     /* CPU capacity of the whole node, to compute percentages */
     double cpu_percent;       /* cpu_mhz as a percentage of node_cpu_mhz, 0 to 100 */
+    /* Largest number of processes and threads; 0: no limit. exec_start enforces it with
+     * NOMAD_CGROUP. */
+    int64_t pids_max;
 };
 
 /* A network port that the task uses. */
@@ -295,7 +298,7 @@ struct nomad_driver {
 struct nomad_exec {
     /* 0 if the struct comes from a restored state; then only pid and started exist */
     uint32_t size;
-    int64_t pid;     /* process ID of the task */
+    int64_t pid; /* process ID of the task */
     /* start time of the process in clock ticks, to detect a reused pid */
     int64_t started;
 };

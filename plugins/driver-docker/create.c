@@ -3,6 +3,7 @@
  *
  * common/engine/rights.c checks the options against the plugin's settings. The source of
  * each bind mount comes from common/engine/paths.c. */
+#include "common/engine/pids.h"
 #include "common/cloud/node_identity.h"
 #include "common/engine/rights.h"
 #include "docker.h"
@@ -309,6 +310,8 @@ static void body_set_limits(struct nomad_task *t, const struct config *c, json_t
                             json_integer((int64_t)(r->cpu_percent / 100 *
                                                    (double)(c->cpu_cfs_period * cpus))));
     }
+    if (s->pids_limit <= 0) /* The limit of the plugin replaces that of the client. */
+        pids = pids_get_limit(t, c->pids_limit);
     if (pids > 0)
         json_object_set_new(host, "PidsLimit", json_integer(pids));
     if (c->oom_score_adj || s->oom_score_adj)

@@ -3,6 +3,7 @@
 #include <strings.h>
 #include <unistd.h>
 
+#include "common/engine/pids.h"
 #include "common/engine/rights.h"
 #include "podman.h"
 
@@ -453,6 +454,7 @@ json_t *container_json(struct nomad_task *t, const char *image)
     json_t *body = json_object(), *limits = json_object();
     struct rights rights = task_get_rights(t, c);
     char *name = container_name(t, t->name);
+    int64_t pids = pids_get_limit(t, c->pids_limit);
     int r;
 
     json_put_text(body, "name", name);
@@ -462,9 +464,9 @@ json_t *container_json(struct nomad_task *t, const char *image)
     body_set_logging(c, body);
     body_set_labels(t, c, body);
     json_object_set_new(body, "resource_limits", limits);
-    if (c->pids_limit > 0)
+    if (pids > 0)
         json_object_set_new(limits, "pids",
-                            json_pack("{s:I}", "limit", (json_int_t)c->pids_limit));
+                            json_pack("{s:I}", "limit", (json_int_t)pids));
     if (c->sysctl.n)
         json_object_set_new(body, "sysctl", json_from_map(&c->sysctl));
     r = rights_check_config(t, &rights, &config_schema, c);

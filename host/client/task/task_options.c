@@ -33,6 +33,8 @@
     "OPENSSL_MODULES,NOMAD_FIPS,HTTP_PROXY,HTTPS_PROXY,NO_PROXY,http_proxy,"             \
     "https_proxy,no_proxy"
 
+#define DEFAULT_PIDS_LIMIT 4096
+
 static bool task_env_is_allowed(const struct taskrun *task, const char *name,
                                 size_t length)
 {
@@ -159,6 +161,20 @@ static void task_fill_names(const struct taskrun *t, struct driver_task_options 
     o->node_name = t->a->c->o.name;
 }
 
+/* Returns the limit for the processes and threads of a task, or 0 for none. By default,
+ * large tasks share half of the kernel's limit, in proportion to their memory. */
+static int64_t task_get_pids_limit(const struct client *client, int64_t memory_mb)
+{
+    int64_t node_memory_mb = client->node.desc->node_resources->memory->memory_mb;
+    int64_t share;
+
+    if (client->o.task_pids_limit || !client_is_hardened(client))
+        return NM_MAX(client->o.task_pids_limit, 0);
+    share = client->o.node_pids_max / 2 * NM_MIN(memory_mb, node_memory_mb) /
+            NM_MAX(node_memory_mb, 1);
+    return NM_MAX(share, DEFAULT_PIDS_LIMIT);
+}
+
 static void task_fill_resources(struct taskrun *t, struct nm_arena *a,
                                 struct nomad_resources *r)
 {
@@ -175,6 +191,7 @@ static void task_fill_resources(struct taskrun *t, struct nm_arena *a,
     r->cpuset = tenv_cores(a, &have->cpu->reserved_cores);
     r->memory_bytes = have->memory->memory_mb << 20;
     r->memory_max_bytes = have->memory->memory_max_mb << 20;
+    r->pids_max = task_get_pids_limit(t->a->c, have->memory->memory_mb);
     if (r->node_cpu_mhz > 0)
         r->cpu_percent = 100.0 * (double)r->cpu_mhz / (double)r->node_cpu_mhz;
 }
