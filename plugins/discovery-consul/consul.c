@@ -155,11 +155,19 @@ static struct peer *cluster_get_peer(const struct nomad_instance *in,
     return &s->peers[i % CONSUL_PEERS];
 }
 
+/* Returns true if no job influences the request. Only the response to such a request can
+ * pause all requests, because a job can cause the status 429 for its own ones. */
+static bool call_is_of_node(const struct call *call)
+{
+    return !strcmp(call->path, "agent/self") || !strcmp(call->path, "agent/services") ||
+           !strcmp(call->path, "agent/checks");
+}
+
 static _Thread_local int last_status;
 
 bool consul_can_serve_others(void)
 {
-    return last_status == 500;
+    return last_status == 500 || last_status == 429;
 }
 
 int consul_call(struct nomad_instance *in, const struct call *q, json_t **ret)
@@ -189,6 +197,8 @@ int consul_call(struct nomad_instance *in, const struct call *q, json_t **ret)
         .secret = true,
         .direct = true,
     };
+    struct peer *shared = cluster_get_peer(in, q->c);
+    struct peer copy = { shared->quiet_until_s };
     char url[2048], who[100];
     int r = request_format_url(q, url, sizeof url, &rq.unix_socket), status = 0;
     json_t *answer = NULL;
@@ -199,7 +209,8 @@ int consul_call(struct nomad_instance *in, const struct call *q, json_t **ret)
     if (r < 0)
         nomad_fail(in, r, "the URL of the request to Consul is too long");
     else
-        r = peer_request(in, cluster_get_peer(in, q->c), who, &rq, &status, &answer);
+        r = peer_request(in, call_is_of_node(q) ? shared : &copy, who, &rq, &status,
+                         &answer);
     last_status = status;
     free(body);
     free(user);

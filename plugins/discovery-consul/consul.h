@@ -48,8 +48,8 @@ struct call {
  * is not valid any more. */
 int consul_call(struct nomad_instance *in, const struct call *q, json_t **ret);
 
-/* Returns true if the last request of this thread got the status 500. Consul also uses it
- * for some invalid requests, so other requests can still succeed. */
+/* Returns true if the last request of this thread got the status 500 or 429. One job can
+ * cause both, so other requests can still succeed. */
 bool consul_can_serve_others(void);
 
 /* services.c */

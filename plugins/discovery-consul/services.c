@@ -243,7 +243,7 @@ static void tokens_revoke_removed(struct nomad_instance *in,
     }
 }
 
-/* Returns true if the last request got the status 500 although the agent works. */
+/* Returns true if the last request got the status 500 or 429 although the agent works. */
 static bool request_was_rejected(struct nomad_instance *in, const struct cluster *cluster)
 {
     const struct call probe = { .c = cluster, .method = "GET", .path = "agent/self" };

@@ -36,7 +36,7 @@ static const struct nomad_schema settings_schema =
     NOMAD_SCHEMA(struct settings, settings_rows);
 
 struct sink {
-    struct peer peer;
+    struct namespace_peers peers; /* Loki also limits the rate of single streams */
     char url[1024];
 };
 
@@ -144,9 +144,10 @@ static int loki_send(struct nomad_instance *in, const struct nomad_log_batch *b,
     json_t *answer;
     int status = 0, r;
 
-    (void)ret_after; /* peer_request() applies Retry-After to all tasks */
-    r = web_post(in, &k->peer, "Loki", &s->web, NULL, k->url, "application/json", body,
-                 body ? strlen(body) : 0, &status, &answer);
+    (void)ret_after; /* peer_request() applies Retry-After to the namespace */
+    r = web_post(in, namespace_peers_get(&k->peers, "", b->source->ns), "Loki", &s->web,
+                 NULL, k->url, "application/json", body, body ? strlen(body) : 0, &status,
+                 &answer);
     if (r == 0)
         r = loki_check_response(in, status, answer);
     json_decref(answer);

@@ -32,7 +32,7 @@ static const char *job_namespace;
 /* Consul: the description of its agent, and the last request with a body. */
 static struct {
     const char *self, *proxy;
-    bool rejects_bodies;
+    bool rejects_bodies, throttles_bodies, throttles_all;
     json_t *body;
     char url[300];
 } consul;
@@ -42,7 +42,10 @@ static int consul_on_request(void *arg, const struct nomad_http_request *rq,
 {
     (void)arg;
     rs->status = 200;
-    if (strstr(rq->url, "/agent/self")) {
+    if (consul.throttles_all || (rq->body_n && consul.throttles_bodies)) {
+        rs->status = 429;
+        nomad_mock_body(rs, "rate limit exceeded");
+    } else if (strstr(rq->url, "/agent/self")) {
         nomad_mock_body(rs, consul.self);
     } else if (strstr(rq->url, "/agent/service/") && !strcmp(rq->method, "GET")) {
         rs->status = consul.proxy ? 200 : 404;
@@ -321,6 +324,23 @@ static void rejected_service_is_no_outage(void **state)
     nomad_mock_free(mock);
 }
 
+static void throttled_service_pauses_no_others(void **state)
+{
+    struct nomad_mock *mock = consul_mock_new("", "");
+    const struct state *plugin = nomad_mock_instance(mock)->state;
+
+    (void)state;
+    consul.throttles_bodies = true;
+    assert_null(service_apply(mock, NULL, false));
+    consul.throttles_bodies = false;
+    assert_non_null(service_apply(mock, NULL, false));
+    consul.throttles_all = true;
+    service_apply(mock, NULL, false);
+    assert_int_equal(result.code, -EAGAIN);
+    assert_true(plugin->peers[0].quiet_until_s > 0);
+    nomad_mock_free(mock);
+}
+
 /* ---- start of a proxy -------------------------------------------------------------- */
 /* Items of the last answer, as an object. */
 static json_t *answer;
@@ -532,6 +552,7 @@ int main(void)
         cmocka_unit_test(failing_service_does_not_block_others),
         cmocka_unit_test(gateways_need_a_listed_namespace),
         cmocka_unit_test(rejected_service_is_no_outage),
+        cmocka_unit_test(throttled_service_pauses_no_others),
         cmocka_unit_test(shared_configuration_is_written),
         cmocka_unit_test(proxy_reaches_consul_through_a_socket),
         cmocka_unit_test(proxy_uses_tls_and_settings),
