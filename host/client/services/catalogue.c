@@ -28,9 +28,11 @@
 #define LIST_INTERVAL_CHECKS (10 * NM_SECOND) /* the catalog runs some checks itself */
 #define LIST_INTERVAL_FAILING NM_SECOND       /* one of these checks does not pass */
 /* All services of a node share one list and one batch of changes, which must fit into a
- * message of the plugin. One namespace must not be able to fill either of them. */
+ * message of the plugin. A namespace can use at most as much of the list as it leaves
+ * free, so that several large namespaces neither overflow it nor exclude small ones. */
 #define NAMESPACE_BYTES_MAX ((size_t)8 << 20)
-#define BATCH_BYTES_MAX (3 * NAMESPACE_BYTES_MAX)
+#define LIST_BYTES_MAX (3 * NAMESPACE_BYTES_MAX)
+#define BATCH_BYTES_MAX LIST_BYTES_MAX
 
 static void catalogue_run(void *arg);
 
@@ -378,38 +380,49 @@ static size_t *wish_get_usage(const struct wish *wish, struct nm_map *usage,
     return bytes;
 }
 
+static size_t namespace_get_budget(size_t bytes_of_others)
+{
+    if (bytes_of_others >= LIST_BYTES_MAX)
+        return 0;
+    return NM_MIN((LIST_BYTES_MAX - bytes_of_others) / 2, NAMESPACE_BYTES_MAX);
+}
+
 /* Refuses the new and the grown services that exceed the budget of their namespace. */
 static void catalogue_apply_budgets(struct catalogue *catalogue, struct nm_arena *arena)
 {
     _cleanup_(nm_map_freep) struct nm_map *usage = nm_map_new();
+    size_t total = 0;
 
     for (struct nm_map_iter i = { 0 }; nm_map_next(catalogue->wishes, &i);) {
         const struct wish *wish = i.val;
 
         /* This wish was never sent. The next list finds an older version as an orphan. */
-        if (wish->remove && wish->bytes > NAMESPACE_BYTES_MAX)
+        if (wish->remove && wish->bytes > NAMESPACE_BYTES_MAX) {
             catalogue_remove_wish(catalogue, i.key);
-        else
-            *wish_get_usage(wish, usage, arena) += wish->charged_bytes;
+            continue;
+        }
+        *wish_get_usage(wish, usage, arena) += wish->charged_bytes;
+        total += wish->charged_bytes;
     }
     for (struct nm_map_iter i = { 0 }; nm_map_next(catalogue->wishes, &i);) {
         struct wish *wish = i.val;
         size_t *used = wish_get_usage(wish, usage, arena);
+        size_t budget = namespace_get_budget(total - *used);
 
         /* The charge never shrinks, because the catalog can reject a smaller version. */
         if (wish->remove || wish->refused || wish->bytes <= wish->charged_bytes)
             continue;
-        if (wish->dirty &&
-            *used + wish->bytes - wish->charged_bytes > NAMESPACE_BYTES_MAX) {
+        if (wish->dirty && *used + wish->bytes - wish->charged_bytes > budget) {
             wish_set_refused(
                 catalogue, wish,
                 nm_arena_printf(arena,
-                                "the services of its namespace exceed %zu MiB on this "
+                                "the services of its namespace exceed %zu KiB on this "
                                 "node: use fewer checks, or shorter tags and metadata",
-                                NAMESPACE_BYTES_MAX >> 20));
+                                budget >> 10));
             continue;
         }
         *used += wish->bytes - wish->charged_bytes;
+        total += wish->bytes - wish->charged_bytes;
         wish->charged_bytes = wish->bytes;
     }
 }

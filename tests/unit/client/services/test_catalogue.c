@@ -91,6 +91,26 @@ static void namespace_cannot_fill_the_catalogue(void **state)
     UNTIL(world, strstr(task_event_types(world, ALLOC_2, "t"), "Service"));
 }
 
+static void several_namespaces_cannot_fill_the_catalogue(void **state)
+{
+    static const char *const ids[] = { ALLOC_2, ALLOC_3,
+                                       "44444444-0000-4000-8000-000000000004",
+                                       "55555555-0000-4000-8000-000000000005" };
+    const char *refused = "66666666-0000-4000-8000-000000000006";
+    struct world *world = *state;
+
+    world_start_client(world);
+    for (size_t i = 0; i < NM_COUNT(ids); i++) {
+        world_run_large_service(world, ids[i], ids[i]);
+        UNTIL(world, (size_t)fake_catalogue.n == i + 1);
+    }
+    world_run_large_service(world, refused, "other");
+    UNTIL(world, strstr(task_event_types(world, refused, "t"), "Service"));
+    world_run_service(world);
+    assert_non_null(fake_service(WEB));
+    assert_int_equal(fake_catalogue.n, NM_COUNT(ids) + 1);
+}
+
 /* Services stay registered while the agent restarts, and are not registered again.
  * Services of unknown allocations are removed. */
 static void restart_keeps_registered_services(void **state)
@@ -550,6 +570,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         WORLD_TEST(service_is_registered_while_its_task_runs),
         WORLD_TEST(namespace_cannot_fill_the_catalogue),
+        WORLD_TEST(several_namespaces_cannot_fill_the_catalogue),
         WORLD_TEST(waiting_login_is_reported),
         WORLD_TEST(renamed_service_replaces_the_old_one_when_registered),
         WORLD_TEST(restart_keeps_registered_services),
