@@ -4,7 +4,7 @@
  * The output goes through a carrier process (output.c), which survives the end of the
  * agent, this worker and the driver. It runs until the task is destroyed. */
 #include "common/text/text.h"
-#include "common/engine/engine.h"
+#include "common/engine/metadata.h"
 #include "goplugin.h"
 
 /* time that the driver gets to stop a task, in addition to the task's own timeout */
@@ -212,7 +212,9 @@ int task_start(struct nomad_task *t, struct nomad_network *ret_network)
     int r;
 
     running_new(t);
-    r = output_start(t);
+    r = metadata_report_gap(t, "drivers made for Nomad do not support this");
+    if (r == 0)
+        r = output_start(t);
     if (r < 0)
         return r;
     m.task = describe_task(t);

@@ -28,22 +28,6 @@ enum cgroup_manager cgroup_manager_parse(const json_t *info)
     return strcmp(name, "cgroupfs") ? CGROUP_MANAGER_NONE : CGROUP_MANAGER_FILES;
 }
 
-int metadata_report_gap(struct nomad_task *task, const char *reason)
-{
-    char text[400];
-
-    if (!task->network || !task->network->deny_metadata)
-        return 0;
-    snprintf(text, sizeof text,
-             "the node cannot deny metadata services to this task: %s. The operator can "
-             "allow them with the client's option \"metadata.namespaces\"",
-             reason);
-    if (task->network->has_metadata)
-        return nomad_fail(task, -EPERM, "%s", text);
-    task->host->driver->event(task, text);
-    return 0;
-}
-
 static int cgroup_manager_read(struct nomad_task *task, enum cgroup_manager *ret)
 {
     struct answer answer;
