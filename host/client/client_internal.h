@@ -221,6 +221,8 @@ const char *client_option(const struct client *c, const char *name, const char *
                           const char *otherwise);
 /* Returns true if the option "driver.hardened" is set. (options.c) */
 bool client_is_hardened(const struct client *client);
+/* Returns true if jobs of the namespace can use metadata services. (options.c) */
+bool client_allows_metadata(const struct client *client, const char *namespace);
 struct taskrun;
 /* Checks that a script of the job, such as a check, stays in the isolation of its task.
  * Returns 0 or -ENOTSUP. */

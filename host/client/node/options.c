@@ -39,3 +39,11 @@ bool client_is_hardened(const struct client *client)
 
     return !nm_strcaseeq(value, "false") && !nm_streq(value, "0");
 }
+
+bool client_allows_metadata(const struct client *client, const char *namespace)
+{
+    const char *allowed = client_option(client, "metadata.namespaces", NULL, "");
+
+    return !client_is_hardened(client) || option_list_has(allowed, "*", 1) ||
+           option_list_has(allowed, namespace, strlen(namespace));
+}

@@ -473,11 +473,17 @@ static bool catalogue_apply_changes(struct catalogue *k)
 }
 
 /* ---- comparing --------------------------------------------------------------------- */
-static bool service_has_check(const struct nomad_service *s, const char *id)
+/* Returns true if the service has the check, unless the catalog must take it over from
+ * the client (catalogue_is_denied_check). */
+static bool service_has_check(const struct nomad_service *service,
+                              const struct nomad_check *wanted)
 {
-    for (uint32_t i = 0; i < s->checks.n; i++)
-        if (nm_streq(((const struct nomad_check *)s->checks.v[i])->id, id))
-            return true;
+    for (uint32_t i = 0; i < service->checks.n; i++) {
+        const struct nomad_check *check = service->checks.v[i];
+
+        if (nm_streq(check->id, wanted->id))
+            return !nm_streq(check->type, "ttl") || !nm_streq(wanted->type, "http");
+    }
     return false;
 }
 
@@ -500,8 +506,7 @@ static bool service_is_same(const struct nomad_service *registered,
         if (!nm_streq(registered->tags.v[i], want->tags.v[i]))
             return false;
     for (uint32_t i = 0; i < want->checks.n; i++)
-        if (!service_has_check(registered,
-                               ((const struct nomad_check *)want->checks.v[i])->id))
+        if (!service_has_check(registered, want->checks.v[i]))
             return false;
     return registered->checks.n == want->checks.n;
 }

@@ -9,10 +9,20 @@
 #define CHECK_OUTPUT_BYTES 4096 /* Consul's default limit */
 #define SIDECAR_ENTRIES 3       /* the proxy and its two checks */
 
+bool catalogue_is_denied_check(const struct check *check)
+{
+    const struct allocrun *alloc = check->r->s->a;
+
+    return (plugin_driver_flags(check->r->outside->p) & NOMAD_RUNS_CHECKS) &&
+           nm_streq(check->spec->type, "http") && alloc->c->cloud &&
+           !client_allows_metadata(alloc->c, alloc->alloc->namespace);
+}
+
 bool catalogue_runs_check(const struct check *k)
 {
     return (plugin_driver_flags(k->r->outside->p) & NOMAD_RUNS_CHECKS) &&
-           (check_type_features(k->spec->type) & CHECK_CONNECTS);
+           (check_type_features(k->spec->type) & CHECK_CONNECTS) &&
+           !catalogue_is_denied_check(k);
 }
 
 static int64_t check_initial_status(const struct nm_service_check *s)
@@ -54,7 +64,7 @@ static struct nomad_check *catalogue_new_check(struct check *k, struct nm_arena 
         .size = sizeof *to,
         .id = nm_arena_printf(a, "_nomad-check-%s", k->id),
         .name = nm_arena_str(a, s->name),
-        .type = nm_arena_str(a, s->type),
+        .type = catalogue_is_denied_check(k) ? "ttl" : nm_arena_str(a, s->type),
         .status = check_catalogue_status(k),
         .output = nm_arena_str(a, nm_s(k->output)),
         .address = tenv_host_port(a, ip, port),

@@ -161,6 +161,30 @@ void check_set_result(const struct probe_result *r, void *arg)
         check_restart_tasks(k); /* may free this check */
 }
 
+/* Applies Consul's rules to a check that the client runs in its place: the status 429 is
+ * a warning, and the job sets how many successive results change the status. */
+static void check_set_result_as_catalogue(const struct probe_result *probed, void *arg)
+{
+    struct check *check = arg;
+    const struct nm_service_check *spec = check->spec;
+    struct probe_result result = *probed;
+    int64_t needed;
+
+    result.warns = result.code == 429;
+    result.ok |= result.warns && nm_streq(spec->on_update, "ignore_warnings");
+    needed = result.ok ? spec->success_before_passing : spec->failures_before_critical;
+    if (result.ok != (check->status == CHECK_SUCCESS) &&
+        ++check->contrary_count < needed) {
+        check->probe = NULL;
+        env_timer(check->r->s->a->c->env, &check->timer, spec->interval.ns, check_run,
+                  check);
+        catalogue_update_health(check->r); /* renews the time to live */
+        return;
+    }
+    check->contrary_count = 0;
+    check_set_result(&result, check);
+}
+
 int check_address(struct check *k, const char **ret_ip, int64_t *ret_port,
                   struct nm_error *reterr)
 {
@@ -205,7 +229,10 @@ static void check_run(void *arg)
         return;
     }
     k->probe = probe_start(c, k->r->s->a->alloc->namespace, k->spec, ip, port,
-                           check_set_result, k);
+                           k->r->outside && catalogue_is_denied_check(k)
+                               ? check_set_result_as_catalogue
+                               : check_set_result,
+                           k);
 }
 
 void check_set_catalogue_result(struct check *k, enum check_status status, bool warns,

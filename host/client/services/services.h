@@ -30,6 +30,7 @@ struct check {
         catalogue_status; /* the result of a catalog that runs the check itself */
     bool catalogue_warns;
     char *catalogue_output;
+    int64_t contrary_count; /* successive results that differ from `status` */
 };
 
 struct registration {
@@ -93,6 +94,9 @@ struct catalogue_call *catalogue_find_service(const struct registration *r,
 /* Returns true if the catalog runs the check itself and reports the result with
  * check_set_catalogue_result(). */
 bool catalogue_runs_check(const struct check *k);
+/* Returns true if the client runs a check that the catalog could run. The catalog would
+ * follow the job's address or redirect to a metadata service, and show the response. */
+bool catalogue_is_denied_check(const struct check *check);
 
 /* Returns the service's mesh settings in the form for plugins, or NULL. `v` is the
  * service of the job, before its variables were replaced. (service_mesh.c) */

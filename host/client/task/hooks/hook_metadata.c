@@ -20,16 +20,6 @@ static bool task_is_isolated(const struct taskrun *task)
            !(plugin_driver_flags(driver) & NOMAD_RUNS_ELSEWHERE);
 }
 
-static bool task_may_reach_metadata(const struct taskrun *task)
-{
-    const struct client *client = task->a->c;
-    const char *allowed = client_option(client, "metadata.namespaces", NULL, "");
-    const char *name = task->a->alloc->namespace;
-
-    return !client_is_hardened(client) || option_list_has(allowed, "*", 1) ||
-           option_list_has(allowed, name, strlen(name)) || !task_is_isolated(task);
-}
-
 static void hook_metadata_on_ready(const struct launcher_answer *answer, void *arg)
 {
     struct taskrun *task = arg;
@@ -60,7 +50,8 @@ void hook_metadata_start(struct taskrun *task)
     const struct client *client = task->a->c;
 
     task->denies_metadata = false;
-    if (task_may_reach_metadata(task)) {
+    if (client_allows_metadata(client, task->a->alloc->namespace) ||
+        !task_is_isolated(task)) {
         taskrun_hook_end(task, NULL);
         return;
     }
