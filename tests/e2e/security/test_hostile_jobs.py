@@ -11,9 +11,12 @@ import uuid
 import pytest
 
 from lib import Unavailable, check_contains, check_equal, fail_unless, launcher_allow, wait_until
+from lib.consul import Consul
 from lib.engine import Engine
+from lib.go_plugin import driver_install
 from lib.hostile import CLOUD_IP, METADATA_ADDRESSES, agent_create, cluster_secrets, job_events, job_submit, metadata_service_start, shell
 from lib.installed import cluster_create
+from lib.kube import Kube
 from lib.network import CLIENT_CONFIG, ethernet_create
 from lib.podman import Podman
 from lib.sandbox import mount
@@ -171,6 +174,96 @@ def test_job_stays_in_its_allocation(layout):
         probe_submit(server, 'slirp', 'podman', script, config='network_mode = "slirp4netns"')
         check_contains(job_events(server, 'slirp'), SETTING)
         server.wait_for_alloc('slirp', 'failed')
+
+
+def test_consul_fetches_no_token_for_a_job():
+    """Consul shows the response to a check. In a cloud, it runs HTTP checks only for the namespaces that can use metadata services."""
+    consul = Consul().start()
+    agent = agent_create(False, f'consul {{\n address = "{consul.addr}"\n}}')
+    agent.env['AZURE_ENV_URL'] = 'http://169.254.169.254/instance'
+    cloud_start(agent.dir / 'cloud')
+    agent.start()
+    services = {'token': ('169.254.169.254', '/0', ''), 'web': (CLOUD_IP, '/web', 'success_before_passing = 2\n failures_before_critical = 3'),
+                'patient': (CLOUD_IP, '/web', 'failures_before_critical = 1000')}
+    job_submit(agent, 'checks', shell('exec sleep 600'), kind='service', group='network {\n port "http" {\n static = 80\n}\n}\n' + ''.join(
+        f'service {{\n name = "{name}"\n address = "{address}"\n port = "http"\n'
+        f'check {{\n type = "http"\n path = "{path}"\n interval = "1s"\n timeout = "30s"\n {more}\n}}\n}}\n'
+        for name, (address, path, more) in services.items()))
+
+    def check_read(service, member):
+        return ''.join(check[member] for check in consul.call('GET', 'agent/checks').values() if check['ServiceName'] == service)
+
+    check_contains(agent.until(lambda: check_read('token', 'Output'), 'the result of the check'), 'allowed_networks')
+    agent.until(lambda: check_read('web', 'Status') == check_read('patient', 'Status') == 'passing', 'passing checks')
+    (agent.dir / 'cloud/web').unlink()
+    agent.until(lambda: check_read('web', 'Status') == 'critical', 'a failing check')
+    check_equal(check_read('patient', 'Status'), 'passing')
+    agent.stop()
+    (agent.etc / 'metadata.hcl').write_text('client {\n options {\n "metadata.namespaces" = "default"\n}\n}\n')
+    agent.start()
+    agent.until(lambda: TOKENS[0] in check_read('token', 'Output'), 'the token for a listed namespace')
+
+
+def driver_wait(server, name):
+    server.until(lambda: any((node['Drivers'] or {}).get(name, {}).get('Healthy') for node in server.get('/v1/nodes')), f'the driver {name}')
+
+
+@pytest.mark.parametrize('layout', ['package', 'root', 'azure'])
+def test_pod_gets_nothing_of_the_node(layout):
+    """Kubernetes isolates the pod. The driver must give it no files, variables or accounts of the agent, and no privileges."""
+    kube = Kube()
+    server, node = layout_create(layout, f'plugin "kubernetes" {{\n config {{\n kubeconfig = "{kube.write_kubeconfig()}"\n image = "busybox:1"\n}}\n}}')
+    node.env['AZURE_CLIENT_SECRET'] = node.env['OTHER_PASSWORD'] = 'mark-of-environment'
+    node.start()
+    driver_wait(server, 'kubernetes')
+    attacks = {'account': ('service_account = "nomad"', 'allowed_service_accounts'), 'namespace': ('namespace = "shop"', 'allowed_namespaces')}
+    for name, spec in {'network': {'hostNetwork': True}, 'processes': {'hostPID': True},
+                       'files': {'volumes': [{'name': 'node', 'hostPath': {'path': '/'}}]}}.items():
+        attacks[name] = f'pod_spec = {json.dumps(json.dumps({"spec": spec}))}', 'allow_privileged'
+    for name, (config, _) in attacks.items():
+        job_submit(server, name, config, driver='kubernetes')
+    for name, (_, setting) in attacks.items():
+        check_contains(job_events(server, name), setting)
+    check_equal(kube.list_pods(), [])
+
+    # The driver copies local/ and secrets/ into the pod. The test plants links there while a template delays the start.
+    job_submit(server, 'probe', shell('env; cat /local/* /local/*/* /secrets/* /secrets/*/*; echo the end'), driver='kubernetes',
+               task='template {\n data = "{{ with nomadVar `nomad/jobs/probe` }}{{ .text }}{{ end }}"\n destination = "local/own"\n}')
+    alloc = server.until(lambda: server.get('/v1/job/probe/allocations'), 'the allocation')[0]['ID']
+    server.until(lambda: 'Missing: ' in server.cli('alloc', 'status', alloc), 'the wait for the variable')
+    for folder in 'local', 'secrets':
+        for target in kube.dir / 'token', node.etc / 'tls':
+            (node.data / 'alloc' / alloc / 't' / folder / target.name).symlink_to(target)
+    server.cli('var', 'put', 'nomad/jobs/probe', 'text=file-of-job')
+    output = server.wait_for_log(alloc, 'the end')
+    check_contains(output, 'file-of-job')
+    check_equal(marks_find(output, [*cluster_secrets(server), kube.token, 'mark-of-environment']), [])
+
+
+@pytest.mark.timeout(600)  # The first test builds the driver.
+@pytest.mark.parametrize('layout', ['package', 'root', 'azure'])
+def test_driver_made_for_nomad_gets_nothing_of_the_node(layout):
+    """Such a driver isolates its tasks itself, but cannot deny metadata services. The bridge must pass on no files or variables of the agent."""
+    launcher_allow(root_plugins='nomad-driver-image')
+    server, node = layout_create(layout, 'client {\n options {\n "metadata.namespaces" = "trusted"\n}\n}\n'
+                                         'plugin "nomad-driver-image" {\n config {\n prefix = "image"\n}\n}')
+    driver_install(node.etc / 'plugins/nomad-driver-image')
+    node.env['AZURE_CLIENT_SECRET'] = node.env['OTHER_PASSWORD'] = 'mark-of-environment'
+    node.start()
+    (node.data / 'mark').write_text('mark-of-data')
+    driver_wait(server, 'script')
+    job_submit(server, 'task', 'script = "true"', driver='script')
+    check_contains(job_events(server, 'task'), SETTING)
+    server.wait_for_alloc('task', 'failed' if layout == 'azure' else 'complete')
+
+    server.cli('namespace', 'apply', 'trusted')
+    script = f'env; mv app old && ln -s {node.data} app && cat $MOUNT_SOURCE; echo the end; exec sleep 600'
+    job_submit(server, 'probe', f'script = "{script}"', driver='script', namespace='trusted',
+               task='template {\n destination = "/app/mark"\n data = "file-of-job"\n}')
+    alloc = server.until(lambda: server.get('/v1/job/probe/allocations?namespace=trusted'), 'the allocation')[0]['ID']
+    output = server.wait_for_log(alloc, 'the end', '-namespace=trusted')
+    check_contains(output, 'file-of-job')
+    check_equal(marks_find(output, ['mark-of-environment', 'mark-of-data']), [])
 
 
 @pytest.mark.parametrize('layout, status', [('package', 'complete'), ('azure', 'failed')])
