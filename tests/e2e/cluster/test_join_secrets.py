@@ -5,6 +5,7 @@ import ctypes
 import http.server
 import json
 import re
+import shutil
 import subprocess
 import threading
 
@@ -159,6 +160,30 @@ def test_machines_join():
     join_is_refused(other, secret, 'was revoked')
     agent_joins(cluster, other)
     server_joins(cluster, server)
+
+
+@pytest.mark.full
+def test_first_server_loses_its_disk():
+    """The configuration of the first server names no other server."""
+    cluster = SecureCluster()
+    cluster.create_cluster()
+    first, second, third = cluster.machines[:3]
+
+    def has_three_voters():
+        return sum(peer['Voter'] and peer['Node'] != '(unknown)' for peer in cluster.query_api('/v1/operator/raft/configuration')['Servers']) == 3
+
+    for machine in second, third:
+        machine_join(machine, 'env:SECRET', SECRET=cluster.create_secret('server')[0])
+        machine.start()
+    wait_until(has_three_voters, 'three voters', timeout=120)
+    first.cli('var', 'put', 'kept', 'word=first', env=cluster.env)
+    first.agent.terminate()
+    first.agent.wait(60)
+    shutil.rmtree(first.data / 'server')
+    first.start()
+    wait_until(lambda: first.cli('server', 'join', f'-address=https://{second.ip}:4646', first.ip, env=cluster.env), 'the servers know each other')
+    wait_until(has_three_voters, 'the first server votes again', timeout=120)
+    wait_until(lambda: cluster.query_api('/v1/var/kept?stale'), 'the state of the cluster')
 
 
 # ---- removal of machines

@@ -9,6 +9,7 @@ import pytest
 from lib import BUILD, Agent, PlainAgent, check_equal, cluster_start, fail_unless
 from lib.installed import regions_start
 from lib.live_task import JOB, Task
+from lib.pace import FAST, SLOW, both_paces
 from lib.real_nomad import RealNomad
 from lib.servers import Cluster, server_give_clients_time
 
@@ -42,13 +43,14 @@ def server_start_new_cluster(server):
 
 
 def aged_cluster_start():
-    cluster = Cluster(clients=1).start()
+    cluster = Cluster(clients=1, server_config=SLOW.config).start()
     cluster.servers[0].age()
     return cluster
 
 
-def step_finish(server, task):
-    """Collects garbage, and compares the process and the data of the task."""
+def step_finish(server, task, pace=SLOW):
+    """Pauses, collects garbage, and compares the process and the data of the task."""
+    pace.pause()
     server.until(lambda: server.cli('system', 'gc') is not None, 'a garbage collection')
     task.check_untouched()
 
@@ -59,14 +61,15 @@ def recovery_check(cluster, task):
     for server in cluster.servers:
         server.until(lambda: server.get('/v1/var/nomad/jobs/db?stale'), 'the state of the cluster')
     task.wait_until_reachable()
-    step_finish(task.server, task)
+    step_finish(task.server, task, FAST)
     cluster.until(lambda: [(alloc['ID'], alloc['ClientStatus']) for alloc in task.server.allocs('db')] == [(task.alloc_id, 'running')],
                   'the same allocation')
 
 
-def test_snapshot_of_another_cluster():
+@both_paces
+def test_snapshot_of_another_cluster(pace):
     """The operator restores the wrong file while the client is connected, and then the right one."""
-    (server,), (client,) = cluster_start(clients=1)
+    (server,), (client,) = cluster_start(clients=1, server_config=pace.config)
     server.age()
     task = Task(server, client)
     other = Agent(jobs=False).start(node=False)
@@ -78,13 +81,13 @@ def test_snapshot_of_another_cluster():
     server.cli('operator', 'snapshot', 'restore', 'other.snap')
     server.token = other.token
     client.until(lambda: 'another cluster' in client.log.read_text() or not task.process.exists(), 'a reaction of the client', 120)
-    step_finish(server, task)
+    step_finish(server, task, pace)
     check_equal(server.get('/v1/nodes'), [])
     fail_unless(client.log.read_text().count('Permission denied') == denials, 'the other state has answered a query of the client')
     server.cli('operator', 'snapshot', 'restore', 'last.snap')
     server.token = server.management_token
     task.wait_until_reachable()
-    step_finish(server, task)
+    step_finish(server, task, pace)
 
 
 @pytest.mark.full
@@ -138,6 +141,7 @@ def test_most_servers_are_lost(loses_changes):
     peer = {'id': (last.data / 'server/node-id').read_text(), 'address': f'{last.ip}:{last.rpc}'}
     (last.data / 'server/raft/peers.json').write_text(json.dumps([peer]))
     recovery_file = server_give_clients_time(last)
+    SLOW.pause()  # No server runs during steps 1 to 3.
     last.spawn()
     step_finish(last, task)
     check_equal(last.cli('operator', 'raft', 'list-peers').count('.global'), 1)
@@ -177,6 +181,7 @@ def test_all_three_servers_are_lost():
     first.servers = []
     server_start_new_cluster(first)
     client_wait_for_rejection(client, 'another cluster')
+    SLOW.pause()
     first.token = json.loads(first.cli('acl', 'bootstrap', '-json'))['SecretID']
     step_finish(first, task)
     first.cli('operator', 'snapshot', 'restore', 'last.snap')
@@ -197,13 +202,14 @@ def test_all_three_servers_are_lost():
 
 @pytest.mark.full
 def test_no_server_is_left_in_a_further_region():
-    ((west,), _), ((east,), _) = regions_start(['west', 'east'], clients=0)
+    ((west,), _), ((east,), _) = regions_start(['west', 'east'], clients=0, server_config=SLOW.config)
     east.age()
     task = Task(east, east)
     east.cli('operator', 'snapshot', 'save', 'last.snap')
     server_lose(east)
     east.spawn()
     client_wait_for_rejection(east, 'another cluster')
+    SLOW.pause()
     east.cli('acl', 'bootstrap', code=1)
     west.cli('server', 'join', f'{east.ip}:{east.serf}')
     step_finish(east, task)
@@ -230,18 +236,22 @@ def shared_objects_create(authoritative, other):
     return names
 
 
-def region_check_rejection(authoritative, other, reason, names):
+def region_check_rejection(authoritative, other, reason, names, pace=SLOW):
     """Starts the stopped server `other`, and checks that it reports the reason and keeps its objects."""
     reported = other.log.read_text().count(reason)
     other.start(node=False)
     authoritative.until(lambda: authoritative.cli('server', 'join', f'{other.ip}:{other.serf}'), 'connected regions')
     other.until(lambda: other.log.read_text().count(reason) > reported or shared_objects_list(other) != names, 'a reaction', 120)
+    pace.pause()
+    for server in authoritative, other:
+        server.until(lambda: server.cli('system', 'gc') is not None, 'a garbage collection')
     check_equal(shared_objects_list(other), names)
 
 
-def test_no_server_is_left_in_the_authoritative_region():
+@both_paces
+def test_no_server_is_left_in_the_authoritative_region(pace):
     """The operator gives the empty server the same first token, so it answers the other region."""
-    ((west,), _), ((east,), _) = regions_start(['west', 'east'], clients=0)
+    ((west,), _), ((east,), _) = regions_start(['west', 'east'], clients=0, server_config=pace.config)
     names = shared_objects_create(west, east)
     west.cli('operator', 'snapshot', 'save', 'last.snap')
     east.stop()
@@ -250,7 +260,7 @@ def test_no_server_is_left_in_the_authoritative_region():
     server_start_new_cluster(west)
     west.put('/v1/acl/bootstrap', {'BootstrapSecret': west.management_token})
     west.token = west.management_token
-    region_check_rejection(west, east, 'region is empty or belongs to another cluster', names)
+    region_check_rejection(west, east, 'region is empty or belongs to another cluster', names, pace)
     west.cli('operator', 'snapshot', 'restore', 'last.snap')
     west.call('DELETE', '/v1/acl/policy/reads')
     east.until(lambda: shared_objects_list(east) == names - {'reads'}, 'a deletion after the restore', 120)
@@ -259,7 +269,7 @@ def test_no_server_is_left_in_the_authoritative_region():
 @pytest.mark.full
 @pytest.mark.parametrize('remedy', ['accept', 'restore'])
 def test_older_disk_in_the_authoritative_region(remedy):
-    ((west,), _), ((east,), _) = regions_start(['west', 'east'], clients=0)
+    ((west,), _), ((east,), _) = regions_start(['west', 'east'], clients=0, server_config=SLOW.config)
     west.stop()
     subprocess.run(['cp', '--archive', west.data / 'server', west.data / 'copy'], check=True)
     west.start(node=False)
@@ -284,12 +294,14 @@ def test_older_disk_in_the_authoritative_region(remedy):
     else:
         for command in 'save', 'restore':
             west.cli('operator', 'snapshot', command, 'now.snap')
+            SLOW.pause()
     east.until(lambda: shared_objects_list(east) == shared_objects_list(west), 'the objects of the older state', 120)
 
 
-def test_no_server_is_left():
+@both_paces
+def test_no_server_is_left(pace):
     """Follows "If no server is left" in docs/CLUSTER.md, with a restart of the client and a garbage collection between the steps."""
-    (server,), (client,) = cluster_start(clients=1)
+    (server,), (client,) = cluster_start(clients=1, server_config=pace.config)
     server.age()
     task = Task(server, client)
     server.cli('operator', 'snapshot', 'save', 'last.snap')
@@ -300,22 +312,22 @@ def test_no_server_is_left():
     client_wait_for_rejection(client, 'the servers')
     client_restart(client)
     client_wait_for_rejection(client, 'the servers', 2)
+    pace.pause()
     server.token = json.loads(server.cli('acl', 'bootstrap', '-json'))['SecretID']
-    server.cli('system', 'gc')
+    step_finish(server, task, pace)
     check_equal(server.get('/v1/nodes'), [])
-    task.check_untouched()
 
     server.cli('operator', 'snapshot', 'restore', 'last.snap')
     server.token = server.management_token
     task.wait_until_reachable()
-    task.check_untouched()
+    step_finish(server, task, pace)
     server.cli('var', 'put', '-force', 'nomad/jobs/db', 'word=second')
     server.until(lambda: (task.folder / 't/local/word').read_text() == 'second', 'the template follows the restored cluster', 120)
 
 
-@pytest.mark.parametrize('remedy', ['accept', pytest.param('restore', marks=pytest.mark.full)])
-def test_older_disk_of_only_server(remedy):
-    (server,), (client,) = cluster_start(clients=1)
+@pytest.mark.parametrize('remedy, pace', [('accept', FAST), pytest.param('restore', SLOW, marks=pytest.mark.full)], ids=['accept', 'restore'])
+def test_older_disk_of_only_server(remedy, pace):
+    (server,), (client,) = cluster_start(clients=1, server_config=pace.config)
     server.age()
     server.stop()
     subprocess.run(['cp', '--archive', server.data / 'server', server.data / 'copy'], check=True)
@@ -341,11 +353,11 @@ def test_older_disk_of_only_server(remedy):
     reported = client.log.read_text().count('waits for its cluster')
     client.spawn()
     client_wait_for_rejection(client, 'an older state', reported + 1)
-    task.check_untouched()
+    step_finish(server, task, pace)
     if remedy == 'restore':
         server.cli('operator', 'snapshot', 'restore', 'last.snap')
         task.wait_until_reachable()
-        task.check_untouched()
+        step_finish(server, task, pace)
         return
 
     (client.data / 'client/accept-servers').touch()

@@ -6,6 +6,7 @@ import pytest
 
 from lib.installed import regions_start
 from lib.live_task import Task
+from lib.pace import SLOW
 
 JOB = '''
 job "web" {
@@ -45,8 +46,8 @@ job "web" {
 '''
 
 
-def agents_start():
-    return [server for (server,), _ in regions_start(['west', 'east', 'north'], clients=0)]
+def agents_start(config=''):
+    return [server for (server,), _ in regions_start(['west', 'east', 'north'], clients=0, server_config=config)]
 
 
 def wait_for_running(region, count, seconds=1000):
@@ -129,7 +130,7 @@ def test_another_region_runs_the_allocations():
 @pytest.mark.full
 def test_runbook_keeps_tasks():
     """Follows "A region is lost" in docs/guide/21-disasters.md with aged regions."""
-    west, east, north = agents_start()
+    west, east, north = agents_start(SLOW.config)
     for region in west, east, north:
         region.age()
     east.cli('job', 'run', east.job_file(JOB % {'seconds': 1000}))
@@ -137,11 +138,15 @@ def test_runbook_keeps_tasks():
     original, unrelated = Task(west, west), Task(north, north)
     west.kill()
     east.until(lambda: re.search(r'^server1\.west .* failed ', east.cli('server', 'members', code=1), re.M), 'west has failed')
+    SLOW.pause()
     east.until(lambda: 'unreachable region: west' in east.cli('job', 'status', 'web'), 'the section "Failover"')
     wait_for_running(east, 3)
+    SLOW.pause()
     moved = Task(east, east)
+    SLOW.pause()
     west.spawn()
     original.wait_until_reachable()
+    SLOW.pause()
     for region in west, east, north:
         region.cli('system', 'gc')
     original.check_untouched()

@@ -11,7 +11,7 @@ job "db" {
       driver = "raw_exec"
       config {
         command = "/bin/sh"
-        args    = ["-c", "echo $$ >>../alloc/data/pids; exec sleep 600"]
+        args    = ["-c", "echo $$ >>../alloc/data/pids; exec sleep 3600"]
       }
       template {
         data        = "{{ range nomadVarList }}{{ with nomadVar .Path }}{{ .word }}{{ end }}{{ end }}"

@@ -12,13 +12,14 @@ import pytest
 from lib import PROGRAM, ROOT, Agent, check_contains, check_equal, cluster_start, fail_unless
 from lib.clock import clock_create
 from lib.installed import Invitation, tls_context
+from lib.pace import both_paces
 from lib.servers import SHORT_STABILIZATION, server_give_clients_time
 
 DAY = 86400
 AUTHORITY = 'Replace the certificate authority'
 CREATED = 'Certificates of `nomad cluster create`'
 MANAGED = 'Certificates that you manage'
-CONFIG = 'server {\n  heartbeat_grace = "10m"\n}\ntelemetry {\n  in_memory_collection_interval = "2s"\n}\n' + SHORT_STABILIZATION
+CONFIG = 'telemetry {\n  in_memory_collection_interval = "2s"\n}\n' + SHORT_STABILIZATION
 JOB = '''job "stays" {
   group "stays" {
     task "stays" {
@@ -53,8 +54,9 @@ def certificate_backdate(path, tls, days_left):
 class Runbook:
     """An aged cluster whose client runs a task. All machines share one working folder, instead of copies of files."""
 
-    def __init__(self, servers):
-        self.servers, (self.client,) = cluster_start(servers, 1, server_config=CONFIG)
+    def __init__(self, servers, pace):
+        self.pace, self.step = pace, None
+        self.servers, (self.client,) = cluster_start(servers, 1, server_config=CONFIG + pace.config)
         self.first, self.machines = self.servers[0], [*self.servers, self.client]
         self.tls, self.folder = self.first.etc / 'tls', pathlib.Path(tempfile.mkdtemp())
         self.first.age()
@@ -70,6 +72,20 @@ class Runbook:
 
     def check_task(self):
         check_equal(self.first.until(self.read_task, 'the task'), self.task)
+        allocs = self.first.until(lambda: self.first.allocs('stays'), 'the allocations')
+        check_equal([(alloc['ID'], alloc['DesiredStatus']) for alloc in allocs], [(self.alloc_id, 'run')])
+
+    def give_clients_time(self):
+        self.pace.shorten_failover(self.first)
+        server_give_clients_time(self.first)
+
+    def begin_step(self, heading, number):
+        """Returns the commands of a step. Before its first machine, the operator pauses and collects garbage."""
+        if self.step != (heading, number):
+            self.step = heading, number
+            self.pace.pause()
+            self.first.garbage_collect_if_aged()
+        return page_read_step(heading, number)
 
     def restart(self, machine):
         """Restarts an agent, so that it opens new connections."""
@@ -79,7 +95,7 @@ class Runbook:
 
     def run(self, heading, number, machine, code=0, **variables):
         """Runs a step with the folders of a machine, waits for the reload, and collects garbage."""
-        commands = page_read_step(heading, number).replace('/etc/nomad', str(machine.etc))
+        commands = self.begin_step(heading, number).replace('/etc/nomad', str(machine.etc))
         commands = commands.replace('cluster renew', f'cluster renew {shlex.join(machine.folder_options())}')
         functions = f'nomad() {{ {PROGRAM} "$@"; }}\nsystemctl() {{ test "$*" = "reload nomad"; kill -HUP {machine.proc.pid}; }}\n'
         reloads = machine.log.read_text().count('configuration reloaded')
@@ -94,7 +110,7 @@ class Runbook:
     def invite(self, heading, number, *options):
         """Starts the command of a step, and returns its join token."""
         (self.first.dir / 'invitation').unlink()  # An earlier command can still write to this file.
-        output = Invitation(self.first, 1, *page_read_step(heading, number).split()[2:], *options).output
+        output = Invitation(self.first, 1, *self.begin_step(heading, number).split()[2:], *options).output
         return self.first.until(lambda: re.search(r'cluster join (\S+)\n', output.read_text())[1], 'a join token')
 
     def trust_new_authority(self):
@@ -111,11 +127,13 @@ class Runbook:
         self.check_task()
 
 
-def test_expired_certificates_of_only_server_and_client():
-    book = Runbook(servers=1)
+@both_paces
+def test_expired_certificates_of_only_server_and_client(pace):
+    book = Runbook(servers=1, pace=pace)
     for machine in book.client, book.first:
         machine.stop()
         certificate_backdate(machine.etc / 'tls/agent.pem', book.tls, -1)
+    book.give_clients_time()
     book.first.start(node=False)
     book.client.spawn()
     book.client.until(lambda: "run 'nomad cluster renew'" in book.client.log.read_text(), 'the remedy in the log')
@@ -127,8 +145,9 @@ def test_expired_certificates_of_only_server_and_client():
     book.check_task()
 
 
-def test_authority_of_created_cluster_is_replaced():
-    book = Runbook(servers=3)
+@both_paces
+def test_authority_of_created_cluster_is_replaced(pace):
+    book = Runbook(servers=3, pace=pace)
     second = book.servers[1]
     # This server uses a certificate that it has renewed with the old issuer.
     certificate_backdate(second.etc / 'tls/agent.pem', book.tls, 1)
@@ -152,8 +171,9 @@ def test_authority_of_created_cluster_is_replaced():
 
 
 @pytest.mark.parametrize('managed, days_left', [(True, 1), (False, -1)], ids=['managed-expiring', 'created-expired'])
-def test_old_authority_is_replaced(managed, days_left):
-    book = Runbook(servers=1)
+@both_paces
+def test_old_authority_is_replaced(managed, days_left, pace):
+    book = Runbook(servers=1, pace=pace)
     certificate_backdate(book.tls / 'ca.pem', book.tls, days_left)
     for machine in book.client, book.first:
         machine.stop()
@@ -162,7 +182,7 @@ def test_old_authority_is_replaced(managed, days_left):
             if managed:
                 config['tls'] |= {'renew': False, 'issuer_file': '', 'issuer_key_file': ''}
     if days_left < 0:
-        server_give_clients_time(book.first)
+        book.give_clients_time()
     for machine in book.machines:
         machine.spawn()
         machine.until(lambda: 'replace the authority' in machine.log.read_text(), 'the remedy in the log')
