@@ -9,16 +9,15 @@
 
 #include <arpa/inet.h>
 #include <ctype.h>
-#include <dirent.h>
 #include <netdb.h>
 #include <strings.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/crypto/authorities.h"
+#include "base/curl.h"
 
 #define ANSWER_MAX (512u << 20)
-#define CA_FILE_MAX (1u << 20)
 #define DIGEST_PREFIX "sha-256="
 
 static const char *env_get(const char *name)
@@ -179,47 +178,12 @@ static const char *full_url(struct cli *c, const char *path)
     return url;
 }
 
-/* Reads the certificates of all files in a folder. OpenSSL would only read file names
- * that c_rehash creates. */
-static void certificates_read_dir(struct cli *c, const char *dir, struct nm_buf *out)
-{
-    DIR *d = opendir(dir);
-    struct dirent *e;
-
-    while (d && (e = readdir(d)) != NULL) {
-        _cleanup_free_ char *path = nm_asprintf("%s/%s", dir, e->d_name);
-        struct nm_buf text = { 0 };
-
-        if (*e->d_name != '.' && cli_read_text(c, path, CA_FILE_MAX, &text) == 0 &&
-            strstr(nm_buf_cstr(&text), "-----BEGIN CERTIFICATE-----")) {
-            nm_buf_put(out, text.p, text.n);
-            nm_buf_putc(out, '\n');
-        }
-        nm_buf_done(&text);
-    }
-    if (d)
-        closedir(d);
-}
-
 static void set_tls(struct cli *c, CURL *h)
 {
     const char *v;
 
-    if ((v = option_or_env(c, "ca-cert", "CACERT"))) {
-        curl_easy_setopt(h, CURLOPT_CAINFO, v);
-    } else if ((v = option_or_env(c, "ca-path", "CAPATH"))) {
-        struct nm_buf all = { 0 };
-        struct curl_blob blob = { .flags = CURL_BLOB_COPY };
-
-        certificates_read_dir(c, v, &all);
-        blob.data = all.p;
-        blob.len = all.n;
-        if (all.n)
-            curl_easy_setopt(h, CURLOPT_CAINFO_BLOB, &blob);
-        nm_buf_done(&all);
-    } else if ((v = nm_authorities_find(""))) {
-        curl_easy_setopt(h, CURLOPT_CAINFO, v);
-    }
+    nm_curl_set_authorities(h, option_or_env(c, "ca-cert", "CACERT"),
+                            option_or_env(c, "ca-path", "CAPATH"));
     if ((v = option_or_env(c, "client-cert", "CLIENT_CERT")))
         curl_easy_setopt(h, CURLOPT_SSLCERT, v);
     if ((v = option_or_env(c, "client-key", "CLIENT_KEY")))
@@ -415,7 +379,7 @@ int cli_check_tls(struct cli *c)
         return nm_fail(&c->err, -errno, "Error loading CA Path: open %s: %s", dir,
                        cli_errno(errno));
     if (!ca && dir) {
-        certificates_read_dir(c, dir, &all);
+        nm_authorities_read_folder(dir, &all);
         none = !all.n;
         nm_buf_done(&all);
         if (none)

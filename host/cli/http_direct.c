@@ -63,11 +63,7 @@ static void post_set_trust(struct cli *c, CURL *h, const struct cli_post *p)
         curl_easy_setopt(h, CURLOPT_SSL_VERIFYPEER, 0L);
         curl_easy_setopt(h, CURLOPT_SSL_VERIFYHOST, 0L);
     } else {
-        struct curl_blob ca = { .data = (void *)(uintptr_t)p->ca_pem,
-                                .len = strlen(p->ca_pem),
-                                .flags = CURL_BLOB_COPY };
-
-        curl_easy_setopt(h, CURLOPT_CAINFO_BLOB, &ca);
+        nm_curl_trust_only(h, p->ca_pem);
     }
 }
 

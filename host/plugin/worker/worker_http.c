@@ -8,7 +8,6 @@
 #include <unistd.h>
 
 #include "base/clock.h"
-#include "base/crypto/authorities.h"
 #include "base/curl.h"
 #include "base/text/url.h"
 #include "nomad/http.h"
@@ -165,8 +164,6 @@ static void http_set_server_name(struct http_call *c, struct curl_slist **header
 static void http_set_connection(struct http_call *c)
 {
     const struct nomad_http_request *rq = c->rq;
-    const char *ca_file =
-        rq->ca_file || rq->ca_path ? rq->ca_file : nm_authorities_find("");
 
     curl_easy_setopt(c->h, CURLOPT_URL, rq->url);
     nm_curl_allow_http(c->h);
@@ -185,10 +182,7 @@ static void http_set_connection(struct http_call *c)
         curl_easy_setopt(c->h, CURLOPT_SSL_VERIFYPEER, 0L);
         curl_easy_setopt(c->h, CURLOPT_SSL_VERIFYHOST, 0L);
     }
-    if (ca_file)
-        curl_easy_setopt(c->h, CURLOPT_CAINFO, ca_file);
-    if (rq->ca_path)
-        curl_easy_setopt(c->h, CURLOPT_CAPATH, rq->ca_path);
+    nm_curl_set_authorities(c->h, rq->ca_file, rq->ca_path);
     if (rq->cert_file)
         curl_easy_setopt(c->h, CURLOPT_SSLCERT, rq->cert_file);
     if (rq->key_file)

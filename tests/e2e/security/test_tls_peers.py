@@ -1,0 +1,150 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Agents and commands send a request only if the server has a certificate that their settings accept."""
+import contextlib
+import json
+import pathlib
+import shutil
+import socketserver
+import ssl
+import subprocess
+import tempfile
+import threading
+
+import pytest
+
+from lib import Agent
+from lib.faulty import certificate_create
+from lib.script_jobs import NO_RESCHEDULE, NO_RESTART, job_submit
+
+
+class Peer(socketserver.ThreadingTCPServer):
+    """A TLS server. `received` has the first bytes of each connection, which are empty if the caller has rejected the certificate."""
+    daemon_threads = True
+
+    def __init__(self, certificate, caller=None):
+        super().__init__(('127.0.0.1', 0), None)
+        self.port, self.received = self.server_address[1], []
+        self.url = f'https://127.0.0.1:{self.port}'
+        self.context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        self.context.load_cert_chain(*certificate)
+        if caller:
+            self.context.verify_mode = ssl.CERT_REQUIRED
+            self.context.load_verify_locations(caller)
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def finish_request(self, request, _address):
+        data = b''
+        with contextlib.suppress(OSError), self.context.wrap_socket(request, server_side=True) as connection:
+            data = connection.recv(65536)
+            connection.sendall(b'HTTP/1.0 404 Not Found\r\n\r\n')
+        self.received.append(data)
+
+    def check(self, agent, is_accepted, what):
+        agent.until(lambda: any(self.received) if is_accepted else self.received, f'a connection for {what}')
+        assert any(self.received) == is_accepted, what
+
+
+def certificates_create():
+    """Returns self-signed certificates with their keys, each in its own folder. The system trusts the one that is called "public"."""
+    pairs = {}
+    for name in 'own', 'named', 'public', 'caller':
+        folder = pathlib.Path(tempfile.mkdtemp())
+        pairs[name] = certificate_create(folder, name, ['DNS:peer.example' if name == 'named' else 'IP:127.0.0.1'], 1)
+        for path in folder, *pairs[name]:
+            path.chmod(0o755)
+    public = pairs['public'][0]
+    digest = subprocess.check_output(['openssl', 'x509', '-noout', '-hash', '-in', public], text=True).strip()
+    for name in f'{digest}.0', 'ca-certificates.crt':
+        shutil.copy(public, f'/etc/ssl/certs/{name}')
+    return pairs
+
+
+def block(title, **settings):
+    return f'{title} {{\n' + ''.join(f'{key} = {json.dumps(value, default=str)}\n' for key, value in settings.items()) + '}\n'
+
+
+def plugin_block(name, **settings):
+    return f'plugin "{name}" {{\n{block("config", **settings)}}}\n'
+
+
+def test_configured_servers():
+    """All servers require the client certificate. A configured authority replaces those of the system."""
+    pairs = certificates_create()
+    own, named, (caller, key) = pairs['own'][0], pairs['named'][0], pairs['caller']
+    transit = 'keyring "transit"'
+    common = {'vault': {'enabled': True, 'cert_file': caller, 'key_file': key}, 'consul': {'cert_file': caller, 'key_file': key},
+              transit: {'key_name': 'k', 'tls_client_cert': caller, 'tls_client_key': key}}
+    rows = [('vault', 'own', {}, False),
+            ('vault', 'public', {}, True),
+            ('vault', 'public', {'ca_file': own}, False),
+            ('vault', 'public', {'ca_path': own.parent}, False),
+            ('vault', 'public', {'ca_path': '/missing'}, False),
+            ('vault', 'own', {'ca_path': own.parent}, True),
+            ('vault', 'named', {'ca_file': named}, False),
+            ('vault', 'named', {'ca_file': named, 'tls_server_name': 'peer.example'}, True),
+            ('vault', 'named', {'tls_skip_verify': True}, True),
+            ('consul', 'own', {}, False),
+            ('consul', 'own', {'verify_ssl': True}, False),
+            ('consul', 'own', {'verify_ssl': False}, True),
+            (transit, 'own', {'tls_skip_verify': 'false'}, False),
+            (transit, 'own', {'tls_skip_verify': 'true'}, True),
+            (transit, 'named', {'tls_ca_cert': named, 'tls_server_name': 'peer.example'}, True)]
+    peers, engine = [Peer(pairs[row[1]], caller) for row in rows], Peer(pairs['own'], caller)
+    config = ''.join(block(title, name=f'row{number}', address=peers[number].url, **common[title], **settings)
+                     for number, (title, _, settings, _) in enumerate(rows))
+    config += f'plugin "docker" {{\nconfig {{\nendpoint = "tcp://127.0.0.1:{engine.port}"\n{block("tls", ca=own, cert=caller, key=key)}}}\n}}\n'
+    agent = Agent(config=config + block('keyring "aead"', active=True)).start()
+    for peer, row in zip(peers, rows):
+        peer.check(agent, row[-1], row)
+    engine.check(agent, True, 'Docker')
+
+    for variable, value, is_accepted in ('NOMAD_CACERT', own, False), ('NOMAD_CAPATH', own.parent, False), ('NOMAD_CACERT', '', True):
+        peer = Peer(pairs['public'])
+        agent.cli('node', 'status', code=1, NOMAD_ADDR=peer.url, **{'NOMAD_CACERT': '', variable: str(value)})
+        peer.check(agent, is_accepted, f'{variable}={value}')
+
+
+@pytest.mark.parametrize('verifies', [True, False])
+def test_servers_of_jobs_and_plugins(verifies):
+    """Artifacts, checks, templates and plugins verify certificates, unless the job or the operator turns this off."""
+    pairs = certificates_create()
+    caller, key = pairs['caller']
+    site, consul = Peer(pairs['own']), Peer(pairs['own'], caller)
+    plugins = {name: Peer(pairs['own']) for name in ('otlp', 'loki', 'kubernetes')}
+    kubeconfig = caller.with_name('kubeconfig')
+    kubeconfig.write_text(json.dumps({
+        'current-context': 'a', 'contexts': [{'name': 'a', 'context': {'cluster': 'a', 'user': 'a'}}], 'users': [{'name': 'a', 'user': {'token': 'a'}}],
+        'clusters': [{'name': 'a', 'cluster': {'server': plugins['kubernetes'].url, 'insecure-skip-tls-verify': not verifies}}]}))
+    agent = Agent(config=block('consul', address=consul.url, verify_ssl=verifies, cert_file=caller, key_file=key) +
+                  plugin_block('otlp', endpoint=plugins['otlp'].url, insecure=not verifies) +
+                  plugin_block('loki', url=plugins['loki'].url, insecure=not verifies) + plugin_block('kubernetes', kubeconfig=kubeconfig)).start()
+    job_submit(agent, 'artifact', 'true', group=NO_RESTART + NO_RESCHEDULE, task=block('artifact', source=f'{site.url}/file', insecure=not verifies))
+    job_submit(agent, 'template', 'true', task=block('template', data='{{ key "word" }}', destination='local/word'))
+    service = Peer(pairs['public'])
+    check = block('check', type='http', protocol='https', path='/', interval='1s', timeout='30s', tls_server_name='other.example', tls_skip_verify=not verifies)
+    job_submit(agent, 'check', 'echo line; exec sleep infinity',
+               group=f'network {{\nport "p" {{\nstatic = {service.port}\n}}\n}}\nservice {{\nprovider = "nomad"\nport = "p"\n{check}}}')
+    service.check(agent, not verifies, 'the check')
+    for name, peer in (plugins | {'the artifact': site}).items():
+        peer.check(agent, not verifies, name)
+    if verifies:
+        agent.until(lambda: 'certificate' in agent.cli('alloc', 'status', agent.allocs('template')[0]['ID']), 'the error of the template')
+        assert not any(consul.received)
+    else:
+        agent.until(lambda: any(b'/v1/kv/word' in data for data in consul.received), 'the request of the template')
+
+
+def test_migration_needs_an_agent_of_the_region():
+    """The token for a disk does not reach a machine that has another certificate of the same authority."""
+    server = Agent(region='west')
+    server.region = 'east'
+    files = server.tls_create('client', server.dir / 'east')
+    server.region = 'west'
+    peer = Peer((files['cert_file'], files['key_file']))
+    server.config.write_text(block('advertise', http=f'127.0.0.1:{peer.port}'))
+    job_submit(server.start(), 'db', 'exec sleep infinity', group=block('ephemeral_disk', migrate=True))
+    first = server.wait_for_alloc('db')
+    Agent(name='client', join=server).start()
+    server.until(lambda: [node['Status'] for node in server.get('/v1/nodes')] == ['ready'] * 2, 'two nodes')
+    server.cli('node', 'drain', '-enable', '-yes', '-detach', '-force', first['NodeID'])
+    peer.check(server, False, 'the migration')
