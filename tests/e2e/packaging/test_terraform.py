@@ -136,3 +136,19 @@ def test_agents_accept_their_configuration():
         (folder / 'machine.json').write_text(json.dumps(setup['agent']))
         result = subprocess.run([PROGRAM, 'config', 'validate', '-strict', folder], capture_output=True, text=True)
         fail_unless(result.returncode == 0, f'the agent rejects the configuration of machine {number}:\n{result.stdout}{result.stderr}')
+
+
+@pytest.mark.full
+def test_real_provider_accepts_the_modules():
+    """The real provider also checks values and combinations of arguments. conda-forge has only its previous major version."""
+    program = next(path for path in conda_install('terraform-provider-azurerm=4.74').parent.rglob('terraform-provider-azurerm*')
+                   if path.is_file() and os.access(path, os.X_OK))
+    settings = modules_copy().parent / 'terraformrc'
+    settings.write_text(f'provider_installation {{\n  dev_overrides {{\n    "hashicorp/azurerm" = "{program.parent}"\n  }}\n}}\n')
+    terraform_run('get')
+    result = subprocess.run([conda_install(TERRAFORM) / 'terraform', 'validate', '-json'], cwd=modules_copy(), stdout=subprocess.PIPE,
+                            env=os.environ | {'TF_CLI_CONFIG_FILE': str(settings), 'CHECKPOINT_DISABLE': '1'})
+    errors = {(found['summary'], found['snippet']['context'].split('"')[1]) for found in json.loads(result.stdout)['diagnostics'] if found['severity'] == 'error'}
+    # Version 5 has renamed arguments of these resources. test_arguments_are_valid checks their names.
+    link = 'azurerm_private_dns_zone_virtual_network_link'
+    assert errors == {('Missing required argument', link), ('Unsupported argument', link), ('Unsupported block type', 'azurerm_subnet')}

@@ -38,7 +38,7 @@ resource "azurerm_log_analytics_workspace_table_custom_log" "tasks" {
 
     content {
       name = column.key
-      type = column.value
+      type = replace(column.value, "datetime", "dateTime") # Tables and rules spell this type differently.
     }
   }
 }
