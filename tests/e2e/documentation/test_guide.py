@@ -265,6 +265,13 @@ def test_commands_in_pages():
         raise Failure(f'only {lines} command lines are found, at least 200 are expected')
 
 
+def test_job_of_readme():
+    """The job at the top of README.md prints the line that the page shows."""
+    text, agent = (ROOT / 'README.md').read_text(), Agent().start()
+    agent.cli('job', 'run', agent.job_file(re.search(r'```hcl\n(.*?)```', text, re.S)[1]))
+    agent.wait_for_log(agent.wait_for_alloc('welcome', 'complete')['ID'], re.search(r'logs -job welcome\n(.*\n)', text)[1])
+
+
 def test_job_examples():
     """The job files from which docs/reference/JOB.md and PLUGINS.md take their examples are valid and formatted."""
     agent = Agent(config='vault {\n  enabled = true\n  address = "http://127.0.0.1:1"\n}\n').start(node=False)
