@@ -44,6 +44,7 @@ def test_start_errors():
             (['-dev', '-config', '/nonexistent.hcl'], None, '/nonexistent.hcl'),
             (['-nope'], None, 'flag provided but not defined: -nope'),
             (['-dev'], 'tls {\n  http = true\n}\n', 'tls.cert_file is missing'),
+            (['-dev'], 'tls {\n  rpc = true\n  cert_file = "/x"\n  key_file = "/x"\n}\n', 'tls.ca_file is missing'),
             (['-dev'], 'tls {\n  http = true\n  cert_file = "/nix.pem"\n  key_file = "/nix.pem"\n}\n',
              "certificate '/nix.pem': No such file or directory"),
             (['-server', '-data-dir', '/nix'], 'bind_addr = "127.0.0.1"\n', 'advertise {\n  http = "127.0.0.1"'),

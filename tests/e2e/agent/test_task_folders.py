@@ -11,8 +11,11 @@ import subprocess
 import tarfile
 import threading
 
+import pytest
+
 from lib import ROOT, Agent, check_contains, cluster_start, launcher_allow
 from lib.installed import USER, images_list, machine_restart
+from lib.sandbox import mount
 
 NOBODY = 65534
 FOREVER = 'echo ready; exec sleep infinity'
@@ -191,15 +194,36 @@ def test_failed_migration_keeps_the_source():
 
 
 def test_disk_waits_for_its_successor():
-    """The client does not remove a migrating disk during the reschedule delay of its failed allocation."""
+    """The client does not remove a migrating disk during the reschedule delay of its failed allocation, nor a retained disk."""
     agent = Agent(config='client {\ngc_max_allocs = 1\ngc_interval = "100ms"\n}').start()
     waits = 'restart {\nattempts = 0\nmode = "fail"\n}\nreschedule {\ndelay = "1h"\nmax_delay = "1h"\n}\n'
     job_submit(agent, 'db', 'echo rows > /alloc/data/table; exit 1', group=waits + 'ephemeral_disk {\nmigrate = true\n}')
     kept = agent.wait_for_alloc('db', 'failed')['ID']
+    job_submit(agent, 'stopped', FOREVER, group='ephemeral_disk {\nsticky = true\nretain = "1h"\n}')
+    retained = agent.wait_for_alloc('stopped')['ID']
+    agent.cli('job', 'stop', '-detach', 'stopped')
+    agent.wait_for_alloc('stopped', 'complete')
     job_submit(agent, 'later', 'exit 1', group=waits)  # The client removes the older one of two failed allocations first.
     later = agent.wait_for_alloc('later', 'failed')['ID']
     agent.until(lambda: not (agent.data / 'alloc' / later).exists(), 'the removal of the later folder')
     assert (agent.data / 'alloc' / kept / 'alloc/data/table').read_text() == 'rows\n'
+    assert (agent.data / 'alloc' / retained / 'alloc/data').exists()
+
+
+@pytest.mark.parametrize('limit', ['disk', 'inode'])
+def test_full_disk_loses_only_ended_allocations(limit):
+    top = pathlib.Path('/run/small')
+    top.mkdir()
+    mount('small', top, 'tmpfs', options=f'size=4g,nr_inodes=1000,mode=755,uid={pwd.getpwnam(USER).pw_uid}')
+    (top / 'filler').write_bytes(bytes(1 << 20))
+    launcher_allow(data_dirs=top)
+    agent = Agent(config=f'client {{\nalloc_dir = "{top}/alloc"\ngc_{limit}_usage_threshold = 0.01\ngc_interval = "100ms"\n}}').start()
+    job_submit(agent, 'db', FOREVER, driver='raw_exec')
+    running = agent.wait_for_alloc('db')['ID']
+    job_submit(agent, 'short', 'true', kind='batch', driver='raw_exec')
+    ended = agent.wait_for_alloc('short', 'complete')['ID']
+    agent.until(lambda: not (top / 'alloc' / ended).exists(), 'the removal of the ended allocation')
+    assert (top / 'alloc' / running / 'alloc/data').exists()
 
 
 def test_moved_disk_is_removed_after_a_restart():

@@ -220,3 +220,10 @@ def test_missing_plugin_is_named():
     a.servers = []
     a.spawn()
     a.until(lambda: "the plugin 'aws' of kind discovery is not installed" in a.tail(), 'the missing plugin in the log')
+
+
+def test_consul_needs_no_client_certificate():
+    """The checks of an agent pass although its HTTP port requires a certificate."""
+    consul = Consul().start()
+    agent = Agent(config=f'consul {{\n  address = "{consul.addr}"\n}}\ntls {{\n  verify_https_client = true\n}}').spawn()
+    agent.until(lambda: [list(checks.values()) for _, checks in consul.service_health('nomad-client')] == [['passing']], 'a passing check')

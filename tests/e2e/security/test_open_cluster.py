@@ -146,6 +146,27 @@ def test_a_server_that_nobody_named_waits():
     s1.until(lambda: raft_peers(s1) == {'s1.global', 's2.global', 's3.global'}, 'three servers in the cluster')
 
 
+def test_optional_tls_does_not_admit_a_server():
+    """With rpc_upgrade_mode, a caller needs no certificate. The operator must therefore still name each server."""
+    ports = free_ports(3)
+    first, stranger = server_create(1, ports, 1, []), server_create(3, ports, 0, [1])
+    first.cli('tls', 'ca', 'create')
+    first.cli('tls', 'cert', 'create', '-server')
+    for server in first, stranger:
+        server.config.write_text(f"""{server.config.read_text()}
+tls {{
+  rpc              = true
+  rpc_upgrade_mode = true
+  ca_file          = "{first.dir}/nomad-agent-ca.pem"
+  cert_file        = "{first.dir}/global-server-nomad.pem"
+  key_file         = "{first.dir}/global-server-nomad-key.pem"
+}}""")
+    first.start(node=False)
+    stranger.spawn()
+    first.until(lambda: 'no operator has allowed its address' in first.log.read_text(), 'the refusal in the log')
+    assert raft_peers(first) == {'s1.global'}
+
+
 def test_a_flood_is_counted():
     """One host announces 5,000 members. The server limits their number and its log messages."""
     ports = free_ports(3)

@@ -10,8 +10,9 @@ import socket
 import tarfile
 import threading
 
-from lib import Agent, check_contains, fail_unless, launcher_allow
+from lib import BUILD, Agent, check_contains, fail_unless, launcher_allow
 from lib.engine import Engine
+from lib.installed import USER
 from lib.network import CLIENT_CONFIG, ethernet_create
 
 ONCE = 'restart {\n attempts = 0\n mode = "fail"\n}\nreschedule {\n attempts = 0\n unlimited = false\n}\n'
@@ -112,3 +113,17 @@ def test_power_button_of_other_user():
     agent.until(lambda: monitor_answers(agent.data / 'alloc' / alloc / 't'), 'the monitor')
     agent.cli('job', 'stop', '-detach', 'guest')
     agent.until(lambda: event in agent.cli('alloc', 'logs', '-stderr', alloc), 'the power button')
+
+
+def test_plugins_of_other_users_are_not_loaded():
+    agent = Agent()
+    folder = agent.etc / 'plugins'
+    for name, owner, group, mode in ('foreign', 'nobody', 'root', 0o755), ('shared', 'root', 'nogroup', 0o775), ('mock', USER, USER, 0o775):
+        path = shutil.copy(BUILD / 'tests/plugins/driver-mock.so', folder / f'driver-{name}.so')
+        shutil.chown(path, owner, group)
+        path.chmod(mode)
+    (folder / 'mock_driver.cfg').touch()
+    shutil.chown(folder / 'mock_driver.cfg', 'nobody')
+    agent.start()
+    for reason in "foreign.so' belongs to user 65534", "shared.so' is writable by group 65534", "'mock_driver.cfg' must be a regular file that belongs to":
+        agent.until(lambda: reason in agent.log.read_text(), reason)

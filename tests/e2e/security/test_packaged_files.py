@@ -162,6 +162,11 @@ def test_templates_and_results_read_private_files():
     agent.until(lambda: (local / 'always').read_text() == 'third', 'the third value')
     assert (local / 'once').read_text() == 'first' and processes_named('sleep') == tasks
 
+    # A task that runs as the agent's user owns its templates, with and without a group.
+    alloc = job_start(agent, 'own', 'cat local/plain local/grouped', driver='raw_exec', user='', task=''.join(
+        f'template {{\n data = "{name} "\n destination = "local/{name}"\n perms = "600"\n {more}\n}}\n' for name, more in (('plain', ''), ('grouped', 'gid = 998'))))
+    assert agent.cli('alloc', 'logs', alloc) == 'plain grouped ready\n'
+
     job_run(agent, 'result', 'echo 42 > /local/nomad-result; chmod 700 /local', kind='batch')
     alloc = agent.wait_for_alloc('result', 'complete')['ID']
     assert agent.get(f'/v1/allocation/{alloc}')['TaskStates']['t']['Result'] == '42'

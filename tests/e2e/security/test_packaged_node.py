@@ -7,6 +7,7 @@ import json
 import os
 import pathlib
 import shutil
+import signal
 import socket
 import stat
 import struct
@@ -16,7 +17,7 @@ import uuid
 
 import pytest
 
-from launcher_client import Launcher
+from launcher_client import Launcher, encode_spec
 from lib import Agent, Unavailable, check_contains, cluster_start, launcher_allow, wait_until
 from lib.installed import LAUNCHER_CONF, STATE_DIR, USER, images_list, machine_restart
 from lib.sandbox import mount
@@ -502,6 +503,13 @@ def test_attacker_runs_only_listed_programs_as_root():
     def run_id(program):
         return expect_success(launcher.call('RUN', '', program, '-un', v=(0, run_open), argv=2)).strip()
 
+    def run_as(user):
+        return expect_success(launcher.call('RUN', '', '/usr/bin/id', user, v=(0, 1 << 8), argv=1))  # RUN_AS_USER
+
+    assert run_as('nobody') == subprocess.check_output(['id', 'nobody'], text=True)
+    check_contains(run_as('root'), "not allowed by 'users'")
+    check_contains(run_as('nobody:0'), 'does not belong to this group')
+    assert expect_success(launcher.call('RUN', '', '/usr/bin/id', '-G', argv=2)) == subprocess.check_output(['id', '-G', USER], text=True)
     assert run_id('/usr/bin/id') == USER
     listed = pathlib.Path('/etc/volume-plugins')
     listed.mkdir()
@@ -518,6 +526,50 @@ def test_attacker_has_no_root_plugins():
         expect_success(launcher.call('WAIT', v=(pid, 0)))
         assert (launcher.data / name).owner() == USER
     expect_refusal(launcher.call('NETNS', uuid.uuid4(), 'nomad', '172.26.64.0/20', '', '0', data=b'/proc/1/ns/net'), "'root_plugins = ...'")
+
+
+def test_attacker_kills_no_process_of_the_machine():
+    """The attacker can write the files from which the launcher learns the processes and the control group of a task."""
+    launcher, victim = attacker_start(), subprocess.Popen(['sleep', 'infinity'])
+    started = pathlib.Path(f'/proc/{victim.pid}/stat').read_text().split()[21]
+    parent = f'operator-{uuid.uuid4()}'
+    top = pathlib.Path('/sys/fs/cgroup')
+    state = file_create(launcher.data / 'executor/forged/state', f'{victim.pid} {started} ' * 2 + pathlib.Path('/proc/sys/kernel/random/boot_id').read_text())
+    state.with_name('spec').write_bytes(encode_spec(command='/bin/true', cgroup_parent_v1=parent, cgroup_parent_v2=parent, cgroup_name='service'))
+    launcher.send_request('KILL', v=(victim.pid, signal.SIGKILL))
+    expect_success(launcher.call('CLEAN', 'forged'))
+    victim.terminate()
+    assert victim.wait() == -signal.SIGTERM
+    assert not [*top.glob(parent), *top.glob(f'*/{parent}')]
+
+
+def test_attacker_gets_no_network_of_the_machine():
+    launcher, foreign = attacker_start(), str(uuid.uuid4())
+    subprocess.run(['ip', 'netns', 'add', foreign], check=True)
+    check_contains(launcher.run_task('true', netns=f'/run/netns/{foreign}'), 'was not created for this agent')
+    expect_refusal(launcher.call('NETNS', foreign), 'belongs to another program')
+    expect_refusal(launcher.call('NETNS', uuid.uuid4(), 'docker0', '172.26.64.0/20', '', '0'), "not allowed by 'networks'")
+    expect_refusal(launcher.call('NETNS', uuid.uuid4(), 'nomad', '172.26.64.0/20', 'fd00::/64', '0'), "not allowed by 'subnets'")
+    with socket.create_server(('', 22)):
+        expect_refusal(launcher.call('HOLD', v=(22, 5)), "not in 'users'")
+
+    # A program that connects to a socket of the attacker must not see root as its peer.
+    launcher.send_request('LISTEN', 'a/api', v=(0o666, 0))
+    assert socket.recv_fds(launcher.socket, 4096, 1)[1]
+    with socket.socket(socket.AF_UNIX) as connection:
+        connection.connect(str(launcher.alloc / 'a/api'))
+        assert 0 not in struct.unpack('3i', connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))[1:]
+
+
+def test_launcher_trusts_only_files_of_root():
+    for path in LAUNCHER_CONF, pathlib.Path('/usr/libexec/nomad/nomad-executor'):
+        mode = path.stat().st_mode
+        for owner, more in (USER, 0), ('root', stat.S_IWGRP), ('root', stat.S_IWOTH):
+            shutil.chown(path, owner)
+            path.chmod(mode | more)
+            with pytest.raises(RuntimeError, match=f"{path.name}' must belong to root"):
+                attacker_start()
+        path.chmod(mode)
 
 
 def test_existing_control_group_needs_permission():

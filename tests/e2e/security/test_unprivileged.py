@@ -147,6 +147,10 @@ def test_taken_over():
             ('an excluded folder by a link', 'cat /x/secret', {'chroot': [*system, (writable / 'link', '/x')]}, "not allowed by 'folders'"),
             ('the target of a link in a closed folder', 'true', {'chroot': [*system, (closed / 'link', '/x')]}, f"showing '{closed}/link' is not allowed"),
             ('a file of a closed folder', 'cat /x', {'mounts': [(inner / 'secret', '/x', '1', '')]}, "that the agent's user cannot read"),
+            ('a part of the root in a closed folder', 'cat /x', {'chroot': [*system, (inner / 'secret', '/x')]}, "that the agent's user cannot read"),
+            ('a mount through a link', 'cat /x/secret', {'mounts': [(writable / 'link', '/x', '1', '')]}, 'refused: '),
+            ("the agent's user by its name", 'true', {'user': USER}, "not allowed by 'users'"),
+            ('the group root', 'echo "<$(id -G)>"', {'user': 'nobody', 'capabilities': ['setgid']}, '<65534>'),
             ('a closed folder below a new mount', 'cat /x/closed/secret',
              {'chroot': [*system, (shown, '/x')], 'mounts': [(launcher.alloc / 'a/logs', '/x/closed/new', '1', '')]}, "cannot mount into the closed folder '/x/closed'"),
             ('a working directory in a closed folder', 'cat secret', {'root': '', 'chroot': [], 'cwd': below}, 'Permission denied')):

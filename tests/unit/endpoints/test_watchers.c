@@ -158,6 +158,9 @@ static void periodic_job_is_launched_each_minute(void **state)
     e = store_eval(w->s->store, r->eval_id);
     assert_string_equal(e->triggered_by, "periodic-job");
     assert_true(nm_has_prefix(e->job_id, "cron/periodic-"));
+    /* A second launch within a second does not replace the first one. */
+    CALL(w, nm_periodic_force_response, RPC_periodic_force, req);
+    assert_int_equal(count_launched(w), 5);
     req->job_id = "none";
     call_fails(w, RPC_periodic_force, req, 500, "job not found");
 }
@@ -505,6 +508,50 @@ static void clock_that_is_behind_repeats_no_launch(void **state)
     clock_error_ns = 0;
 }
 
+/* Sets the clock ahead, and waits for the collections of objects and of keys. */
+static void world_collect_after(struct world *world, int64_t age_ns)
+{
+    clock_error_ns = age_ns;
+    world_advance(world, 11 * NM_MINUTE);
+}
+
+static void old_objects_are_kept_while_they_are_needed(void **state)
+{
+    struct world *w = *state;
+    struct nm_variables_apply_request *write = REQ(w, nm_variables_apply_request);
+    struct nm_node_update_status_request *down = REQ(w, nm_node_update_status_request);
+    struct nm_keyring_delete_request *removal = REQ(w, nm_keyring_delete_request);
+    struct nm_arena *arena = nm_arena_of(write);
+    struct toy *toy = toy_new(w);
+
+    real_now = w->node->env.now;
+    w->node->env.now = now_with_error;
+    write->op = "set";
+    write->var = NM_NEW(arena, nm_variable_decrypted);
+    write->var->path = "old";
+    nm_map_set(arena, &write->var->items, "k", "v");
+    CALL(w, nm_variables_apply_response, RPC_variables_apply, write);
+    removal->key_id =
+        nm_arena_str(arena, store_variable(w->s->store, "default", "old")->key_id);
+    toy->up = false;
+    down->node_id = toy->id;
+    down->status = "down";
+    down->opt.auth_token = toy->secret;
+    CALL(w, nm_node_update_response, RPC_node_update_status, down);
+
+    world_collect_after(w, 23 * NM_HOUR);
+    assert_non_null(store_node(w->s->store, toy->id));
+    world_collect_after(w, 800 * NM_HOUR); /* replaces the key */
+    assert_null(store_node(w->s->store, toy->id));
+    world_collect_after(w, 802 * NM_HOUR);
+    call_fails(w, RPC_keyring_delete, removal, 500, "root key in use, cannot delete");
+    write->op = "delete";
+    CALL(w, nm_variables_apply_response, RPC_variables_apply, write);
+    world_collect_after(w, 804 * NM_HOUR);
+    assert_null(store_root_key(w->s->store, removal->key_id));
+    clock_error_ns = 0;
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -523,6 +570,7 @@ int main(void)
         WORLD_TEST(keyring_signs_and_verifies_claims),
         WORLD_TEST(tokens_for_servers_are_authenticated_without_rsa),
         WORLD_TEST(clock_that_is_behind_repeats_no_launch),
+        WORLD_TEST(old_objects_are_kept_while_they_are_needed),
     };
 
     nm_log_set_level(NM_LOG_ERROR);

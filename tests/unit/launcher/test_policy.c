@@ -182,6 +182,41 @@ static void tasks_are_checked(void **state)
     assert_int_equal(policy_check_task(&p, &rooted, "/data/alloc", AGENT, &e), 0);
 }
 
+static void each_path_of_a_task_is_checked(void **state)
+{
+    const char *escape[] = { "/usr/../root" };
+    void *readable[] = { &(struct nomad_device_file){ .host_path = "/etc/disk" } };
+    void *escaping[] = { &(struct nomad_device_file){ .host_path = "/dev/dri/../sda" } };
+    void *sibling[] = { &(struct nomad_mount){ .host_path = "/alloc2" } };
+    const struct exec_spec rows[] = {
+        { .root = "/alloc/t" }, /* the only valid row */
+        { .root = "/etc" },
+        { .own_dir = "../t" },
+        { .log_dir = "t/../.." },
+        { .netns = "/run/netns/../../proc/1/ns/net" },
+        { .cgroup_parent_v2 = "nomad.slice/../system.slice" },
+        { .root = "/alloc/t", .chroot = { 1, escape, escape } },
+        { .root = "/alloc/t", .devices = { 1, readable } },
+        { .root = "/alloc/t", .devices = { 1, escaping } },
+        { .root = "/alloc/t", .mounts = { 1, sibling } },
+    };
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct policy policy;
+
+    (void)state;
+    assert_int_equal(policy_parse("writable = /dev/dri", arena, &policy, NM_UNREAD), 0);
+    for (size_t i = 0; i < NM_COUNT(rows); i++) {
+        struct exec_spec spec = rows[i];
+
+        spec.uid = AGENT;
+        spec.flags = NOMAD_NS_PID;
+        spec.own_dir = nm_s(spec.own_dir);
+        if (policy_check_task(&policy, &spec, "/alloc", AGENT, NM_UNREAD) !=
+            (i ? -EACCES : 0))
+            fail_msg("row %zu", i);
+    }
+}
+
 static void control_groups_need_a_line(void **state)
 {
     static const struct {
@@ -290,6 +325,7 @@ int main(void)
         cmocka_unit_test(paths_and_users_are_checked),
         cmocka_unit_test(user_with_uid_0_is_root),
         cmocka_unit_test(tasks_are_checked),
+        cmocka_unit_test(each_path_of_a_task_is_checked),
         cmocka_unit_test(task_without_own_root_is_restricted),
         cmocka_unit_test(control_groups_need_a_line),
         cmocka_unit_test(only_listed_programs_of_root_keep_capabilities),

@@ -669,7 +669,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         STORIES("disconnect"), STORIES("deployments"), STORIES("placement"),
         STORIES("jobs"),       STORIES("volumes"),     STORIES("access"),
-        STORIES("held"),       STORIES("order"),
+        STORIES("held"),       STORIES("order"),       STORIES("safeguards"),
     };
 
     nm_log_set_level(NM_LOG_ERROR);
