@@ -416,9 +416,9 @@ static void catalogue_apply_budgets(struct catalogue *catalogue, struct nm_arena
             wish_set_refused(
                 catalogue, wish,
                 nm_arena_printf(arena,
-                                "the services of its namespace exceed %zu KiB on this "
+                                "the services of its namespace exceed %.3g MiB on this "
                                 "node: use fewer checks, or shorter tags and metadata",
-                                budget >> 10));
+                                (double)budget / (1 << 20)));
             continue;
         }
         *used += wish->bytes - wish->charged_bytes;
