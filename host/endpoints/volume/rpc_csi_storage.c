@@ -3,7 +3,7 @@
  * external storage system. A plugin passes these requests to that system. The lists
  * include unregistered volumes, and snapshots are not part of the state. */
 #include "acl/acl.h"
-#include "endpoints/internal.h"
+#include "endpoints/volume/csi_owner.h"
 
 /* ---- plugins ----------------------------------------------------------------------- */
 
@@ -344,21 +344,34 @@ static void snapshot_work_on_deleted(void *arg, const struct nm_error *e,
         snapshot_work_next(w);
 }
 
+static void snapshot_work_on_owner_checked(void *arg, const struct nm_error *error)
+{
+    struct work *work = arg;
+    const struct nm_csi_snapshot *snapshot = work->of->v[work->next - 1];
+    struct nm_client_csi_controller_delete_snapshot_request *request;
+
+    if (error) {
+        snapshot_work_on_deleted(work, error, NULL);
+        return;
+    }
+    request = NM_NEW(work->c->a, nm_client_csi_controller_delete_snapshot_request);
+    request->id = snapshot->id;
+    request->secrets = snapshot->secrets;
+    csi_ask_controller(work->c->s, snapshot->plugin_id,
+                       RPC_client_csi_controller_delete_snapshot, request, true,
+                       snapshot_work_on_deleted, work);
+}
+
 static void snapshot_work_delete(struct work *w, const struct nm_csi_snapshot *s)
 {
     const struct nm_csi_plugin *p = store_csi_plugin(srv_store(w->c), s->plugin_id);
-    struct nm_client_csi_controller_delete_snapshot_request *q;
 
     if (!p || !CSI_PLUGIN_SUPPORTS(p, create_delete_snapshot)) {
         snapshot_work_add_error(w, p ? "plugin does not support snapshot"
                                      : "no such plugin");
         return;
     }
-    q = NM_NEW(w->c->a, nm_client_csi_controller_delete_snapshot_request);
-    q->id = s->id;
-    q->secrets = s->secrets;
-    csi_ask_controller(w->c->s, p->id, RPC_client_csi_controller_delete_snapshot, q, true,
-                       snapshot_work_on_deleted, w);
+    csi_owner_check_snapshot(w->c, srv_ns(w->c), s, snapshot_work_on_owner_checked, w);
 }
 
 static void csi_snapshot_delete(struct srv_call *c)

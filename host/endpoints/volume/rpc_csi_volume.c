@@ -9,6 +9,7 @@
  *   delete     if it is unused, its controller deletes it -> removed with a log entry */
 #include "acl/acl.h"
 #include "endpoints/access/admit.h"
+#include "endpoints/volume/csi_owner.h"
 
 #include <math.h>
 
@@ -202,6 +203,15 @@ static void volume_work_add_update_error(struct work *w, const char *text)
     volume_work_add_error(
         w,
         w->create ? text : nm_arena_printf(w->c->a, "unable to update volume: %s", text));
+}
+
+/* Refuses the current volume. If it is the only one, the error keeps its status. */
+static void volume_work_refuse(struct work *work, const struct nm_error *error)
+{
+    if (work->volumes.n == 1)
+        srv_fail(work->c, error);
+    else
+        volume_work_add_error(work, error->what);
 }
 
 static void volume_work_finish_volume(struct work *w)
@@ -431,6 +441,24 @@ static void volume_work_create(struct work *w)
                        true, volume_work_on_created, w);
 }
 
+static void volume_work_on_snapshot_checked(void *arg, const struct nm_error *error)
+{
+    if (error)
+        volume_work_refuse(arg, error);
+    else
+        volume_work_create(arg);
+}
+
+static void volume_work_restore(struct work *work)
+{
+    const struct nm_csi_snapshot snapshot = { .id = work->v->snapshot_id,
+                                              .plugin_id = work->v->plugin_id,
+                                              .secrets = work->v->secrets };
+
+    csi_owner_check_snapshot(work->c, work->v->namespace, &snapshot,
+                             volume_work_on_snapshot_checked, work);
+}
+
 /* ---- one step for each volume ------------------------------------------------------ */
 
 static void volume_work_on_applied(struct srv_call *c, uint64_t index,
@@ -451,11 +479,29 @@ static void volume_work_on_applied(struct srv_call *c, uint64_t index,
     srv_reply(c);
 }
 
+/* Drops the new volumes whose storage belongs to others. This is the last step, because
+ * another namespace can create the same storage while the request waits. */
+static void volume_work_drop_foreign(struct work *work)
+{
+    uint32_t kept = 0;
+
+    for (uint32_t i = 0; i < work->done.n; i++) {
+        struct nm_error error = { 0 };
+
+        if (csi_owner_check_external_id(work->c, work->done.v[i], &error) < 0)
+            nm_strings_push(work->c->a, &work->wrong, error.what);
+        else
+            work->done.v[kept++] = work->done.v[i];
+    }
+    work->done.n = kept;
+}
+
 static void volume_work_propose(struct work *w)
 {
     struct nm_csi_volume_register_request *req =
         NM_NEW(w->c->a, nm_csi_volume_register_request);
 
+    volume_work_drop_foreign(w);
     if (!w->done.n) {
         srv_fail_http(w->c, 0, "%s", nm_multierror(w->c->a, &w->wrong));
         return;
@@ -472,12 +518,12 @@ static void volume_work_on_admitted(void *arg, const struct nm_error *error,
     struct work *w = arg;
 
     assert(!patched);
-    if (error && w->volumes.n == 1)
-        srv_fail(w->c, error);
-    else if (error)
-        volume_work_add_error(w, error->what);
+    if (error)
+        volume_work_refuse(w, error);
     else if (w->exists)
         volume_work_expand(w);
+    else if (w->create && !nm_empty(w->v->snapshot_id))
+        volume_work_restore(w);
     else if (w->create)
         volume_work_create(w);
     else
@@ -518,6 +564,10 @@ static void volume_work_run_step(void *arg)
     w->exists = old != NULL;
     if (old && volume_work_merge(w, old, &e) < 0) {
         volume_work_add_update_error(w, e.what);
+        return;
+    }
+    if (csi_owner_check_volume(w->c, w->v, w->create, &e) < 0) {
+        volume_work_refuse(w, &e);
         return;
     }
     if (!old && !w->create && !wanted->topologies.n && wanted->requested_topologies)

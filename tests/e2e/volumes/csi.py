@@ -49,7 +49,7 @@ METHODS = {  # name: (request, answer)
     'Controller/CreateSnapshot': ({1: ('source_volume_id', 's'), 2: ('name', 's'), 3: ('secrets', 'm'), 4: ('parameters', 'm')},
                                   {1: ('snapshot', SNAPSHOT)}),
     'Controller/DeleteSnapshot': ({1: ('snapshot_id', 's'), 2: ('secrets', 'm')}, {}),
-    'Controller/ListSnapshots': (PAGE, {1: ('entries', ['*', {1: ('snapshot', SNAPSHOT)}]), 2: ('next_token', 's')}),
+    'Controller/ListSnapshots': (PAGE | {5: ('secrets', 'm')}, {1: ('entries', ['*', {1: ('snapshot', SNAPSHOT)}]), 2: ('next_token', 's')}),
     'Node/NodeGetCapabilities': ({}, CAPABILITIES),
     'Node/NodeGetInfo': ({}, {1: ('node_id', 's'), 2: ('max_volumes_per_node', 'i'), 3: ('accessible_topology', TOPOLOGY)}),
     'Node/NodeStageVolume': (

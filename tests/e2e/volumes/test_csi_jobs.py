@@ -222,6 +222,48 @@ def test_volumes_and_snapshots(driver):
     agent.close()
 
 
+def test_storage_of_other_namespace():
+    """A team copies and deletes its own storage, but not that of another namespace with the same plugin."""
+    agent = agent_start('raw_exec')
+    plugin_run(agent, driver='raw_exec')
+    agent.cli('namespace', 'apply', 'team')
+    agent.put('/v1/acl/policy/team', {'Name': 'team', 'Rules': 'namespace "team" { policy = "write" }\nplugin { policy = "read" }'})
+    team = {'NOMAD_TOKEN': agent.put('/v1/acl/token', {'Type': 'client', 'Policies': ['team']})['SecretID'], 'NOMAD_NAMESPACE': 'team'}
+    storage, secret = agent.dir / 'storage', ('-secret', 'password=swordfish')
+
+    def write(command, name, more='', code=0, caller=team):
+        return agent.cli('volume', command, agent.job_file(VOLUME % {'id': name, 'more': more}), code=code, **caller)
+
+    def snapshot_create(volume, **caller):
+        return agent.cli('volume', 'snapshot', 'create', *secret, volume, volume, **caller).splitlines()[1].split()[0]
+
+    write('create', 'own')
+    write('register', 'alias', 'external_id = "vol-own"')  # only the team uses the plugin yet
+    volume_create(agent, 'db_1')
+    (storage / 'volumes/vol-db_1/mark').touch()
+    own, foreign = snapshot_create('own', **team), snapshot_create('db_1')
+    marks = set(storage.rglob('mark'))
+    same_id = VOLUME.replace('name         = "%(id)s"', 'name = "db/1"') % {'id': 'same-id', 'more': ''}
+    answers = [write(*attack, code=None) for attack in (
+        ('register', 'by-id', 'external_id = "vol-db_1"'), ('register', 'vol-db_1'), ('create', 'db_1'),
+        ('register', 'alias', 'context { share = "db_1" }'),
+        ('create', 'clone', 'clone_id = "vol-db_1"'), ('create', 'restored', f'snapshot_id = "{foreign}"'))]
+    answers += [agent.cli('volume', 'create', agent.job_file(same_id), code=None, **team),
+                agent.cli('volume', 'snapshot', 'delete', *secret, 'folders', foreign, code=None, **team)]
+    assert not [answer for answer in answers if 'csi-write-volume' not in answer]
+    assert set(storage.rglob('mark')) == marks
+    assert {volume['ExternalID'] for volume in agent.get('/v1/volumes?type=csi&namespace=team')} == {'vol-own'}
+
+    write('create', 'own')
+    write('register', 'alias', 'external_id = "vol-own"')
+    write('create', 'clone', 'clone_id = "vol-own"')
+    write('create', 'restored', f'snapshot_id = "{own}"')
+    agent.cli('volume', 'snapshot', 'delete', *secret, 'folders', own, **team)
+    assert not (storage / 'snapshots' / own).exists()
+    write('register', 'shared', 'external_id = "vol-db_1"', caller={'NOMAD_NAMESPACE': 'team'})  # by the operator
+    write('register', 'shared', 'external_id = "vol-db_1"')
+
+
 def test_agent_killed_during_mounts():
     """The agent is killed while it mounts or releases a volume: afterwards the job runs or has stopped, and no mount is left."""
     agent = agent_start()

@@ -263,3 +263,19 @@ def test_false_controller_gets_no_secrets():
     owner.register_plugin('disks', controller=ABLE, healthy=False)
     assert 'failed to find clients' in error_of(server.put, '/v1/volume/csi/db', request)
     check_equal(methods_called(thief), [])
+
+
+def test_owner_of_snapshot_is_on_later_page():
+    server = server_start()
+    node = node_register(server, 'n1')
+    server.cli('namespace', 'apply', 'team')
+    server.put('/v1/acl/policy/team', {'Name': 'team', 'Rules': 'namespace "team" { policy = "write" }\nplugin { policy = "read" }'})
+    token = server.put('/v1/acl/token', {'Type': 'client', 'Policies': ['team']})['SecretID']
+    for name in 'default', 'team':
+        server.put(f'/v1/volume/csi/{name}?namespace={name}', volume_request(name))
+    pages = {'': {'Entries': [{'ID': 'foreign', 'ExternalSourceVolumeID': 'default'}], 'NextToken': 'next'},
+             'next': {'Entries': [{'ID': 'own', 'ExternalSourceVolumeID': 'team'}], 'NextToken': ''}}
+    node.replies['CSI.ControllerListSnapshots'] = lambda request: pages[request['StartingToken']]
+    for snapshot, code in ('foreign', 1), ('unknown', 1), ('own', 0):
+        server.cli('volume', 'snapshot', 'delete', 'disks', snapshot, code=code, NOMAD_TOKEN=token, NOMAD_NAMESPACE='team')
+    check_equal([request['ID'] for method, request in node.asked if method == 'CSI.ControllerDeleteSnapshot'], ['own'])

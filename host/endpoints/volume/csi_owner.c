@@ -1,0 +1,177 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Checks to which namespace the storage in a request belongs: see csi_owner.h. */
+#include "endpoints/volume/csi_owner.h"
+
+#include "acl/acl.h"
+
+#define SNAPSHOT_PAGES_MAX 1000
+
+typedef bool volume_match_fn(const struct nm_csi_volume *volume, const char *text);
+
+static bool volume_has_name(const struct nm_csi_volume *volume, const char *name)
+{
+    return nm_streq(volume->name, name);
+}
+
+static bool volume_has_remote_id(const struct nm_csi_volume *volume, const char *id)
+{
+    return nm_streq(nm_csi_remote_id(volume), id);
+}
+
+/* Returns true if a volume of the plugin matches. NULL matches each volume. */
+static bool namespace_has_volume(struct srv_call *call, const char *namespace,
+                                 const char *plugin, volume_match_fn *matches,
+                                 const char *text)
+{
+    struct store_iter volumes = store_scan(srv_store(call), STORE_CSI_VOLUMES_BY_PLUGIN,
+                                           2, plugin, namespace, NULL);
+    const struct nm_csi_volume *volume;
+
+    while ((volume = store_next(&volumes)) != NULL)
+        if (!matches || matches(volume, text))
+            return true;
+    return false;
+}
+
+/* Does the same for all namespaces whose volumes the caller cannot write. */
+static bool others_have_volume(struct srv_call *call, const char *plugin,
+                               volume_match_fn *matches, const char *text)
+{
+    struct store_iter namespaces = store_namespaces(srv_store(call), NULL);
+    const struct nm_namespace *namespace;
+
+    while ((namespace = store_next(&namespaces)) != NULL)
+        if (!srv_may(call, namespace->name, ACL_BIT(ACL_NS_CSI_WRITE_VOLUME)) &&
+            namespace_has_volume(call, namespace->name, plugin, matches, text))
+            return true;
+    return false;
+}
+
+static int owner_refuse(const char *action, const char *plugin, struct nm_error *reterr)
+{
+    return nm_fail_http(reterr, 403,
+                        "%s needs the capability csi-write-volume in each namespace that "
+                        "has volumes of the plugin \"%s\"",
+                        action, plugin);
+}
+
+/* ---- volumes ----------------------------------------------------------------------- */
+int csi_owner_check_volume(struct srv_call *call, const struct nm_csi_volume *volume,
+                           bool creates, struct nm_error *reterr)
+{
+    const char *plugin = volume->plugin_id;
+    const struct nm_csi_volume *stored =
+        store_csi_volume(srv_store(call), volume->namespace, volume->id);
+
+    /* Some plugins take the location of the data from the context. */
+    if ((stored && nm_maps_equal(&stored->context, &volume->context)) ||
+        !others_have_volume(call, plugin, NULL, NULL))
+        return 0;
+    if (stored)
+        return owner_refuse("changing the context of a volume", plugin, reterr);
+    if (!creates)
+        return owner_refuse("registering existing storage", plugin, reterr);
+    /* For a known name, a controller returns the existing volume. */
+    if (others_have_volume(call, plugin, volume_has_name, volume->name))
+        return owner_refuse("choose another name: sharing this one", plugin, reterr);
+    if (!nm_empty(volume->clone_id) &&
+        !namespace_has_volume(call, volume->namespace, plugin, volume_has_remote_id,
+                              volume->clone_id))
+        return owner_refuse("cloning storage from outside of this namespace", plugin,
+                            reterr);
+    return 0;
+}
+
+int csi_owner_check_external_id(struct srv_call *call, const struct nm_csi_volume *volume,
+                                struct nm_error *reterr)
+{
+    if (store_csi_volume(srv_store(call), volume->namespace, volume->id) ||
+        !others_have_volume(call, volume->plugin_id, volume_has_remote_id,
+                            nm_csi_remote_id(volume)))
+        return 0;
+    return owner_refuse("choose another name: sharing the storage of this one",
+                        volume->plugin_id, reterr);
+}
+
+/* ---- snapshots --------------------------------------------------------------------- */
+/* Snapshots are not part of the state, so only the controller knows their volumes. */
+struct snapshot_search {
+    struct srv_call *call;
+    const char *namespace;
+    struct nm_csi_snapshot wanted;
+    unsigned page_count;
+    csi_owner_cb *done;
+    void *arg;
+};
+
+static void snapshot_search_refuse(struct snapshot_search *search)
+{
+    struct nm_error error = { 0 };
+
+    owner_refuse("a snapshot that the plugin does not list for a volume of this "
+                 "namespace",
+                 search->wanted.plugin_id, &error);
+    search->done(search->arg, &error);
+}
+
+static void snapshot_search_read_page(struct snapshot_search *search, const char *token);
+
+static void snapshot_search_on_page(void *arg, const struct nm_error *error,
+                                    const void *response)
+{
+    const struct nm_client_csi_controller_list_snapshots_response *page = response;
+    struct snapshot_search *search = arg;
+
+    if (error) {
+        search->done(search->arg, error);
+        return;
+    }
+    for (uint32_t i = 0; i < page->entries.n; i++) {
+        const struct nm_csi_snapshot *entry = page->entries.v[i];
+
+        if (entry && nm_streq(entry->id, search->wanted.id) &&
+            namespace_has_volume(search->call, search->namespace,
+                                 search->wanted.plugin_id, volume_has_remote_id,
+                                 entry->external_source_volume_id)) {
+            search->done(search->arg, NULL);
+            return;
+        }
+    }
+    if (nm_empty(page->next_token) || ++search->page_count == SNAPSHOT_PAGES_MAX)
+        snapshot_search_refuse(search);
+    else
+        snapshot_search_read_page(search, page->next_token);
+}
+
+static void snapshot_search_read_page(struct snapshot_search *search, const char *token)
+{
+    struct nm_client_csi_controller_list_snapshots_request *request =
+        NM_NEW(search->call->a, nm_client_csi_controller_list_snapshots_request);
+
+    request->starting_token = nm_arena_str(search->call->a, token);
+    request->secrets = search->wanted.secrets;
+    csi_ask_controller(search->call->s, search->wanted.plugin_id,
+                       RPC_client_csi_controller_list_snapshots, request, false,
+                       snapshot_search_on_page, search);
+}
+
+void csi_owner_check_snapshot(struct srv_call *call, const char *namespace,
+                              const struct nm_csi_snapshot *snapshot, csi_owner_cb *done,
+                              void *arg)
+{
+    const struct nm_csi_plugin *plugin =
+        store_csi_plugin(srv_store(call), snapshot->plugin_id);
+    struct snapshot_search *search = NM_GET(call->a, struct snapshot_search);
+
+    *search = (struct snapshot_search){ .call = call,
+                                        .namespace = namespace,
+                                        .wanted = *snapshot,
+                                        .done = done,
+                                        .arg = arg };
+    if (!others_have_volume(call, snapshot->plugin_id, NULL, NULL))
+        done(arg, NULL);
+    else if (plugin && CSI_PLUGIN_SUPPORTS(plugin, list_snapshots))
+        snapshot_search_read_page(search, "");
+    else
+        snapshot_search_refuse(search);
+}

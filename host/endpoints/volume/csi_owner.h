@@ -1,0 +1,27 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Keeps a caller from using the storage of another namespace through a shared plugin.
+ *
+ * A storage system knows no namespaces, and can accept many spellings of one ID. So if a
+ * plugin has volumes in a namespace whose volumes the caller cannot write, the caller can
+ * name only storage that is known to belong to the namespace of the request. */
+#ifndef ENDPOINTS_CSI_OWNER_H
+#define ENDPOINTS_CSI_OWNER_H
+
+#include "endpoints/internal.h"
+
+/* Checks a volume before the plugin gets a request, except for its snapshot. `creates` is
+ * false for a registration. */
+int csi_owner_check_volume(struct srv_call *call, const struct nm_csi_volume *volume,
+                           bool creates, struct nm_error *reterr);
+/* Checks the final external ID of a volume, unless the volume is stored already. */
+int csi_owner_check_external_id(struct srv_call *call, const struct nm_csi_volume *volume,
+                                struct nm_error *reterr);
+
+typedef void csi_owner_cb(void *arg, const struct nm_error *error);
+/* Checks that the caller can restore or delete a snapshot, of which only the ID, the
+ * plugin and the secrets are read. Can call `done` before it returns. */
+void csi_owner_check_snapshot(struct srv_call *call, const char *namespace,
+                              const struct nm_csi_snapshot *snapshot, csi_owner_cb *done,
+                              void *arg);
+
+#endif
