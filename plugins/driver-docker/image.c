@@ -99,6 +99,51 @@ void image_release(struct nomad_instance *in, const char *id)
     pthread_mutex_unlock(&im->lock);
 }
 
+/* Returns the path of the file that lets a hardened driver remove an image. The caller
+ * frees it. Images of the operator have no such file: the node may have the only copy. */
+static char *image_format_mark_path(const struct nomad_instance *instance, const char *id)
+{
+    return text_url_format("%-s/removable-%s", instance->data_dir, id);
+}
+
+/* Marks an image that the task has just pulled or loaded. */
+static int image_mark_removable(struct nomad_task *task, const char *name)
+{
+    struct answer image;
+    int code = image_describe(task, name, &image);
+
+    if (code == 0 && !image_has_several_repositories(image.json)) {
+        char *mark = image_format_mark_path(task->instance, json_text(image.json, "Id"));
+        int file = open(mark, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+
+        if (file < 0)
+            nomad_warn(task, "cannot write '%s': %s", mark, strerror(errno));
+        else
+            close(file);
+        free(mark);
+    }
+    answer_done(&image);
+    return code;
+}
+
+static void image_remove(struct nomad_instance *instance, const char *id)
+{
+    const struct settings *settings = instance->config;
+    char *mark = image_format_mark_path(instance, id);
+    struct answer answer = { 0 };
+
+    /* 409: another container uses the image; 404: it does not exist any more */
+    if ((!settings->hardened || access(mark, F_OK) == 0) &&
+        engine_request(instance, instance, "DELETE", NULL, &answer, "/images/%s", id) ==
+            0 &&
+        answer.status < 300) {
+        nomad_info(instance, "image %s is no longer used and was removed", id);
+        unlink(mark);
+    }
+    answer_done(&answer);
+    free(mark);
+}
+
 void images_collect(struct nomad_instance *in)
 {
     const struct settings *s = in->config;
@@ -123,14 +168,9 @@ void images_collect(struct nomad_instance *in)
     pthread_mutex_unlock(&im->lock);
     while (due) {
         struct image *i = due;
-        struct answer a;
 
         due = i->next;
-        if (engine_request(in, in, "DELETE", NULL, &a, "/images/%s", i->id) == 0 &&
-            a.status < 300)
-            nomad_info(in, "image %s is no longer used and was removed", i->id);
-        /* 409: another container uses the image; 404: it does not exist any more */
-        answer_done(&a);
+        image_remove(in, i->id);
         free(i);
     }
 }
@@ -424,6 +464,8 @@ static int image_pull(struct nomad_task *t, const struct config *c,
     free(auth);
     if (ret == 0 && s->hardened)
         ret = image_record_pull(t, r->name, c->auth && *c->auth->username);
+    if (ret == 0 && s->hardened)
+        ret = image_mark_removable(t, r->name);
     return ret;
 }
 
@@ -457,7 +499,7 @@ int image_get(struct nomad_task *t, const struct config *c, char **ret_id)
     const struct settings *settings = t->instance->config;
     struct reference ref;
     const char *name = ref.name;
-    bool latest, away = false;
+    bool latest, away = false, loaded = false;
     int r, pulled = 0;
 
     *ret_id = NULL;
@@ -468,7 +510,8 @@ int image_get(struct nomad_task *t, const struct config *c, char **ret_id)
         r = rights_check_archive(t, settings->hardened, &settings->archive_namespaces);
         if (r == 0 && !c->force_pull && !latest)
             r = image_inspect(t, name, ret_id);
-        if (r == 0 && !*ret_id)
+        loaded = r == 0 && !*ret_id;
+        if (loaded)
             r = image_load_archive(t, c);
         if (r < 0)
             return r;
@@ -503,6 +546,8 @@ int image_get(struct nomad_task *t, const struct config *c, char **ret_id)
     if (r == 0 && !*ret_id)
         return nomad_fail(t, -ENOENT, "Failed to find image '%s' on the engine",
                           c->image);
+    if (r == 0 && loaded && settings->hardened)
+        (void)image_mark_removable(t, *ret_id); /* an error only keeps the image */
     if (r == 0)
         image_use(t->instance, *ret_id);
     return r;

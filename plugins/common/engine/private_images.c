@@ -47,9 +47,7 @@ static size_t name_get_repository_length(const char *name)
     return (size_t)(last_part - name) + strcspn(last_part, ":@");
 }
 
-/* Returns true if the node also has the image from another repository than that of the
- * pull. A job must not make the operator's images private by serving copies of them. */
-static bool image_has_several_repositories(const json_t *image)
+bool image_has_several_repositories(const json_t *image)
 {
     static const char *const lists[] = { "RepoTags", "RepoDigests" };
     const char *first = NULL;

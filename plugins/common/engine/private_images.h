@@ -14,6 +14,9 @@
 /* Reads the engine's description of an image. Returns 0, or a negative code after
  * nomad_fail(). The caller calls answer_done() in both cases. */
 int image_describe(struct nomad_task *task, const char *name, struct answer *ret);
+/* Returns true if the node also has a pulled image from another repository. A job must
+ * not gain control of the operator's images by serving copies of them. */
+bool image_has_several_repositories(const json_t *image);
 /* Records a successful pull. `has_login` is true if it used the credentials of the job.
  * Returns 0, or a negative code after nomad_fail(). */
 int image_record_pull(struct nomad_task *task, const char *name, bool has_login);

@@ -17,11 +17,11 @@ SUCCESS = 'Exit Code: 0'
 class Node:
     """An installed agent with a container engine, whose process has a secret variable."""
 
-    def __init__(self, driver):
+    def __init__(self, driver, config=''):
         self.driver, self.engine, self.job_count = driver, ENGINES[driver](), 0
         self.engine.env['ENGINE_SECRET'] = 'mark'
         self.engine.start()
-        self.agent = Agent().start()
+        self.agent = Agent(config=config).start()
 
     def run(self, image, config=shell('true'), login='', namespace='default', **blocks):
         """Runs a job to its end, and returns the events of its task."""
@@ -88,3 +88,14 @@ def test_private_image_needs_credentials(driver):
     public.stop()
     for name in image, of_operator:
         check_contains(node.run(name, namespace='other'), SUCCESS)
+
+
+def test_image_of_operator_is_not_collected():
+    registry, node = Registry(), Node('docker', 'plugin "docker" {\n config {\n gc {\n image_delay = "1s"\n}\n}\n}')
+    node.engine.create_image('loaded:1')
+    check_contains(node.run('loaded:1'), SUCCESS)
+    pulled = registry.add_image('pulled')
+    check_contains(node.run(pulled), SUCCESS)
+    node.agent.until(lambda: 'is no longer used and was removed' in node.agent.log.read_text(), 'the removal of an image')
+    names = node.engine.run_client('images', '--format', '{{.Repository}}:{{.Tag}}').split()
+    assert 'loaded:1' in names and pulled not in names
