@@ -93,6 +93,10 @@ struct nm_job_submission *job_copy_submission(struct srv_call *c,
                                               nomad_strings *warnings);
 
 /* ---- rpc_job.c --------------------------------------------------------------------- */
+/* Prepares a validated job to replace the stored one, with the options of `in`. Plans and
+ * registrations both use this function, so that they judge the same job. */
+int job_prepare_update(struct srv_call *c, const struct nm_job_register_request *in,
+                       struct nm_job *j, struct nm_error *e);
 /* Registers req->job and answers the call with a nm_job_register_response. The request
  * must be in the call's memory. */
 void job_register(struct srv_call *c, const struct nm_job_register_request *req);

@@ -285,12 +285,7 @@ static void plan_on_compared(void *arg)
 
 static int plan_prepare_job(struct srv_call *c, struct nm_job *j, struct nm_error *e)
 {
-    const struct nm_job *old = srv_keep(c, store_job(srv_store(c), j->namespace, j->id));
-
-    (void)e;
-    job_set_scaling_policy_ids(c, j, old);
-    job_keep_template_versions(j, old);
-    return 0;
+    return job_prepare_update(c, NM_NEW(c->a, nm_job_register_request), j, e);
 }
 
 static void plan_on_admitted(struct srv_call *c)
@@ -301,8 +296,14 @@ static void plan_on_admitted(struct srv_call *c)
     const struct nm_job *old = srv_keep(c, store_job(srv_store(c), j->namespace, j->id));
     const uint64_t readers = ACL_BIT(ACL_NS_READ_JOB) | ACL_BIT(ACL_NS_SUBMIT_JOB);
     bool diffs = in->diff;
+    struct nm_error refusal = { 0 };
     struct planning *p;
 
+    /* Nomad shows the differences of such an update, so this is not an error. */
+    if (job_check_update(old, j, &refusal) < 0)
+        nm_strings_push(
+            c->a, &c->job_admission->warnings,
+            nm_arena_printf(c->a, "the registration will fail: %s", refusal.what));
     if (diffs && old && !srv_may(c, j->namespace, readers)) {
         diffs = false;
         nm_strings_push(c->a, &c->job_admission->warnings,

@@ -242,15 +242,13 @@ const char *job_get_submitter(struct srv_call *c)
     return nm_arena_str(c->a, c->caller.token ? c->caller.token->accessor_id : "");
 }
 
-/* Prepares a validated job to replace the stored one. */
-static int job_prepare_update(struct srv_call *c,
-                              const struct nm_job_register_request *in, struct nm_job *j,
-                              struct nm_error *e)
+int job_prepare_update(struct srv_call *c, const struct nm_job_register_request *in,
+                       struct nm_job *j, struct nm_error *e)
 {
     const struct nm_job *old = srv_keep(c, store_job(srv_store(c), j->namespace, j->id));
     int r = registration_check_index(in, old, e);
 
-    if (r == 0)
+    if (r == 0 && c->rpc->method->id != RPC_job_plan) /* A plan only warns. */
         r = job_check_update(old, j, e);
     if (r == 0)
         r = server_check_record_limits(c->s, FSM_job_register,

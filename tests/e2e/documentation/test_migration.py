@@ -89,8 +89,7 @@ class Work:
 
     def submit_again(self, *names):
         for name in names:
-            if self.api.get(f'/v1/job/{name}')['Type'] != 'batch':  # A plan assumes a new version, which repeats finished work.
-                self.api.cli('job', 'plan', self.files[name])  # The exit code is 0 if no allocation is created or destroyed.
+            self.api.cli('job', 'plan', self.files[name])  # The exit code is 0 if no allocation is created or destroyed.
             self.api.cli('job', 'run', '-detach', self.files[name])
             check_equal(self.api.get(f'/v1/job/{name}')['Version'], 0)
 
