@@ -250,6 +250,8 @@ static int node_delete(struct fsm_tx *tx, const char *id, bool with_tombstone)
     if (with_tombstone)
         tombstone_put(tx, n);
     csi_plugin_update_for_node(tx, n, NULL);
+    apply_services_delete_by_node(
+        tx, &(struct nm_service_registration_delete_by_node_id_request){ .node_id = id });
     tx_delete(tx, STORE_NODES, n, FACT_NODE_DELETED);
     assert(!store_node(tx->s, id));
     return 0;

@@ -670,6 +670,7 @@ int main(void)
         STORIES("disconnect"), STORIES("deployments"), STORIES("placement"),
         STORIES("jobs"),       STORIES("volumes"),     STORIES("access"),
         STORIES("held"),       STORIES("order"),       STORIES("safeguards"),
+        STORIES("services"),
     };
 
     nm_log_set_level(NM_LOG_ERROR);
