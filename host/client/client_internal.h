@@ -690,6 +690,8 @@ bool alloc_checks_pass(struct allocrun *a, int64_t *ret_since_ns);
 void services_cancel_calls(struct client *c);
 void alloc_services_start(struct allocrun *a);
 void alloc_services_update(struct allocrun *a);
+/* Sends the registrations of all allocations to the servers again. */
+void client_services_repeat(struct client *client);
 void alloc_services_stop(struct allocrun *a);
 void alloc_services_detach(struct allocrun *a); /* Keeps the registrations. */
 

@@ -698,7 +698,8 @@ void allocrun_update(struct allocrun *a, const struct nm_alloc *alloc)
         if (a->phase != ALLOC_RUNNING || !alloc_awaits_prefetch(a))
             allocrun_stop(a);
     } else if (a->phase == ALLOC_RUNNING) {
-        alloc_services_update(a);
+        if (!alloc_awaits_only_poststop(a))
+            alloc_services_update(a);
         if (new_deployment)
             alloc_health_start(a); /* with the checks of the new version */
     }

@@ -253,13 +253,18 @@ static void node_on_timer(void *arg)
 static void node_apply_answer(struct client *c, const struct nm_node_update_response *r)
 {
     struct node *n = &c->node;
+    bool was_absent = n->ready && env_mono(c->env) - n->contact_ns > n->ttl_ns * 3 / 2;
     bool news = false;
 
     /* After this long without contact, the servers regard the node as disconnected. The
      * node becomes ready again with the first heartbeat that follows its report of its
      * allocations, so send the next heartbeats early. */
-    if (n->ready && env_mono(c->env) - n->contact_ns > n->ttl_ns * 3 / 2)
+    if (was_absent)
         n->early_heartbeats = EARLY_HEARTBEATS;
+    /* The servers delete the services of a node that is down, although its allocations
+     * continue if it returns before they are replaced. The return creates evaluations. */
+    if (was_absent || (n->ready && r->eval_ids.n))
+        client_services_repeat(c);
     n->failures = 0;
     n->has_contact = true;
     n->contact_ns = env_mono(c->env);

@@ -249,6 +249,25 @@ static void services_register(struct services *s)
     nm_unref(rq);
 }
 
+/* The delay lets the stop of a lost allocation arrive first. */
+static void services_schedule_repeat(struct services *services)
+{
+    if (services && !services->retry.armed)
+        env_timer(services->a->c->env, &services->retry, RETRY_MIN, services_on_retry,
+                  services);
+}
+
+void client_services_repeat(struct client *client)
+{
+    for (struct nm_map_iter i = { 0 }; nm_map_next(client->allocs, &i);) {
+        struct allocrun *alloc = i.val;
+
+        services_schedule_repeat(alloc->services);
+        for (size_t k = 0; k < alloc->tasks_n; k++)
+            services_schedule_repeat(alloc->tasks[k]->services);
+    }
+}
+
 void alloc_services_update_proxies(struct allocrun *a)
 {
     struct services *s = a->services;

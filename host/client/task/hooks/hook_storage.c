@@ -136,24 +136,28 @@ void hook_storage_start(struct taskrun *t)
 }
 
 /* ---- while the task runs ----------------------------------------------------------- */
+static int64_t storage_get_health_timeout_ns(const struct taskrun *task)
+{
+    int64_t timeout_ns = storage_config(task)->health_timeout.ns;
+
+    return timeout_ns > 0 ? timeout_ns : HEALTH_WAIT;
+}
+
+/* Counts as a failure of the task, so that its restart policy decides. */
 static void storage_on_health_timeout(void *arg)
 {
     struct supervised *x = arg;
-    struct taskrun *t = x->t;
-    int64_t patience = storage_config(t)->health_timeout.ns;
-    struct nm_task_event *e = task_event_new("Killing");
-    _cleanup_free_ char *reason =
-        nm_asprintf("Error: CSI plugin failed probe: %s", x->s->health);
+    _cleanup_free_ char *error = NULL, *reason = NULL;
     char text[40];
 
-    taskrun_message(t, "Plugin became unhealthy", reason);
-    nm_duration_text(patience > 0 ? patience : HEALTH_WAIT, text);
-    e->kill_reason = nm_arena_printf(
-        nm_arena_of(e),
+    if (x->s->healthy || x->t->st != TASK_RUNNING)
+        return;
+    nm_duration_text(storage_get_health_timeout_ns(x->t), text);
+    error = nm_asprintf("Error: CSI plugin failed probe: %s", x->s->health);
+    reason = nm_asprintf(
         "CSI plugin did not become healthy before configured %s health timeout", text);
-    task_event_fails(e);
-    t->failed = true;
-    taskrun_kill(t, e);
+    taskrun_message(x->t, "Plugin became unhealthy", error);
+    (void)taskrun_restart(x->t, reason, true, NM_UNREAD);
 }
 
 static void storage_on_health_changed(struct storage *s, void *arg)
@@ -197,12 +201,15 @@ void hook_storage_running(struct taskrun *t)
 
     if (!p)
         return;
-    if (x) { /* the task was restarted */
+    if (!x)
+        x = t->hook_data[HOOK_storage] = nm_alloc(sizeof *x);
+    x->t = t;
+    env_timer(t->a->c->env, &x->patience, storage_get_health_timeout_ns(t),
+              storage_on_health_timeout, x);
+    if (x->s) { /* the task was restarted */
         storage_schedule_probe(x->s);
         return;
     }
-    x = t->hook_data[HOOK_storage] = nm_alloc(sizeof *x);
-    x->t = t;
     o.id = p->id;
     o.address = nm_arena_printf(a, "unix:%s/csi.sock", storage_socket_dir(t, a));
     o.root = storage_mount_root(t, a);
@@ -212,9 +219,6 @@ void hook_storage_running(struct taskrun *t)
                                                 : NOMAD_NODE | NOMAD_CONTROLLER;
     o.arg = x;
     x->s = storage_add(t->a->c, &o);
-    env_timer(t->a->c->env, &x->patience,
-              p->health_timeout.ns > 0 ? p->health_timeout.ns : HEALTH_WAIT,
-              storage_on_health_timeout, x);
 }
 
 /* Probes the plugin immediately, because its task is stopping or has exited. */

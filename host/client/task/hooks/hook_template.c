@@ -433,7 +433,10 @@ static void templates_apply_change_modes(void *arg)
         s->changed_during_start = true;
         return;
     }
-    s->want_restart = false;
+    if (t->st == TASK_RUNNING && s->writing)
+        return; /* templates_finish_round() continues when the files are written */
+    s->want_restart = s->want_scripts = false;
+    s->splay_ns = 0;
     signals = templates_take_signals(s, arena);
     if (t->st != TASK_RUNNING)
         return;
@@ -512,12 +515,12 @@ static void templates_finish_round(struct templates *s)
     }
     if (s->first) {
         templates_end_hook(s, NULL);
-    } else if (s->want_restart || s->want_signals || s->want_scripts) {
+    } else if ((s->want_restart || s->want_signals || s->want_scripts) &&
+               !s->splay.armed) {
         int64_t wait =
             s->splay_ns > 0 ? (int64_t)nm_rng_below(&c->rng, (uint64_t)s->splay_ns) : 0;
 
         s->splay_ns = 0;
-        s->want_scripts = false;
         env_timer(c->env, &s->splay, wait, templates_apply_change_modes, s);
     }
     if (t->hook_data[HOOK_template] == s && s->pending)

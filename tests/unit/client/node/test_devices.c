@@ -163,6 +163,25 @@ static void devices_stay_reserved_after_an_agent_restart(void **state)
     UNTIL(w, alloc_has_status(w, ALLOC_2, "running"));
 }
 
+static void unchanged_devices_cause_no_registration(void **state)
+{
+    struct world *world = *state;
+    int registers, heartbeats;
+
+    world_speed_up(world, 100);
+    world_start_client(world);
+    UNTIL(world, world->registers >= 2);
+    fake_devices_report(true);
+    UNTIL(world, node_card(world, 1));
+    heartbeats = world->heartbeats;
+    UNTIL(world, world->heartbeats >= heartbeats + 3);
+    registers = world->registers;
+    heartbeats = world->heartbeats;
+    fake_devices_report(true);
+    UNTIL(world, world->heartbeats >= heartbeats + 3);
+    assert_int_equal(world->registers, registers);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -171,6 +190,7 @@ int main(void)
         WORLD_TEST(wait_for_plugin_ends_before_the_reservation),
         WORLD_TEST(task_waits_until_its_device_is_free),
         WORLD_TEST(devices_stay_reserved_after_an_agent_restart),
+        WORLD_TEST(unchanged_devices_cause_no_registration),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

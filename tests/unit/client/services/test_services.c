@@ -121,6 +121,7 @@ static int request_count, response_status;
  * redirect */
 static const char *redirect_target;
 static char last_request[256]; /* the last request line that was not redirected */
+static char last_head[512];    /* this request with its headers */
 
 static void check_server_on_request(struct net_conn *c, struct nm_buf *in, void *arg)
 {
@@ -136,6 +137,7 @@ static void check_server_on_request(struct net_conn *c, struct nm_buf *in, void 
         net_write(c, text, strlen(text));
         return;
     }
+    snprintf(last_head, sizeof last_head, "%s", nm_buf_cstr(in));
     snprintf(last_request, sizeof last_request, "%.*s",
              (int)strcspn(nm_buf_cstr(in), "\r"), nm_buf_cstr(in));
     nm_buf_drop(in, in->n);
@@ -611,6 +613,27 @@ static void script_of_a_group_has_the_variables_of_its_task(void **state)
     assert_string_equal(fake_last_command, "/bin/t");
 }
 
+static void check_uses_its_query_its_host_and_an_interpolated_address(void **state)
+{
+    struct world *world = *state;
+    struct net_listener *listener = check_server_start(world);
+    struct nm_alloc *alloc =
+        alloc_new_with_service("{\"Type\":\"http\",\"Path\":\"/"
+                               "health?a=1&b=%20\",\"Header\":{\"Host\":[\"web.example\"]"
+                               "},\"Interval\":20000000,\"Timeout\":60000000000}",
+                               "", net_listener_port(listener));
+
+    NM_AT(nm_service, tenv_group(alloc)->services, 0)->address =
+        "${attr.unique.network.ip-address}";
+    world_start_client(world);
+    world_put_alloc(world, alloc);
+    UNTIL(world, request_count);
+    assert_string_equal(last_request, "GET /health?a=1&b=%20 HTTP/1.1");
+    assert_non_null(strstr(last_head, "\r\nHost: web.example\r\n"));
+    net_listener_free(listener);
+    world_stop_client(world, true);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -631,6 +654,7 @@ int main(void)
         WORLD_TEST(check_waits_if_the_agent_lacks_descriptors),
         WORLD_TEST(unknown_port_is_reported_as_event),
         WORLD_TEST(script_of_a_group_has_the_variables_of_its_task),
+        WORLD_TEST(check_uses_its_query_its_host_and_an_interpolated_address),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -535,6 +535,105 @@ static void long_query_of_an_artifact_needs_linear_memory(void **state)
     assert_true(nm_arena_size(arena) < 100 * url.n);
 }
 
+#define COLOR_TEMPLATE(more)                                                             \
+    ",\"Templates\":[{\"DestPath\":\"local/c\",\"EmbeddedTmpl\":\"{{ with nomadVar "     \
+    "`nomad/jobs/web` }}{{ .color }}{{ if eq .color.Value `wrong` }}{{ parseInt `x` "    \
+    "}}{{ end }}{{ end }}\"," more "}]"
+#define CHANGE_SCRIPT                                                                    \
+    "\"ChangeMode\":\"script\",\"ChangeScript\":{\"Command\":\"reload\"}"
+
+/* Sets the variable, and waits until the client has received it and a later update. */
+static void variable_deliver(struct world *world, const char *value)
+{
+    UNTIL(world, variable_held);
+    variable_set(value);
+    UNTIL(world, variable_held);
+    world_set_desired_status(world, ALLOC_1, "run");
+    UNTIL(world, client_alloc(world->client, ALLOC_1)->alloc->alloc_modify_index ==
+                     world->index);
+}
+
+/* The second value changes the data, but not the file. */
+static void further_data_does_not_end_the_splay(void **state)
+{
+    struct world *world = *state;
+
+    fake_last_command[0] = 0;
+    world_run_with_variable(
+        world, ",\"Templates\":[{\"DestPath\":\"local/c\",\"EmbeddedTmpl\":\"{{ with "
+               "nomadVar `nomad/jobs/web` }}{{ toLower .color.Value }}{{ end "
+               "}}\",\"Splay\":1000000000000000000," CHANGE_SCRIPT
+               "},{\"DestPath\":\"local/d\",\"EmbeddedTmpl\":\"{{ with nomadVar "
+               "`nomad/jobs/web` }}{{ toLower .color.Value }}{{ end "
+               "}}\",\"ChangeMode\":\"signal\"}]");
+    UNTIL(world, alloc_has_status(world, ALLOC_1, "running"));
+    variable_deliver(world, "blue");
+    UNTIL(world, file_has_text(world, "c", "blue"));
+    variable_deliver(world, "Blue");
+    variable_deliver(world, "BLUE");
+    assert_true(file_has_text(world, "c", "blue"));
+    assert_string_equal(fake_last_command, "");
+    assert_int_equal(fake_signalled, 0);
+    nm_unref(nm_take(&variable));
+}
+
+static void change_script_runs_after_a_restart_of_the_agent(void **state)
+{
+    struct world *world = *state;
+
+    fake_last_command[0] = 0;
+    world_run_with_variable(world, COLOR_TEMPLATE(CHANGE_SCRIPT));
+    UNTIL(world, alloc_has_status(world, ALLOC_1, "running"));
+    world_stop_client(world, false);
+    variable_set("blue");
+    world_start_client(world);
+    UNTIL(world, nm_streq(fake_last_command, "reload"));
+    assert_true(file_has_text(world, "c", "blue"));
+    nm_unref(nm_take(&variable));
+}
+
+static void late_error_fails_a_task_without_a_change_mode(void **state)
+{
+    struct world *world = *state;
+
+    world_run_with_variable(world, COLOR_TEMPLATE("\"ChangeMode\":\"noop\""));
+    UNTIL(world, alloc_has_status(world, ALLOC_1, "running"));
+    variable_set("wrong");
+    UNTIL(world, alloc_has_status(world, ALLOC_1, "failed"));
+    nm_unref(nm_take(&variable));
+}
+
+static void change_during_a_restart_does_not_kill_the_task(void **state)
+{
+    struct world *world = *state;
+
+    world_run_with_variable(world, ",\"Config\":{\"stubborn\":true}" COLOR_TEMPLATE(
+                                       "\"ChangeMode\":\"restart\""));
+    UNTIL(world, alloc_has_status(world, ALLOC_1, "running"));
+    variable_set("blue");
+    UNTIL(world, fake_task_find("t")->stopping);
+    variable_deliver(world, "green");
+    fake_task_end(fake_task_find("t"), 0, 0);
+    UNTIL(world, fake_started == 2 && file_has_text(world, "c", "green"));
+    nm_unref(nm_take(&variable));
+}
+
+static void template_keeps_its_token_after_an_update(void **state)
+{
+    struct world *world = *state;
+    const struct nm_variables_read_request *request;
+    struct nm_alloc *alloc;
+
+    world_run_with_variable(world, COLOR_TEMPLATE("\"ChangeMode\":\"noop\""));
+    alloc = nm_map_get(world->allocs, ALLOC_1);
+    nm_map_set(nm_arena_of(alloc), &alloc->signed_identities, "t", "own");
+    variable_deliver(world, "blue");
+    variable_deliver(world, "green");
+    request = variable_held->req;
+    assert_string_equal(request->opt.auth_token, "own");
+    nm_unref(nm_take(&variable));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -556,6 +655,11 @@ int main(void)
         cmocka_unit_test(checksum_is_found_in_lists),
         WORLD_TEST(equal_templates_send_each_signal_once),
         cmocka_unit_test(long_query_of_an_artifact_needs_linear_memory),
+        WORLD_TEST(further_data_does_not_end_the_splay),
+        WORLD_TEST(change_script_runs_after_a_restart_of_the_agent),
+        WORLD_TEST(late_error_fails_a_task_without_a_change_mode),
+        WORLD_TEST(change_during_a_restart_does_not_kill_the_task),
+        WORLD_TEST(template_keeps_its_token_after_an_update),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -130,7 +130,7 @@ static void silent_storage_plugin_is_stopped(void **state)
     world_put_plugin(w, "100000000");
     UNTIL(w, alloc_has_status(w, ALLOC_1, "failed"));
     assert_non_null(strstr(task_event_types(w, ALLOC_1, "plugin"),
-                           "Plugin became unhealthy,Killing"));
+                           "Plugin became unhealthy,Restart Signaled"));
 }
 
 static void volume_is_mounted_and_released(void **state)
@@ -295,6 +295,47 @@ static void job_cannot_drop_mount_flags(void **state)
     assert_string_equal(use->mount_flags.v[2], "ro");
 }
 
+static void plugin_allow_restarts(struct world *world, int64_t attempts)
+{
+    const struct nm_task *task =
+        tenv_group(nm_map_get(world->allocs, ALLOC_1))->tasks.v[0];
+
+    task->restart_policy->attempts = attempts;
+    task->restart_policy->interval.ns = NM_HOUR;
+}
+
+static void silent_storage_plugin_follows_its_restart_policy(void **state)
+{
+    struct world *world = *state;
+
+    fake_storage_healthy = false;
+    world_start_client(world);
+    world_put_plugin(world, "20000000");
+    plugin_allow_restarts(world, 2);
+    UNTIL(world, alloc_has_status(world, ALLOC_1, "failed"));
+    assert_int_equal(fake_started, 3);
+}
+
+static void recovered_storage_plugin_restarts_and_is_probed_again(void **state)
+{
+    struct world *world = *state;
+
+    world_speed_up(world, 20);
+    world_start_client(world);
+    world_put_plugin(world, "3600000000000");
+    plugin_allow_restarts(world, 1);
+    UNTIL(world, node_storage_plugin(world) && node_storage_plugin(world)->healthy);
+    world_stop_client(world, false);
+    world_start_client(world);
+    UNTIL(world, fake_recovered);
+    fake_storage_healthy = false;
+    fake_task_end(fake_task_find("plugin"), 1, 0);
+    UNTIL(world, fake_started == 2 && node_storage_plugin(world) &&
+                     !node_storage_plugin(world)->healthy);
+    fake_storage_healthy = true;
+    UNTIL(world, node_storage_plugin(world)->healthy);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -308,6 +349,8 @@ int main(void)
         WORLD_TEST(servers_learn_that_a_volume_is_in_use),
         WORLD_TEST(volume_of_a_running_task_is_not_detached),
         cmocka_unit_test(job_cannot_drop_mount_flags),
+        WORLD_TEST(silent_storage_plugin_follows_its_restart_policy),
+        WORLD_TEST(recovered_storage_plugin_restarts_and_is_probed_again),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
