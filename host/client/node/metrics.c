@@ -230,11 +230,26 @@ static void metrics_sum_alloc(struct sums *s, struct allocrun *a)
         s->disk += a->alloc->allocated_resources->shared->disk_mb;
 }
 
+/* Reports what further allocations can use, which excludes the reserved resources. */
+static void metrics_set_unallocated(struct out *out, const struct sums *allocated)
+{
+    const struct nm_node *node = out->c->node.desc;
+    const struct nm_node_resources *total = node->node_resources;
+    const struct nm_node_reserved_resources *reserved = node->reserved_resources;
+    int64_t cpu = 0;
+
+    (void)nm_parse_i64(nm_s(nm_map_value(&node->attributes, "cpu.usablecompute")), &cpu);
+    metrics_set(out, NM_M_CLIENT_UNALLOCATED, "cpu", (double)(cpu - allocated->cpu));
+    metrics_set(out, NM_M_CLIENT_UNALLOCATED, "memory",
+                (double)(total->memory->memory_mb - reserved->memory->memory_mb -
+                         allocated->memory));
+    metrics_set(
+        out, NM_M_CLIENT_UNALLOCATED, "disk",
+        (double)(total->disk->disk_mb - reserved->disk->disk_mb - allocated->disk));
+}
+
 static void metrics_set_node(struct out *o, const struct sums *s)
 {
-    const struct nm_node_resources *r =
-        o->c->node.desc ? o->c->node.desc->node_resources : NULL;
-
     metrics_set(o, NM_M_CLIENT_ALLOCATIONS, "pending", (double)s->pending);
     metrics_set(o, NM_M_CLIENT_ALLOCATIONS, "running", (double)s->running);
     metrics_set(o, NM_M_CLIENT_ALLOCATIONS, "terminal", (double)s->terminal);
@@ -247,14 +262,8 @@ static void metrics_set_node(struct out *o, const struct sums *s)
     metrics_set(o, NM_M_CLIENT_TASKS, "pending", (double)s->tasks_pending);
     metrics_set(o, NM_M_CLIENT_TASKS, "running", (double)s->tasks_running);
     metrics_set(o, NM_M_CLIENT_TASKS, "dead", (double)s->tasks_dead);
-    if (!r)
-        return;
-    metrics_set(o, NM_M_CLIENT_UNALLOCATED, "cpu",
-                (double)(r->cpu ? r->cpu->cpu_shares - s->cpu : 0));
-    metrics_set(o, NM_M_CLIENT_UNALLOCATED, "memory",
-                (double)(r->memory ? r->memory->memory_mb - s->memory : 0));
-    metrics_set(o, NM_M_CLIENT_UNALLOCATED, "disk",
-                (double)(r->disk ? r->disk->disk_mb - s->disk : 0));
+    if (o->c->node.desc)
+        metrics_set_unallocated(o, s);
 }
 
 void client_metrics(struct client *c, const struct client_metrics_wish *w)

@@ -201,11 +201,12 @@ static void stats_reply(struct ask *k)
         const char *name = run->task->name;
         _cleanup_free_ char *key = nm_asprintf("%s/%s", k->a->id, name);
         const struct sample *s = nm_map_get(k->c->samples, key);
+        bool is_running = nm_streq(run->state, "running");
         struct nm_task_resource_usage *t;
 
-        if (stats_include_task(k, run) && run->started_ns && taskrun_is_dead(run))
+        if (stats_include_task(k, run) && run->started_ns && !is_running)
             nm_dict_put(a, &all->tasks, name, usage_of_ended_task(k->c, a, run, s));
-        if (!s || !s->now.size || !stats_include_task(k, run) || taskrun_is_dead(run))
+        if (!s || !s->now.size || !stats_include_task(k, run) || !is_running)
             continue;
         t = NM_NEW(a, nm_task_resource_usage);
         t->resource_usage = usage_of_sample(k->c, a, s);

@@ -41,10 +41,19 @@ static void missing_add(struct missing *m, const struct nm_alloc_metric *why)
 static void missing_add_by_place(struct nm_map *places, struct nm_arena *a,
                                  const struct nm_alloc_metric *why)
 {
+    int64_t without_class = why->nodes_exhausted;
+    nomad_strings classes = { 0 };
+
+    for (uint32_t i = 0; i < why->class_exhausted.n; i++) {
+        nm_strings_push(a, &classes, why->class_exhausted.k[i]);
+        without_class -= why->class_exhausted.v[i];
+    }
+    if (without_class > 0)
+        nm_strings_push(a, &classes, "");
     for (uint32_t d = 0; d < why->nodes_available.n; d++)
-        for (uint32_t c = 0; c < why->class_exhausted.n; c++) {
+        for (uint32_t c = 0; c < classes.n; c++) {
             char *key = nm_arena_printf(a, "%s\n%s\n%s", why->nodes_available.k[d],
-                                        why->class_exhausted.k[c], why->node_pool);
+                                        classes.v[c], why->node_pool);
             struct missing *m = nm_map_get(places, key);
 
             if (!m) {

@@ -46,6 +46,18 @@ static uint64_t core_read_number(int64_t id, const char *name)
     return strtoull(text, NULL, 10);
 }
 
+/* Returns the base frequency, or 0. The driver acpi-cpufreq, which many processors of AMD
+ * use, does not report it, but the firmware does. */
+static uint64_t core_read_base_mhz(int64_t id)
+{
+    char path[256], driver[64];
+
+    snprintf(path, sizeof path, CPU_DIR "/cpu%lld/cpufreq/scaling_driver", (long long)id);
+    if (fp_read(path, driver, sizeof driver) == 0 && nm_streq(driver, "acpi-cpufreq"))
+        return core_read_number(id, "acpi_cppc/nominal_freq");
+    return core_read_number(id, "cpufreq/base_frequency") / 1000;
+}
+
 static uint64_t core_speed(const struct nm_core *k)
 {
     return k->base_speed ? k->base_speed : k->max_speed ? k->max_speed : k->guess_speed;
@@ -61,7 +73,7 @@ static struct nm_core *core_probe(struct nm_arena *a, int64_t id,
     k->socket_id = core_read_number(id, "topology/physical_package_id");
     if (k->socket_id > 255) /* -1: unknown */
         k->socket_id = 0;
-    k->base_speed = core_read_number(id, "cpufreq/base_frequency") / 1000;
+    k->base_speed = core_read_base_mhz(id);
     k->max_speed = core_read_number(id, "cpufreq/cpuinfo_max_freq") / 1000;
     if (!k->base_speed && !k->max_speed)
         k->base_speed = (uint64_t)(ci->mhz > 0 ? ci->mhz : 1000);
