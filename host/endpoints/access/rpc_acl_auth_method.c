@@ -57,6 +57,37 @@ void srv_hide_secrets(struct nm_acl_auth_method_config *cfg)
         x->private_key->pem_key = "redacted";
 }
 
+static void secret_keep_if_hidden(const char **secret, const char *stored,
+                                  struct nm_arena *arena)
+{
+    if (nm_streq(*secret, "redacted"))
+        *secret = nm_arena_str(arena, nm_s(stored));
+}
+
+/* Undoes srv_hide_secrets(), because clients update a method by sending back what they
+ * have read. */
+static void auth_method_keep_secrets(struct srv_call *c,
+                                     struct nm_acl_auth_method *method)
+{
+    const struct nm_acl_auth_method *old =
+        method ? store_acl_auth_method(srv_store(c), method->name) : NULL;
+    const struct nm_oidc_client_assertion *stored;
+    struct nm_oidc_client_assertion *given;
+
+    if (!old || !old->config || !method->config)
+        return;
+    secret_keep_if_hidden(&method->config->oidc_client_secret,
+                          old->config->oidc_client_secret, c->a);
+    stored = old->config->oidc_client_assertion;
+    given = method->config->oidc_client_assertion;
+    if (!stored || !given)
+        return;
+    secret_keep_if_hidden(&given->client_secret, stored->client_secret, c->a);
+    if (stored->private_key && given->private_key)
+        secret_keep_if_hidden(&given->private_key->pem_key, stored->private_key->pem_key,
+                              c->a);
+}
+
 /* Returns the authentication method as the API shows it: without its secrets. */
 static struct nm_acl_auth_method *auth_method_view(struct srv_call *c,
                                                    const struct nm_acl_auth_method *m)
@@ -324,6 +355,7 @@ static void auth_method_upsert(struct srv_call *c)
     struct nm_error e = { 0 };
 
     for (uint32_t i = 0; i < req->auth_methods.n; i++) {
+        auth_method_keep_secrets(c, req->auth_methods.v[i]);
         if (auth_method_complete(c, req->auth_methods.v[i], i, &e) < 0) {
             srv_fail(c, &e);
             return;

@@ -235,3 +235,12 @@ staticClients: [{{id: nomad, name: Nomad, secret: its secret, redirectURIs: ["ht
              AllowedRedirectURIs=[f'http://{w.back}/oidc/callback'])
     w.login('dex')
     w.agent.stop()
+
+
+@pytest.mark.parametrize('has_key', [False, True])
+def test_update_to_the_default_method_keeps_its_secrets(has_key):
+    world, provider = World(), Provider()
+    assertion = {'KeySource': 'private_key', 'PrivateKey': {'PemKey': provider.key.file.read_text(), 'KeyID': 'ours'}}
+    world.provider_create('usual', provider, OIDCClientAssertion=assertion if has_key else None)
+    world.agent.cli('acl', 'auth-method', 'update', '-default', 'usual')
+    assert 'OIDC-usual' in world.agent.cli('login', f'-oidc-callback-addr={world.back}', **world.env)
