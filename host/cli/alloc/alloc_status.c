@@ -298,7 +298,9 @@ static void task_print_volumes(const json_t *a, const json_t *task, const char *
                 json_member(json_member(g, "Volumes"), json_text(m, "Volume"));
             if (strcmp(json_text(v, "Type"), kind))
                 continue;
-            cli_row(&t, "%s|%s", json_text(v, "Source"),
+            cli_row(&t, "%s%s|%s", json_text(v, "Source"),
+                    json_bool(v, "PerAlloc") ? nm_s(strrchr(json_text(a, "Name"), '['))
+                                             : "",
                     json_bool(v, "ReadOnly") ? "true" : "false");
             n++;
         }

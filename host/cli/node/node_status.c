@@ -129,6 +129,33 @@ static const char *volume_format(struct cli *c, const json_t *v)
                            json_text(v, "Path"));
 }
 
+/* Prints the volumes of all namespaces that the node uses and the caller can list. */
+static void node_print_csi_volumes(struct cli *c, const json_t *node)
+{
+    const char *namespace = c->ns;
+    struct cli_table table = { 0 };
+    json_t *volumes = NULL;
+    int code;
+
+    c->ns = "*";
+    code = cli_get(c, &volumes, "/v1/volumes?type=csi&node_id=%s", json_text(node, "ID"));
+    c->ns = namespace;
+    if (code >= 0 && json_array_size(volumes)) {
+        cli_heading("CSI Volumes");
+        cli_row(&table, "ID|Name|Namespace|Plugin ID|Schedulable|Provider|Access Mode");
+        for (size_t i = 0; i < json_array_size(volumes); i++) {
+            const json_t *volume = json_array_get(volumes, i);
+
+            cli_row(&table, "%s|%s|%s|%s|%s|%s|%s", json_text(volume, "ID"),
+                    json_text(volume, "Name"), json_text(volume, "Namespace"),
+                    json_text(volume, "PluginID"), bool_format(volume, "Schedulable"),
+                    json_text(volume, "Provider"), json_text(volume, "AccessMode"));
+        }
+        cli_table_print(&table, "");
+    }
+    json_decref(volumes);
+}
+
 static const char *network_format(struct cli *c, const json_t *v)
 {
     return nm_arena_printf(c->arena, "%s|%s|%s", json_text(v, "CIDR"),
@@ -325,6 +352,8 @@ static void node_print_details(struct cli *c, const json_t *n, const json_t *sta
                         json_member(n, "HostVolumes"), volume_format);
         map_print_table(c, "Host Networks", "Name|CIDR|Interface|ReservedPorts",
                         json_member(n, "HostNetworks"), network_format);
+        if (*csi_volumes(c, allocs))
+            node_print_csi_volumes(c, n);
         map_print_table(c, "Drivers", "Driver|Detected|Healthy|Message|Time",
                         json_member(n, "Drivers"), driver_format);
     }

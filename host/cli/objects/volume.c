@@ -79,11 +79,16 @@ static int volumes_print_list(struct cli *c, bool host)
 }
 
 /* ---- status: one volume ------------------------------------------------------------ */
+/* Returns the volumes with exactly this ID, or else those with this prefix or name. */
 static json_t *volumes_filter_prefix(json_t *all, const char *prefix)
 {
     json_t *hits = json_array(), *v;
     size_t i;
 
+    json_array_foreach(all, i, v) if (nm_streq(json_text(v, "ID"), prefix))
+        json_array_append(hits, v);
+    if (json_array_size(hits))
+        return hits;
     json_array_foreach(all, i, v) if (nm_has_prefix(json_text(v, "ID"), prefix) ||
                                       !strcmp(json_text(v, "Name"), prefix))
         json_array_append(hits, v);

@@ -485,18 +485,23 @@ int cli_volume_snapshot_list(struct cli *c)
 {
     const char *plugin = nm_s(cli_value(c, "plugin"));
     json_t *list = NULL, *v;
+    bool is_exact = false;
     int r = 0;
 
     if (cli_get(c, &list, "/v1/plugins?type=csi") < 0)
         return cli_fail("Error querying CSI plugins: %s", c->err.what);
-    for (size_t i = json_array_size(list); i-- > 0;)
-        if (!nm_has_prefix(json_text(json_array_get(list, i), "ID"), plugin))
+    for (size_t i = json_array_size(list); i-- > 0;) {
+        const char *id = json_text(json_array_get(list, i), "ID");
+
+        is_exact |= nm_streq(id, plugin);
+        if (!nm_has_prefix(id, plugin))
             json_array_remove(list, i);
-    if (json_array_size(list) != 1)
+    }
+    if (!is_exact && json_array_size(list) != 1)
         r = json_array_size(list)
                 ? cli_fail("Prefix matched multiple plugins: choose one with -plugin")
                 : cli_fail("No plugins(s) with prefix or ID \"%s\" found", plugin);
-    else
+    else if (!is_exact)
         plugin = nm_arena_str(c->arena, json_text(json_array_get(list, 0), "ID"));
     json_decref(list);
     if (r)

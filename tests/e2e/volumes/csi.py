@@ -60,7 +60,8 @@ METHODS = {  # name: (request, answer)
         {1: ('volume_id', 's'), 2: ('publish_context', 'm'), 3: ('staging_target_path', 's'), 4: ('target_path', 's'),
          5: ('volume_capability', CAPABILITY), 6: ('readonly', 'i'), 7: ('secrets', 'm'), 8: ('volume_context', 'm')}, {}),
     'Node/NodeUnpublishVolume': ({1: ('volume_id', 's'), 2: ('target_path', 's')}, {}),
-    'Node/NodeExpandVolume': ({1: ('volume_id', 's'), 2: ('volume_path', 's'), 3: ('capacity_range', RANGE), 4: ('staging_target_path', 's')},
+    'Node/NodeExpandVolume': ({1: ('volume_id', 's'), 2: ('volume_path', 's'), 3: ('capacity_range', RANGE), 4: ('staging_target_path', 's'),
+                               5: ('volume_capability', CAPABILITY)},
                               {1: ('capacity_bytes', 'i')}),
 }
 PAIR = {1: ('k', 's'), 2: ('v', 's')}

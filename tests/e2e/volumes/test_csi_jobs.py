@@ -429,3 +429,46 @@ def test_host_volumes(user):
         if path.exists():
             raise Failure(f'{path} exists after the volume was deleted')
     agent.close()
+
+
+def test_shared_volume_with_a_similar_name():
+    """Two allocations on a node use a volume of another namespace, whose ID begins the ID of another volume."""
+    agent = agent_start('raw_exec')
+    plugin_run(agent, driver='raw_exec')
+    agent.cli('namespace', 'apply', 'team')
+    volume_create(agent, 'one')
+    job_run(agent, 'namesake', 'one', 'exec sleep 1000', type_='service')
+
+    def cli(*args, **options):
+        return agent.cli(*args, NOMAD_NAMESPACE='team', **options)
+
+    def create(name, size='1MiB'):
+        text = (VOLUME % {'id': name, 'more': ''}).replace('name         = "', 'name = "team-').replace('single-node-', 'multi-node-multi-')
+        cli('volume', 'create', agent.job_file(text.replace('"1MiB"', f'"{size}"').replace('10MiB', size)))
+
+    create('one2')
+    create('one')
+    for name in 'a', 'b':
+        job = JOB % {'name': name, 'type': 'service', 'volume': 'one', 'script': f'touch /data/{name}; exec sleep 1000', 'kind': 'csi'}
+        cli('job', 'run', '-detach', agent.job_file(job.replace('single-node-', 'multi-node-multi-')))
+    for name in 'a', 'b':
+        agent.until((agent.dir / 'storage/volumes/vol-team-one' / name).exists, f'the file of {name}')
+    assert 'one2' not in cli('volume', 'status', '-type=csi', 'one')
+    agent.until(lambda: 'team-one' in agent.cli('node', 'status', '-self', '-verbose'), 'the volume in the status of the node')
+    create('one', '20MiB')
+    cli('job', 'stop', '-detach', 'a')
+    agent.until(lambda: len(agent.get('/v1/volume/csi/one?namespace=team')['WriteAllocs']) == 1, 'the release of one claim')
+    assert sum('/staging/' in path for path in volume_mounts(agent)) == 2
+
+    volume_create(agent, 'own[0]')
+    job = JOB % {'name': 'own', 'type': 'batch', 'volume': 'own', 'script': 'true', 'kind': 'csi'}
+    agent.cli('job', 'run', '-detach', agent.job_file(job.replace('volume "data" {', 'volume "data" {\n per_alloc = true')))
+    assert 'own[0]' in agent.cli('alloc', 'status', '-verbose', agent.wait_for_alloc('own', 'complete')['ID'])
+
+    cli('volume', 'snapshot', 'create', '-secret', 'password=swordfish', '-secret', 'other=a=b', 'one', 'monday')
+    other = PLUGIN % {'dir': agent.dir, 'driver': 'raw_exec', 'config': 'command = "/bin/sleep"\n args = ["1000"]'}
+    agent.cli('job', 'run', '-detach', agent.job_file(other.replace('"folders"', '"folders2"').replace('job "storage"', 'job "other"')))
+    agent.until(lambda: len(agent.get('/v1/plugins?type=csi')) == 2, 'a second plugin')
+    assert 'folders2' not in agent.cli('plugin', 'status', 'folders')
+    listed = cli('volume', 'snapshot', 'list', '-plugin', 'folders', '-secret', 'password=swordfish')
+    assert 'monday' in listed and '1970' not in listed
