@@ -97,6 +97,11 @@ struct hcl_job_input {
     nomad_strings env;       /* "NOMAD_VAR_x=..." entries; other variables are ignored */
     /* text of a variable file (member Variables of the HTTP API) */
     const char *var_content;
+    /* If not NULL, receives each variable whose value comes from `vars` or `env`. The
+     * text of a collection is an expression. */
+    void (*on_text_value)(const char *name, const char *text, bool is_collection,
+                          void *arg);
+    void *arg;
 };
 /* Parses a job file in native or JSON syntax, of at most NM_HCL_FILE_MAX bytes. The job
  * has only the members that the file sets and the defaults that Nomad's parser adds. The
@@ -135,9 +140,9 @@ int hcl1_tree_read(const char *text, size_t n, const char *filename, struct nm_a
  * lexical order. The files are merged in the given order into the default values (dev:
  * those of the option -dev). Unknown keys give warnings with a position. Reference:
  * docs/reference/AGENT.md. */
-int hcl_agent_config_load(const nomad_strings *paths, bool dev,
-                          const struct hcl_io *io, struct nm_arena *a,
-                          struct nm_agent_config **ret, struct hcl_diags *diags);
+int hcl_agent_config_load(const nomad_strings *paths, bool dev, const struct hcl_io *io,
+                          struct nm_arena *a, struct nm_agent_config **ret,
+                          struct hcl_diags *diags);
 /* Fills file, line and col of an error about the agent's configuration. The path of the
  * key ("client.meta") is e->where, or else the first word of the message. If the message
  * contains a key in quotes, the position of that key below the path is preferred. */

@@ -81,24 +81,46 @@ static nomad_strings variables_of_environment(struct cli *c)
     return l;
 }
 
+/* The values that a job file has received from options and from the environment. */
+struct given_values {
+    struct nm_arena *arena;
+    nomad_map plain, collections;
+};
+
+static void given_values_add(const char *name, const char *text, bool is_collection,
+                             void *arg)
+{
+    struct given_values *given = arg;
+
+    nm_map_set(given->arena, is_collection ? &given->collections : &given->plain,
+               nm_arena_str(given->arena, name), text);
+}
+
+static void text_end_line(struct nm_buf *text)
+{
+    if (text->n && text->p[text->n - 1] != '\n')
+        nm_buf_putc(text, '\n');
+}
+
 /* Stores source, format and variables for the submission. */
 static void job_file_record(struct cli *c, const struct nm_buf *text,
                             const struct hcl_job_input *in, const char *format)
 {
+    const struct given_values *given = in->arg;
     json_t *flags = json_object();
     struct nm_buf content = { 0 };
 
-    for (uint32_t i = 0; i < in->vars.n; i++) {
-        const char *eq = strchr(in->vars.v[i], '=');
-
-        if (eq)
-            json_object_set_new(
-                flags,
-                nm_arena_strn(c->arena, in->vars.v[i], (size_t)(eq - in->vars.v[i])),
-                json_string(eq + 1));
-    }
-    for (uint32_t i = 0; i < in->var_files.n; i++)
+    for (uint32_t i = 0; i < given->plain.n; i++)
+        json_object_set_new(flags, given->plain.k[i], json_string(given->plain.v[i]));
+    for (uint32_t i = 0; i < in->var_files.n; i++) {
+        text_end_line(&content);
         cli_read_file(c, in->var_files.v[i], NM_HCL_FILE_MAX, &content);
+    }
+    for (uint32_t i = 0; i < given->collections.n; i++) {
+        text_end_line(&content);
+        nm_buf_printf(&content, "%s = %s\n", given->collections.k[i],
+                      given->collections.v[i]);
+    }
     c->submission =
         json_pack("{s:s#,s:s,s:o,s:s#}", "Source", (const char *)text->p, (int)text->n,
                   "Format", format, "VariableFlags", flags, "Variables",
@@ -262,6 +284,8 @@ json_t *cli_read_job_file(struct cli *c, const char *path, int *ret_exit)
     in.vars = option_get_list(c, "var");
     in.var_files = option_get_list(c, "var-file");
     in.env = variables_of_environment(c);
+    in.on_text_value = given_values_add;
+    in.arg = &(struct given_values){ .arena = c->arena };
     in.lenient = !cli_flag(c, "hcl2-strict");
     in.base_dir = slash && !is_url(path)
                       ? nm_arena_strn(c->arena, path, (size_t)(slash - path + 1))

@@ -174,8 +174,6 @@ static size_t certificate_names(struct cli *c, const struct kind *k, const char 
     ret[at++] = nm_arena_printf(c->arena, "%s.%s.%s", k->option, region, domain);
     if (own && !global)
         ret[at++] = nm_arena_printf(c->arena, "%s.%s.nomad", k->option, region);
-    if (!global)
-        ret[at++] = nm_arena_printf(c->arena, "%s.global.nomad", k->option);
     ret[at++] = "localhost";
     return at;
 }

@@ -23,6 +23,7 @@ struct hcl_var {
     bool invalid;           /* the value is invalid; the error was reported */
     struct hcl_var_rule *rules;
     size_t n_rules;
+    const char *text; /* of the value, if it comes from -var or the environment */
 };
 struct hcl_vars {
     struct hcl_var *v;

@@ -59,6 +59,7 @@ static void variable_set_text(struct hcl_run *r, struct hcl_var *v, const char *
         return;
     }
     v->val = val;
+    v->text = text;
 }
 
 static void variables_read_environment(struct hcl_run *r, struct hcl_vars *vs)
@@ -125,6 +126,7 @@ static void variable_set_attribute(struct hcl_run *r, struct hcl_vars *vs,
         return;
     }
     v->val = val;
+    v->text = NULL;
     v->from = "varfile";
     v->range = e->range;
 }
@@ -162,6 +164,20 @@ static void variables_read_file(struct hcl_run *r, struct hcl_vars *vs, const ch
     nm_buf_done(&b);
 }
 
+static void variables_report_texts(const struct hcl_job_input *input,
+                                   const struct hcl_vars *vars)
+{
+    for (size_t i = 0; input->on_text_value && i < vars->n; i++) {
+        const struct hcl_var *var = &vars->v[i];
+        enum hcl_kind kind = var->type ? var->type->kind : HCL_ANY;
+        bool is_plain = kind == HCL_STRING || kind == HCL_NUMBER || kind == HCL_BOOL ||
+                        kind == HCL_ANY;
+
+        if (var->text)
+            input->on_text_value(var->name, var->text, !is_plain, input->arg);
+    }
+}
+
 int hcl_vars_read_inputs(struct hcl_run *r, struct hcl_vars *vs)
 {
     size_t errors = r->diags->errors;
@@ -173,6 +189,7 @@ int hcl_vars_read_inputs(struct hcl_run *r, struct hcl_vars *vs)
         variables_read_text(r, vs, r->in->var_content, strlen(r->in->var_content),
                             "input.hcl", true);
     variables_read_arguments(r, vs);
+    variables_report_texts(r->in, vs);
     return r->diags->errors > errors ? -EINVAL : 0;
 }
 

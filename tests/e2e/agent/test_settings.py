@@ -64,7 +64,7 @@ def test_client_checks_name_of_server(verifies_name):
                 return False
         return True
 
-    first = Agent(jobs=False, region='west')  # Certificates of 'nomad tls' for any region are also valid for the region "global".
+    first = Agent(jobs=False)
     client = Agent(name='client', join=first)
     with client.cluster_config() as config:
         config['tls']['verify_server_hostname'] = verifies_name

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Optional rows, orders and errors in the output of commands, which the recorded cases do not contain."""
 import re
+import time
 
 from lib import Agent, check_contains, check_equal, fail_unless
 
@@ -83,3 +84,67 @@ def test_rare_combinations_of_arguments():
     agent.cli('var', 'put', 'named', '@spec.json', 'b=2')
     check_equal(agent.get('/v1/var/named')['Items'], {'a': '1', 'b': '2'})
     check_contains(agent.cli('tls', 'ca', 'create', '-domain=corp'), 'corp-agent-ca.pem')
+
+
+def test_options_that_keep_other_values():
+    agent = Agent().start()
+    token = agent.put('/v1/acl/token', {'Type': 'management'})
+    agent.cli('acl', 'token', 'update', '-name=renamed', token['AccessorID'])
+    check_contains(agent.cli('acl', 'token', 'self', '-token=' + token['SecretID'], NOMAD_TOKEN=''), 'renamed')
+    check_equal(agent.get('/v1/acl/token/' + token['AccessorID'])['Type'], 'management')
+    agent.put('/v1/acl/policy/unrelated', {'Name': 'unrelated', 'Rules': 'node { policy = "read" }'})
+    assert 'unrelated' not in agent.cli('acl', 'policy', 'self')
+
+    agent.put('/v1/acl/auth-method', {'Name': 'm', 'Type': 'JWT', 'TokenLocality': 'local', 'MaxTokenTTL': '1h', 'Config': {'JWKSURL': 'https://a.example'}})
+    rule = agent.put('/v1/acl/binding-rule', {'AuthMethod': 'm', 'BindType': 'management'})['ID']
+    check_equal(agent.cli('acl', 'binding-rule', 'info', '-t', '{{.AuthMethod}}', rule).strip(), 'm')
+
+    for name in 'team2', 'team':
+        agent.put('/v1/quota', {'Name': name, 'Limits': [{'Region': 'global', 'RegionLimit': {'CPU': 1}}]})
+    for command in 'status', 'inspect':
+        assert 'team2' not in agent.cli('quota', command, 'team')
+
+    def find_two_times():
+        agent.cli('var', 'put', '-force', 'times', f'now={time.time()}')
+        return len(set(re.findall(r'Time += (.*)', agent.cli('var', 'get', '-out=table', 'times')))) == 2
+    agent.until(find_two_times, 'different times of creation and modification')
+
+    agent.cli('tls', 'ca', 'create', '-domain=corp')
+    agent.cli('tls', 'cert', 'create', '-server', '-domain=corp', '-region=west')
+    names = agent.cli('tls', 'cert', 'info', 'west-server-corp.pem')
+    assert 'server.west.corp' in names and 'global' not in names
+
+    key = agent.put('/v1/operator/keyring/rotate')['Key']['KeyID']
+    agent.put('/v1/operator/keyring/rotate')
+    agent.cli('operator', 'root', 'keyring', 'remove', '-force', key[:8])
+    assert key not in str(agent.get('/v1/operator/keyring/keys'))
+
+
+def test_rare_job_files():
+    agent = Agent().start()
+    variables = 'variable "text" {}\nvariable "list" {\n type = list(string)\n}\n'
+    file = agent.job_file(variables + f'job "j" {{\n type = "batch"\n parameterized {{}}\n{task_text("t")}}}\n')
+    agent.cli('job', 'run', '-var', 'list=["a"]', file, NOMAD_VAR_text='two\nlines', NOMAD_VAR_unrelated='secret')
+    agent.cli('job', 'scale', 'j', '2')  # creates no evaluation
+    agent.cli('operator', 'snapshot', 'save', 'state.snap')
+    agent.cli('operator', 'snapshot', 'restore', 'state.snap')
+    source = agent.until(lambda: agent.get('/v1/job/j/submission?version=0'), 'the source of the job')
+    check_equal((source['VariableFlags'], source['Variables']), ({'text': 'two\nlines'}, 'list = ["a"]\n'))
+
+    agent.cli('job', 'validate', agent.job_file(f'job "j" {{\n{task_text("t", more="kill_timeout = null")}}}\n'), code=1)
+    unchecked = 'variable "v" {\n default = 1\n validation {\n error_message = "Wrong."\n}\n}\n'
+    check_contains(agent.cli('job', 'validate', agent.job_file(unchecked + f'job "j" {{\n{task_text("t")}}}\n'), code=1), 'condition')
+
+    group_run(agent, 'web', ''.join(f'service {{\n name = "{name}"\n provider = "nomad"\n tags = ["of-{name}"]\n}}\n' for name in ('db2', 'db')) +
+              task_text('t', 'exec sleep 600'))
+    agent.until(lambda: agent.get('/v1/service/db'), 'the services')
+    check_contains(agent.cli('service', 'info', 'db'), '[of-db]')
+
+
+def test_run_succeeds_after_a_blocked_evaluation():
+    agent = Agent().start()
+    agent.cli('node', 'eligibility', '-disable', '-self')
+    run = agent.cli_start('job', 'run', agent.job_file(f'job "j" {{\n update {{ min_healthy_time = "0s" }}\n{task_text("t", "exec sleep 600")}}}\n'))
+    agent.until(lambda: agent.get('/v1/evaluations?status=blocked'), 'a blocked evaluation')
+    agent.cli('node', 'eligibility', '-enable', '-self')
+    check_equal(run.wait(180), 0)

@@ -103,7 +103,8 @@ async function loadJobFile(state, id, ns) {
     const sub = await get(`/v1/job/${encodeURIComponent(id)}/submission?${q}&version=${job.Version}`).catch(() => ({}));
     if (state.subject !== subject) return;
     state.text = sub.Source || JSON.stringify(job, null, 2); // A job without a file is shown as JSON.
-    state.vars = sub.Variables || Object.entries(sub.VariableFlags || {}).map(([k, v]) => `${k} = ${JSON.stringify(v)}`).join('\n');
+    const flags = Object.entries(sub.VariableFlags || {}).map(([k, v]) => `${k} = ${JSON.stringify(v)}`);
+    state.vars = [sub.Variables, ...flags].filter(Boolean).join('\n');
   } catch (e) {
     state.error = e;
   }
