@@ -514,3 +514,18 @@ EOH
     agent.call('DELETE', '/v1/job/api')
     agent.until(lambda: not db.list_users(), 'no user is left')
     agent.close()
+
+
+def test_poststop_task_reads_a_secret_after_a_failure():
+    _, agent = start_vault_and_agent()
+    job = JOB % {'name': 'last', 'script': 'cat local/pw', 'blocks': '''
+      vault {}
+      lifecycle { hook = "poststop" }
+      template {
+        destination = "local/pw"
+        data        = "{{ with secret `secret/data/db` }}{{ .Data.data.password }}{{ end }}"
+      }'''}
+    failing = 'task "main" {\n driver = "raw_exec"\n config { command = "/bin/false" }\n}\n'
+    agent.cli('job', 'run', '-detach', agent.job_file(job.replace('task "t"', failing + 'task "t"')))
+    alloc = agent.wait_for_alloc('last', 'failed')['ID']
+    agent.until(lambda: task_output(agent, alloc) == 'canary-one', 'the secret in the output')

@@ -531,3 +531,18 @@ def test_operator_rules_apply(each_firewall):
     output = a.cli(*request[:3], alloc_wait(a, 'again')['ID'], *request[4:], code=1)
     fail_unless('Connection refused' in output, f'in a new network, the request ends with: {output}')
     agent_end(a)
+
+
+def test_cni_files_with_a_single_plugin():
+    folder = pathlib.Path('/etc/cni/nomad')
+    folder.mkdir(parents=True)
+    launcher_allow(cni_configs=folder)
+    networks = {'conf': '10.91.0.', 'json': '10.92.0.'}
+    for name, prefix in networks.items():
+        (folder / f'lab.{name}').write_text(json.dumps({'cniVersion': '0.4.0', 'name': name, 'type': 'bridge', 'bridge': name, 'ipam': {
+            'type': 'host-local', 'dataDir': str(folder / 'leases'), 'subnet': f'{prefix}0/24'}}))
+    agent = agent_start(f'client {{\n  cni_config_dir = "{folder}"\n  cni_path = "/usr/lib/cni"\n}}\n')
+    for name, prefix in networks.items():
+        job_submit(agent, name, task_config('t', 'cat /proc/net/fib_trie; exec sleep 600'), network={'Mode': f'cni/{name}'})
+        for address in prefix, '127.0.0.1':
+            agent.wait_for_log(agent.wait_for_alloc(name)['ID'], address)

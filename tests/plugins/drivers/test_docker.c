@@ -840,6 +840,46 @@ static void interrupted_pull_can_be_retried(void **state)
     nomad_mock_free(mock);
 }
 
+static int stats_answer(void *arg, const struct nomad_http_request *request,
+                        struct nomad_http_response *response)
+{
+    char text[256];
+
+    (void)request;
+    snprintf(text, sizeof text,
+             "{\"ApiVersion\":\"1.44\",\"cpu_stats\":{\"cpu_usage\":{\"total_usage\":7}},"
+             "\"memory_stats\":{\"stats\":{%s}}}",
+             (char *)arg);
+    response->status = 200;
+    nomad_mock_body(response, text);
+    return 0;
+}
+
+static void usage_is_read_for_both_versions_of_control_groups(void **state)
+{
+    static char rows[][80] = {
+        "\"rss\":1,\"cache\":2,\"inactive_file\":0,\"total_inactive_file\":0",
+        "\"anon\":1,\"file\":2,\"inactive_file\":0",
+    };
+    struct settings settings = { 0 };
+    struct config config = { 0 };
+    struct nomad_mock *mock;
+    struct nomad_task *task = task_new_for_images(&settings, &config, &mock);
+
+    (void)state;
+    ((struct state *)task->state)->container_id = ID;
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+        struct nomad_stats stats = { .size = sizeof stats };
+
+        nomad_mock_http(mock, stats_answer, rows[i]);
+        assert_int_equal(docker_stats(task, &stats), 0);
+        assert_int_equal(stats.memory_rss, 1);
+        assert_int_equal(stats.memory_cache, 2);
+        assert_int_equal(stats.cpu_ns, 7);
+    }
+    nomad_mock_free(mock);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -860,6 +900,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(restart_of_the_machine_is_an_interruption),
         cmocka_unit_test(shutdown_of_each_init_system_is_an_interruption),
         cmocka_unit_test(interrupted_pull_can_be_retried),
+        cmocka_unit_test(usage_is_read_for_both_versions_of_control_groups),
     };
 
     if (argc == 5 && !strcmp(argv[0], "containerd-shim"))

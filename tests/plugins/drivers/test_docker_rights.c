@@ -505,6 +505,7 @@ static void cpu_shares_stay_in_the_range_of_the_kernel(void **state)
     body = container_json(w->task, &w->config, "sha256:0");
     host = json_object_get(body, "HostConfig");
     assert_int_equal(json_integer_value(json_object_get(host, "CpuShares")), 262144);
+    assert_int_equal(engine_cpu_shares(1), 2);
     json_decref(body);
 }
 

@@ -29,6 +29,9 @@ static void schedule_returns_its_next_change(void **state)
         { "0 22 * * * *", "0 6", "UTC", 23 * HOUR, DAY + 6 * HOUR, true },
         { "0 22 * * * *", "0 6", "UTC", DAY + 5 * HOUR, DAY + 6 * HOUR, true },
         { "0 22 * * * *", "0 6", "UTC", DAY + 7 * HOUR, DAY + 22 * HOUR, false },
+        /* the last day of a month */
+        { "0 9 * * * *", "0 17", "UTC", 10 * DAY + 18 * HOUR, 11 * DAY + 9 * HOUR,
+          false },
         /* in winter, New York is 5 hours behind UTC */
         { "0 9 * * * *", "0 17", "America/New_York", 13 * HOUR, 14 * HOUR, false },
         { "0 9 * * * *", "0 17", "America/New_York", 14 * HOUR, 22 * HOUR, true },
