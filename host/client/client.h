@@ -157,6 +157,8 @@ const char *client_node_id(const struct client *c);
 void client_contact(const struct client *c, int64_t *ret_ttl_ns, int64_t *ret_since_ns,
                     size_t *ret_allocs);
 struct plugins *client_plugins(struct client *c);
+/* Probes the machine again soon, and sends the result to the servers. */
+void client_refresh_node(struct client *client);
 bool client_has_alloc(const struct client *c, const char *alloc_id);
 /* Returns true if an earlier run of the agent saved this allocation and it has not been
  * restored yet, because the drivers are still starting. The caller waits with

@@ -208,8 +208,10 @@ int agent_reload(struct agent *ag, struct nm_error *reterr)
         nm_log_reopen();
         reload_apply(ag, cfg, a);
         n = plugin_settings_make(cfg, a, &settings);
-        if (ag->client)
+        if (ag->client) {
             agent_hide_private_paths(ag, cfg);
+            client_refresh_node(ag->client);
+        }
         if (agent_plugins(ag))
             plugins_reload(agent_plugins(ag), settings, n);
         reload_log_result(&later);

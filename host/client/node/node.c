@@ -453,6 +453,11 @@ void node_schedule_register(struct client *c)
     env_timer(c->env, &n->dirty_timer, REGISTER_DELAY, node_on_register_due, c);
 }
 
+void client_refresh_node(struct client *client)
+{
+    node_schedule_register(client);
+}
+
 static void node_on_plugins_timeout(void *arg)
 {
     struct client *c = arg;

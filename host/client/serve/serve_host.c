@@ -58,6 +58,8 @@ static void host_add_cpus(struct client *c, struct nm_arena *a, struct nm_host_s
             !cpu_times_parse(line, &id, &t) || id < 0 || id >= CPUS_MAX)
             continue;
         total = t.total - before[id].total;
+        if (t.idle < before[id].idle) /* The counter iowait can decrease (proc(5)). */
+            total += before[id].idle - t.idle;
         s = NM_NEW(a, nm_host_cpu_stats);
         s->cpu = nm_arena_printf(a, "cpu%d", id);
         s->user = cpu_share(t.user, before[id].user, total);

@@ -5,12 +5,13 @@ import concurrent.futures
 import json
 import pathlib
 import re
+import signal
 import socket
 import subprocess
 
 import pytest
 
-from lib import Agent, Failure, check_contains, check_equal
+from lib import Agent, Failure, check_contains, check_equal, cluster_start
 
 TASK = 'task "%s" {\n driver = "raw_exec"\n config {\n command = "/bin/sh"\n args = ["-c", "%s"]\n}\n%s\n}\n'
 
@@ -136,13 +137,14 @@ def request_get_status(agent, method, path, body):
 
 def test_identity_of_a_child_names_its_parent():
     agent = Agent().start()
+    agent.put('/v1/namespace', {'Name': 'default', 'RequiredExtraClaims': {'job': '${job.id}'}})
     job_run(agent, 'parent', TASK % ('t', 'echo $NOMAD_TOKEN_own end', 'identity {\n name = "own"\n aud = ["a"]\n env = true\n ttl = "1h"\n}'),
             'type = "batch"\n parameterized {}')
     alloc = agent.wait_for_alloc(agent.put('/v1/job/parent/dispatch', {})['DispatchedJobID'], 'complete')['ID']
     agent.wait_for_log(alloc, ' end')
     claims = json.loads(base64.urlsafe_b64decode(agent.cli('alloc', 'logs', alloc).split('.')[1] + '=='))
     check_contains(claims['sub'], ':parent:g:t:own')
-    check_equal(claims['nomad_job_id'], 'parent')
+    check_equal((claims['nomad_job_id'], claims['extra_claims']), ('parent', {'job': 'parent'}))
 
 
 def test_configuration_in_json_with_one_file_for_key_and_certificate():
@@ -168,3 +170,34 @@ def test_task_does_not_inherit_the_oom_score_of_the_agent():
     alloc = agent.wait_for_alloc('score', 'complete')['ID']
     agent.wait_for_log(alloc, 'end')
     check_equal(agent.cli('alloc', 'logs', alloc), '0 end\n')
+
+
+def test_time_of_a_processor_can_decrease():
+    """The kernel's counter for the wait for input and output is not monotonic."""
+    folder_replace('/mnt', {'stat': 'cpu 0\ncpu0 100 0 100 100 900 0 0 0 0 0'})
+    subprocess.run(['mount', '--bind', '/mnt/stat', '/proc/stat'], check=True)
+    agent = Agent().start()
+    agent.get('/v1/client/stats')
+    with open('/mnt/stat', 'r+') as file:
+        file.write('cpu 0\ncpu0 200 0 100 100 850')
+    core, = agent.get('/v1/client/stats')['CPU']
+    assert all(0 <= core[part] <= 100 for part in ('User', 'System', 'Idle', 'TotalPercent')), core
+
+
+def test_reload_finds_a_new_address():
+    agent = Agent(config='client {\n host_network "late" {\n cidr = "10.77.0.0/24"\n}\n}').start()
+    agent.stop()
+    agent.start()  # Only a new node registers twice.
+    subprocess.run(['ip', 'address', 'add', '10.77.0.1/24', 'dev', 'lo'], check=True)
+    agent.proc.send_signal(signal.SIGHUP)
+    agent.until(lambda: '10.77.0.1' in str(node_get(agent)['NodeResources']['NodeNetworks']), 'the new address')
+
+
+def test_allocation_of_a_purged_node_is_not_found():
+    (server,), (client,) = cluster_start(clients=1)
+    job_run(server, 'short', TASK % ('t', 'true', ''), 'type = "batch"')
+    alloc = server.wait_for_alloc('short', 'complete')
+    client.stop()
+    server.put(f'/v1/node/{alloc["NodeID"]}/purge')
+    for path in 'allocation/%s/stats', 'allocation/%s/checks', 'allocation/%s/gc':
+        check_equal(request_get_status(server, 'GET', '/v1/client/' + path % alloc['ID'], None), 404)

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Tests the files that a client prepares for a task: templates and artifacts. */
+#include "client/services/services.h"
 #include "client/task/hooks/artifact.h"
 #include "world.h"
 
@@ -634,6 +635,24 @@ static void template_keeps_its_token_after_an_update(void **state)
     nm_unref(nm_take(&variable));
 }
 
+static void check_can_use_a_secret(void **state)
+{
+    struct world *world = *state;
+    const struct nm_service_check *check;
+
+    world_run_with_variable(
+        world, SECRET
+        ",\"Services\":[{\"Name\":\"web\",\"Provider\":\"nomad\",\"Checks\":[{\"Type\":"
+        "\"script\",\"Command\":\"true\",\"Interval\":60000000000,\"Args\":[\"${secret.s."
+        "color}\"],\"Header\":{\"X\":[\"${secret.s.color}\"]}}]}]");
+    UNTIL(world, nm_map_count(world->services));
+    check =
+        client_alloc(world->client, ALLOC_1)->tasks[0]->services->list[0].checks[0].spec;
+    assert_string_equal(check->args.v[0], "red");
+    assert_string_equal(check->header.v[0].v[0], "red");
+    nm_unref(nm_take(&variable));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -660,6 +679,7 @@ int main(void)
         WORLD_TEST(late_error_fails_a_task_without_a_change_mode),
         WORLD_TEST(change_during_a_restart_does_not_kill_the_task),
         WORLD_TEST(template_keeps_its_token_after_an_update),
+        WORLD_TEST(check_can_use_a_secret),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
