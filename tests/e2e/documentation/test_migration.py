@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """A cluster of HashiCorp Nomad follows the migration guide, here and back. No task restarts, no finished job runs again, and no request fails."""
+import json
 import pathlib
 import re
 import subprocess
@@ -10,9 +11,10 @@ import urllib.request
 import pytest
 from test_guide import Reader
 
-from lib import check_contains, check_equal, fail_unless, free_ports, process_is_alive
+from lib import PROGRAM, check_contains, check_equal, fail_unless, free_ports, process_is_alive
 from lib.aging import AGED_INDEX, snapshot_set_index
 from lib.migration import NomadCluster
+from lib.pace import HEARTBEAT_TIMERS, SLOW
 from lib.vault import Vault
 
 JOB = '''
@@ -73,7 +75,7 @@ class Work:
 
     def __init__(self, cluster, is_collected=False):
         self.cluster, self.api = cluster, cluster.first
-        self.is_collected = is_collected  # A garbage collection follows each block of the guide.
+        self.is_collected = is_collected  # A pause and a forced garbage collection follow each block of the guide.
         self.starts = cluster.dir / 'starts'
         self.starts.touch()
         self.start_count = 0
@@ -203,6 +205,7 @@ class Operator(Reader):
         super().__init__('13-from-nomad', cluster.first)
         self.cluster, self.work, self.page = cluster, work, self.text
         self.leader, self.client = None, cluster.clients[-1]
+        self.changes = ''  # lines that the next comparison can print
         self.env |= cluster.first.cli_env | {'node': self.client.node_id}
         self.volume = work.create_volume('kept', self.client)
 
@@ -215,11 +218,26 @@ class Operator(Reader):
         self.work.check_untouched()
 
     def run_block(self, script, text, patient):
-        if self.work.is_collected and '-compare' in script:  # The comparison lists the collected objects.
-            script, text = re.sub('-compare .*', r'\g<0> || true', script), ''
+        compared = re.search(r'-compare (\S+) \S+', script)
+        if compared and (self.changes or self.work.is_collected):
+            (self.dir / 'expected').write_text(text + self.changes + self.list_collectable(compared[1]) * self.work.is_collected)
+            check = ' >differences || test $? = 2\nif grep -vxFf expected differences; then exit 1; fi'  # 2: it has listed objects
+            script, text, self.changes = script.replace(compared[0], compared[0] + check), '', ''
         super().run_block(script, text, patient)
-        if self.work.is_collected and '-stale' not in script:  # Without a leader, there is no collection.
+        if not self.work.is_collected:
+            return
+        SLOW.pause()
+        if '-stale' not in script:  # Without a leader, there is no collection.
             super().run_block('nomad system gc || nomad system gc -token=$temporary', '', True)
+
+    def list_collectable(self, snapshot):
+        """Returns the lines of a comparison for the jobs that had ended before the snapshot, and for their objects."""
+        state = json.loads(subprocess.check_output([PROGRAM, 'operator', 'snapshot', 'state', self.dir / snapshot]))
+        dead_jobs = [f'default/{job["ID"]}' for job in state['Jobs'] if job['Status'] == 'dead']
+        ended = {f'{table} {job}' for job in dead_jobs for table in ('jobs', 'job_summary')}
+        ended |= {f'{table} {job}/0' for job in dead_jobs for table in ('job_version', 'job_submission')}
+        ended |= {f'allocs {alloc["ID"]}' for alloc in state['Allocs'] if f'default/{alloc["JobID"]}' in dead_jobs}
+        return ''.join(f'missing  {name}\n' for name in ended)
 
     def collect_folders(self):
         self.cluster.first.put(f'/v1/client/gc?node_id={self.client.node_id}')
@@ -228,7 +246,7 @@ class Operator(Reader):
     def select_machines(self, comment):
         if comment == '# on each server except the leader':
             self.leader = self.cluster.find_leader()
-            self.run_block(f'NOMAD_ADDR={self.leader.addr}', '', False)
+            super().run_block(f'NOMAD_ADDR={self.leader.addr}', '', False)
             return [server for server in self.cluster.servers if server is not self.leader]
         return {'# on the leader': [self.leader], '# on each server': self.cluster.servers, '# on the client': [self.client]}[comment]
 
@@ -247,6 +265,8 @@ class Operator(Reader):
                     machine.install('own' if line.endswith('.deb') else 'nomad')
                 else:
                     subprocess.run(line.replace('/opt/nomad/data', str(machine.data)).split(), check=True)
+        if self.work.is_collected:
+            SLOW.pause()
         if machines == [self.client]:
             self.cluster.wait_for_node(self.client)
             self.work.check_volume(self.volume)
@@ -311,7 +331,7 @@ def transit_start():
 @pytest.mark.parametrize('is_collected', [False, True], ids=['kept', 'collected'])
 def test_production_cluster(is_collected):
     """Three servers with Vault transit and a high index, three clients with work, and a fourth client that is replaced."""
-    cluster = NomadCluster(3, ['dc1', 'dc1', 'dc1', 'spare'], transit_start()).start_servers()
+    cluster = NomadCluster(3, ['dc1', 'dc1', 'dc1', 'spare'], transit_start(), timers=HEARTBEAT_TIMERS if is_collected else None).start_servers()
     api = cluster.first
     with api.open('/v1/operator/snapshot') as snapshot:
         (api.dir / 'aged.snap').write_bytes(snapshot_set_index(snapshot.read(), AGED_INDEX))
@@ -331,7 +351,10 @@ def test_production_cluster(is_collected):
     print('# the clients meet empty servers')
     operator.follow('1.', '4.')
     # Nomad's client fails an allocation if it cannot register its services after a restart, also if no server runs.
-    client_restart_with_empty_servers(next(client for client in cluster.clients if client.node_id != web_node))
+    restarted = next(client for client in cluster.clients if client.node_id != web_node)
+    client_restart_with_empty_servers(restarted)
+    # After the restart, the client adds the event "Received" to its tasks.
+    operator.changes = ''.join(f'changed  allocs {folder.name}: TaskStates\n' for folder in (restarted.data / 'alloc').iterdir())
     operator.follow('4.', '6.')
     work.check_managed('here')
     fail_unless(api.index > AGED_INDEX, f'the index has fallen to {api.index}')

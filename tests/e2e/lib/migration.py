@@ -55,9 +55,9 @@ class Machine(RealNomad):
 
 
 class NomadCluster:
-    """Has TLS. `datacenters` has an item for each client."""
+    """Has TLS. `datacenters` has an item for each client. `timers` has further settings of the block `server`."""
 
-    def __init__(self, server_count, datacenters, server_config='', has_acl=True):
+    def __init__(self, server_count, datacenters, server_config='', has_acl=True, timers=None):
         self.dir, self.token, self.has_acl = pathlib.Path(tempfile.mkdtemp()), '', has_acl
         for command in 'ca create', 'cert create -server', 'cert create -client':
             subprocess.run([PROGRAM, 'tls', *command.split()], cwd=self.dir, check=True, stdout=subprocess.DEVNULL)
@@ -67,7 +67,7 @@ class NomadCluster:
         join = {'retry_join': [f'{server.ip}:{server.serf}' for server in self.servers], 'retry_interval': '1s'}
         for server in self.servers:
             server.configure('server', {'enabled': True, 'bootstrap_expect': server_count, 'server_join': join,
-                                        'min_heartbeat_ttl': '2s', 'heartbeat_grace': '5m'})
+                                        'min_heartbeat_ttl': '2s', 'heartbeat_grace': '5m'} | (timers or {}))
         for client in self.clients:
             client.configure('client', {'servers': [f'{server.ip}:{server.rpc}' for server in self.servers]})
         self.first = self.servers[0]
