@@ -144,7 +144,7 @@ struct nm_eval *eval_copy_updated(struct ctx *c, const char *status,
     e->status = status;
     e->status_description = description;
     if (c->deployment)
-        e->deployment_id = c->deployment->id;
+        e->deployment_id = nm_arena_str(c->a, c->deployment->id);
     memset(&e->failed_tg_allocs, 0, sizeof e->failed_tg_allocs);
     eval_set_failed_groups(c, e);
     if (c->blocked)

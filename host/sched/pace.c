@@ -97,7 +97,7 @@ void pace_keep_objects(struct ctx *c)
     if (!c->paused && !c->in->job &&
         lists_count_allocs(&p->node_update) + lists_count_allocs(&p->node_preemptions) +
                 lists_count_allocs(&p->node_allocation) <=
-            SCHED_BORROWS)
+            (c->in->first_stops ? c->in->first_stops : SCHED_BORROWS))
         return;
     store_keep_open_allocs(c->s->store, &c->kept, c->a);
     /* Keep the nodes of new allocations alive, because the allocations point to their

@@ -133,7 +133,7 @@ sched_pool_rules(const struct store *s, const char *pool,
  *
  * A plan of up to SCHED_BORROWS changes can point to the ids of nodes and allocations in
  * the state itself: encode it before the next log entry is applied. A larger plan keeps
- * these objects alive. */
+ * these objects alive. If the input has first_stops, that number is the limit. */
 #define SCHED_BORROWS 32u
 struct sched_output {
     struct nm_plan *plan;

@@ -107,7 +107,7 @@ static void reconciler_update_deployment(struct reconciler *r,
     struct nm_deployment_status_update *u = NM_NEW(r->c->a, nm_deployment_status_update);
 
     assert(sched_deployment_active(d)); /* a deployment that has ended keeps its status */
-    u->deployment_id = d->id;
+    u->deployment_id = nm_arena_str(r->c->a, d->id);
     u->status = status;
     u->status_description = reason;
     u->updated_at = r->c->in->now_ns;

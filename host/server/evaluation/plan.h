@@ -22,7 +22,6 @@
 #include "server/internal.h"
 
 #define PLAN_PART 24u
-_Static_assert(PLAN_PART <= SCHED_BORROWS, "parts are written in later turns");
 
 /* Returns the largest number of allocations in one log entry of a plan. */
 uint32_t plan_part(const struct server *s);

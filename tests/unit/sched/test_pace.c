@@ -451,9 +451,33 @@ static void result_size_does_not_depend_on_the_cluster_size(void **state)
         fail_msg("the result takes %zu bytes with 10 nodes, %zu with 1,000", few, many);
 }
 
+/* The later log entries of a plan are encoded after the state has changed. */
+static void a_split_plan_keeps_its_nodes(void **state)
+{
+    struct sched_input input = { .first_stops = 1 };
+    struct sched_output output;
+    struct world world;
+
+    (void)state;
+    world_init(&world);
+    world_put_node(&world, node_new("node"));
+    world_put_job(&world, job_new("service", 2));
+    input.eval = world_new_eval(&world, "service", "job-register");
+    input.rng = &world.rng;
+    world.a = nm_arena_new();
+    input.now_ns = world.now;
+    assert_int_equal(sched_process(world.s, &input, world.a, &output, NM_UNREAD), 0);
+    for (int i = 0; i < 3; i++)
+        world_set_node_status(&world, "node", "down");
+    assert_string_equal(NM_AT(nm_alloc, output.placed, 1)->node_id, "node");
+    nm_unref(input.eval);
+    world_done(&world);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_split_plan_keeps_its_nodes),
         cmocka_unit_test(plan_stays_valid_when_the_state_changes_during_a_pause),
         cmocka_unit_test(plan_is_stale_if_an_earlier_plan_fails),
         cmocka_unit_test(canceled_evaluation_changes_nothing),
