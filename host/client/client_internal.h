@@ -87,6 +87,7 @@ struct node {
     int64_t ttl_ns;
     bool has_contact;   /* a server has answered the node since the start of the agent */
     int64_t contact_ns; /* monotonic time of the last such answer, or of the start */
+    int64_t saved_contact_ns; /* the value of `contact_ns` that is on disk */
     unsigned failures;
     struct nm_map *drivers; /* name -> struct driver_seen                    */
     /* events that have not been sent; own reference */
@@ -344,6 +345,9 @@ void node_await_plugins(struct client *c);
 void node_start(struct client *c);
 void node_stop(struct client *c);
 void node_done(struct client *c);
+/* Sends a heartbeat before it is due. Returns false, and sends nothing, if the node is
+ * not registered, awaits an answer, or waits to repeat a failed call. */
+bool node_try_heartbeat(struct client *client);
 void node_renew_identity(struct client *c);
 /* Call when the servers no longer know this node: it registers again and reports "ready"
  * at once. */

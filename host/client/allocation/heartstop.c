@@ -10,6 +10,10 @@
  * limit of each allocation. Polling is needed because no event reports that a limit has
  * passed. */
 #define CHECK_INTERVAL NM_SECOND
+/* A restarted agent has this time to reach a server, before the time since the last
+ * contact of the previous agent counts. */
+#define RESTART_GRACE (10 * NM_SECOND)
+#define CONTACT_KEY "contact" /* Unix time in nanoseconds, as a decimal number */
 
 static int64_t heartstop_limit(const struct allocrun *a)
 {
@@ -22,10 +26,44 @@ static int64_t heartstop_limit(const struct allocrun *a)
     return 0;
 }
 
+static int64_t contact_get_age(const struct client *client)
+{
+    _cleanup_(nm_buf_done) struct nm_buf text = { 0 };
+    int64_t age_ns = env_mono(client->env) - client->node.contact_ns, saved_ns;
+
+    if (client->node.has_contact || age_ns < RESTART_GRACE ||
+        statedb_get(client->db, CONTACT_KEY, &text) < 0)
+        return age_ns;
+    nm_buf_putc(&text, '\0');
+    if (nm_parse_i64((const char *)text.p, &saved_ns) < 0)
+        return age_ns;
+    return NM_MAX(age_ns, env_now(client->env) - saved_ns);
+}
+
+/* Keeps the time of the last contact on disk while an allocation needs it. */
+static void contact_save(struct client *client, bool is_needed)
+{
+    struct node *node = &client->node;
+    _cleanup_free_ char *text = NULL;
+
+    if (!node->has_contact)
+        return;
+    if (is_needed && node->saved_contact_ns != node->contact_ns) {
+        node->saved_contact_ns = node->contact_ns;
+        text = nm_asprintf("%lld",
+                           (long long)(env_now(client->env) - contact_get_age(client)));
+        statedb_put(client->db, CONTACT_KEY, text, strlen(text));
+    } else if (!is_needed && statedb_has(client->db, CONTACT_KEY)) {
+        node->saved_contact_ns = 0;
+        statedb_put(client->db, CONTACT_KEY, NULL, 0);
+    }
+}
+
 static void heartstop_check(void *arg)
 {
     struct client *c = arg;
-    int64_t silent = env_mono(c->env) - c->node.contact_ns;
+    int64_t silent = contact_get_age(c);
+    bool has_limit = false;
 
     if (c->stopping)
         return;
@@ -33,7 +71,14 @@ static void heartstop_check(void *arg)
         struct allocrun *a = i.val;
         int64_t limit = heartstop_limit(a);
 
-        if (limit <= 0 || silent < limit || a->ending || a->phase >= ALLOC_DEAD)
+        if (limit <= 0 || a->ending || a->phase >= ALLOC_DEAD)
+            continue;
+        has_limit = true;
+        /* The limit can be shorter than the interval of heartbeats, which grows with the
+         * cluster. Silence proves nothing until the node has tried to reach a server. */
+        if (silent >= limit / 2 && node_try_heartbeat(c))
+            break;
+        if (silent < limit)
             continue;
         log_warn(CLIENT_LOG,
                  "stopping an allocation, because the node has no contact "
@@ -41,12 +86,12 @@ static void heartstop_check(void *arg)
                  "alloc_id", a->id, NULL);
         allocrun_give_up(a);
     }
+    contact_save(c, has_limit);
     env_timer(c->env, &c->heartstop, CHECK_INTERVAL, heartstop_check, c);
 }
 
 void heartstop_start(struct client *c)
 {
-    /* The time before the restart of the agent does not count as disconnected. */
     c->node.contact_ns = env_mono(c->env);
     env_timer(c->env, &c->heartstop, CHECK_INTERVAL, heartstop_check, c);
 }

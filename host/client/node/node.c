@@ -438,6 +438,17 @@ static void node_run_next(struct client *c)
     env_timer(c->env, &n->timer, due, node_on_timer, c);
 }
 
+bool node_try_heartbeat(struct client *client)
+{
+    const struct node *node = &client->node;
+
+    if (!node->registered || node->stopped || node->call || node->failures)
+        return false;
+    env_timer_cancel(client->env, &client->node.timer);
+    node_send_heartbeat(client);
+    return true;
+}
+
 void node_renew_identity(struct client *c)
 {
     c->node.renew = true;

@@ -21,7 +21,7 @@ struct world {
     char last_event[128];
     struct nm_node *node;
     char status[32], token[128];
-    bool refuse_heartbeat, gone;
+    bool refuse_heartbeat, refuses_registration, gone;
     uint64_t index;
     struct nm_map *allocs;     /* ID -> const struct nm_alloc (owns a reference) */
     struct nm_map *reports;    /* ID -> last reported allocation (owns a reference) */
@@ -46,7 +46,13 @@ static void on_node_register(struct rpc_call *c, void *arg)
     struct world *w = arg;
     const struct nm_node_register_request *rq = c->req;
     struct nm_node_update_response *r = c->resp;
+    struct nm_error error = { 0 };
 
+    if (w->refuses_registration) {
+        nm_fail(&error, NM_ENOLEADER, "No cluster leader");
+        rpc_fail(c, &error);
+        return;
+    }
     w->registers++;
     nm_unref(w->node);
     w->node = NM_COPY(NULL, nm_node, rq->node);

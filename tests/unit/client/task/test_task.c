@@ -491,6 +491,43 @@ static void disconnected_client_stops_its_tasks(void **state)
     UNTIL(w, fake_stopped == 1);
 }
 
+/* Starts a task that may run for an hour without contact to the servers. */
+static void limited_task_start(struct world *w)
+{
+    world_start_client(w);
+    world_put_alloc(
+        w,
+        alloc_new(ALLOC_1, "service",
+                  "{\"Name\":\"g\",\"Disconnect\":{\"StopOnClientAfter\":3600000000000},"
+                  "\"Tasks\":[{\"Name\":\"t\",\"Driver\":\"fake\",\"Config\":{}}]}"));
+    UNTIL(w, alloc_has_status(w, ALLOC_1, "running") && !w->client->node.call);
+}
+
+static void long_heartbeat_interval_stops_no_task(void **state)
+{
+    struct world *w = *state;
+    int64_t contact_ns;
+
+    limited_task_start(w);
+    contact_ns = w->client->node.contact_ns -= 2 * NM_HOUR;
+    UNTIL(w, w->client->node.contact_ns != contact_ns);
+    assert_int_equal(fake_stopped, 0);
+}
+
+static void time_without_contact_survives_restart(void **state)
+{
+    struct world *w = *state;
+
+    limited_task_start(w);
+    w->gone = w->refuses_registration = true;
+    w->client->node.contact_ns -= NM_HOUR - 5 * NM_SECOND;
+    UNTIL(w, w->client->node.saved_contact_ns == w->client->node.contact_ns);
+    world_stop_client(w, false);
+    world_start_client(w);
+    w->client->node.contact_ns -= NM_MINUTE; /* skips the grace period of a restart */
+    UNTIL(w, fake_stopped == 1);
+}
+
 static void config_error_names_the_position(void **state)
 {
     struct world *w = *state;
@@ -983,6 +1020,8 @@ int main(void)
         WORLD_TEST(removed_alloc_is_destroyed),
         WORLD_TEST(hanging_start_can_be_stopped),
         WORLD_TEST(disconnected_client_stops_its_tasks),
+        WORLD_TEST(long_heartbeat_interval_stops_no_task),
+        WORLD_TEST(time_without_contact_survives_restart),
         WORLD_TEST(config_error_names_the_position),
         WORLD_TEST(leaving_client_stops_its_tasks),
         WORLD_TEST(replacement_gets_the_sticky_disk),
