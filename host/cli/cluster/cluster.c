@@ -281,9 +281,9 @@ int cli_cluster_invite(struct cli *c)
             "Set the number of machines that may join: -servers, -clients or both");
     if (r == 0 && !d.clients && !nm_streq(k.node_pool, "default"))
         r = cli_fail("-node-pool applies only to clients: set -clients");
-    if (r == 0 && d.servers && json_int(k.state, "Expect") == 1)
-        r = cli_fail("This cluster was created for one server (-servers 1); only clients "
-                     "can join");
+    /* Only the first server may create the cluster alone. */
+    if (r == 0 && json_int(k.state, "Expect") == 1)
+        json_object_del(k.state, "Expect");
     if (r == 0 && *json_text(k.state, "Token") &&
         access(nm_arena_printf(c->arena, "%s/env", k.dir), F_OK) < 0)
         r = save_env(&k); /* missing if this server replaces the first machine */

@@ -223,3 +223,12 @@ def test_most_are_lost():
     c.wait_until_healthy()
     for s in c.servers:
         s.until(lambda s=s: c.has_all(s), 'a new server has all data')
+
+
+def test_single_server_invites_a_server():
+    """The replacement of the authority needs such an invitation. The invited server must not create its own cluster."""
+    first = Agent(jobs=False).start(node=False)
+    first.put('/v1/var/kept', {'Items': {'n': '1'}})
+    second = Agent(name='second', join=first, server=True)
+    fail_unless(not (second.data / 'server/create-cluster').exists(), 'the invited server may create a cluster')
+    second.spawn().until(lambda: second.get('/v1/var/kept?stale'), 'the state of the first server')
