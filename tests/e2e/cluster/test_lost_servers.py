@@ -394,3 +394,31 @@ plugin "raw_exec" {
     server.cli('operator', 'snapshot', 'restore', server.dir / 'last.snap')
     task.wait_until_reachable()
     task.check_untouched()
+
+
+@pytest.mark.full
+def test_three_servers_with_different_logs_remain():
+    cluster = Cluster(clients=1).start()
+    newest, *older = cluster.servers
+    task = Task(newest, cluster.clients[0])
+    for server in older:
+        server.kill()
+        subprocess.run(['cp', '--archive', server.data / 'server', server.data / 'copy'], check=True)
+    for server in older:
+        server.spawn()
+    newest.until(lambda: newest.put('/v1/var/late', {'Items': {'n': '1'}}), 'a write')
+    newest.until(lambda: newest.get('/v1/var/late?stale'), 'the write on this server')
+    newest.kill()
+    for server in older:
+        server_lose(server)
+        (server.data / 'copy').rename(server.data / 'server')
+
+    chosen = max(cluster.servers, key=lambda server: int(server.cli('operator', 'raft', 'info', server.data).split()[-1]))
+    check_equal(chosen.name, newest.name)
+    peer = {'id': (chosen.data / 'server/node-id').read_text().strip(), 'address': f'{chosen.ip}:{chosen.rpc}'}
+    (chosen.data / 'server/raft/peers.json').write_text(json.dumps([peer]))
+    chosen.spawn().until(lambda: chosen.get('/v1/var/late'), 'a leader')
+    for server in older:
+        (server.data / 'server').rename(server.data / 'old')
+        server.spawn().until(lambda: server.get('/v1/var/late?stale'), 'the newest state')
+    task.check_untouched()
