@@ -276,6 +276,36 @@ static bool placement_follow_canaries(struct system_eval *s, const struct system
     return p->tg && (p->canary || p->job);
 }
 
+/* Returns the earlier job version that replaces an interrupted allocation while the
+ * update is held, or NULL. Its node can have missed several releases. */
+static const struct nm_job *alloc_find_return_version(const struct ctx *ctx,
+                                                      const struct system_group *group,
+                                                      const struct nm_alloc *ended)
+{
+    const struct nm_job *stable = job_find_stable_version(ctx->st, ctx->job);
+
+    if (group->oldest)
+        return group->oldest;
+    if (stable && !sched_group(stable, group->tg->name))
+        stable = NULL;
+    if (alloc_is_current(ctx, ended))
+        return group->unpromoted ? stable : NULL;
+    return stable && stable->version > ended->job->version &&
+                   stable->version < ctx->job->version
+               ? stable
+               : ended->job;
+}
+
+/* Returns true if the deployment was halted while the group waited for its first start.
+ */
+static bool group_start_is_halted(const struct reconciler *reconciler,
+                                  const struct system_group *group)
+{
+    return (reconciler->paused || reconciler->failed) && group->ds &&
+           !group->ds->placed_allocs && group->order &&
+           group->order->since > reconciler->deployment->create_time;
+}
+
 /* Returns the job version for a node without a live allocation while the update is held,
  * or NULL if the ordinary rules apply. `ended` is its last allocation, or NULL. */
 static const struct nm_job *node_find_held_version(struct system_eval *eval,
@@ -284,13 +314,20 @@ static const struct nm_job *node_find_held_version(struct system_eval *eval,
                                                    const struct nm_alloc *ended)
 {
     bool is_halted = eval->rec.paused || eval->rec.failed;
+    bool is_waiting = !group_order_is_released(group->order);
+    bool has_run =
+        ended && ended->job && ended->job->create_index == eval->c->job->create_index;
 
     /* On an infeasible node, the next evaluation would stop an older version again. */
-    if (!(is_halted || group->unpromoted) || !group_order_is_released(group->order) ||
+    if (!(is_halted || group->unpromoted || is_waiting) ||
         !system_node_is_feasible(eval, group, node))
         return NULL;
-    if (ended && ended->job && !sched_alloc_server_terminal(ended) &&
-        ended->job->create_index == eval->c->job->create_index)
+    if (has_run && sched_alloc_was_interrupted(ended) &&
+        !job_was_stopped_since(&eval->rec, ended))
+        return alloc_find_return_version(eval->c, group, ended);
+    if (is_waiting)
+        return NULL;
+    if (has_run && !sched_alloc_server_terminal(ended))
         return alloc_is_current(eval->c, ended) ? NULL : ended->job;
     if (is_halted && group->oldest)
         return group->oldest;
@@ -378,6 +415,9 @@ static void system_place_copy(struct system_eval *s, struct system_node *n,
             ended->job->create_index != c->job->create_index ||
             job_was_stopped_since(&s->rec, ended))
             return;
+    } else if (group_start_is_halted(&s->rec, g)) {
+        g->busy = true;
+        return;
     } else if (g->unpromoted && !placement_follow_canaries(s, g, ended, &p)) {
         return;
     }
@@ -524,8 +564,10 @@ static void placement_record_alloc(struct system_eval *s, const struct placement
     }
     volumes_add_claims(c, al, p->tg, n->node);
     plan_place_alloc(c, al, p->job, true);
-    /* After a scheduled start, the next evaluation chooses the nodes of the canaries. */
-    c->unfinished |= p->job && g->unpromoted && !g->has_live;
+    /* After a scheduled start or the loss of a canary, the next evaluation chooses the
+     * nodes of the canaries. */
+    c->unfinished |= p->job && g->unpromoted &&
+                     (!g->has_live || (p->prev && alloc_is_current(c, p->prev)));
     g->busy = true;
     queued_set(c, p->tg->name, queued_get(c, p->tg->name) - 1);
     c->s->stats.placed++;

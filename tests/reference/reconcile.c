@@ -40,7 +40,7 @@ bool alloc_was_interrupted(const struct nm_alloc *alloc)
 
 /* Returns true if the job was stopped and started again after the allocation's version.
  */
-static bool alloc_precedes_job_stop(const struct cluster *c, const struct nm_alloc *alloc)
+bool alloc_precedes_job_stop(const struct cluster *c, const struct nm_alloc *alloc)
 {
     for (uint64_t version = alloc->job->version; version < c->job->version; version++)
         if (store_job_version(c->store, c->job->namespace, c->job->id, version)->stop)
@@ -432,6 +432,17 @@ static void pass_place_new(struct pass *s)
     pass_place(s, (struct placement){ .index = pass_take_free_index(s) });
 }
 
+/* Returns true if a failed deployment has created the allocation, which was never
+ * healthy. */
+static bool alloc_was_rejected(const struct nm_alloc *alloc,
+                               const struct nm_deployment *deployment)
+{
+    return deployment_has_status(deployment, "failed") &&
+           nm_streq(alloc->deployment_id, deployment->id) &&
+           alloc->create_index >= deployment->create_index &&
+           !(alloc->deployment_status && alloc->deployment_status->healthy);
+}
+
 /* While the new version is held, a late replacement runs the version of its predecessor.
  */
 static void pass_restore_old(struct pass *s)
@@ -446,6 +457,8 @@ static void pass_restore_old(struct pass *s)
         p.group = job_find_group(p.job, s->group->name);
         if (p.job->version != s->c->job->version)
             decision_place(s->decision, p);
+        else if (!alloc_was_rejected(p.previous, s->deployment))
+            pass_place(s, (struct placement){ .previous = p.previous });
         return;
     }
 }

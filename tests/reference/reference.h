@@ -270,6 +270,7 @@ enum update { UPDATE_NONE, UPDATE_IN_PLACE, UPDATE_DESTRUCTIVE };
 enum update alloc_update_kind(const struct cluster *c, const struct nm_alloc *alloc);
 /* Returns true if the allocation was preempted, or its node was lost or drained. */
 bool alloc_was_interrupted(const struct nm_alloc *alloc);
+bool alloc_precedes_job_stop(const struct cluster *c, const struct nm_alloc *alloc);
 bool alloc_node_is_down(const struct cluster *c, const struct nm_alloc *alloc);
 void decision_stop(const struct cluster *c, struct decision *decision,
                    const struct nm_alloc *alloc);

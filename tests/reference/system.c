@@ -46,8 +46,28 @@ static const struct nm_alloc *node_newest_alloc(const struct cluster *c,
     return newest;
 }
 
+/* Returns the version of the allocation, or a later one that was stable before the
+ * update. */
+static const struct nm_job *alloc_accepted_job(const struct cluster *cluster,
+                                               const struct nm_alloc *alloc)
+{
+    for (uint64_t version = cluster->job->version; version > alloc->job->version;
+         version--) {
+        const struct nm_job *job =
+            store_job_version(cluster->store, alloc->namespace, alloc->job_id, version);
+
+        if (job && job->stable)
+            return version < cluster->job->version &&
+                           job_find_group(job, alloc->task_group)
+                       ? job
+                       : alloc->job;
+    }
+    return alloc->job;
+}
+
 /* Returns the version for a node without a live allocation during a halted update. */
-static const struct nm_job *placement_halted_job(const struct placement *placement,
+static const struct nm_job *placement_halted_job(const struct cluster *cluster,
+                                                 const struct placement *placement,
                                                  const struct allocs *outdated)
 {
     const struct nm_job *oldest = placement->job;
@@ -58,6 +78,10 @@ static const struct nm_job *placement_halted_job(const struct placement *placeme
         if (nm_streq(alloc->task_group, placement->group->name) &&
             alloc->job->version < oldest->version)
             oldest = alloc->job;
+    if (oldest == placement->job && placement->previous &&
+        alloc_was_interrupted(placement->previous) &&
+        !alloc_precedes_job_stop(cluster, placement->previous))
+        return alloc_accepted_job(cluster, placement->previous);
     return oldest;
 }
 
@@ -86,7 +110,7 @@ static void system_reconcile_node(const struct cluster *c, struct decision *deci
         (nm_streq(deployment->status, "paused") ||
          nm_streq(deployment->status, "failed")) &&
         node_is_suitable(node, &placement)) {
-        placement.job = placement_halted_job(&placement, outdated);
+        placement.job = placement_halted_job(c, &placement, outdated);
         placement.group = job_find_group(placement.job, group->name);
     }
     decision_place(decision, placement);

@@ -5,6 +5,7 @@
 #include "acl/acl.h"
 #include "base/text/strings.h"
 #include "endpoints/job/job.h"
+#include "rules/rules.h"
 
 #define PAYLOAD_MAX (16 * 1024)
 
@@ -75,6 +76,12 @@ static int dispatch_validate(struct srv_call *c, const struct nm_job *parent,
                        "Specified job \"%s\" is not a parameterized job", in->job_id);
     if (parent->stop)
         return nm_fail(e, NM_EVALIDATION, "Specified job \"%s\" is stopped", in->job_id);
+    if (parent->schedule && !nm_empty(parent->schedule->stop_at) &&
+        nm_schedule_date_ns(parent->schedule->stop_at) <= server_now(c->s))
+        return nm_fail_http(e, 409,
+                            "the schedule of job \"%s\" has ended, so the work would "
+                            "never run: change or remove stop_at",
+                            in->job_id);
     p = parent->parameterized_job;
     if (nm_streq(p->payload, "required") && in->payload.n == 0)
         return nm_fail(e, NM_EVALIDATION,

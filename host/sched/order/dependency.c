@@ -16,6 +16,8 @@ struct group_progress {
     int64_t stopping;      /* stopped batch work whose tasks still run */
     int64_t finishing;     /* the part of `complete` that is stopping */
     int64_t unplaced;      /* sysbatch work that waits for capacity */
+    int64_t interrupted;   /* sysbatch work that has ended without a final result */
+    bool is_closed;        /* according to the stored start order */
     bool is_released;      /* according to the stored start order */
     int64_t outdated;      /* live allocations of an older release */
     nomad_map received;    /* results that an allocation of this release has received */
@@ -37,6 +39,7 @@ struct job_progress {
     const struct nm_job *job;
     bool batch, system;
     bool deployment_failed;
+    bool awaits_eval;         /* only for sysbatch jobs */
     struct nm_map *groups;    /* struct group_progress by name */
     struct nm_map *succeeded; /* names of the allocations that count as complete */
 };
@@ -207,6 +210,7 @@ static void progress_count_alloc(struct ctx *c, struct job_progress *p,
         progress_add_result(c, g, a);
     } else if (sysbatch || a->job->version == p->job->version) {
         g->failed += alloc_has_failed_permanently(a);
+        g->interrupted += sysbatch && !alloc_has_failed_permanently(a);
     }
 }
 
@@ -225,8 +229,10 @@ static void progress_read_order(struct ctx *c, struct job_progress *p)
         const struct nm_group_order *stored = o->groups.v[i];
         struct group_progress *g = nm_map_get(p->groups, stored->name);
 
-        if (g)
+        if (g) {
             g->is_released = group_order_is_released(stored);
+            g->is_closed = group_order_is_closed(stored);
+        }
         if (g && failures_stand && nm_streq(stored->state, "failed"))
             g->obstacle = "its own dependency has failed";
         else if (g && failures_stand && nm_streq(stored->state, "expired"))
@@ -259,6 +265,19 @@ static int64_t group_count_unplaced(const struct ctx *ctx, const struct nm_job *
     return counts ? counts->queued : 0;
 }
 
+static bool job_has_pending_eval(struct ctx *ctx, const struct nm_job *job)
+{
+    struct store_iter it = store_evals_by_job(ctx->st, job->namespace, job->id);
+    const struct nm_eval *eval;
+
+    while ((eval = store_next(&it)) != NULL) {
+        if (nm_streq(eval->status, "pending") && !nm_time_to_ns(eval->wait_until))
+            return true;
+        ctx_count_work(ctx, WORK_VISIT);
+    }
+    return false;
+}
+
 static struct job_progress *progress_new(struct ctx *c, const struct nm_job *j)
 {
     const struct nm_deployment *d = store_latest_deployment(c->st, j->namespace, j->id);
@@ -272,6 +291,7 @@ static struct job_progress *progress_new(struct ctx *c, const struct nm_job *j)
     p->system = nm_streq(j->type, "system") || nm_streq(j->type, "sysbatch");
     p->deployment_failed = d && d->job_create_index == j->create_index &&
                            d->job_version == j->version && nm_streq(d->status, "failed");
+    p->awaits_eval = p->batch && p->system && job_has_pending_eval(c, j);
     p->groups = nm_map_new();
     for (uint32_t i = 0; i < j->task_groups.n; i++) {
         struct group_progress *g = NM_GET(c->a, struct group_progress);
@@ -351,6 +371,16 @@ struct verdict {
     bool skipped_waits; /* a group with the count 0 has not been released */
 };
 
+/* Returns the amount of sysbatch work that must still start. Interrupted work counts
+ * until the scheduler has decided whether its node runs it again. */
+static int64_t group_count_due(const struct job_progress *job,
+                               const struct group_progress *group)
+{
+    bool is_undecided = job->awaits_eval || group->is_closed || group->stopping;
+
+    return NM_MAX(group->unplaced, is_undecided ? group->interrupted : 0);
+}
+
 static void verdict_add_group(const struct job_progress *p,
                               const struct group_progress *g, const char *condition,
                               struct verdict *v)
@@ -358,8 +388,9 @@ static void verdict_add_group(const struct job_progress *p,
     int64_t wanted = g->tg->count, reached = g->complete;
 
     if (p->system && wanted)
-        wanted =
-            NM_MAX(g->live + g->complete + g->unplaced + (p->batch ? g->failed : 0), 1);
+        wanted = NM_MAX(g->live + g->complete + group_count_due(p, g) +
+                            (p->batch ? g->failed : 0),
+                        1);
     /* The group grows only after the promotion, which needs the canaries of all groups.
      */
     if (g->awaits_promotion)

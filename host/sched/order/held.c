@@ -7,8 +7,8 @@
 
 #include "rules/rules.h"
 
-static const struct nm_job *job_find_stable_version(const struct store *store,
-                                                    const struct nm_job *job)
+const struct nm_job *job_find_stable_version(const struct store *store,
+                                             const struct nm_job *job)
 {
     struct store_iter it = store_job_versions(store, job->namespace, job->id);
     const struct nm_job *version;

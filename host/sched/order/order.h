@@ -76,6 +76,9 @@ nomad_map placement_get_results(struct ctx *c, const struct placement *p);
 void dependency_free_all(struct ctx *c);
 
 /* ---- held.c ------------------------------------------------------------------------ */
+/* Returns the newest stable version of the job that is not stopped, or NULL. */
+const struct nm_job *job_find_stable_version(const struct store *store,
+                                             const struct nm_job *job);
 /* Returns true if a group with a schedule was released after the creation of the
  * deployment. `order` and `deployment` can be NULL. */
 bool group_opened_during(const struct ctx *ctx, const struct nm_task_group *group,

@@ -19,6 +19,7 @@ const char WHY_FAILOVER[] = "alloc runs instead of one in an unreachable region:
 const char WHY_REGION_BACK[] = "alloc not needed as its region runs it again";
 const char WHY_SCHEDULE[] = "alloc not needed outside of its schedule";
 static const char FAILED_BY_DEPENDENCY[] = "Failed because group";
+static const char FAILED_BY_OPERATOR[] = "Deployment marked as failed";
 static const char CANCELED_BY_SCHEDULE[] =
     "Cancelled because the schedule of a group ended";
 static const char CANCELED_BY_START[] = "Cancelled because the schedule of a group began";
@@ -155,19 +156,24 @@ static const char *deployment_find_cancellation(struct ctx *ctx,
 }
 
 /* Returns true if a failed deployment must not block a group that has started again
- * since. A rejected update stays rejected while any group has an earlier release. */
+ * since. A rejected update stays rejected while any group has an earlier release.
+ * A group that the operator has rejected before its first start does not start again. */
 static bool deployment_failure_is_obsolete(struct ctx *ctx,
                                            const struct nm_deployment *deployment)
 {
+    bool is_rejected =
+        nm_has_prefix(nm_s(deployment->status_description), FAILED_BY_OPERATOR);
     bool starts_again = false, is_outdated = false;
 
     if (!store_job_order(ctx->st, deployment->namespace, deployment->job_id))
         return false;
     for (uint32_t i = 0; i < ctx->order->groups.n; i++) {
         const struct nm_group_order *order = ctx->order->groups.v[i];
+        const struct nm_deployment_state *state =
+            nm_dict_get(&deployment->task_groups, order->name);
 
         is_outdated |= dependency_group_is_outdated(ctx, order->name);
-        starts_again |= nm_dict_get(&deployment->task_groups, order->name) &&
+        starts_again |= state && (state->placed_allocs || !is_rejected) &&
                         !nm_streq(order->state, "failed") &&
                         !group_order_is_closed(order) &&
                         order->since > deployment->modify_time;

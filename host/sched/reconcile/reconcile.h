@@ -52,7 +52,7 @@ struct placement {
     /* the job version to run while the newest one waits or is held; NULL: the newest */
     const struct nm_job *job;
     bool keeps_deployment; /* with `job`: it joins the deployment of `prev` */
-    bool reschedule, canary, lost;
+    bool reschedule, canary;
     bool prev_stopped; /* `prev` is already stopped (see alloc_lacks_replacement()) */
     /* An additional allocation, not a replacement; `prev` only provides the disk. */
     bool adds;

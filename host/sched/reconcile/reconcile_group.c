@@ -434,7 +434,6 @@ static void group_find_placements(struct group *g, struct names *names,
             continue; /* it was replaced before its lost_after had passed */
         p = placements_add(r, &to->v, &to->n, &to->cap);
         *p = placement_to_replace(g, g->v[i].alloc);
-        p->lost = true;
         existing++;
     }
     for (size_t i = 0; i < g->n && existing < g->tg->count; i++) {
@@ -509,17 +508,25 @@ static void alloc_stop_failed(struct group *g, const struct nm_alloc *a)
     g->desired->stop++;
 }
 
+/* Returns true if the deployment has created the allocation, and an earlier evaluation
+ * has stopped it before it was healthy. */
+static bool alloc_ended_unproven(const struct nm_alloc *alloc,
+                                 const struct nm_deployment *deployment)
+{
+    return sched_alloc_server_terminal(alloc) &&
+           alloc->create_index >= deployment->create_index &&
+           alloc_get_health(alloc) != ALLOC_HEALTHY;
+}
+
 /* Adds the placements that the deployment allows now. Returns how many updates are still
  * possible. */
 static int64_t group_add_placements(struct group *g, const struct placement_list *p,
                                     bool ready, int64_t slots)
 {
     struct reconciler *r = g->r;
-    size_t lost = group_count_live(g, RA_LOST), i;
+    size_t i;
 
     assert(!ready || (!r->paused && !r->failed));
-    for (size_t k = 0; k < g->n; k++)
-        lost += (g->v[k].marks & RA_LOST) && (g->v[k].marks & RA_STOP);
     if (ready) {
         for (i = 0; i < p->n; i++) {
             group_add_placement(g, &p->v[i]);
@@ -528,18 +535,17 @@ static int64_t group_add_placements(struct group *g, const struct placement_list
         }
         return slots - NM_MIN((int64_t)p->n + p->more, slots);
     }
-    /* The deployment allows no new work now, but lost and failed allocations are
+    /* The deployment allows no new work now, but interrupted and failed allocations are
      * replaced. */
     for (i = 0; i < p->n; i++) {
         const struct nm_alloc *prev = p->v[i].prev;
         bool of_failed =
             r->failed && prev && nm_streq(prev->deployment_id, r->deployment->id);
+        bool returns =
+            !p->v[i].adds && !(of_failed && alloc_ended_unproven(prev, r->deployment));
 
-        if (p->v[i].prev_stopped || (p->v[i].job && !p->v[i].reschedule)) {
+        if (p->v[i].prev_stopped || (!p->v[i].reschedule && (p->v[i].job || returns))) {
             group_add_placement(g, &p->v[i]);
-        } else if (p->v[i].lost && lost > 0) {
-            group_add_placement(g, &p->v[i]);
-            lost--;
         } else if (p->v[i].reschedule && (!of_failed || p->v[i].forced)) {
             assert(prev); /* a rescheduled placement replaces another one */
             group_add_placement(g, &p->v[i]);

@@ -142,7 +142,22 @@ struct nm_job *deploy_rollback(struct server *s, struct nm_arena *a,
     return j;
 }
 
-/* Returns true if the job has a live allocation that its newest version would update. */
+bool deploy_alloc_awaits_return(const struct store *store, const struct nm_alloc *alloc,
+                                const struct nm_job *job)
+{
+    const struct nm_task_group *group = sched_group(job, alloc->task_group);
+
+    if (!group || !nm_empty(alloc->next_allocation) ||
+        sched_alloc_index(alloc->name) >= group->count)
+        return false;
+    if (nm_streq(job->type, "system"))
+        return sched_alloc_was_interrupted(alloc) && store_node(store, alloc->node_id);
+    return nm_streq(alloc->desired_status, "evict") ||
+           sched_stop_needs_replacement(alloc);
+}
+
+/* Returns true if the job has a live or returning allocation that its newest version
+ * would update. */
 static bool job_has_outdated_alloc(const struct store *store, const struct nm_job *job,
                                    bool ignores_data)
 {
@@ -152,10 +167,13 @@ static bool job_has_outdated_alloc(const struct store *store, const struct nm_jo
     const struct store_alloc *row;
 
     while ((row = store_next_alloc(&it)) != NULL) {
-        const struct nm_job *own = row->is_terminal ? NULL : store_alloc_open(row)->job;
+        const struct nm_alloc *alloc = store_alloc_open(row);
+        const struct nm_job *own = alloc->job;
         const struct nm_task_group *group = sched_group(job, row->task_group);
         const char *version;
 
+        if (row->is_terminal && !deploy_alloc_awaits_return(store, alloc, job))
+            continue;
         if (group && !group->count)
             continue; /* the allocation is stopped, not updated */
         if (!own || own->version == job->version)

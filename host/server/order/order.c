@@ -531,6 +531,9 @@ static void watcher_on_eval(struct order_watcher *w, const struct nm_eval *e)
 
     if (job_needs_dry_runs(w->s, j))
         watcher_on_job(w, j);
+    /* The evaluation decides for which nodes the dependents of the job wait. */
+    if (j && nm_streq(j->type, "sysbatch"))
+        watcher_touch_job(w, j->namespace, j->id);
 }
 
 /* Wakes the queue in which the job of a stopped allocation may have kept its place. */

@@ -35,6 +35,9 @@
  * the client deletes the folder of an allocation that the servers do not know.
  *
  * [G8] A job stays while its queue has children, and while other jobs need its results.
+ *
+ * [G9] An interrupted allocation without a replacement stays while the update of its job
+ * is unfinished, because the replacement keeps its version.
  */
 #include "base/logging/log.h"
 #include "rules/rules.h"
@@ -168,11 +171,25 @@ static bool alloc_may_run_on_client(const struct run *r, const struct nm_alloc *
     return store_node(r->store, a->node_id) != NULL;
 }
 
+/* Returns true if the scheduler needs the allocation to place its replacement [G9]. */
+static bool alloc_awaits_held_replacement(const struct store *store,
+                                          const struct nm_alloc *alloc,
+                                          const struct nm_job *job)
+{
+    const struct nm_deployment *deployment;
+
+    if (job_is_finished(job) || !deploy_alloc_awaits_return(store, alloc, job))
+        return false;
+    deployment = store_latest_deployment(store, job->namespace, job->id);
+    return deployment && deployment->job_version == job->version &&
+           !nm_streq(deployment->status, "successful");
+}
+
 static bool alloc_is_collectable(const struct run *r, const struct nm_alloc *a,
                                  const struct nm_job *j, int64_t cutoff)
 {
     if (!fsm_alloc_is_terminal(a) || a->modify_time > cutoff ||
-        alloc_may_run_on_client(r, a))
+        alloc_may_run_on_client(r, a) || alloc_awaits_held_replacement(r->store, a, j))
         return false;
     if (j && a->job && a->job->create_index == j->create_index &&
         sched_alloc_retains_disk(a, r->now))
@@ -435,9 +452,11 @@ static bool deployment_is_needed(const struct run *r, const struct nm_deployment
     if (!job || job->create_index != d->job_create_index ||
         job->version != d->job_version)
         return false;
-    /* Groups with different schedules make a version stable in several deployments. */
-    if (nm_streq(d->status, "successful"))
-        return !job->stable && store_job_order(r->store, d->namespace, d->job_id);
+    /* Groups with different schedules make a version stable in several deployments.
+     * A failed deployment holds the groups that have not started. */
+    if (!nm_streq(d->status, "cancelled") && !job->stable &&
+        store_job_order(r->store, d->namespace, d->job_id))
+        return true;
     return deploy_check_not_held(r->store, job, false, NM_UNREAD) < 0;
 }
 
