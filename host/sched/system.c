@@ -198,6 +198,8 @@ static void system_check_alloc(struct system_eval *s, struct system_node *n,
     if (t && t->migrate) {
         plan_stop_alloc(c, a, WHY_TAINTED, "", "");
         g->desired->migrate++;
+        /* Later steps wait for this work, so the next evaluation starts it again. */
+        c->unfinished |= is_sysbatch(c) && c->order && n->eligible;
         return;
     }
     if (group_order_is_closed(g->order) && n->node &&
@@ -397,8 +399,9 @@ static void system_place_copy(struct system_eval *s, struct system_node *n,
         return;
     if (!is_sysbatch(c) && ended && alloc_awaits_retry(c, ended))
         return;
-    if (is_sysbatch(c) && sched_alloc_find_late_success(c->st, ended, c->job)) {
-        g->desired->ignore++;
+    if (is_sysbatch(c) && ended &&
+        sched_alloc_find_late_success(c->st, ended, ended->job)) {
+        system_check_ended_alloc(s, g, ended);
         return;
     }
     if (is_sysbatch(c) && ended && ended->job && !sched_alloc_was_interrupted(ended) &&

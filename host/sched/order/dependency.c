@@ -17,9 +17,11 @@ struct group_progress {
     int64_t finishing;     /* the part of `complete` that is stopping */
     int64_t unplaced;      /* sysbatch work that waits for capacity */
     int64_t interrupted;   /* sysbatch work that has ended without a final result */
+    int64_t moved;         /* the part of `interrupted` that an operator has stopped */
     bool is_closed;        /* according to the stored start order */
     bool is_released;      /* according to the stored start order */
     int64_t outdated;      /* live allocations of an older release */
+    bool old_returns;      /* an allocation of an older release awaits its replacement */
     nomad_map received;    /* results that an allocation of this release has received */
     uint64_t newest_index; /* highest create index of its counted allocations */
     int64_t failed;        /* failed, and will not be rescheduled */
@@ -61,6 +63,20 @@ static bool alloc_has_failed_permanently(const struct nm_alloc *a)
     return sched_alloc_has_failed(a) && !sched_alloc_server_terminal(a) &&
            nm_empty(a->next_allocation) && !sched_next_reschedule(a, &at) &&
            !alloc_will_be_retried(a);
+}
+
+static bool alloc_awaits_replacement(const struct nm_alloc *alloc)
+{
+    return nm_empty(alloc->next_allocation) &&
+           (sched_alloc_was_interrupted(alloc) || sched_stop_needs_replacement(alloc) ||
+            sched_should_reschedule(alloc, alloc->modify_time));
+}
+
+static bool alloc_can_run_again(const struct ctx *ctx, const struct nm_alloc *alloc)
+{
+    const struct nm_node *node = store_node(ctx->st, alloc->node_id);
+
+    return node && sched_node_ready(node) && !alloc_has_failed_permanently(alloc);
 }
 
 static void progress_add_result(struct ctx *c, struct group_progress *g,
@@ -179,7 +195,7 @@ static void progress_count_alloc(struct ctx *c, struct job_progress *p,
     if ((p->batch && !current) || (sysbatch && !nm_empty(a->next_allocation)))
         return;
     if (sysbatch && sched_alloc_terminal(a)) {
-        const struct nm_alloc *done = sched_alloc_find_late_success(c->st, a, p->job);
+        const struct nm_alloc *done = sched_alloc_find_late_success(c->st, a, a->job);
 
         a = done ? done : a;
     }
@@ -187,6 +203,8 @@ static void progress_count_alloc(struct ctx *c, struct job_progress *p,
     if (current && p->job == c->job && !g->received.n &&
         (p->batch || !sched_alloc_terminal(a)) && !sched_alloc_has_failed(a))
         results_copy(c, &g->received, &a->results);
+    g->old_returns |= !current && sched_alloc_index(a->name) < g->tg->count &&
+                      alloc_awaits_replacement(a);
     g->stopping += p->batch && nm_alloc_stopping_until(a) == INT64_MAX;
     if (!sched_alloc_terminal(a)) {
         bool running = nm_streq(a->client_status, "running");
@@ -210,7 +228,11 @@ static void progress_count_alloc(struct ctx *c, struct job_progress *p,
         progress_add_result(c, g, a);
     } else if (sysbatch || a->job->version == p->job->version) {
         g->failed += alloc_has_failed_permanently(a);
-        g->interrupted += sysbatch && !alloc_has_failed_permanently(a);
+        if (sysbatch && alloc_can_run_again(c, a)) {
+            g->interrupted++;
+            g->moved += a->job->version == p->job->version && a->desired_transition &&
+                        a->desired_transition->migrate;
+        }
     }
 }
 
@@ -271,7 +293,7 @@ static bool job_has_pending_eval(struct ctx *ctx, const struct nm_job *job)
     const struct nm_eval *eval;
 
     while ((eval = store_next(&it)) != NULL) {
-        if (nm_streq(eval->status, "pending") && !nm_time_to_ns(eval->wait_until))
+        if (nm_streq(eval->status, "pending"))
             return true;
         ctx_count_work(ctx, WORK_VISIT);
     }
@@ -351,7 +373,7 @@ bool dependency_group_is_outdated(struct ctx *c, const char *group)
 {
     const struct group_progress *g = nm_map_get(progress_get(c, "")->groups, group);
 
-    return g->outdated > 0;
+    return g->outdated > 0 || g->old_returns;
 }
 
 bool dependency_group_has_ended(struct ctx *c, const struct nm_task_group *tg)
@@ -378,7 +400,7 @@ static int64_t group_count_due(const struct job_progress *job,
 {
     bool is_undecided = job->awaits_eval || group->is_closed || group->stopping;
 
-    return NM_MAX(group->unplaced, is_undecided ? group->interrupted : 0);
+    return NM_MAX(group->unplaced, is_undecided ? group->interrupted : group->moved);
 }
 
 static void verdict_add_group(const struct job_progress *p,
@@ -399,8 +421,9 @@ static void verdict_add_group(const struct job_progress *p,
         reached += g->running;
     else if (nm_streq(condition, "healthy"))
         reached += g->healthy;
-    else
-        reached -= g->finishing;
+    else /* The replacement of work that has succeeded late must end, too. */
+        reached =
+            NM_MIN(reached - g->finishing, NM_MAX(wanted - g->running - g->stopping, 0));
     v->is_working |= g->live || g->stopping ||
                      (g->failed && !g->obstacle && g->complete + g->failed < wanted);
     v->wanted += wanted;

@@ -58,7 +58,7 @@ struct nm_dependency_status *dependency_check(struct ctx *c,
 /* Returns true if an allocation of this group of the evaluated job proves that the group
  * was released earlier. */
 bool dependency_group_has_begun(struct ctx *c, const char *group);
-/* Returns true if this group of the evaluated job still runs an older release. */
+/* Returns true if this group of the evaluated job runs or restores an older release. */
 bool dependency_group_is_outdated(struct ctx *c, const char *group);
 /* Returns true if all allocations of a batch group of the evaluated job have terminated
  * and will not run again. */

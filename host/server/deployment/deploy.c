@@ -151,9 +151,12 @@ bool deploy_alloc_awaits_return(const struct store *store, const struct nm_alloc
         sched_alloc_index(alloc->name) >= group->count)
         return false;
     if (nm_streq(job->type, "system"))
-        return sched_alloc_was_interrupted(alloc) && store_node(store, alloc->node_id);
+        return (!fsm_alloc_is_server_terminal(alloc) ||
+                sched_alloc_was_interrupted(alloc)) &&
+               store_node(store, alloc->node_id);
     return nm_streq(alloc->desired_status, "evict") ||
-           sched_stop_needs_replacement(alloc);
+           sched_stop_needs_replacement(alloc) ||
+           sched_should_reschedule(alloc, alloc->modify_time);
 }
 
 /* Returns true if the job has a live or returning allocation that its newest version

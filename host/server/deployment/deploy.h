@@ -23,8 +23,8 @@ struct nm_job *deploy_rollback(struct server *s, struct nm_arena *a,
                                const struct nm_deployment *d, bool tell_none,
                                const char **desc);
 
-/* Returns true if the allocation was lost, moved or preempted, and the job still lacks
- * its replacement. */
+/* Returns true if the allocation was lost, moved or preempted, or has failed, and the job
+ * still lacks its replacement. */
 bool deploy_alloc_awaits_return(const struct store *store, const struct nm_alloc *alloc,
                                 const struct nm_job *job);
 /* Fails with status 409 if a new version that copies `job` would continue an update that

@@ -236,11 +236,25 @@ static void gc_add_to_reap(struct run *r, const char *eval, const nomad_strings 
         nm_strings_push(r->a, &r->reap->allocs, allocs->v[i]);
 }
 
+/* Returns true if the allocation is the last one of its sysbatch work on a node, or its
+ * predecessor, and this work has succeeded after a stop or a loss. */
+static bool alloc_shows_late_success(const struct store *store,
+                                     const struct nm_alloc *alloc)
+{
+    const struct nm_alloc *next = store_alloc(store, nm_s(alloc->next_allocation));
+    const struct nm_alloc *last = next ? next : alloc;
+
+    return nm_empty(last->next_allocation) &&
+           sched_alloc_find_late_success(store, last, last->job);
+}
+
 /* Returns true if the scheduler would repeat the work of an older job version without
  * this allocation [G3]. */
 static bool alloc_prevents_rerun(const struct store *store, const struct nm_alloc *alloc,
                                  const struct nm_job *job)
 {
+    if (nm_streq(job->type, "sysbatch") && alloc_shows_late_success(store, alloc))
+        return true;
     return sched_alloc_stays_done(alloc, job) ||
            (alloc->needs_clearance && sched_alloc_find_late_success(store, alloc, job)) ||
            (nm_streq(job->type, "sysbatch") && nm_empty(alloc->next_allocation) &&
