@@ -39,12 +39,21 @@ static bool path_escapes(const char *path, int depth)
 }
 
 /* ---- resources --------------------------------------------------------------------- */
+/* Limits an amount, so that the sums for nodes and quotas cannot overflow. */
+static void amount_validate(const char *name, uint64_t amount, struct faults *faults)
+{
+    if (amount > INT32_MAX)
+        faults_add(faults, "maximum %s value is %d; got %llu", name, INT32_MAX,
+                   (unsigned long long)amount);
+}
+
 static void device_validate(const struct nm_requested_device *d, struct faults *f)
 {
     if (nm_empty(d->name))
         faults_add(
             f, "device name must be given as one of the following: type, vendor/type, "
                "or vendor/type/name");
+    amount_validate("Count", d->count, f);
     for (uint32_t i = 0; i < d->constraints.n; i++) {
         const struct nm_constraint *c = NM_AT(nm_constraint, d->constraints, i);
         struct faults inner = { .a = f->a, .admission = f->admission };
@@ -93,6 +102,10 @@ void resources_validate(const struct nm_resources *r, struct faults *f)
         faults_add(&inner, "minimum MemoryMB value is %d; got %lld", MEMORY_MIN_MB,
                    (long long)r->memory_mb);
     faults_add_list(f, &inner);
+    amount_validate("CPU", (uint64_t)NM_MAX(r->cpu, 0), f);
+    amount_validate("Cores", (uint64_t)NM_MAX(r->cores, 0), f);
+    amount_validate("MemoryMB", (uint64_t)NM_MAX(r->memory_mb, 0), f);
+    amount_validate("MemoryMaxMB", (uint64_t)NM_MAX(r->memory_max_mb, 0), f);
     if (r->cores < 0)
         faults_add(f, "cores value (%lld) cannot be negative", (long long)r->cores);
     if (r->disk_mb > 0)

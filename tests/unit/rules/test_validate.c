@@ -325,11 +325,37 @@ static void object_errors_match_recorded_ones(void **state)
     assert_int_equal(failed, 0);
 }
 
+static void amounts_of_resources_are_limited(void **state)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+
+    (void)state;
+    for (int64_t amount = INT32_MAX; amount <= INT32_MAX + 1LL; amount++) {
+        struct nm_requested_device device = { .name = "gpu", .count = (uint64_t)amount };
+        void *devices[] = { &device };
+        const struct nm_resources rows[] = {
+            { .cpu = amount, .memory_mb = 10 },
+            { .cores = amount, .memory_mb = 10 },
+            { .cpu = 1, .memory_mb = amount },
+            { .cpu = 1, .memory_mb = 10, .memory_max_mb = amount },
+            { .cpu = 1, .memory_mb = 10, .devices = { .n = 1, .v = (void *)devices } },
+        };
+
+        for (size_t i = 0; i < NM_COUNT(rows); i++) {
+            struct faults faults = { .a = arena };
+
+            resources_validate(&rows[i], &faults);
+            assert_int_equal(faults.v.n, amount > INT32_MAX);
+        }
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(job_errors_match_recorded_ones),
         cmocka_unit_test(number_of_errors_is_limited),
+        cmocka_unit_test(amounts_of_resources_are_limited),
         cmocka_unit_test(size_of_a_group_is_limited),
         cmocka_unit_test(object_errors_match_recorded_ones),
     };
