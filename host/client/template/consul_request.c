@@ -120,6 +120,17 @@ static const struct client_consul *consul_find_cluster(const struct client *c,
     return NULL;
 }
 
+bool consul_token_is_withheld(struct client *client, const char *cluster,
+                              const char *namespace)
+{
+    const struct client_consul *config = consul_find_cluster(client, cluster);
+    const char *allowed = client_option(client, "consul.token.namespaces", NULL, "");
+
+    return client_is_hardened(client) && config && !nm_empty(config->token) &&
+           !option_list_has(allowed, "*", 1) &&
+           !option_list_has(allowed, namespace, strlen(namespace));
+}
+
 /* Sends the request, or sets get->refusal. */
 static void consul_send_request(struct consul_get *get,
                                 const struct client_consul *config, const char *path,

@@ -26,6 +26,10 @@ struct consul_get *consul_get(struct client *c, const char *cluster, const char 
                               uint64_t index, const char *token, consul_cb *fn,
                               void *arg);
 void consul_get_cancel(struct consul_get *g); /* the callback is not called */
+/* Returns true if the agent has a token for the cluster that jobs of the namespace must
+ * not use. */
+bool consul_token_is_withheld(struct client *client, const char *cluster,
+                              const char *namespace);
 void consul_done(struct client *c);
 
 #endif

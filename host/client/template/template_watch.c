@@ -433,8 +433,18 @@ static bool dep_check_consul_access(struct template_dep *d)
                      "cluster in a consul block of the task");
         return false;
     }
-    if (!task->a->c->o.template_as_agent && task_consul_lacks_token(task)) {
+    if (task->a->c->o.template_as_agent || task_consul_token(task))
+        return true;
+    if (task_consul_lacks_token(task)) {
         dep_retry(d, "Consul: the task waits for a new token");
+        return false;
+    }
+    /* An anonymous request is no alternative: Consul would answer with empty lists. */
+    if (consul_token_is_withheld(task->a->c, task_consul_cluster(task),
+                                 task->a->alloc->namespace)) {
+        dep_retry(d, "Consul: the task cannot use the agent's token: give it a Consul "
+                     "identity, or add its namespace to the client's option "
+                     "\"consul.token.namespaces\"");
         return false;
     }
     return true;

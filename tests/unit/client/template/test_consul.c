@@ -170,6 +170,49 @@ static void names_in_templates_are_escaped(void **state)
     world_stop_client(w, true); /* The client uses the address in the arena. */
 }
 
+/* Runs a template on a hardened client, and returns true if Consul gets a request. */
+static bool hardened_template_asks_consul(struct world *world, const char *namespaces)
+{
+    const char *keys[] = { "driver.hardened", "consul.token.namespaces" };
+    const char *values[] = { "true", namespaces };
+    _cleanup_free_ char *address = NULL;
+    struct net_listener *listener;
+    struct nm_error error = { 0 };
+
+    consul.asked = 0;
+    assert_int_equal(
+        net_listen(world->loop, "tcp://127.0.0.1:0", on_accept, world, &listener, &error),
+        0);
+    address = nm_asprintf("127.0.0.1:%d", net_listener_port(listener));
+    world->consul.address = address;
+    world->consul.token = "s3cret";
+    world->options = (nomad_map){ .n = NM_COUNT(keys), .k = keys, .v = values };
+    world_start_client(world);
+    world_put_alloc(
+        world, alloc_new(ALLOC_1, "service",
+                         "{\"Name\":\"g\",\"Tasks\":[{\"Name\":\"t\",\"Driver\":\"fake\","
+                         "\"Config\":{},\"Templates\":[{\"DestPath\":\"local/x\","
+                         "\"EmbeddedTmpl\":\"{{ key \\\"app/color\\\" }}\"}]}]}"));
+    UNTIL(world,
+          consul.asked || (!strstr(namespaces, "default") &&
+                           alloc_has_status(world, ALLOC_1, "pending") &&
+                           strstr(task_event_types(world, ALLOC_1, "t"), "Template")));
+    net_listener_free(listener);
+    world_stop_client(world, true);
+    return consul.asked > 0;
+}
+
+static void listed_namespace_uses_the_token_of_the_agent(void **state)
+{
+    assert_true(hardened_template_asks_consul(*state, "shop, default"));
+    assert_non_null(strstr(consul.last, "X-Consul-Token: s3cret\r\n"));
+}
+
+static void other_namespace_cannot_use_the_token_of_the_agent(void **state)
+{
+    assert_false(hardened_template_asks_consul(*state, "shop"));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -177,6 +220,10 @@ int main(void)
                                         world_new, world_free),
         cmocka_unit_test_setup_teardown(names_in_templates_are_escaped, world_new,
                                         world_free),
+        cmocka_unit_test_setup_teardown(listed_namespace_uses_the_token_of_the_agent,
+                                        world_new, world_free),
+        cmocka_unit_test_setup_teardown(other_namespace_cannot_use_the_token_of_the_agent,
+                                        world_new, world_free),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
