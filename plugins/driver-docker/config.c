@@ -111,7 +111,8 @@ static const struct nomad_field settings_rows[] = {
     B(settings, allowed_modes, &modes_schema,
       .doc = "Namespaces of the node that tasks can share."),
     NODE_IDENTITY_FIELD(struct settings,
-                        "the identity of the node for logging with awslogs or gcplogs"),
+                        "the identity of the node for logging with awslogs or gcplogs, "
+                        "and with hardened the passwords of auth"),
     F(settings, nvidia_runtime, .dflt = "\"nvidia\"",
       .doc = "OCI runtime of tasks with NVIDIA GPUs."),
     F(settings, infra_image,

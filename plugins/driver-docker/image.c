@@ -12,6 +12,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "common/cloud/node_identity.h"
 #include "common/engine/rights.h"
 #include "common/engine/private_images.h"
 #include "docker.h"
@@ -300,6 +301,25 @@ static json_t *credentials_from_helper(const char *helper, const char *registry)
     return ret;
 }
 
+/* Returns true if the settings have registry passwords that the task must not use. */
+static bool passwords_are_withheld(const struct nomad_task *task)
+{
+    const struct settings *settings = task->instance->config;
+
+    return settings->hardened && settings->auth &&
+           (*settings->auth->config || *settings->auth->helper) &&
+           !node_identity_is_allowed(&settings->namespaces, task->ns);
+}
+
+/* Returns the text that follows the error of a pull. */
+static const char *pull_get_advice(const struct nomad_task *task, bool has_login)
+{
+    if (has_login || !passwords_are_withheld(task))
+        return "";
+    return "; to use the registry passwords of the node, add the job's namespace to "
+           "namespaces of the agent's plugin \"docker\"";
+}
+
 /* Stores in *ret the value of the header X-Registry-Auth for a pull, or NULL. The task's
  * own auth block has priority. */
 static int registry_auth(struct nomad_task *t, const struct config *c,
@@ -315,6 +335,8 @@ static int registry_auth(struct nomad_task *t, const struct config *c,
                       *c->auth->server_address ? c->auth->server_address : r->registry);
         json_object_set_new(o, "email", json_string(c->auth->email));
     }
+    if (!o && passwords_are_withheld(t))
+        return 0;
     if (!o && s->auth && *s->auth->config)
         o = credentials_from_file(s->auth->config, r->registry);
     if (!o && s->auth && *s->auth->helper)
@@ -452,18 +474,20 @@ static int image_pull(struct nomad_task *t, const struct config *c,
             engine_read_error(rs.body, rs.body_n, message, sizeof message);
             *ret_away = rs.status >= 500 && registry_is_unreachable(message);
             ret = nomad_fail(t, rs.status == 404 ? -ENOENT : -EIO,
-                             "Failed to pull `%s`: %s", c->image, message);
+                             "Failed to pull `%s`: %s%s", c->image, message,
+                             pull_get_advice(t, auth != NULL));
         } else if (ret == 0 && *p.error) {
             *ret_away = registry_is_unreachable(p.error);
-            ret = nomad_fail(t, -EIO, "Failed to pull `%s`: %s", c->image, p.error);
+            ret = nomad_fail(t, -EIO, "Failed to pull `%s`: %s%s", c->image, p.error,
+                             pull_get_advice(t, auth != NULL));
         }
         if (ret == -EIO && *ret_away)
             ret = -EAGAIN; /* the restart policy applies */
         t->host->http_free(&rs);
     }
-    free(auth);
     if (ret == 0 && s->hardened)
-        ret = image_record_pull(t, r->name, c->auth && *c->auth->username);
+        ret = image_record_pull(t, r->name, auth != NULL);
+    free(auth);
     if (ret == 0 && s->hardened)
         ret = image_mark_removable(t, r->name);
     return ret;

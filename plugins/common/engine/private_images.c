@@ -103,7 +103,7 @@ bool image_is_withheld(struct nomad_task *task, const char *image_id)
         return false;
     snprintf(message, sizeof message,
              "The image must be pulled again: a job of another namespace has pulled it "
-             "with its own credentials (hardened of the agent's plugin \"%s\")",
+             "with credentials (hardened of the agent's plugin \"%s\")",
              nomad_plugin.name);
     task->host->driver->event(task, message);
     return true;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Withholds the images that a job has pulled with its own credentials from the jobs of
+/* Withholds the images that a job has pulled with credentials from the jobs of
  * other namespaces, until one of them has pulled the image, too. Only hardened drivers
  * call these functions.
  *
@@ -17,7 +17,7 @@ int image_describe(struct nomad_task *task, const char *name, struct answer *ret
 /* Returns true if the node also has a pulled image from another repository. A job must
  * not gain control of the operator's images by serving copies of them. */
 bool image_has_several_repositories(const json_t *image);
-/* Records a successful pull. `has_login` is true if it used the credentials of the job.
+/* Records a successful pull. `has_login` is true if it used any credentials.
  * Returns 0, or a negative code after nomad_fail(). */
 int image_record_pull(struct nomad_task *task, const char *name, bool has_login);
 /* Returns true, and adds a task event, if the task must pull the image before its use. */

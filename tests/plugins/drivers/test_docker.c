@@ -537,6 +537,17 @@ static void password_is_sent_only_to_its_registry(void **state)
         assert_true(image_get(t, &c, &id) < 0);
         assert_int_equal(registry.has_password, i == 0);
     }
+    /* A hardened driver sends it only for the listed namespaces. */
+    s.hardened = true;
+    s.namespaces = (nomad_strings){ .n = 1, .v = (const char *[]){ "shop" } };
+    c.image = images[0];
+    for (int is_listed = 0; is_listed < 2; is_listed++) {
+        char *id = NULL;
+
+        t->ns = is_listed ? "shop" : "other";
+        assert_true(image_get(t, &c, &id) < 0);
+        assert_int_equal(registry.has_password, is_listed);
+    }
     unlink(path);
     nomad_mock_free(m);
 }
