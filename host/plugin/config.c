@@ -59,7 +59,6 @@ int plugin_settings_find(struct plugins *all, int dir, int kind, const char *nam
     struct nm_buf b = { 0 };
     int r = 0;
 
-    (void)all;
     for (size_t i = 0; i < n; i++) {
         if (!plugin_settings_are_for(given[i].name, kind, name))
             continue;
@@ -72,6 +71,10 @@ int plugin_settings_find(struct plugins *all, int dir, int kind, const char *nam
                            "isolation = \"%s\" is invalid: use \"worker\" or \"inline\"",
                            given[i].isolation);
     }
+    if (*ret_inline && kind == NOMAD_FETCH && !all->no_fetch_isolation)
+        return nm_fail(reterr, -EINVAL,
+                       "downloads cannot be confined with isolation = \"inline\": remove "
+                       "it, or set client.artifact.disable_filesystem_isolation");
     if (!config) {
         r = plugin_read_cfg_file(dir, name, a, &drop_in, reterr);
         config = drop_in;

@@ -181,6 +181,7 @@ bool world_start(struct world *w)
                                  .data_dir = w->data,
                                  .alloc_dir = w->alloc,
                                  .node_id = "00000000-0000-0000-0000-000000000000",
+                                 .no_fetch_isolation = nm_streq(w->mode, "inline"),
                                  .dev = true };
     struct plugins_events ev = { .fingerprint = world_on_fingerprint,
                                  .settled = world_on_settled,

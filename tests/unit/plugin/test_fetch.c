@@ -8,6 +8,8 @@
 #include <pthread.h>
 #include <sys/socket.h>
 
+#include "plugin/internal.h"
+
 struct server {
     int fd, port;
     pthread_t thread;
@@ -322,11 +324,32 @@ static void metrics_have_the_prometheus_format(void **state)
     world_done(&w);
 }
 
+static void inline_downloads_need_disabled_isolation(void **state)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    const struct plugin_settings settings = { .name = "http",
+                                              .config = nm_value_map(arena),
+                                              .isolation = "inline" };
+
+    (void)state;
+    for (int is_disabled = 0; is_disabled < 2; is_disabled++) {
+        struct plugins plugins = { .no_fetch_isolation = is_disabled };
+        struct nm_error error = { 0 };
+        nm_bytes config = { 0 };
+        bool is_inline = false;
+        int code = plugin_settings_find(&plugins, -1, NOMAD_FETCH, "http", &settings, 1,
+                                        arena, &config, &is_inline, &error);
+
+        assert_int_equal(code, is_disabled ? 0 : -EINVAL);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(http_download_follows_the_rules),
         cmocka_unit_test(oversized_request_does_not_end_the_worker),
+        cmocka_unit_test(inline_downloads_need_disabled_isolation),
         cmocka_unit_test(metrics_have_the_prometheus_format),
     };
 
