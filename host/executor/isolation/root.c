@@ -413,6 +413,7 @@ static void chroot_map_entry(const struct root *r, const char *from, const char 
                              int depth)
 {
     mode_t covered = chroot_get_covered_type(r, to);
+    uint64_t attributes = MOUNT_ATTR_RDONLY | MOUNT_ATTR_NODEV;
     struct stat st;
     int tree, code;
 
@@ -432,8 +433,10 @@ static void chroot_map_entry(const struct root *r, const char *from, const char 
     if (tree < 0)
         child_fail(r->c, tree, "cannot mount '%s' in the task's root: %s", from,
                    nm_code_text(tree));
-    code = mount_set_attributes(tree, MOUNT_ATTR_RDONLY | MOUNT_ATTR_NODEV, MS_PRIVATE,
-                                true);
+    /* Only tasks that are not hardened can use set-user-ID programs, such as sudo. */
+    if (r->c->spec->flags & NOMAD_NO_NEW_PRIVS)
+        attributes |= MOUNT_ATTR_NOSUID;
+    code = mount_set_attributes(tree, attributes, MS_PRIVATE, true);
     if (code < 0)
         child_fail(r->c, code, "cannot set '%s' to read-only: %s", from,
                    nm_code_text(code));

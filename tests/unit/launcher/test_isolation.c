@@ -279,6 +279,25 @@ static void changed_host_files_stay_in_the_task(void **state)
     assert_string_equal(task_run(f, s, 1), "x\ny\n");
 }
 
+/* The script prints the mounts that lack an option, except for those of devices. */
+static void mounts_of_a_hardened_task_have_nosuid_and_nodev(void **state)
+{
+    struct fixture *fixture = *state;
+    struct exec_spec *spec;
+    struct case_ test_case;
+
+    NEED_ROOT;
+    spec = isolated_spec(fixture, &test_case,
+                         "while read -r id parent device root path options rest; do "
+                         "case $options in *nosuid,nodev*) ;; "
+                         "*) [ -c $path ] || [ $path = /dev/pts ] || echo $path;; "
+                         "esac; done < /proc/self/mountinfo");
+    spec->own_dir = "a1";
+    spec->flags |= NOMAD_NO_NEW_PRIVS;
+    /* Of the two mounts at /dev, the covered one holds the device nodes. */
+    assert_string_equal(task_run(fixture, spec, 0), "/dev\n");
+}
+
 /* A task without capabilities that sees two more folders of the node, /first and /second.
  * Only root can enter /first/keys. */
 static struct exec_spec *closed_folder_spec(struct fixture *f, struct case_ *c,
@@ -808,6 +827,7 @@ int main(void)
         FIXTURE_TEST(host_files_are_read_only),
         FIXTURE_TEST(task_gets_no_descriptors_of_the_node),
         FIXTURE_TEST(changed_host_files_stay_in_the_task),
+        FIXTURE_TEST(mounts_of_a_hardened_task_have_nosuid_and_nodev),
         FIXTURE_TEST(links_open_no_closed_folder),
         FIXTURE_TEST(working_directory_opens_no_closed_folder),
         FIXTURE_TEST(prepared_overlay_opens_no_closed_folder),
