@@ -183,8 +183,12 @@ void allocrun_save(struct allocrun *a)
     _cleanup_(nm_buf_done) struct nm_buf out = { 0 };
     _cleanup_free_ char *name = nm_asprintf("%s.alloc", a->id);
     struct nm_value *m = nm_value_map(ar);
+    struct nm_alloc *saved = NM_SHALLOW(ar, nm_alloc, a->alloc);
 
-    nm_msgpack_encode(&nm_alloc_schema, a->alloc, &alloc);
+    /* If a restore undoes the purge, the next run of the agent must report this stop. */
+    if (a->forgotten && !alloc_is_stopped_by_servers(a))
+        saved->desired_status = "stop";
+    nm_msgpack_encode(&nm_alloc_schema, saved, &alloc);
     nm_value_put(ar, m, "Alloc", nm_value_strn(ar, (char *)alloc.p, alloc.n));
     nm_value_put(ar, m, "HasHealth", nm_value_bool(ar, a->has_health));
     nm_value_put(ar, m, "Healthy", nm_value_bool(ar, a->healthy));

@@ -240,6 +240,26 @@ static void purge_can_skip_the_shutdown_delay(void **state)
     UNTIL(w, !client_alloc(w->client, OLD));
 }
 
+static void restarted_agent_reports_the_stop_of_an_undone_purge(void **state)
+{
+    struct world *w = *state;
+
+    world_start_client(w);
+    world_put_slow(w, OLD, "old");
+    UNTIL(w, alloc_has_status(w, OLD, "running"));
+    world_remove_alloc(w, OLD);
+    UNTIL(w, fake_task_find("old")->stopping);
+    world_stop_client(w, false);
+    world_put_slow(w, OLD, "old");
+    world_start_client(w);
+    UNTIL(w, client_alloc(w->client, OLD) && w->client->watch.contacted);
+    assert_true(alloc_is_stopped_by_servers(client_alloc(w->client, OLD)));
+    UNTIL(w, fake_task_find("old"));
+    fake_task_end(fake_task_find("old"), 0, 0);
+    UNTIL(w, alloc_has_status(w, OLD, "complete"));
+    assert_string_equal(alloc_last_report(w, OLD)->desired_status, "stop");
+}
+
 static void world_put_sticky(struct world *world, const char *id, const char *previous_id)
 {
     struct nm_alloc *alloc =
@@ -318,6 +338,7 @@ int main(void)
         WORLD_TEST(task_waits_for_each_awaited_alloc),
         WORLD_TEST(task_does_not_start_without_clearance),
         WORLD_TEST(purge_can_skip_the_shutdown_delay),
+        WORLD_TEST(restarted_agent_reports_the_stop_of_an_undone_purge),
         WORLD_TEST(second_successor_reports_the_missing_disk),
         WORLD_TEST(task_waits_for_the_instance_of_a_purged_job),
         WORLD_TEST(victim_delays_its_preemptor_for_a_limited_time),
