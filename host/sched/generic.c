@@ -88,6 +88,9 @@ enum update_kind alloc_compare_with_job(struct ctx *c, const struct nm_alloc *al
         return UPDATE_IGNORE;
     if (!node_matches_job(c, node) || quota_changes_pool(c, alloc->job))
         return UPDATE_DESTRUCTIVE;
+    /* A plan that is not applied yet has preempted the allocation. */
+    if (!view_alloc_is_live(c->v, alloc->id))
+        return UPDATE_IGNORE;
     /* the view contains all nodes of the state */
     assert(view_find_slot(c->v, node->id) != VIEW_NONE);
     /* While its node is checked, the resources of the allocation count as free. */
