@@ -181,8 +181,12 @@ static bool alloc_awaits_held_replacement(const struct store *store,
     if (job_is_finished(job) || !deploy_alloc_awaits_return(store, alloc, job))
         return false;
     deployment = store_latest_deployment(store, job->namespace, job->id);
-    return deployment && deployment->job_version == job->version &&
-           !nm_streq(deployment->status, "successful");
+    if (!deployment || deployment->job_version != job->version)
+        return false;
+    /* A running deployment places its own version without a predecessor. */
+    if (nm_streq(deployment->status, "running"))
+        return alloc->job && alloc->job->version != job->version;
+    return !nm_streq(deployment->status, "successful");
 }
 
 static bool alloc_is_collectable(const struct run *r, const struct nm_alloc *a,
