@@ -253,7 +253,8 @@ static void node_on_timer(void *arg)
 static void node_apply_answer(struct client *c, const struct nm_node_update_response *r)
 {
     struct node *n = &c->node;
-    bool was_absent = n->ready && env_mono(c->env) - n->contact_ns > n->ttl_ns * 3 / 2;
+    int64_t silent_ns = env_mono(c->env) - n->contact_ns;
+    bool was_absent = n->ready && silent_ns > n->ttl_ns * 3 / 2;
     bool news = false;
 
     /* After this long without contact, the servers regard the node as disconnected. The
@@ -262,8 +263,9 @@ static void node_apply_answer(struct client *c, const struct nm_node_update_resp
     if (was_absent)
         n->early_heartbeats = EARLY_HEARTBEATS;
     /* The servers delete the services of a node that is down, although its allocations
-     * continue if it returns before they are replaced. The return creates evaluations. */
-    if (was_absent || (n->ready && r->eval_ids.n))
+     * continue if it returns before they are replaced. The return creates evaluations.
+     * So does a change of the node, which cannot be down before its TTL has passed. */
+    if (was_absent || (n->ready && r->eval_ids.n && silent_ns >= n->ttl_ns))
         client_services_repeat(c);
     n->failures = 0;
     n->has_contact = true;
