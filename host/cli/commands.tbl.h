@@ -365,7 +365,7 @@ COMMAND(recommendation_list, "recommendation list", "", "List Options", 0, 0, "T
 
 OPTIONS(scaling_policy_info, VERBOSE JSON TEMPLATE OPTION_END)
 COMMAND(scaling_policy_info, "scaling policy info", "<policy_id>", "Info Options", 1, 1, "This command takes one of the following argument conditions:\n * A single <policy_id>\n * No arguments, with output format specified", CLI_CLIENT, 1, "Display a scaling policy.")
-OPTIONS(scaling_policy_list, OPTION("job", CLI_VALUE, NULL, "<id>", "List only evaluations of this job.") OPTION("type", CLI_VALUE, NULL, "<type>", "List only policies of this type.") VERBOSE JSON TEMPLATE OPTION_END)
+OPTIONS(scaling_policy_list, OPTION("job", CLI_VALUE, NULL, "<id>", "List only policies of this job.") OPTION("type", CLI_VALUE, NULL, "<type>", "List only policies of this type.") VERBOSE JSON TEMPLATE OPTION_END)
 COMMAND(scaling_policy_list, "scaling policy list", "", "List Options", 0, 0, "This command takes no arguments", CLI_CLIENT, 1, "List the scaling policies.")
 
 OPTIONS(sentinel_apply, OPTION("description", CLI_VALUE, NULL, "<text>", "Description of the policy.") OPTION("scope", CLI_VALUE, NULL, "<scope>", "Requests that the policy decides about: submit-job, submit-host-volume or submit-csi-volume. Required.") OPTION("level", CLI_VALUE, "advisory", "<level>", "Effect of a failed policy: advisory, soft-mandatory or hard-mandatory.") OPTION_END)
@@ -439,7 +439,7 @@ COMMAND(version, "version", "", "", 0, -1, "", CLI_LOCAL, 1, "Print the version.
 
 OPTIONS(volume_claim_delete, OPTION("y", CLI_FLAG, NULL, NULL, "Do not ask for confirmation.") OPTION("yes", CLI_FLAG, NULL, NULL, "Do not ask for confirmation.") OPTION_END)
 COMMAND(volume_claim_delete, "volume claim delete", "<claim_id>", "Delete Options", 1, 1, "This command takes one argument: <claim_id>", CLI_CLIENT, 1, "Delete the claim of a task group on a host volume.")
-OPTIONS(volume_claim_list, OPTION("job", CLI_VALUE, NULL, "<id>", "List only evaluations of this job.") OPTION("group", CLI_VALUE, NULL, "<name>", "List only recommendations for this task group.") OPTION("volume-name", CLI_VALUE, NULL, "<name>", "List only claims on this volume.") VERBOSE JSON TEMPLATE OPTION_END)
+OPTIONS(volume_claim_list, OPTION("job", CLI_VALUE, NULL, "<id>", "List only claims of this job.") OPTION("group", CLI_VALUE, NULL, "<name>", "List only claims of this task group.") OPTION("volume-name", CLI_VALUE, NULL, "<name>", "List only claims on this volume.") VERBOSE JSON TEMPLATE OPTION_END)
 COMMAND(volume_claim_list, "volume claim list", "", "List Options", 0, -1, "This command takes no arguments", CLI_CLIENT, 1, "List the claims of task groups on host volumes.")
 OPTIONS(volume_create, DETACH OPTION("id", CLI_VALUE, NULL, "<id>", "ID, or a prefix of it, of the host volume to update.") VERBOSE OPTION("policy-override", CLI_FLAG, NULL, NULL, "Accept the request even if soft-mandatory policies fail.") OPTION_END)
 COMMAND(volume_create, "volume create", "<input>", "Create Options", 1, 1, "This command takes one argument: <input>", CLI_CLIENT, 1, "Create a volume from a specification.")

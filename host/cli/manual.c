@@ -65,6 +65,11 @@ static void print_roff(void)
 }
 
 /* ---- the page in Markdown ---------------------------------------------------------- */
+#define OPTIONS_HEAD "\n| option | description |\n|---|---|"
+
+/* The page describes an option only once if this many commands have it. */
+enum { SHARED_USES_MIN = 6 };
+
 /* Prints the text of a table's cell. `|` separates cells, and `<` outside of code begins
  * an HTML tag. */
 static void cell_print(const char *text, bool is_code)
@@ -76,34 +81,92 @@ static void cell_print(const char *text, bool is_code)
     }
 }
 
-static void markdown_options(const struct cli_option *list, size_t n)
+/* Returns how many of the first `count` commands have this option, with its text. */
+static size_t option_count_uses(const struct cli_option *option, size_t count)
 {
-    if (n)
-        puts("\n| option | description |\n|---|---|");
-    for (size_t i = 0; i < n; i++) {
-        printf("| `-%s%s", list[i].name, list[i].arg ? "=" : "");
-        cell_print(list[i].arg ? list[i].arg : "", true);
-        fputs("` | ", stdout);
-        cell_print(list[i].doc, false);
-        if (list[i].dflt && !strstr(list[i].doc, "Default"))
-            printf(" Default: `%s`.", list[i].dflt);
-        puts(" |");
-    }
+    size_t n, uses = 0;
+    const struct cli_command *cmds = cli_commands(&n);
+
+    for (size_t i = 0; i < NM_MIN(n, count); i++)
+        for (size_t k = 0; k < cmds[i].options_n; k++) {
+            const struct cli_option *other = &cmds[i].options[k];
+
+            uses += !strcmp(other->name, option->name) &&
+                    !strcmp(other->doc, option->doc) &&
+                    !strcmp(nm_s(other->dflt), nm_s(option->dflt));
+        }
+    return uses;
 }
 
-/* Prints all commands with links to their sections. Headings become anchors with "-"
- * instead of spaces. */
+static bool option_is_shared(const struct cli_option *option)
+{
+    return option_count_uses(option, SIZE_MAX) >= SHARED_USES_MIN;
+}
+
+static void markdown_option(const struct cli_option *option)
+{
+    printf("| `-%s%s", option->name, option->arg ? "=" : "");
+    cell_print(nm_s(option->arg), true);
+    fputs("` | ", stdout);
+    cell_print(option->doc, false);
+    if (option->dflt && !strstr(option->doc, "Default"))
+        printf(" Default: `%s`.", option->dflt);
+    puts(" |");
+}
+
+/* Prints a table of the options, but only the names of the shared ones. */
+static void markdown_options(const struct cli_option *list, size_t n)
+{
+    size_t rows = 0, shared = 0;
+
+    for (size_t i = 0; i < n; i++) {
+        if (option_is_shared(&list[i]))
+            continue;
+        if (!rows++)
+            puts(OPTIONS_HEAD);
+        markdown_option(&list[i]);
+    }
+    for (size_t i = 0; i < n; i++)
+        if (option_is_shared(&list[i]))
+            printf("%s `-%s`", shared++ ? "," : "\n[Shared options](#shared-options):",
+                   list[i].name);
+    if (shared)
+        putchar('\n');
+}
+
+static void markdown_shared_options(const struct cli_command *cmds, size_t n)
+{
+    puts("\n## Shared options\n\n"
+         "Each command names those of these options that it accepts.\n" OPTIONS_HEAD);
+    for (size_t i = 0; i < n; i++)
+        for (size_t k = 0; k < cmds[i].options_n; k++) {
+            const struct cli_option *option = &cmds[i].options[k];
+
+            if (option_is_shared(option) && !option_count_uses(option, i))
+                markdown_option(option);
+        }
+}
+
+/* Prints links to all commands, in one list item for each first word. Headings become
+ * anchors with "-" instead of spaces. */
 static void markdown_index(const struct cli_command *cmds, size_t n)
 {
-    puts("\n| command | description |\n|---|---|");
     for (size_t i = 0; i < n; i++) {
-        printf("| [%s](#nomad-", cmds[i].path);
-        for (const char *c = cmds[i].path; *c; c++)
+        const char *path = cmds[i].path;
+        size_t word = strcspn(path, " ");
+
+        if (!path[word])
+            printf("\n- [%s]", path);
+        else if (i && !strncmp(cmds[i - 1].path, path, word + 1))
+            printf(", [%s]", path + word + 1);
+        else
+            printf("\n- %.*s: [%s]", (int)word, path, path + word + 1);
+        fputs("(#nomad-", stdout);
+        for (const char *c = path; *c; c++)
             putchar(*c == ' ' ? '-' : *c);
-        fputs(") | ", stdout);
-        cell_print(cmds[i].synopsis, false);
-        puts(" |");
+        putchar(')');
     }
+    putchar('\n');
 }
 
 static void print_markdown(void)
@@ -126,6 +189,7 @@ static void print_markdown(void)
         "\n**Exit codes:** 0 for success, 1 for a failure or wrong usage, 2 if a job was "
         "placed only in part, 255 if `job plan` failed. `alloc exec` returns the exit "
         "code of the command in the task.");
+    markdown_shared_options(cmds, n);
     for (size_t i = 0; i < n; i++) {
         printf("\n## nomad %s\n\n", cmds[i].path);
         cell_print(cmds[i].synopsis, false);
