@@ -1,7 +1,7 @@
 # The examples of AGENT.md. Each example follows the title of its section, and is a
 # configuration file of its own. tests/e2e/documentation/test_guide.py validates each of them.
 
-## AgentConfig
+## Top level
 name       = "worker-1"
 region     = "europe"
 datacenter = "dc1"
@@ -65,14 +65,7 @@ dns {
   ttl     = "5s"
 }
 
-## eventlog
-# This block is accepted, but has no effect.
-eventlog {
-  enabled = true
-  level   = "error"
-}
-
-## host_volume
+## client.host_volume
 client {
   host_volume "certificates" {
     path      = "/etc/ssl/certs"
@@ -93,12 +86,6 @@ limits {
   rpc_max_conns_per_client  = 200
 }
 
-## node_pool
-# This block is accepted, but has no effect.
-node_pool "gpu" {
-  description = "Machines with GPUs"
-}
-
 ## plugin
 plugin "docker" {
   config {
@@ -111,18 +98,6 @@ ports {
   http = 5646
   rpc  = 5647
   serf = 5648
-}
-
-## rpc
-# This block is accepted, but has no effect.
-rpc {
-  dial_timeout = "10s"
-}
-
-## reporting
-# This block is accepted, but has no effect.
-reporting {
-  disable_product_usage_reporting = true
 }
 
 ## scaling
@@ -155,18 +130,6 @@ plugin "azure_vmss" {
   config {
     subscription = "6f1c2a9e-3b57-4d08-9a41-c5e7d2b8f630"
   }
-}
-
-## sentinel
-# This block is accepted, but has no effect.
-sentinel {
-  additional_enabled_modules = ["http"]
-}
-
-## serf
-# This block is accepted, but has no effect.
-serf {
-  enabled = true
 }
 
 ## server
@@ -210,7 +173,7 @@ vault {
   }
 }
 
-## filter
+## audit.filter
 audit {
   enabled = true
 
@@ -222,7 +185,7 @@ audit {
   }
 }
 
-## sink
+## audit.sink
 audit {
   enabled = true
 
@@ -234,7 +197,7 @@ audit {
   }
 }
 
-## artifact
+## client.artifact
 client {
   artifact {
     http_max_size            = "2GB"
@@ -244,7 +207,7 @@ client {
   }
 }
 
-## drain_on_shutdown
+## client.drain_on_shutdown
 leave_on_terminate = true
 
 client {
@@ -254,14 +217,14 @@ client {
   }
 }
 
-## fingerprint
+## client.fingerprint
 client {
   fingerprint {
     blacklist = ["env_aws", "env_gce"]
   }
 }
 
-## host_network
+## client.host_network
 client {
   host_network "private" {
     cidr           = "10.0.0.0/16"
@@ -269,7 +232,7 @@ client {
   }
 }
 
-## reserved
+## client.reserved
 client {
   reserved {
     cpu            = 500
@@ -278,15 +241,15 @@ client {
   }
 }
 
-## server_join
-server {
+## client.server_join
+client {
   server_join {
     retry_join     = ["10.0.0.1", "10.0.0.2", "10.0.0.3"]
     retry_interval = "15s"
   }
 }
 
-## template
+## client.template
 client {
   template {
     function_denylist            = ["executeTemplate", "plugin", "writeToFile", "env"]
@@ -294,16 +257,7 @@ client {
   }
 }
 
-## users
-# This block is accepted, but has no effect.
-client {
-  users {
-    dynamic_user_min = 70000
-    dynamic_user_max = 79999
-  }
-}
-
-## service_identity
+## consul.service_identity
 consul {
   service_identity {
     aud = ["consul.io"]
@@ -311,8 +265,7 @@ consul {
   }
 }
 
-## scheduler_config
-# These settings have an effect only in default_scheduler_config, not in node_pool.
+## server.default_scheduler_config
 server {
   default_scheduler_config {
     scheduler_algorithm             = "spread"
@@ -320,23 +273,7 @@ server {
   }
 }
 
-## license
-# This block is accepted, but has no effect.
-reporting {
-  license {
-    enabled = false
-  }
-}
-
-## import
-# This block is accepted, but has no effect.
-sentinel {
-  import "inventory" {
-    path = "/opt/sentinel/inventory"
-  }
-}
-
-## client_introduction
+## server.client_introduction
 server {
   client_introduction {
     enforcement          = "strict"
@@ -345,25 +282,7 @@ server {
   }
 }
 
-## plan_rejection_tracker
-# This block is accepted, but has no effect.
-server {
-  plan_rejection_tracker {
-    enabled        = true
-    node_threshold = 100
-    node_window    = "5m"
-  }
-}
-
-## raft_boltdb
-# This block is accepted, but has no effect.
-server {
-  raft_boltdb {
-    no_freelist_sync = true
-  }
-}
-
-## raft_logstore
+## server.raft_logstore
 server {
   raft_logstore {
     wal {
@@ -372,7 +291,7 @@ server {
   }
 }
 
-## search
+## server.search
 server {
   search {
     fuzzy_enabled   = true
@@ -381,7 +300,7 @@ server {
   }
 }
 
-## snapshot_agent
+## server.snapshot_agent
 server {
   snapshot_agent {
     interval = "1h"
@@ -393,21 +312,21 @@ server {
   }
 }
 
-## consul of ui
+## ui.consul
 ui {
   consul {
     ui_url = "https://consul.example.com:8501/ui"
   }
 }
 
-## content_security_policy
+## ui.content_security_policy
 ui {
   content_security_policy {
     frame_ancestors = ["https://portal.example.com"]
   }
 }
 
-## label
+## ui.label
 ui {
   label {
     text             = "Production"
@@ -416,18 +335,7 @@ ui {
   }
 }
 
-## consul_retry
-# This block is accepted, but has no effect.
-client {
-  template {
-    consul_retry {
-      attempts = 5
-      backoff  = "1s"
-    }
-  }
-}
-
-## wait
+## client.template.wait
 client {
   template {
     wait {
@@ -437,7 +345,7 @@ client {
   }
 }
 
-## preemption_config
+## server.default_scheduler_config.preemption_config
 server {
   default_scheduler_config {
     preemption_config {
@@ -447,18 +355,7 @@ server {
   }
 }
 
-## verification
-# This block is accepted, but has no effect.
-server {
-  raft_logstore {
-    verification {
-      enabled  = true
-      interval = "5m"
-    }
-  }
-}
-
-## wal
+## server.raft_logstore.wal
 server {
   raft_logstore {
     wal {
@@ -467,7 +364,7 @@ server {
   }
 }
 
-## storage
+## server.snapshot_agent.storage
 server {
   snapshot_agent {
     interval = "1h"

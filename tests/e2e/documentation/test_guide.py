@@ -186,8 +186,6 @@ def example_validate(title, text):
     """Checks a part of an agent's configuration. The only accepted warnings are those that the example explains, and those about
     settings that other parts or the machine's network provide."""
     accepted = ['cannot start on this machine: Must specify', 'mTLS is not configured', 'no private address was found']
-    if 'has no effect' in text:
-        accepted.append('no effect: ')
     if 'is in plugin_dir' in text:
         accepted.append('not installed on this machine')
     with tempfile.NamedTemporaryFile('w', suffix='.hcl') as file:
@@ -210,7 +208,7 @@ def test_config_examples():
     if unmatched := (blocks.keys() ^ titles) | (plugins.keys() ^ installed):
         raise Failure(f'docs/reference has a section without an example, or an example without a section: {", ".join(sorted(unmatched))}')
     for title, text in blocks.items():
-        if title != 'AgentConfig' and not re.search(rf'^ *(default_)?{title.split()[0]} ["{{]', text, re.M):
+        if title != 'Top level' and not re.search(rf'^ *{title.split(".")[-1]} ["{{]', text, re.M):
             raise Failure(f'the example of {title} does not contain this block')
         example_validate(title, text)
     for title, text in plugins.items():

@@ -389,63 +389,134 @@ static int section_get_length(const char *section)
     return (int)(next ? (size_t)(next - section) : strlen(section));
 }
 
-/* Writes the example that has the same title line as the section. */
-static void manual_add_example(struct nm_buf *out, const char *section,
-                               const char *examples)
-{
-    int title_length = (int)strcspn(section, "\n");
-    const char *example;
-    char title[128];
+static const struct {
+    const char *key, *value, *dev;
+} defaults[] = {
+#define D(key, value, dev) { key, value, dev },
+#include "hcl/agent/agent_defaults.tbl.h"
+#undef D
+};
 
-    snprintf(title, sizeof title, "\n%.*s\n", title_length, section);
-    example = strstr(examples, title);
-    if (!example) {
-        fail_msg("docs/reference/agent.hcl has no example '%.*s'", title_length, section);
-        return;
-    }
-    example += strlen(title);
-    nm_buf_printf(out, "\n```hcl\n%.*s```\n", section_get_length(example), example);
+static const struct {
+    const char *keys, *why;
+} ignored[] = {
+#define U(keys, why) { keys, why },
+#include "agent/config/ignored_keys.tbl.h"
+#undef U
+};
+
+struct agent_manual {
+    struct nm_arena *arena;
+    struct nm_buf *out, examples;
+    const struct nomad_schema *schemas[64]; /* blocks that already have a table */
+    const char *titles[64];                 /* titles of these tables */
+    size_t count;
+};
+
+/* The agent ignores some keys of `ui`, but the web page and the commands read them. */
+static bool key_is_for_users(const char *key)
+{
+    return !strncmp(key, "ui.", 3);
 }
 
-/* Writes the table of each block, followed by its example. The test
- * tests/e2e/documentation/test_guide.py validates the examples. */
-static void manual_add_blocks(struct nm_buf *out)
+static bool key_has_effect(struct nm_arena *arena, const char *key)
 {
-    struct nm_buf tables = { 0 }, examples = { 0 };
+    const char *word = nm_arena_printf(arena, " %s ", key);
 
-    manual_file_read(NM_TEST_DIR "/../../../docs/reference/agent.hcl", &examples);
-    jobspec_reference(&nm_agent_config_schema, &tables);
-    for (const char *section = nm_buf_cstr(&tables); *section;) {
-        int length = section_get_length(section);
+    for (size_t i = 0; i < NM_COUNT(ignored); i++)
+        if (strstr(nm_arena_printf(arena, " %s ", ignored[i].keys), word))
+            return key_is_for_users(key);
+    return true;
+}
 
-        nm_buf_put(out, section, (size_t)length);
-        manual_add_example(out, section, nm_buf_cstr(&examples));
-        section += length;
-        if (*section)
-            nm_buf_putc(out, *section++);
+/* Writes the table of a block with the agent's defaults, and omits ignored keys. */
+static void manual_add_table(struct agent_manual *manual,
+                             const struct nomad_schema *schema, const char *prefix)
+{
+    struct nm_buf tables = { 0 };
+
+    jobspec_reference(schema, &tables);
+    for (const char *row = strchr(nm_buf_cstr(&tables), '|'), *next; *row == '|';
+         row = next) {
+        char name[64];
+        int cell = 0; /* offset of the cell with the default */
+
+        next = strchr(row, '\n') + 1;
+        if (sscanf(row, "| `%63[^`]` |%*[^|]|%*c%n", name, &cell) == 1) {
+            const char *key = nm_arena_printf(manual->arena, "%s%s", prefix, name);
+
+            if (!key_has_effect(manual->arena, key))
+                continue;
+            nm_buf_put(manual->out, row, (size_t)cell);
+            for (size_t i = 0; i < NM_COUNT(defaults); i++)
+                if (nm_streq(defaults[i].key, key) && *defaults[i].value)
+                    nm_buf_printf(manual->out, "`%s`", defaults[i].value);
+        }
+        nm_buf_put(manual->out, row + cell, (size_t)(next - row - cell));
     }
     nm_buf_done(&tables);
-    nm_buf_done(&examples);
+}
+
+/* Writes the sections of a block and of the blocks in it, each with its example. The test
+ * tests/e2e/documentation/test_guide.py validates the examples. */
+static void manual_add_block(struct agent_manual *manual,
+                             const struct nomad_schema *schema, const char *title,
+                             const char *prefix)
+{
+    const char *heading = nm_arena_printf(manual->arena, "\n## %s\n", title);
+    const char *example = strstr(nm_buf_cstr(&manual->examples), heading);
+
+    nm_buf_printf(manual->out, "%s\n", heading);
+    for (size_t i = 0; i < manual->count; i++)
+        if (manual->schemas[i] == schema) {
+            nm_buf_printf(manual->out, "This block has the settings of `%s`.\n",
+                          manual->titles[i]);
+            return;
+        }
+    if (!example) {
+        fail_msg("docs/reference/agent.hcl has no example '%s'", title);
+        return;
+    }
+    assert_true(manual->count < NM_COUNT(manual->schemas));
+    manual->schemas[manual->count] = schema;
+    manual->titles[manual->count++] = title;
+    manual_add_table(manual, schema, prefix);
+    example += strlen(heading);
+    nm_buf_printf(manual->out, "\n```hcl\n%.*s```\n", section_get_length(example),
+                  example);
+    for (uint32_t i = 0; i < schema->n; i++) {
+        const struct nomad_field *field = nm_row(schema, i);
+        const char *key;
+
+        if (!field->sub || !field->name)
+            continue;
+        key = nm_arena_printf(manual->arena, "%s%s", prefix, field->name);
+        if (key_has_effect(manual->arena, key))
+            manual_add_block(manual, field->sub, key,
+                             nm_arena_printf(manual->arena, "%s.", key));
+    }
+}
+
+static void manual_add_ignored(struct nm_buf *out)
+{
+    nm_buf_puts(out, "\n## Settings without effect\n\nThe agent accepts these settings "
+                     "and blocks of Nomad, and prints a warning at its start.\n\n"
+                     "| settings | reason |\n|---|---|\n");
+    for (size_t i = 0; i < NM_COUNT(ignored); i++)
+        if (*ignored[i].why)
+            nm_buf_printf(out, "| %s | %s |\n", ignored[i].keys, ignored[i].why);
+    nm_buf_puts(out, "\nThe following ones cause no warning, because this program does "
+                     "not need them:\n\n");
+    for (size_t i = 0; i < NM_COUNT(ignored); i++)
+        if (!*ignored[i].why && !key_is_for_users(ignored[i].keys))
+            nm_buf_printf(out, "- %s\n", ignored[i].keys);
 }
 
 /* docs/reference/AGENT.md must agree with the fields. NM_UPDATE=1 rewrites it. */
 static void manual_matches_the_tables(void **state)
 {
-    static const struct {
-        const char *key, *value, *dev;
-    } defaults[] = {
-#define D(key, value, dev) { key, value, dev },
-#include "hcl/agent/agent_defaults.tbl.h"
-#undef D
-    };
-    static const struct {
-        const char *keys, *why;
-    } ignored[] = {
-#define U(keys, why) { keys, why },
-#include "agent/config/ignored_keys.tbl.h"
-#undef U
-    };
     struct nm_buf want = { 0 }, have = { 0 };
+    struct agent_manual manual = { .arena = nm_arena_new(), .out = &want };
     char path[512];
     FILE *file;
 
@@ -455,30 +526,20 @@ static void manual_matches_the_tables(void **state)
                 "This page lists all settings of the files that `nomad agent -config` "
                 "reads. A file has the format HCL, JSON, or libconfig (`.cfg`). A name "
                 "in angle brackets is the label of its block. The agent prints a warning "
-                "for unknown settings, with their position.\n\n"
-                "This page is generated from the tables `host/model/objects/agent.tbl.h` "
-                "and `host/hcl/agent/agent_defaults.tbl.h`. To change it, edit the "
-                "descriptions there, and run "
-                "`NM_UPDATE=1 build/dev/tests/unit_hcl_agent`.\n\n"
-                "Each table is followed by an example from [agent.hcl](agent.hcl), which "
-                "shows the block inside its parent blocks.\n\n");
-    manual_add_blocks(&want);
-    nm_buf_puts(&want,
-                "\n## Defaults\n\n| setting | default | with `-dev` |\n|---|---|---|\n");
+                "for unknown settings. Some settings of Nomad "
+                "[have no effect](#settings-without-effect).\n\n"
+                "`NM_UPDATE=1 build/dev/tests/unit_hcl_agent` generates this page from "
+                "`host/model/objects/agent.tbl.h` and [agent.hcl](agent.hcl).\n");
+    manual_file_read(NM_TEST_DIR "/../../../docs/reference/agent.hcl", &manual.examples);
+    manual_add_block(&manual, &nm_agent_config_schema, "Top level", "");
+    nm_buf_puts(&want, "\n## Defaults with -dev\n\n| setting | default |\n|---|---|\n");
     for (size_t i = 0; i < NM_COUNT(defaults); i++)
-        nm_buf_printf(&want, "| `%s` | %s%s%s | %s%s%s |\n", defaults[i].key,
-                      *defaults[i].value ? "`" : "", defaults[i].value,
-                      *defaults[i].value ? "`" : "", defaults[i].dev ? "`" : "",
-                      nm_s(defaults[i].dev), defaults[i].dev ? "`" : "");
-    nm_buf_puts(
-        &want,
-        "\n## Settings without effect\n\nThe agent accepts these settings, and prints a "
-        "warning at its start.\n\nThe list is in "
-        "`host/agent/config/ignored_keys.tbl.h`.\n\n"
-        "| settings | reason |\n|---|---|\n");
-    for (size_t i = 0; i < NM_COUNT(ignored); i++)
-        if (*ignored[i].why)
-            nm_buf_printf(&want, "| %s | %s |\n", ignored[i].keys, ignored[i].why);
+        if (defaults[i].dev && key_has_effect(manual.arena, defaults[i].key))
+            nm_buf_printf(&want, "| `%s` | `%s` |\n", defaults[i].key,
+                          *defaults[i].dev ? defaults[i].dev : "\"\"");
+    manual_add_ignored(&want);
+    nm_buf_done(&manual.examples);
+    nm_arena_unref(manual.arena);
     snprintf(path, sizeof path, "%s/../../../docs/reference/AGENT.md", NM_TEST_DIR);
     if (getenv("NM_UPDATE")) {
         file = fopen(path, "w");
