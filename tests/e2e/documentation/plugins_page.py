@@ -15,14 +15,7 @@ SETTING = re.compile(r'^(\| `.*\n(?:\| &nbsp;.*\n)*)', re.M)  # the row of a set
 HEAD = '''# Settings of the plugins
 
 This page lists the settings of each plugin, and the `config` block of tasks for each driver. `nomad plugin inspect NAME` prints the same descriptions. Write the settings into the
-configuration of the agent:
-
-```hcl
-plugin "NAME" {
-  config {
-  }
-}
-```
+configuration of the agent, as the examples show. Most plugins can also read [a file beside the plugin](../SDK.md#install-a-plugin-without-a-package).
 
 %s
 This page is generated from the sources of the plugins: edit the descriptions there, and run `tests/e2e/documentation/plugins_page.py BUILD`.
@@ -80,7 +73,9 @@ def plugins_describe(build):
         keys = []
         for part in out.split('\n\n')[1:]:
             head, *rows = part.strip('\n').splitlines()
-            text.append(f'\n{head.rstrip(":")}\n\n| name | type | description |\n|---|---|---|\n')
+            if head.startswith('Task:'):  # The example already shows the block for the settings.
+                text.append(f'\n{head.rstrip(":")}\n')
+            text.append('\n| name | type | description |\n|---|---|---|\n')
             for row in rows:
                 key, kind, doc = re.match(r'  (\s*\S+)\s+((?:list of )?\S+)\s*(.*)', row).groups()
                 indent = '&nbsp;' * (len(key) - len(key.lstrip()))

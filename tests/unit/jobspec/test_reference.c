@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Compares docs/reference/JOB.md with the tables of the model. NM_UPDATE=1 updates the
  * page. */
+#include <ctype.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -59,8 +60,8 @@ static const char *text_find_block(const char *text, const char *name, const cha
     return NULL;
 }
 
-/* Writes the block with its indentation removed. */
-static void page_add_block(struct nm_buf *out, const char *line, size_t indent)
+/* Writes the block with its indentation removed, and returns its end. */
+static const char *page_add_block(struct nm_buf *out, const char *line, size_t indent)
 {
     bool more = true;
 
@@ -71,10 +72,21 @@ static void page_add_block(struct nm_buf *out, const char *line, size_t indent)
         more = first ? line[n - 1] == '{' : n != indent + 1 || line[indent] != '}';
         line += n + 1;
     }
+    return line;
 }
 
-static void page_add_example(struct nm_buf *out, const char *jobs, const char *title,
-                             size_t length)
+/* The parts of the job files that the page already shows, with their sections. */
+struct shown_examples {
+    struct shown_example {
+        const char *start, *end, *title;
+        int title_length;
+    } list[128];
+    size_t count;
+};
+
+/* Writes the example of a block, or a link if an earlier example contains it. */
+static void page_add_example(struct nm_buf *out, struct shown_examples *shown,
+                             const char *jobs, const char *title, size_t length)
 {
     char name[128], *above;
     const char *at;
@@ -89,19 +101,34 @@ static void page_add_example(struct nm_buf *out, const char *jobs, const char *t
     at = text_find_block(jobs, nm_streq(name, "Job") ? "job" : name, above, &indent);
     if (!at)
         fail_msg("docs/reference/blocks has no example of '%.*s'", (int)length, title);
+    for (size_t i = 0; i < shown->count; i++) {
+        const struct shown_example *parent = &shown->list[i];
+
+        if (at < parent->start || at >= parent->end)
+            continue;
+        nm_buf_printf(out, "\nExample: [%.*s](#", parent->title_length, parent->title);
+        for (const char *c = parent->title; *c != '\n'; c++)
+            nm_buf_putc(out, (char)(*c == ' ' ? '-' : tolower((unsigned char)*c)));
+        nm_buf_puts(out, ").\n");
+        return;
+    }
+    assert_true(shown->count < NM_COUNT(shown->list));
     nm_buf_puts(out, "\n```hcl\n");
-    page_add_block(out, at, indent);
+    shown->list[shown->count++] =
+        (struct shown_example){ at, page_add_block(out, at, indent), title, (int)length };
     nm_buf_puts(out, "```\n");
 }
 
 /* Writes the manual with an example after each table. */
 static void page_add_examples(struct nm_buf *out, const char *manual, const char *jobs)
 {
+    struct shown_examples shown = { 0 };
+
     for (const char *at = manual, *next; at; at = next) {
         next = strstr(at + 1, "\n## ");
         nm_buf_put(out, at, next ? (size_t)(next - at) : strlen(at));
         at = at == manual ? at + 3 : at + 4;
-        page_add_example(out, jobs, at, strcspn(at, "\n"));
+        page_add_example(out, &shown, jobs, at, strcspn(at, "\n"));
     }
 }
 
