@@ -294,7 +294,8 @@ static void service_convert_env(struct compose_service *service)
             continue;
         }
         import_report(import, item, DIFFERENCE_VARIABLE_UNSET,
-                      "see the names without a value.");
+                      "see the names without a value. They keep the value of the "
+                      "image, which Compose removes.");
         nm_strings_push(import->arena, &unset, name);
     }
     if (input_is(files, INPUT_SCALAR))

@@ -23,6 +23,7 @@ struct compose_mount {
     enum { MOUNT_VOLUME, MOUNT_PATH, MOUNT_TMPFS } kind;
     const char
         *source; /* key of a volume, "" for an anonymous one, or an absolute path */
+    const char *place; /* identifies the storage; see mount_find_place() */
     const char *target;
     const char *label, *propagation; /* SELinux label and propagation, or NULL */
     int64_t size, mode;              /* of a tmpfs; 0: default */
@@ -225,6 +226,68 @@ static void service_convert_entry(struct compose_service *service, struct input 
     task_mount(service->task, "bind", file, target, true);
 }
 
+/* ---- places ------------------------------------------------------------------------ */
+/* Returns an absolute path without links. The last parts of the path can be missing.
+ * Returns NULL if a link is broken or a folder is closed. */
+static const char *path_follow_links(struct import *import, const char *path)
+{
+    const char *rest = path + strlen(path);
+    char *existing = nm_arena_str(import->arena, path);
+    _cleanup_free_ char *real = NULL;
+
+    while (*existing && input_path_is_missing(existing)) {
+        *strrchr(existing, '/') = '\0';
+        rest = path + strlen(existing);
+    }
+    real = realpath(*existing ? existing : "/", NULL);
+    if (!real)
+        return NULL;
+    return input_resolve_path(import, nm_arena_printf(import->arena, "%s%s", real, rest));
+}
+
+/* Returns the real path or the Docker volume that a mount reaches, or "" if no other
+ * mount can reach its storage. Different sources can have the same place. */
+static const char *mount_find_place(const struct compose_mount *mount)
+{
+    struct compose *compose = mount->service->compose;
+    const char *path = mount->source, *real;
+
+    if (mount->kind == MOUNT_TMPFS || !*path)
+        return "";
+    if (mount->kind == MOUNT_VOLUME) {
+        struct input *definition =
+            compose_use_definition(compose, mount->origin, "volume", mount->source);
+        bool is_external;
+
+        path = input_peek(definition, "driver_opts.device");
+        if (!strspn(path, "./~"))
+            return compose_read_name(compose, definition, mount->source, &is_external);
+        path = input_resolve_path(compose->import, path);
+    }
+    real = path_follow_links(compose->import, path);
+    return real ? real : path;
+}
+
+static bool mounts_overlap(const struct compose_mount *mount,
+                           const struct compose_mount *other)
+{
+    return *mount->place && *other->place &&
+           (nm_streq(mount->place, other->place) ||
+            input_path_strip_folder(mount->place, other->place) ||
+            input_path_strip_folder(other->place, mount->place));
+}
+
+/* Returns true if a path is in the folder of the project, and leads through no link. */
+static bool path_is_in_project(struct import *import, const char *path)
+{
+    const char *relative = input_path_strip_folder(path, import->folder),
+               *folder = path_follow_links(import, import->folder),
+               *real = path_follow_links(import, path);
+
+    return relative && folder && real &&
+           nm_streq(input_path_strip_folder(real, folder), relative);
+}
+
 /* ---- volumes ----------------------------------------------------------------------- */
 static void mount_convert_engine_volume(const struct compose_mount *mount,
                                         struct input *definition, const char *name)
@@ -264,8 +327,7 @@ static bool mount_has_writer(const struct compose_mount *mount,
                              const struct compose_mount *other)
 {
     return other->service != mount->service && other->kind == MOUNT_VOLUME &&
-           !other->is_read_only && *mount->source &&
-           nm_streq(other->source, mount->source);
+           !other->is_read_only && mounts_overlap(mount, other);
 }
 
 /* Returns true if a dependency has copied the same folder of the same image. */
@@ -453,18 +515,17 @@ static void mount_convert_path(const struct compose_mount *mount)
     struct import *import = task->import;
     const char *relative = input_path_strip_folder(mount->source, import->folder),
                *options = mount->is_read_only ? "ro" : "rw";
-    bool is_written = false, must_exist = false, must_stay = !relative;
+    bool is_written = false, must_exist = false;
+    bool must_stay = !path_is_in_project(import, mount->source);
 
     IMPORT_EACH (struct compose_mount, other, mount->service->compose->mounts) {
-        if (other->kind != MOUNT_PATH)
-            continue;
-        if (nm_streq(other->source, mount->source)) {
+        if (other->kind == MOUNT_PATH && nm_streq(other->source, mount->source)) {
             is_written |= !other->is_read_only;
             must_stay |= !nm_empty(other->propagation);
             must_exist |= other->must_exist;
+        } else {
+            must_stay |= mounts_overlap(mount, other);
         }
-        must_stay |= input_path_strip_folder(other->source, mount->source) ||
-                     input_path_strip_folder(mount->source, other->source);
     }
     if (!must_stay && !is_written && mount_convert_texts(mount))
         return;
@@ -564,19 +625,15 @@ static void mount_check_work(const struct compose_mount *mount)
 {
     const struct compose_service *work = mount->service->owner;
 
-    if (!work->is_batch || !work->has_dependents || mount->is_read_only ||
-        !*mount->source)
+    if (!work->is_batch || !work->has_dependents || mount->is_read_only)
         return;
     IMPORT_EACH (struct compose_mount, other, work->compose->mounts) {
         const struct compose_service *user = other->service->owner;
         const struct import_job *job = user->task->group->job;
 
-        if (user->is_batch || user->stage < work->stage || other->kind != mount->kind)
+        if (user->is_batch || user->stage < work->stage)
             continue;
-        if ((nm_streq(mount->source, other->source) ||
-             input_path_strip_folder(mount->source, other->source) ||
-             input_path_strip_folder(other->source, mount->source)) &&
-            job_was_imported(work->import, job))
+        if (mounts_overlap(mount, other) && job_was_imported(work->import, job))
             import_report(work->import, mount->origin, DIFFERENCE_WORK_BESIDE_SERVICE,
                           job->name);
     }
@@ -599,6 +656,8 @@ void compose_convert_mounts(struct compose *compose)
             service_convert_entry(service, item, false);
         service_check_data(service);
     }
+    IMPORT_EACH (struct compose_mount, mount, compose->mounts)
+        mount->place = mount_find_place(mount);
     IMPORT_EACH (struct compose_mount, mount, compose->mounts) {
         if (*mount->target != '/')
             input_reject(mount->origin, "The target must be an absolute path.");

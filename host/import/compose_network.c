@@ -174,10 +174,12 @@ static void service_join_networks(struct compose_service *service)
             service, item,
             networks->kind == INPUT_MAP ? item->key : input_text(item, ""));
 
-        if (item == first)
+        if (item == first) {
             output_text(config, "network_mode", name);
-        else
+        } else {
             output_text(output_list(config, "extra_networks"), NULL, name);
+            input_report(service->node, DIFFERENCE_NETWORK_ORDER);
+        }
         service_convert_names(service, name, item);
     }
     output_texts(config, "network_aliases", service->names);

@@ -7,7 +7,6 @@
 #include "import/compose.h"
 
 #define NESTING_MAX 32
-#define NO_BREAK_SPACE "\xc2\xa0"
 #define BLANKS " \t\r\n"
 
 /* ---- variables --------------------------------------------------------------------- */
@@ -184,6 +183,26 @@ static const char *env_parse_quoted(struct compose_expansion *expansion, const c
     return nm_arena_str(expansion->compose->import->arena, nm_buf_cstr(&out));
 }
 
+/* Returns true if a text begins or ends with a character of Unicode's White_Space. */
+static bool text_has_outer_space(const char *text)
+{
+    static const uint32_t ranges[][2] = { { 0x09, 0x0d },     { 0x85, 0x85 },
+                                          { 0xa0, 0xa0 },     { 0x1680, 0x1680 },
+                                          { 0x2000, 0x200a }, { 0x2028, 0x2029 },
+                                          { 0x202f, 0x202f }, { 0x205f, 0x205f },
+                                          { 0x3000, 0x3000 } };
+
+    for (size_t i = 0; i < NM_COUNT(ranges); i++)
+        for (uint32_t code = ranges[i][0]; code <= ranges[i][1]; code++) {
+            char space[5] = "";
+
+            nm_utf8_put(space, code);
+            if (nm_has_prefix(text, space) || nm_has_suffix(text, space))
+                return true;
+        }
+    return false;
+}
+
 static const char *env_parse_value(struct compose_expansion *expansion, const char **at)
 {
     char *line, *end;
@@ -199,10 +218,9 @@ static const char *env_parse_value(struct compose_expansion *expansion, const ch
     while (end > line && strchr(BLANKS, end[-1]))
         end--;
     *end = '\0';
-    if (nm_has_prefix(line, NO_BREAK_SPACE) || nm_has_suffix(line, NO_BREAK_SPACE))
-        input_reject(
-            expansion->origin,
-            "Remove the no-break space (U+00A0) beside a value of the env file.");
+    if (text_has_outer_space(line))
+        input_reject(expansion->origin, "Remove the no-break space or other unusual "
+                                        "blank beside a value of the env file.");
     return expansion_run(expansion, line);
 }
 

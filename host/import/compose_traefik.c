@@ -231,6 +231,7 @@ void compose_convert_routers(struct compose_service *service)
     struct import *import = service->import;
     nomad_map labels = { 0 };
     const char *unknown;
+    bool has_rule = false;
     struct traefik_container container = { .import = import,
                                            .task = service->task,
                                            .labels = &labels,
@@ -258,8 +259,12 @@ void compose_convert_routers(struct compose_service *service)
         const char *name = labels.k[i], *dot = strrchr(name, '.');
 
         if (nm_has_prefix(name, ROUTERS) && dot > name + strlen(ROUTERS) &&
-            nm_streq(dot, ".rule"))
+            nm_streq(dot, ".rule")) {
             router_convert(&container,
                            nm_arena_strn(import->arena, name, (size_t)(dot - name)));
+            has_rule = true;
+        }
     }
+    if (!has_rule && nm_map_value(&labels, "traefik.enable"))
+        route_omit(container.origin, "the labels have no rule.");
 }

@@ -6,7 +6,8 @@
  * read. The path begins with a scope (input.h). Each part has patterns of fnmatch(3),
  * separated by "|". A row with a value applies only to this value. The first matching row
  * decides. An unread field without a row is UNKNOWN, and so stops the conversion.
- * UNREAD_RISK(name, path, value, severity, text): such a row for DATA or ACCESS.
+ * UNREAD_RISK(name, path, value, severity, text): such a row for DATA or ACCESS. It
+ * applies even if a parent of the field has a harmless row.
  *
  * Users write the names of risks: SHARED_DATA is -accept-risks=shared-data. */
 /* clang-format off */
@@ -14,6 +15,10 @@
 #define PULLED "The node could pull a foreign image with this name. Use a registry of your own, and remove the field."
 #define IN_CONTEXT "A build could copy the secrets of the job into its image. Add the line **/*.nv.hcl at the end of its file .dockerignore."
 #define USE_COMPOSE_CONFIG "Run 'docker compose config --format json | nomad job import -', without --no-interpolate."
+#define STARTED "Kubernetes has already started this work, and the job would repeat it. Remove the object."
+#define HELD "An update would replace all instances, including those that this field holds back. Remove the field."
+#define UPDATED "The update block of the group decides how instances are replaced. Volumes stay until you delete them."
+#define NO_CONTROLLER "No controller reads these annotations."
 #define NOT_USED "No converted container uses these values."
 #define NO_SETTING "The driver has no such setting."
 #define NOT_RESTRICTED "These restrictions would not apply."
@@ -22,7 +27,7 @@ FOUND(INVALID, INVALID, "")
 FOUND(UNKNOWN_FIELDS, UNKNOWN, "These fields are not converted. Check their spelling, or remove them.")
 
 /* both formats */
-FOUND(ONE_NODE, CHANGED, "All groups, except for those of a DaemonSet, run on the one node that has the networks and volumes of the project. Choose it with -host; now it is")
+FOUND(ONE_NODE, CHANGED, "All groups, except for a DaemonSet without claims, run on the one node that has the networks and volumes of the project. Choose it with -host; now it is")
 FOUND(CONTAINERS, CHANGED, "Containers lack the capability NET_RAW. The node limits their processes and logs, and sets NVIDIA_VISIBLE_DEVICES. They get the writable folders /alloc, /local and /secrets, and variables that begin with NOMAD_.")
 FOUND(NODE_DEFAULTS, CHANGED, "Containers do not swap, have the seccomp profile of Docker, and restart with other delays. The node can block the metadata service of its cloud, and uses its own credentials for registries. An uncommon registry can need allow_registries in its plugin \"docker\". A namespace other than default can need allow_networks and overcommit_namespaces there.")
 FOUND(IMAGE_REMOVAL, CHANGED, "A node deletes an image three minutes after its last task. Without hardened in its plugin \"docker\", this includes images that exist only on the node. To keep them, set gc { image = false } there.")
@@ -45,7 +50,7 @@ FOUND(NEW_VOLUME, CHANGED, "Existing data is not copied to the new volume")
 FOUND(NODE_PATH, SETUP, "These paths or Docker volumes must exist on the node, and its plugin \"docker\" needs volumes { enabled = true }. Docker replaces a missing volume with an empty one.")
 FOUND(SHARED_DATA, DATA, "The job and the original containers could write to this data at the same time. Mount it read-only, or copy it to a volume of the project. To use it in place, remove the original containers first.")
 FOUND(ENGINE_SOCKET, CHANGED, "These containers can control the containers of all jobs on the node. Docker does not know the results of checks. If a program such as Watchtower stops a container, its task fails.")
-FOUND(TMPFS, CHANGED, "A tmpfs has the options noexec, nosuid, nodev and relatime, and is empty after a restart. To run programs from this folder, use a volume.")
+FOUND(TMPFS, CHANGED, "A tmpfs has the options noexec, nosuid, nodev and relatime, and is empty after a restart. An old runc gives it the mode of the image's folder. If programs must run from it, or cannot write to it, use a volume.")
 FOUND(LATEST, CHANGED, "The node pulls an image with the tag latest before each start, so a restart can upgrade these programs. Write the tag of a version.")
 FOUND(VALUES_MOUNTED, ACCESS, "The container could read or serve the files that end with .nv.hcl, with the secrets of all services. Mount only the subfolders that it needs.")
 FOUND(VALUES_MISSING, DATA, "The values of the earlier import would be deleted, although its job needs them for a restart or a revert. Restore the file")
@@ -60,7 +65,7 @@ FOUND(SECRET_MISSING, SETUP, "The value of a secret is not in the input. In the 
 FOUND(CHECK_RESULT, CHANGED, "Checks begin without a delay, and each result changes the health at once. Intervals and timeouts are at least one second. A check that never passes fails the deployment.")
 FOUND(SHARED_NETWORK, CHANGED, "These containers start after the container whose network they use, and end with it. A restart of that container replaces the whole group; in a pod, this empties each emptyDir and repeats the init containers. The containers share /alloc, which contains their logs.")
 FOUND(SHARED_WORK, DATA, "These containers lose their network when the first container of the batch job ends, even if their work is unfinished. Combine the containers into one.")
-FOUND(ROUTE, SETUP, "These routes need a proxy: run the example ingress.nomad.hcl. The proxy reaches the container through a port of the node, which others can reach, too. Restrictions in the settings of the former proxy do not apply.")
+FOUND(ROUTE, SETUP, "These routes need a proxy: run the example ingress.nomad.hcl. The proxy reaches the container through a port of the node, which others can reach, too. The proxy sends plain HTTP, and a path /a matches /a and /a/b, but not /ab. Restrictions in the settings of the former proxy do not apply.")
 FOUND(ROUTE_PATHS, ACCESS, "Only some paths were public, but the port of the node that the proxy needs serves all paths. Close the dynamic ports with a firewall.")
 FOUND(ROUTE_WIDER, ACCESS, "These routes could receive the requests that an omitted route has blocked or protected. Compare their hosts and paths.")
 FOUND(ROUTE_CHECK, CHANGED, "The proxy ignores the probes of these containers that have another port, headers or a query. It can send requests before they are ready.")
@@ -105,6 +110,7 @@ FOUND(GUEST_EXIT, CHANGED, "When one of these services ends, all services that s
 FOUND(GUEST_DEPENDENCY, CHANGED, "These dependencies apply to all services that share the network of the waiting or the awaited service.")
 FOUND(LINKS, SETUP, "The names of these links do not resolve. Remove network_mode from both services.")
 FOUND(ALIASES, CHANGED, "These aliases resolve for all containers in all networks of their service.")
+FOUND(NETWORK_ORDER, CHANGED, "The networks of these services can have another order. The order decides which one has the interface eth0, the mac_address of the service and the default route.")
 FOUND(NETWORK_OPTIONS, CHANGED, "A network that exists keeps its options. If you have changed them, stop the job, remove the network, and create it again.")
 FOUND(NETWORK_EXTERNAL, SETUP, "These networks must exist on the node. Remove the original containers from them, because they have the same names as the new ones.")
 FOUND(FILES_COPIED, CHANGED, "These files become a part of the job. Repeat the import after you change or add one.")
@@ -122,7 +128,7 @@ UNREAD("service|network|volume.x-*|attach|develop", NULL, SAME, NO_EFFECT)
 UNREAD("unused", NULL, SAME, NOT_USED)
 UNREAD("service.ports.*.name|app_protocol|mode", NULL, SAME, NO_EFFECT)
 UNREAD("service.volumes.*.consistency", NULL, SAME, NO_EFFECT)
-UNREAD("service.expose", NULL, SAME, "Containers of one network reach all ports of each other.")
+UNREAD("service.expose", NULL, CHANGED, "Other containers still reach these ports, but Docker does not list them. If a proxy such as Traefik finds its port there, name the port in its settings.")
 UNREAD("service.deploy.mode|placement|update_config|rollback_config|endpoint_mode|labels", NULL, SAME, "Only Docker Swarm uses these fields.")
 UNREAD("compose.include", NULL, INVALID, "Files and services are not merged. " USE_COMPOSE_CONFIG)
 UNREAD("service.extends|label_file", NULL, INVALID, "Files and services are not merged. " USE_COMPOSE_CONFIG)
@@ -139,7 +145,8 @@ UNREAD("service.memswap_limit|mem_swappiness|oom_kill_disable", NULL, CHANGED, "
 UNREAD("service.annotations|domainname|cpu_shares|external_links|device_cgroup_rules", NULL, CHANGED, NO_SETTING)
 UNREAD("service.deploy.restart_policy.window", NULL, CHANGED, NO_SETTING)
 UNREAD("volume.labels", NULL, CHANGED, NO_SETTING)
-UNREAD("service.networks.*.ipv4_address|ipv6_address|mac_address|priority|gw_priority", NULL, CHANGED, "Only one network of a container can have fixed addresses, and networks have no priority.")
+UNREAD("service.networks.*.ipv4_address|ipv6_address|mac_address", NULL, CHANGED, "Only one network of a container can have fixed addresses.")
+UNREAD_RISK(DEFAULT_ROUTE, "service.networks.*.priority|gw_priority", NULL, ACCESS, "Traffic could leave through another network, and so bypass a VPN or firewall. Make the other networks internal, and remove the field.")
 UNREAD("service.secrets|configs.*.uid|gid|mode", NULL, SAME, "As in Compose, a file keeps its owner and mode.")
 UNREAD_RISK(STORAGE, "service.volumes_from", NULL, DATA, "The container would not get these volumes. List them in its own volumes.")
 UNREAD_RISK(STORAGE, "service.volumes", NULL, DATA, "The container would not get this storage. Use a whole named volume, or a path.")
@@ -159,6 +166,7 @@ FOUND(OPTIONAL_SOURCE, CHANGED, "These optional objects are not in the file, so 
 FOUND(OPTIONAL_SECRET, ACCESS, "These optional Secrets are not in the file, so a program could start without its password. Add them, or remove the references.")
 FOUND(SERVICE_MESH, ACCESS, "No controller adds containers to these pods, so the encryption and the rules of a service mesh would not apply.")
 FOUND(ALL_NODES, ACCESS, "This DaemonSet would run on all nodes, and use their ports and files. Add a constraint to its job.")
+FOUND(MERGED_NODES, DATA, "Pods of different nodes would run on one node, and write to the same hostPath. Use a persistentVolumeClaim for each pod, or volumeClaimTemplates.")
 FOUND(PROBE_REDIRECT, CHANGED, "These checks follow a redirect to another host, and fail if that host fails. Kubernetes counts such a redirect as a success. Use a path without a redirect.")
 FOUND(PROBE_GRPC, CHANGED, "These checks only connect to the port.")
 FOUND(PROBE_OF_GUEST, CHANGED, "These checks belong to the first container of the pod, and restart the whole group.")
@@ -183,13 +191,24 @@ FOUND(HOST_SUBPATH, ACCESS, "A container that can write to the hostPath could re
 FOUND(EMPTY_DIR_SHARED, ACCESS, "All containers of the pod could read and change these whole volumes through /alloc, even without a mount. Use a persistentVolumeClaim.")
 FOUND(EMPTY_DIR_WRITABLE, ACCESS, "The container could write to this read-only volume through /alloc. Use a persistentVolumeClaim.")
 FOUND(EMPTY_DIR, CHANGED, "Only the first two emptyDir volumes of a pod, without subPath, are writable for users other than root.")
+UNREAD_RISK(JOB_AGAIN, "Job.status.*", NULL, DATA, STARTED)
+UNREAD_RISK(JOB_AGAIN, "Pod.status.phase", "Succeeded", DATA, STARTED)
+UNREAD_RISK(JOB_AGAIN, "Pod.status.phase", "Failed", DATA, STARTED)
 UNREAD("[A-Z]*.apiVersion|kind|status", NULL, SAME, NO_EFFECT)
-UNREAD("Ingress|Service.metadata.annotations", NULL, CHANGED, "No controller reads these annotations.")
+UNREAD("Ingress|Service.metadata.annotations", NULL, CHANGED, NO_CONTROLLER)
 UNREAD_RISK(CONFINEMENT, "template|Pod.metadata.annotations.*apparmor*|*seccomp*", NULL, ACCESS, NOT_RESTRICTED)
 UNREAD_RISK(HOOK_JOB, "Job|Pod.metadata.annotations.*/hook", NULL, DATA, "This hook would start together with the application, even if it is meant for a test or a deletion. Remove the object.")
-UNREAD("*.metadata.annotations.*", NULL, CHANGED, "No controller reads these annotations.")
+/* Controllers use keys with a prefix. object_check_mesh() judges those with "inject". */
+UNREAD("*.metadata.annotations.prometheus?io/*|kubectl?kubernetes?io/*|checksum/*|*helm?sh/*|argocd?argoproj?io/*|app?kubernetes?io/*|*/description|*/safe-to-evict|*inject*", NULL, CHANGED, NO_CONTROLLER)
+UNREAD_RISK(CONFINEMENT, "template|Pod|Namespace.metadata.annotations.*/*|io?*", NULL, ACCESS, "These annotations can select a sandbox, a network or a limit, which would not apply.")
+UNREAD("*.metadata.annotations.*", NULL, CHANGED, NO_CONTROLLER)
+UNREAD("Namespace.metadata.labels.pod-security*/enforce", "privileged", SAME, NO_EFFECT)
+UNREAD_RISK(POLICIES, "Namespace.metadata.labels.pod-security*/enforce", NULL, ACCESS, NOT_RESTRICTED)
+UNREAD("*.metadata.ownerReferences.*.*", NULL, SAME, NO_EFFECT)
 UNREAD("*.metadata.name|namespace|labels|creationTimestamp|uid|resourceVersion|selfLink|generation|managedFields|ownerReferences|finalizers", NULL, SAME, NO_EFFECT)
 UNREAD("Namespace|ConfigMap|Secret", NULL, SAME, NOT_USED)
+UNREAD("ConfigMap|Secret.data|stringData|binaryData|type|immutable", NULL, SAME, NOT_USED)
+UNREAD("ConfigMap|Secret.data|stringData|binaryData.*", NULL, SAME, NOT_USED)
 UNREAD_RISK(POLICIES, "NetworkPolicy|PodSecurityPolicy|ResourceQuota|LimitRange", NULL, ACCESS, NOT_RESTRICTED)
 UNREAD("ServiceAccount|Role|RoleBinding|ClusterRole|ClusterRoleBinding", NULL, CHANGED, "Containers get no rights in a Kubernetes API.")
 UNREAD("pod.serviceAccount*|automountServiceAccountToken|enableServiceLinks", NULL, CHANGED, "Containers get no rights in a Kubernetes API.")
@@ -198,13 +217,18 @@ UNREAD_RISK(NEW_STORAGE, "PersistentVolume|StorageClass", NULL, DATA, "The job w
 UNREAD_RISK(NEW_STORAGE, "PersistentVolumeClaim.spec.volumeName|dataSource*|selector", NULL, DATA, "The job would use a new folder of the node instead of this storage. Remove the field, and change the file of the volume.")
 UNREAD("PersistentVolumeClaim.spec.resources|storageClassName", NULL, CHANGED, "A volume is a folder of the node, without a size limit or replication.")
 UNREAD("Deployment|StatefulSet|DaemonSet|Replica*.spec.selector|revisionHistoryLimit|podManagementPolicy", NULL, SAME, NO_EFFECT)
-UNREAD("Deployment|StatefulSet|DaemonSet.spec.strategy|updateStrategy|progressDeadlineSeconds|persistentVolumeClaimRetentionPolicy", NULL, CHANGED, "The update block of the group decides how instances are replaced. Volumes stay until you delete them.")
+UNREAD("Deployment|StatefulSet|DaemonSet.spec.strategy|updateStrategy|progressDeadlineSeconds|persistentVolumeClaimRetentionPolicy", NULL, CHANGED, UPDATED)
+UNREAD("*Set.spec.updateStrategy.type", "RollingUpdate", CHANGED, UPDATED)
+UNREAD("*Set.spec.updateStrategy.rollingUpdate.partition", "0", CHANGED, UPDATED)
+UNREAD_RISK(HELD_UPDATE, "*Set.spec.updateStrategy.type", NULL, DATA, HELD)
+UNREAD_RISK(HELD_UPDATE, "*Set.spec.updateStrategy.rollingUpdate.partition", NULL, DATA, HELD)
 UNREAD("Job|CronJob.spec.ttlSecondsAfterFinished|*HistoryLimit", NULL, CHANGED, "The garbage collection removes finished jobs.")
 UNREAD("CronJob.spec.concurrencyPolicy", "Replace", CHANGED, "A launch is skipped while the previous one runs, instead of replacing it.")
 UNREAD("CronJob.spec.startingDeadlineSeconds", NULL, CHANGED, "A launch that an outage has delayed is skipped.")
 UNREAD_RISK(INTERNAL_BALANCER, "Service.spec.loadBalancerSourceRanges", NULL, ACCESS, NOT_RESTRICTED)
 UNREAD("Service.spec.clusterIP*|ipFamil*|sessionAffinity*|*TrafficPolicy|publishNotReadyAddresses|loadBalancerIP|externalIPs", NULL, CHANGED, "A Service has no virtual address to which these fields could apply.")
-UNREAD("Service.spec.ports.*.name|appProtocol", NULL, SAME, NO_EFFECT)
+UNREAD("Service.spec.ports.*.name", NULL, SAME, NO_EFFECT)
+UNREAD("Service.spec.ports.*.appProtocol", NULL, CHANGED, "The proxy sends plain HTTP to each port.")
 UNREAD("Ingress.spec.ingressClassName|tls", NULL, CHANGED, "The proxy of the cluster serves all routes, with its own certificates.")
 UNREAD_RISK(EXACT_PATH, "Ingress.spec.rules.*.http.paths.*.pathType", "Exact", ACCESS, "The route would include the paths below this one. Write Prefix.")
 UNREAD("pod.nodeSelector|nodeName|affinity|tolerations|topologySpreadConstraints|priority*|preemptionPolicy|schedulerName|os", NULL, CHANGED, "These rules for the placement are not converted. Add a constraint, an affinity or a spread.")
@@ -230,6 +254,10 @@ UNREAD_RISK(HOOKS, "container.lifecycle", NULL, DATA, "These hooks would not run
 #undef NO_EFFECT
 #undef PULLED
 #undef USE_COMPOSE_CONFIG
+#undef STARTED
+#undef HELD
+#undef UPDATED
+#undef NO_CONTROLLER
 #undef NOT_USED
 #undef NO_SETTING
 #undef NOT_RESTRICTED

@@ -107,16 +107,28 @@ static void object_check_mesh(struct input *object)
                 input_report(item, DIFFERENCE_SERVICE_MESH);
 }
 
-static void pod_check_placement(struct kubernetes_pod *pod)
+/* Reports the rules that choose the nodes of a pod. */
+static void pod_check_placement(struct kubernetes_pod *pod, enum difference difference)
 {
     static const char *const linux_only[] = { "*kubernetes.io/os", NULL };
 
     INPUT_EACH (item, input_get(pod->spec, "nodeSelector"))
         if (!input_text_matches(item->key, linux_only) ||
             !nm_streq(input_peek(item, ""), "linux"))
-            input_report(item, DIFFERENCE_ALL_NODES);
-    input_report(input_get(pod->spec, "nodeName"), DIFFERENCE_ALL_NODES);
-    input_report(input_first(input_get(pod->spec, "affinity")), DIFFERENCE_ALL_NODES);
+            input_report(item, difference);
+    input_report(input_get(pod->spec, "nodeName"), difference);
+    input_report(input_first(input_get(pod->spec, "affinity")), difference);
+}
+
+/* Reports a pod that could have had a writable hostPath to itself, on its own node. */
+static void pod_check_node_data(struct kubernetes_pod *pod)
+{
+    if (!pod->group->writes_to_node_path || nm_streq(pod->group->job->type, "system"))
+        return;
+    pod_check_placement(pod, DIFFERENCE_MERGED_NODES);
+    if (pod->group->count > 1 ||
+        input_first(input_get(pod->spec, "topologySpreadConstraints")))
+        input_report(pod->workload, DIFFERENCE_MERGED_NODES);
 }
 
 static void pod_check_repetition(struct kubernetes_pod *pod)
@@ -181,9 +193,10 @@ static void kubernetes_add_pod(struct kubernetes *kubernetes, struct input *obje
     else if (nm_streq(type, "batch"))
         pod_check_repetition(pod);
     else if (nm_streq(type, "system"))
-        pod_check_placement(pod);
+        pod_check_placement(pod, DIFFERENCE_ALL_NODES);
     object_check_mesh(template);
     kubernetes_convert_pod(pod);
+    pod_check_node_data(pod);
     nm_list_push(import->arena, &kubernetes->pods, pod);
 }
 

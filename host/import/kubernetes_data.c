@@ -57,6 +57,8 @@ static struct kubernetes_source source_read(struct kubernetes_pod *pod,
     source.is_optional = input_flag(source.reference, "optional", false);
     source.object = kubernetes_find(
         pod->kubernetes, source.is_secret ? "Secret" : "ConfigMap", source.name);
+    input_consume(input_get(source.object, "kind")); /* the object now counts as used */
+    input_get(source.object, "metadata.annotations"); /* accepts an empty map */
     if (source.is_optional && !source.object)
         input_report(source.reference, source.is_secret ? DIFFERENCE_OPTIONAL_SECRET
                                                         : DIFFERENCE_OPTIONAL_SOURCE);
@@ -385,6 +387,7 @@ static void mount_convert_empty_dir(const struct kubernetes_mount *mount,
 
         output_number(output_block(block, "tmpfs_options", NULL), "size",
                       kubernetes_read_bytes(node, "sizeLimit"));
+        output_number(output_block(block, "tmpfs_options", NULL), "mode", 01777);
         input_report(mount->origin, DIFFERENCE_TMPFS);
         return;
     }

@@ -4,13 +4,18 @@
 
 int64_t kubernetes_read_port(struct kubernetes_pod *pod, struct input *node)
 {
-    const char *text = input_text(node, "");
+    const char *name = input_text(node, ""), *text = name;
     int64_t number;
 
     IMPORT_EACH (struct import_task, task, pod->group->tasks)
-        INPUT_EACH (port, input_get(task->origin, "ports"))
-            if (*text && input_accept(port, "name", text))
-                text = input_text(port, "containerPort");
+        INPUT_EACH (port, input_get(task->origin, "ports")) {
+            if (!*name || !input_accept(port, "name", name))
+                continue;
+            if (text != name && !input_accept(port, "containerPort", text))
+                input_reject(node,
+                             "Two ports of the pod have this name. Write a number.");
+            text = input_text(port, "containerPort");
+        }
     if (nm_parse_i64(text, &number) == 0 && number > 0 && number <= PORT_MAX)
         return number;
     input_reject(node ? node : pod->workload,
@@ -67,6 +72,10 @@ static void task_convert_security(struct kubernetes_pod *pod, struct import_task
         INPUT_EACH (item, added)
             if (nm_strcaseeq(input_peek(item, ""), input_peek(dropped, "")))
                 input_reject(item, "This capability is also in drop. Remove it here.");
+    INPUT_EACH (item, added)
+        if (strncasecmp(input_peek(item, ""), "CAP_", strlen("CAP_")) == 0)
+            input_reject(item, "Docker would add this capability, but Kubernetes can "
+                               "ignore it. Remove the prefix CAP_, or the capability.");
     if (added)
         import_report(task->import, added, DIFFERENCE_PERMISSION, "allow_caps");
     if (input_flag(context, "privileged", false)) {

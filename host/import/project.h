@@ -68,7 +68,7 @@ struct import_group {
     int64_t restart_count;    /* or RESTART_ALWAYS */
     int64_t restart_delay_ns; /* 0: default */
     int64_t start_s, stop_s;  /* longest times that a container needs */
-    bool has_host_network;
+    bool has_host_network, writes_to_node_path;
 };
 
 struct import_task {

@@ -192,19 +192,37 @@ bool input_is_partly_read(const struct input *node)
     return node->is_read;
 }
 
+/* Returns true if a field below the node is a risk of its own. */
+static bool input_contains_risk(const struct input *node)
+{
+    if (nm_streq(node->scope, "unused"))
+        return false;
+    for (const struct input *child = node->first; child; child = child->next) {
+        const struct difference_rule *rule = input_find_rule(child);
+
+        if ((rule && rule->severity >= IMPORT_DATA) || input_contains_risk(child))
+            return true;
+    }
+    return false;
+}
+
 static void input_report_below(const struct input *node,
                                const struct difference_rule *inherited)
 {
     const struct difference_rule *rule;
+    bool is_used;
 
     if (node->is_read || (node->is_found && node->kind != INPUT_SCALAR && !node->first))
         return;
     rule = input_find_rule(node);
     if (!rule)
         rule = inherited;
-    if (rule && !input_is_partly_read(node))
+    is_used = input_is_partly_read(node);
+    if (rule && is_used && rule->severity == IMPORT_SAME)
+        rule = NULL; /* the node has an effect, so its other fields can have one, too */
+    if (rule && !is_used && !input_contains_risk(node))
         report_add(node->import, node, rule, NULL);
-    else if (!node->first || (node->scope && !input_is_partly_read(node)))
+    else if (!rule && (!node->first || (node->scope && !is_used)))
         input_report(node, DIFFERENCE_UNKNOWN_FIELDS);
     else
         for (const struct input *child = node->first; child; child = child->next)

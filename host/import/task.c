@@ -212,6 +212,7 @@ static void task_use_node_path(struct import_task *task, struct input *origin,
     if (!is_read_only && path_can_store_data(path)) {
         input_report(origin, DIFFERENCE_SHARED_DATA);
         project_use_storage(task->import, "path", path);
+        task->group->writes_to_node_path = true;
     }
     if (nm_has_suffix(path, "/docker.sock"))
         input_report(origin, DIFFERENCE_ENGINE_SOCKET);

@@ -54,6 +54,8 @@ static const char *number_normalize(struct nm_arena *arena, const char *text)
 
     if (strlen(text) >= sizeof digits || !strchr(DIGITS "+-.", *text))
         return NULL;
+    if (nm_has_prefix(text, "0o") && (!text[2] || text[2 + strspn(text + 2, "01234567")]))
+        return NULL;
     for (const char *at = text; *at; at++)
         if (*at != '_' && !(at == text + 1 && nm_has_prefix(text, "0o")))
             *end++ = *at;

@@ -273,7 +273,7 @@ def test_env_file_has_the_values_of_compose():
     (checkout.dir / '.env').write_text('BOTH=project')
     (checkout.dir / 'a.env').write_text('DB=test\nUNSET=file\nURL=$DB/${WORD:-default}/$BOTH/$UNSET')
     check_equal(file_compare(PROGRAM, conda_install('docker-compose=5') / 'docker-compose', checkout.file), ('equal', []))
-    for line, remedy in (rb'A="\0101"', 'single quotes'), (b'A=a\xc2\xa0', 'no-break space'):
+    for line, remedy in (rb'A="\0101"', 'single quotes'), (b'A=a\xc2\xa0', 'no-break space'), ('A=a\u3000'.encode(), 'unusual blank'):
         (checkout.dir / 'a.env').write_bytes(line)
         check_contains(checkout.run('! nomad job import -force compose.yaml'), remedy)
 
@@ -390,6 +390,13 @@ def test_copies_give_no_user_more_access():
     entries = (1, 6, -1), (2, 4, 0), (4, 0, -1), (16, 4, -1), (32, 0, -1)  # u::rw, u:0:r, g::-, m::r, o::-
     os.setxattr(checkout.dir / 'key', 'system.posix_acl_access', struct.pack('<I', 2) + b''.join(struct.pack('<HHi', *entry) for entry in entries))
     checkout.run('nomad job import compose.yaml && ! grep hunter *.hcl')
+
+
+@pytest.mark.parametrize('target, other', [('disk', ', ./disk/db:/b:ro'), ('/unmounted', '')])
+def test_folder_behind_a_link_is_not_replaced(target, other):
+    checkout = Checkout('same-port', None)
+    checkout.file.write_text('services: {a: {image: a, volumes: [./link/db:/a%s]}}' % other)
+    check_contains(checkout.run(f'mkdir disk && ln -s {target} link && ! nomad job import compose.yaml'), '[shared-data]')
 
 
 def test_folder_with_a_program_is_not_copied():

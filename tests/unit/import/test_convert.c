@@ -43,12 +43,72 @@
 #define DEPLOYMENT(spec)                                                                 \
     "{apiVersion: v1, kind: Deployment, metadata: {name: d}, spec: {template: {spec: "   \
     "{containers: [{name: c, image: c}]}}, " spec "}}"
+#define HOST_PATH(spec, pod)                                                             \
+    WORKLOAD("Deployment", "", spec,                                                     \
+             "volumes: [{name: v, hostPath: {path: /srv}}], initContainers: [{name: i, " \
+             "image: i, volumeMounts: [{name: v, mountPath: /v}]}], " pod)
+#define SECRET(fields)                                                                   \
+    POD("", "envFrom: [secretRef: {name: s}]")                                           \
+    "---\n{kind: Secret, metadata: {name: s}, " fields "}"
+#define ANNOTATED(annotations)                                                           \
+    "{apiVersion: v1, kind: Pod, metadata: {name: p, annotations: {" annotations         \
+    "}}, spec: {containers: [{name: c, image: c}]}}"
+#define UPDATED(strategy) WORKLOAD("StatefulSet", "", "updateStrategy: " strategy, "")
 
 static const struct {
     const char *yaml;
     enum import_severity severity;
     const char *parts[5]; /* of the result; a part that begins with '!' must be missing */
 } cases[] = {
+    { HOST_PATH("replicas: 2", ""), IMPORT_DATA, { "[merged-nodes]" } },
+    { HOST_PATH("", "nodeName: n"), IMPORT_DATA, { "[merged-nodes]" } },
+    { HOST_PATH("", ""), IMPORT_DATA, { "![merged-nodes]" } },
+    { SERVICE("volumes: ['./d:/d', 'v:/v:ro']") "volumes: {v: {driver_opts: "
+                                                "{o: bind, device: ./d}}}",
+      IMPORT_DATA,
+      { "shop/d:/d:rw" } },
+    { SERVICE("volumes: ['d:/d']}, b: {image: b, "
+              "volumes: ['e:/d']") "volumes: {d: , e: {name: shop_d}}",
+      IMPORT_CHANGED,
+      { "still empty" } },
+    { SECRET("stringdata: {A: b}"), IMPORT_UNKNOWN, { "s.stringdata" } },
+    { SECRET("stringData: {A: b}, sops: {mac: c}"), IMPORT_UNKNOWN, { "s.sops" } },
+    { SECRET("stringData: {A: b}, data: {A: Yg==}, type: Opaque"),
+      IMPORT_CHANGED,
+      { "s.data" } },
+    { ANNOTATED("novel.io/a: b"), IMPORT_ACCESS, { "[confinement]" } },
+    { ANNOTATED("io.kubernetes.cri.untrusted-workload: a"), IMPORT_ACCESS, { "sandb" } },
+    { ANNOTATED("prometheus.io/port: a, note: b"), IMPORT_CHANGED, { "No controller" } },
+    { POD("", "") "---\n{kind: Namespace, metadata: {name: n, labels: "
+                  "{pod-security.kubernetes.io/enforce: restricted, a: b}}}",
+      IMPORT_ACCESS,
+      { "[policies]" } },
+    { UPDATED("{type: OnDelete}"), IMPORT_DATA, { "[held-update]" } },
+    { UPDATED("{rollingUpdate: {partition: 1}}"), IMPORT_DATA, { "[held-update]" } },
+    { UPDATED("{type: RollingUpdate, rollingUpdate: {partition: 0}}"),
+      IMPORT_CHANGED,
+      { "updateStrategy" } },
+    { WORKLOAD("Job", "", "}, status: {succeeded: 1", ""), IMPORT_DATA, { "job-again" } },
+    { WORKLOAD("Job", "", "}, status: {", ""), IMPORT_CHANGED, { "w.status" } },
+    { SERVICE("networks: {default: , n: {gw_priority: 1}}") "networks: {n: }",
+      IMPORT_ACCESS,
+      { "[default-route]", "another order" } },
+    { SERVICE("expose: [1], environment: [A]"),
+      IMPORT_CHANGED,
+      { "Docker does not list", "value of the image" } },
+    { POD("volumes: [{name: v, emptyDir: {medium: Memory}}]",
+          "volumeMounts: [{name: v, mountPath: /v}]"),
+      IMPORT_CHANGED,
+      { "mode = 1023", "old runc" } },
+    { POD("", "ports: [{name: h, containerPort: 1}]}, {name: d, image: d, ports: "
+              "[{name: h, containerPort: 2}], livenessProbe: {tcpSocket: {port: h}}"),
+      IMPORT_INVALID,
+      { "Two ports" } },
+    { POD("", "securityContext: {capabilities: {add: [CAP_CHOWN], drop: [CHOWN]}}"),
+      IMPORT_INVALID,
+      { "prefix CAP_" } },
+    { SERVICE("labels: [traefik.enable=true]"), IMPORT_CHANGED, { "have no rule" } },
+    { SERVICE("environment: {A: 0o9}"), IMPORT_CHANGED, { "\"0o9\"" } },
     { "# license\n---\nservices: {a: {image: 'a:${TAG}'}}\n---\n# end\n",
       IMPORT_CHANGED,
       { "image = \"a:7\"", "docker network create shop_default.nomad" } },
