@@ -193,9 +193,11 @@ static void print_markdown(void)
     for (size_t i = 0; i < n; i++) {
         printf("\n## nomad %s\n\n", cmds[i].path);
         cell_print(cmds[i].synopsis, false);
-        printf("\n\n    nomad %s%s%s%s\n", cmds[i].path,
-               cmds[i].options_n || cmds[i].common != CLI_LOCAL ? " [options]" : "",
-               *cmds[i].usage ? " " : "", cmds[i].usage);
+        putchar('\n');
+        if (*cmds[i].usage) /* otherwise the line would only repeat the heading */
+            printf("\n    nomad %s%s %s\n", cmds[i].path,
+                   cmds[i].options_n || cmds[i].common != CLI_LOCAL ? " [options]" : "",
+                   cmds[i].usage);
         for (size_t k = 0; k < aliases_n; k++)
             if (!strcmp(aliases[k].target, cmds[i].path))
                 printf("\n%s: `nomad %s`\n",

@@ -14,6 +14,8 @@ def options_list(page):
     """Yields the driver, the name and the type of each option of tasks."""
     for driver, section in re.findall(r'^## driver-(\w+)\n(.*?)(?=^## |\Z)', page, re.M | re.S):
         path = []
+        for row, block in re.findall(r'^(.* Has the members of (`\w+`).*\n)', section, re.M):
+            section = section.replace(row, row + re.search(rf'^\| {block} .*\n((?:\| &nbsp;.*\n)+)', section, re.M)[1])
         for indent, name, kind in re.findall(r'^\| ((?:&nbsp;)*)`(\w+)` \| (\w+)', section.partition('\nTask:')[2], re.M):
             path[indent.count(';') // 2:] = [name]
             yield driver, '.'.join(path), kind

@@ -42,18 +42,24 @@ def driver_example(driver, keys):
 
 
 def sections_link_shared(sections):
-    """Replaces three or more successive settings that another plugin also has by a link. The sections of drivers stay complete."""
+    """Replaces three or more successive settings that another plugin also has by a link. The options of tasks stay complete."""
     owners = {}
     for plugin in sorted(sections, key=lambda name: not name.startswith('driver-')):
         text = ''
-        parts = filter(None, SETTING.split(sections[plugin]))
+        settings, *task = sections[plugin].partition('\nTask:')
+        parts = filter(None, SETTING.split(settings))
         for owner, run in itertools.groupby(parts, lambda part: owners.setdefault(part, plugin) if SETTING.match(part) else plugin):
             run = list(run)
-            if owner == plugin or len(run) < 3 or plugin.startswith('driver-'):
+            if owner == plugin or len(run) < 3:
                 text += ''.join(run)
             else:
                 text += f'| {", ".join(row.split()[1] for row in run)} | | As in [{owner}](#{owner}). |\n'
-        sections[plugin] = text
+        sections[plugin] = text + ''.join(task)
+
+
+def section_link_blocks(section):
+    """Replaces the members of a block by the name of the previous block, if both have the same members."""
+    return re.sub(r'^(\| (`\w+`) .*\n((?:\| &nbsp;.*\n)+)\| `.*) \|\n\3(?!\| &nbsp;)', r'\1 Has the members of \2. |\n', section, flags=re.M)
 
 
 def plugins_describe(build):
@@ -82,7 +88,7 @@ def plugins_describe(build):
                 keys += [key.strip()] * (head.startswith('Task:') and 'Windows only' not in doc)
                 text.append(f'| {indent}`{key.strip()}` | {kind} | {doc.replace("|", chr(92) + "|")} |\n')
         text.append(driver_example(so.stem.removeprefix('driver-'), keys) if so.stem.startswith('driver-') else '')
-        sections[so.stem] = ''.join(text)
+        sections[so.stem] = section_link_blocks(''.join(text))
     sections_link_shared(sections)
     return page + ''.join(sections.values())
 
