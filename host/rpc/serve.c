@@ -135,6 +135,12 @@ static bool answer_is_long(const struct rpc_method *method, const void *resp)
             rows +=
                 ((const nm_list *)((const char *)resp + method->resp->fields[i].offset))
                     ->n;
+    if (method->resp == &nm_ingress_routes_response_schema) {
+        const struct nm_ingress_routes_response *response = resp;
+
+        for (uint32_t i = 0; i < response->routes.n; i++)
+            rows += NM_AT(nm_ingress_route, response->routes, i)->endpoints.n;
+    }
     return rows >= (method->id == RPC_alloc_get_allocs ? LONG_ALLOCS : LONG_ROWS);
 }
 

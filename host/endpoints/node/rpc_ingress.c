@@ -17,6 +17,7 @@ struct ingress_views {
     struct nm_arena *arena;      /* answers hold references to it */
     struct nm_map *by_namespace; /* namespace of the proxies -> struct ingress_view */
     struct ingress_certificates *certificates;
+    struct ingress_cache cache;
 };
 
 struct ingress_view {
@@ -63,7 +64,8 @@ static int claim_compare(const void *left, const void *right)
 static nm_list routes_list_limited(struct server *server, struct nm_arena *arena,
                                    ingress_namespace_filter *wanted, void *arg)
 {
-    nm_list routes = ingress_list_routes(server, arena, wanted, arg);
+    struct ingress_views *views = endpoint_methods(server)->ingress_views;
+    nm_list routes = ingress_list_routes(&views->cache, arena, wanted, arg);
     _cleanup_free_ struct ingress_claim *claims =
         nm_alloc((routes.n + 1) * sizeof *claims);
     size_t claims_n = 0, routes_used = 0, endpoints_used = 0;
@@ -313,10 +315,12 @@ void rpc_ingress_init(struct server *server)
         { RPC_ingress_list, routes_list },
         { RPC_ingress_view, routes_view },
     };
+    struct ingress_views *views = nm_alloc(sizeof *views);
 
-    endpoint_methods(server)->ingress_views = nm_alloc(sizeof(struct ingress_views));
-    endpoint_methods(server)->ingress_views->certificates =
-        ingress_certificates_new(server);
+    endpoint_methods(server)->ingress_views = views;
+    views->certificates = ingress_certificates_new(server);
+    views->cache.server = server;
+    store_on_change(server_store(server), ingress_cache_on_change, &views->cache);
     endpoint_register(server, rows, NM_COUNT(rows));
 }
 
@@ -326,5 +330,6 @@ void rpc_ingress_free(struct server *server)
 
     views_reset(views);
     ingress_certificates_free(views->certificates);
+    ingress_cache_done(&views->cache);
     free(views);
 }

@@ -4,8 +4,11 @@
  *
  * Invariant: a host name has one owner at a time, the namespace with the most specific
  * pattern for it, or else the namespace "default". Only operators write patterns, so the
- * order in which jobs start and stop never changes an owner. The owner is looked up each
- * time routes are listed: a changed pattern also applies to jobs that run already.
+ * order in which jobs start and stop never changes an owner. A changed pattern also
+ * applies to jobs that run already.
+ *
+ * The instances of each job are condensed to entries, which are cached until the job's
+ * instances change. Rules that involve several jobs read only these entries.
  *
  * A TCP port is treated as a host whose name is the label of the port. */
 #include <arpa/inet.h>
@@ -190,68 +193,82 @@ const struct nm_task *ingress_find_proxy_task(const struct nm_alloc *alloc,
  * must not cause an outage. */
 enum rank { RANK_PASSING, RANK_CANARY, RANK_PENDING, RANK_UNUSABLE };
 
-/* One host name and path of one instance. */
+/* One host name and path of one service. */
 struct ingress_entry {
     const char *host, *path;
-    const struct nm_ingress *rule;
-    const struct nm_service_registration *instance;
-    enum rank rank;
-    bool is_on_trial; /* a canary that runs beside the instances that it will replace */
+    const struct ingress_job *job;
+    const char *service;
+    /* The first rule, and the first with the highest TLS mode. Canaries on trial define
+     * no rule: they are only a fallback for the routes of other instances. */
+    const struct nm_ingress *rule, *tls_rule;
+    enum rank rank;    /* the best rank of the instances */
+    nm_list endpoints; /* the instances with this rank; routes share this list */
+    struct ingress_owner owner;
+    uint64_t owner_index; /* index of the namespaces for which `owner` is valid */
 };
 
-/* Caches which services and task groups have instances that are not canaries, and which
- * groups own their addresses. */
-struct ingress_incumbents {
+struct ingress_job {
+    char *namespace, *id;
+    size_t backend_count;
+    struct nm_arena *arena; /* owns the entries; NULL if they are outdated */
+    nm_list entries;
+};
+
+/* The temporary state of ingress_job_read(). */
+struct ingress_reader {
     const struct store *store;
+    struct ingress_job *job;
     struct nm_arena *arena;
-    struct nm_map *keys;
+    struct nm_map *known; /* The first word of a key is the kind of its value. */
 };
 
-static const char *
-registration_make_key(struct ingress_incumbents *in,
-                      const struct nm_service_registration *registration,
-                      const char *kind, const char *name)
+/* The entries that a set of rules defines for a service. */
+struct ingress_rule_set {
+    const nm_list *rules;
+    bool is_on_trial;
+    nm_list entries;
+};
+
+static const char *reader_make_key(struct ingress_reader *reader, const char *kind,
+                                   const char *name)
 {
-    return nm_arena_printf(in->arena, "%s %s %s %s", registration->namespace, kind,
-                           nm_quoted(in->arena, nm_s(registration->job_id)), nm_s(name));
+    return nm_arena_printf(reader->arena, "%s %s", kind, nm_s(name));
 }
 
-static const char *
-registration_make_group_key(struct ingress_incumbents *in,
-                            const struct nm_service_registration *registration)
+static const char *reader_make_group_key(struct ingress_reader *reader,
+                                         const struct nm_service_registration *instance)
 {
-    const struct nm_alloc *alloc = store_alloc(in->store, registration->alloc_id);
+    const struct store_alloc *alloc =
+        store_alloc_record(reader->store, instance->alloc_id);
 
-    return registration_make_key(in, registration, "group",
-                                 alloc ? alloc->task_group : registration->id);
+    return reader_make_key(reader, "group", alloc ? alloc->task_group : instance->id);
 }
 
 /* Returns true for a canary whose service has instances that are not canaries. Instances
  * of its task group that have routes count too, because the new job version can have a
  * new service. */
-static bool instance_is_on_trial(struct ingress_incumbents *in,
+static bool instance_is_on_trial(struct ingress_reader *reader,
                                  const struct nm_service_registration *registration)
 {
     if (!registration->ingress->canary)
         return false;
-    if (!nm_map_put(in->keys, registration_make_key(in, registration, "job", ""), in)) {
-        struct store_iter it = store_services_by_job(in->store, registration->namespace,
-                                                     registration->job_id);
+    if (!nm_map_put(reader->known, "incumbents", reader)) {
+        struct store_iter it =
+            store_services_by_job(reader->store, reader->job->namespace, reader->job->id);
         const struct nm_service_registration *other;
 
         while ((other = store_next(&it)) != NULL) {
             if (other->ingress && other->ingress->canary)
                 continue;
-            nm_map_put(in->keys,
-                       registration_make_key(in, other, "service", other->service_name),
-                       in);
+            nm_map_put(reader->known,
+                       reader_make_key(reader, "service", other->service_name), reader);
             if (other->ingress)
-                nm_map_put(in->keys, registration_make_group_key(in, other), in);
+                nm_map_put(reader->known, reader_make_group_key(reader, other), reader);
         }
     }
-    return nm_map_get(in->keys, registration_make_key(in, registration, "service",
-                                                      registration->service_name)) ||
-           nm_map_get(in->keys, registration_make_group_key(in, registration));
+    return nm_map_get(reader->known,
+                      reader_make_key(reader, "service", registration->service_name)) ||
+           nm_map_get(reader->known, reader_make_group_key(reader, registration));
 }
 
 static bool instance_has_address(const struct nm_service_registration *registration)
@@ -264,19 +281,20 @@ static bool instance_has_address(const struct nm_service_registration *registrat
 }
 
 /* Repeats the check of the submission, because a job can be older than a rule. */
-static bool instance_owns_address(struct ingress_incumbents *cache,
+static bool instance_owns_address(struct ingress_reader *reader,
                                   const struct nm_service_registration *registration)
 {
-    const struct nm_alloc *alloc = store_alloc(cache->store, registration->alloc_id);
+    const struct store_alloc *alloc =
+        store_alloc_record(reader->store, registration->alloc_id);
     const struct nm_task_group *group =
         alloc && alloc->job ? sched_group(alloc->job, alloc->task_group) : NULL;
-    const char *key = nm_arena_printf(cache->arena, "%p", (const void *)group);
-    bool *is_owner = nm_map_get(cache->keys, key);
+    const char *key = nm_arena_printf(reader->arena, "owns %p", (const void *)group);
+    bool *is_owner = nm_map_get(reader->known, key);
 
     if (!is_owner) {
-        is_owner = NM_GET(cache->arena, bool);
+        is_owner = NM_GET(reader->arena, bool);
         *is_owner = group && jobspec_group_owns_ingress_addresses(group);
-        nm_map_put(cache->keys, key, is_owner);
+        nm_map_put(reader->known, key, is_owner);
     }
     return *is_owner;
 }
@@ -291,53 +309,234 @@ static enum rank instance_get_rank(const struct nm_service_registration *registr
                                                               : RANK_UNUSABLE;
 }
 
-static void entries_add_instance(nm_list *entries, struct nm_arena *arena,
-                                 struct ingress_incumbents *incumbents,
-                                 const struct nm_service_registration *registration)
+static bool instance_is_backend(const struct nm_service_registration *instance)
 {
-    bool is_on_trial;
-    enum rank rank;
+    return nm_streq(instance->ingress_role, NM_INGRESS_BACKEND) && instance->ingress;
+}
 
-    if (!registration->ingress ||
-        jobspec_ingress_find_fault(&registration->ingress->rules, arena))
-        return;
-    rank = instance_owns_address(incumbents, registration)
-               ? instance_get_rank(registration)
-               : RANK_UNUSABLE;
-    is_on_trial = instance_is_on_trial(incumbents, registration);
-    for (uint32_t i = 0; i < registration->ingress->rules.n; i++) {
-        const struct nm_ingress *rule = registration->ingress->rules.v[i];
-        nomad_strings names = jobspec_ingress_get_names(rule, arena);
+/* Returns the entry, and creates it if necessary. Hosts and paths contain no spaces. */
+static struct ingress_entry *reader_get_entry(struct ingress_reader *reader,
+                                              const char *host, const char *path,
+                                              const char *service)
+{
+    _cleanup_free_ char *key = nm_asprintf("entry %s %s %s", host, path, nm_s(service));
+    struct ingress_entry *entry = nm_map_get(reader->known, key);
+    struct nm_arena *arena = reader->job->arena;
+
+    if (entry)
+        return entry;
+    entry = NM_GET(arena, struct ingress_entry);
+    *entry = (struct ingress_entry){ .host = nm_arena_str(arena, host),
+                                     .path = nm_arena_str(arena, path),
+                                     .job = reader->job,
+                                     .service = nm_arena_str(arena, service),
+                                     .rank = RANK_UNUSABLE };
+    nm_map_put(reader->known, key, entry);
+    return entry;
+}
+
+static void ingress_job_add_rule(struct ingress_job *job, struct ingress_entry *entry,
+                                 const struct nm_ingress *rule)
+{
+    if (!entry->rule) {
+        entry->rule = entry->tls_rule = rule;
+        nm_list_push(job->arena, &job->entries, entry);
+    }
+    if (jobspec_ingress_tls_parse(rule->tls) >
+        jobspec_ingress_tls_parse(entry->tls_rule->tls))
+        entry->tls_rule = rule;
+}
+
+static bool rules_are_equal(const nm_list *left, const nm_list *right)
+{
+    bool are_equal = left->n == right->n;
+
+    for (uint32_t i = 0; are_equal && i < left->n; i++)
+        are_equal = nm_equal(&nm_ingress_schema, left->v[i], right->v[i]);
+    return are_equal;
+}
+
+/* Returns the entries of an instance. Usually it has the same rules as the previous
+ * instance of its service. */
+static nm_list reader_add_rules(struct ingress_reader *reader,
+                                const struct nm_service_registration *instance)
+{
+    const char *key = reader_make_key(reader, "rules", instance->service_name);
+    struct ingress_rule_set *set = nm_map_get(reader->known, key);
+    bool is_on_trial = instance_is_on_trial(reader, instance);
+    const nm_list *rules = &instance->ingress->rules;
+
+    if (set && set->is_on_trial == is_on_trial && rules_are_equal(set->rules, rules))
+        return set->entries;
+    if (jobspec_ingress_find_fault(rules, reader->arena))
+        return (nm_list){ 0 };
+    set = NM_GET(reader->arena, struct ingress_rule_set);
+    *set = (struct ingress_rule_set){ .rules = rules, .is_on_trial = is_on_trial };
+    nm_map_put(reader->known, key, set);
+    for (uint32_t i = 0; i < rules->n; i++) {
+        const struct nm_ingress *rule =
+            NM_COPY(reader->job->arena, nm_ingress, rules->v[i]);
+        nomad_strings names = jobspec_ingress_get_names(rule, reader->arena);
         nomad_strings paths = jobspec_ingress_get_paths(rule);
 
         for (uint32_t k = 0; k < names.n * paths.n; k++) {
-            struct ingress_entry *entry = NM_GET(arena, struct ingress_entry);
+            struct ingress_entry *entry =
+                reader_get_entry(reader, names.v[k / paths.n], paths.v[k % paths.n],
+                                 instance->service_name);
 
-            *entry = (struct ingress_entry){ .host = names.v[k / paths.n],
-                                             .path = paths.v[k % paths.n],
-                                             .rule = rule,
-                                             .instance = registration,
-                                             .rank = rank,
-                                             .is_on_trial = is_on_trial };
-            nm_list_push(arena, entries, entry);
+            if (!is_on_trial)
+                ingress_job_add_rule(reader->job, entry, rule);
+            nm_list_push(reader->arena, &set->entries, entry);
         }
+    }
+    return set->entries;
+}
+
+static void reader_add_instance(struct ingress_reader *reader,
+                                const struct nm_service_registration *instance)
+{
+    nm_list entries = reader_add_rules(reader, instance);
+    enum rank rank = instance_get_rank(instance);
+    struct nm_arena *arena = reader->job->arena;
+    struct nm_mesh_endpoint *endpoint;
+
+    if (rank == RANK_UNUSABLE || !instance_owns_address(reader, instance))
+        return;
+    endpoint = NM_NEW(arena, nm_mesh_endpoint);
+    endpoint->address = nm_arena_str(arena, instance->address);
+    endpoint->port = instance->port;
+    for (uint32_t i = 0; i < entries.n; i++) {
+        struct ingress_entry *entry = entries.v[i];
+        nm_list *endpoints = &entry->endpoints;
+
+        if (rank < entry->rank)
+            *endpoints = (nm_list){ 0 };
+        else if (rank > entry->rank || endpoints->v[endpoints->n - 1] == endpoint)
+            continue;
+        entry->rank = rank;
+        nm_list_push(arena, endpoints, endpoint);
     }
 }
 
+/* Computes the entries of a job from its instances. */
+static void ingress_job_read(struct ingress_job *job, const struct store *store)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    _cleanup_(nm_map_freep) struct nm_map *known = nm_map_new();
+    struct ingress_reader reader = {
+        .store = store, .job = job, .arena = arena, .known = known
+    };
+    struct store_iter it = store_services_by_job(store, job->namespace, job->id);
+    const struct nm_service_registration *instance;
+
+    job->arena = nm_arena_new();
+    job->entries = (nm_list){ 0 };
+    while ((instance = store_next(&it)) != NULL)
+        if (instance_is_backend(instance))
+            reader_add_instance(&reader, instance);
+}
+
+/* ---- the cache of entries ---------------------------------------------------------- */
+static void ingress_job_free(struct ingress_job *job)
+{
+    nm_arena_unref(job->arena);
+    free(job->namespace);
+    free(job->id);
+    free(job);
+}
+
+void ingress_cache_done(struct ingress_cache *cache)
+{
+    for (struct nm_map_iter iter = { 0 }; cache->jobs && nm_map_next(cache->jobs, &iter);)
+        ingress_job_free(iter.val);
+    nm_map_free(nm_take(&cache->jobs));
+}
+
+static bool ingress_cache_is_filled(const struct ingress_cache *cache)
+{
+    return cache->jobs && cache->generation == store_generation(cache->server->store);
+}
+
+/* Discards the entries of the instance's job. `change` is 1 if the instance was added, -1
+ * if it was removed, and otherwise 0. */
+static void ingress_cache_touch(struct ingress_cache *cache,
+                                const struct nm_service_registration *instance,
+                                int change)
+{
+    _cleanup_free_ char *key =
+        nm_asprintf("%s\n%s", nm_s(instance->namespace), nm_s(instance->job_id));
+    struct ingress_job *job = nm_map_get(cache->jobs, key);
+
+    if (!job && !instance_is_backend(instance))
+        return;
+    if (!job) {
+        job = nm_alloc(sizeof *job);
+        job->namespace = nm_strdup(nm_s(instance->namespace));
+        job->id = nm_strdup(nm_s(instance->job_id));
+        nm_map_put(cache->jobs, key, job);
+    }
+    nm_arena_unref(nm_take(&job->arena));
+    if (instance_is_backend(instance))
+        job->backend_count += change;
+    if (!job->backend_count)
+        ingress_job_free(nm_map_del(cache->jobs, key));
+}
+
+static void ingress_cache_touch_all(struct ingress_cache *cache, struct store_iter it,
+                                    int change)
+{
+    const struct nm_service_registration *instance;
+
+    while ((instance = store_next(&it)) != NULL)
+        ingress_cache_touch(cache, instance, change);
+}
+
+void ingress_cache_on_change(int table, const void *old, const void *new_, uint64_t index,
+                             void *arg)
+{
+    struct ingress_cache *cache = arg;
+
+    (void)index;
+    if (!ingress_cache_is_filled(cache))
+        return;
+    if (table == STORE_SERVICES && new_)
+        ingress_cache_touch(cache, new_, 1);
+    if (table == STORE_SERVICES && old)
+        ingress_cache_touch(cache, old, -1);
+    if (table == STORE_ALLOCS && nm_map_count(cache->jobs)) {
+        const struct store_alloc *before = old, *alloc = new_ ? new_ : old;
+
+        if (!old || !new_ || before->job != alloc->job)
+            ingress_cache_touch_all(
+                cache, store_services_by_alloc(cache->server->store, alloc->id), 0);
+    }
+}
+
+static void ingress_cache_fill(struct ingress_cache *cache)
+{
+    const struct store *store = cache->server->store;
+    struct store_iter backends =
+        store_scan(store, STORE_SERVICES_BY_INGRESS, 1, NM_INGRESS_BACKEND, NULL, NULL);
+
+    ingress_cache_done(cache);
+    cache->jobs = nm_map_new();
+    cache->generation = store_generation(store);
+    ingress_cache_touch_all(cache, backends, 1);
+}
+
+/* ---- runs of entries --------------------------------------------------------------- */
 /* Entries are sorted by these keys, in this order. A run is a sequence of entries whose
  * keys are equal up to a given key. */
-enum key { KEY_HOST, KEY_NAMESPACE, KEY_PATH, KEY_JOB, KEY_SERVICE, KEY_ID };
+enum key { KEY_HOST, KEY_NAMESPACE, KEY_PATH, KEY_JOB, KEY_SERVICE };
 
 static int entry_compare_keys(const struct ingress_entry *x,
                               const struct ingress_entry *y, enum key last)
 {
-    const struct nm_service_registration *p = x->instance, *q = y->instance;
     const char *keys[][2] = { { x->host, y->host },
-                              { p->namespace, q->namespace },
+                              { x->job->namespace, y->job->namespace },
                               { x->path, y->path },
-                              { p->job_id, q->job_id },
-                              { p->service_name, q->service_name },
-                              { p->id, q->id } };
+                              { x->job->id, y->job->id },
+                              { x->service, y->service } };
     int order = 0;
 
     for (size_t i = 0; !order && i <= last; i++)
@@ -347,7 +546,7 @@ static int entry_compare_keys(const struct ingress_entry *x,
 
 static int entry_compare(const void *x, const void *y)
 {
-    return entry_compare_keys(*(void *const *)x, *(void *const *)y, KEY_ID);
+    return entry_compare_keys(*(void *const *)x, *(void *const *)y, KEY_SERVICE);
 }
 
 /* Removes the first run (see enum key) from `rest` and returns it. Returns an empty run
@@ -361,32 +560,6 @@ static nm_list entries_take_run(nm_list *rest, enum key last)
     if (run.n)
         *rest = (nm_list){ .n = rest->n - run.n, .v = rest->v + run.n };
     return run;
-}
-
-/* Returns the entries without the routes that only canaries on trial (entry.is_on_trial)
- * define. If other instances of a canary's service have the same route, the canary stays
- * as a fallback and gets their rule. */
-static nm_list entries_drop_trial_rules(nm_list entries, struct nm_arena *arena)
-{
-    nm_list kept = { 0 }, run;
-
-    while ((run = entries_take_run(&entries, KEY_SERVICE)).n) {
-        const struct nm_ingress *rule = NULL;
-
-        for (uint32_t i = 0; i < run.n && !rule; i++) {
-            const struct ingress_entry *entry = run.v[i];
-
-            rule = entry->is_on_trial ? NULL : entry->rule;
-        }
-        for (uint32_t i = 0; i < run.n && rule; i++) {
-            struct ingress_entry *entry = run.v[i];
-
-            if (entry->is_on_trial)
-                entry->rule = rule;
-            nm_list_push(arena, &kept, entry);
-        }
-    }
-    return kept;
 }
 
 /* ---- routes ------------------------------------------------------------------------ */
@@ -439,8 +612,9 @@ static bool proxies_have_features(const struct server *server, const char *names
 static struct ingress_site site_describe(const struct server *server,
                                          struct nm_arena *arena, nm_list run)
 {
-    const struct ingress_entry *first = run.v[0];
-    const char *ns = first->instance->namespace, *scheme;
+    struct ingress_entry *first = run.v[0];
+    const char *ns = first->job->namespace, *scheme;
+    uint64_t owner_index = store_index(server->store, STORE_NAMESPACES);
     struct ingress_site site = { 0 };
     int64_t port;
     int tls = NM_INGRESS_TLS_NONE;
@@ -448,7 +622,7 @@ static struct ingress_site site_describe(const struct server *server,
     /* One certificate serves all paths of the host, so select a TLS mode that satisfies
      * every instance. */
     for (uint32_t i = 0; i < run.n; i++) {
-        const struct nm_ingress *rule = ((const struct ingress_entry *)run.v[i])->rule;
+        const struct nm_ingress *rule = ((struct ingress_entry *)run.v[i])->tls_rule;
         int wanted = jobspec_ingress_tls_parse(rule->tls);
 
         if (wanted > tls)
@@ -456,8 +630,11 @@ static struct ingress_site site_describe(const struct server *server,
         tls = NM_MAX(tls, wanted);
     }
     site.tls = (enum jobspec_ingress_tls)tls;
-    site.is_denied = owner_check_use(server, host_find_owner(server, first->host), ns,
-                                     first->host, tls, NM_UNREAD) < 0;
+    if (!first->owner.ns || first->owner_index != owner_index)
+        first->owner = host_find_owner(server, first->host);
+    first->owner_index = owner_index;
+    site.is_denied =
+        owner_check_use(server, first->owner, ns, first->host, tls, NM_UNREAD) < 0;
     site.is_supported =
         proxies_have_features(server, ns, jobspec_ingress_get_features(first->host, tls));
     if (first->rule->tcp_port) {
@@ -480,12 +657,11 @@ static bool path_is_stripped(const struct server *server, nm_list path)
 {
     uint64_t oldest = UINT64_MAX;
     bool is_stripped = ((const struct ingress_entry *)path.v[0])->rule->strip_path;
-    nm_list service;
 
-    while ((service = entries_take_run(&path, KEY_SERVICE)).n) {
-        const struct ingress_entry *entry = service.v[0];
+    for (uint32_t i = 0; i < path.n; i++) {
+        const struct ingress_entry *entry = path.v[i];
         const struct nm_job *job =
-            store_job(server->store, entry->instance->namespace, entry->instance->job_id);
+            store_job(server->store, entry->job->namespace, entry->job->id);
 
         if (job && job->create_index < oldest) {
             oldest = job->create_index;
@@ -495,7 +671,7 @@ static bool path_is_stripped(const struct server *server, nm_list path)
     return is_stripped;
 }
 
-/* Returns true if the instance's strip_path differs from the setting that applies to its
+/* Returns true if the service's strip_path differs from the setting that applies to its
  * path, so that it would receive paths that it does not expect. */
 static bool entry_is_in_conflict(const struct ingress_entry *entry, bool is_stripped)
 {
@@ -504,43 +680,34 @@ static bool entry_is_in_conflict(const struct ingress_entry *entry, bool is_stri
 
 /* Returns the route of one service, with its instances of this rank. */
 static struct nm_ingress_route *route_new(struct nm_arena *arena,
-                                          const struct ingress_site *site, nm_list run,
+                                          const struct ingress_site *site,
+                                          const struct ingress_entry *entry,
                                           enum rank rank, bool is_stripped)
 {
     struct nm_ingress_route *route = NM_NEW(arena, nm_ingress_route);
-    const struct ingress_entry *first = run.v[0];
-    bool is_in_conflict = entry_is_in_conflict(first, is_stripped);
+    bool is_in_conflict = entry_is_in_conflict(entry, is_stripped);
 
-    if (first->rule->tcp_port) {
-        route->tcp_port = first->rule->tcp_port;
+    if (entry->rule->tcp_port) {
+        route->tcp_port = entry->rule->tcp_port;
         route->url = nm_arena_printf(arena, "tcp://:%lld", (long long)route->tcp_port);
     } else {
-        route->host = nm_arena_str(arena, first->host);
-        route->path = nm_arena_str(arena, first->path);
-        route->url = nm_arena_printf(arena, "%s%s", site->origin, first->path);
+        route->host = nm_arena_str(arena, entry->host);
+        route->path = nm_arena_str(arena, entry->path);
+        route->url = nm_arena_printf(arena, "%s%s", site->origin, entry->path);
     }
     route->tls = jobspec_ingress_tls_name(site->tls);
     route->certificate = nm_arena_str(arena, nm_s(site->certificate));
     route->strip_path = is_stripped;
-    route->namespace = nm_arena_str(arena, first->instance->namespace);
-    route->job_id = nm_arena_str(arena, first->instance->job_id);
-    route->service = nm_arena_str(arena, first->instance->service_name);
+    route->namespace = nm_arena_str(arena, entry->job->namespace);
+    route->job_id = nm_arena_str(arena, entry->job->id);
+    route->service = nm_arena_str(arena, entry->service);
     route->endpoints = (nm_list){ 0, NM_GET_N(arena, 1, void *) };
     if (site->is_denied || is_in_conflict) {
         route->status = site->is_denied ? INGRESS_DENIED : "conflict";
         return route;
     }
-    for (uint32_t i = 0; i < run.n && rank != RANK_UNUSABLE; i++) {
-        const struct ingress_entry *entry = run.v[i], *previous = i ? run.v[i - 1] : NULL;
-        struct nm_mesh_endpoint *endpoint;
-
-        if (entry->rank != rank || (previous && previous->instance == entry->instance))
-            continue;
-        endpoint = NM_NEW(arena, nm_mesh_endpoint);
-        endpoint->address = nm_arena_str(arena, entry->instance->address);
-        endpoint->port = entry->instance->port;
-        nm_list_push(arena, &route->endpoints, endpoint);
-    }
+    if (entry->rank == rank && entry->endpoints.n)
+        route->endpoints = entry->endpoints;
     if (!site->has_proxy)
         route->status = "no proxy";
     else if (!site->is_supported)
@@ -555,20 +722,15 @@ static void routes_add_path(nm_list *routes, struct nm_arena *arena,
                             bool is_stripped)
 {
     enum rank best = RANK_UNUSABLE;
-    nm_list rest = path, service;
 
-    while ((service = entries_take_run(&rest, KEY_SERVICE)).n) {
-        if (entry_is_in_conflict(service.v[0], is_stripped))
-            continue;
-        for (uint32_t i = 0; i < service.n; i++) {
-            const struct ingress_entry *entry = service.v[i];
+    for (uint32_t i = 0; i < path.n; i++) {
+        const struct ingress_entry *entry = path.v[i];
 
-            if (entry->rank < best)
-                best = entry->rank;
-        }
+        if (!entry_is_in_conflict(entry, is_stripped) && entry->rank < best)
+            best = entry->rank;
     }
-    while ((service = entries_take_run(&path, KEY_SERVICE)).n)
-        nm_list_push(arena, routes, route_new(arena, site, service, best, is_stripped));
+    for (uint32_t i = 0; i < path.n; i++)
+        nm_list_push(arena, routes, route_new(arena, site, path.v[i], best, is_stripped));
 }
 
 bool ingress_route_is_served(const struct nm_ingress_route *route)
@@ -577,25 +739,28 @@ bool ingress_route_is_served(const struct nm_ingress_route *route)
            !nm_streq(route->status, INGRESS_OVER_LIMIT);
 }
 
-nm_list ingress_list_routes(struct server *server, struct nm_arena *arena,
+nm_list ingress_list_routes(struct ingress_cache *cache, struct nm_arena *arena,
                             ingress_namespace_filter *wanted, void *arg)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *tmp = nm_arena_new();
-    _cleanup_(nm_map_freep) struct nm_map *keys = nm_map_new();
-    struct ingress_incumbents incumbents = { .store = server->store,
-                                             .arena = tmp,
-                                             .keys = keys };
-    struct store_iter it = store_scan(server->store, STORE_SERVICES_BY_INGRESS, 1,
-                                      NM_INGRESS_BACKEND, NULL, NULL);
     nm_list routes = { 0, NM_GET_N(arena, 1, void *) }, entries = { 0 }, host, path;
-    const struct nm_service_registration *registration;
+    const struct server *server = cache->server;
 
-    while ((registration = store_next(&it)) != NULL)
-        if (wanted(arg, registration->namespace))
-            entries_add_instance(&entries, tmp, &incumbents, registration);
+    if (!ingress_cache_is_filled(cache))
+        ingress_cache_fill(cache);
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(cache->jobs, &iter);) {
+        struct ingress_job *job = iter.val;
+
+        if (!wanted(arg, job->namespace))
+            continue;
+        if (!job->arena)
+            ingress_job_read(job, server->store);
+        nm_arena_keep(arena, job->arena);
+        for (uint32_t i = 0; i < job->entries.n; i++)
+            nm_list_push(tmp, &entries, job->entries.v[i]);
+    }
     if (entries.n)
         qsort(entries.v, entries.n, sizeof *entries.v, entry_compare);
-    entries = entries_drop_trial_rules(entries, tmp);
     while ((host = entries_take_run(&entries, KEY_NAMESPACE)).n) {
         struct ingress_site site = site_describe(server, tmp, host);
 

@@ -33,12 +33,23 @@ struct store_iter ingress_scan_proxies(const struct server *server, const char *
 #define INGRESS_OVER_LIMIT "over limit"
 /* Returns false if the route has one of these statuses, so that no proxy may get it. */
 bool ingress_route_is_served(const struct nm_ingress_route *route);
+
+/* Caches what each job contributes to the routes. The owner sets `server`, and passes
+ * ingress_cache_on_change() to store_on_change(). */
+struct ingress_cache {
+    struct server *server;
+    struct nm_map *jobs; /* all jobs with backends; NULL until routes are listed */
+    uint64_t generation; /* of the store from which `jobs` was filled */
+};
+void ingress_cache_on_change(int table, const void *old, const void *new_, uint64_t index,
+                             void *arg);
+void ingress_cache_done(struct ingress_cache *cache);
+
 typedef bool ingress_namespace_filter(void *arg, const char *ns);
 /* Returns the routes (struct nm_ingress_route) of the namespaces that `wanted` accepts,
  * in arena `arena`. Routes with equal host name, namespace and path are adjacent in the
- * list.
- */
-nm_list ingress_list_routes(struct server *server, struct nm_arena *arena,
+ * list. Their arrays of endpoints are shared, and must not be changed. */
+nm_list ingress_list_routes(struct ingress_cache *cache, struct nm_arena *arena,
                             ingress_namespace_filter *wanted, void *arg);
 
 /* ---- a cache of the certificates for tls = "own" (ingress_certificates.c) ---------- */
