@@ -306,14 +306,10 @@ static void iter_keep_alloc(struct store_iter *it, const struct store_alloc *row
 const void *store_next(struct store_iter *it)
 {
     const struct store_alloc *alloc;
-    const void *row;
 
     if (it->def->table != STORE_ALLOCS)
         return iter_next_row(it);
-    if (it->opened && it->last)
-        alloc_close(it->last);
-    row = iter_next_row(it);
-    alloc = row;
+    alloc = store_next_alloc(it);
     it->opened = it->transient && alloc && !alloc->open;
     if (it->holds_alloc)
         iter_keep_alloc(it, alloc);
@@ -323,6 +319,9 @@ const void *store_next(struct store_iter *it)
 const struct store_alloc *store_next_alloc(struct store_iter *it)
 {
     assert(it->def->table == STORE_ALLOCS);
+    if (it->opened && it->last)
+        alloc_close(it->last);
+    it->opened = false;
     return iter_next_row(it);
 }
 

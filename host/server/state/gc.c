@@ -410,6 +410,20 @@ static bool alloc_has_volume_claim(const struct store *store,
     return false;
 }
 
+/* Returns the next terminal allocation. Skips live ones without unpacking them, and then
+ * clears `*all`. Both iterators must be at the same position. */
+static const struct nm_alloc *allocs_next_terminal(struct store_iter *records,
+                                                   struct store_iter *allocs, bool *all)
+{
+    const struct store_alloc *row;
+
+    while ((row = store_next_alloc(records)) != NULL && !row->is_terminal) {
+        store_next_alloc(allocs);
+        *all = false; /* [G1] */
+    }
+    return store_next(allocs);
+}
+
 /* Returns true if the evaluation can be deleted. Adds those of its allocations that can
  * be deleted to `allocs`. */
 static bool eval_is_collectable(struct gc_run *run, const struct nm_eval *eval,
@@ -419,7 +433,7 @@ static bool eval_is_collectable(struct gc_run *run, const struct nm_eval *eval,
     const struct nm_job *job;
     const struct nm_alloc *alloc;
     const struct nm_eval *stop;
-    struct store_iter it;
+    struct store_iter it, records;
     bool all = true, stays;
 
     if (!eval_is_terminal(eval) || eval->modify_time > cutoff)
@@ -429,20 +443,18 @@ static bool eval_is_collectable(struct gc_run *run, const struct nm_eval *eval,
     if (stop && nm_streq(stop->id, eval->id))
         return false; /* [G12] */
     stays = eval_protects_batch_job(eval, job, with_job);
-    it = store_allocs_by_eval(run->store, eval->id);
+    it = records = store_allocs_by_eval(run->store, eval->id);
     store_iter_set_transient(&it);
-    while ((alloc = store_next(&it)) != NULL) {
+    while ((alloc = allocs_next_terminal(&records, &it, &all)) != NULL) {
         bool older = !alloc->job || !job ||
                      alloc->job->create_index < job->create_index ||
                      (alloc->job->version < job->version &&
                       !alloc_prevents_rerun(run->store, alloc, job));
 
-        if (!with_job && fsm_alloc_is_terminal(alloc) &&
-            (alloc_has_volume_claim(run->store, alloc) ||
-             alloc_disk_is_needed(run->store, alloc, job)))
+        if (!with_job && (alloc_has_volume_claim(run->store, alloc) ||
+                          alloc_disk_is_needed(run->store, alloc, job)))
             all = false; /* [G10], [G11] */
-        else if (stays ? older && fsm_alloc_is_terminal(alloc) &&
-                             alloc->modify_time <= cutoff &&
+        else if (stays ? older && alloc->modify_time <= cutoff &&
                              !alloc_may_run_on_client(run, alloc)
                        : alloc_is_collectable(run, alloc, job, cutoff))
             nm_strings_push(run->arena, allocs, alloc->id);

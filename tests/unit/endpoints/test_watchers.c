@@ -361,6 +361,24 @@ static void gc_request_collects_at_once(void **state)
         assert_string_not_equal(eval->job_id, "web");
 }
 
+static void gc_leaves_running_allocs_packed(void **state)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct world *world = *state;
+    uint32_t opened_before = 0, opened_after = 0;
+    struct store_iter it;
+
+    toy_new(world);
+    job_submit(world, job_new_service(world, "web", 1, "a", "null"));
+    world_advance(world, NM_MINUTE);
+    it = store_allocs(world->server->store, NULL);
+    store_alloc_pack(store_next_alloc(&it));
+    store_keep_open_allocs(world->server->store, &opened_before, arena);
+    gc_force(world->server);
+    store_keep_open_allocs(world->server->store, &opened_after, arena);
+    assert_int_equal(opened_after, opened_before);
+}
+
 /* Allocations that their client never received are removed, because it does not run
  * them. */
 static void gc_removes_allocs_that_no_client_received(void **state)
@@ -600,6 +618,7 @@ int main(void)
         cmocka_unit_test(next_launch_respects_the_time_zone),
         WORLD_TEST(stopped_job_is_collected_after_hours),
         WORLD_TEST(gc_request_collects_at_once),
+        WORLD_TEST(gc_leaves_running_allocs_packed),
         WORLD_TEST(gc_removes_allocs_that_no_client_received),
         WORLD_TEST(gc_keeps_allocs_of_a_disconnected_client),
         WORLD_TEST(keyring_signs_and_verifies_claims),
