@@ -465,9 +465,8 @@ static void tcall_on_started(const struct nm_error *error,
 
     if (tcall_retry_with_next_worker(call, error))
         return;
-    /* runc reports this for a long line of the mount table (launcher/strays.c). */
-    if (error && task->mount_count && !task->unwanted &&
-        strstr(error->what, "token too long")) {
+    /* A task may have moved a mount to a very long path (launcher/strays.c). */
+    if (error && error->code == -EOVERFLOW && task->mount_count && !task->unwanted) {
         call->e = *error;
         task_clear_mount_table(task);
         tcall_repeat_start(call);

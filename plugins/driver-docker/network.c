@@ -209,7 +209,9 @@ static int pause_container_request(struct nomad_task *task, json_t *body,
     int r = engine_request(task, task->instance, "POST", body, &answer, path, name);
 
     if (r == 0 && answer.status >= 400)
-        r = nomad_fail(task, answer.status == 409 ? -EEXIST : -EIO,
+        r = nomad_fail(task,
+                       answer.status == 409 ? -EEXIST
+                                            : engine_get_error_code(answer.message),
                        "Failed to %s the container of the group's network: %s", what,
                        answer.message);
     answer_done(&answer);
@@ -298,7 +300,8 @@ static int keeper_add_hosts(struct nomad_task *task)
     r = engine_exec(task, name, &io);
     free(command);
     if (r == 0 && result.code)
-        r = nomad_fail(task, -EIO, "Failed to add extra_hosts to the group's network: %s",
+        r = nomad_fail(task, engine_get_error_code(output.text),
+                       "Failed to add extra_hosts to the group's network: %s",
                        output.text);
     return r;
 }

@@ -123,9 +123,9 @@ static int helper_request(struct nomad_task *task, const char *id, const char *p
     int exit_code = (int)json_int(answer, "StatusCode");
 
     if (code == 0 && (response.status >= 300 || exit_code))
-        code =
-            nomad_fail(task, -EIO, "Failed to copy the folders of populate_volumes: %s",
-                       exit_code ? strerror(exit_code) : json_text(answer, "message"));
+        code = nomad_fail(task, engine_get_error_code(json_text(answer, "message")),
+                          "Failed to copy the folders of populate_volumes: %s",
+                          exit_code ? strerror(exit_code) : json_text(answer, "message"));
     json_decref(answer);
     task->host->http_free(&response);
     return code;

@@ -273,7 +273,9 @@ static int container_create(struct nomad_task *task, const struct config *config
         engine_remove(task, name);
     }
     if (r == 0 && answer.status >= 300)
-        r = nomad_fail(task, answer.status == 404 ? -ENOENT : -EIO,
+        r = nomad_fail(task,
+                       answer.status == 404 ? -ENOENT
+                                            : engine_get_error_code(answer.message),
                        "Failed to create container: %s%s",
                        engine_explain_error(answer.message),
                        engine_shorten_error(answer.message));
@@ -428,7 +430,8 @@ static int container_run(struct nomad_task *task, struct previous_start *start)
             nanosleep(&pause, NULL);
     }
     if (r == 0 && answer.status >= 300 && answer.status != 304)
-        r = nomad_fail(task, -EIO, "Failed to start container %.12s: %s%s", start->id,
+        r = nomad_fail(task, engine_get_error_code(answer.message),
+                       "Failed to start container %.12s: %s%s", start->id,
                        engine_explain_error(answer.message),
                        engine_shorten_error(answer.message));
     answer_done(&answer);

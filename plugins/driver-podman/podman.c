@@ -296,9 +296,10 @@ static int container_create(struct nomad_task *task, json_t *body, char *id, siz
     engine_remove(task, name);
     r = engine_request(task, task->instance, "POST", body, &answer, "/containers/create");
     if (r == 0 && answer.status >= 300)
-        r = nomad_fail(
-            task, -EIO, "failed to start task, could not create container: %s%s",
-            engine_explain_error(answer.message), engine_shorten_error(answer.message));
+        r = nomad_fail(task, engine_get_error_code(answer.message),
+                       "failed to start task, could not create container: %s%s",
+                       engine_explain_error(answer.message),
+                       engine_shorten_error(answer.message));
     if (r == 0)
         snprintf(id, size, "%s", json_text(answer.json, "Id"));
     answer_done(&answer);
@@ -317,7 +318,7 @@ static int container_run(struct nomad_task *task, const char *id)
         hint = "; add this folder to the image or to tmpfs (hardened of the agent's "
                "plugin \"podman\")";
     if (r == 0 && answer.status >= 300 && answer.status != 304)
-        r = nomad_fail(task, -EIO,
+        r = nomad_fail(task, engine_get_error_code(answer.message),
                        "failed to start task, could not start container: %s%s%s",
                        engine_explain_error(answer.message),
                        engine_shorten_error(answer.message), hint);

@@ -39,6 +39,11 @@ const char *engine_explain_error(const char *message)
     return "the engine reports: ";
 }
 
+int engine_get_error_code(const char *message)
+{
+    return strstr(message, "token too long") ? -EOVERFLOW : -EIO;
+}
+
 const char *engine_shorten_error(const char *message)
 {
     static const char *const layers[] = { "unable to start container process: ",

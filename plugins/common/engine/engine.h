@@ -56,6 +56,9 @@ void engine_read_error(const void *body, size_t n, char *out, size_t size);
 /* Returns cause and remedy for an error message of the engine, as a constant text that
  * ends with the words that introduce this message. */
 const char *engine_explain_error(const char *message);
+/* Returns the code for the error message of a start: -EOVERFLOW if a line of the mount
+ * table is too long for runc, and otherwise -EIO. */
+int engine_get_error_code(const char *message);
 /* Returns the end of an error message, without the engine's layers and their IDs. */
 const char *engine_shorten_error(const char *message);
 char *text_to_base64url(const char *text); /* the caller frees the result */
