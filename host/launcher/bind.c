@@ -99,7 +99,7 @@ static int bind_create(const struct launcher_state *launcher,
     if (fstat(source, &status) < 0)
         return -errno;
     host_path_read_current(source, source_path);
-    if (!*source_path) /* Links can lead to any depth; see strays.c. */
+    if (!*source_path || mount_path_is_long(source_path))
         return -ENAMETOOLONG;
     folder = bind_prepare_target(launcher, request->v[BIND_TARGET], &name);
     if (folder < 0)

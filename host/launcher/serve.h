@@ -322,6 +322,8 @@ void host_path_read_current(int folder, char ret_path[static PATH_MAX]);
 void mounts_remove_strays(const struct launcher_state *launcher);
 /* Does the same at most once a second, so that many requests share one search. */
 void mounts_remove_strays_if_due(struct launcher_state *launcher);
+/* Returns true if the path would take too much space or time in the mount table. */
+bool mount_path_is_long(const char *path);
 /* Returns the source by which the search finds a tmpfs on `folder`. The caller frees it.
  */
 char *tmpfs_source_new(int folder);

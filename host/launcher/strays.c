@@ -17,7 +17,10 @@
 #include "base/mounts.h"
 #include "launcher/serve.h"
 
-#define LINE_BYTES_MAX (32 << 10)
+/* Engines read the table many times for each start, and tasks can have thousands of
+ * mounts. Paths far below the limit of runc would delay each start by minutes. */
+#define PATH_BYTES_MAX 1024
+#define PATH_DEPTH_MAX 40
 #define SEARCH_PAUSE_NS NM_SECOND
 #define SOURCE_PREFIX "nomad-"
 #define HANDLE_BYTES_MAX 96 /* The source of a mount has at most 255 characters. */
@@ -45,6 +48,17 @@ static void mount_path_unescape(char *path)
         }
     }
     *out = '\0';
+}
+
+bool mount_path_is_long(const char *path)
+{
+    size_t bytes = 0, depth = 0;
+
+    for (; *path && bytes <= PATH_BYTES_MAX; path++) {
+        bytes += strchr(" \t\n\\", *path) ? strlen("\\040") : 1;
+        depth += *path == '/';
+    }
+    return bytes > PATH_BYTES_MAX || depth > PATH_DEPTH_MAX;
 }
 
 static int64_t folder_get_change_time(int folder)
@@ -95,9 +109,9 @@ static void tmpfs_remove_if_moved(int alloc_dir, const char *task_path, const ch
 
 static void mount_remove_if_stray(int alloc_dir, const char *alloc_path, char *line)
 {
-    bool is_long = strlen(line) > LINE_BYTES_MAX;
     char *fields[FIELD_COUNT], *path, *source;
     const char *top;
+    bool is_long;
 
     for (size_t i = 0; i < FIELD_COUNT; i++)
         fields[i] = strsep(&line, " ");
@@ -108,6 +122,8 @@ static void mount_remove_if_stray(int alloc_dir, const char *alloc_path, char *l
     if (!nm_has_prefix(path, alloc_path) || path[strlen(alloc_path)] != '/')
         return;
     path += strlen(alloc_path) + 1;
+    mount_path_unescape(fields[FIELD_ROOT]);
+    is_long = mount_path_is_long(path) || mount_path_is_long(fields[FIELD_ROOT]);
     top = strsep(&path, "/");
     source = strstr(line, " - tmpfs " SOURCE_PREFIX);
     if (nm_has_suffix(top, ".mounts")) {

@@ -50,6 +50,21 @@ def test_moved_source_stops_no_other_container(driver):
     agent.until(lambda: agent.cli('system', 'gc') is not None and not list(agent.data.glob(f'alloc/{deep}*')), 'the removal of all folders')
 
 
+@pytest.mark.parametrize('name, depth', [('a', 50), (' ' * 250, 2)], ids=['deep', 'wide'])
+def test_long_paths_do_not_stay_in_the_mount_table(name, depth):
+    """runc can read such lines, but thousands of them delay each start."""
+    engine_start('docker')
+    agent = agent_create(False).start()
+    path = 'local/' + f'{name}/' * depth + 'end'
+    job_submit(agent, 'moved', task_text('t', 'docker', f'mkdir -p "/{path}"; busybox mv /local/s "/{path}"; echo end; exec sleep 600',
+                                         IMAGE + 'volumes = ["local/s:/s"]'))
+    moved = agent.wait_for_alloc('moved')['ID']
+    agent.wait_for_log(moved, 'end')
+    job_submit(agent, 'named', task_text('t', 'docker', 'exit 7', IMAGE + f'volumes = ["{path}:/s"]'))
+    check_contains(failure_read(agent, 'named'), 'has become too long')
+    check_equal(mounts_list(agent.data / f'alloc/{moved}.mounts'), [])
+
+
 @pytest.mark.parametrize('driver', ['docker', 'podman'])
 def test_source_that_evades_the_search_stops_no_container(driver):
     """The source has a long path only while runc creates a container."""
