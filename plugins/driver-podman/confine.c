@@ -183,6 +183,9 @@ int request_confine_image(struct nomad_task *task, json_t *request)
      * follows the image's links to folders of the node. */
     if (!*json_text(request, "work_dir"))
         json_put_text(request, "work_dir", json_text(config, "WorkingDir"));
+    /* Podman keeps the whole output of a HEALTHCHECK in memory, outside of the limits of
+     * the task. The driver does not use the result. */
+    json_object_set_new(request, "healthconfig", json_pack("{s:[s]}", "Test", "NONE"));
     if (code == 0)
         code = request_check_mounts(task, request);
     if (code == 0 && !kernel_protects_limits())

@@ -333,3 +333,16 @@ def test_abandoned_prefetch_ends_the_pull():
     node.agent.cli('job', 'stop', '-detach', 'web')
     node.agent.until(lambda: not of_pull & sockets_list(), 'the end of the pull')
     check_equal(node.agent.plugin_workers('docker'), workers)
+
+
+def test_podman_runs_no_health_check_of_an_image():
+    """Podman keeps the whole output of this check in memory, outside of the task's limits."""
+    node = Node('podman')
+    node.engine.create_image('localhost/base:1')
+    node.engine.run_client('build', '--format=docker', '-t', 'localhost/checked:1', '-',
+                           input=b'FROM localhost/base:1\nHEALTHCHECK CMD echo > /local/checked\n')
+    alloc = node.agent.wait_for_alloc(node.submit('localhost/checked:1', shell('exec sleep 600')))['ID']
+    # A timer of systemd runs this command.
+    result = subprocess.run(node.engine.client_command('healthcheck', 'run', f't-{alloc}'), env=node.engine.env, capture_output=True, text=True)
+    assert not (node.agent.data / 'alloc' / alloc / 't/local/checked').exists()
+    check_contains(result.stderr, 'no defined healthcheck')
