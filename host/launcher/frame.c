@@ -70,8 +70,7 @@ int outframe_send(struct outgoing_frame *frame, int fd)
 
         if (w < 0 && errno == EINTR)
             continue;
-        /* ETOOMANYREFS: too many descriptors are in transit; try again later. */
-        if (w < 0 && (errno == EAGAIN || errno == ENOBUFS || errno == ETOOMANYREFS))
+        if (w < 0 && (errno == EAGAIN || errno == ENOBUFS))
             return 0;
         if (w < 0)
             return -errno;

@@ -405,6 +405,12 @@ static void launcher_flush(struct launcher *launcher)
             request_fail(request, code, nm_code_text(code));
             continue;
         }
+        if (code == -ETOOMANYREFS) { /* Waiting would block all later requests. */
+            request_fail(request, code,
+                         "the agent's user has too many descriptors in transit: stop "
+                         "the containers that use its user ID");
+            continue;
+        }
         if (code <= 0)
             break;
         nm_list_del(&request->link);

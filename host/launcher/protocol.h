@@ -76,9 +76,9 @@ struct outgoing_frame {
 struct outgoing_frame *outframe_new(const void *data, size_t size, const int *fds,
                                     size_t fds_n);
 void outframe_free(struct outgoing_frame *frame);
-/* Returns 1 if the whole frame was sent, 0 if the socket is full, -EMFILE if its
- * descriptors could not be duplicated (nothing was sent), or another -errno if the other
- * side is gone. */
+/* Returns 1 if the whole frame was sent, 0 if the socket is full, -EMFILE or
+ * -ETOOMANYREFS if its descriptors could not be passed (nothing was sent), or another
+ * -errno if the other side is gone. */
 int outframe_send(struct outgoing_frame *frame, int fd);
 /* Sends frames in order until the socket is full, and frees them. Returns 0 or -errno. */
 int outframes_flush(struct nm_list *frames, int fd);

@@ -573,8 +573,13 @@ static int sysctl_check(const struct option_value *value)
 {
     const char *mode = value->rights->network_mode;
 
-    if (!value->rights->hardened || !text_has_prefix(value->key, "net") ||
-        !(text_has_prefix(mode, "container:") || text_has_prefix(mode, "task:")))
+    if (!value->rights->hardened || !text_has_prefix(value->key, "net"))
+        return 0;
+    /* With proxy_arp and its relatives, the container attracts the packets for all tasks
+     * of its bridge. Docker joins parameters with commas, so a value can name one. */
+    if (strcasestr(value->key, "proxy_") || strcasestr(value->text, "proxy_"))
+        return rights_refuse(value->task, "sysctl for proxy ARP or proxy NDP");
+    if (!text_has_prefix(mode, "container:") && !text_has_prefix(mode, "task:"))
         return 0;
     return rights_refuse(value->task, "sysctl for the network of another task");
 }
