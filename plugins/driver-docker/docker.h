@@ -174,6 +174,7 @@ struct docker_container {
      * container runs. */
     bool engine_died;
     int64_t told_code;
+    int64_t finished_ns; /* Unix time of the exit; 0: the engine has recorded none */
     int shim;
 };
 struct network_holder;

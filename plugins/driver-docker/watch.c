@@ -14,19 +14,35 @@
 #include "docker.h"
 
 #define GRACE_S 300
+#define SECOND_NS 1000000000LL
+#define EVENTS_TIMEOUT_NS (60 * SECOND_NS)
 
 static int64_t watch_now_ns(void)
 {
     struct timespec ts;
 
     clock_gettime(CLOCK_MONOTONIC, &ts);
-    return ts.tv_sec * 1000000000LL + ts.tv_nsec;
+    return ts.tv_sec * SECOND_NS + ts.tv_nsec;
 }
 
 /* ---- exit and removal -------------------------------------------------------------- */
 #define LOST_CODE 255
 /* Time in which the supervisor must report the exit, or close the connection. */
 #define LAST_WORD_MS 2000
+
+/* Returns the Unix time in a member of the engine's answer, or 0 if it has none. */
+static int64_t member_get_time_ns(const json_t *object, const char *name)
+{
+    char text[40];
+    int64_t seconds, fraction_ns;
+    size_t length;
+
+    snprintf(text, sizeof text, "%.38s ", json_text(object, name));
+    if (!text_parse_stamp(text, strlen(text), &seconds, &fraction_ns, &length) ||
+        seconds <= 0 || seconds >= INT64_MAX / SECOND_NS)
+        return 0;
+    return seconds * SECOND_NS + (fraction_ns > 0 ? fraction_ns : 0);
+}
 
 /* Reads the exit from the engine's state. Returns false if the container runs. If the
  * engine has missed the start, it reports "created"; such a container has exited if it
@@ -42,8 +58,8 @@ static bool container_read_exit(struct docker_container *container, const json_t
     container->reported =
         container->reported ||
         shim_has_exited(container->shim, LAST_WORD_MS, &container->told_code);
-    if (!strcmp(status, "created") &&
-        !strncmp(json_text(state, "FinishedAt"), "0001-", 5) && !container->reported)
+    container->finished_ns = member_get_time_ns(state, "FinishedAt");
+    if (!strcmp(status, "created") && !container->finished_ns && !container->reported)
         return false;
     container->box.exit.code =
         container->reported ? container->told_code : json_int(state, "ExitCode");
@@ -136,6 +152,50 @@ static bool engine_stops_containers(struct nomad_task *task)
     return stops;
 }
 
+static bool engine_has_bridge_from_before(struct nomad_task *task, int64_t time_ns)
+{
+    struct http_answer answer;
+    int64_t created_ns;
+
+    if (engine_request(task, task->instance, "GET", NULL, &answer, "/networks/bridge"))
+        return false;
+    created_ns = member_get_time_ns(answer.json, "Created");
+    answer_done(&answer);
+    return created_ns && created_ns < time_ns;
+}
+
+/* Counts only creations, because an engine that starts after a crash has events about the
+ * containers that it stops. */
+static bool engine_has_event_from_before(struct nomad_task *task, int64_t time_ns)
+{
+    struct nomad_http_request request = { .method = "GET",
+                                          .timeout = { EVENTS_TIMEOUT_NS } };
+    struct nomad_http_response response = { 0 };
+    int code = engine_request_raw(task, task->instance, &request, &response,
+                                  "/events?since=1&until=%lld.%09lld&filters=%s",
+                                  time_ns / SECOND_NS, time_ns % SECOND_NS,
+                                  "{\"event\":[\"create\",\"exec_create\"]}");
+    bool has_event = code == 0 && response.status == 200 && response.body_n;
+
+    task->host->http_free(&response);
+    return has_event;
+}
+
+/* Returns true if a restart of the engine can have stopped the container. An engine
+ * reports neither its start time nor its last stop. But each start without live-restore
+ * replaces the default network, if there is one, and clears the list of recent events. */
+static bool container_may_be_stopped_by_engine(const struct docker_container *container)
+{
+    struct nomad_task *task = container->box.task;
+
+    if (!container->away || !engine_stops_containers(task))
+        return false;
+    return container->engine_stopped ||
+           (container->finished_ns &&
+            !engine_has_bridge_from_before(task, container->finished_ns) &&
+            !engine_has_event_from_before(task, container->finished_ns));
+}
+
 /* Reports the exit to the host, as far as it is known. */
 static void report_end(struct docker_container *container, enum outcome outcome)
 {
@@ -161,13 +221,12 @@ static void report_end(struct docker_container *container, enum outcome outcome)
         box_report(&container->box,
                    "the Docker Engine was killed when the container exited, and "
                    "reports 0 even for a failure: the exit status is unknown");
-    } else if (container->engine_stopped && container->box.exit.code == 0 &&
-               engine_stops_containers(container->box.task)) {
+    } else if (container->box.exit.code == 0 &&
+               container_may_be_stopped_by_engine(container)) {
         container->box.exit.code = -1;
-        box_report(
-            &container->box,
-            "the container exited with 0 while the Docker Engine restarted without "
-            "live-restore, which stops all containers: the result is unknown");
+        box_report(&container->box,
+                   "the container exited with 0, but a restart of the Docker Engine "
+                   "without live-restore may have stopped it: the result is unknown");
     } else {
         box_report(&container->box, NULL);
     }
@@ -187,14 +246,14 @@ static bool engine_wait(struct docker_container *container, int64_t *lost_at)
             "The Docker Engine does not respond; the driver waits for it");
         container->box.task->host->changed(container->box.task->instance);
     }
-    if (watch_now_ns() - *lost_at > GRACE_S * 1000000000LL) {
+    if (watch_now_ns() - *lost_at > GRACE_S * SECOND_NS) {
         container->box.exit.code = -1;
         box_report(&container->box,
                    "the Docker Engine stopped responding and did not come back in time");
         return false;
     }
     /* The caller polls the engine, which does not announce that it has started. */
-    return !box_sleep(&container->box, 1000000000);
+    return !box_sleep(&container->box, SECOND_NS);
 }
 
 static void supervisor_disconnect(struct docker_container *container)

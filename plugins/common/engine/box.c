@@ -74,17 +74,15 @@ bool box_wait(struct engine_container *container, int64_t timeout_ns)
 void box_report(struct engine_container *container, const char *error)
 {
     if (!container->machine_restarted && !container->exit.oom)
-        container->exit.interrupted = machine_get_state() == MACHINE_STOPPING;
+        container->exit.interrupted = machine_is_stopping();
     if (container->exit.interrupted)
         error = container->machine_restarted
                     ? "the machine was restarted while the container ran"
                     : "the machine is shutting down";
-    if (!error && container->machine_restarted && container->exit.code == 0 &&
-        machine_get_state() == MACHINE_UNKNOWN) {
+    if (!error && container->machine_restarted && container->exit.code == 0) {
         container->exit.code = -1;
-        error =
-            "the container exited with 0 before a restart of the machine, and no "
-            "init system reports whether a shutdown stopped it: the result is unknown";
+        error = "the container exited with 0 before a restart of the machine, whose "
+                "shutdown may have stopped it: the result is unknown";
     }
     container->exit.size = sizeof container->exit;
     container->exit.error = error;

@@ -145,9 +145,8 @@ struct output_place {
  * output->boot_id is empty (the container has just been started), sets it and returns
  * false. */
 bool machine_was_restarted(struct output_place *output);
-enum machine_state { MACHINE_UNKNOWN, MACHINE_RUNNING, MACHINE_STOPPING };
-/* Returns the state that the init system reports, or MACHINE_UNKNOWN if none answers. */
-enum machine_state machine_get_state(void);
+/* Returns true if the init system reports a shutdown. */
+bool machine_is_stopping(void);
 /* If the machine is shutting down, records this, so that the next plugin process can tell
  * why containers exited. Called when the plugin stops. */
 void machine_stop_record(const struct nomad_instance *in);

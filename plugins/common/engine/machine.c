@@ -10,7 +10,7 @@
  *     exit, or SIGTERM or SIGKILL, or the machine was stopping when this plugin ended. In
  *     the last case the container outlived the plugin, so its exit code does not matter.
  *
- * Without a known init system, a container that is found with the exit code 0 after a
+ * Without a recorded shutdown, a container that is found with the exit code 0 after a
  * restart has either done its work, or handled the signal of a shutdown. Its result is
  * unknown.
  *
@@ -61,27 +61,22 @@ bool machine_was_restarted(struct output_place *output)
 
 /* ---- shutdowns --------------------------------------------------------------------- */
 /* Asks systemd, then the init systems that record a run level, and then OpenRC. */
-enum machine_state machine_get_state(void)
+bool machine_is_stopping(void)
 {
     static const char command[] = "exec 2>/dev/null; systemctl is-system-running || "
                                   "{ LC_ALL=C who -r; rc-status --runlevel; }";
     /* NOLINTNEXTLINE(cert-env33-c): the command is constant */
     FILE *answers = popen(command, "re");
-    bool is_known = false, is_stopping = false;
+    bool is_stopping = false;
     char line[128];
 
     if (!answers)
-        return MACHINE_UNKNOWN;
-    while (fgets(line, sizeof line, answers)) {
-        /* systemctl also answers if systemd does not manage the machine. */
-        is_known |= strcmp(line, "offline\n") != 0 && strcmp(line, "unknown\n") != 0;
+        return false;
+    while (fgets(line, sizeof line, answers))
         is_stopping |= !strcmp(line, "stopping\n") || !strcmp(line, "shutdown\n") ||
                        strstr(line, "run-level 0") || strstr(line, "run-level 6");
-    }
     pclose(answers);
-    if (!is_known)
-        return MACHINE_UNKNOWN;
-    return is_stopping ? MACHINE_STOPPING : MACHINE_RUNNING;
+    return is_stopping;
 }
 
 static void stop_file_path(const struct nomad_instance *in, char ret[PATH_MAX])
@@ -94,7 +89,7 @@ void machine_stop_record(const struct nomad_instance *in)
     char path[PATH_MAX];
     FILE *file;
 
-    if (machine_get_state() != MACHINE_STOPPING)
+    if (!machine_is_stopping())
         return;
     stop_file_path(in, path);
     file = fopen(path, "we");

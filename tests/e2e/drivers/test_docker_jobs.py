@@ -419,9 +419,10 @@ def test_batch_task_stopped_by_engine(machine_restarts):
     assert alloc['ClientStatus'] == 'failed' and 'the result is unknown' in str(alloc['TaskStates']), alloc['TaskStates']
 
 
-def test_batch_task_completes_without_agent():
+@pytest.mark.parametrize('is_busy', [False, True])
+def test_batch_task_completes_without_agent(is_busy):
     """A restart of only the agent does not make the exit code 0 ambiguous, also if the Engine has no live-restore."""
-    engine = Engine().start(live_restore=False)
+    engine = Engine(bridge=is_busy).start(live_restore=False)
     engine.create_image('web:1')
     agent = agent_start()
     agent.cli('job', 'run', '-detach', agent.job_file(NO_RESTARTS % {'kind': 'batch'}))
@@ -430,9 +431,27 @@ def test_batch_task_completes_without_agent():
     container, = engine.run_client('ps', '-q').split()
     engine.run_client('kill', '--signal=TERM', container)
     assert engine.run_client('wait', container).strip() == '0'
+    if is_busy:  # The Engine keeps only its last 256 events.
+        engine.run_client('update', '--restart=no', *[container] * 260)
+        assert 'create' not in engine.run_client('events', '--since=1', '--until=0s')
     agent.start()
     alloc, = agent.until(lambda: agent.allocs('batch', 'failed') + agent.allocs('batch', 'complete'), 'the end of the task', timeout=120)
     assert alloc['ClientStatus'] == 'complete', alloc['TaskStates']
+
+
+@pytest.mark.parametrize('bridge', [False, True])
+def test_engine_restarts_without_agent(bridge):
+    engine = Engine(bridge=bridge).start(live_restore=False)
+    engine.create_image('web:1')
+    agent = agent_start()
+    agent.cli('job', 'run', '-detach', agent.job_file(NO_RESTARTS % {'kind': 'batch'}))
+    agent.wait_for_log(agent.wait_for_alloc('batch')['ID'], 'ready')
+    agent.stop()
+    engine.stop()
+    engine.start(live_restore=False)
+    agent.start()
+    alloc, = agent.until(lambda: agent.allocs('batch', 'failed') + agent.allocs('batch', 'complete'), 'the end of the task', timeout=120)
+    assert alloc['ClientStatus'] == 'failed' and 'the result is unknown' in str(alloc['TaskStates']), alloc['TaskStates']
 
 
 def test_tasks_run_after_shutdown(agent, engine):

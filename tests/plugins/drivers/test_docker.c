@@ -834,9 +834,8 @@ static void shutdown_of_each_init_system_is_an_interruption(void **state)
         assert_int_equal(chmod(path, 0700), 0);
         assert_int_equal(task_exit_after_restart("", NULL).interrupted,
                          rows[i].interrupted);
-        /* Without an init system, the result from before a restart is unknown. */
-        assert_int_equal(task_exit_after_restart("another", NULL).code,
-                         strcmp(rows[i].answer, "offline") ? 0 : -1);
+        /* An agent that was stopped before the shutdown has not recorded it. */
+        assert_int_equal(task_exit_after_restart("another", NULL).code, -1);
         assert_int_equal(unlink(path), 0);
     }
     setenv("PATH", search_path, 1);
