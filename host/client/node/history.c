@@ -21,7 +21,9 @@
  * [H7] Servers of Nomad lack Status.History, so the client asks them for its newest
  *      allocation. If that is missing, they answer with the index of their last change to
  *      any allocation. A deletion has a higher index than the allocation; a lower index
- *      shows a loss. As in [H2], the client saves that it has seen the loss.
+ *      shows a loss, if the leader confirms it. As in [H2], the client saves the loss.
+ * [H8] Any allocation that those servers lacked shows that the loss is repaired. The
+ *      newest one can have been garbage collected meanwhile.
  */
 #include <unistd.h>
 
@@ -31,6 +33,7 @@
 #define LOSS_KEY "history_lost"
 #define ALLOC_LOSS_KEY "history_alloc_lost"
 #define REJECTION_KEY "history_rejected"
+#define ALLOC_LOSS_REASON "the servers lack an allocation of this node"
 #define ACCEPT_FILE "accept-servers"
 #define UPDATE_RETRY_NS (5 * NM_SECOND)
 #define LOG_INTERVAL_NS NM_MINUTE
@@ -44,6 +47,7 @@ struct cluster_history {
     bool is_accepted;    /* the operator has accepted the servers of this session */
     struct rpc_session_check check; /* the current question to a new server */
     uint64_t alloc_index;           /* of the allocation in this question [H7] */
+    bool asks_leader;               /* this question allows no stale answer */
     struct rpc_pending *call;
     struct nm_timer retry;
     const char *accept_path; /* in the arena of the client */
@@ -109,15 +113,17 @@ static void history_save(struct client *client, const struct nm_history_response
 /* ---- checking servers -------------------------------------------------------------- */
 
 /* Returns the newest allocation that has tasks, or results and data that the servers can
- * need, or NULL. */
-static const struct nm_alloc *history_find_alloc(const struct client *client)
+ * need, or NULL. Ignores allocations that were created after `index_max`. */
+static const struct nm_alloc *history_find_alloc(const struct client *client,
+                                                 uint64_t index_max)
 {
     const struct nm_alloc *newest = NULL;
 
     for (struct nm_map_iter iter = { 0 }; nm_map_next(client->allocs, &iter);) {
         const struct alloc_runner *alloc = iter.val;
 
-        if (newest && newest->create_index >= alloc->alloc->create_index)
+        if (alloc->alloc->create_index > index_max ||
+            (newest && newest->create_index >= alloc->alloc->create_index))
             continue;
         if (!alloc->forgotten &&
             (!alloc_runner_is_terminal(alloc) ||
@@ -133,7 +139,7 @@ static bool history_is_needed(const struct client *client)
         return false;
     if (!client->restored)
         return client->node.known || client->history->position;
-    return history_find_alloc(client) != NULL;
+    return history_find_alloc(client, UINT64_MAX) != NULL;
 }
 
 /* Returns the reason why the client must reject the servers, or NULL. */
@@ -159,6 +165,12 @@ static const char *history_compare(struct client *client,
         return NULL;
     statedb_put(client->db, LOSS_KEY, "true", strlen("true")); /* [H2] */
     return older;
+}
+
+/* Ends the session without a decision, because this server may only be behind. */
+static int history_postpone(struct nm_error *reterr)
+{
+    return nm_fail(reterr, NM_ENOLEADER, "%s", nm_code_text(NM_ENOLEADER));
 }
 
 /* Returns an error with the remedy, or 0 if the operator has accepted the servers. */
@@ -209,6 +221,7 @@ static void *history_on_session(void *arg)
 
     client->history->check.method = RPC_status_history;
     client->history->is_unsupported = client->history->is_accepted = false;
+    client->history->asks_leader = false;
     if (!history_is_needed(client)) {
         history_forget(client);
         return NULL;
@@ -221,27 +234,28 @@ static void *history_on_session(void *arg)
 static void *history_alloc_request_new(void *arg)
 {
     struct client *client = arg;
-    const struct nm_alloc *alloc = history_find_alloc(client);
+    const struct nm_alloc *alloc =
+        history_find_alloc(client, client->history->alloc_index);
     struct nm_alloc_specific_request *request = NM_MAKE(nm_alloc_specific_request);
     struct nm_arena *arena = nm_arena_of(request);
 
-    client->history->alloc_index = alloc->create_index;
     request->alloc_id = nm_arena_str(arena, alloc->id);
     node_query(client, &request->opt);
     request->opt.auth_token = nm_arena_str(arena, request->opt.auth_token);
-    request->opt.allow_stale = true;
+    request->opt.allow_stale = !client->history->asks_leader;
     return request;
 }
 
-/* Continues the check of a server without Status.History [H7]. */
-static int history_ask_for_alloc(struct client *client, struct nm_error *reterr)
+/* Continues the check with the newest allocation up to this index [H7]. */
+static int history_ask_for_alloc(struct client *client, uint64_t index_max,
+                                 struct nm_error *reterr)
 {
+    const struct nm_alloc *alloc = history_find_alloc(client, index_max);
     struct rpc_session_check *check = &client->history->check;
 
-    if (!client->restored)
-        return nm_fail(reterr, NM_ENOLEADER, "the client is restoring its allocations");
-    if (!history_find_alloc(client))
-        return 0;
+    if (!alloc) /* It was removed during the check. */
+        return history_postpone(reterr);
+    client->history->alloc_index = alloc->create_index;
     check->method = RPC_alloc_get_alloc;
     check->request_new = history_alloc_request_new;
     rpc_caller_repeat_check(client->servers);
@@ -249,10 +263,48 @@ static int history_ask_for_alloc(struct client *client, struct nm_error *reterr)
     return 0;
 }
 
+static int history_check_without_method(struct client *client, struct nm_error *reterr)
+{
+    if (!client->restored)
+        return nm_fail(reterr, NM_ENOLEADER, "the client is restoring its allocations");
+    if (!history_find_alloc(client, UINT64_MAX))
+        return 0;
+    return history_ask_for_alloc(client, UINT64_MAX, reterr);
+}
+
+/* Returns the highest index with which servers have shown a loss, or 0 [H8]. */
+static uint64_t history_get_loss_index(struct client *client)
+{
+    _cleanup_(nm_buf_done) struct nm_buf text = { 0 };
+    uint64_t index;
+
+    if (statedb_get(client->db, ALLOC_LOSS_KEY, &text) < 0)
+        return 0;
+    return nm_parse_u64(nm_buf_cstr(&text), &index) < 0 ? UINT64_MAX : index;
+}
+
+/* Handles the leader's answer after a server has reported too low an index. */
+static int history_verify_loss(struct client *client, const struct nm_error *error,
+                               const struct nm_single_alloc_response *leader,
+                               struct nm_error *reterr)
+{
+    _cleanup_free_ char *text = NULL;
+    uint64_t index = history_get_loss_index(client);
+
+    if (error || leader->alloc || leader->meta.index > client->history->alloc_index)
+        return history_postpone(reterr);
+    text = nm_asprintf("%llu", (unsigned long long)NM_MAX(index, leader->meta.index));
+    statedb_put(client->db, ALLOC_LOSS_KEY, text, strlen(text));
+    return history_reject(client, ALLOC_LOSS_REASON, reterr);
+}
+
 static int history_verify_alloc(struct client *client, const struct nm_error *error,
                                 const struct nm_single_alloc_response *servers,
                                 struct nm_error *reterr)
 {
+    struct cluster_history *history = client->history;
+    const struct nm_alloc *older;
+
     /* Servers that deny this call also deny the data of templates. An identity can have
      * expired, so history_check_new_identity() decides about it. */
     if (error && !rpc_error_is_unanswered(error))
@@ -269,14 +321,18 @@ static int history_verify_alloc(struct client *client, const struct nm_error *er
         history_forget_loss(client, ALLOC_LOSS_KEY);
         return 0;
     }
-    if (!statedb_has(client->db, ALLOC_LOSS_KEY)) {
-        if (servers->meta.index > client->history->alloc_index)
-            return 0;
-        if (!servers->meta.known_leader) /* This server may only be behind. */
-            return nm_fail(reterr, NM_ENOLEADER, "%s", nm_code_text(NM_ENOLEADER));
-        statedb_put(client->db, ALLOC_LOSS_KEY, "true", strlen("true"));
+    if (servers->meta.index <= history->alloc_index) {
+        if (!servers->meta.known_leader)
+            return history_postpone(reterr);
+        history->asks_leader = true;
+        return history_ask_for_alloc(client, history->alloc_index, reterr);
     }
-    return history_reject(client, "the servers lack an allocation of this node", reterr);
+    if (!statedb_has(client->db, ALLOC_LOSS_KEY))
+        return 0;
+    older = history_find_alloc(client, history->alloc_index - 1);
+    if (older && older->create_index > history_get_loss_index(client)) /* [H8] */
+        return history_ask_for_alloc(client, older->create_index, reterr);
+    return history_reject(client, ALLOC_LOSS_REASON, reterr);
 }
 
 static int history_verify(const struct nm_error *error, const void *response, void *arg,
@@ -286,17 +342,20 @@ static int history_verify(const struct nm_error *error, const void *response, vo
     struct client *client = arg;
     const char *reason;
 
+    if (client->history->asks_leader)
+        return history_verify_loss(client, error, response, reterr);
     if (client->history->check.method == RPC_alloc_get_alloc)
         return history_verify_alloc(client, error, response, reterr);
     if (error) {
         client->history->is_unsupported = rpc_error_reason(error) == RPC_WHY_NO_METHOD;
         *reterr = *error;
-        return client->history->is_unsupported ? history_ask_for_alloc(client, reterr)
-                                               : error->code;
+        if (!client->history->is_unsupported)
+            return error->code;
+        return history_check_without_method(client, reterr);
     }
     reason = history_compare(client, servers);
-    if (reason && !servers->election_time) /* This server may only be behind. */
-        return nm_fail(reterr, NM_ENOLEADER, "%s", nm_code_text(NM_ENOLEADER));
+    if (reason && !servers->election_time)
+        return history_postpone(reterr);
     if (reason && history_reject(client, reason, reterr) < 0)
         return reterr->code;
     history_end_rejection(client);

@@ -399,10 +399,7 @@ def test_older_disk_of_only_server(remedy, pace):
     check_equal(server.get(f'/v1/volume/host/{volume["ID"]}')['State'], 'ready')
 
 
-@pytest.mark.full
-@pytest.mark.parametrize('remedy', ['restore', 'accept'])
-@pytest.mark.parametrize('state', ['empty', 'older'])
-def test_servers_of_nomad(state, remedy):
+def nomad_cluster_start():
     """The client is a plain agent, because Nomad's server has no TLS here."""
     server = RealNomad('server {\n  enabled = true\n  bootstrap_expect = 1\n}')
     server.config.write_text(server.config.read_text().replace('enabled           = true', 'enabled = false'))
@@ -415,7 +412,34 @@ plugin "raw_exec" {
     client.args = ['-client', f'-data-dir={client.dir}/data', f'-servers={server.ip}:{server.rpc}']
     server.start(node=False)
     server.until(lambda: server.get('/.well-known/jwks.json')['keys'], 'the first key')
-    client.start()
+    return server, client.start()
+
+
+@pytest.mark.full
+def test_restored_servers_of_nomad_collect_newest_allocation():
+    server, client = nomad_cluster_start()
+    task = Task(server, client)
+    server.put('/v1/jobs', {'Job': {'ID': 'once', 'Type': 'batch', 'TaskGroups': [
+        {'Name': 'g', 'Tasks': [{'Name': 't', 'Driver': 'raw_exec', 'Config': {'command': '/bin/true'}}]}]}})
+    server.wait_for_alloc('once', 'complete')
+    server.cli('operator', 'snapshot', 'save', server.dir / 'last.snap')
+    server.kill()
+    shutil.rmtree(server.dir / 'data/server')
+    server.start(node=False)
+    client_wait_for_rejection(client, 'lack an allocation')
+    client.stop()
+    server.cli('operator', 'snapshot', 'restore', server.dir / 'last.snap')
+    server.until(lambda: server.cli('system', 'gc') is not None and not server.allocs('once'), 'the garbage collection')
+    client.spawn()
+    task.wait_until_reachable()
+    task.check_untouched()
+
+
+@pytest.mark.full
+@pytest.mark.parametrize('remedy', ['restore', 'accept'])
+@pytest.mark.parametrize('state', ['empty', 'older'])
+def test_servers_of_nomad(state, remedy):
+    server, client = nomad_cluster_start()
     server.kill()
     shutil.copytree(server.dir / 'data/server', server.dir / 'older')
     server.start(node=False)

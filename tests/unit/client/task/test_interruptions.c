@@ -72,6 +72,58 @@ static void migration_outlasts_an_election(void **state)
     assert_int_equal(fake_started, 0);
 }
 
+static uint64_t leader_index, follower_index;
+
+static void on_query_for_missing_alloc(struct rpc_call *call, void *arg)
+{
+    const struct nm_alloc_specific_request *request = call->req;
+    struct nm_single_alloc_response *response = call->resp;
+
+    (void)arg;
+    refused_calls++;
+    response->meta.known_leader = true;
+    response->meta.index = request->opt.allow_stale ? follower_index : leader_index;
+    rpc_reply(call);
+}
+
+/* Restarts the agent with a server that lacks its allocation, and has a lower index at
+ * first. */
+static void server_overtake_alloc(struct world *world, uint64_t first_leader_index)
+{
+    char address[32];
+    nomad_strings servers = { .n = 1, .v = (const char *[]){ address } };
+
+    world_speed_up(world, 50);
+    group_run(world, "service", ONE_TASK(""));
+    world_stop_client(world, false);
+    world_remove_alloc(world, ALLOC);
+    follower_index = 0;
+    leader_index = first_leader_index;
+    method_set(world, RPC_alloc_get_alloc, on_query_for_missing_alloc);
+    assert_int_equal(rpc_listen(world->srv, world->loop, "127.0.0.1:0", NM_UNREAD), 0);
+    snprintf(address, sizeof address, "127.0.0.1:%d", rpc_port(world->srv));
+    rpc_caller_free(world->caller); /* A local caller has no session to check. */
+    world->caller = rpc_caller_dial(world->loop, &servers, NULL);
+    world_start_client(world);
+    UNTIL(world, refused_calls >= 2);
+    assert_non_null(task_get(world));
+    follower_index = leader_index = 1000;
+    UNTIL(world, refused_calls >= 5 || !task_get(world));
+    rpc_server_close(world->srv);
+}
+
+static void server_that_was_behind_is_accepted(void **state)
+{
+    server_overtake_alloc(*state, 1000);
+    assert_null(task_get(*state));
+}
+
+static void leader_that_was_behind_stays_rejected(void **state)
+{
+    server_overtake_alloc(*state, 0);
+    assert_non_null(task_get(*state));
+}
+
 /* Without the report, the next run of the agent would start the work again. */
 static void result_is_reported_before_the_removal(void **state)
 {
@@ -421,6 +473,8 @@ int main(void)
         WORLD_TEST(identities_outlast_an_election),
         WORLD_TEST(wait_for_identities_can_be_stopped),
         WORLD_TEST(migration_outlasts_an_election),
+        WORLD_TEST(server_that_was_behind_is_accepted),
+        WORLD_TEST(leader_that_was_behind_stays_rejected),
         WORLD_TEST(result_is_reported_before_the_removal),
         WORLD_TEST(removal_of_a_service_is_retried),
         WORLD_TEST(retried_removal_spares_the_restarted_service),
