@@ -4,7 +4,6 @@
  * A round has TICKS_PER_ROUND ticks, and adds one point to each series. The ID of an
  * allocation selects its tick, so that the drivers do not get all requests at once.
  * A measurement holds no reference to the client: a slow driver must not delay its end.
- * If the handle of its task is freed, a measurement ends without a callback.
  */
 #include "client/serve/serve.h"
 #include "client/task/task.h"
@@ -12,7 +11,6 @@
 #define TICK_NS (5 * NM_SECOND)
 #define TICKS_PER_ROUND 6
 #define HISTORY_NS NM_HOUR
-#define ANSWER_WAIT_NS (10 * NM_MINUTE) /* then a measurement counts as lost */
 #define POINTS_MAX (HISTORY_NS / (TICK_NS * TICKS_PER_ROUND))
 
 struct usage_series {
@@ -23,10 +21,10 @@ struct usage_series {
 struct task_history {
     struct client *client;
     char alloc_id[NM_UUID_LEN + 1];
-    int64_t pending_until_ns; /* monotonic end of the wait for a measurement */
-    int64_t started_ns;       /* the start of the task to which the next members refer */
-    int64_t measured_ns;      /* Unix time of the previous measurement; 0: none */
-    uint64_t cpu_ns;          /* CPU time at the previous measurement */
+    bool is_pending;     /* the driver has not answered yet */
+    int64_t started_ns;  /* the start of the task to which the next members refer */
+    int64_t measured_ns; /* Unix time of the previous measurement; 0: none */
+    uint64_t cpu_ns;     /* CPU time at the previous measurement */
     struct usage_series series;
 };
 
@@ -63,11 +61,6 @@ static char *task_history_key(const struct task_runner *task)
     return nm_asprintf("%s/%s", task->alloc->id, task->task->name);
 }
 
-static bool task_history_is_pending(const struct task_history *history)
-{
-    return env_mono(history->client->env) < history->pending_until_ns;
-}
-
 static void task_history_on_stats(const struct nm_error *error,
                                   const struct nomad_stats *reported, void *arg)
 {
@@ -75,7 +68,7 @@ static void task_history_on_stats(const struct nm_error *error,
     struct nomad_stats stats = { 0 };
     int64_t now_ns;
 
-    history->pending_until_ns = 0;
+    history->is_pending = false;
     if (error || !reported)
         return;
     memcpy(&stats, reported, NM_MIN((size_t)reported->size, sizeof stats));
@@ -107,6 +100,8 @@ static void task_history_measure(struct client *client, struct task_runner *task
         snprintf(history->alloc_id, sizeof history->alloc_id, "%s", task->alloc->id);
         nm_map_put(client->usage_history->tasks, key, history);
     }
+    if (history->is_pending)
+        return;
     if (history->started_ns != task->started_ns) {
         /* A new process began without CPU time. A recovered one needs two measurements.
          */
@@ -116,10 +111,8 @@ static void task_history_measure(struct client *client, struct task_runner *task
         history->started_ns = task->started_ns;
         history->measured_ns = is_new ? task->started_ns : 0;
         history->cpu_ns = 0;
-    } else if (task_history_is_pending(history)) {
-        return;
     }
-    history->pending_until_ns = env_mono(client->env) + ANSWER_WAIT_NS;
+    history->is_pending = true;
     driver_task_stats(task->handle, task_history_on_stats, history);
 }
 
@@ -144,7 +137,7 @@ static void usage_history_on_tick(void *arg)
         for (struct nm_map_iter iter = { 0 }; nm_map_next(history->tasks, &iter);) {
             const struct task_history *task = iter.val;
 
-            if (!client_alloc(client, task->alloc_id) && !task_history_is_pending(task))
+            if (!client_alloc(client, task->alloc_id) && !task->is_pending)
                 free(nm_map_del(history->tasks, iter.key));
         }
     }

@@ -57,6 +57,10 @@ struct driver_task {
         void *arg, *start_arg;
         struct nm_error e;
     } call;
+    struct {
+        driver_stats_cb *done;
+        void *arg;
+    } stats; /* This request is answered only when the handle is freed. */
 };
 
 static struct plugins *fake_plugins;
@@ -621,9 +625,20 @@ void driver_task_signal(struct driver_task *task, const char *signal, driver_cb 
 
 void driver_task_stats(struct driver_task *task, driver_stats_cb *cb, void *arg)
 {
-    (void)task;
-    (void)cb;
-    (void)arg;
+    assert(!task->stats.done);
+    task->stats.done = cb;
+    task->stats.arg = arg;
+}
+
+static void fake_task_cancel_calls(struct driver_task *task)
+{
+    struct nm_error error = { 0 };
+
+    nm_fail(&error, -ECANCELED, "the task has ended");
+    if (task->stats.done)
+        task->stats.done(&error, NULL, task->stats.arg);
+    if (task->pending && task->next_fn == fake_task_signal_now)
+        task->call.done(&error, task->call.arg);
 }
 
 static void fake_task_destroy_now(void *arg)
@@ -636,6 +651,7 @@ static void fake_task_destroy_now(void *arg)
     if (task->held)
         return;
     fake_destroyed++;
+    fake_task_cancel_calls(task);
     fake_task_unlink(task);
     cb(NULL, cb_arg);
 }
@@ -650,6 +666,7 @@ void driver_task_destroy(struct driver_task *task, driver_cb *cb, void *arg)
 void driver_task_free(struct driver_task *task)
 {
     task->freed = true;
+    fake_task_cancel_calls(task);
     if (!task->pending)
         fake_task_unlink(task);
 }

@@ -124,6 +124,18 @@ static void leader_that_was_behind_stays_rejected(void **state)
     assert_non_null(task_get(*state));
 }
 
+static void end_of_a_task_cancels_its_measurement(void **state)
+{
+    struct world *world = *state;
+
+    world_speed_up(world, 100);
+    group_run(world, "service", ONE_TASK(""));
+    client_enable_usage_history(world->client);
+    UNTIL(world, fake_task_find("t")->stats.done);
+    task_restart(world);
+    UNTIL(world, fake_started == 2 && fake_task_find("t")->stats.done);
+}
+
 /* Without the report, the next run of the agent would start the work again. */
 static void result_is_reported_before_the_removal(void **state)
 {
@@ -475,6 +487,7 @@ int main(void)
         WORLD_TEST(migration_outlasts_an_election),
         WORLD_TEST(server_that_was_behind_is_accepted),
         WORLD_TEST(leader_that_was_behind_stays_rejected),
+        WORLD_TEST(end_of_a_task_cancels_its_measurement),
         WORLD_TEST(result_is_reported_before_the_removal),
         WORLD_TEST(removal_of_a_service_is_retried),
         WORLD_TEST(retried_removal_spares_the_restarted_service),
