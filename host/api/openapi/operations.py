@@ -179,7 +179,8 @@ OWN = 'a management token, or a token that has this '
 QUOTAS = '{QUOTA_READ}, or any right in a namespace with this quota'
 SERVICES = '{READ_JOB}, or a workload identity'
 SEARCH = 'the right to read the objects; others are omitted'
-WITH_PLUGIN = '{}, and {PLUGIN_READ}'
+SHARED_STORAGE = '; if the request can reach the storage of another namespace, also `csi-register-plugin`'
+WITH_PLUGIN = '{}, and {PLUGIN_READ}' + SHARED_STORAGE
 
 SECTIONS = {}
 SECTIONS['Jobs'] = [
@@ -194,7 +195,7 @@ SECTIONS['Jobs'] = [
     PUT('/v1/validate/job', 'validateJob', 'Checks a job without storing it.', data=JOB),
     GET('/v1/job/{JobID}', 'getJob', 'Returns a job.'),
     PUT('/v1/job/{JobID}', 'updateJob', 'Creates or updates the job with this ID.', 'JobID=clock', JOB, rights=SUBMISSION),
-    DELETE('/v1/job/{JobID}', 'stopJob', 'Stops a job.', 'JobID=clock'),
+    DELETE('/v1/job/{JobID}', 'stopJob', 'Stops a job.', 'JobID=clock', rights='{}; with `purge`, {PURGE_JOB}'),
     PUT('/v1/job/{JobID}/evaluate', 'evaluateJob', 'Runs the scheduler for a job.', data={'JobID': 'shop'}),
     GET('/v1/job/{JobID}/allocations', 'listJobAllocations', 'Lists the allocations of a job.'),
     GET('/v1/job/{JobID}/evaluations', 'listJobEvaluations', 'Lists the evaluations of a job.'),
@@ -316,10 +317,11 @@ SECTIONS['Volumes'] = [
     DELETE('/v1/volume/csi/{ID}', 'deregisterCsiVolume', 'Deregisters a CSI volume, and keeps its data.', 'ID=orders', query='force'),
     PUT('/v1/volume/csi/{ID}/create', 'createCsiVolume', 'Creates a volume in the storage.', 'ID=orders', {'Volumes': [CSI_VOLUME]}, rights=WITH_PLUGIN),
     DELETE('/v1/volume/csi/{ID}/delete', 'deleteCsiVolume', 'Deletes a CSI volume and its data.', 'ID=orders', query='X-Nomad-CSI-Secrets', rights=WITH_PLUGIN),
-    DELETE('/v1/volume/csi/{ID}/detach', 'detachCsiVolume', 'Detaches a CSI volume from a node.', 'ID=orders&node=$NODE_ID', query='node!', rights=WITH_PLUGIN),
+    DELETE('/v1/volume/csi/{ID}/detach', 'detachCsiVolume', 'Detaches a CSI volume from a node.', 'ID=orders&node=$NODE_ID', query='node!',
+           rights='{}, and {PLUGIN_READ}'),
     GET('/v1/volumes/external', 'listExternalVolumes', 'Lists the volumes in the storage.', 'plugin_id=disks', query='plugin_id! per_page next_token'),
     GET('/v1/volumes/snapshot', 'listVolumeSnapshots', 'Lists the snapshots in the storage.', 'plugin_id=disks',
-        query='plugin_id! per_page next_token X-Nomad-CSI-Secrets'),
+        query='plugin_id! per_page next_token X-Nomad-CSI-Secrets', rights='{}' + SHARED_STORAGE),
     PUT('/v1/volumes/snapshot', 'createVolumeSnapshots', 'Creates snapshots of CSI volumes.',
         data={'Snapshots': [{'SourceVolumeID': 'orders', 'PluginID': 'disks', 'Name': 'monday'}]}, rights=WITH_PLUGIN),
     DELETE('/v1/volumes/snapshot', 'deleteVolumeSnapshot', 'Deletes a snapshot in the storage.', 'plugin_id=disks&snapshot_id=monday',
@@ -443,7 +445,7 @@ SECTIONS['Agent'] = [
     GET('/v1/agent/monitor', 'streamAgentLog', f'Streams new log lines of an agent. {FRAMES}', 'log_level=debug&plain=true',
         query='log_level log_json plain node_id server_id', media=f'text/plain {JSON}'),
     GET('/v1/agent/monitor/export', 'exportAgentLog', f'Streams the stored log of an agent. {FRAMES}', 'on_disk=true&plain=true',
-        query='on_disk service_name logs_since follow plain node_id server_id', media=f'text/plain {JSON}'),
+        query='on_disk service_name logs_since plain node_id server_id', media=f'text/plain {JSON}'),
     GET('/v1/metrics', 'getMetrics', 'Returns the metrics of the agent.', query='format', answer='Metrics', media='text/plain',
         rights='{} if `telemetry.require_token` is set'),
     GET('/', 'redirectToPage', 'Redirects to the web page.', status=307, media='text/html'),

@@ -402,6 +402,13 @@ static bool call_is_allowed(const struct endpoint_call *call)
 
         return call_may_override(call, request->policy_override);
     }
+    if (id == RPC_job_deregister) {
+        const struct nm_job_deregister_request *request = call->req;
+
+        return !request->purge ||
+               acl_meets_need(call->caller.acl, acl_need_find("PURGE_JOB"),
+                              endpoint_ns(call));
+    }
     if (id == RPC_job_plan) {
         const struct nm_job_plan_request *plan_request = call->req;
 

@@ -329,3 +329,16 @@ def test_expired_token_ends_streams():
             s.communicate(timeout=60)
         except subprocess.TimeoutExpired:
             raise Failure(f'{s.args[1:3]} continues after its token has expired') from None
+
+
+def test_purge_needs_its_own_capability():
+    agent = Agent().start(node=False)
+    for capability, remaining in ('deregister-job', 1), ('purge-job', 0), ('submit-job', 0):
+        agent.put('/v1/jobs', {'Job': {'ID': 'web', 'Datacenters': ['nowhere'], 'TaskGroups': [
+            {'Name': 'g', 'Tasks': [{'Name': 't', 'Driver': 'raw_exec', 'Config': {'command': '/bin/true'}}]}]}})
+        agent.put(f'/v1/acl/policy/{capability}', {
+            'Name': capability, 'Rules': f'namespace "default" {{ capabilities = ["list-jobs", "read-job", "{capability}"] }}'})
+        token = agent.put('/v1/acl/token', {'Type': 'client', 'Policies': [capability]})['SecretID']
+        agent.cli('job', 'stop', '-detach', 'web', NOMAD_TOKEN=token)
+        agent.cli('job', 'stop', '-detach', '-purge', 'web', code=None, NOMAD_TOKEN=token)
+        assert len(agent.get('/v1/jobs')) == remaining, capability
