@@ -14,6 +14,9 @@ struct census {
     /* Settled allocations that count, and those of them with another job version. Read
      * these numbers at the beginning of a pass. */
     int64_t count, outdated_count;
+    /* For the owner: Unix time at which a settled allocation needs another examination.
+     * A first pass sets it to 0. */
+    int64_t expiry_ns;
     /* private members of census.c */
     const struct store *store;
     uint64_t generation, job_version;

@@ -149,8 +149,12 @@ static void evals_on_node(struct server *server, uint64_t index,
 {
     const struct nm_node *node = fact->obj, *old = fact->old;
 
-    if (!sched_node_ready(node))
+    if (!sched_node_ready(node)) {
+        /* System jobs no longer wait for this node, and must correct their counts. */
+        if (old && sched_node_ready(old))
+            blocked_unblock_node(server->blocked, node->id, index);
         return;
+    }
     if (old && sched_node_ready(old) && evals_nodes_are_equivalent(old, node))
         return;
     blocked_unblock_class(server->blocked, node->computed_class, index);

@@ -575,6 +575,7 @@ static void health_on_fact(struct server *server, uint64_t index,
                            const struct fsm_fact *fact, void *arg)
 {
     struct health_watcher *watcher = arg;
+    const struct nm_job *job = fact->obj;
     const struct nm_alloc *alloc = fact->obj;
     const struct nm_node *node = fact->obj, *old_node = fact->old;
     const struct nm_eval *eval = fact->obj;
@@ -588,6 +589,10 @@ static void health_on_fact(struct server *server, uint64_t index,
     switch (fact->kind) {
     case FACT_JOB:
         health_on_job(watcher, fact->obj);
+        break;
+    case FACT_JOB_DELETED:
+        if (!nm_empty(job->parent_id))
+            health_touch(watcher, job->namespace, job->parent_id);
         break;
     case FACT_NODE:
         absences_visit_node(watcher->absences, node, false);

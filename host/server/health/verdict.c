@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Contains all rules for the health of a job (verdict.h).
  *
+ * Each group compares its wanted instances with those that work. A wait or a start can
+ * excuse an instance that has not run yet, but never one that has failed or is lost.
  * A group with a fault is down if none of its allocations works, and else degraded. A job
  * has the worst state of its groups, its routes and its deployment.
  *
@@ -20,6 +22,8 @@
 
 /* A new task has this time to pass its checks before their failure is a fault. */
 #define START_GRACE_NS (30 * NM_SECOND)
+/* The healthy_deadline of a group without the block `migrate`. */
+#define START_DEADLINE_NS (5 * NM_MINUTE)
 /* A task that has failed repeatedly counts as working when it has run for this time. */
 #define RESTART_WORKING_NS (10 * NM_SECOND)
 /* A failure is forgotten when the task has run for this time. */
@@ -34,6 +38,8 @@
 #define GROUP_SERVICES_MAX 64 /* names that are compared for each instance */
 #define NODE_LOST_FORMAT "Node \"%s\" is lost"
 #define STARTING_FORMAT "Group \"%s\" is starting"
+#define LATE_FORMAT "An allocation of group \"%s\" has not become healthy"
+#define SHORT_FORMAT "Group \"%s\" has fewer allocations than its count"
 #define ENDED_RUN_PREFIX "Latest run: "
 
 enum health_state { HEALTHY, PROGRESSING, DEGRADED, DOWN };
@@ -57,7 +63,7 @@ struct group_tally {
     int64_t live;     /* present allocations that have not ended */
     int64_t canaries; /* present allocations that run in addition to the count */
     int64_t surplus;  /* present batch allocations that do no further wanted item */
-    int64_t working;  /* allocations that serve, are paused, or are done */
+    int64_t working;  /* allocations that serve or are done */
     struct health_verdict worst; /* of the present allocations */
     const char *failure, *loss;  /* why allocations have ended without a successor */
     bool has_failed_item;        /* within the count of this version */
@@ -81,6 +87,7 @@ struct health_tally {
     int64_t now_ns, valid_ns;
     struct census *census;
     int catalog_reads;
+    int64_t start_version; /* the first one after the last stop; -1: not read yet */
     bool is_batch, is_system, has_ended;
     bool has_present, has_outdated; /* allocations; outdated: of an older job version */
     bool has_working, has_live, has_pending_eval;
@@ -148,6 +155,7 @@ struct health_tally *health_tally_new(struct nm_arena *arena, const struct store
         .absences = absences,
         .job = job,
         .now_ns = now_ns,
+        .start_version = -1,
         .is_batch = is_sysbatch || nm_streq(job->type, "batch"),
         .is_system = is_sysbatch || nm_streq(job->type, "system"),
         .has_ended = nm_state_is(job->status, NM_JOB_DEAD),
@@ -233,7 +241,7 @@ static struct health_verdict task_judge(struct health_tally *tally,
 
     if (task_is_paused(task))
         return VERDICT(tally, HEALTHY, "Task \"%s\" is paused", name);
-    if (alloc->unready && task_is_stopped_by_check(task))
+    if (task->failed || (alloc->unready && task_is_stopped_by_check(task)))
         is_running = false;
     if ((nm_state_is(task->state, NM_TASK_DEAD) && !task->failed) ||
         (is_running &&
@@ -309,9 +317,7 @@ static struct health_verdict alloc_judge_start(struct health_tally *tally,
     const char *fault = NULL;
 
     if (alloc_start_is_decided(alloc) && !alloc->deployment_status->healthy)
-        return VERDICT(tally, DOWN,
-                       "An allocation of group \"%s\" has not become healthy",
-                       alloc->task_group);
+        return VERDICT(tally, DOWN, LATE_FORMAT, alloc->task_group);
     if (previous && !alloc_start_is_decided(alloc)) {
         fault = alloc_describe_failure(tally, previous);
         fault = fault ? fault : alloc_describe_loss(tally, previous);
@@ -447,7 +453,7 @@ static bool alloc_awaits_check(struct health_tally *tally, const struct nm_alloc
     return instance && !group->has_ignored_check;
 }
 
-/* Judges an allocation that has not ended. It works if it is HEALTHY or DEGRADED. */
+/* Judges an allocation that has not ended. */
 static struct health_verdict alloc_judge(struct health_tally *tally,
                                          const struct nm_alloc *alloc)
 {
@@ -481,6 +487,66 @@ static struct health_verdict alloc_judge(struct health_tally *tally,
     return (struct health_verdict){ tasks.reason ? DEGRADED : HEALTHY, tasks.reason };
 }
 
+/* Returns true if a main task of an allocation with this verdict does its work. */
+static bool alloc_works(const struct nm_alloc *alloc, struct health_verdict verdict)
+{
+    const struct nm_task_group *group;
+
+    if (verdict.state != HEALTHY || !verdict.reason)
+        return verdict.state == HEALTHY || verdict.state == DEGRADED;
+    group = sched_group(alloc->job, alloc->task_group); /* A task is paused. */
+    for (uint32_t i = 0; group && i < group->tasks.n; i++) {
+        const struct nm_task *task = group->tasks.v[i];
+        const struct nm_task_state *state = nm_dict_get(&alloc->task_states, task->name);
+
+        if (!task->lifecycle && state && !task_is_paused(state) &&
+            !nm_state_is(state->state, NM_TASK_PENDING))
+            return true;
+    }
+    return false;
+}
+
+/* Returns true if no task has started by the healthy_deadline, and otherwise records that
+ * time. The node's own timer starts only after the waits for predecessors and volumes. */
+static bool alloc_is_late(struct health_tally *tally, const struct nm_alloc *alloc)
+{
+    const struct nm_task_group *group = sched_group(alloc->job, alloc->task_group);
+    int64_t limit_ns = START_DEADLINE_NS, at_ns;
+
+    if (tally->is_batch || !group || jobspec_alloc_has_started(alloc) ||
+        alloc_start_is_decided(alloc))
+        return false;
+    if (group->update && !nm_empty(alloc->deployment_id))
+        limit_ns = group->update->healthy_deadline.ns;
+    else if (group->migrate)
+        limit_ns = group->migrate->healthy_deadline.ns;
+    if (limit_ns <= 0 || __builtin_add_overflow(alloc->create_time, limit_ns, &at_ns))
+        return false;
+    if (at_ns <= tally->now_ns)
+        return true;
+    tally_limit_validity(tally, at_ns - tally->now_ns);
+    if (!tally->census->expiry_ns || at_ns < tally->census->expiry_ns)
+        tally->census->expiry_ns = at_ns;
+    return false;
+}
+
+/* Returns true if a user has stopped the job since the version of the allocation. */
+static bool alloc_predates_stop(struct health_tally *tally, const struct nm_alloc *alloc)
+{
+    const struct nm_job *job = tally->job;
+
+    if (tally->start_version < 0 && alloc->job->version != job->version) {
+        struct store_iter versions =
+            store_job_versions(tally->store, job->namespace, job->id);
+
+        do
+            job = store_next(&versions);
+        while (job && !job->stop);
+        tally->start_version = job ? (int64_t)job->version + 1 : 0;
+    }
+    return (int64_t)alloc->job->version < tally->start_version;
+}
+
 /* Returns false if the job no longer needs the work of an ended allocation. */
 static bool alloc_is_missed(const struct health_tally *tally,
                             const struct nm_alloc *alloc)
@@ -488,6 +554,9 @@ static bool alloc_is_missed(const struct health_tally *tally,
     const struct nm_node *node;
 
     if (sched_alloc_server_terminal(alloc))
+        return false;
+    if (tally->is_system && sched_alloc_index(alloc->name) >=
+                                sched_group(tally->job, alloc->task_group)->count)
         return false;
     /* A release of a sysbatch job repeats only the work that has changed. */
     if (tally->is_batch)
@@ -498,27 +567,66 @@ static bool alloc_is_missed(const struct health_tally *tally,
     if (!tally->is_system)
         return true;
     node = store_node(tally->store, alloc->node_id);
-    return node && sched_node_ready(node) && alloc->job->version == tally->job->version;
+    /* The submission has replaced earlier failures on all nodes that the job wants. */
+    return node && sched_node_ready(node) &&
+           (alloc->job->version == tally->job->version ||
+            (alloc->modify_time > tally->job->submit_time &&
+             gc_alloc_marks_gap_in_update(tally->store, alloc, tally->job)));
 }
 
-/* Returns true if an update has replaced the allocation, but its node keeps it working
- * because the successor cannot start yet (client/allocation/alloc_prefetch.c). */
-static bool alloc_works_for_successor(struct health_tally *tally,
-                                      const struct nm_alloc *alloc)
+/* Adds the work or the fault of a replaced allocation that its node keeps running because
+ * the successor cannot start yet (client/allocation/alloc_prefetch.c). */
+static void group_add_predecessor(struct health_tally *tally, struct group_tally *group,
+                                  const struct nm_alloc *alloc)
 {
     const struct nm_alloc *next;
     const struct nm_node *node;
-    enum health_state state;
+    struct health_verdict verdict;
 
-    if (!nm_state_is(alloc->client_status, NM_ALLOC_RUNNING))
-        return false;
+    if (sched_alloc_client_terminal(alloc) || !jobspec_alloc_has_started(alloc))
+        return;
     next = store_alloc(tally->store, alloc->next_allocation);
     node = store_node(tally->store, alloc->node_id);
     if (!next || (!alloc->awaits_successor && !nm_streq(next->node_id, alloc->node_id)) ||
         !node || !nm_state_is(node->status, NM_NODE_READY))
-        return false;
-    state = alloc_judge(tally, alloc).state;
-    return state == HEALTHY || state == DEGRADED;
+        return;
+    verdict = alloc_judge(tally, alloc);
+    group->working += alloc_works(alloc, verdict);
+    tally->has_working |= group->working > 0;
+    if (verdict.state == DOWN && !jobspec_alloc_has_started(next))
+        verdict_merge(&group->worst, verdict);
+}
+
+/* Returns true if the replacement of a lost allocation waits for stop_on_client_after. */
+static bool alloc_delays_replacement(const struct health_tally *tally,
+                                     const struct nm_alloc *alloc)
+{
+    const struct nm_eval *eval = store_eval(tally->store, nm_s(alloc->followup_eval_id));
+
+    return nm_state_is(alloc->client_status, NM_ALLOC_LOST) && eval &&
+           nm_time_to_ns(eval->wait_until) > tally->now_ns;
+}
+
+/* Records why an allocation has ended without a successor. */
+static void group_add_cause(struct health_tally *tally, struct group_tally *group,
+                            const struct nm_alloc *alloc)
+{
+    bool is_delayed = alloc_delays_replacement(tally, alloc);
+
+    if (!tally->is_batch && !is_delayed && alloc_predates_stop(tally, alloc))
+        return;
+    if (!group->loss &&
+        (!tally->is_batch || alloc->job->version >= jobspec_release(tally->job)))
+        group->loss = alloc_describe_loss(tally, alloc);
+    if (!group->loss && is_delayed)
+        group->loss = nm_arena_printf(tally->arena, SHORT_FORMAT, alloc->task_group);
+    if (group->failure || !alloc_is_missed(tally, alloc))
+        return;
+    if (!tally->is_batch && nm_state_is(alloc->client_status, NM_ALLOC_COMPLETE))
+        group->failure = nm_arena_printf(
+            tally->arena, "An allocation of group \"%s\" has ended", alloc->task_group);
+    else
+        group->failure = alloc_describe_failure(tally, alloc);
 }
 
 /* Returns the tally of a service, and creates it if needed. Returns NULL at the limit. */
@@ -597,9 +705,17 @@ static bool alloc_is_still_settled(const struct nm_alloc *alloc, void *arg)
 void health_tally_begin_census(struct health_tally *tally, struct census *census)
 {
     const struct nm_job *job = tally->job;
+    bool has_pending = false;
 
-    if (!census->count)
-        census_done(census); /* see alloc_is_irrelevant() */
+    for (uint32_t i = 0; i < job->task_groups.n; i++)
+        has_pending |= census_count_pending(census, tally->groups[i].group->name) > 0;
+    if (!has_pending)
+        census->expiry_ns = 0;
+    /* See alloc_is_irrelevant() and alloc_is_late(). */
+    if (!census->count || (census->expiry_ns && census->expiry_ns <= tally->now_ns))
+        census_done(census);
+    else if (census->expiry_ns)
+        tally_limit_validity(tally, census->expiry_ns - tally->now_ns);
     census_begin(census, store_allocs_by_job(tally->store, job->namespace, job->id),
                  job->version, alloc_is_live);
     tally->census = census;
@@ -721,6 +837,8 @@ void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *a
         verdict = presence == NODE_LOST
                       ? VERDICT(tally, DOWN, NODE_LOST_FORMAT, nm_s(alloc->node_name))
                       : alloc_judge(tally, alloc);
+        if (verdict.state == PROGRESSING && alloc_is_late(tally, alloc))
+            verdict = VERDICT(tally, DOWN, LATE_FORMAT, alloc->task_group);
         if (group->has_ignored_check && (!verdict.reason || verdict.state == DEGRADED))
             group_add_instances(tally, group, alloc);
         tally->has_outdated |= alloc->job->version != tally->job->version;
@@ -741,15 +859,10 @@ void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *a
         else if (alloc_is_irrelevant(tally, alloc))
             census_settle(tally->census, alloc);
         if (!nm_empty(alloc->next_allocation)) {
-            group->working += alloc_works_for_successor(tally, alloc);
-            tally->has_working |= group->working > 0;
+            group_add_predecessor(tally, group, alloc);
             return;
         }
-        if (!group->loss &&
-            (!tally->is_batch || alloc->job->version >= jobspec_release(tally->job)))
-            group->loss = alloc_describe_loss(tally, alloc);
-        if (!group->failure && alloc_is_missed(tally, alloc))
-            group->failure = alloc_describe_failure(tally, alloc);
+        group_add_cause(tally, group, alloc);
         /* A failed update has not reached this node, even if the old task has ended. */
         tally->has_outdated |= tally->is_system && presence != NODE_LOST &&
                                !sched_alloc_server_terminal(alloc) &&
@@ -762,7 +875,7 @@ void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *a
     tally->has_present = true;
     group->present++;
     group->surplus += is_surplus;
-    group->working += verdict.state == HEALTHY || verdict.state == DEGRADED;
+    group->working += alloc_works(alloc, verdict);
     tally->has_working |= group->working > 0;
     /* A failing check says more than the start of another allocation. */
     if (verdict.state == PROGRESSING && group->worst.state == PROGRESSING &&
@@ -836,19 +949,38 @@ static const char *group_describe_placement(struct health_tally *tally,
                            group->group->name, kind, REASON_BYTES_MAX, detail);
 }
 
+static bool group_is_held(const struct group_tally *group)
+{
+    return group->order && !nm_state_is(group->order->state, NM_ORDER_RELEASED);
+}
+
+static bool group_is_closed(const struct group_tally *group)
+{
+    return group->order && (nm_state_is(group->order->state, NM_ORDER_SCHEDULED) ||
+                            nm_state_is(group->order->state, NM_ORDER_EXPIRED));
+}
+
 /* Judges a group that its start order does not release. */
 static struct health_verdict group_judge_order(struct health_tally *tally,
-                                               const struct group_tally *group)
+                                               const struct group_tally *group,
+                                               bool is_short)
 {
     const char *state = group->order->state, *name = group->group->name;
     const char *reason = nm_s(group->order->reason);
 
     if (nm_state_is(state, NM_ORDER_FAILED))
         return VERDICT(tally, DOWN, "Group \"%s\" cannot start: %s", name, reason);
-    if (nm_state_is(state, NM_ORDER_SCHEDULED) || nm_state_is(state, NM_ORDER_EXPIRED))
+    if (nm_state_is(state, NM_ORDER_EXPIRED) && is_short &&
+        !(tally->is_system && group->has_completed))
+        return VERDICT(tally, DOWN,
+                       "The schedule of group \"%s\" ended before its work had finished",
+                       name);
+    if (group_is_closed(group))
         return VERDICT(tally, HEALTHY, "Group \"%s\" is outside of its schedule", name);
     /* The later steps of a running pipeline always wait. */
-    return VERDICT(tally, tally->is_batch && tally->has_live ? HEALTHY : PROGRESSING,
+    return VERDICT(tally,
+                   tally->is_batch && tally->has_live && !group->live ? HEALTHY
+                                                                      : PROGRESSING,
                    "Group \"%s\" waits: %s", name, reason);
 }
 
@@ -871,6 +1003,9 @@ static bool group_is_short(const struct health_tally *tally,
 {
     int64_t count = group->group->count;
 
+    /* Outside of its schedule, a service is not wanted, but batch work remains due. */
+    if (!tally->is_batch && group_is_closed(group))
+        return false;
     /* Sysbatch work that has run nowhere is not made up on a later node. */
     if (tally->is_system && tally->is_batch && count && !tally->has_live &&
         !group->present && !group->has_completed)
@@ -921,13 +1056,13 @@ static struct health_verdict group_judge_missing(struct health_tally *tally,
     const char *cause = group->failure ? group->failure : group->loss;
     bool is_short = group_is_short(tally, group);
 
-    if (group->order && !nm_state_is(group->order->state, NM_ORDER_RELEASED))
-        return group_judge_order(tally, group);
     if (is_short && cause && group->queued && metric)
         return VERDICT(tally, DOWN, "%s. %s", cause,
                        group_describe_placement(tally, group));
     if (is_short && cause)
         return (struct health_verdict){ DOWN, cause };
+    if (group_is_held(group) && (group_is_closed(group) || !(group->queued && metric)))
+        return group_judge_order(tally, group, is_short);
     if (group->queued && metric && tally->is_batch &&
         (metric->nodes_exhausted || metric->quota_exhausted.n))
         return (struct health_verdict){ PROGRESSING,
@@ -946,8 +1081,7 @@ static struct health_verdict group_judge_missing(struct health_tally *tally,
         return VERDICT(tally, DOWN, "The allocations of group \"%s\" have ended",
                        group->group->name);
     if (!tally->has_pending_eval && job_had_fault(tally))
-        return VERDICT(tally, DOWN, "Group \"%s\" has fewer allocations than its count",
-                       group->group->name);
+        return VERDICT(tally, DOWN, SHORT_FORMAT, group->group->name);
     return VERDICT(tally, PROGRESSING, STARTING_FORMAT, group->group->name);
 }
 
@@ -1016,8 +1150,7 @@ static bool job_has_empty_group(const struct health_tally *tally)
     for (uint32_t i = 0; tally->is_system && i < tally->job->task_groups.n; i++) {
         const struct group_tally *group = &tally->groups[i];
 
-        if (group->group->count && !group->present &&
-            (!group->order || nm_state_is(group->order->state, NM_ORDER_RELEASED)))
+        if (group->group->count && !group->present && !group_is_held(group))
             return true;
     }
     return false;
@@ -1094,10 +1227,8 @@ static struct health_verdict job_judge(struct health_tally *tally,
     tally_read_scheduling(tally);
     for (uint32_t i = 0; i < tally->job->task_groups.n; i++) {
         const struct group_tally *group = &tally->groups[i];
-        bool is_held =
-            group->order && !nm_state_is(group->order->state, NM_ORDER_RELEASED);
 
-        verdict_merge(is_held ? &held : &verdict, group_judge(tally, group));
+        verdict_merge(group_is_held(group) ? &held : &verdict, group_judge(tally, group));
     }
     verdict_merge(&verdict,
                   held); /* The cause comes before the groups that wait for it. */

@@ -46,6 +46,7 @@
  * started, or until its job needs no successor. Its folder has the only copy of the data.
  *
  * [G12] The records of `alloc stop` stay until the next evaluation of their system job.
+ * A failure without a successor stays while the update of its job is unfinished.
  * The latest result of a periodic job stays as long as an older run. Otherwise the
  * collection would change the health of the job.
  */
@@ -271,7 +272,7 @@ static bool alloc_disk_is_needed(const struct store *store, const struct nm_allo
     return false;
 }
 
-/* Returns true if the failed allocation is the only record that a system job does not run
+/* Returns true if the ended allocation is the only record that a system job does not run
  * on its node. The health of the job depends on this record. */
 static bool alloc_marks_failed_node(const struct store *store,
                                     const struct nm_alloc *alloc,
@@ -312,6 +313,29 @@ bool gc_alloc_marks_stopped_node(const struct store *store, const struct nm_allo
            sched_node_ready(store_node(store, alloc->node_id));
 }
 
+bool gc_alloc_marks_gap_in_update(const struct store *store, const struct nm_alloc *alloc,
+                                  const struct nm_job *job)
+{
+    const struct nm_deployment *deployment;
+    const struct nm_job_order *order;
+
+    if (job_is_finished(job) || fsm_alloc_is_server_terminal(alloc) ||
+        !nm_empty(alloc->next_allocation) || !alloc->job ||
+        alloc->job->create_index != job->create_index ||
+        alloc->job->version == job->version || nm_has_suffix(job->type, "batch"))
+        return false;
+    order = store_job_order(store, job->namespace, job->id);
+    for (uint32_t i = 0; order && i < order->groups.n; i++) {
+        const struct nm_group_order *group = order->groups.v[i];
+
+        if (nm_streq(group->name, alloc->task_group) &&
+            nm_state_is(group->state, NM_ORDER_WAITING))
+            return true;
+    }
+    deployment = store_latest_deployment(store, job->namespace, job->id);
+    return deployment && fsm_deployment_is_active(deployment);
+}
+
 static bool alloc_is_collectable(const struct gc_run *run, const struct nm_alloc *alloc,
                                  const struct nm_job *job, int64_t cutoff)
 {
@@ -322,13 +346,16 @@ static bool alloc_is_collectable(const struct gc_run *run, const struct nm_alloc
     if (job && alloc->job && alloc->job->create_index == job->create_index &&
         sched_alloc_retains_disk(alloc, run->now))
         return false; /* [G7] */
-    if (gc_alloc_marks_stopped_node(run->store, alloc, job))
+    if (gc_alloc_marks_stopped_node(run->store, alloc, job) ||
+        gc_alloc_marks_gap_in_update(run->store, alloc, job))
         return false; /* [G12] */
     if (alloc->awaits_successor && !job_is_finished(job))
         return false; /* It can link a running allocation to the one that downloads. */
-    if (job_is_finished(job) || nm_state_is(alloc->desired_status, NM_DESIRED_STOP) ||
-        !nm_state_is(alloc->client_status, NM_ALLOC_FAILED))
+    if (job_is_finished(job) || nm_state_is(alloc->desired_status, NM_DESIRED_STOP))
         return true;
+    if (!nm_state_is(alloc->client_status, NM_ALLOC_FAILED))
+        return fsm_alloc_is_server_terminal(alloc) ||
+               !alloc_marks_failed_node(run->store, alloc, job);
     return !alloc_may_reschedule(alloc, run->now) &&
            !alloc_marks_failed_node(run->store, alloc, job);
 }

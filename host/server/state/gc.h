@@ -11,5 +11,9 @@
  * further evaluation has followed. `job` can be NULL. Runs on the loop. */
 bool gc_alloc_marks_stopped_node(const struct store *store, const struct nm_alloc *alloc,
                                  const struct nm_job *job);
+/* Returns true if the terminal allocation of an older version has ended by itself, and an
+ * unfinished update has not replaced it. `job` can be NULL. */
+bool gc_alloc_marks_gap_in_update(const struct store *store, const struct nm_alloc *alloc,
+                                  const struct nm_job *job);
 
 #endif

@@ -422,3 +422,30 @@ def test_each_outage_in_each_view():
     os.mknod('/srv/site/ok', 0o644)
     server.until(lambda: server.get(f'/v1/jobs/health?job=failing-check&index={index}')[0]['State'] == 'healthy', 'the repair')
     server.until(lambda: resolve('failing-check'), 'the repaired instance in DNS')
+
+
+def test_check_counts_while_the_successor_downloads():
+    agent = Agent().start()
+    os.mkdir('/srv/site')
+    os.mknod('/srv/site/ok', 0o644)
+    text = JOB % dict(name='web', node=agent.name, service=CHECK % 'ok', script='exec busybox httpd -f -h /srv/site -p $NOMAD_PORT_http')
+    agent.cli('job', 'run', '-detach', '-', stdin=text)
+    health_wait(agent, 'web', 'healthy')
+    agent.cli('job', 'run', '-detach', '-', stdin=text.replace('task "t" {', 'task "t" {\n artifact {\n source = "http://127.0.0.1:9/a"\n}'))
+    agent.until(lambda: 'Prefetch' in json.dumps(agent.allocs('web')), 'the download')
+    os.remove('/srv/site/ok')
+    health_wait(agent, 'web', 'down', 'Check "alive"')
+
+
+def test_batch_job_is_down_while_its_failed_task_ends():
+    agent = Agent(config='client {\n max_kill_timeout = "5m"\n}').start()
+    agent.cli('var', 'put', 'nomad/jobs/work', 'a=1')
+    text = JOB % dict(name='work', node=agent.name, service='', script="trap '' INT TERM; echo ready; exec sleep 900")
+    template = 'template {\n destination = "local/a"\n data = "{{ with nomadVar `nomad/jobs/work` }}{{ parseInt .a.Value }}{{ end }}"\n}'
+    text = re.sub(r'update {[^}]*}', 'type = "batch"', text).replace('task "t" {', 'task "t" {\n kill_timeout = "5m"\n' + template)
+    agent.cli('job', 'run', '-detach', '-', stdin=text)
+    agent.wait_for_log(agent.wait_for_alloc('work')['ID'], 'ready')
+    health_wait(agent, 'work', 'healthy')
+    agent.cli('var', 'put', '-force', 'nomad/jobs/work', 'a=text')
+    health_wait(agent, 'work', 'down', 'Task "t" fails: Killing')
+    agent.kill()

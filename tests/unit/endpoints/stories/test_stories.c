@@ -14,6 +14,7 @@
  *   $deployment     the ID of the job's latest deployment
  *   $job            the job that the step "run" would submit
  *   $schedule       a schedule that is closed during the minute after the step "minute"
+ *   $soon           the date one minute after the step "minute"
  *   $root           the management token */
 #include <fnmatch.h>
 
@@ -344,10 +345,14 @@ static void step_cut(struct story *story, char **words)
     struct world *world = story->world;
 
     story->is_connected[index] = false;
-    for (int i = 0; i < 600; i++)
-        if (nm_streq(store_node(world->server->store, world->toy[index].id)->status,
-                     "ready"))
-            story_advance(story, NM_SECOND);
+    for (int i = 0; i < 600; i++) {
+        const struct nm_node *node =
+            store_node(world->server->store, world->toy[index].id);
+
+        if (!node || !nm_streq(node->status, "ready"))
+            break;
+        story_advance(story, NM_SECOND);
+    }
 }
 
 static void step_unplug(struct story *story, char **words)
@@ -383,8 +388,12 @@ static void step_minute(struct story *story, char **words)
     const char *schedule = nm_arena_printf(
         story->arena, "{\"Cron\":{\"Start\":\"%d * * * * *\",\"End\":\"%d %d\"}}",
         (int)((end + 1) % 60), (int)(end % 60), (int)(end / 60 % 24));
+    char date[48];
 
     (void)words;
+    nm_time_rfc3339(nm_time_from_ns(end * NM_MINUTE), date);
+    nm_value_put(story->arena, story->variables, "$soon",
+                 nm_value_str(story->arena, date));
     nm_value_put(story->arena, story->variables, "$schedule",
                  value_parse(story, schedule));
     story_advance(story, NM_MINUTE - now_ns % NM_MINUTE);
@@ -684,6 +693,214 @@ static void file_play(void **state)
     assert_int_equal(failures, 0);
 }
 
+/* ---- the health after each pair of events ------------------------------------------ */
+
+/* Each job has one allocation on each of two nodes, which have no room for another. */
+static const char *const pair_jobs[] = {
+    "run group.Count=2",
+    "run group.Count=2 group.Update.Canary=1 group.Disconnect.StopOnClientAfter=1h",
+    "run group.Count=2 group.ReschedulePolicy={\"Attempts\":0,\"Unlimited\":false}",
+    "run group.Count=2 group.Disconnect.LostAfter=1h",
+    "run Type=system group.Update.MaxParallel=1",
+    "run Type=batch group.Count=2",
+    "run Type=batch group.Count=2 group.ReschedulePolicy.Attempts=0",
+    "run Type=batch group.Count=2 group.Disconnect.Replace=false",
+    "run Type=sysbatch",
+};
+
+/* $live is the oldest running allocation. The server can reject an event. */
+static const char *const pair_events[] = {
+    "exit $live failed",
+    "exit $live complete",
+    "fails * Alloc.Stop AllocID=$live",
+    "hold stops",
+    "cut 1",
+    "cut 1;back 1",
+    "unplug 1;fails * Node.Deregister NodeID=$n1",
+    "fails * Node.UpdateDrain NodeID=$n1 DrainStrategy.Deadline=-1",
+    "fails * Node.UpdateEligibility NodeID=$n1 Eligibility=ineligible",
+    "node 3",
+    "run task.Env.V=b",
+    "run Priority=55",
+    "run group.DependsOn.0.Job=missing task.Env.V=c",
+    "hold health;run task.Env.V=d;fails * Deployment.Fail DeploymentID=$deployment",
+    "fails * Deployment.Pause DeploymentID=$deployment Pause=true",
+    "fails * Job.Scale JobID=j Target.Group=g Count=0",
+    "fails * Job.Scale JobID=j Target.Group=g Count=1",
+    "call Job.Deregister JobID=j;run",
+    ("call Job.Register Job=$job Job.ID=urgent Job.Type=system Job.Priority=90 "
+     "Job.group.Count=1 Job.group.ReschedulePolicy=null Job.group.Update=null "
+     "Job.group.Disconnect=null Job.group.DependsOn=[] Job.Datacenters.0=first"),
+};
+
+/* The work as the clients see it. Each bit is a node of a system job, or an index. */
+struct work {
+    unsigned wanted, running, done;
+    unsigned canceled; /* sysbatch work that a user has stopped */
+    unsigned begun;    /* has run since the last start of the job, and is still wanted */
+    bool is_changing; /* an allocation starts or stops */
+    bool has_outdated;
+};
+
+static void work_add_alloc(struct work *work, struct story *story,
+                           const struct nm_job *job, const struct nm_alloc *alloc)
+{
+    const char *result = nm_map_value(&story->results, alloc->id);
+    unsigned node = 0, bit;
+
+    while (!nm_streq(story->world->toy[node].id, alloc->node_id))
+        node++;
+    bit = 1u << (nm_has_prefix(job->type, "sys") ? node : sched_alloc_index(alloc->name));
+    if (nm_has_suffix(job->type, "batch") && nm_streq(nm_s(result), "complete"))
+        work->done |= bit;
+    if (nm_streq(job->type, "sysbatch") && alloc->desired_transition &&
+        alloc->desired_transition->migrate)
+        work->canceled |= bit;
+    if (fsm_alloc_is_client_terminal(alloc) || !story->is_connected[node])
+        return;
+    if (fsm_alloc_is_terminal(alloc) || !nm_streq(alloc->client_status, "running")) {
+        work->is_changing = true;
+        return;
+    }
+    if (!work->running)
+        nm_value_put(story->arena, story->variables, "$live",
+                     nm_value_str(story->arena, alloc->id));
+    work->running |= bit;
+    work->has_outdated |= alloc->job->version != job->version;
+}
+
+static void work_update(struct work *work, struct story *story, const struct nm_job *job)
+{
+    const struct store *store = story->world->server->store;
+    int64_t count = NM_AT(nm_task_group, job->task_groups, 0)->count;
+
+    *work = (struct work){ .done = work->done,
+                           .canceled = work->canceled,
+                           .begun = work->begun };
+    nm_value_put(story->arena, story->variables, "$live", value_parse(story, "none"));
+    for (uint32_t i = 0; i < story->allocs.n; i++) {
+        const struct nm_alloc *alloc = store_alloc(store, story->allocs.v[i]);
+
+        if (alloc && nm_streq(alloc->job_id, job->id))
+            work_add_alloc(work, story, job, alloc);
+    }
+    for (int i = 0; i < NODES_MAX; i++) {
+        const struct nm_node *node = store_node(store, story->world->toy[i].id);
+        bool is_wanted = i < count;
+
+        if (nm_has_prefix(job->type, "sys"))
+            is_wanted = count && node && sched_node_ready(node);
+        /* A node that joins later gets no sysbatch work. */
+        if (is_wanted && !(i >= 2 && nm_streq(job->type, "sysbatch")))
+            work->wanted |= 1u << i;
+    }
+    work->begun = (work->begun | work->running) & work->wanted;
+}
+
+/* Returns true if the state agrees with the numbers of wanted and working instances. */
+static bool work_allows_state(const struct work *work, struct story *story,
+                              const struct nm_job *job, const char *state)
+{
+    const struct nm_deployment *deployment = job_latest_deployment(story->world, job->id);
+    const struct nm_task_group *group = job->task_groups.v[0];
+    unsigned working = work->running | work->done;
+    int wanted_count = __builtin_popcount(work->wanted);
+    bool is_updating = deployment && fsm_deployment_is_active(deployment);
+    bool is_batch = nm_has_suffix(job->type, "batch");
+
+    if (nm_streq(state, "healthy"))
+        return __builtin_popcount(working | work->canceled) >= wanted_count;
+    if (nm_streq(state, "progressing")) {
+        if (work->is_changing || (is_batch && !nm_streq(job->status, "dead")))
+            return true;
+        return (is_updating || group->depends_on.n) &&
+               __builtin_popcount(working) >= __builtin_popcount(work->begun);
+    }
+    if (nm_streq(state, "down"))
+        return group->count && !work->running;
+    if (!working && !work->is_changing)
+        return false;
+    return __builtin_popcount(work->running & work->wanted) < wanted_count ||
+           work->has_outdated || work->is_changing || (is_batch && group->count) ||
+           is_updating || (deployment && nm_streq(deployment->status, "failed"));
+}
+
+static void story_run_event(struct story *story, struct work *work, const char *event)
+{
+    char *rest = nm_arena_str(story->arena, event), *line;
+    const struct nm_job_health *health;
+    const struct nm_job *job;
+
+    while ((line = strsep(&rest, ";")) != NULL)
+        story_run_step(story, line);
+    if (strstr(event, "Job.Deregister"))
+        work->begun = 0;
+    story_advance(story, SETTLE_NS);
+    job = store_job(story->world->server->store, "default", "j");
+    /* The health follows a change within one or two seconds. */
+    for (int i = 0; job && !story->failure; i++) {
+        health = store_job_health(story->world->server->store, "default", "j");
+        work_update(work, story, job);
+        if (work_allows_state(work, story, job, health->state))
+            break;
+        if (i == 2)
+            story->failure = nm_arena_printf(
+                story->arena, "after '%.20s': %s (%s), wanted %x, running %x, done %x",
+                event, health->state, health->reason, work->wanted, work->running,
+                work->done);
+        story_advance(story, NM_SECOND);
+        job = store_job(story->world->server->store, "default", "j");
+    }
+}
+
+static bool pair_play(struct world *world, const char *job, const char *first,
+                      const char *second)
+{
+    const char *events[] = {
+        "node 1 Datacenter=first;node 2;job task.Resources.MemoryMB=3000",
+        job,
+        first,
+        second,
+        strstr(job, "batch") ? "exit $live complete" : "wait 1s",
+        "call System.GarbageCollect;fails * Node.UpdateEligibility NodeID=$n2 "
+        "Eligibility=ineligible",
+    };
+    struct work work = { 0 };
+    struct story story;
+    bool has_passed;
+
+    story_init(&story, world);
+    for (size_t i = 0; i < NM_COUNT(events) && !story.failure; i++)
+        story_run_event(&story, &work, events[i]);
+    has_passed = !story.failure;
+    if (!has_passed)
+        print_error("%s | %.48s | %.48s | %s\n", job, first, second, story.failure);
+    story_done(&story);
+    return has_passed;
+}
+
+/* Plays a sample. With ALL_PAIRS=1, plays all pairs, which takes more than a minute. */
+static void health_agrees_with_the_work(void **state)
+{
+    size_t count = NM_COUNT(pair_events), stride = getenv("ALL_PAIRS") ? 1 : count - 2;
+    int failures = 0;
+
+    for (size_t job = 0; job < NM_COUNT(pair_jobs); job++) {
+        struct story story;
+
+        world_new_with_acl(state);
+        story_init(&story, *state);
+        story_run_step(&story, "as ''");
+        story_run_step(&story, "call ACL.Bootstrap BootstrapSecret=$root");
+        story_done(&story);
+        for (size_t i = job % stride; i < count * count; i += stride)
+            failures += !pair_play(*state, pair_jobs[job], pair_events[i / count],
+                                   pair_events[i % count]);
+        world_free(state);
+    }
+    assert_int_equal(failures, 0);
+}
+
 #define STORIES(file)                                                                    \
     {                                                                                    \
         .name = file, .test_func = file_play, .initial_state = (char[])                  \
@@ -699,6 +916,7 @@ int main(void)
         STORIES("jobs"),       STORIES("volumes"),     STORIES("access"),
         STORIES("held"),       STORIES("order"),       STORIES("safeguards"),
         STORIES("services"),   STORIES("health"),
+        cmocka_unit_test(health_agrees_with_the_work),
     };
 
     nm_log_set_level(NM_LOG_ERROR);
