@@ -88,6 +88,9 @@ struct consensus_callbacks {
     void *(*snapshot_begin)(void *arg, uint64_t index);
     int (*snapshot_next)(void *arg, void *snap, struct nm_buf *out);
     void (*snapshot_end)(void *arg, void *snap);
+    /* Like snapshot_begin, but the bytes are appended to those of the snapshot that was
+     * begun last. Returns NULL to ask for a full snapshot. May be NULL. */
+    void *(*snapshot_begin_increment)(void *arg, uint64_t index);
     /* Replaces the whole state with the snapshot `take`, which contains the state at
      * `index`. The callee owns the snapshot, and calls consensus_finish_apply() when it
      * is done. */

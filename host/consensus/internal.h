@@ -203,7 +203,9 @@ struct snapshot_creation { /* a snapshot that is being created */
     uint64_t index, term, conf_index;
     struct nm_buf conf, chunk;
     bool last;
-    uint64_t bytes; /* size of what was written so far */
+    uint64_t bytes; /* size of the snapshot so far, with its earlier parts */
+    uint64_t base_index; /* the snapshot that is extended, or 0 */
+    uint64_t log_bytes;  /* applied since the last snapshot */
 };
 
 struct snapshot_transfer { /* a snapshot that is being fetched from the leader */
@@ -292,6 +294,8 @@ struct consensus {
     uint64_t snap_index, snap_term, bytes_since; /* last snapshot; bytes applied since */
     uint64_t bytes_before_pause; /* bytes_since when idle_timer was started */
     uint64_t snap_bytes;         /* size of the snapshot last written or loaded, or 0 */
+    uint64_t created_index; /* of the snapshot that was begun last, if it is complete */
+    int64_t increments_until; /* monotonic time from which snapshots are full ones */
     /* monotonic time before which no automatic snapshot starts after a failure */
     int64_t snap_again;
     unsigned snap_fails; /* number of failures in a row */

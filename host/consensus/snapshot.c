@@ -4,7 +4,8 @@
  *
  * Creating: poll -> begin (the state is frozen) -> next, write, next, write ... -> end.
  * Then the engine is informed, and older entries are removed from memory and disk. Disk
- * and loop alternate, so that neither waits long.
+ * and loop alternate, so that neither waits long. If this process has created the current
+ * snapshot, the next one can be an increment, which is appended to the same file.
  *
  * Sending: when the engine wants to send a snapshot, an OFFER is sent, with index, size
  * and configuration, repeatedly until the other server answers the engine. The other
@@ -34,6 +35,8 @@
 /* The default of snapshot_entries. With a higher value, an idle server takes no early
  * snapshots, because the operator wants to keep the log. */
 #define IDLE_THRESHOLD_MAX 8192u
+/* Deleted secrets stay in a file that is extended, so its age has a limit. */
+#define INCREMENTS_NS (24 * 60 * NM_MINUTE)
 #define PIECE_RETRY_NS (300 * NM_MILLISECOND)
 #define SNAPSHOT_RETRY_MIN_NS NM_SECOND /* delay after a failure, doubled each time */
 #define SNAPSHOT_RETRY_MAX_NS (5 * NM_MINUTE)
@@ -57,6 +60,10 @@ static void creation_finish(struct consensus *consensus, int result)
         consensus->cb.snapshot_end(consensus->arg, creation->snap);
     if (creation->writer)
         wal_snapshot_abort(creation->writer);
+    if (result < 0) /* The snapshot stays due. */
+        consensus->bytes_since += creation->log_bytes;
+    if (result == -NM_ECORRUPT && creation->base_index == consensus->snap_index)
+        consensus->damaged_index = consensus->snap_index;
     nm_buf_done(&creation->conf);
     nm_buf_done(&creation->chunk);
     memset(creation, 0, sizeof *creation);
@@ -127,11 +134,14 @@ void snapshot_compact_log(struct consensus *consensus,
 static void creation_on_end(void *arg, int result)
 {
     struct consensus *consensus = arg;
+    const struct snapshot_creation *creation = &consensus->taking;
 
-    if (result >= 0)
+    if (result >= 0) {
+        consensus->created_index = creation->index;
         snapshot_compact_log(
-            consensus, &consensus->taking,
+            consensus, creation,
             consensus->raft.configuration.n > 1 ? consensus->o.trailing_entries : 0);
+    }
     creation_finish(consensus, result);
     consensus_advance(consensus);
 }
@@ -197,9 +207,23 @@ static void creation_begin(struct consensus *consensus)
     creation->term = consensus->applied_term;
     creation->conf_index = consensus->conf.index;
     nm_buf_put(&creation->conf, consensus->conf.bytes.p, consensus->conf.bytes.n);
-    creation->snap = consensus->cb.snapshot_begin(consensus->arg, creation->index);
-    consensus->bytes_since = 0;
     creation->writer = snapshot_begin_file(consensus, creation->index, creation->term);
+    if (consensus->cb.snapshot_begin_increment && consensus->created_index &&
+        consensus->created_index == consensus->snap_index &&
+        env_mono(consensus->env) < consensus->increments_until &&
+        !snapshot_is_damaged(consensus))
+        creation->snap =
+            consensus->cb.snapshot_begin_increment(consensus->arg, creation->index);
+    if (creation->snap) {
+        creation->bytes = consensus->snap_bytes;
+        creation->base_index = consensus->snap_index;
+        wal_snapshot_extend(creation->writer, creation->base_index);
+    } else {
+        consensus->increments_until = env_mono(consensus->env) + INCREMENTS_NS;
+        creation->snap = consensus->cb.snapshot_begin(consensus->arg, creation->index);
+    }
+    creation->log_bytes = consensus->bytes_since;
+    consensus->created_index = consensus->bytes_since = 0;
     creation_continue(consensus);
 }
 

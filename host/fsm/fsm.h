@@ -133,7 +133,7 @@ uint64_t fsm_hash(const struct store *store);
 
 /* ---- snapshots ---------------------------------------------------------------------
  * A snapshot has this project's own versioned, chunked format: a header, records (table,
- * object), index numbers, and a trailer with a count and a CRC. See snapshot.c. */
+ * object), index numbers, and a trailer with a count and a CRC. See snapshot/. */
 struct fsm_snapshot;
 struct fsm_snapshot *fsm_snapshot_begin(struct store *store, uint64_t index); /* cheap */
 /* Appends about size_hint bytes to out. Returns 1 if there is more, 0 after the last
@@ -143,6 +143,23 @@ void fsm_snapshot_end(struct fsm_snapshot *sn); /* NULL is allowed */
 /* Frees a part of the snapshot, in less than a millisecond. Returns true when all is
  * freed. */
 bool fsm_snapshot_end_some(struct fsm_snapshot *sn);
+
+/* A baseline remembers the last snapshot of a store, so that the next one can be an
+ * increment with only the changed rows. Its owner passes it each change of the store. It
+ * needs 16 bytes for each row. */
+struct fsm_baseline;
+struct fsm_baseline *fsm_baseline_new(struct store *store);
+void fsm_baseline_free(struct fsm_baseline *baseline); /* NULL is allowed */
+void fsm_baseline_on_change(struct fsm_baseline *baseline, int table, const void *old_,
+                            const void *new_);
+/* Like fsm_snapshot_begin(), and makes this snapshot the baseline. Earlier snapshots of
+ * the baseline cannot be continued. */
+struct fsm_snapshot *fsm_snapshot_begin_full(struct fsm_baseline *baseline,
+                                             uint64_t index);
+/* Like fsm_snapshot_begin_full(), but the bytes must be appended to those of the previous
+ * snapshot, which must be complete. Returns NULL if a full snapshot is due. */
+struct fsm_snapshot *fsm_snapshot_begin_increment(struct fsm_baseline *baseline,
+                                                  uint64_t index);
 
 /* Reads a snapshot from chunks of any size. The state is replaced after the last byte has
  * been read successfully. After an error `s` is unchanged. */

@@ -62,6 +62,7 @@ struct server {
     struct nm_rng rng;     /* generates IDs and jitter; seeded from env */
 
     struct store *store;
+    struct fsm_baseline *baseline; /* the last snapshot of `store` */
     struct sched *sched;
     struct fiber_queue *fiber_queue; /* runs the scheduler in slices */
     struct consensus *consensus;

@@ -83,7 +83,17 @@ static void *server_begin_snapshot(void *arg, uint64_t index)
 {
     struct server *server = arg;
 
-    return fsm_snapshot_begin(server->store, server_state_index(server, index));
+    return fsm_snapshot_begin_full(server->baseline, server_state_index(server, index));
+}
+
+static void *server_begin_increment(void *arg, uint64_t index)
+{
+    struct server *server = arg;
+
+    if (!server_cluster_speaks(server, SERVER_SPEAKS_INCREMENTS))
+        return NULL;
+    return fsm_snapshot_begin_increment(server->baseline,
+                                        server_state_index(server, index));
 }
 
 static int server_write_snapshot_piece(void *arg, void *snap, struct nm_buf *out)
@@ -133,6 +143,7 @@ static void server_on_change(int table, const void *old_, const void *new_,
 
     (void)index;
     sched_on_change(server->sched, table, old_, new_);
+    fsm_baseline_on_change(server->baseline, table, old_, new_);
 }
 
 static void server_on_restored(struct server *server, uint64_t index,
@@ -320,6 +331,7 @@ static int server_new_consensus(struct server *server,
         .lost_leader = server_on_leadership_lost,
         .send = server_send_message,
         .snapshot_begin = server_begin_snapshot,
+        .snapshot_begin_increment = server_begin_increment,
         .snapshot_next = server_write_snapshot_piece,
         .snapshot_end = server_on_snapshot_end,
         .snapshot_restore = server_on_restore,
@@ -362,6 +374,7 @@ static void server_new_parts(struct server *server)
 
     server->store = store_new();
     fsm_init(server->store);
+    server->baseline = fsm_baseline_new(server->store);
     server->sched = sched_new(server->store);
     server->fiber_queue = fiber_queue_new(server->env, server->o.slice);
     store_on_change(server->store, server_on_change, server);
@@ -523,6 +536,7 @@ void server_free(struct server *server)
     broker_free(server->broker);
     sched_free(server->sched);
     store_free(server->store);
+    fsm_baseline_free(server->baseline);
     env_timer_cancel(server->env, &server->leader_retry);
     nm_arena_free(server->arena);
     free(server);

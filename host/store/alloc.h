@@ -65,7 +65,7 @@ static inline void store_alloc_seat(const struct store_alloc *row, uint32_t node
     ((struct store_alloc *)(uintptr_t)row)->seat_node = node;
     ((struct store_alloc *)(uintptr_t)row)->seat_at = at;
 }
-/* Write a record to a state file and read it back (fsm/snapshot.c). The job is not
+/* Write a record to a state file and read it back (fsm/snapshot/). The job is not
  * included. store_alloc_load returns NULL if the data is damaged; see model/codec/pack.h
  * for `trusted`. */
 struct nm_pool *store_string_pool(const struct store *store);

@@ -5,7 +5,7 @@
  *  meta                 two equal slots of one block each: term and vote
  *  log-<number>         a segment: header block, then batches, each from a block
  *                       boundary on: header, records, padding of zeros
- *  snap-<index>-<term>  header, the caller's meta, chunks, end
+ *  snap-<index>-<term>  one or more parts: header, the caller's meta, chunks, end
  *  *.tmp                unfinished files; removed at start
  *
  * A batch is the unit that one fdatasync makes durable, and the next batch is written
@@ -31,6 +31,8 @@
 #define WAL_SNAP_HEAD 48u
 #define WAL_CHUNK_HEAD 8u
 #define WAL_SNAP_END 16u
+/* Parts of a snapshot share no sector, so a torn write cannot damage an earlier one. */
+#define WAL_PART_ALIGNMENT 4096u
 
 static inline void wal_put32(uint8_t *data, uint32_t value)
 {

@@ -90,9 +90,14 @@ static int scan_remove_file(struct recover_scan *scan, const char *name)
 
 static int scan_sort_files(struct recover_scan *scan, bool *ret_meta)
 {
+    const char *newest = NULL;
     uint64_t number;
     int r;
 
+    for (size_t i = 0; i < scan->names_n; i++)
+        if (nm_has_prefix(scan->names[i], "snap-") &&
+            !nm_has_suffix(scan->names[i], ".tmp"))
+            newest = scan->names[i];
     for (size_t i = 0; i < scan->names_n; i++) {
         const char *name = scan->names[i];
 
@@ -109,7 +114,7 @@ static int scan_sort_files(struct recover_scan *scan, bool *ret_meta)
             }
             scan->seg[scan->seg_n++] = (struct found_files){ .number = number };
         } else if (nm_has_prefix(name, "snap-")) {
-            r = wal_snapshot_load(scan->wal, name, scan->error);
+            r = wal_snapshot_load(scan->wal, name, name == newest, scan->error);
             if (r < 0)
                 return r;
         }

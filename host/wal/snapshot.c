@@ -4,11 +4,14 @@
  *   begin, write..., end  snap-<index>-<term>.tmp -> sync -> rename -> sync directory
  *   stage, receive...     the same, but the final name is stage-<index>-<term>; a
  *                         received file is checked completely
+ *   extend, write..., end append a part to snap-<older> -> verify the earlier parts ->
+ *                         sync -> rename -> sync directory
  *   adopt, install        stage-<index>-<term> -> rename -> sync directory
  *
- * A file consists of a header, the caller's meta, chunks {length, checksum, bytes}, and
+ * A part consists of a header, the caller's meta, chunks {length, checksum, bytes}, and
  * an end {0, checksum, total}. Each checksum includes the previous checksum, so missing
- * and misplaced chunks are detected as well as changed chunks.
+ * and misplaced chunks are detected as well as changed chunks. The name of a file says
+ * which part is its last one. Readers ignore what a crash has left after that part.
  *
  * Snapshots do not use the queue of steps: an fsync of the log never waits for them. A
  * crash leaves a .tmp file, which the next start removes. */
@@ -31,6 +34,8 @@ struct wal_writer {
     uint32_t crc;
     struct nm_buf buf; /* bytes that the worker writes next */
     struct wal_snap_info info;
+    uint64_t base_index;     /* the snapshot that is extended, or 0 */
+    struct wal_reader *base; /* reads it; NULL if it cannot be opened */
     int r;
     wal_cb *cb;
     void *arg;
@@ -43,7 +48,7 @@ struct wal_reader {
     uint64_t offset, total;
     uint32_t crc;
     struct nm_buf buf;
-    struct wal_snap_info info;
+    struct wal_snap_info info, part; /* the last part; the part that is being read */
 };
 
 char *wal_snapshot_path(const struct wal *wal, uint64_t index, uint64_t term, bool staged)
@@ -61,53 +66,157 @@ static int snapshot_fail_damaged(struct nm_error *error, const char *path, uint6
     return -NM_ECORRUPT;
 }
 
-int wal_snapshot_read_head(struct nm_env *env, int fd, const char *path,
-                           struct wal_snap_info *ret, struct nm_error *reterr)
+/* ---- parts of a file --------------------------------------------------------------- */
+static uint64_t part_align(uint64_t offset)
 {
-    uint8_t head[WAL_SNAP_HEAD] = { 0 };
-    struct wal_snap_head snap_head;
-    int64_t n = wal_read_all(env, fd, head, sizeof head, 0);
-    int64_t size = env->fs.size(env, fd);
+    return (offset + WAL_PART_ALIGNMENT - 1) / WAL_PART_ALIGNMENT * WAL_PART_ALIGNMENT;
+}
+
+/* Reads the header and the meta of the part at this offset into reader->part. */
+static int reader_enter_part(struct wal_reader *reader, uint64_t at,
+                             struct nm_error *reterr)
+{
+    struct nm_env *env = reader->wal->env;
+    struct wal_snap_info *part = &reader->part;
+    uint8_t bytes[WAL_SNAP_HEAD] = { 0 };
+    struct wal_snap_head head;
+    int64_t n = wal_read_all(env, reader->fd, bytes, sizeof bytes, at);
+    int64_t size = env->fs.size(env, reader->fd);
 
     if (n < 0 || size < 0)
-        return nm_fail(reterr, n < 0 ? (int)n : (int)size, "cannot read '%s'", path);
-    if (n < (int64_t)sizeof head || !wal_snap_head_read(head, &snap_head))
-        return snapshot_fail_damaged(reterr, path, 0,
+        return nm_fail(reterr, (int)NM_MIN(n, size), "cannot read '%s'", reader->path);
+    if (n < (int64_t)sizeof bytes || !wal_snap_head_read(bytes, &head))
+        return snapshot_fail_damaged(reterr, reader->path, at,
                                      "the header of the snapshot is damaged");
-    ret->index = snap_head.index;
-    ret->term = snap_head.term;
-    ret->bytes = (uint64_t)size;
-    ret->meta_n = snap_head.meta_n;
-    ret->meta = nm_alloc((size_t)snap_head.meta_n + 1);
-    n = wal_read_all(env, fd, ret->meta, snap_head.meta_n, sizeof head);
-    if (n == (int64_t)snap_head.meta_n &&
-        snap_head.crc == nm_crc32c(wal_get32(head + 44), ret->meta, snap_head.meta_n))
-        return 0;
-    free(ret->meta);
-    ret->meta = NULL;
-    return n < 0 ? nm_fail(reterr, (int)n, "cannot read '%s'", path)
-                 : snapshot_fail_damaged(reterr, path, sizeof head,
-                                         "the metadata of the snapshot is damaged");
+    free(part->meta);
+    *part = (struct wal_snap_info){ .index = head.index,
+                                    .term = head.term,
+                                    .bytes = (uint64_t)size,
+                                    .part_offset = at,
+                                    .meta = nm_alloc((size_t)head.meta_n + 1),
+                                    .meta_n = head.meta_n };
+    at += sizeof bytes;
+    n = wal_read_all(env, reader->fd, part->meta, head.meta_n, at);
+    if (n < 0)
+        return nm_fail(reterr, (int)n, "cannot read '%s'", reader->path);
+    if (n != (int64_t)head.meta_n ||
+        head.crc != nm_crc32c(wal_get32(bytes + 44), part->meta, head.meta_n))
+        return snapshot_fail_damaged(reterr, reader->path, at,
+                                     "the metadata of the snapshot is damaged");
+    reader->crc = head.crc;
+    reader->offset = at + head.meta_n;
+    reader->total = 0;
+    return 0;
+}
+
+/* Completes reader->info from the part with its index, and goes to the first part. The
+ * search begins at info.part_offset, and reads all parts on its way. */
+static int reader_load_info(struct wal_reader *reader, struct nm_error *reterr)
+{
+    int64_t r = reader_enter_part(reader, reader->info.part_offset, reterr);
+    const void *chunk;
+
+    while (r >= 0 && reader->part.index < reader->info.index)
+        r = wal_snapshot_read(reader, &chunk, reterr);
+    if (r < 0)
+        return (int)r;
+    if (reader->part.index != reader->info.index ||
+        reader->part.term != reader->info.term)
+        return snapshot_fail_damaged(reterr, reader->path, reader->part.part_offset,
+                                     "the snapshot does not match the name of its file");
+    reader->info = reader->part;
+    reader->part.meta = NULL;
+    return reader_enter_part(reader, 0, reterr);
+}
+
+/* Checks about WAL_CHUNK_MAX bytes, so that writes of the log do not wait for the worker.
+ * Returns a positive number if more follow, 0 at the end, or a negative code. */
+static int reader_verify_some(struct wal_reader *reader)
+{
+    uint64_t until = reader->offset + WAL_CHUNK_MAX;
+    const void *chunk;
+    int64_t n;
+
+    do
+        n = wal_snapshot_read(reader, &chunk, NM_UNREAD);
+    while (n > 0 && reader->offset < until);
+    return (int)n;
+}
+
+static void reader_free_buffers(struct wal_reader *reader)
+{
+    free(reader->info.meta);
+    free(reader->part.meta);
+    nm_buf_done(&reader->buf);
+}
+
+/* Completes `info`, which has the index and the term of a file. On success, the caller
+ * frees its meta. */
+static int snapshot_load_info(struct wal *wal, char *path, struct wal_snap_info *info,
+                              struct nm_error *reterr)
+{
+    struct nm_env *env = wal->env;
+    struct wal_reader reader = { .wal = wal, .path = path, .info = *info };
+    int r;
+
+    reader.fd = env->fs.open(env, path, O_RDONLY | O_CLOEXEC, 0);
+    if (reader.fd < 0)
+        return nm_fail(reterr, reader.fd, "cannot open '%s'", path);
+    r = reader_load_info(&reader, reterr);
+    env->fs.close(env, reader.fd);
+    if (r >= 0) {
+        *info = reader.info;
+        reader.info.meta = NULL;
+    }
+    reader_free_buffers(&reader);
+    return r;
 }
 
 /* ---- the list of snapshots --------------------------------------------------------- */
+static void snapshot_remove_previous(struct wal *wal)
+{
+    _cleanup_free_ char *path = NULL;
+
+    if (wal->snap_n < 2)
+        return;
+    path = wal_snapshot_path(wal, wal->snap[1].index, wal->snap[1].term, false);
+    wal->env->fs.unlink(wal->env, path);
+    free(wal->snap[1].meta);
+    wal->snap_n = 1;
+}
+
 /* Adds the newest snapshot to the list, and removes all but the two newest. Takes
  * ownership of take->meta. */
 void wal_snapshot_add(struct wal *wal, struct wal_snap_info *take)
 {
-    _cleanup_free_ char *old = NULL;
-
-    if (wal->snap_n == 2) {
-        old = wal_snapshot_path(wal, wal->snap[1].index, wal->snap[1].term, false);
-        wal->env->fs.unlink(wal->env, old);
-        free(wal->snap[1].meta);
-        wal->snap_n = 1;
-    }
+    snapshot_remove_previous(wal);
     if (wal->snap_n == 1)
         wal->snap[1] = wal->snap[0];
     wal->snap[0] = *take;
     wal->snap_n++;
     memset(take, 0, sizeof *take);
+}
+
+static struct wal_snap_info *snapshot_find(struct wal *wal, uint64_t index)
+{
+    for (size_t i = 0; i < wal->snap_n; i++)
+        if (wal->snap[i].index == index)
+            return &wal->snap[i];
+    return NULL;
+}
+
+/* Replaces the entry of a snapshot that was extended, and removes an older snapshot. */
+static void snapshot_replace(struct wal *wal, uint64_t index, struct wal_snap_info *take)
+{
+    struct wal_snap_info *entry = snapshot_find(wal, index);
+
+    if (!entry)
+        return; /* Newer snapshots were installed meanwhile. */
+    if (entry == &wal->snap[0])
+        snapshot_remove_previous(wal);
+    free(entry->meta);
+    *entry = *take;
+    take->meta = NULL;
 }
 
 struct staged_sweep {
@@ -136,20 +245,16 @@ static void staged_sweep(struct wal *wal, uint64_t index)
     wal->env->fs.list(wal->env, wal->disk.dir, staged_remove_if_obsolete, &sweep);
 }
 
-/* Reads the header of a snapshot file at start. The files come in order of their names,
- * which is the order of their indexes. */
-int wal_snapshot_load(struct wal *wal, const char *name, struct nm_error *reterr)
+/* Lists a snapshot file at start. The files come in order of their names, which is the
+ * order of their indexes. Only the newest one is read; the others have no meta. */
+int wal_snapshot_load(struct wal *wal, const char *name, bool is_newest,
+                      struct nm_error *reterr)
 {
-    struct nm_env *env = wal->env;
     _cleanup_free_ char *path = nm_asprintf("%s/%s", wal->disk.dir, name);
-    struct wal_snap_info info = { 0 };
-    int fd = env->fs.open(env, path, O_RDONLY | O_CLOEXEC, 0);
-    int r;
+    struct wal_snap_info info = { .index = strtoull(strchr(name, '-') + 1, NULL, 16),
+                                  .term = strtoull(strrchr(name, '-') + 1, NULL, 16) };
+    int r = is_newest ? snapshot_load_info(wal, path, &info, reterr) : 0;
 
-    if (fd < 0)
-        return nm_fail(reterr, fd, "cannot open '%s'", path);
-    r = wal_snapshot_read_head(env, fd, path, &info, reterr);
-    env->fs.close(env, fd);
     if (r >= 0)
         wal_snapshot_add(wal, &info);
     return r;
@@ -173,10 +278,15 @@ static void writer_free(struct wal_writer *writer)
 {
     struct nm_env *env = writer->wal->env;
 
+    if (writer->aborted && writer->base && writer->fd >= 0)
+        env->fs.truncate(env, writer->fd, writer->base->info.bytes);
     if (writer->fd >= 0)
         env->fs.close(env, writer->fd);
-    if (writer->aborted)
+    if (writer->aborted && !writer->base_index)
         env->fs.unlink(env, writer->path);
+    if (writer->wal->extension == writer)
+        writer->wal->extension = NULL;
+    wal_snapshot_close(writer->base);
     free(writer->path);
     nm_buf_done(&writer->buf);
     free(writer->info.meta);
@@ -189,6 +299,8 @@ static int writer_flush(struct wal_writer *writer)
     struct nm_env *env = writer->wal->env;
     int r;
 
+    if (writer->fd < 0 && writer->base_index)
+        return -NM_ECORRUPT;
     if (writer->fd < 0) {
         writer->fd =
             env->fs.open(env, writer->path, O_CREAT | O_RDWR | O_TRUNC | O_CLOEXEC, 0600);
@@ -264,6 +376,24 @@ struct wal_writer *wal_snapshot_begin(struct wal *wal, uint64_t index, uint64_t 
     return writer;
 }
 
+void wal_snapshot_extend(struct wal_writer *writer, uint64_t index)
+{
+    struct wal *wal = writer->wal;
+    const struct wal_snap_info *base = snapshot_find(wal, index);
+
+    assert(!writer->offset && index > 0 && index < writer->index);
+    writer->base_index = index;
+    if (!base || wal->extension ||
+        wal_snapshot_open(wal, index, base->term, &writer->base, NULL, NM_UNREAD) < 0)
+        return; /* The first write fails. */
+    wal->extension = writer;
+    free(writer->path);
+    writer->path = wal_snapshot_path(wal, index, base->term, false);
+    if (nm_streq(writer->path, writer->base->path)) /* not a staged copy */
+        writer->fd = wal->env->fs.open(wal->env, writer->path, O_RDWR | O_CLOEXEC, 0);
+    writer->offset = writer->info.part_offset = part_align(base->bytes);
+}
+
 static void writer_add_chunk(struct wal_writer *writer, const uint8_t *data, size_t size)
 {
     uint8_t head[WAL_CHUNK_HEAD];
@@ -302,7 +432,11 @@ static int writer_rename(struct wal_writer *writer)
         wal_snapshot_path(writer->wal, writer->index, writer->term, writer->staged);
     int r = env->fs.rename(env, writer->path, path);
 
-    return r < 0 ? r : env->fs.sync(env, writer->wal->disk.dirfd);
+    if (r < 0)
+        return r == -ENOENT && writer->base ? -NM_ECORRUPT : r;
+    r = env->fs.sync(env, writer->wal->disk.dirfd);
+    /* An extension cannot be aborted now: a crash can leave either name. */
+    return r < 0 && writer->base ? -EIO : r;
 }
 
 static void writer_run_end(void *arg)
@@ -311,6 +445,13 @@ static void writer_run_end(void *arg)
     struct nm_env *env = writer->wal->env;
     uint8_t end[WAL_SNAP_END] = { 0 };
 
+    if (writer->base) {
+        int more = reader_verify_some(writer->base);
+
+        writer->r = more < 0 ? -NM_ECORRUPT : more;
+        if (more)
+            return;
+    }
     wal_put64(end + 8, writer->total);
     wal_put32(end + 4, nm_crc32c(writer->crc, end + 8, 8));
     nm_buf_put(&writer->buf, end, sizeof end);
@@ -339,9 +480,19 @@ static void writer_end_done(void *arg)
         writer_free(writer);
         return;
     }
+    if (r > 0) { /* The verification of the earlier parts continues. */
+        wal->env->work(wal->env, &writer->work);
+        return;
+    }
     writer->aborted = r < 0;
     writer->info.bytes = writer->offset;
-    if (r >= 0 && !writer->staged)
+    if (r >= 0 && writer->staged)
+        wal->received = (struct wal_snap_info){ .index = writer->index,
+                                                .term = writer->term,
+                                                .part_offset = writer->info.part_offset };
+    else if (r >= 0 && writer->base)
+        snapshot_replace(wal, writer->base_index, &writer->info);
+    else if (r >= 0)
         wal_snapshot_add(wal, &writer->info);
     wal_work_begin(wal);
     writer_free(writer);
@@ -421,34 +572,19 @@ static int writer_check_file(struct wal_writer *writer)
 {
     struct wal_reader reader = { .wal = writer->wal,
                                  .fd = writer->fd,
-                                 .path = writer->path };
-    const void *p;
-    int64_t n;
-    int x;
+                                 .path = writer->path,
+                                 .info = { .index = writer->index,
+                                           .term = writer->term } };
+    int r = writer->offset == writer->expect ? reader_load_info(&reader, NM_UNREAD)
+                                             : -NM_ECORRUPT;
 
-    if (writer->offset != writer->expect)
-        return -NM_ECORRUPT;
-    x = wal_snapshot_read_head(writer->wal->env, writer->fd, writer->path, &reader.info,
-                               NM_UNREAD);
-    if (x < 0)
-        return x;
-    reader.offset = WAL_SNAP_HEAD + reader.info.meta_n;
-    {
-        uint8_t head[WAL_SNAP_HEAD];
-
-        wal_snap_head_write(head, reader.info.index, reader.info.term, reader.info.meta,
-                            reader.info.meta_n);
-        reader.crc = wal_get32(head + 40);
-    }
-    do
-        n = wal_snapshot_read(&reader, &p, NM_UNREAD);
-    while (n > 0);
-    nm_buf_done(&reader.buf);
-    if (n == 0 &&
-        (reader.info.index != writer->index || reader.info.term != writer->term))
-        n = -NM_ECORRUPT;
-    free(reader.info.meta);
-    return (int)n;
+    if (r >= 0) /* The search has checked the earlier parts. */
+        r = reader_enter_part(&reader, reader.info.part_offset, NM_UNREAD);
+    for (bool more = r >= 0; more; more = r > 0)
+        r = reader_verify_some(&reader);
+    writer->info.part_offset = reader.info.part_offset;
+    reader_free_buffers(&reader);
+    return r;
 }
 
 static void receive_run_finish(void *arg)
@@ -505,15 +641,22 @@ int wal_install_run(struct wal *wal, uint64_t index, uint64_t term)
     return r < 0 ? r : wal_disk_reset(&wal->disk, index + 1);
 }
 
+/* Returns the offset of the last part of a staged file, or 0 if it is unknown. */
+static uint64_t staged_find_part(const struct wal *wal, uint64_t index, uint64_t term)
+{
+    return wal->received.index == index && wal->received.term == term
+               ? wal->received.part_offset
+               : 0;
+}
+
 void wal_install_done(struct wal *wal, uint64_t index, uint64_t term)
 {
     _cleanup_free_ char *path = wal_snapshot_path(wal, index, term, false);
-    struct wal_snap_info info = { 0 };
-    int fd = wal->env->fs.open(wal->env, path, O_RDONLY | O_CLOEXEC, 0);
-    int r = fd < 0 ? fd : wal_snapshot_read_head(wal->env, fd, path, &info, NM_UNREAD);
+    struct wal_snap_info info = { .index = index,
+                                  .term = term,
+                                  .part_offset = staged_find_part(wal, index, term) };
+    int r = snapshot_load_info(wal, path, &info, NM_UNREAD);
 
-    if (fd >= 0)
-        wal->env->fs.close(wal->env, fd);
     if (r < 0)
         wal_fail(wal, path, r);
     else
@@ -534,9 +677,8 @@ int wal_snapshot_open(struct wal *wal, uint64_t index, uint64_t term,
                       struct wal_reader **ret, struct wal_snapshot *ret_info,
                       struct nm_error *reterr)
 {
-    struct nm_env *env = wal->env;
+    const struct wal_snap_info *known = NULL;
     struct wal_reader *reader;
-    uint8_t head[WAL_SNAP_HEAD];
     int x;
 
     nm_assert_loop();
@@ -546,22 +688,28 @@ int wal_snapshot_open(struct wal *wal, uint64_t index, uint64_t term,
     }
     reader = nm_alloc(sizeof *reader);
     reader->wal = wal;
-    /* In this order, a file is found even while a worker adopts it. */
+    /* In this order, a file is found even while a worker renames it. */
     reader_open_file(reader, index, term, true);
-    if (reader->fd == -ENOENT)
+    if (reader->fd == -ENOENT) {
+        known = snapshot_find(wal, index);
+        reader->info.part_offset = known ? known->part_offset : 0;
         reader_open_file(reader, index, term, false);
+    } else {
+        reader->info.part_offset = staged_find_part(wal, index, term);
+    }
+    if (reader->fd == -ENOENT && wal->extension && wal->extension->base_index == index)
+        reader_open_file(reader, wal->extension->index, wal->extension->term, false);
+    reader->info.index = index;
+    reader->info.term = term;
     x = reader->fd < 0 ? nm_fail(reterr, reader->fd, "cannot open '%s'", reader->path)
-                       : wal_snapshot_read_head(env, reader->fd, reader->path,
-                                                &reader->info, reterr);
+                       : reader_load_info(reader, reterr);
+    wal_work_begin(wal);
     if (x < 0) {
-        wal_work_begin(wal);
         wal_snapshot_close(reader);
         return x;
     }
-    wal_work_begin(wal);
-    wal_snap_head_write(head, index, term, reader->info.meta, reader->info.meta_n);
-    reader->crc = wal_get32(head + 40);
-    reader->offset = WAL_SNAP_HEAD + reader->info.meta_n;
+    if (known && known->meta) /* A writer may be appending to the file. */
+        reader->info.bytes = known->bytes;
     if (ret_info)
         *ret_info = (struct wal_snapshot){ .index = reader->info.index,
                                            .term = reader->info.term,
@@ -572,8 +720,9 @@ int wal_snapshot_open(struct wal *wal, uint64_t index, uint64_t term,
     return 0;
 }
 
-int64_t wal_snapshot_read(struct wal_reader *reader, const void **ret_p,
-                          struct nm_error *reterr)
+/* Like wal_snapshot_read(), but returns 0 at the end of each part. */
+static int64_t reader_read_chunk(struct wal_reader *reader, const void **ret_p,
+                                 struct nm_error *reterr)
 {
     struct nm_env *env = reader->wal->env;
     uint8_t head[WAL_SNAP_END];
@@ -614,10 +763,26 @@ int64_t wal_snapshot_read(struct wal_reader *reader, const void **ret_p,
     return (int64_t)len;
 }
 
+int64_t wal_snapshot_read(struct wal_reader *reader, const void **ret_p,
+                          struct nm_error *reterr)
+{
+    for (;;) {
+        int64_t n = reader_read_chunk(reader, ret_p, reterr);
+
+        if (n != 0 || reader->part.index >= reader->info.index)
+            return n;
+        n = reader_enter_part(reader, part_align(reader->offset + WAL_SNAP_END), reterr);
+        if (n < 0)
+            return n;
+    }
+}
+
 int64_t wal_snapshot_read_raw(struct wal_reader *reader, uint64_t at, void *data,
                               size_t size)
 {
-    return wal_read_all(reader->wal->env, reader->fd, data, size, at);
+    uint64_t left = reader->info.bytes - NM_MIN(at, reader->info.bytes);
+
+    return wal_read_all(reader->wal->env, reader->fd, data, NM_MIN(size, left), at);
 }
 
 void wal_snapshot_close(struct wal_reader *reader)
@@ -627,8 +792,7 @@ void wal_snapshot_close(struct wal_reader *reader)
     if (reader->fd >= 0)
         reader->wal->env->fs.close(reader->wal->env, reader->fd);
     free(reader->path);
-    free(reader->info.meta);
-    nm_buf_done(&reader->buf);
+    reader_free_buffers(reader);
     wal_work_end(reader->wal);
     free(reader);
 }
@@ -637,21 +801,16 @@ void wal_snapshot_close(struct wal_reader *reader)
 struct snapshot_verification {
     struct wal_reader *reader;
     struct nm_work work;
-    int64_t result; /* of the last read */
+    int result; /* of the last read */
     wal_cb *cb;
     void *arg;
 };
 
-/* Reads only a part of the file, so that writes of the log do not wait for the worker. */
 static void verification_read(void *arg)
 {
     struct snapshot_verification *check = arg;
-    uint64_t until = check->reader->total + WAL_CHUNK_MAX;
-    const void *chunk;
 
-    do
-        check->result = wal_snapshot_read(check->reader, &chunk, NM_UNREAD);
-    while (check->result > 0 && check->reader->total < until);
+    check->result = reader_verify_some(check->reader);
 }
 
 static void verification_continue(void *arg)
@@ -665,7 +824,7 @@ static void verification_continue(void *arg)
         return;
     }
     if (is_open)
-        check->cb(check->arg, (int)check->result);
+        check->cb(check->arg, check->result);
     wal_snapshot_close(check->reader);
     free(check);
 }

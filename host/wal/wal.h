@@ -125,6 +125,10 @@ void wal_get_stats(const struct wal *wal, struct wal_stats *ret);
 struct wal_writer;
 struct wal_writer *wal_snapshot_begin(struct wal *wal, uint64_t index, uint64_t term,
                                       const void *meta, size_t meta_n);
+/* Lets a new writer append to the snapshot at `index`, which this wal has written. The
+ * new snapshot replaces that one, and its readers get the chunks of both. The earlier
+ * chunks are verified before the end; -NM_ECORRUPT: they are damaged or missing. */
+void wal_snapshot_extend(struct wal_writer *writer, uint64_t index);
 void wal_snapshot_write(struct wal_writer *writer, const void *data, size_t size,
                         wal_cb *cb, void *arg);
 void wal_snapshot_end(struct wal_writer *writer, wal_cb *cb,

@@ -53,6 +53,7 @@ struct wal_step {
 
 struct wal_snap_info {
     uint64_t index, term, bytes;
+    uint64_t part_offset; /* of the last part */
     uint8_t *meta;
     uint32_t meta_n;
 };
@@ -69,6 +70,8 @@ struct wal {
     uint64_t last; /* last index, including entries that are not written yet */
     struct wal_snap_info snap[2]; /* newest first */
     size_t snap_n;
+    const struct wal_writer *extension; /* appends to one of them, or NULL */
+    struct wal_snap_info received;      /* the last staged file, without its meta */
     struct wal_stats stats;
 };
 
@@ -95,13 +98,12 @@ int wal_recover(struct wal *wal, struct wal_recovered *ret, struct nm_error *ret
 /* snapshot.c */
 char *wal_snapshot_path(const struct wal *wal, uint64_t index, uint64_t term,
                         bool staged);
-int wal_snapshot_load(struct wal *wal, const char *name, struct nm_error *reterr);
+int wal_snapshot_load(struct wal *wal, const char *name, bool is_newest,
+                      struct nm_error *reterr);
 void wal_snapshot_add(struct wal *wal, struct wal_snap_info *take);
 int wal_adopt_run(struct wal *wal, uint64_t index, uint64_t term);
 int wal_install_run(struct wal *wal, uint64_t index, uint64_t term);
 void wal_install_done(struct wal *wal, uint64_t index, uint64_t term);
-int wal_snapshot_read_head(struct nm_env *env, int fd, const char *path,
-                           struct wal_snap_info *ret, struct nm_error *reterr);
 
 /* wal.c */
 void wal_fail(struct wal *wal, const char *what, int result);

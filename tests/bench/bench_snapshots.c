@@ -11,6 +11,7 @@
 
 #include "../unit/endpoints/restart.h"
 #include "consensus/internal.h"
+#include "fsm/snapshot/baseline.h"
 
 #define JOB_ALLOCS 1000
 #define NODE_ALLOCS 50
@@ -18,6 +19,7 @@
 
 struct snapshot_cost {
     double changes, changes_ns, log_bytes, snapshot_bytes, snapshot_ns;
+    bool is_increment;
 };
 
 static struct snapshot_cost snapshot_measure_next(struct world *world, int64_t pause_ns)
@@ -26,6 +28,7 @@ static struct snapshot_cost snapshot_measure_next(struct world *world, int64_t p
     int nodes = (int)store_count(world->server->store, STORE_NODES);
     struct snapshot_cost cost = { 0 };
     int64_t began_ns = processor_ns();
+    uint64_t bytes_before = consensus->snap_bytes;
 
     while (!consensus->taking.active) {
         int64_t next_change = sim_time(world->sim) + pause_ns;
@@ -40,16 +43,19 @@ static struct snapshot_cost snapshot_measure_next(struct world *world, int64_t p
     while (consensus->taking.active || waiting)
         world_run(world, NM_SECOND);
     cost.snapshot_ns = (double)(processor_ns() - began_ns);
-    cost.snapshot_bytes = (double)consensus->snap_bytes;
+    cost.is_increment = world->server->baseline->increments > 0;
+    cost.snapshot_bytes =
+        (double)(consensus->snap_bytes - (cost.is_increment ? bytes_before : 0));
     return cost;
 }
 
 static void cost_print(struct world *world, const char *load, struct snapshot_cost cost)
 {
-    printf("%7zu allocations, %5.1f MB, %-9s each change: %4.0f bytes of log, %5.0f "
-           "bytes and %5.1f us of snapshots, %5.1f us of other work\n",
+    printf("%7zu allocations, %5.1f MB %-10s %-9s each change: %4.0f bytes of log, "
+           "%5.0f bytes and %5.1f us of snapshots, %5.1f us of other work\n",
            store_count(world->server->store, STORE_ALLOCS), cost.snapshot_bytes / 1e6,
-           load, cost.log_bytes / cost.changes, cost.snapshot_bytes / cost.changes,
+           cost.is_increment ? "increment," : "full,", load,
+           cost.log_bytes / cost.changes, cost.snapshot_bytes / cost.changes,
            cost.snapshot_ns / 1e3 / cost.changes, cost.changes_ns / 1e3 / cost.changes);
     fflush(stdout);
 }

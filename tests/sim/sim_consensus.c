@@ -143,8 +143,16 @@ static void server_up(struct server *server)
                                          .snapshot_entries = 20 + cl->seed % 90,
                                          .trailing_entries = 1 + cl->seed % 40 };
     struct consensus_callbacks cb = {
-        on_apply,     on_leader,   on_leadership_lost, consensus_on_send,  on_snap_begin,
-        on_snap_next, on_snap_end, on_restore,         consensus_on_fatal, NULL
+        .apply = on_apply,
+        .became_leader = on_leader,
+        .lost_leader = on_leadership_lost,
+        .send = consensus_on_send,
+        .snapshot_begin = on_snap_begin,
+        .snapshot_begin_increment = on_snap_begin_increment,
+        .snapshot_next = on_snap_next,
+        .snapshot_end = on_snap_end,
+        .snapshot_restore = on_restore,
+        .fatal = consensus_on_fatal,
     };
     struct nm_error error = { 0 };
     struct consensus_stats st;
@@ -738,8 +746,7 @@ static void cluster_check_restore_without_space(struct cluster *cl)
 static void snapshot_damage(const char *path, size_t size, void *arg)
 {
     struct server *server = arg;
-    size_t at =
-        sim_chance(server->cl->sim, 0.3) ? 20 : size / 2; /* the header, or a chunk */
+    size_t at = sim_chance(server->cl->sim, 0.3) ? 20 : 1000; /* the header, or a chunk */
 
     if (strstr(path, "/snap-"))
         sim_file(server->node, path, &size)[at] ^= 1;

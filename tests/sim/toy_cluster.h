@@ -22,6 +22,7 @@ struct server {
     bool failed, up;
     int64_t restart_at;
     uint64_t applied, hash, count;
+    uint64_t saved_hash; /* of the snapshot that was begun last */
     uint64_t led_term;
     bool is_replacing; /* waits for the result of consensus_replace_state() */
     unsigned lives;
@@ -186,10 +187,22 @@ static void *on_snap_begin(void *arg, uint64_t index)
         cluster_report_violation(server->cl,
                                  "a snapshot is older than the applied state");
     state->v[0] = server->applied;
-    state->v[1] = server->hash;
+    state->v[1] = server->saved_hash = server->hash;
     state->v[2] = server->count;
     state->v[3] = state->pieces = (int)(1 + server->applied % 5);
     server->cl->snapshots++;
+    return state;
+}
+
+/* An increment has only the difference of the hashes, so it needs all earlier parts. */
+static void *on_snap_begin_increment(void *arg, uint64_t index)
+{
+    struct server *server = arg;
+    uint64_t previous = server->saved_hash;
+    struct saved_state *state = index % 4 ? on_snap_begin(arg, index) : NULL;
+
+    if (state)
+        state->v[1] ^= previous;
     return state;
 }
 
@@ -233,22 +246,26 @@ static void restore_now(void *arg)
     struct server *server = restoring->server;
     struct nm_buf all = { 0 };
     struct nm_error error = { 0 };
-    uint64_t v[4];
+    uint64_t v[4] = { 0 }, hash = 0;
+    size_t at = 0;
     const void *p;
     int64_t n;
 
     while ((n = consensus_saved_read(restoring->from, &p, &error)) > 0)
         nm_buf_put(&all, p, (size_t)n);
     if (n == 0) {
-        memcpy(v, all.p, sizeof v);
-        if (all.n != sizeof v + v[3] * 1500 || v[0] > restoring->index)
+        for (; at + sizeof v <= all.n; at += sizeof v + v[3] * 1500) {
+            memcpy(v, all.p + at, sizeof v);
+            hash ^= v[1];
+        }
+        if (!at || all.n != at || v[0] > restoring->index)
             cluster_report_violation(server->cl,
                                      "a restored snapshot differs from the saved one");
         if (v[0] < server->applied)
             cluster_report_violation(
                 server->cl, "something was applied while a snapshot was restored");
         server->applied = v[0];
-        server->hash = v[1];
+        server->hash = hash;
         server->count = v[2];
         /* The first server that loads a replaced state commits all others to it. */
         if (!server->count && !cluster_get_applied(server->cl, server->applied)->known) {

@@ -8,7 +8,7 @@ import struct
 import tarfile
 
 AGED_INDEX = 5_000_000_000  # does not fit into 32 bits
-MAGIC = b'NMSNAP1\n'  # host/fsm/snapshot.c describes the format of the state.
+MAGIC = b'NMSNAP1\n'  # host/fsm/snapshot/snapshot.c describes the format of the state.
 END_RECORD_SIZE = 17
 
 

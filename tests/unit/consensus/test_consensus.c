@@ -123,8 +123,15 @@ static void fixture_start(struct fixture *fixture)
                                          .segment_bytes = 16384,
                                          .snapshot_entries = fixture->snapshot_entries };
     struct consensus_callbacks cb = {
-        on_apply, on_leader,       on_leadership_lost, fixture_on_send,    on_begin,
-        on_next,  snapshot_on_end, on_restore,         fatal_error_ignore, NULL
+        .apply = on_apply,
+        .became_leader = on_leader,
+        .lost_leader = on_leadership_lost,
+        .send = fixture_on_send,
+        .snapshot_begin = on_begin,
+        .snapshot_next = on_next,
+        .snapshot_end = snapshot_on_end,
+        .snapshot_restore = on_restore,
+        .fatal = fatal_error_ignore,
     };
 
     nm_buf_clear(&fixture->state);

@@ -15,12 +15,19 @@
  *     PACKED  u32 job number, record         an allocation as the store keeps it
  *     END     u64 rows, u32 crc32c           of everything before this payload
  *
+ * Increments can follow. Each lists all tables and rows again, and has its own END and
+ * its own numbers for jobs and strings. It has two more kinds of records:
+ *
+ *     INCREMENT  u64 previous index, u64 index   in place of the header
+ *     KEEP       u64 position, u64 count         unchanged rows of the previous state
+ *
  * Integers are little endian. Jobs are numbered from 1 in the order of the rows of
  * job_version and the JOB records; 0 means no job. An unknown table, from a newer
  * version, is an error: data is never dropped silently. */
 #include <uthash.h>
 
 #include "fsm/internal.h"
+#include "fsm/snapshot/baseline.h"
 
 #define MAGIC "NMSNAP1\n"
 #define MAGIC_LEN 8
@@ -28,6 +35,8 @@
  * matter. */
 #define SMALL_GROUPS_MAX 16u
 #define RECORD_MAX (1u << 30)
+/* Skipping an unchanged row takes about as long as encoding this many bytes. */
+#define KEPT_ROW_BYTES 16u
 /* Earlier builds kept an unfinished restore in this table. Readers skip it. */
 #define OBSOLETE_TABLE "restore_pieces"
 
@@ -39,7 +48,9 @@ enum record {
     REC_END,
     REC_SHAPE,
     REC_TEXTS,
-    REC_PACKED
+    REC_PACKED,
+    REC_INCREMENT,
+    REC_KEEP
 };
 
 static void buf_put_u32(struct nm_buf *buffer, uint32_t value)
@@ -90,6 +101,11 @@ struct fsm_snapshot {
     uint32_t crc;
     struct nm_buf payload, packed;
     struct nm_pack_saver texts;
+    struct fsm_baseline *baseline; /* NULL: no increment will follow */
+    struct saved_rows previous;    /* empty unless this is an increment */
+    size_t position;               /* in `previous`, after the last unchanged row */
+    size_t keep_position, keep_count; /* the KEEP record that is not written yet */
+    uint64_t kept_rows;
 };
 
 struct fsm_snapshot *fsm_snapshot_begin(struct store *store, uint64_t index)
@@ -100,6 +116,33 @@ struct fsm_snapshot *fsm_snapshot_begin(struct store *store, uint64_t index)
     sn->index = index;
     sn->table = -1;
     nm_pack_save_begin(&sn->texts, store_string_pool(store));
+    return sn;
+}
+
+struct fsm_snapshot *fsm_snapshot_begin_full(struct fsm_baseline *baseline,
+                                             uint64_t index)
+{
+    struct fsm_snapshot *sn = fsm_snapshot_begin(baseline->store, index);
+    struct saved_rows previous = baseline_advance(baseline, index);
+
+    saved_rows_done(&previous);
+    baseline->full_bytes = baseline->bytes = baseline->written_rows = 0;
+    baseline->increments = 0;
+    sn->baseline = baseline;
+    return sn;
+}
+
+struct fsm_snapshot *fsm_snapshot_begin_increment(struct fsm_baseline *baseline,
+                                                  uint64_t index)
+{
+    struct fsm_snapshot *sn;
+
+    if (!baseline_allows_increment(baseline))
+        return NULL;
+    sn = fsm_snapshot_begin(baseline->store, index);
+    sn->previous = baseline_advance(baseline, index);
+    baseline->increments++;
+    sn->baseline = baseline;
     return sn;
 }
 
@@ -147,14 +190,9 @@ static uint32_t snapshot_write_job(struct fsm_snapshot *sn, const struct nm_job 
 
 static void snapshot_write_row(struct fsm_snapshot *sn, struct nm_buf *out, const void *o)
 {
-    enum store_table table = (enum store_table)sn->table;
-
     assert(!sn->payload.n);
-    if (table == STORE_JOB_VERSIONS)
-        snapshot_number_job(sn, o);
-    fsm_encode_row(table, o, &sn->payload);
+    fsm_encode_row((enum store_table)sn->table, o, &sn->payload);
     snapshot_write_record(sn, out, REC_ROW);
-    sn->rows++;
 }
 
 static void snapshot_write_alloc(struct fsm_snapshot *sn, struct nm_buf *out,
@@ -173,7 +211,56 @@ static void snapshot_write_alloc(struct fsm_snapshot *sn, struct nm_buf *out,
     buf_put_u32(&sn->payload, number);
     nm_buf_put(&sn->payload, sn->packed.p, sn->packed.n);
     snapshot_write_record(sn, out, REC_PACKED);
+}
+
+static void snapshot_write_kept(struct fsm_snapshot *sn, struct nm_buf *out)
+{
+    if (!sn->keep_count)
+        return;
+    buf_put_u64(&sn->payload, sn->keep_position);
+    buf_put_u64(&sn->payload, sn->keep_count);
+    snapshot_write_record(sn, out, REC_KEEP);
+    sn->keep_count = 0;
+}
+
+static void snapshot_add_row(struct fsm_snapshot *sn, struct nm_buf *out, const void *row)
+{
+    enum store_table table = (enum store_table)sn->table;
+    bool is_kept = saved_rows_find(&sn->previous, table, row, &sn->position);
+
+    if (!is_kept || sn->position != sn->keep_position + sn->keep_count) {
+        snapshot_write_kept(sn, out);
+        sn->keep_position = sn->position;
+    }
+    if (table == STORE_JOB_VERSIONS)
+        snapshot_number_job(sn, row);
+    if (is_kept) {
+        sn->position++;
+        sn->keep_count++;
+        sn->kept_rows++;
+    } else if (table == STORE_ALLOCS) {
+        snapshot_write_alloc(sn, out, row);
+    } else {
+        snapshot_write_row(sn, out, row);
+    }
+    if (sn->baseline) {
+        assert(sn->rows < sn->baseline->rows.starts[table + 1]);
+        sn->baseline->rows.addresses[sn->rows] = (uintptr_t)row;
+        sn->baseline->written_rows += !is_kept;
+    }
     sn->rows++;
+}
+
+static void snapshot_write_header(struct fsm_snapshot *sn, struct nm_buf *out)
+{
+    if (sn->previous.addresses) {
+        buf_put_u64(&sn->payload, sn->previous.index);
+        buf_put_u64(&sn->payload, sn->index);
+        snapshot_write_record(sn, out, REC_INCREMENT);
+    } else {
+        nm_buf_puts(out, MAGIC);
+        buf_put_u64(out, sn->index);
+    }
 }
 
 static void snapshot_write_table(struct fsm_snapshot *sn, struct nm_buf *out)
@@ -197,8 +284,7 @@ static bool snapshot_write_next(struct fsm_snapshot *sn, struct nm_buf *out)
     const void *o;
 
     if (sn->table < 0) {
-        nm_buf_puts(out, MAGIC);
-        buf_put_u64(out, sn->index);
+        snapshot_write_header(sn, out);
         sn->table = 0;
         return true;
     }
@@ -213,17 +299,12 @@ static bool snapshot_write_next(struct fsm_snapshot *sn, struct nm_buf *out)
         snapshot_write_table(sn, out);
         return true;
     }
-    if (sn->table == STORE_ALLOCS) {
-        o = store_next_alloc(&sn->it);
-        if (o)
-            snapshot_write_alloc(sn, out, o);
-    } else {
-        o = store_next(&sn->it);
-        if (o)
-            snapshot_write_row(sn, out, o);
-    }
-    if (o)
+    o = sn->table == STORE_ALLOCS ? store_next_alloc(&sn->it) : store_next(&sn->it);
+    if (o) {
+        snapshot_add_row(sn, out, o);
         return true;
+    }
+    snapshot_write_kept(sn, out);
     sn->in_table = false;
     return ++sn->table < STORE_TABLES;
 }
@@ -231,10 +312,18 @@ static bool snapshot_write_next(struct fsm_snapshot *sn, struct nm_buf *out)
 int fsm_snapshot_next(struct fsm_snapshot *sn, struct nm_buf *out, size_t size_hint)
 {
     size_t start = out->n;
+    uint64_t kept_before = sn->kept_rows;
     bool more = true;
 
-    while (more && out->n - start < size_hint)
+    while (more &&
+           out->n - start + (sn->kept_rows - kept_before) * KEPT_ROW_BYTES < size_hint)
         more = snapshot_write_next(sn, out);
+    snapshot_write_kept(sn, out);
+    if (sn->baseline) {
+        sn->baseline->bytes += out->n - start;
+        if (!sn->baseline->increments)
+            sn->baseline->full_bytes = sn->baseline->bytes;
+    }
     sn->crc = nm_crc32c(sn->crc, out->p + start, out->n - start);
     if (more)
         return 1;
@@ -260,6 +349,7 @@ bool fsm_snapshot_end_some(struct fsm_snapshot *sn)
         }
     if (!store_snapshot_free_some(sn->state, remaining))
         return false;
+    saved_rows_done(&sn->previous);
     nm_buf_done(&sn->payload);
     nm_buf_done(&sn->packed);
     nm_pack_save_end(&sn->texts);
@@ -290,6 +380,9 @@ struct fsm_restore {
     uint64_t skipped_rows;
     struct snapshot_row *rows;
     size_t n, cap;
+    /* The rows before the current increment. KEEP moves objects from here to `rows`. */
+    struct snapshot_row *previous;
+    size_t previous_n;
     void **jobs; /* by number - 1; borrowed from rows or extra */
     size_t jobs_n, jobs_cap;
     void **extra; /* jobs of JOB records, with references of our own */
@@ -335,6 +428,22 @@ static void restore_add_row(struct fsm_restore *restore, const void *obj)
     }
     restore->rows[restore->n++] =
         (struct snapshot_row){ (enum store_table)restore->table, obj };
+    if (restore->table == STORE_JOBS || restore->table == STORE_JOB_VERSIONS)
+        restore->last_job = obj;
+    if (restore->table == STORE_JOB_VERSIONS)
+        pointers_add(&restore->jobs, &restore->jobs_n, &restore->jobs_cap,
+                     (void *)(uintptr_t)obj);
+}
+
+static void snapshot_rows_free(struct snapshot_row *rows, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (rows[i].table == STORE_ALLOCS)
+            store_alloc_unref(rows[i].obj);
+        else
+            nm_unref(rows[i].obj);
+    }
+    free(rows);
 }
 
 static int restore_fail(struct nm_error *error, const char *reason)
@@ -413,8 +522,7 @@ static void *restore_share_job(struct fsm_restore *restore, struct nm_job *job)
         shared = job_copy_sharing(job, last);
     if (shared)
         nm_unref(job);
-    restore->last_job = shared ? shared : job;
-    return (void *)(uintptr_t)restore->last_job;
+    return shared ? (void *)(uintptr_t)shared : job;
 }
 
 /* Returns true for the small rows that exist once for each queued child job: its queue
@@ -450,8 +558,6 @@ static int restore_read_row(struct fsm_restore *restore, const uint8_t *data, si
     else if (row_is_of_child(restore->table, o))
         o = row_take_compact(store_table_schema((enum store_table)restore->table), o);
     restore_add_row(restore, o);
-    if (restore->table == STORE_JOB_VERSIONS)
-        pointers_add(&restore->jobs, &restore->jobs_n, &restore->jobs_cap, o);
     return 0;
 }
 
@@ -517,7 +623,41 @@ static int restore_read_end(struct fsm_restore *restore, const uint8_t *data, si
         return restore_fail(error, "rows are missing");
     if (read_u32(data + 8) != restore->crc)
         return restore_fail(error, "checksum does not match");
+    snapshot_rows_free(nm_take(&restore->previous), restore->previous_n);
+    restore->previous_n = 0;
     restore->end = true;
+    return 0;
+}
+
+static int restore_read_increment(struct fsm_restore *restore, const uint8_t *data,
+                                  size_t size, struct nm_error *error)
+{
+    if (size != 16 || !restore->end || read_u64(data) != restore->index)
+        return restore_fail(error, "an increment belongs to another snapshot");
+    restore->index = read_u64(data + 8);
+    restore->previous = nm_take(&restore->rows);
+    restore->previous_n = restore->n;
+    restore->n = restore->cap = restore->jobs_n = restore->next_job = 0;
+    restore->last_job = NULL;
+    restore->table = -1;
+    restore->skipped_rows = restore->crc = 0;
+    restore->end = restore->skips_table = false;
+    nm_pack_load_end(&restore->texts);
+    nm_pack_load_begin(&restore->texts, store_string_pool(restore->store));
+    return 0;
+}
+
+static int restore_read_kept(struct fsm_restore *restore, const uint8_t *data,
+                             size_t size, struct nm_error *error)
+{
+    if (size != 16)
+        return restore_fail(error, "invalid record of unchanged rows");
+    for (uint64_t at = read_u64(data), left = read_u64(data + 8); left; at++, left--) {
+        if (at >= restore->previous_n || !restore->previous[at].obj ||
+            (int)restore->previous[at].table != restore->table)
+            return restore_fail(error, "an increment refers to an unknown row");
+        restore_add_row(restore, nm_take(&restore->previous[at].obj));
+    }
     return 0;
 }
 
@@ -543,6 +683,10 @@ static int restore_read_record(struct fsm_restore *restore, int kind, const uint
                    : 0;
     case REC_PACKED:
         return restore_read_packed(restore, data, size, error);
+    case REC_INCREMENT:
+        return restore_read_increment(restore, data, size, error);
+    case REC_KEEP:
+        return restore_read_kept(restore, data, size, error);
     case REC_END:
         return restore_read_end(restore, data, size, error);
     default:
@@ -576,10 +720,10 @@ static int restore_read_all(struct fsm_restore *restore, struct nm_error *error)
         const uint8_t *p = restore->in.p + at;
         size_t n = read_u32(p + 1);
 
-        if (restore->end || n > RECORD_MAX)
-            return restore_fail(error, restore->end ? "the file contains data after its "
-                                                      "end"
-                                                    : "record too long");
+        if (restore->end && (p[0] != REC_INCREMENT || restore->untrusted))
+            return restore_fail(error, "the file contains data after its end");
+        if (n > RECORD_MAX)
+            return restore_fail(error, "record too long");
         if (restore->in.n - at - 5 < n)
             break;
         x = restore_read_record(restore, p[0], p + 5, n, error);
@@ -607,16 +751,11 @@ void fsm_restore_abort(struct fsm_restore *restore)
 {
     if (!restore)
         return;
-    for (size_t i = 0; i < restore->n; i++) {
-        if (restore->rows[i].table == STORE_ALLOCS)
-            store_alloc_unref(restore->rows[i].obj);
-        else
-            nm_unref(restore->rows[i].obj);
-    }
+    snapshot_rows_free(restore->rows, restore->n);
+    snapshot_rows_free(restore->previous, restore->previous_n);
     for (size_t i = 0; i < restore->extra_n; i++)
         nm_unref(restore->extra[i]);
     nm_pack_load_end(&restore->texts);
-    free(restore->rows);
     free(restore->jobs);
     free(restore->extra);
     nm_buf_done(&restore->in);
@@ -652,7 +791,7 @@ int fsm_restore_end(struct fsm_restore *restore, struct nm_error *reterr)
     const void **v;
     int x = restore->failed;
 
-    if (x == 0 && !restore->end)
+    if (x == 0 && (!restore->end || restore->in.n))
         x = restore_fail(reterr, "the file is incomplete");
     if (x == 0) {
         store_clear(restore->store);
