@@ -335,16 +335,21 @@ static struct ingress_entry *reader_get_entry(struct ingress_reader *reader,
     return entry;
 }
 
+/* Adds a rule. *copy is NULL until an entry needs the rule in the arena of the job. */
 static void ingress_job_add_rule(struct ingress_job *job, struct ingress_entry *entry,
-                                 const struct nm_ingress *rule)
+                                 const struct nm_ingress *rule,
+                                 const struct nm_ingress **copy)
 {
+    if (entry->rule && jobspec_ingress_tls_parse(rule->tls) <=
+                           jobspec_ingress_tls_parse(entry->tls_rule->tls))
+        return;
+    if (!*copy)
+        *copy = NM_COPY(job->arena, nm_ingress, rule);
+    entry->tls_rule = *copy;
     if (!entry->rule) {
-        entry->rule = entry->tls_rule = rule;
+        entry->rule = *copy;
         nm_list_push(job->arena, &job->entries, entry);
     }
-    if (jobspec_ingress_tls_parse(rule->tls) >
-        jobspec_ingress_tls_parse(entry->tls_rule->tls))
-        entry->tls_rule = rule;
 }
 
 static bool rules_are_equal(const nm_list *left, const nm_list *right)
@@ -374,8 +379,7 @@ static nm_list reader_add_rules(struct ingress_reader *reader,
     *set = (struct ingress_rule_set){ .rules = rules, .is_on_trial = is_on_trial };
     nm_map_put(reader->known, key, set);
     for (uint32_t i = 0; i < rules->n; i++) {
-        const struct nm_ingress *rule =
-            NM_COPY(reader->job->arena, nm_ingress, rules->v[i]);
+        const struct nm_ingress *rule = rules->v[i], *copy = NULL;
         nomad_strings names = jobspec_ingress_get_names(rule, reader->arena);
         nomad_strings paths = jobspec_ingress_get_paths(rule);
 
@@ -385,7 +389,7 @@ static nm_list reader_add_rules(struct ingress_reader *reader,
                                  instance->service_name);
 
             if (!is_on_trial)
-                ingress_job_add_rule(reader->job, entry, rule);
+                ingress_job_add_rule(reader->job, entry, rule, &copy);
             nm_list_push(reader->arena, &set->entries, entry);
         }
     }
