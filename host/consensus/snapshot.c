@@ -50,6 +50,15 @@
 /* ---- creating ---------------------------------------------------------------------- */
 static void creation_continue(struct consensus *consensus);
 
+static void snapshot_log_damage(const struct consensus *consensus, int result)
+{
+    log_error("consensus",
+              "the snapshot on this server's disk is damaged; the server writes a "
+              "new one. Check the disk",
+              "folder", consensus->dir, "index", LOG_INT(consensus->damaged_index),
+              "reason", nm_code_text(result), NULL);
+}
+
 static void creation_finish(struct consensus *consensus, int result)
 {
     struct snapshot_creation *creation = &consensus->taking;
@@ -62,8 +71,10 @@ static void creation_finish(struct consensus *consensus, int result)
         wal_snapshot_abort(creation->writer);
     if (result < 0) /* The snapshot stays due. */
         consensus->bytes_since += creation->log_bytes;
-    if (result == -NM_ECORRUPT && creation->base_index == consensus->snap_index)
+    if (result == -NM_ECORRUPT && creation->base_index == consensus->snap_index) {
         consensus->damaged_index = consensus->snap_index;
+        snapshot_log_damage(consensus, result);
+    }
     nm_buf_done(&creation->conf);
     nm_buf_done(&creation->chunk);
     memset(creation, 0, sizeof *creation);
@@ -376,11 +387,7 @@ static void snapshot_check_result(struct consensus *consensus, uint64_t index,
     } else if (index == consensus->snap_index && !snapshot_is_damaged(consensus)) {
         consensus->damaged_index = index;
         env_measure(consensus->env, NM_M_RAFT_SNAPSHOT_FAILED, NULL, NULL, 1);
-        log_error("consensus",
-                  "the snapshot on this server's disk is damaged; the server writes a "
-                  "new one. Check the disk",
-                  "folder", consensus->dir, "index", LOG_INT(index), "reason",
-                  nm_code_text(result), NULL);
+        snapshot_log_damage(consensus, result);
         consensus_barrier(consensus, NULL, NULL); /* a new snapshot needs a new index */
     }
 }
