@@ -38,7 +38,7 @@ def test_descriptors_in_transit_do_not_block_the_launcher():
     agent.wait_for_log(alloc, 'end')
     subprocess.run(['prlimit', f'--pid={agent.proc.pid}', '--nofile=480:'], user=USER, group=USER, check=True)
     job_submit(agent, 'download', task_text('t', 'docker', 'exit 7', IMAGE, 'artifact {\n source = "http://127.0.0.1:1/file"\n}'))
-    agent.until(lambda: 'descriptors in transit' in agent.tail(), 'the failed start of a plugin')
+    agent.until(lambda: 'descriptors in transit' in agent.log.read_text(errors='replace'), 'the failed start of a plugin')
     job_submit(agent, 'victim', task_text('t', 'docker', 'exit 7', IMAGE))
     check_contains(failure_read(agent, 'victim'), 'Exit Code: 7')
 
