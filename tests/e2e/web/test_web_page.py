@@ -288,7 +288,7 @@ def test_ports_and_colors():
     agent.wait_for_log(alloc, 'TAIL')
     has_line = f'{LOG_LINES}.some((line) => new RegExp(arguments[0]).test(line))'
     page_navigate(browser, f'allocations/{alloc}/logs')
-    browser.until(has_line, 'the end of a huge line', r'^\[line cut\] …A+TAIL$')
+    browser.until(has_line, 'the end of a huge line', r'^\[line cut\] …A*TAIL$')  # A late write begins a part of its own.
     browser.type('Search logs', 'HEAD')
     browser.until('location.search.includes("HEAD")', 'the whole word in the address')
     browser.click('Search the whole log')
