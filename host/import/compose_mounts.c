@@ -370,6 +370,37 @@ static void mount_populate(const struct compose_mount *mount)
                 mount->target);
 }
 
+/* Returns true if a named volume remains a volume of the Docker Engine. */
+static bool mount_keeps_engine_volume(const struct compose_mount *mount)
+{
+    struct compose *compose = mount->service->compose;
+    struct input *definition =
+        compose_use_definition(compose, mount->origin, "volume", mount->source);
+    bool is_external, is_local = !input_get(definition, "driver") ||
+                                 input_accept(definition, "driver", "local");
+
+    compose_read_name(compose, definition, mount->source, &is_external);
+    return is_external || !is_local || input_get(definition, "driver_opts");
+}
+
+/* Reports the mounts that still reach the Docker volume which `mount` no longer uses. */
+static void mount_check_split(const struct compose_mount *mount)
+{
+    struct import *import = mount->service->import;
+    const char *folders[] = {
+        "/var/lib/docker", "*/docker/volumes",
+        nm_arena_printf(import->arena, "*/volumes/%s", mount->place),
+        nm_arena_printf(import->arena, "*/volumes/%s/_data*", mount->place), NULL
+    };
+
+    IMPORT_EACH (struct compose_mount, other, mount->service->compose->mounts)
+        if (input_text_matches(other->source, folders) ||
+            input_text_matches(other->place, folders) ||
+            (other->kind == MOUNT_VOLUME && mounts_overlap(mount, other) &&
+             mount_keeps_engine_volume(other)))
+            import_report(import, other->origin, DIFFERENCE_SPLIT_VOLUME, mount->source);
+}
+
 static void mount_convert_volume(const struct compose_mount *mount)
 {
     struct import_task *task = mount->service->task;
@@ -381,15 +412,15 @@ static void mount_convert_volume(const struct compose_mount *mount)
     if (*mount->source) {
         struct input *definition =
             compose_use_definition(compose, mount->origin, "volume", mount->source);
-        bool is_external, is_local = !input_get(definition, "driver") ||
-                                     input_accept(definition, "driver", "local");
+        bool is_external;
         const char *name =
             compose_read_name(compose, definition, mount->source, &is_external);
 
-        if (is_external || !is_local || input_get(definition, "driver_opts")) {
+        if (mount_keeps_engine_volume(mount)) {
             mount_convert_engine_volume(mount, definition, name);
             return;
         }
+        mount_check_split(mount);
         source = name;
         if (!nm_has_prefix(name, nm_arena_printf(import->arena, "%s_", import->name))) {
             name = nm_arena_printf(import->arena, "%s_%s", import->name, name);

@@ -217,12 +217,11 @@ static const char *labels_find_unknown(struct import *import, const nomad_map *l
 /* Returns true if the project runs Traefik itself, which reads the labels as before. */
 static bool compose_has_traefik(struct compose *compose)
 {
-    IMPORT_EACH (struct compose_service, service, compose->services) {
-        const char *image = input_peek(service->node, "image");
+    static const char *const images[] = { "*traefik", "*traefik[:@]*", NULL };
 
-        if (strstr(image, "traefik:") || nm_has_suffix(image, "traefik"))
+    IMPORT_EACH (struct compose_service, service, compose->services)
+        if (input_text_matches(input_peek(service->node, "image"), images))
             return true;
-    }
     return false;
 }
 

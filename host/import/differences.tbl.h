@@ -19,7 +19,11 @@
 #define HELD "An update would replace all instances, including those that this field holds back. Remove the field."
 #define UPDATED "The update block of the group decides how instances are replaced. Volumes stay until you delete them."
 #define NO_CONTROLLER "No controller reads these annotations."
+#define SANDBOX "These annotations can select a sandbox, a network, a limit or an order, which would not apply."
+#define ANY_NODE "These pods could run on a node that they must avoid, and use its ports and files. Remove the field, and add a constraint to the job."
+#define NO_DISK_LIMIT "These limits would not apply, so the containers could fill the disk of the node."
 #define NOT_USED "No converted container uses these values."
+#define NOT_PLACED "These rules for the placement are not converted. Add a constraint, an affinity or a spread."
 #define NO_SETTING "The driver has no such setting."
 #define NOT_RESTRICTED "These restrictions would not apply."
 
@@ -38,6 +42,7 @@ FOUND(AMBIGUOUS, CHANGED, "These dates and numbers keep their form, although Com
 FOUND(CPU, CHANGED, "One CPU becomes 1000 MHz, and a limit is also reserved. Adjust cpu to the speed of the node.")
 FOUND(PORT_CONFLICT, SETUP, "Another group has the same port number, so only one of the groups can start on a node. Change one port.")
 FOUND(PORT, CHANGED, "These ports are published on the node's address instead of on all addresses, or on a default address of the Docker Engine. They also lead to containers that are not ready.")
+FOUND(IPV6_PORT, ACCESS, "These ports accept only IPv6, but would be published on the node's address, which can be IPv4. Write one address of the node, or none.")
 FOUND(PORT_DYNAMIC, CHANGED, "The node chooses the port of each instance. 'nomad job status' shows the ports; an ingress block gives them one address.")
 FOUND(PORT_ADDRESS, SETUP, "These ports stay bound to one address. Add this to the block client of the node:")
 FOUND(AMBIGUOUS_NAME, DATA, "These names would resolve for all containers in all networks of their container, where another one can have the same name. Clients could then write to the wrong server. Remove the alias, or choose another host name.")
@@ -65,7 +70,8 @@ FOUND(SECRET_MISSING, SETUP, "The value of a secret is not in the input. In the 
 FOUND(CHECK_RESULT, CHANGED, "Checks begin without a delay, and each result changes the health at once. Intervals and timeouts are at least one second. A check that never passes fails the deployment.")
 FOUND(SHARED_NETWORK, CHANGED, "These containers start after the container whose network they use, and end with it. A restart of that container replaces the whole group; in a pod, this empties each emptyDir and repeats the init containers. The containers share /alloc, which contains their logs.")
 FOUND(SHARED_WORK, DATA, "These containers lose their network when the first container of the batch job ends, even if their work is unfinished. Combine the containers into one.")
-FOUND(ROUTE, SETUP, "These routes need a proxy: run the example ingress.nomad.hcl. The proxy reaches the container through a port of the node, which others can reach, too. The proxy sends plain HTTP, and a path /a matches /a and /a/b, but not /ab. Restrictions in the settings of the former proxy do not apply.")
+FOUND(ROUTE, SETUP, "These routes need a proxy: run the example ingress.nomad.hcl. The proxy sends plain HTTP, and a path /a matches /a and /a/b, but not /ab.")
+FOUND(PUBLIC_ROUTE, ACCESS, "These routes would admit everyone: a login, address list or TLS in the settings of the former proxy would not apply. A port of the node also leads to the container, without the proxy. Remove the routes that are not public, and close the dynamic ports with a firewall.")
 FOUND(ROUTE_PATHS, ACCESS, "Only some paths were public, but the port of the node that the proxy needs serves all paths. Close the dynamic ports with a firewall.")
 FOUND(ROUTE_WIDER, ACCESS, "These routes could receive the requests that an omitted route has blocked or protected. Compare their hosts and paths.")
 FOUND(ROUTE_CHECK, CHANGED, "The proxy ignores the probes of these containers that have another port, headers or a query. It can send requests before they are ready.")
@@ -116,6 +122,7 @@ FOUND(NETWORK_EXTERNAL, SETUP, "These networks must exist on the node. Remove th
 FOUND(FILES_COPIED, CHANGED, "These files become a part of the job. Repeat the import after you change or add one.")
 FOUND(FOLDER_REPLACED, CHANGED, "These folders do not exist, so volumes replace them. Backups and other programs of the node will not find the files in the project. To keep a folder, create it before the import.")
 FOUND(WAS_VOLUME, DATA, "An earlier import has made this folder a volume, but the job would now use the folder. Write a named volume, or delete the file of the volume.")
+FOUND(SPLIT_VOLUME, DATA, "These mounts would show the old Docker volume, while the job writes to a new one. A backup would miss all new data. Instead, mount the volume")
 FOUND(READ_ONLY_VOLUME, CHANGED, "An empty volume does not get the files of an image that mounts it read-only.")
 FOUND(SHARED_VOLUME, CHANGED, "These volumes get the files, owner and mode of the image when the service starts, and only if they are still empty. Compose copies them before another service can write. If the files are needed, start this service first.")
 FOUND(PREPARED_VOLUME, ACCESS, "Earlier work prepares these volumes. If it adds files, the files of this image would be missing. Otherwise the owner and mode of the image would replace those that it has set. Add :nocopy to this mount. If the files are needed, give the work this image and target.")
@@ -142,10 +149,11 @@ UNREAD("service.platform|pull_policy", NULL, CHANGED, "The node pulls the image 
 UNREAD("service.gpus", NULL, CHANGED, "The container gets no devices. Add a device block to its resources.")
 UNREAD("service.deploy.resources.reservations.devices", NULL, CHANGED, "The container gets no devices. Add a device block to its resources.")
 UNREAD("service.memswap_limit|mem_swappiness|oom_kill_disable", NULL, CHANGED, "Containers do not swap, and are killed at their memory limit.")
-UNREAD("service.annotations|domainname|cpu_shares|external_links|device_cgroup_rules", NULL, CHANGED, NO_SETTING)
+UNREAD_RISK(CONFINEMENT, "service.annotations", NULL, ACCESS, SANDBOX)
+UNREAD("service.domainname|cpu_shares|external_links|device_cgroup_rules", NULL, CHANGED, NO_SETTING)
 UNREAD("service.deploy.restart_policy.window", NULL, CHANGED, NO_SETTING)
 UNREAD("volume.labels", NULL, CHANGED, NO_SETTING)
-UNREAD("service.networks.*.ipv4_address|ipv6_address|mac_address", NULL, CHANGED, "Only one network of a container can have fixed addresses.")
+UNREAD_RISK(FIXED_ADDRESS, "service.networks.*.ipv4_address|ipv6_address|mac_address", NULL, ACCESS, "The container would get another address, so rules for this one would not apply to it. Use fixed addresses in only one network, and the mac_address of the service.")
 UNREAD_RISK(DEFAULT_ROUTE, "service.networks.*.priority|gw_priority", NULL, ACCESS, "Traffic could leave through another network, and so bypass a VPN or firewall. Make the other networks internal, and remove the field.")
 UNREAD("service.secrets|configs.*.uid|gid|mode", NULL, SAME, "As in Compose, a file keeps its owner and mode.")
 UNREAD_RISK(STORAGE, "service.volumes_from", NULL, DATA, "The container would not get these volumes. List them in its own volumes.")
@@ -195,15 +203,22 @@ UNREAD_RISK(JOB_AGAIN, "Job.status.*", NULL, DATA, STARTED)
 UNREAD_RISK(JOB_AGAIN, "Pod.status.phase", "Succeeded", DATA, STARTED)
 UNREAD_RISK(JOB_AGAIN, "Pod.status.phase", "Failed", DATA, STARTED)
 UNREAD("[A-Z]*.apiVersion|kind|status", NULL, SAME, NO_EFFECT)
-UNREAD("Ingress|Service.metadata.annotations", NULL, CHANGED, NO_CONTROLLER)
+/* object_has_guard() judges the annotations of routes and load balancers. */
+UNREAD("Ingress|Service|ServiceAccount|*Role|*RoleBinding|HorizontalPodAutoscaler.metadata.annotations.*", NULL, CHANGED, NO_CONTROLLER)
 UNREAD_RISK(CONFINEMENT, "template|Pod.metadata.annotations.*apparmor*|*seccomp*", NULL, ACCESS, NOT_RESTRICTED)
-UNREAD_RISK(HOOK_JOB, "Job|Pod.metadata.annotations.*/hook", NULL, DATA, "This hook would start together with the application, even if it is meant for a test or a deletion. Remove the object.")
+UNREAD_RISK(HOOK_JOB, "*.metadata.annotations.*/hook", NULL, DATA, "This hook would start together with the application, even if it is meant for a test or a deletion. Remove the object.")
 /* Controllers use keys with a prefix. object_check_mesh() judges those with "inject". */
-UNREAD("*.metadata.annotations.prometheus?io/*|kubectl?kubernetes?io/*|checksum/*|*helm?sh/*|argocd?argoproj?io/*|app?kubernetes?io/*|*/description|*/safe-to-evict|*inject*", NULL, CHANGED, NO_CONTROLLER)
-UNREAD_RISK(CONFINEMENT, "template|Pod|Namespace.metadata.annotations.*/*|io?*", NULL, ACCESS, "These annotations can select a sandbox, a network or a limit, which would not apply.")
+UNREAD("template|Pod|Namespace.metadata.annotations.*inject*", NULL, CHANGED, NO_CONTROLLER)
+UNREAD("*.metadata.annotations.prometheus?io/*|checksum/*|*/description|*/safe-to-evict|*reloader?stakater?com/*", NULL, CHANGED, NO_CONTROLLER)
+UNREAD("*.metadata.annotations.kubectl?kubernetes?io/*|app?kubernetes?io/*|deployment?kubernetes?io/*|kubernetes?io/change-cause", NULL, CHANGED, NO_CONTROLLER)
+UNREAD("*.metadata.annotations.*helm?sh/*|argocd?argoproj?io/tracking-id|argocd?argoproj?io/*-options", NULL, CHANGED, NO_CONTROLLER)
+UNREAD_RISK(CONFINEMENT, "template|Pod|Namespace.metadata.annotations.*/*|io?*", NULL, ACCESS, SANDBOX)
+UNREAD_RISK(CONTROLLER, "*.metadata.annotations.*/*", NULL, UNKNOWN, "No controller reads these annotations, which can fill in a password, restore data or delay a start. Write the result into the file, and remove them.")
 UNREAD("*.metadata.annotations.*", NULL, CHANGED, NO_CONTROLLER)
+UNREAD("*.metadata.annotations", NULL, CHANGED, NO_CONTROLLER)
 UNREAD("Namespace.metadata.labels.pod-security*/enforce", "privileged", SAME, NO_EFFECT)
-UNREAD_RISK(POLICIES, "Namespace.metadata.labels.pod-security*/enforce", NULL, ACCESS, NOT_RESTRICTED)
+UNREAD("Namespace.metadata.labels.kubernetes?io/metadata?name|app?kubernetes?io/*|helm?sh/chart|pod-security*/warn|pod-security*/audit|pod-security*-version", NULL, SAME, NO_EFFECT)
+UNREAD_RISK(POLICIES, "Namespace.metadata.labels.*/*", NULL, ACCESS, NOT_RESTRICTED)
 UNREAD("*.metadata.ownerReferences.*.*", NULL, SAME, NO_EFFECT)
 UNREAD("*.metadata.name|namespace|labels|creationTimestamp|uid|resourceVersion|selfLink|generation|managedFields|ownerReferences|finalizers", NULL, SAME, NO_EFFECT)
 UNREAD("Namespace|ConfigMap|Secret", NULL, SAME, NOT_USED)
@@ -231,7 +246,11 @@ UNREAD("Service.spec.ports.*.name", NULL, SAME, NO_EFFECT)
 UNREAD("Service.spec.ports.*.appProtocol", NULL, CHANGED, "The proxy sends plain HTTP to each port.")
 UNREAD("Ingress.spec.ingressClassName|tls", NULL, CHANGED, "The proxy of the cluster serves all routes, with its own certificates.")
 UNREAD_RISK(EXACT_PATH, "Ingress.spec.rules.*.http.paths.*.pathType", "Exact", ACCESS, "The route would include the paths below this one. Write Prefix.")
-UNREAD("pod.nodeSelector|nodeName|affinity|tolerations|topologySpreadConstraints|priority*|preemptionPolicy|schedulerName|os", NULL, CHANGED, "These rules for the placement are not converted. Add a constraint, an affinity or a spread.")
+UNREAD("pod.nodeSelector.*kubernetes?io/os|*kubernetes?io/arch", NULL, CHANGED, NOT_PLACED)
+UNREAD_RISK(ALL_NODES, "pod.nodeSelector.*", NULL, ACCESS, ANY_NODE)
+UNREAD_RISK(ALL_NODES, "pod.nodeName", NULL, ACCESS, ANY_NODE)
+UNREAD_RISK(ALL_NODES, "pod.affinity.nodeAffinity.required*", NULL, ACCESS, ANY_NODE)
+UNREAD("pod.nodeSelector|affinity|tolerations|topologySpreadConstraints|priority*|preemptionPolicy|schedulerName|os", NULL, CHANGED, NOT_PLACED)
 UNREAD("pod.hostname", NULL, SAME, "As in Kubernetes, a pod with a number has this number in its host name.")
 UNREAD("pod.imagePullSecrets", NULL, SETUP, "Give the plugin \"docker\" of the node the credentials for the registry.")
 UNREAD("pod.dnsPolicy|dnsConfig|subdomain|shareProcessNamespace", NULL, CHANGED, NO_SETTING)
@@ -239,7 +258,8 @@ UNREAD("pod.securityContext.fsGroupChangePolicy", NULL, CHANGED, NO_SETTING)
 UNREAD("pod|container.securityContext.runAsUser|runAsGroup|runAsNonRoot", NULL, SAME, NOT_USED)
 UNREAD_RISK(CONFINEMENT, "pod|container.securityContext.seccompProfile|seLinuxOptions|appArmorProfile", NULL, ACCESS, NOT_RESTRICTED)
 UNREAD_RISK(CONFINEMENT, "pod.runtimeClassName|hostUsers", NULL, ACCESS, NOT_RESTRICTED)
-UNREAD("pod.volumes.*.emptyDir.sizeLimit", NULL, CHANGED, "A volume is a folder of the node, without a size limit or replication.")
+UNREAD_RISK(LIMITS, "pod.volumes.*.emptyDir.sizeLimit", NULL, ACCESS, NO_DISK_LIMIT)
+UNREAD_RISK(LIMITS, "container.resources.limits.ephemeral-storage", NULL, ACCESS, NO_DISK_LIMIT)
 UNREAD("pod.volumes.*.hostPath.type", NULL, CHANGED, "The type of the path is not checked. Only DirectoryOrCreate creates a missing path or subPath.")
 UNREAD_RISK(EMPTY_DIR_ON_DISK, "pod.volumes.*.emptyDir.medium", NULL, ACCESS, "Containers can share only folders on the disk. Remove the field.")
 UNREAD("container.ports.*.name|containerPort|protocol", NULL, SAME, "Containers of one network reach all ports of each other.")
@@ -258,7 +278,11 @@ UNREAD_RISK(HOOKS, "container.lifecycle", NULL, DATA, "These hooks would not run
 #undef HELD
 #undef UPDATED
 #undef NO_CONTROLLER
+#undef SANDBOX
+#undef ANY_NODE
+#undef NO_DISK_LIMIT
 #undef NOT_USED
+#undef NOT_PLACED
 #undef NO_SETTING
 #undef NOT_RESTRICTED
 /* clang-format on */

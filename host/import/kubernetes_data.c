@@ -162,7 +162,7 @@ static const char *pod_read_field(struct kubernetes_pod *pod, struct input *from
         if (nm_streq(fields[i].path, path))
             return fields[i].value;
     input_report(from, DIFFERENCE_POD_FIELD);
-    input_consume(from);
+    input_consume(input_get(from, "resourceFieldRef"));
     return NULL;
 }
 

@@ -346,6 +346,8 @@ void task_publish(struct import_task *task, struct input *origin, const char *ad
                             origin);
         return;
     }
+    if (nm_streq(address, "::"))
+        input_report(origin, DIFFERENCE_IPV6_PORT);
     if (nm_streq(address, "0.0.0.0") || nm_streq(address, "::"))
         address = "";
     if (*address)
@@ -391,6 +393,8 @@ void task_add_route(struct import_task *task, int64_t port, struct import_route 
     }
     routes = &task_get_port(task->network_owner, "", 0, port)->routes;
     input_report(route.origin, DIFFERENCE_ROUTE);
+    /* No input proves that a route is public: its proxy has settings of its own. */
+    input_report(route.origin, DIFFERENCE_PUBLIC_ROUTE);
     IMPORT_EACH (struct import_route, other, *routes)
         if (nm_streq(other->host, route.host) && nm_streq(other->path, route.path)) {
             other->has_tls |= route.has_tls;

@@ -157,6 +157,7 @@ def test_route_follows_the_check_after_a_restart():
       web: {<<: *web, labels: [traefik.enable=true, traefik.http.services.s.loadbalancer.server.port=80,
                                "traefik.http.routers.r.rule=Host(`a.test`)"],
             healthcheck: {test: test ! -e /tmp/sick, interval: 1s}}""")
+    checkout.application = {'risky': 'public-route'}
     checkout.deploy(is_first=True)
     check_contains(checkout.run('nomad ingress list'), 'a.test')
     service, = agent.get('/v1/service/same-port-web-p80')

@@ -53,6 +53,11 @@
 #define ANNOTATED(annotations)                                                           \
     "{apiVersion: v1, kind: Pod, metadata: {name: p, annotations: {" annotations         \
     "}}, spec: {containers: [{name: c, image: c}]}}"
+#define BACKUP(source, volumes)                                                          \
+    "{services: {a: {image: a, volumes: ['d:/d']}, b: {image: b, volumes: ['" source     \
+    ":/d:ro']}}, volumes: {d: , " volumes "}}"
+#define OBJECT(kind, metadata)                                                           \
+    POD("", "") "---\n{kind: " kind ", metadata: {name: o, " metadata "}}"
 #define UPDATED(strategy) WORKLOAD("StatefulSet", "", "updateStrategy: " strategy, "")
 
 static const struct {
@@ -60,8 +65,52 @@ static const struct {
     enum import_severity severity;
     const char *parts[5]; /* of the result; a part that begins with '!' must be missing */
 } cases[] = {
+    { TRAEFIK("Host(`a.test`)", "]}, t: {image: 'traefik@sha256:0', labels: ["),
+      IMPORT_CHANGED,
+      { "!ingress {" } },
+    { SERVICE("ports: ['[::]:1:1']"), IMPORT_ACCESS, { "[ipv6-port]" } },
+    { SERVICE("annotations: [a=b]"), IMPORT_ACCESS, { "[confinement]" } },
+    { SERVICE("networks: {default: {mac_address: a}}"),
+      IMPORT_ACCESS,
+      { "[fixed-address]" } },
+    { BACKUP("e", "e: {external: true, name: shop_d}"),
+      IMPORT_DATA,
+      { "[split-volume]" } },
+    { BACKUP("/var/lib/docker/volumes/", ""), IMPORT_DATA, { "[split-volume]" } },
+    { BACKUP("/disk/volumes/shop_d/_data/a", ""), IMPORT_DATA, { "[split-volume]" } },
+    { BACKUP("e", "e: {external: true}"), IMPORT_SETUP, { "![split-volume]" } },
+    { OBJECT("Secret", "annotations: {novel.io/inject: a}"),
+      IMPORT_UNKNOWN,
+      { "[controller]" } },
+    { OBJECT("Namespace", "labels: {novel.io/a: b}"), IMPORT_ACCESS, { "[policies]" } },
+    { OBJECT("Namespace", "labels: {kubernetes.io/metadata.name: o}"),
+      IMPORT_CHANGED,
+      { "Namespace/o" } },
+    { WORKLOAD("Deployment", "annotations: {helm.sh/hook: test}", "", ""),
+      IMPORT_DATA,
+      { "[hook-job]" } },
+    { WORKLOAD("Job", "annotations: {argocd.argoproj.io/sync-wave: a}", "", ""),
+      IMPORT_UNKNOWN,
+      { "[controller]" } },
+    { POD("", "env: [{name: A, valueFrom: {novelRef: {key: a}}}]"),
+      IMPORT_UNKNOWN,
+      { "novelRef" } },
+    { POD("", "env: [{name: A, valueFrom: {resourceFieldRef: {resource: a}}}]"),
+      IMPORT_CHANGED,
+      { "are not set" } },
+    { POD("nodeSelector: {zone: inner}", ""), IMPORT_ACCESS, { "[all-nodes]" } },
+    { POD("affinity: {nodeAffinity: {requiredDuringScheduling: a}}", ""),
+      IMPORT_ACCESS,
+      { "[all-nodes]" } },
+    { POD("", "resources: {limits: {ephemeral-storage: 1}}"),
+      IMPORT_ACCESS,
+      { "[limits]" } },
+    { POD("volumes: [{name: v, emptyDir: {sizeLimit: 1}}]",
+          "volumeMounts: [{name: v, mountPath: /v}]"),
+      IMPORT_ACCESS,
+      { "[limits]" } },
     { HOST_PATH("replicas: 2", ""), IMPORT_DATA, { "[merged-nodes]" } },
-    { HOST_PATH("", "nodeName: n"), IMPORT_DATA, { "[merged-nodes]" } },
+    { HOST_PATH("", "nodeName: n"), IMPORT_ACCESS, { "[merged-nodes]" } },
     { HOST_PATH("", ""), IMPORT_DATA, { "![merged-nodes]" } },
     { SERVICE("volumes: ['./d:/d', 'v:/v:ro']") "volumes: {v: {driver_opts: "
                                                 "{o: bind, device: ./d}}}",
@@ -358,7 +407,7 @@ static const struct {
     { "services: &a {a: *a}", IMPORT_INVALID, { "64 levels" } },
     { "services: &a {<<: *a}", IMPORT_INVALID, { "<<" } },
     { TRAEFIK("Host(`a.test`) || Host(`b.test`)", ""),
-      IMPORT_SETUP,
+      IMPORT_ACCESS,
       { "hosts = [\"a.test\"]", "hosts = [\"b.test\"]", "to = 80", "!tls =" } },
     { TRAEFIK("(Host(`a.test`, `b.test`)) && PathPrefix(`/api/`)",
               "traefik.http.routers.r.tls.certResolver=x, "
@@ -385,11 +434,11 @@ static const struct {
       { "!ingress {" } },
     { INGRESS("{tls: [{hosts: ['*.a.test']}], rules: [{host: www.a.test, http: {paths: "
               "[{path: /, backend: {service: {name: w, port: {name: web}}}}]}}]}"),
-      IMPORT_SETUP,
+      IMPORT_ACCESS,
       { "hosts = [\"www.a.test\"] paths = [\"/\"] tls = \"acme\"", "3000 instead of 80",
         "Ingress/i.metadata.annotations" } },
     { INGRESS("{backend: " BACKEND "}"),
-      IMPORT_SETUP,
+      IMPORT_ACCESS,
       { "hosts = [\"localhost\"]", "!tls =", "!constraint" } },
     { INGRESS("{" PATH_RULE("'/(.*)'") "}"),
       IMPORT_SETUP,
@@ -409,7 +458,7 @@ static const struct {
       IMPORT_SETUP,
       { "can restrict", "!ingress {" } },
     { INGRESS_WITH("", "kubernetes.io/ingress.class: nginx", "{" PATH_RULE("/") "}"),
-      IMPORT_SETUP,
+      IMPORT_ACCESS,
       { "ingress {" } },
     { INGRESS("{rules: [http: {paths: [{path: /admin, backend: {serviceName: deny}}, "
               "{path: /, backend: " BACKEND "}]}]}"),
@@ -429,7 +478,7 @@ static const struct {
               "traefik.http.services.s.loadbalancer.server.scheme=https"),
       IMPORT_CHANGED,
       { "requests: traefik.http.services.s", "!ingress {" } },
-    { TRAEFIK("Host(`a$TAG.test`)", ""), IMPORT_SETUP, { "no secret in them" } },
+    { TRAEFIK("Host(`a$TAG.test`)", ""), IMPORT_ACCESS, { "no secret in them" } },
     { SERVICE("expose: [80], labels: ['traefik.http.routers.r.rule=Host(`a.test`)']"),
       IMPORT_CHANGED,
       { "without the label", "!ingress {" } },
@@ -648,7 +697,7 @@ static const struct {
       IMPORT_INVALID,
       { "at /secrets.", "at /local.", "at /alloc." } },
     { INGRESS_WITH(", hostPort: 81", "", "{" PATH_RULE("/") "}"),
-      IMPORT_SETUP,
+      IMPORT_ACCESS,
       { "static = 81", "port = \"p3000_1\" ingress {" } },
     { POD("", "env: [{name: A, value: b}], args: ['$(A) $$(A) $(date +%F) ${A}']"),
       IMPORT_CHANGED,
@@ -751,6 +800,8 @@ static void files_become_jobs(void **state)
             if (!strstr(result, *part + (**part == '!')) != (**part == '!'))
                 fail_msg("%s\nexpected: %s\n%s", cases[i].yaml, *part, result);
         text_convert(&strict, cases[i].yaml);
+        assert_int_equal(strstr(result, "Can open access [public-route]") != NULL,
+                         strstr(result, "ingress {") != NULL);
         assert_int_equal(strict.files.n > 0, cases[i].severity < IMPORT_DATA);
         assert_int_equal(lenient.files.n > 0, cases[i].severity < IMPORT_INVALID);
     }
