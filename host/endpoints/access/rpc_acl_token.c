@@ -474,16 +474,22 @@ static void acl_bootstrap(struct endpoint_call *call)
     const struct nm_acl_token_bootstrap_request *in = call->req;
     struct nm_acl_token_bootstrap_request *req =
         NM_NEW(call->arena, nm_acl_token_bootstrap_request);
+    uint64_t done = store_index(endpoint_store(call), STORE_ACL_BOOTSTRAP);
 
-    if (!nm_empty(in->bootstrap_secret) && !nm_is_uuid(in->bootstrap_secret) &&
-        !store_index(endpoint_store(call), STORE_ACL_BOOTSTRAP)) {
+    /* The command checks this again, but strangers must not be able to fill the log. */
+    req->reset_index = acl_bootstrap_read_reset_index(call->server);
+    if (done && req->reset_index != done) {
+        endpoint_fail_http(call, 400, "ACL bootstrap already done (reset index: %llu)",
+                           (unsigned long long)done);
+        return;
+    }
+    if (!nm_empty(in->bootstrap_secret) && !nm_is_uuid(in->bootstrap_secret)) {
         endpoint_fail_http(call, 400, "invalid acl token");
         return;
     }
     req->token = acl_bootstrap_new_token(
         call->server, call->arena,
         nm_empty(in->bootstrap_secret) ? endpoint_new_uuid(call) : in->bootstrap_secret);
-    req->reset_index = acl_bootstrap_read_reset_index(call->server);
     call->state = req;
     endpoint_propose(call, FSM_acl_bootstrap, req, acl_bootstrap_on_applied);
 }

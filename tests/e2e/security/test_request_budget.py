@@ -15,7 +15,7 @@ import urllib.parse
 import pytest
 
 from lib import ROOT, Agent, check_contains, check_equal, cluster_start, fail_unless
-from lib.wire_node import Node
+from lib.wire_node import Node, Session
 
 BUDGET_NS = 10_000_000
 MEASUREMENTS = 5  # The agent also works for itself, so the smallest of several measurements is the cost of a request.
@@ -253,3 +253,24 @@ def test_slow_reader_of_a_file():
     with Caller(server).budget():
         for response in download_start(), download_start():  # the second one waits while the first one is read
             check_equal(len(response.read()), 64 << 20)
+
+
+def methods_list(columns):
+    """Returns the RPC methods whose mode, capability and audience match the expression."""
+    names = re.findall(rf'^M\(\w+, "([\w.]+)", \w+, \w+, {columns}', (SOURCES / 'rpc/methods.tbl.h').read_text(), re.M)
+    assert 'ACL.Bootstrap' in names
+    return names
+
+
+def test_strangers_write_no_log_entry():
+    agent = Agent().start(node=False)
+    session = Session(agent, None)
+
+    def writes_nothing(method):
+        before = agent.get('/v1/agent/self')['stats']['raft']['last_log_index']
+        with pytest.raises(RuntimeError):
+            session.call(method, {'Region': 'global'})
+        return agent.get('/v1/agent/self')['stats']['raft']['last_log_index'] == before
+
+    for method in methods_list('WRITE'):  # The agent also writes entries of its own.
+        agent.until(lambda: writes_nothing(method), f'a refusal of {method} without a log entry', 30)
