@@ -7,9 +7,10 @@
  *   --------------------------------------------------------------------------------
  *   another server        decoded: that server has checked the token
  *   a method of nodes     the token must be a node's, except for the first registration
- *   a method for anyone   decoded
+ *   a method for anyone   refused: none of these methods needs a large request
  *   any other method      the token must have some right; the leader checks new tokens */
 #include "acl/acl.h"
+#include "base/request_limits.h"
 #include "endpoints/internal.h"
 #include "rpc/rpc.h"
 
@@ -44,12 +45,19 @@ static bool token_is_of_node(struct server *server, const char *token)
     return known;
 }
 
-static bool method_is_for_anyone(const struct rpc_method *method)
+static bool sender_is_server(const struct rpc_envelope *env)
 {
-    return method->audience == RPC_SERVER || method->audience == RPC_REGION ||
-           method->id == RPC_node_register ||
-           (method->audience != RPC_NODE &&
-            acl_need_find(method->capability)->kind == ACL_NEED_ANYONE);
+    return env->peer.server || *env->peer.region || env->method->audience == RPC_SERVER ||
+           env->method->audience == RPC_REGION;
+}
+
+static int admission_check_method(const struct rpc_envelope *env, struct nm_error *error)
+{
+    if (sender_is_server(env) || env->method->audience == RPC_NODE ||
+        acl_need_find(env->method->capability)->kind != ACL_NEED_ANYONE)
+        return 0;
+    return nm_fail_http(error, 400, "the request is too large: %s accepts %u bytes",
+                        env->method->name, NM_DECODE_LOOP_MAX);
 }
 
 static void admission_report(const struct nm_error *error, void *resp, void *arg)
@@ -82,9 +90,10 @@ static void admission_check(const struct rpc_envelope *env, rpc_guard_cb *go,
     struct server *server = arg;
     struct nm_error error = { 0 };
 
-    if (admission_check_region(server, env, &error) < 0)
+    if (admission_check_region(server, env, &error) < 0 ||
+        admission_check_method(env, &error) < 0)
         go(&error, go_arg);
-    else if (env->peer.server || *env->peer.region || method_is_for_anyone(env->method) ||
+    else if (sender_is_server(env) || env->method->id == RPC_node_register ||
              (env->method->whose.thing && token_is_of_node(server, env->token)))
         go(NULL, go_arg);
     else if (env->method->audience == RPC_NODE)

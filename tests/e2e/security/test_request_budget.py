@@ -274,3 +274,12 @@ def test_strangers_write_no_log_entry():
 
     for method in methods_list('WRITE'):  # The agent also writes entries of its own.
         agent.until(lambda: writes_nothing(method), f'a refusal of {method} without a log entry', 30)
+
+
+def test_methods_without_rights_refuse_large_requests():
+    agent = Agent().start(node=False)
+    session = Session(agent, None)
+    for method in methods_list(r'\w+, NONE, (?:USER|ANY)'):
+        for token in '', agent.token:
+            with pytest.raises(RuntimeError, match='the request is too large'):
+                session.call(method, {'Region': 'global', 'AuthToken': token, 'Cert': '\n' * 70_000})
