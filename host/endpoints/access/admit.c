@@ -192,7 +192,7 @@ static const char *admit_make_input(const struct admit_call *admit, const void *
     struct nm_buf input = { 0 };
 
     if (admit->token) {
-        token = NM_SHALLOW(admit->arena, nm_acl_token, admit->token);
+        token = endpoint_acl_token_view(admit->call, admit->token);
         token->secret_id = "";
     }
     nm_buf_printf(&input, "{\"%s_exists\":%s", name, existing ? "true" : "false");

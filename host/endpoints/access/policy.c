@@ -41,9 +41,13 @@ void policy_ask(struct server *server, struct nm_arena *arena,
         question->token_type = token->type;
         question->policies = token->policies;
     }
-    for (uint32_t i = 0; token && i < token->roles.n; i++)
-        nm_strings_push(arena, &question->roles,
-                        NM_AT(nm_acl_token_role_link, token->roles, i)->name);
+    for (uint32_t i = 0; token && i < token->roles.n; i++) {
+        const struct nm_acl_role *role = store_acl_role(
+            server_store(server), NM_AT(nm_acl_token_role_link, token->roles, i)->id);
+
+        if (role)
+            nm_strings_push(arena, &question->roles, nm_arena_str(arena, role->name));
+    }
     assert(!*asked);
     *asked = nm_alloc(sizeof **asked);
     **asked = (struct policy_asked){ asked, done, arg };

@@ -269,3 +269,19 @@ def test_real_peers():
     with closing(opa), closing(agent_start(opa)) as agent:
         agent.until(lambda: opa.set_policy() or True, 'Open Policy Agent is up')
         check_decisions(agent)
+
+
+def test_policies_see_the_names_of_roles():
+    opa = Opa().start()
+    agent = agent_start(opa, 'operations = ["job.register", "job.deregister"]')
+    agent.put('/v1/acl/policy/write', {'Name': 'write', 'Rules': 'namespace "default" { policy = "write" }'})
+    agent.put('/v1/acl/role', {'Name': 'interns', 'Policies': [{'Name': 'write'}]})
+    token = agent.put('/v1/acl/token', {'Type': 'client', 'Roles': [{'Name': 'interns'}]})['SecretID']
+    job = agent.job_file(JOB % ('web', 'anna', 32))
+    agent.cli('job', 'run', '-detach', job, NOMAD_TOKEN=token)
+    agent.cli('job', 'stop', '-detach', 'web', NOMAD_TOKEN=token)
+    check_equal({question['operation']: question['token']['roles'] for question in opa.questions},
+                {'job.register': ['interns'], 'job.deregister': ['interns']})
+    agent.put('/v1/sentinel/policy/rules', {'Name': 'rules', 'Scope': 'submit-job', 'EnforcementLevel': 'hard-mandatory',
+                                            'Policy': 'main = rule { all nomad_acl_token.roles as role { role.name is not "interns" } }'})
+    check_contains(agent.cli('job', 'run', '-detach', job, NOMAD_TOKEN=token, code=1), 'rules : Result: false')
