@@ -373,8 +373,7 @@ static const struct nm_job *job_copy_for_region(struct endpoint_call *call,
         return here;
     }
     here = NM_SHALLOW(call->arena, nm_job, in);
-    if (nm_empty(here->region))
-        here->region = server_region(call->server);
+    here->region = nm_arena_str(call->arena, server_region(call->server));
     return here;
 }
 

@@ -307,3 +307,15 @@ main = rule { not any job.task_groups[0].tasks[0].config.mount as mount { is_sha
             check_contains(dev.put('/v1/jobs', Job={'ID': 'web', 'Namespace': 'dev', 'TaskGroups': [
                 {'Name': 'g', 'Count': 0, 'Tasks': [{'Name': 't', 'Driver': 'docker', 'Config': config}]}]}), answer)
     assert dev.get('/v1/job/web')['TaskGroups'][0]['Tasks'][0]['Config'] == config
+
+
+def test_job_cannot_claim_another_region():
+    agent = Agent().start(node=False)
+    policy_apply(agent, 'main = rule { job.region is not "global" or job.priority <= 50 }')
+    job = {'ID': 'web', 'Name': 'web', 'Region': 'test', 'Type': 'batch', 'Datacenters': ['nowhere'], 'TaskGroups': [
+        {'Name': 'g', 'Tasks': [{'Name': 't', 'Driver': 'raw_exec', 'Config': {'command': '/bin/true'}}]}]}
+    session, options = Session(agent, None), {'Region': 'global', 'AuthToken': agent.token}
+    with pytest.raises(RuntimeError, match='rules : Result: false'):
+        session.call('Job.Register', {'Job': job | {'Priority': 90}, **options})
+    session.call('Job.Register', {'Job': job, **options})
+    assert agent.get('/v1/job/web')['Region'] == 'global'
