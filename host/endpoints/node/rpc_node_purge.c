@@ -157,7 +157,13 @@ static void node_batch_deregister(struct endpoint_call *call)
     struct nm_node_batch_deregister_request *req =
         NM_NEW(call->arena, nm_node_batch_deregister_request);
     struct node_purge *st = call->state = NM_GET(call->arena, struct node_purge);
+    const struct endpoints_policy *plugins = &endpoint_methods(call->server)->policy;
 
+    if (plugins->decide && plugins->applies("node.deregister", plugins->arg)) {
+        endpoint_fail_http(call, 400,
+                           "a policy must decide about each node: use Node.Deregister");
+        return;
+    }
     st->resp = call->resp;
     if (in->node_ids.n == 0) {
         endpoint_fail_http(call, 0, "missing node IDs for client deregistration");

@@ -11,6 +11,7 @@ from contextlib import closing
 import pytest
 
 from lib import Agent, Failure, check_contains, check_equal, conda_install, fail_unless, free_ports
+from lib.wire_node import Node
 
 JOB = '''
 job "%s" {
@@ -285,3 +286,14 @@ def test_policies_see_the_names_of_roles():
     agent.put('/v1/sentinel/policy/rules', {'Name': 'rules', 'Scope': 'submit-job', 'EnforcementLevel': 'hard-mandatory',
                                             'Policy': 'main = rule { all nomad_acl_token.roles as role { role.name is not "interns" } }'})
     check_contains(agent.cli('job', 'run', '-detach', job, NOMAD_TOKEN=token, code=1), 'rules : Result: false')
+
+
+def test_batch_does_not_avoid_the_policy_for_nodes():
+    opa = Opa().start()
+    agent = agent_start(opa, 'operations = ["node.deregister"]')
+    node = Node(agent)
+    opa.decide_request = lambda question: {'deny': ['protected'] if question['object'].get('NodeID') == node.id else []}
+    for method in 'Node.Deregister', 'Node.BatchDeregister':
+        with pytest.raises(RuntimeError, match='policy'):
+            node.call(method, NodeID=node.id, NodeIDs=[node.id], AuthToken=agent.token)
+    agent.get(f'/v1/node/{node.id}')
