@@ -408,3 +408,22 @@ def test_regions():
     east.kill()
     east.start(node=False)
     west.until(lambda: west.get('/v1/namespaces?region=east'), 'a new connection between the regions')
+
+
+def test_update_does_not_bring_back_a_deleted_token():
+    agent = Agent().start(node=False)
+    session = Session(agent, None)
+
+    def update(token):
+        with contextlib.suppress(RuntimeError):
+            for _ in range(20):
+                session.call('ACL.UpsertTokens', {'Region': 'global', 'AuthToken': token['SecretID'],
+                                                  'Tokens': [{'AccessorID': token['AccessorID'], 'Type': 'management'}]})
+
+    for _ in range(5):
+        token = agent.put('/v1/acl/token', {'Type': 'management'})
+        with concurrent.futures.ThreadPoolExecutor(8) as pool:
+            updates = pool.map(update, [token] * 8)
+            session.call('ACL.DeleteTokens', {'Region': 'global', 'AuthToken': agent.token, 'AccessorIDs': [token['AccessorID']]})
+            list(updates)
+        check_equal(agent.get(f'/v1/acl/tokens?prefix={token["AccessorID"]}'), [])
