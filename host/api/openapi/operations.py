@@ -30,6 +30,7 @@ JSON = 'application/json'
 
 INTRODUCTION = '''\
 Send the secret ID of a token in the header `X-Nomad-Token`, or as `Authorization: Bearer`. If access control is disabled, no rights are required.
+`PolicyOverride` in a body also needs `sentinel-override` in the namespace.
 
 Most routes with `PUT` also accept `POST`. Durations are numbers of nanoseconds, unless a member is a string. An empty list or map can be `null`.
 Later versions can add members to objects. An error has a status of 400 or more, and its reason as plain text. As in Nomad, many invalid requests get the status 500.'''
@@ -68,7 +69,7 @@ PARAMETERS = {
     'force': ('BOOL', 'skip the checks that protect the object'),
     'format': ('STRING', 'format of a metrics plugin, such as `prometheus`; default: JSON'),
     'full': ('BOOL', 'encrypt all variables with the new key'),
-    'global': ('BOOL', 'stop the job in all its regions'),
+    'global': ('BOOL', 'a job: stop it in all its regions; tokens: list only global ones'),
     'group': ('STRING', 'name of the task group'),
     'history': ('BOOL', 'include the usage of the last hour'),
     'health': ('BOOL', 'include the health of each job'),
@@ -173,7 +174,6 @@ CONFLICT = 409, 'The index or the lock does not match. The text is the current v
 FRAMES = 'The answer is a sequence of JSON objects, whose member `Data` has the bytes in base64.'
 FILE_ERRORS = 'As in Nomad, errors also have the status 200, so request the status of the file first.'
 ADMISSION = '{}, and the rights for the volumes and CSI plugins of the job'
-SUBMISSION = ADMISSION + '; with `PolicyOverride`, also `sentinel-override`'
 EXEC = '{}; if the task can access the files of the node, also `alloc-node-exec`'
 OWN = 'a management token, or a token that has this '
 QUOTAS = '{QUOTA_READ}, or any right in a namespace with this quota'
@@ -185,7 +185,7 @@ WITH_PLUGIN = '{}, and {PLUGIN_READ}' + SHARED_STORAGE
 SECTIONS = {}
 SECTIONS['Jobs'] = [
     GET('/v1/jobs', 'listJobs', 'Lists the jobs.', 'health=true'),
-    PUT('/v1/jobs', 'registerJob', 'Creates or updates a job.', data=JOB, rights=SUBMISSION),
+    PUT('/v1/jobs', 'registerJob', 'Creates or updates a job.', data=JOB, rights=ADMISSION),
     PUT('/v1/jobs/parse', 'parseJob', 'Converts a job file to JSON.', data={'JobHCL': 'job "clock" {}', 'Canonicalize': True},
         query='namespace', body='nm_jobs_parse_request', answer='nm_job'),
     GET('/v1/jobs/health', 'listJobHealth', 'Lists the health of the jobs, with its reason.'),
@@ -194,7 +194,7 @@ SECTIONS['Jobs'] = [
          data={'Jobs': [{'ID': 'shop', 'Namespace': 'default'}]}),
     PUT('/v1/validate/job', 'validateJob', 'Checks a job without storing it.', data=JOB),
     GET('/v1/job/{JobID}', 'getJob', 'Returns a job.'),
-    PUT('/v1/job/{JobID}', 'updateJob', 'Creates or updates the job with this ID.', 'JobID=clock', JOB, rights=SUBMISSION),
+    PUT('/v1/job/{JobID}', 'updateJob', 'Creates or updates the job with this ID.', 'JobID=clock', JOB, rights=ADMISSION),
     DELETE('/v1/job/{JobID}', 'stopJob', 'Stops a job.', 'JobID=clock', rights='{}; with `purge`, {PURGE_JOB}'),
     PUT('/v1/job/{JobID}/evaluate', 'evaluateJob', 'Runs the scheduler for a job.', data={'JobID': 'shop'}),
     GET('/v1/job/{JobID}/allocations', 'listJobAllocations', 'Lists the allocations of a job.'),
@@ -202,7 +202,7 @@ SECTIONS['Jobs'] = [
     GET('/v1/job/{JobID}/deployments', 'listJobDeployments', 'Lists the deployments of a job.'),
     GET('/v1/job/{JobID}/deployment', 'getJobDeployment', 'Returns the latest deployment of a job.'),
     PUT('/v1/job/{JobID}/periodic/force', 'launchJob', 'Launches a periodic job now.', 'JobID=backup'),
-    PUT('/v1/job/{JobID}/plan', 'planJob', 'Returns the changes that a job would cause.', 'JobID=clock', JOB | {'Diff': True}, rights=SUBMISSION),
+    PUT('/v1/job/{JobID}/plan', 'planJob', 'Returns the changes that a job would cause.', 'JobID=clock', JOB | {'Diff': True}, rights=ADMISSION),
     GET('/v1/job/{JobID}/explain', 'explainJob', 'Explains which nodes can run a task group.', 'group=web'),
     GET('/v1/job/{JobID}/order', 'getJobOrder', 'Returns the conditions that the groups of a job wait for.'),
     PUT('/v1/job/{JobID}/rebalance', 'rebalanceJob', 'Moves allocations of a job to better nodes.'),

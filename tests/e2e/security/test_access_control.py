@@ -342,3 +342,18 @@ def test_purge_needs_its_own_capability():
         agent.cli('job', 'stop', '-detach', 'web', NOMAD_TOKEN=token)
         agent.cli('job', 'stop', '-detach', '-purge', 'web', code=None, NOMAD_TOKEN=token)
         assert len(agent.get('/v1/jobs')) == remaining, capability
+
+
+def test_rights_for_a_scaling_policy():
+    agent = Agent().start(node=False)
+    for capabilities, answer in (['read-job'], 'Permission denied'), (['read-job', 'list-jobs'], 'not found'), (['read-scaling-policy'], 'not found'):
+        agent.put('/v1/acl/policy/user', {'Name': 'user', 'Rules': f'namespace "default" {{ capabilities = {json.dumps(capabilities)} }}'})
+        token = agent.put('/v1/acl/token', {'Type': 'client', 'Policies': ['user']})
+        check_contains(agent.cli('operator', 'api', f'/v1/scaling/policy/{token["AccessorID"]}', code=None, NOMAD_TOKEN=token['SecretID']), answer)
+
+
+def test_list_of_global_tokens():
+    agent = Agent().start(node=False)
+    agent.put('/v1/acl/token', {'Type': 'management'})
+    assert {token['Global'] for token in agent.get('/v1/acl/tokens')} == {True, False}
+    assert {token['Global'] for token in agent.get('/v1/acl/tokens?global=true')} == {True}
