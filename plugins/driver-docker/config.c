@@ -99,6 +99,7 @@ static const struct nomad_field settings_rows[] = {
     F(settings, allow_caps, .dflt = CAPS, .doc = "Capabilities that tasks can have."),
     F(settings, allow_devices, .dflt = RIGHTS_DEFAULT_DEVICES, .doc = RIGHTS_DEVICES_DOC),
     F(settings, allow_security_opts, .doc = RIGHTS_SECURITY_DOC),
+    F(settings, allow_sysctls, .doc = RIGHTS_SYSCTLS_DOC),
     F(settings, allow_log_drivers,
       .doc = "Log drivers that tasks can use with the node's files, sockets and cloud "
              "identity, such as \"awslogs\". allow_privileged allows all. awslogs and "

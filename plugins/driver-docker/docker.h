@@ -53,6 +53,7 @@ struct settings {
     struct tls_settings *tls;
     nomad_strings extra_labels, allow_caps, allow_runtimes;
     nomad_strings allow_devices, allow_security_opts, allow_log_drivers, allow_networks;
+    nomad_strings allow_sysctls;
     nomad_strings namespaces;
     struct logging *logging;
     struct gc_settings *gc;

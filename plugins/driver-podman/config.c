@@ -40,6 +40,7 @@ static const struct nomad_field settings_rows[] = {
       .doc = "Capabilities that tasks can have. allow_privileged allows all."),
     F(settings, allow_devices, .dflt = RIGHTS_DEFAULT_DEVICES, .doc = RIGHTS_DEVICES_DOC),
     F(settings, allow_security_opts, .doc = RIGHTS_SECURITY_DOC),
+    F(settings, allow_sysctls, .doc = RIGHTS_SYSCTLS_DOC),
     F(settings, recover_stopped, .flags = NOMAD_DEPRECATED,
       .doc = "Accepted and ignored. The driver always reports stopped tasks."),
     F(settings, disable_log_collection,

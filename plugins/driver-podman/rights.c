@@ -14,6 +14,7 @@ struct engine_rights task_get_rights(const struct nomad_task *task,
                                    .allow_all_caps = settings->allow_privileged,
                                    .allow_devices = settings->allow_devices,
                                    .allow_security_opts = settings->allow_security_opts,
+                                   .allow_sysctls = settings->allow_sysctls,
                                    .allow_caps = settings->allow_caps,
                                    .overcommit_namespaces =
                                        settings->overcommit_namespaces,

@@ -567,21 +567,37 @@ static int extra_network_check(const struct option_value *value)
     return rights.allow_privileged ? 0 : network_owner_check(&network);
 }
 
-/* Runtimes refuse the parameters of the node's namespaces. However, crun does not notice
- * if the network of another container is that of the node. */
+static bool sysctl_is_contained(const char *key)
+{
+    static const char *patterns[] = {
+#include "common/engine/sysctls.tbl.h"
+    };
+    const nomad_strings list = { sizeof patterns / sizeof *patterns, patterns };
+
+    return patterns_match(&list, key);
+}
+
 static int sysctl_check(const struct option_value *value)
 {
-    const char *mode = value->rights->network_mode;
+    const char *mode = value->rights->network_mode, *key = value->key;
 
-    if (!value->rights->hardened || !text_has_prefix(value->key, "net"))
+    if (!value->rights->hardened)
         return 0;
-    /* With proxy_arp and its relatives, the container attracts the packets for all tasks
-     * of its bridge. Docker joins parameters with commas, so a value can name one. */
-    if (strcasestr(value->key, "proxy_") || strcasestr(value->text, "proxy_"))
-        return rights_refuse(value->task, "sysctl for proxy ARP or proxy NDP");
-    if (!text_has_prefix(mode, "container:") && !text_has_prefix(mode, "task:"))
-        return 0;
-    return rights_refuse(value->task, "sysctl for the network of another task");
+    /* Docker joins parameters as "A=1,B=2", so a key or value could name another one. */
+    if (key[strspn(key, LETTERS DIGITS "_-.")] ||
+        value->text[strspn(value->text, LETTERS DIGITS "_-., \t")])
+        return rights_refuse(value->task, "sysctl with characters such as / or =");
+    if (!sysctl_is_contained(key) && !patterns_match(&value->rights->allow_sysctls, key))
+        return nomad_fail(value->task, -EPERM,
+                          "the sysctl \"%s\" is not allowed: add it to allow_sysctls of "
+                          "the agent's plugin \"%s\"",
+                          key, nomad_plugin.name);
+    /* Runtimes refuse the parameters of the node's namespaces. However, crun does not
+     * notice if the network of another container is that of the node. */
+    if (text_has_prefix(key, "net") &&
+        (text_has_prefix(mode, "container:") || text_has_prefix(mode, "task:")))
+        return rights_refuse(value->task, "sysctl for the network of another task");
+    return 0;
 }
 
 static int log_driver_check(const struct option_value *value)
@@ -601,11 +617,15 @@ static int log_driver_check(const struct option_value *value)
                       driver, nomad_plugin.name);
 }
 
-/* Returns true if an engine would open a file or a socket of the node for this option. */
-static bool log_option_names_file(const char *key, const char *text)
+/* Returns true for HOST:PORT, and for URLs whose scheme opens no socket file. */
+static bool log_address_is_network(const char *text)
 {
-    return strstr(key, "-cert") || strstr(key, "-key") || strstr(key, "path") ||
-           (strstr(key, "address") && strcasestr(text, "unix") == text);
+    static const char *const schemes[] = { "tcp://", "tcp+tls://", "tls://", "udp://" };
+
+    for (size_t i = 0; i < sizeof schemes / sizeof *schemes; i++)
+        if (strncasecmp(text, schemes[i], strlen(schemes[i])) == 0)
+            return true;
+    return !text[strspn(text, LETTERS DIGITS "_-.:[]")];
 }
 
 /* Skips one token inside "{{" and "}}". Returns NULL for anything that can repeat or
@@ -664,14 +684,20 @@ static const char *log_option_get_risk(const char *key, const char *text)
         double limit;
         const char *risk;
     } sizes[] = {
+        { "cache-max-file", 10000, "is not a number of at most 10000" },
         { "fluentd-buffer-limit", 16 << 20, "is not a size of at most 16m" },
         { "max-buffer-size", 128 << 20, "is not a size of at most 128m" },
         { "max-file", 10000, "is not a number of at most 10000" },
     };
+    static const char *const known[] = {
+#include "common/engine/log_options.tbl.h"
+    };
     bool is_template = !strcmp(key, "tag") && strstr(text, "{{");
 
-    if (log_option_names_file(key, text))
-        return "names a file of the node";
+    if (!names_contain(known, sizeof known / sizeof *known, key))
+        return "is unknown, or names a file of the node";
+    if (strstr(key, "-address") && !log_address_is_network(text))
+        return "is not a network address";
     if ((is_template || strstr(key, "-regex")) && strlen(text) > 256)
         return "is longer than 256 bytes";
     if (is_template && !log_template_is_plain(text))

@@ -23,6 +23,8 @@
 #define RIGHTS_SECURITY_DOC                                                              \
     "Values of security_opt besides no-new-privileges, such as \"apparmor=web\". "       \
     "allow_privileged allows all."
+#define RIGHTS_SYSCTLS_DOC                                                               \
+    "Further keys of sysctl with hardened, such as \"net.netfilter.*\"."
 #define RIGHTS_REGISTRIES_DOC                                                            \
     "Registries from which jobs can pull, such as \"docker.io\" or \"*.example.com\". "  \
     "Empty: all, or with hardened the well-known hosted registries."
@@ -42,7 +44,7 @@ struct engine_rights {
     const char *engine; /* name for messages: "Docker" */
     bool hardened, allow_privileged, allow_all_caps, has_named_networks;
     /* patterns for fnmatch(3) */
-    nomad_strings allow_devices, allow_security_opts, allow_networks;
+    nomad_strings allow_devices, allow_security_opts, allow_networks, allow_sysctls;
     /* exact names */
     nomad_strings allow_caps, allow_log_drivers, allow_runtimes, overcommit_namespaces;
     nomad_strings pid_modes, ipc_modes, userns_modes, uts_modes;

@@ -49,7 +49,7 @@ def test_container_answers_for_no_other_address(driver):
     engine_start(driver)
     agent = agent_create(False).start()
     for name, setting, event in (('own', '"net.ipv4.ip_forward" = "1"', 'Exit Code: 7'),
-                                 ('proxy', '"net.ipv4.conf.all.proxy_arp_pvlan" = "1"', 'allow_privileged'),
+                                 ('proxy', '"net.ipv4.conf.all.proxy_arp_pvlan" = "1"', 'allow_sysctls'),
                                  ('list', '"net.ipv4.conf.eth0.forwarding" = "1,net.ipv4.conf.IFNAME.proxy_arp=1"', 'allow_privileged')):
         job_submit(agent, name, 'network {\n mode = "bridge"\n}\n',
                    task_text('t', driver, 'exit 7', f'image = "localhost/busybox:1"\n sysctl = {{ {setting} }}'))

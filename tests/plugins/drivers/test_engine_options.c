@@ -78,6 +78,14 @@ static const struct attack {
     { "network_mode", "container:other", "allow_privileged", NULL },
     { "network_mode", "bank", "bank", NULL },
     { "sysctl", "net.ipv4.ip_forward=0", "sysctl for the network", NULL },
+    { "sysctl", "net.ipv4.tcp_congestion_control=bbr", "allow_sysctls", NULL },
+    { "sysctl", "kernel.new=1", "allow_sysctls", NULL },
+    { "sysctl", "net.ipv4.conf.eth0.a,b.forwarding=1", "characters", NULL },
+    { "sysctl", "net.ipv4.conf.eth0.forwarding=1,a=1", "characters", NULL },
+    { "logging.config", "new-file=/etc/key", "allow_log_drivers", NULL },
+    { "logging.config", "cache-max-file=2000000000", "allow_log_drivers", NULL },
+    { "logging.config", "syslog-address=new://localhost/a", "network address", NULL },
+    { "logging.options", "{\"new\": \"/etc/passwd\"}", "allow_privileged", NULL },
     { "extra_networks", "bank", "allow_networks", NULL },
     { "extra_networks", "a/../bank", "names of user-defined networks", NULL },
     { "ipv4_address", "172.17.0.2", "allow_networks", NULL },
@@ -318,6 +326,28 @@ static void option_without_a_rule_is_refused(void **state)
     hardened_task_done();
 }
 
+static void common_and_listed_sysctls_are_accepted(void **state)
+{
+    static const char *const common[] = {
+        "kernel.sem=250 32000 100 128",
+        "net.ipv4.conf.all.src_valid_mark=1",
+        "net.ipv4.ip_local_reserved_ports=80,8000-8010",
+        "net.ipv6.conf.default.forwarding=1",
+    };
+
+    (void)state;
+    hardened_task_init();
+    for (size_t i = 0; i < sizeof common / sizeof *common; i++) {
+        option_set(&config_schema, &world.config, "sysctl", common[i]);
+        assert_true(request_contains(world.config.sysctl.k[0]));
+    }
+    option_set(&config_schema, &world.config, "sysctl", "net.mpls.platform_labels=9");
+    assert_false(request_contains(""));
+    option_set(&settings_schema, &world.settings, "allow_sysctls", "net.mpls.*");
+    assert_true(request_contains("platform_labels"));
+    hardened_task_done();
+}
+
 static void only_listed_namespaces_exceed_their_resources(void **state)
 {
     struct nomad_resources resources;
@@ -495,6 +525,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(each_option_is_classified_and_checked),
         cmocka_unit_test(option_without_a_rule_is_refused),
+        cmocka_unit_test(common_and_listed_sysctls_are_accepted),
         cmocka_unit_test(only_listed_namespaces_exceed_their_resources),
         cmocka_unit_test(malformed_values_fail_before_the_start),
         cmocka_unit_test(listed_cdi_name_reaches_the_engine),
