@@ -20,7 +20,11 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "common/engine/private_images.h"
 #include "docker.h"
+
+#define HEALTH_INTERVAL_MIN_NS 5000000000
+#define HEALTH_START_PERIOD_MIN_NS 1000000 /* 0 selects the period of the image */
 
 /* Maximum number of polls for a restarted engine, at two per second. The engine does not
  * announce that it has started. */
@@ -516,6 +520,41 @@ static void start_read_supervisor(struct nomad_task *task, struct previous_start
     start->unseen = start->shim < 0 && shim_begun(&start->gate) == BEGUN_UNKNOWN;
 }
 
+static bool health_interval_is_short(const json_t *check, const char *name)
+{
+    int64_t interval_ns = json_int(check, name);
+
+    return interval_ns != 0 && interval_ns < HEALTH_INTERVAL_MIN_NS;
+}
+
+/* Slows the HEALTHCHECK of the image, because the engine's work for it does not count
+ * toward the task's limits. The engine takes the omitted members from the image. */
+static int body_limit_health_check(struct nomad_task *task, json_t *body)
+{
+    const struct settings *settings = task->instance->config;
+    struct http_answer image;
+    json_t *check, *limits;
+    int code;
+
+    if (!settings->hardened || settings->allow_privileged ||
+        json_object_get(body, "Healthcheck"))
+        return 0;
+    code = image_describe(task, json_text(body, "Image"), &image);
+    check = json_object_get(json_object_get(image.json, "Config"), "Healthcheck");
+    limits = json_object();
+    if (health_interval_is_short(check, "Interval"))
+        json_object_set_new(limits, "Interval", json_integer(HEALTH_INTERVAL_MIN_NS));
+    /* Requests before API 1.44 cannot set this interval, but can end its period. */
+    if (health_interval_is_short(check, "StartInterval"))
+        json_object_set_new(limits, "StartPeriod",
+                            json_integer(HEALTH_START_PERIOD_MIN_NS));
+    if (json_object_size(limits))
+        json_object_set(body, "Healthcheck", limits);
+    json_decref(limits);
+    answer_done(&image);
+    return code;
+}
+
 /* Tries to start the container. If the engine stops meanwhile, *start describes how far
  * the start progressed. */
 static int container_start_once(struct nomad_task *task, struct nomad_network *ret,
@@ -540,6 +579,8 @@ static int container_start_once(struct nomad_task *task, struct nomad_network *r
     }
     r = metadata_set_parent(task, plugin->cgroup_manager,
                             json_object_get(body, "HostConfig"), "CgroupParent");
+    if (r == 0)
+        r = body_limit_health_check(task, body);
     if (r == 0)
         r = volumes_populate(task, body);
     if (r == 0)

@@ -346,3 +346,16 @@ def test_podman_runs_no_health_check_of_an_image():
     result = subprocess.run(node.engine.client_command('healthcheck', 'run', f't-{alloc}'), env=node.engine.env, capture_output=True, text=True)
     assert not (node.agent.data / 'alloc' / alloc / 't/local/checked').exists()
     check_contains(result.stderr, 'no defined healthcheck')
+
+
+def test_docker_pauses_between_health_checks_of_an_image():
+    """The engine's work for each check does not count toward the task's limits."""
+    registry, node, second = Registry(), Node('docker'), 10 ** 9
+    for name, times, expected in (('fast', {'Interval': 10 ** 6}, '5s 1m0s'), ('negative', {'Interval': -1}, '5s 1m0s'),
+                                  ('start', {'StartInterval': 10 ** 6}, '0s 1ms'), ('slow', {'Interval': 90 * second}, '1m30s 1m0s')):
+        image = registry.add_image(name, {'Healthcheck': {'Test': ['CMD', 'false'], 'StartPeriod': 60 * second, **times}})
+        alloc = node.agent.wait_for_alloc(node.submit(image, shell('exec sleep 600')))['ID']
+        if name == 'start' and 'StartInterval' not in node.engine.run_client('inspect', image):
+            expected = '0s 1m0s'  # Engines before 25 do not know this interval.
+        template = '{{with .Config.Healthcheck}}{{.Test}} {{.Interval}} {{.StartPeriod}}{{end}}'
+        check_equal(node.engine.run_client('inspect', '-f', template, f't-{alloc}').strip(), f'[CMD false] {expected}')
