@@ -11,6 +11,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "base/descriptors.h"
 #include "executor/state.h"
 #include "executor/wire.h"
 
@@ -219,12 +220,7 @@ static int64_t control_send_command(struct executor_control *control,
 {
     struct iovec v[2] = { { command, sizeof *command },
                           { buffer ? buffer->p : NULL, buffer ? buffer->n : 0 } };
-    union {
-        char bytes[CMSG_SPACE(3 * sizeof(int))];
-        struct cmsghdr align;
-    } u = { { 0 } };
-    struct msghdr msghdr = { .msg_iov = v, .msg_iovlen = 2 };
-    struct cmsghdr *cmsghdr;
+    ssize_t sent;
 
     if (control->fd < 0)
         return -EPIPE;
@@ -232,19 +228,11 @@ static int64_t control_send_command(struct executor_control *control,
         return -E2BIG;
     command->size = sizeof *command;
     command->seq = control->seq + 1;
-    if (fds_n) {
-        msghdr.msg_control = u.bytes;
-        msghdr.msg_controllen = CMSG_SPACE(fds_n * sizeof *fds);
-        cmsghdr = CMSG_FIRSTHDR(&msghdr);
-        cmsghdr->cmsg_level = SOL_SOCKET;
-        cmsghdr->cmsg_type = SCM_RIGHTS;
-        cmsghdr->cmsg_len = CMSG_LEN(fds_n * sizeof *fds);
-        memcpy(CMSG_DATA(cmsghdr), fds, fds_n * sizeof *fds);
-    }
-    if (sendmsg(control->fd, &msghdr, MSG_NOSIGNAL | MSG_DONTWAIT) < 0)
-        return errno == EAGAIN || errno == EINTR || errno == ENOBUFS ? -EAGAIN
-               : errno == EMSGSIZE                                   ? -E2BIG
-                                                                     : -EPIPE;
+    sent = nm_descriptors_send(control->fd, v, NM_COUNT(v), fds, fds_n);
+    if (sent == -EAGAIN || sent == -EINTR || sent == -ENOBUFS)
+        return -EAGAIN;
+    if (sent < 0)
+        return sent == -EMSGSIZE ? -E2BIG : -EPIPE;
     return ++control->seq;
 }
 

@@ -6,6 +6,8 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "base/descriptors.h"
+
 struct outgoing_frame *outframe_new(const void *data, size_t size, const int *fds,
                                     size_t fds_n)
 {
@@ -36,44 +38,22 @@ void outframe_free(struct outgoing_frame *frame)
     free(frame);
 }
 
-/* Sends as much as possible. Descriptors are sent with the first byte. */
-static ssize_t outframe_send_part(const struct outgoing_frame *frame, int fd)
-{
-    union {
-        char bytes[CMSG_SPACE(LAUNCHER_FDS_MAX * sizeof(int))];
-        struct cmsghdr align;
-    } u = { { 0 } };
-    struct iovec iovec = { frame->p + frame->sent, frame->n - frame->sent };
-    struct msghdr msghdr = { .msg_iov = &iovec, .msg_iovlen = 1 };
-
-    if (frame->fds_n && !frame->sent) {
-        struct cmsghdr *cmsghdr;
-
-        msghdr.msg_control = u.bytes;
-        msghdr.msg_controllen = CMSG_SPACE(frame->fds_n * sizeof *frame->fds);
-        cmsghdr = CMSG_FIRSTHDR(&msghdr);
-        cmsghdr->cmsg_level = SOL_SOCKET;
-        cmsghdr->cmsg_type = SCM_RIGHTS;
-        cmsghdr->cmsg_len = CMSG_LEN(frame->fds_n * sizeof *frame->fds);
-        memcpy(CMSG_DATA(cmsghdr), frame->fds, frame->fds_n * sizeof *frame->fds);
-    }
-    return sendmsg(fd, &msghdr, MSG_NOSIGNAL | MSG_DONTWAIT);
-}
-
 int outframe_send(struct outgoing_frame *frame, int fd)
 {
     for (size_t i = 0; i < frame->fds_n; i++)
         if (frame->fds[i] < 0)
             return -EMFILE;
     while (frame->sent < frame->n) {
-        ssize_t w = outframe_send_part(frame, fd);
+        struct iovec rest = { frame->p + frame->sent, frame->n - frame->sent };
+        size_t fd_count = frame->sent ? 0 : frame->fds_n; /* with the first byte */
+        ssize_t w = nm_descriptors_send(fd, &rest, 1, frame->fds, fd_count);
 
-        if (w < 0 && errno == EINTR)
+        if (w == -EINTR)
             continue;
-        if (w < 0 && (errno == EAGAIN || errno == ENOBUFS))
+        if (w == -EAGAIN || w == -ENOBUFS)
             return 0;
         if (w < 0)
-            return -errno;
+            return (int)w;
         frame->sent += (size_t)w;
     }
     outframe_close_fds(frame);

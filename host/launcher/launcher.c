@@ -29,6 +29,7 @@
 #include "base/clock.h"
 #include "base/crypto/guard.h"
 #include "base/crypto/secret.h"
+#include "base/descriptors.h"
 #include "launcher/request.h"
 
 #define HELLO_TIMEOUT (10 * NM_SECOND)
@@ -321,6 +322,7 @@ int launcher_new(const struct launcher_options *options, struct launcher **ret,
     struct epoll_event ev = { .events = EPOLLIN };
     int code;
 
+    nm_descriptors_set_relay(options->program);
     launcher->o = *options;
     launcher->o.program = nm_strdup(options->program);
     launcher->o.executor = nm_strdup(options->executor);

@@ -8,6 +8,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "base/descriptors.h"
 #include "plugin/facts.h"
 #include "plugin/internal.h"
 #include "plugin/kinds/blob.h"
@@ -265,25 +266,11 @@ static bool peer_is_worker(int connection, const struct plugin *plugin)
 
 static void session_send_sockets(struct controller_session *session, int connection)
 {
-    _Alignas(
-        struct cmsghdr) char control[CMSG_SPACE(CONTROLLER_SOCKETS_MAX * sizeof(int))] = {
-        0
-    };
-    size_t size = session->options.socket_count * sizeof(int);
     struct iovec data = { &(char){ 0 }, 1 };
-    struct msghdr message = { .msg_iov = &data,
-                              .msg_iovlen = 1,
-                              .msg_control = control,
-                              .msg_controllen = size ? CMSG_SPACE(size) : 0 };
-    struct cmsghdr *header = CMSG_FIRSTHDR(&message);
 
-    if (header) {
-        header->cmsg_len = CMSG_LEN(size);
-        header->cmsg_level = SOL_SOCKET;
-        header->cmsg_type = SCM_RIGHTS;
-        memcpy(CMSG_DATA(header), session->options.sockets, size);
-    }
-    session->has_sent_sockets = sendmsg(connection, &message, MSG_NOSIGNAL) == 1;
+    session->has_sent_sockets =
+        nm_descriptors_send(connection, &data, 1, session->options.sockets,
+                            session->options.socket_count) == 1;
 }
 
 static void session_on_connection(void *arg)

@@ -30,6 +30,7 @@
 #include "base/clock.h"
 #include "base/crypto/guard.h"
 #include "base/crypto/secret.h"
+#include "base/descriptors.h"
 #include "launcher/network/firewall.h"
 #include "launcher/serve.h"
 
@@ -797,6 +798,8 @@ int main(int argc, char **argv)
     int code;
 
     umask(022);
+    if (argc == 3 && nm_streq(argv[1], NM_RELAY_OPTION))
+        return nm_descriptors_relay(argv[2]);
     if (argc == 2 && nm_streq(argv[1], "--mount-data-dirs"))
         return serve_mount_data_dirs(&launcher, arena);
     if (has_socket && argc == 2 && nm_streq(argv[1], "--connect-shims"))

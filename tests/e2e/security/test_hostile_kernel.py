@@ -1,12 +1,18 @@
 # SPDX-License-Identifier: Apache-2.0
 """A container misuses what it shares with others in the kernel: user IDs and the bridge."""
+import os
+import pathlib
 import pwd
+import re
+import socket
+import struct
 import subprocess
 
 import pytest
 
-from lib import check_contains
-from lib.installed import USER
+from launcher_client import LAUNCHER
+from lib import check_contains, check_equal
+from lib.installed import UNIT, USER
 from test_hostile_paths import IMAGE, agent_create, engine_start, failure_read, job_submit, task_text
 
 # Sends 500 descriptors that no process receives.
@@ -26,7 +32,7 @@ int main(void) {
 
 
 @pytest.mark.alone  # The agents of all tests have the same user ID.
-def test_descriptors_in_transit_do_not_block_the_launcher():
+def test_descriptors_in_transit_do_not_harm_the_agent():
     engine_start('docker')
     agent = agent_create(False).start()
     job_submit(agent, 'hoarder', task_text('t', 'docker', 'until test -e /local/go; do sleep 0.1; done; exec /local/hoarder', IMAGE,
@@ -38,9 +44,40 @@ def test_descriptors_in_transit_do_not_block_the_launcher():
     agent.wait_for_log(alloc, 'end')
     subprocess.run(['prlimit', f'--pid={agent.proc.pid}', '--nofile=480:'], user=USER, group=USER, check=True)
     job_submit(agent, 'download', task_text('t', 'docker', 'exit 7', IMAGE, 'artifact {\n source = "http://127.0.0.1:1/file"\n}'))
-    agent.until(lambda: 'descriptors in transit' in agent.log.read_text(errors='replace'), 'the failed start of a plugin')
+    check_contains(failure_read(agent, 'download'), 'port 1')  # The plugin has started, and tried to connect.
+    job_submit(agent, 'shell', task_text('t', 'raw_exec', 'exec sleep 600'))
+    check_contains(agent.cli('alloc', 'exec', '-i=false', agent.wait_for_alloc('shell')['ID'], '/bin/echo', 'answer'), 'answer')
     job_submit(agent, 'victim', task_text('t', 'docker', 'exit 7', IMAGE))
     check_contains(failure_read(agent, 'victim'), 'Exit Code: 7')
+
+
+def relay_run(connection, descriptor_count=1):
+    """Sends one byte through the launcher as the agent's user, and returns the exit status."""
+    file = os.memfd_create('request')
+    os.write(file, struct.pack('19i', 0, connection.fileno(), descriptor_count, *[file] * 16) + b'x')
+    return subprocess.run([LAUNCHER, '--relay', str(file)], pass_fds=[file, connection.fileno()], user=USER, group=USER).returncode
+
+
+def test_relay_lends_no_privileges():
+    sender, receiver = socket.socketpair()
+    receiver.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
+    check_equal(relay_run(sender), 0)
+    received = {kind: data for _, kind, data in receiver.recvmsg(1, 256, socket.MSG_DONTWAIT)[1]}
+    check_equal(struct.unpack('3i', received[socket.SCM_CREDENTIALS])[1], pwd.getpwnam(USER).pw_uid)
+    check_equal(relay_run(sender, 17), 1)
+    check_equal(relay_run(socket.socket(socket.AF_NETLINK, socket.SOCK_RAW), 0), 1)
+
+
+@pytest.mark.parametrize('name', ['epoll/max_user_watches', 'inotify/max_user_instances', 'inotify/max_user_watches'])
+def test_service_lifts_the_limits_for_watches(name):
+    """These limits belong to the whole machine, so the test replaces their folders."""
+    limit = pathlib.Path('/proc/sys/fs', name)
+    assert limit.exists()
+    for folder in 'epoll', 'inotify':
+        subprocess.run(['mount', '-t', 'tmpfs', 'none', f'/proc/sys/fs/{folder}'], check=True)
+    for command in re.findall(r'^ExecStartPre=-\+(.*)', UNIT.read_text(), re.M):
+        subprocess.run(command, shell=True, check=True)
+    assert int(limit.read_text()) > 10 ** 9
 
 
 @pytest.mark.parametrize('driver', ['docker', 'podman'])
