@@ -250,7 +250,9 @@ struct nomad_driver {
      * server or before a start, without a task. NULL: there are no such rules. */
     int (*validate)(struct nomad_instance *instance, const void *task_config);
     /* Starts the task and returns when it runs. Fills *ret_network if the task has an
-     * address of its own. */
+     * address of its own. Returns -EOVERFLOW if an engine cannot read the mount table. If
+     * the task has used mount_point, the host then removes mount points, and repeats the
+     * start. */
     int (*start)(struct nomad_task *task, struct nomad_network *ret_network);
     /* Finds a task that is already running, using task->state. See the top of this file.
      */
