@@ -131,8 +131,10 @@ static void alloc_compute_status(struct alloc_runner *alloc)
     if (alloc->stopped_as_lost && nm_state_is(alloc->status, NM_ALLOC_COMPLETE) &&
         alloc_was_interrupted(alloc))
         alloc->status = nm_state_text(NM_ALLOC_LOST);
-    if (alloc->description_owned && (nm_state_is(alloc->status, NM_ALLOC_COMPLETE) ||
-                                     nm_state_is(alloc->status, NM_ALLOC_LOST)))
+    if (alloc->description_owned &&
+        (nm_state_is(alloc->status, NM_ALLOC_COMPLETE) ||
+         nm_state_is(alloc->status, NM_ALLOC_LOST) ||
+         (alloc->timed_out && nm_state_is(alloc->status, NM_ALLOC_RUNNING))))
         alloc->description = alloc->description_owned;
     free(t);
 }

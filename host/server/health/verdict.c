@@ -34,6 +34,7 @@
 #define REASON_BYTES_MAX 400
 #define ABSENT_NODES_MAX 256 /* DNS keeps the instances on further nodes */
 #define WITNESSES_MAX 64     /* [V1]; the end of a smaller outage needs no full pass */
+#define UNSTARTED_SUCCESSORS_MAX 16
 #define RECENT_EVALS_MAX 256
 #define GROUP_SERVICES_MAX 64 /* names that are compared for each instance */
 #define NODE_LOST_FORMAT "Node \"%s\" is lost"
@@ -67,7 +68,6 @@ struct group_tally {
     struct health_verdict worst; /* of the present allocations */
     const char *failure, *loss;  /* why allocations have ended without a successor */
     bool has_failed_item;        /* within the count of this version */
-    bool had_alloc;              /* in any version; it can have been collected */
     bool has_record;             /* of ended sysbatch work that is not present */
     bool has_completed, was_interrupted; /* the sysbatch work that the job wants now */
     const struct nm_group_order *order;  /* can be NULL */
@@ -87,7 +87,7 @@ struct health_tally {
     int64_t now_ns, valid_ns;
     struct census *census;
     int catalog_reads;
-    int64_t start_version; /* the first one after the last stop; -1: not read yet */
+    int64_t start_ns; /* of the first version after the last stop; -1: not read yet */
     bool is_batch, is_system, has_ended;
     bool has_present, has_outdated; /* allocations; outdated: of an older job version */
     bool has_working, has_live, has_pending_eval;
@@ -155,7 +155,7 @@ struct health_tally *health_tally_new(struct nm_arena *arena, const struct store
         .absences = absences,
         .job = job,
         .now_ns = now_ns,
-        .start_version = -1,
+        .start_ns = -1,
         .is_batch = is_sysbatch || nm_streq(job->type, "batch"),
         .is_system = is_sysbatch || nm_streq(job->type, "system"),
         .has_ended = nm_state_is(job->status, NM_JOB_DEAD),
@@ -275,7 +275,8 @@ static const char *alloc_describe_loss(struct health_tally *tally,
 static const char *alloc_describe_failure(struct health_tally *tally,
                                           const struct nm_alloc *alloc)
 {
-    if (!sched_alloc_has_failed(alloc))
+    if (!sched_alloc_has_failed(alloc) &&
+        !client_description_is_timeout(alloc->client_description))
         return NULL;
     for (uint32_t i = 0; i < alloc->task_states.n; i++) {
         const struct nm_task_state *task = alloc->task_states.v[i];
@@ -287,6 +288,15 @@ static const char *alloc_describe_failure(struct health_tally *tally,
                            alloc->task_group,
                            nm_empty(alloc->client_description) ? "" : ": ",
                            REASON_BYTES_MAX, nm_s(alloc->client_description));
+}
+
+/* Returns a reason if the allocation has failed or is lost, else NULL. */
+static const char *alloc_describe_end(struct health_tally *tally,
+                                      const struct nm_alloc *alloc)
+{
+    const char *failure = alloc_describe_failure(tally, alloc);
+
+    return failure ? failure : alloc_describe_loss(tally, alloc);
 }
 
 /* Returns the allocation that this one replaces without an update, or NULL. */
@@ -318,10 +328,8 @@ static struct health_verdict alloc_judge_start(struct health_tally *tally,
 
     if (alloc_start_is_decided(alloc) && !alloc->deployment_status->healthy)
         return VERDICT(tally, DOWN, LATE_FORMAT, alloc->task_group);
-    if (previous && !alloc_start_is_decided(alloc)) {
-        fault = alloc_describe_failure(tally, previous);
-        fault = fault ? fault : alloc_describe_loss(tally, previous);
-    }
+    if (previous && !alloc_start_is_decided(alloc))
+        fault = alloc_describe_end(tally, previous);
     if (fault)
         return (struct health_verdict){ DOWN, fault };
     return VERDICT(tally, PROGRESSING, STARTING_FORMAT, alloc->task_group);
@@ -459,6 +467,8 @@ static struct health_verdict alloc_judge(struct health_tally *tally,
 {
     struct health_verdict tasks = { HEALTHY, NULL };
 
+    if (client_description_is_timeout(alloc->client_description))
+        return (struct health_verdict){ DOWN, alloc_describe_failure(tally, alloc) };
     for (uint32_t i = 0; i < alloc->task_states.n; i++)
         if (alloc->task_states.v[i])
             verdict_merge(&tasks, task_judge(tally, alloc, alloc->task_states.k[i],
@@ -530,21 +540,24 @@ static bool alloc_is_late(struct health_tally *tally, const struct nm_alloc *all
     return false;
 }
 
-/* Returns true if a user has stopped the job since the version of the allocation. */
-static bool alloc_predates_stop(struct health_tally *tally, const struct nm_alloc *alloc)
+/* Returns true if the allocation had ended when a user started the stopped job again. An
+ * allocation outlives a stop if the start follows before the scheduler has run. */
+static bool alloc_predates_start(struct health_tally *tally, const struct nm_alloc *alloc)
 {
     const struct nm_job *job = tally->job;
 
-    if (tally->start_version < 0 && alloc->job->version != job->version) {
+    if (alloc->job->version == job->version)
+        return false;
+    if (tally->start_ns < 0) {
         struct store_iter versions =
             store_job_versions(tally->store, job->namespace, job->id);
+        int64_t start_ns = 0;
 
-        do
-            job = store_next(&versions);
-        while (job && !job->stop);
-        tally->start_version = job ? (int64_t)job->version + 1 : 0;
+        while ((job = store_next(&versions)) != NULL && !job->stop)
+            start_ns = job->submit_time;
+        tally->start_ns = job ? start_ns : 0;
     }
-    return (int64_t)alloc->job->version < tally->start_version;
+    return alloc->modify_time <= tally->start_ns;
 }
 
 /* Returns false if the job no longer needs the work of an ended allocation. */
@@ -574,6 +587,29 @@ static bool alloc_is_missed(const struct health_tally *tally,
              gc_alloc_marks_gap_in_update(tally->store, alloc, tally->job)));
 }
 
+/* Returns true if the allocation has failed or was lost after the placement of its
+ * successor, and no successor has started since. */
+static bool alloc_has_ended_too_early(const struct health_tally *tally,
+                                      const struct nm_alloc *alloc)
+{
+    const struct nm_alloc *next;
+
+    if (!nm_state_is(alloc->client_status, NM_ALLOC_FAILED) &&
+        !nm_state_is(alloc->client_status, NM_ALLOC_LOST))
+        return false;
+    next = store_alloc(tally->store, nm_s(alloc->next_allocation));
+    if (!next || alloc->modify_time <= next->create_time)
+        return false;
+    for (int i = 0; next && i < UNSTARTED_SUCCESSORS_MAX; i++) {
+        if (jobspec_alloc_has_started(next))
+            return false;
+        if (!sched_alloc_terminal(next))
+            return true;
+        next = store_alloc(tally->store, nm_s(next->next_allocation));
+    }
+    return false;
+}
+
 /* Adds the work or the fault of a replaced allocation that its node keeps running because
  * the successor cannot start yet (client/allocation/alloc_prefetch.c). */
 static void group_add_predecessor(struct health_tally *tally, struct group_tally *group,
@@ -583,6 +619,12 @@ static void group_add_predecessor(struct health_tally *tally, struct group_tally
     const struct nm_node *node;
     struct health_verdict verdict;
 
+    if (alloc_has_ended_too_early(tally, alloc)) {
+        const char *fault = alloc_describe_end(tally, alloc);
+
+        if (fault)
+            verdict_merge(&group->worst, (struct health_verdict){ DOWN, fault });
+    }
     if (sched_alloc_client_terminal(alloc) || !jobspec_alloc_has_started(alloc))
         return;
     next = store_alloc(tally->store, alloc->next_allocation);
@@ -593,7 +635,7 @@ static void group_add_predecessor(struct health_tally *tally, struct group_tally
     verdict = alloc_judge(tally, alloc);
     group->working += alloc_works(alloc, verdict);
     tally->has_working |= group->working > 0;
-    if (verdict.state == DOWN && !jobspec_alloc_has_started(next))
+    if (verdict.state >= DEGRADED && !jobspec_alloc_has_started(next))
         verdict_merge(&group->worst, verdict);
 }
 
@@ -613,7 +655,7 @@ static void group_add_cause(struct health_tally *tally, struct group_tally *grou
 {
     bool is_delayed = alloc_delays_replacement(tally, alloc);
 
-    if (!tally->is_batch && !is_delayed && alloc_predates_stop(tally, alloc))
+    if (!tally->is_batch && !is_delayed && alloc_predates_start(tally, alloc))
         return;
     if (!group->loss &&
         (!tally->is_batch || alloc->job->version >= jobspec_release(tally->job)))
@@ -741,7 +783,8 @@ void health_tally_begin_census(struct health_tally *tally, struct census *census
 static bool alloc_is_irrelevant(const struct health_tally *tally,
                                 const struct nm_alloc *alloc)
 {
-    if (!sched_alloc_server_terminal(alloc) || !sched_alloc_client_terminal(alloc))
+    if (!sched_alloc_server_terminal(alloc) || !sched_alloc_client_terminal(alloc) ||
+        alloc_has_ended_too_early(tally, alloc))
         return false;
     if (tally->is_system && !tally->is_batch && tally->job->task_groups.n == 1)
         return true;
@@ -906,8 +949,6 @@ static void tally_read_scheduling(struct health_tally *tally)
 
         if ((group = tally_find_group(tally, summary->summary.k[i]))) {
             group->queued = counts->queued;
-            group->had_alloc = counts->starting || counts->running || counts->complete ||
-                               counts->failed || counts->lost;
             /* The summary also counts killed tasks, and the work of other releases. */
             if (!group->has_record)
                 group->has_completed = counts->complete > 0;
@@ -984,7 +1025,7 @@ static struct health_verdict group_judge_order(struct health_tally *tally,
                    "Group \"%s\" waits: %s", name, reason);
 }
 
-/* Returns true if a paused or failed update can have prevented the group's start. */
+/* Returns true if a halted update or another region can delay the group's start. */
 static bool group_start_is_halted(const struct health_tally *tally,
                                   const struct group_tally *group)
 {
@@ -992,9 +1033,13 @@ static bool group_start_is_halted(const struct health_tally *tally,
     const struct nm_deployment *deployment =
         store_latest_deployment(tally->store, job->namespace, job->id);
 
-    return group->order && deployment && deployment->job_version == job->version &&
-           (nm_state_is(deployment->status, NM_DEPLOYMENT_PAUSED) ||
-            nm_state_is(deployment->status, NM_DEPLOYMENT_FAILED));
+    if (!deployment || deployment->job_version != job->version)
+        return false;
+    if (nm_state_is(deployment->status, NM_DEPLOYMENT_PENDING) ||
+        nm_state_is(deployment->status, NM_DEPLOYMENT_INITIALIZING))
+        return true;
+    return group->order && (nm_state_is(deployment->status, NM_DEPLOYMENT_PAUSED) ||
+                            nm_state_is(deployment->status, NM_DEPLOYMENT_FAILED));
 }
 
 /* Returns true if the group lacks an allocation. */
@@ -1010,9 +1055,8 @@ static bool group_is_short(const struct health_tally *tally,
     if (tally->is_system && tally->is_batch && count && !tally->has_live &&
         !group->present && !group->has_completed)
         return true;
-    /* Only a group that has never run can be meant for nodes that this cluster lacks. */
     if (tally->is_system && !tally->is_batch && count && !group->present &&
-        group->had_alloc && !group_start_is_halted(tally, group))
+        !group_start_is_halted(tally, group))
         return true;
     /* A system job needs only the nodes that exist, but at least one. A lost node counts
      * if it was the last one of the group, or has left work unfinished. */
@@ -1143,14 +1187,14 @@ static struct health_verdict group_judge(struct health_tally *tally,
 }
 
 /* ---- jobs -------------------------------------------------------------------------- */
-/* Returns true if a released group of a system job has no allocation. After a failed
+/* Returns true if a group within its schedule lacks an allocation. After a failed
  * deployment, no queued allocation shows this. */
-static bool job_has_empty_group(const struct health_tally *tally)
+static bool job_lacks_allocs(const struct health_tally *tally)
 {
-    for (uint32_t i = 0; tally->is_system && i < tally->job->task_groups.n; i++) {
+    for (uint32_t i = 0; i < tally->job->task_groups.n; i++) {
         const struct group_tally *group = &tally->groups[i];
 
-        if (group->group->count && !group->present && !group_is_held(group))
+        if (group->present < group->group->count && !group_is_closed(group))
             return true;
     }
     return false;
@@ -1167,8 +1211,7 @@ static void job_judge_deployment(struct health_tally *tally,
         deployment->job_version != job->version)
         return;
     if (nm_state_is(deployment->status, NM_DEPLOYMENT_FAILED) &&
-        (tally->has_outdated || verdict->state == PROGRESSING ||
-         job_has_empty_group(tally)))
+        (tally->has_outdated || job_lacks_allocs(tally)))
         verdict_merge(verdict, VERDICT(tally, tally->has_working ? DEGRADED : DOWN,
                                        "The update failed: %s",
                                        nm_s(deployment->status_description)));

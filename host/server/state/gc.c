@@ -45,7 +45,7 @@
  * [G11] An allocation with a sticky or migrating disk stays until a successor has
  * started, or until its job needs no successor. Its folder has the only copy of the data.
  *
- * [G12] The records of `alloc stop` stay until the next evaluation of their system job.
+ * [G12] A system job keeps its last evaluation, and what `alloc stop` has ended since.
  * A failure without a successor stays while the update of its job is unfinished.
  * The latest result of a periodic job stays as long as an older run. Otherwise the
  * collection would change the health of the job.
@@ -67,6 +67,7 @@
 /* Most successors that never started and keep a disk [G11]. Without a limit, no
  * allocation of an endless series of failures would be deleted. */
 #define UNSTARTED_SUCCESSORS_MAX 32
+#define RECENT_EVALS_MAX 32 /* limits the search for a complete one [G12] */
 
 struct garbage_collector {
     struct server *server;
@@ -283,9 +284,8 @@ static bool alloc_marks_failed_node(const struct store *store,
            alloc->job->version == job->version && store_node(store, alloc->node_id);
 }
 
-/* Returns the newest evaluation of a system job if `alloc stop` has created it, else
- * NULL. `job` can be NULL. */
-static const struct nm_eval *job_find_stop_eval(const struct store *store,
+/* Returns the newest complete evaluation of a system job, or NULL. `job` can be NULL. */
+static const struct nm_eval *job_find_last_eval(const struct store *store,
                                                 const struct nm_job *job)
 {
     const struct nm_eval *eval;
@@ -295,20 +295,21 @@ static const struct nm_eval *job_find_stop_eval(const struct store *store,
         return NULL;
     evals = store_evals_by_job(store, job->namespace, job->id);
     store_iter_reverse(&evals);
-    eval = store_next(&evals);
-    if (!eval || nm_time_to_ns(eval->wait_until) > 0)
-        return NULL; /* The retry of a failed allocation has a delay. */
-    if (nm_streq(eval->triggered_by, "alloc-stop") ||
-        nm_streq(eval->triggered_by, "alloc-reschedule"))
-        return eval;
+    for (int i = 0; i < RECENT_EVALS_MAX && (eval = store_next(&evals)) != NULL; i++)
+        if (nm_state_is(eval->status, NM_EVAL_COMPLETE))
+            return eval;
     return NULL;
 }
 
 bool gc_alloc_marks_stopped_node(const struct store *store, const struct nm_alloc *alloc,
                                  const struct nm_job *job)
 {
-    return alloc->desired_transition && alloc->desired_transition->migrate &&
-           job_find_stop_eval(store, job) &&
+    const struct nm_eval *last;
+
+    if (!alloc->desired_transition || !alloc->desired_transition->migrate)
+        return false;
+    last = job_find_last_eval(store, job);
+    return last && last->create_index <= alloc->alloc_modify_index &&
            sched_alloc_awaits_replacement(store, alloc, job) &&
            sched_node_ready(store_node(store, alloc->node_id));
 }
@@ -459,16 +460,16 @@ static bool eval_is_collectable(struct gc_run *run, const struct nm_eval *eval,
     int64_t cutoff = run->now - threshold;
     const struct nm_job *job;
     const struct nm_alloc *alloc;
-    const struct nm_eval *stop;
+    const struct nm_eval *last;
     struct store_iter it, records;
     bool all = true, stays;
 
     if (!eval_is_terminal(eval) || eval->modify_time > cutoff)
         return false;
     job = store_job(run->store, eval->namespace, eval->job_id);
-    stop = job_find_stop_eval(run->store, job);
-    if (stop && nm_streq(stop->id, eval->id))
-        return false; /* [G12] */
+    last = job_find_last_eval(run->store, job);
+    if (last && nm_streq(last->id, eval->id))
+        all = false; /* [G12] */
     stays = eval_protects_batch_job(eval, job, with_job);
     it = records = store_allocs_by_eval(run->store, eval->id);
     store_iter_set_transient(&it);

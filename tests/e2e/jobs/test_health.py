@@ -449,3 +449,12 @@ def test_batch_job_is_down_while_its_failed_task_ends():
     agent.cli('var', 'put', '-force', 'nomad/jobs/work', 'a=text')
     health_wait(agent, 'work', 'down', 'Task "t" fails: Killing')
     agent.kill()
+
+
+def test_batch_job_is_down_while_it_ends_after_its_time_limit():
+    agent = Agent(config='client {\n max_kill_timeout = "5m"\n}').start()
+    text = JOB % dict(name='work', node=agent.name, service='', script='exec sleep 900')
+    task = 'max_run_duration = "3s"\n task "t" {\n kill_timeout = "5m"\n kill_signal = "SIGCONT"'
+    agent.cli('job', 'run', '-detach', '-', stdin=re.sub(r'update {[^}]*}', 'type = "batch"', text).replace('task "t" {', task))
+    health_wait(agent, 'work', 'down', 'An allocation of group "g" has failed: allocation exceeded max_run_duration')
+    agent.kill()
