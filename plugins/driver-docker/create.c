@@ -716,9 +716,9 @@ json_t *container_json(struct nomad_task *task, const struct config *config,
         r = engine_set_ulimits(
             task, &config->ulimit, host,
             (const char *const[]){ "Ulimits", "Name", "Soft", "Hard" });
-    if (r == 0)
+    if (r == 0 && !engine_is_dry_run(task)) /* A template can write the profile. */
         r = body_set_security(task, config, host);
-    if (r == 0)
+    if (r == 0 && !engine_is_dry_run(task))
         r = body_set_runtime(task, config, &rights, host);
     json_put_strings(host, "GroupAdd", &config->group_add);
     json_put_text(host, "VolumeDriver", config->volume_driver);

@@ -720,10 +720,15 @@ int image_get(struct nomad_task *task, const struct config *config, char **ret_i
 int image_prefetch(struct nomad_task *task)
 {
     const struct config *config = task->config;
+    json_t *request = container_json(task, config, config->image);
     char *id = NULL;
-    /* skip an image that is loaded from an archive: the archive is not downloaded yet */
-    int r = *config->load ? 0 : image_get(task, config, &id);
+    int r;
 
+    if (!request)
+        return -EINVAL;
+    json_decref(request);
+    /* skip an image that is loaded from an archive: the archive is not downloaded yet */
+    r = *config->load ? 0 : image_get(task, config, &id);
     if (r == 0 && id)
         image_release(task->instance, id);
     free(id);

@@ -167,6 +167,13 @@ static int request_protect_limits(struct nomad_task *task, json_t *request)
     return code;
 }
 
+int request_check_confinement(struct nomad_task *task, json_t *request)
+{
+    int code = request_check_terminal(task, request);
+
+    return code < 0 ? code : request_check_mounts(task, request);
+}
+
 int request_confine_image(struct nomad_task *task, json_t *request)
 {
     struct http_answer image;
@@ -175,8 +182,6 @@ int request_confine_image(struct nomad_task *task, json_t *request)
 
     if (code == 0)
         code = image_check_variables(task, json_object_get(config, "Env"));
-    if (code == 0)
-        code = request_check_terminal(task, request);
     /* Another pull can give the name to an image that was not checked. */
     json_put_text(request, "image", json_text(image.json, "Id"));
     /* Podman creates the working directory only if it comes from the image, and then
@@ -187,7 +192,7 @@ int request_confine_image(struct nomad_task *task, json_t *request)
      * the task. The driver does not use the result. */
     json_object_set_new(request, "healthconfig", json_pack("{s:[s]}", "Test", "NONE"));
     if (code == 0)
-        code = request_check_mounts(task, request);
+        code = request_check_confinement(task, request);
     if (code == 0 && !kernel_protects_limits())
         code = request_protect_limits(task, request);
     answer_done(&image);

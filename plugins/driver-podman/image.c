@@ -248,9 +248,15 @@ int image_get(struct nomad_task *task, char **ret)
 int image_prefetch(struct nomad_task *task)
 {
     const struct config *config = task->config;
+    json_t *request = container_json(task, config->image);
     char *name = NULL;
-    int r;
+    int r = request ? 0 : -EINVAL;
 
+    if (r == 0 && images_are_confined(task))
+        r = request_check_confinement(task, request);
+    json_decref(request);
+    if (r < 0)
+        return -EINVAL;
     if (text_skip_prefix(config->image, "docker-archive:") ||
         text_skip_prefix(config->image, "oci-archive:"))
         return 0; /* the archive is not downloaded yet */

@@ -86,6 +86,8 @@ int image_prefetch(struct nomad_task *task);
 bool images_are_confined(const struct nomad_task *task);
 /* Checks the image in the result of container_json(), and overrides its settings. */
 int request_confine_image(struct nomad_task *task, json_t *request);
+/* Runs the checks of request_confine_image() that need no image. */
+int request_check_confinement(struct nomad_task *task, json_t *request);
 /* Checks the annotations that older versions of Podman copy from the image to a new
  * container. */
 int container_check_annotations(struct nomad_task *task, const char *container_id);

@@ -96,6 +96,16 @@ static bool task_follows_another(const struct task_runner *task)
     return false;
 }
 
+/* Returns true if the text has a variable that is not one of the client's own. */
+static bool text_can_use_template(const char *text)
+{
+    for (; (text = strstr(text, "${")) != NULL; text++)
+        if (!nm_has_prefix(text, "${NOMAD_") && !nm_has_prefix(text, "${attr.") &&
+            !nm_has_prefix(text, "${meta.") && !nm_has_prefix(text, "${node."))
+            return true;
+    return false;
+}
+
 /* Returns true if no hook of the task can change this part of its configuration, which
  * can be NULL. */
 static bool task_value_is_known(struct task_runner *task, const struct nm_value *value)
@@ -104,8 +114,8 @@ static bool task_value_is_known(struct task_runner *task, const struct nm_value 
 
     if (value)
         nm_value_to_json(value, &text);
-    if (task_lacks_template_env(task))
-        return !strstr(nm_buf_cstr(&text), "${");
+    if (task_lacks_template_env(task) && text_can_use_template(nm_buf_cstr(&text)))
+        return false;
     return !task_text_lacks_variable(task, nm_buf_cstr(&text));
 }
 
@@ -343,6 +353,11 @@ static void download_start_image(struct alloc_prefetch_download *download)
     task->plugin = task_driver(task);
     if (!task->plugin)
         return;
+    if (hook_validate_check(task, &error) < 0 || hook_user_check(task, &error) < 0 ||
+        hook_volumes_check(task, &error) < 0) {
+        prefetch_reject(task, &error);
+        return;
+    }
     if (task_prefetch_options(task, arena, &options, &error) < 0) {
         struct nm_error mistake = { 0 };
 

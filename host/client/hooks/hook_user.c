@@ -15,6 +15,8 @@
 #include "client/hooks/hooks.h"
 
 #define DENIED_USERS "root,Administrator"
+#define REFUSAL_FORMAT "running as user \"%s\" is disallowed for driver \"%s\": %s"
+#define USER_IS_LISTED "the user is in the client's option \"user.denylist\""
 #define GROUPS_MAX 256
 
 struct user_check {
@@ -105,7 +107,7 @@ static void user_check_run(void *arg)
     account_find(check->user, strlen(check->user), &account);
     if (option_list_has(denylist, check->user, strlen(check->user)) ||
         account_is_listed(&account, denylist))
-        check->refusal = "the user is in the client's option \"user.denylist\"";
+        check->refusal = USER_IS_LISTED;
     else if (!check->denylist && account_has_agent_rights(&account))
         check->refusal = "the user has the ID or a group of the agent; use another user, "
                          "or set the client's option \"user.denylist\"";
@@ -121,9 +123,8 @@ static void user_check_on_done(void *arg)
     struct nm_error error = { 0 };
 
     if (check->refusal)
-        nm_fail(&error, NM_EINVALID,
-                "running as user \"%s\" is disallowed for driver \"%s\": %s", check->user,
-                task->task->driver, check->refusal);
+        nm_fail(&error, NM_EINVALID, REFUSAL_FORMAT, check->user, task->task->driver,
+                check->refusal);
     nm_arena_free(check->arena);
     task_runner_hook_end(task, error.code ? &error : NULL);
     task_runner_request_end(task);
@@ -147,18 +148,37 @@ static void user_check_start(struct task_runner *task)
     client->env->work(client->env, &check->work);
 }
 
+static bool task_user_is_checked(const struct task_runner *task)
+{
+    const char *checked =
+        client_option(task->alloc->client, "user.checked_drivers", NULL, NULL);
+
+    return option_list_has(checked, task->task->driver, strlen(task->task->driver));
+}
+
+int hook_user_check(const struct task_runner *task, struct nm_error *reterr)
+{
+    const char *user = nm_s(task->task->user);
+    const char *denylist = client_option(task->alloc->client, "user.denylist",
+                                         "user.blacklist", DENIED_USERS);
+
+    if (*user && task_user_is_checked(task) &&
+        option_list_has(denylist, user, strlen(user)))
+        return nm_fail(reterr, NM_EINVALID, REFUSAL_FORMAT, user, task->task->driver,
+                       USER_IS_LISTED);
+    return 0;
+}
+
 void hook_user_start(struct task_runner *task)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
-    const char *driver = task->task->driver, *user = task->task->user;
-    const char *checked =
-        client_option(task->alloc->client, "user.checked_drivers", NULL, NULL);
+    const char *user = task->task->user;
 
     if (!nm_empty(user))
         user = task_env_replace(task_runner_env(task, arena), arena, user);
     free(task->user);
     task->user = nm_strdup(nm_s(user));
-    if (*task->user && option_list_has(checked, driver, strlen(driver)))
+    if (*task->user && task_user_is_checked(task))
         user_check_start(task);
     else
         task_runner_hook_end(task, NULL);

@@ -18,7 +18,7 @@ static bool alloc_ignores_hostname(const struct alloc_runner *alloc)
     return true;
 }
 
-void hook_validate_start(struct task_runner *task)
+int hook_validate_check(const struct task_runner *task, struct nm_error *reterr)
 {
     struct client *client = task->alloc->client;
     struct nm_error error = { 0 };
@@ -38,7 +38,15 @@ void hook_validate_start(struct task_runner *task)
         nm_fail(&error, NM_EINVALID,
                 "driver \"raw_exec\" cannot set a host name: remove hostname from the "
                 "network block, or use the driver \"exec\"");
-    if (error.code) {
+    *reterr = error;
+    return error.code;
+}
+
+void hook_validate_start(struct task_runner *task)
+{
+    struct nm_error error = { 0 };
+
+    if (hook_validate_check(task, &error) < 0) {
         task_runner_report_invalid(task, &error);
         task_runner_hook_end(task, &error);
     } else if (!nm_empty(task->task->user) && !strchr(task->task->user, '$')) {

@@ -88,17 +88,25 @@ static int volume_add_mount(struct task_runner *task, const struct task_env *env
     return 0;
 }
 
-static void volumes_add_mounts(struct task_runner *task)
+int hook_volumes_check(const struct task_runner *task, struct nm_error *reterr)
 {
     struct plugin *plugin =
         plugins_find(task->alloc->client->plugins, NOMAD_DRIVER, task->task->driver);
+
+    if (task->task->volume_mounts.n && plugin &&
+        (plugin_driver_flags(plugin) & NOMAD_NO_MOUNTS))
+        return nm_fail(reterr, -ENOTSUP,
+                       "task driver \"%s\" for \"%s\" does not support host volumes",
+                       task->task->driver, task->task->name);
+    return 0;
+}
+
+static void volumes_add_mounts(struct task_runner *task)
+{
     const struct task_env *env = task_runner_env(task, task->mount_arena);
     struct nm_error error = { 0 };
 
-    if (plugin && (plugin_driver_flags(plugin) & NOMAD_NO_MOUNTS))
-        nm_fail(&error, -ENOTSUP,
-                "task driver \"%s\" for \"%s\" does not support host volumes",
-                task->task->driver, task->task->name);
+    (void)hook_volumes_check(task, &error);
     for (uint32_t i = 0; !error.code && i < task->task->volume_mounts.n; i++)
         volume_add_mount(task, env, NM_AT(nm_volume_mount, task->task->volume_mounts, i),
                          &error);

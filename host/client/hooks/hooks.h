@@ -38,6 +38,11 @@ void hook_mesh_env(const struct task_runner *task, struct nm_arena *arena,
                    nomad_map *ret);
 void hook_volumes_cancel(struct task_runner *task);
 
+/* Each function fails if its hook is certain to reject the task. It changes nothing. */
+int hook_user_check(const struct task_runner *task, struct nm_error *reterr);
+int hook_validate_check(const struct task_runner *task, struct nm_error *reterr);
+int hook_volumes_check(const struct task_runner *task, struct nm_error *reterr);
+
 /* ---- hook_cleanup.c ---------------------------------------------------------------- */
 /* Returns true if the driver runs the task on another machine. */
 bool task_runs_elsewhere(const struct task_runner *task);

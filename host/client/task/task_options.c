@@ -384,11 +384,13 @@ int task_prefetch_options(struct task_runner *task, struct nm_arena *arena,
     *options = (struct driver_task_options){
         .id = nm_arena_printf(arena, "%s-%s-prefetch", task->alloc->id, task->task->name),
         .env = task_env_list(env, arena),
-        .network.has_metadata = task->alloc->client->cloud != CLOUD_NONE,
         .log_disabled = true,
     };
     task_fill_names(task, options);
     task_fill_resources(task, arena, &options->resources);
+    task_fill_ports(task, arena, &options->ports);
+    if (task_fill_network(task, env, arena, &options->network, reterr) < 0)
+        return reterr->code;
     return task_fill_config(task, env, arena, &options->config, reterr);
 }
 

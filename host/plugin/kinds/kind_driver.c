@@ -67,8 +67,9 @@ static int driver_run_prefetch(struct worker_job *job, const struct nomad_driver
     int result = worker_task_decode(task, request, &job->error);
 
     (void)response;
-    if (result >= 0 && ops->validate)
-        result = ops->validate(&job->worker->instance, task->t.config);
+    if (result >= 0 && ops->validate &&
+        ops->validate(&job->worker->instance, task->t.config) < 0)
+        result = -EINVAL; /* The client repeats other failures as downloads. */
     if (result >= 0 && ops->prefetch)
         result = ops->prefetch(&task->t);
     worker_task_forget(task);

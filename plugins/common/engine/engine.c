@@ -244,6 +244,8 @@ int64_t engine_find_exposed_port(struct nomad_task *task, const struct nomad_por
     size_t count = 0;
     json_t *value;
 
+    if (engine_is_dry_run(task))
+        return p->value;
     if (engine_request(task, task->instance, "GET", NULL, &answer, "/images/%s/json",
                        image) == 0 &&
         answer.status < 300)

@@ -94,6 +94,9 @@ void engine_set_port_variables(json_t *variables, const struct nomad_port *port,
 /* ---- paths (paths.c) --------------------------------------------------------------- */
 /* Removes "." and ".." from an absolute path without reading the file system. */
 void engine_normalize_path(char *path);
+/* Returns true during the call `prefetch`. The drivers then build the request for the
+ * container only to check it: the task has no folders, volumes or devices yet. */
+bool engine_is_dry_run(const struct nomad_task *task);
 /* Returns the source of a mount for a path that the host has set, such as
  * task->local_dir. Never give the engine the path itself. */
 int engine_get_source(struct nomad_task *task, const char *host_path,

@@ -41,6 +41,11 @@ void engine_normalize_path(char *path)
     *out = '\0';
 }
 
+bool engine_is_dry_run(const struct nomad_task *task)
+{
+    return !*task->alloc_dir;
+}
+
 /* Converts a path of the job to an absolute one. */
 static int path_make_absolute(struct nomad_task *task, const char *path,
                               char ret_path[static PATH_MAX])
@@ -131,6 +136,8 @@ int engine_get_job_source(struct nomad_task *task, bool volumes_enabled,
                           "volumes are not enabled; cannot use the mount options \"%s\" "
                           "(volumes { enabled } of the agent's plugin \"%s\")",
                           options, nomad_plugin.name);
+    if (engine_is_dry_run(task) && *source != '/' && strncmp(source, "../../", 6) != 0)
+        return 0; /* The source can be in the folder of the allocation. */
     in_alloc = *source == '/' ? NULL : path_strip_alloc_dir(task, ret_source);
     /* A mount point of the host passes no mounts back to its source. */
     if (in_alloc && *in_alloc != '.' && !is_shared) {

@@ -1,6 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """An update whose configuration the driver rejects does not stop running processes."""
-from lib import check_contains, check_equal, cluster_start
+import pytest
+
+from lib import Agent, check_contains, check_equal, cluster_start
+from lib.engine import Engine
+from lib.podman import Podman
 from lib.script_jobs import NO_RESTART, QUICK_UPDATE, job_submit, wait_for_deployment, wait_for_event, wait_for_new_alloc
 
 SLEEP = {'command': '/bin/sh', 'args': ['-c', 'echo $$ > local/pid; exec sleep 600']}
@@ -51,6 +55,42 @@ def test_old_processes_survive():
     for name in UPDATES:
         wait_for_success(name, 2)
         server.until(lambda: {a['JobVersion'] for a in server.allocs(name, 'running')} == {2}, f'the end of the old tasks of {name}')
+
+
+# Each row has members of the new config, members of its task, and the reason of the rejection.
+CONTAINER_UPDATES = [({'privileged': True}, {}, 'privileged'), ({'volumes': ['/srv:/srv']}, {}, 'volumes are not enabled'),
+                     ({'volumes': ['../../a:/a']}, {}, 'volumes are not enabled'), ({'volumes': ['/a']}, {}, 'source:target')]
+DRIVER_UPDATES = {
+    'docker': CONTAINER_UPDATES,
+    'podman': CONTAINER_UPDATES + [({'shm_size': 'big'}, {}, 'not a valid size'), ({'tty': True}, {}, 'tty'),
+                                   ({'network_mode': 'bridge', 'ports': ['htp']}, {}, 'not found')],
+    'exec': [({'cap_add': ['sys_admin']}, {}, 'does not allow'), ({}, {'User': 'root'}, 'user.denylist'),
+             ({'work_dir': 'tmp', 'args': ['${NOMAD_PORT_http}']}, {'Templates': [TEMPLATE]}, 'work_dir must be absolute')],
+}
+
+
+@pytest.mark.parametrize('driver', DRIVER_UPDATES)
+def test_driver_checks_its_rules_before_the_stop(driver):
+    config, valid = {'command': '/bin/sh', 'args': ['-c', 'echo up; sleep 600']}, {}
+    if driver != 'exec':
+        (Engine() if driver == 'docker' else Podman()).start().create_image('localhost/web:1')
+        config |= {'image': 'localhost/web:1', 'network_mode': 'none'}
+        valid = {'volumes': ['local:/a', '../alloc/data:/b']}
+    agent = Agent().start()
+
+    def submit(change, members):
+        task = {'Name': 't', 'Driver': driver, 'Config': config | change, 'KillTimeout': 10**8} | members
+        group = {'Name': 'g', 'Tasks': [task], 'Networks': [{'DynamicPorts': [{'Label': 'http'}]}], 'Update': {'MinHealthyTime': 10**8}}
+        agent.put('/v1/jobs', {'Job': {'ID': 'j', 'TaskGroups': [group]}})
+        version = agent.get('/v1/job/j')['Version']
+        return agent.until(lambda: next((a['ID'] for a in agent.allocs('j') if a['JobVersion'] == version), None), f'version {version}')
+
+    old = submit({}, {})
+    wait_for_deployment(agent, 'j', 0, 'successful')
+    for change, members, reason in DRIVER_UPDATES[driver]:
+        check_contains(wait_for_event(agent, submit(change, members), 'Failed Validation'), reason)
+        agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+    agent.wait_for_log(submit(valid, {}), 'up')
 
 
 def test_old_process_survives_a_failure_on_another_node():
