@@ -233,7 +233,7 @@ void review_check_job(struct job_review *review, const struct nm_job *job)
         if (setting->task && setting->object == setting->task)
             config_check(review, setting);
         review_check_combinations(review, setting);
-        if (setting->text)
+        if (setting->text || setting->object)
             value_check(review, setting);
         if (!setting->text || !setting->field)
             continue;

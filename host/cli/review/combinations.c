@@ -139,6 +139,73 @@ static void address_mode_check(struct job_review *review, const struct job_setti
                       "address_mode.");
 }
 
+static void config_check_network(struct job_review *review,
+                                 const struct job_setting *config)
+{
+    static const char *const ignored[] = {
+        "hostname",    "dns_servers",  "dns_options",  "dns_search_domains",
+        "mac_address", "ipv4_address", "ipv6_address", "network_aliases",
+    };
+
+    if (!nm_streq(config->task->driver, "docker") ||
+        group_uses_host_network(config->group) || *block_get_text(config, "network_mode"))
+        return;
+    for (size_t i = 0; i < NM_COUNT(ignored); i++)
+        if (*block_get_text(config, ignored[i]))
+            review_report(review, HCL_WARNING, setting_find_child(config, ignored[i]),
+                          "This setting has no effect in the network of the group. "
+                          "Remove it; the network block has hostname and dns.");
+}
+
+static void config_check_class(struct job_review *review,
+                               const struct job_setting *config)
+{
+    if (nm_streq(config->task->driver, "java") && !*block_get_text(config, "class") &&
+        !*block_get_text(config, "jar_path"))
+        review_report(review, HCL_ERROR, config,
+                      "The task has no program. Set jar_path or class.");
+}
+
+static void hostname_check(struct job_review *review, const struct job_setting *hostname)
+{
+    const nm_list *tasks = &hostname->group->tasks;
+
+    for (uint32_t i = 0; i < tasks->n; i++)
+        if (!tasks->v[i] || !nm_streq(NM_AT(nm_task, *tasks, i)->driver, "raw_exec"))
+            return;
+    /* The servers can add a proxy with another driver. */
+    for (uint32_t i = 0; i < hostname->group->services.n; i++) {
+        const struct nm_service *service = hostname->group->services.v[i];
+
+        if (service && service->connect)
+            return;
+    }
+    review_report(review, HCL_ERROR, hostname,
+                  "The driver \"raw_exec\" cannot set a host name, so the task will "
+                  "fail. Remove hostname, or use the driver \"exec\".");
+}
+
+static void payload_check(struct job_review *review, const struct job_setting *block)
+{
+    if (!setting_find_child(review->settings.v[0], "parameterized"))
+        review_report(review, HCL_WARNING, block,
+                      "Only a dispatched job has a payload. Add a parameterized block to "
+                      "the job, or remove this block.");
+}
+
+/* The block of a check inherits the limit from that of its service. */
+static void restart_check_limit(struct job_review *review,
+                                const struct job_setting *check)
+{
+    const struct job_setting *own = setting_find_child(check, "check_restart");
+    const struct job_setting *shared = setting_find_child(check->parent, "check_restart");
+
+    if ((own || shared) && !*block_get_text(own, "limit") &&
+        !*block_get_text(shared, "limit"))
+        review_report(review, HCL_WARNING, own ? own : shared,
+                      "Without a limit, the task is never restarted. Write limit = 3.");
+}
+
 static void protocol_check_label(struct job_review *review,
                                  const struct job_setting *protocol)
 {
@@ -192,6 +259,14 @@ void review_check_combinations(struct job_review *review,
     } else if (nm_streq(setting->path, "group.task.config")) {
         config_check_targets(review, setting);
         config_check_shell(review, setting);
+        config_check_network(review, setting);
+        config_check_class(review, setting);
+    } else if (nm_streq(setting->path, "group.network.hostname") && *setting->text) {
+        hostname_check(review, setting);
+    } else if (nm_streq(setting->path, "group.task.dispatch_payload")) {
+        payload_check(review, setting);
+    } else if (setting->object && setting_is(setting, "service.check")) {
+        restart_check_limit(review, setting);
     } else if (nm_streq(setting->path, "group.task.config.ports") && setting->text) {
         port_check_translation(review, setting);
     } else if (setting->text && nm_has_prefix(setting->path, "group.service.") &&

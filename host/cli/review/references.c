@@ -335,7 +335,7 @@ static void script_check_ports(const struct reference_scope *scope,
             at++;
         name = nm_arena_strn(scope->arena, start, (size_t)(at - start));
         if (*at != '-' && !nm_has_suffix(name, "_") &&
-            !nm_map_value(&setting->task->env, name))
+            !(setting->task && nm_map_value(&setting->task->env, name)))
             variable_check_port(scope, setting, name, false);
     }
 }
@@ -362,6 +362,9 @@ void review_check_references(struct job_review *review)
             setting_is(setting, "task.user") || setting_is(setting, "service.tags") ||
             setting_is(setting, "artifact.source"))
             text_check(&scope, setting);
+        else if (strstr(setting->path, ".service.") &&
+                 !strstr(setting->path, ".connect."))
+            script_check_ports(&scope, setting, "${");
         if (setting_is_in_config(setting))
             script_check_ports(&scope, setting, "$");
         if (setting_is(setting, "task.template.data"))

@@ -3,7 +3,7 @@
  *
  * V(severity, end of the path, driver, value, sibling, value of the sibling, message)
  *
- * A "*" before the path selects each member of that map.
+ * A "*" before the path selects each member of that map. A block has an empty value.
  * Driver and values are regular expressions; a leading "!" negates one. The sibling is a
  * setting of the same block, whose value is empty if it is missing. The first matching
  * row applies. Use ERROR only if no node can start the task. Each row has a case in
@@ -16,6 +16,16 @@
 #define MOUNT(severity, name, ...) \
     V(severity, "task.config.mount." name, "^docker$", __VA_ARGS__) \
     V(severity, "task.config.mounts." name, "^docker$", __VA_ARGS__)
+#define NEEDS(names, value, sibling, wanted) \
+    V(WARNING, names, ANY, value, sibling, "!^" wanted "$|\\$", \
+      "This setting has no effect. Remove it, or set " sibling " to " wanted ".")
+#define ONLY_CATALOG(names, value) \
+    V(WARNING, names, ANY, value, "provider", "^nomad$", "The provider \"nomad\" ignores this setting. Remove it.")
+#define ONE_OF(name, driver, values) \
+    V(ERROR, "task.config." name, driver, "!^(" values "|)$|\\$", ALWAYS, "The driver rejects this value. Write one of: " values)
+#define SIZE(name) \
+    V(ERROR, "task.config." name, "^podman$", "!^(\\s*[-+]?\\d+[bkmgBKMG]?)?$|\\$", ALWAYS, \
+      "This is not a size. Write a whole number and one of the letters b, k, m and g.")
 V(ERROR, "task.config.image", CONTAINER, "^$", ALWAYS,
   "The image is empty. Write a name such as \"nginx:1.27\".")
 V(ERROR, "task.config.image", "^docker$", "^http://", ALWAYS,
@@ -60,10 +70,10 @@ V(WARNING, "check.command", ANY, "^[^ $\\\\]+ ", "type", "^(script|command)$",
   "The command is not split at spaces. Write only the program here, and the rest in args.")
 V(WARNING, "check.args", ANY, "^(&&|\\|\\|?|>>?|2>&1|\\$[A-Z_]+)$", "command", "!sh$",
   "No shell reads these arguments. Write command = \"/bin/sh\" and args = [\"-c\", \"the whole line\"].")
-V(ERROR, "task.config.work_dir", "^(docker|raw_exec)$", "^[^/$\\\\][^:]*$", ALWAYS,
+V(ERROR, "task.config.work_dir", "^(docker|exec|java|raw_exec)$", "^[^/$\\\\][^:]*$", ALWAYS,
   "The folder must be absolute. Begin it with / or with ${NOMAD_TASK_DIR}.")
-V(ERROR, "task.config.oom_score_adj", "^raw_exec$", "^-[1-9]\\d*$", ALWAYS,
-  "This driver accepts no negative value. Write a number from 0 to 1000.")
+V(ERROR, "task.config.oom_score_adj", "^raw_exec$", "^(-[1-9]\\d*|100[1-9]|10[1-9]\\d|1[1-9]\\d\\d|[2-9]\\d{3}|[1-9]\\d{4,})$", ALWAYS,
+  "This driver accepts no negative value, and none above 1000. Write a number from 0 to 1000.")
 V(ERROR, "task.volume_mount.volume", "^(raw_exec|qemu)$", ".", ALWAYS,
   "This driver cannot mount volumes, so the task will fail. Remove the volume_mount block, or use a driver such as exec or docker.")
 V(ERROR, "*task.config.ulimit", CONTAINER, "!^\\s*[-+]?\\d+(:(\\s*[-+]?\\d+)?)?$|\\$", ALWAYS,
@@ -83,7 +93,7 @@ MOUNT(WARNING, "source", "!^(\\./)?(local|secrets|tmp)(/|$)|^[/$]|^\\.\\./|^[^.]
   "  To keep data, use a volume block in the group and a volume_mount block in the task. For temporary data, write \"local/NAME\".")
 V(ERROR, "task.config.volumes", "^docker$", "^[^:]{2,}:/[^:]*:([^:]*,)?(read[_-]?(only|write)|RO|RW|r|w)(,|$)", ALWAYS,
   "Docker does not know this mode. Write ro for read-only, or rw.")
-V(ERROR, "task.config.volumes", "^docker$", "^[^:$]*$", ALWAYS,
+V(ERROR, "task.config.volumes", CONTAINER, "^[^:$]*$", ALWAYS,
   "The entry has no source. Write \"source:target\".")
 V(WARNING, "task.config.volumes", CONTAINER, "^(~|\\$PWD|\\$HOME)", ALWAYS,
   "No shell expands this path. Write an absolute path of the node.")
@@ -126,6 +136,31 @@ V(WARNING, "check.command", ANY, ".", "type", "^(tcp|http|grpc)$",
   "This type of check runs no command. Write type = \"script\", or remove the command.")
 V(WARNING, "lifecycle.sidecar", ANY, "true", "hook", "^poststop$",
   "A poststop task has no main task to accompany. Remove sidecar, or write hook = \"poststart\".")
+V(WARNING, "template.data", ANY, ".", "source", ".",
+  "The template uses only one of source and data. Remove the other.")
+V(WARNING, "check.args", ANY, ".", "type", "^(tcp|http|grpc)$",
+  "This type of check runs no command. Write type = \"script\", or remove the arguments.")
+V(WARNING, "update.auto_revert", ANY, "true", "max_parallel", "^0$",
+  "Without a deployment, nothing is reverted. Write a max_parallel of at least 1.")
+NEEDS("check.method", ".", "type", "http")
+NEEDS("check.body", ".", "type", "http")
+NEEDS("check.protocol", "^https$", "type", "http")
+NEEDS("check.grpc_service", ".", "type", "grpc")
+NEEDS("check.grpc_use_tls", "true", "type", "grpc")
+NEEDS("template.change_script", ANY, "change_mode", "script")
+NEEDS("task.config.cpu_cfs_period", ".", "cpu_hard_limit", "true")
+ONLY_CATALOG("service.enable_tag_override", "true")
+ONLY_CATALOG("service.weights", ANY)
+ONE_OF("pid_mode", "^(exec|java)$", "private|host")
+ONE_OF("ipc_mode", "^(exec|java)$", "private|host")
+ONE_OF("drive_interface", "^qemu$", "ide|scsi|sd|mtd|floppy|pflash|virtio|none")
+SIZE("shm_size")
+SIZE("memory_swap")
+SIZE("memory_reservation")
+#undef NEEDS
+#undef ONLY_CATALOG
+#undef ONE_OF
+#undef SIZE
 #undef ANY
 #undef ALWAYS
 #undef CONTAINER

@@ -11,8 +11,8 @@ def task_text(name, script='true', more=''):
             f'resources {{\n cpu = 20\n memory = 32\n}}\n{more}\n}}\n')
 
 
-def group_run(agent, name, text):
-    agent.cli('job', 'run', '-detach', agent.job_file(f'job "{name}" {{\n group "g" {{\n{text}}}\n}}\n'))
+def group_run(agent, name, text, *options):
+    agent.cli('job', 'run', '-detach', *options, agent.job_file(f'job "{name}" {{\n group "g" {{\n{text}}}\n}}\n'))
 
 
 def test_status_and_checks_of_allocation():
@@ -28,9 +28,9 @@ def test_status_and_checks_of_allocation():
     check_contains(status, 'Allocation Addresses (mode = "host")')
 
 
-def test_settings_that_only_the_node_can_reject():
+def test_settings_that_the_node_rejects():
     agent = Agent().start()
-    group_run(agent, 'hostname', 'network {\n mode = "none"\n hostname = "box"\n}\n' + task_text('t'))
+    group_run(agent, 'hostname', 'network {\n mode = "none"\n hostname = "box"\n}\n' + task_text('t'), '-allow-invalid-tasks')
     group_run(agent, 'service', task_text('t', 'exec sleep 600', 'env { NAME = "a b" }\n service {\n provider = "nomad"\n name = "${NAME}"\n}'))
     agent.until(lambda: 'cannot set a host name' in str(agent.allocs('hostname', 'failed')), 'the refusal of the host name')
     agent.until(lambda: 'service name "a b" is not valid' in str(agent.allocs('service')), 'the refusal of the service name')

@@ -58,8 +58,8 @@ def agent(podman):
     agent.close()
 
 
-def job_submit(agent, name, config, type='service', group='', image='localhost/web:1'):  # noqa: A002
-    agent.cli('job', 'run', '-detach', agent.job_file(JOB % {'name': name, 'type': type, 'group': group, 'image': image,
+def job_submit(agent, name, config, type='service', group='', image='localhost/web:1', options=()):  # noqa: A002
+    agent.cli('job', 'run', '-detach', *options, agent.job_file(JOB % {'name': name, 'type': type, 'group': group, 'image': image,
                                                      'config': config}))
 
 
@@ -192,7 +192,7 @@ def test_invalid_tasks_have_reasons(agent):
             ('size', 'memory_swap = "much"', 'localhost/web:1', 'memory_swap "much" is not a valid size'),
             ('pull', '', '127.0.0.1:1/none:1', 'Failed to pull `127.0.0.1:1/none:1`'),
             ('file', '', 'docker-archive:../../x.tar', 'must be a file inside the allocation')):
-        job_submit(agent, name, config, image=image)
+        job_submit(agent, name, config, image=image, options=['-allow-invalid-tasks'])
         check_equal(why in str(wait_for_end(agent, name)['Events']), True)
 
 
