@@ -167,12 +167,9 @@ struct docker_container {
      * container was last seen running. reported: told_code holds the exit code, as
      * reported by the engine or by the supervisor on the descriptor `shim` (-1: none). */
     bool away, reported;
-    /* This driver has seen the engine stop since the container was last seen running.
-     * `away` is also true if only the agent or this plugin has restarted. */
-    bool engine_stopped;
     bool lost; /* the container may have run, but its exit is unknown */
-    /* The engine died while this driver watched, and has not reported since then that the
-     * container runs. */
+    /* The engine may have died while this driver watched, and has not reported since then
+     * that the container runs. */
     bool engine_died;
     int64_t told_code;
     int64_t finished_ns; /* Unix time of the exit; 0: the engine has recorded none */

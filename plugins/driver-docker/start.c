@@ -676,12 +676,8 @@ int docker_start(struct nomad_task *task, struct nomad_network *ret)
             if (r == 0 || r == -ENOENT)
                 r = -EALREADY; /* the container was not started: try again */
             if (r > 0) {
-                struct docker_container *container;
-
                 container_get_address(task, task->config, &start, ret);
-                container = container_from_start(task, &start);
-                container->engine_stopped = true;
-                r = container_watch_again(container);
+                r = container_watch_again(container_from_start(task, &start));
             }
         }
         previous_start_done(&start);

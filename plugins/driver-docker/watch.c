@@ -131,7 +131,7 @@ static bool container_wait_end(struct docker_container *container)
         container->told_code = json_int(end, "StatusCode");
         container->reported = true;
     } else if (!box_is_closing(&container->box)) {
-        container->away = container->engine_stopped = true;
+        container->away = true;
         container->engine_died = r < 0 || (rs.status == 200 && !end);
         watch_connect_supervisor(container);
     }
@@ -140,33 +140,39 @@ static bool container_wait_end(struct docker_container *container)
     return logged;
 }
 
-/* Returns true if the engine stops all containers when it restarts. */
-static bool engine_stops_containers(struct nomad_task *task)
+static int request_check(int code, int64_t status)
 {
-    struct http_answer answer;
-    bool stops =
-        engine_request(task, task->instance, "GET", NULL, &answer, "/info") == 0 &&
-        json_is_false(json_object_get(answer.json, "LiveRestoreEnabled"));
-
-    answer_done(&answer);
-    return stops;
+    return code < 0 || status >= 500 ? -EAGAIN : 0;
 }
 
-static bool engine_has_bridge_from_before(struct nomad_task *task, int64_t time_ns)
+/* Reads whether the engine stops all containers when it restarts. */
+static int engine_read_stops_containers(struct nomad_task *task, bool *ret)
 {
     struct http_answer answer;
-    int64_t created_ns;
+    int code = engine_request(task, task->instance, "GET", NULL, &answer, "/info");
 
-    if (engine_request(task, task->instance, "GET", NULL, &answer, "/networks/bridge"))
-        return false;
-    created_ns = member_get_time_ns(answer.json, "Created");
+    code = request_check(code, answer.status);
+    *ret = json_is_false(json_object_get(answer.json, "LiveRestoreEnabled"));
     answer_done(&answer);
-    return created_ns && created_ns < time_ns;
+    return code;
+}
+
+/* Reads when the default network was created, or 0 if there is none. */
+static int engine_read_bridge_time(struct nomad_task *task, int64_t *ret_ns)
+{
+    struct http_answer answer;
+    int code =
+        engine_request(task, task->instance, "GET", NULL, &answer, "/networks/bridge");
+
+    code = request_check(code, answer.status);
+    *ret_ns = member_get_time_ns(answer.json, "Created");
+    answer_done(&answer);
+    return code;
 }
 
 /* Counts only creations, because an engine that starts after a crash has events about the
  * containers that it stops. */
-static bool engine_has_event_from_before(struct nomad_task *task, int64_t time_ns)
+static int engine_find_event_before(struct nomad_task *task, int64_t time_ns, bool *ret)
 {
     struct nomad_http_request request = { .method = "GET",
                                           .timeout = { EVENTS_TIMEOUT_NS } };
@@ -175,29 +181,53 @@ static bool engine_has_event_from_before(struct nomad_task *task, int64_t time_n
                                   "/events?since=1&until=%lld.%09lld&filters=%s",
                                   time_ns / SECOND_NS, time_ns % SECOND_NS,
                                   "{\"event\":[\"create\",\"exec_create\"]}");
-    bool has_event = code == 0 && response.status == 200 && response.body_n;
 
+    code = request_check(code, response.status);
+    *ret = response.status == 200 && response.body_n;
     task->host->http_free(&response);
-    return has_event;
+    return code;
 }
 
-/* Returns true if a restart of the engine can have stopped the container. An engine
- * reports neither its start time nor its last stop. But each start without live-restore
- * replaces the default network, if there is one, and clears the list of recent events. */
-static bool container_may_be_stopped_by_engine(const struct docker_container *container)
+/* Sets *ret_doubt if a restart of the engine makes the exit code 0 ambiguous. Returns
+ * -EAGAIN if a request has failed, because only answers are evidence. An engine reports
+ * neither its start time nor its last stop. But each start clears the list of recent
+ * events, and without live-restore it replaces the default network, if there is one. */
+static int container_check_success(const struct docker_container *container,
+                                   const char **ret_doubt)
 {
     struct nomad_task *task = container->box.task;
+    /* The next engine reports 0 if the dead one had already removed the supervisor. */
+    bool may_be_lost = container->engine_died && !container->reported;
+    bool stops, has_event = false;
+    int64_t bridge_ns, exit_ns = container->finished_ns;
 
-    if (!container->away || !engine_stops_containers(task))
-        return false;
-    return container->engine_stopped ||
-           (container->finished_ns &&
-            !engine_has_bridge_from_before(task, container->finished_ns) &&
-            !engine_has_event_from_before(task, container->finished_ns));
+    if (container->box.exit.code || container->lost || container->box.machine_restarted)
+        return 0;
+    if (engine_read_bridge_time(task, &bridge_ns) < 0)
+        return -EAGAIN;
+    /* If systemd holds the socket, the engine can restart although no request fails. */
+    if (!container->away && bridge_ns <= exit_ns)
+        return 0;
+    if (engine_read_stops_containers(task, &stops) < 0)
+        return -EAGAIN;
+    if (stops ? bridge_ns && bridge_ns < exit_ns : !may_be_lost)
+        return 0;
+    if (exit_ns && engine_find_event_before(task, exit_ns, &has_event) < 0)
+        return -EAGAIN;
+    if (has_event)
+        return 0;
+    if (may_be_lost)
+        *ret_doubt = "the Docker Engine was killed when the container exited, and "
+                     "reports 0 even for a failure: the exit status is unknown";
+    else
+        *ret_doubt = "the container exited with 0, but a restart of the Docker Engine "
+                     "without live-restore may have stopped it: the result is unknown";
+    return 0;
 }
 
 /* Reports the exit to the host, as far as it is known. */
-static void report_end(struct docker_container *container, enum outcome outcome)
+static void report_end(struct docker_container *container, enum outcome outcome,
+                       const char *doubt)
 {
     if (container->lost) {
         container->box.exit.code = -1;
@@ -213,20 +243,9 @@ static void report_end(struct docker_container *container, enum outcome outcome)
         box_report(&container->box,
                    "the Docker Engine was not running when the container "
                    "exited, and reports 255: the exit status is unknown");
-    } else if (container->engine_died && !container->reported &&
-               container->box.exit.code == 0) {
-        /* The next engine reports 0 if the dead one had already removed the supervisor.
-         */
+    } else if (doubt) {
         container->box.exit.code = -1;
-        box_report(&container->box,
-                   "the Docker Engine was killed when the container exited, and "
-                   "reports 0 even for a failure: the exit status is unknown");
-    } else if (container->box.exit.code == 0 &&
-               container_may_be_stopped_by_engine(container)) {
-        container->box.exit.code = -1;
-        box_report(&container->box,
-                   "the container exited with 0, but a restart of the Docker Engine "
-                   "without live-restore may have stopped it: the result is unknown");
+        box_report(&container->box, doubt);
     } else {
         box_report(&container->box, NULL);
     }
@@ -237,7 +256,7 @@ static void report_end(struct docker_container *container, enum outcome outcome)
 static bool engine_wait(struct docker_container *container, int64_t *lost_at)
 {
     container->engine_died = container->engine_died || !container->away;
-    container->away = container->engine_stopped = true;
+    container->away = true;
     watch_connect_supervisor(container);
     if (!*lost_at) {
         *lost_at = watch_now_ns();
@@ -272,11 +291,14 @@ static void *container_wait_exit(void *arg)
     watch_connect_supervisor(container);
     for (;;) {
         enum outcome outcome = container->lost ? ENDED : container_inspect(container);
+        const char *doubt = NULL;
 
+        if (outcome == ENDED && container_check_success(container, &doubt) < 0)
+            outcome = NO_ENGINE;
         if (box_is_closing(&container->box))
             break;
         if (outcome == ENDED || outcome == GONE) {
-            report_end(container, outcome);
+            report_end(container, outcome, doubt);
             break;
         }
         if (outcome == NO_ENGINE) {
@@ -287,7 +309,7 @@ static void *container_wait_exit(void *arg)
         if (lost_at)
             container->box.task->host->changed(container->box.task->instance);
         lost_at = 0;
-        container->away = container->engine_stopped = container->engine_died = false;
+        container->away = container->engine_died = false;
         if (over) { /* the container was started again by another program */
             container->reported = false;
             supervisor_disconnect(container);

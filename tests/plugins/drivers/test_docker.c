@@ -687,6 +687,12 @@ static struct {
     const char *finished_at;
     int code;
     bool oom;
+    const char *bridge_created_at; /* NULL: the engine has no default network */
+    const char *events;            /* from before the exit; NULL: there are none */
+    /* The next request whose URL contains this text fails; status 0: without answer. */
+    const char *failing;
+    int failing_status;
+    bool runs; /* until the driver waits for the container */
 } end;
 
 static int end_answer(void *arg, const struct nomad_http_request *rq,
@@ -695,15 +701,28 @@ static int end_answer(void *arg, const struct nomad_http_request *rq,
     char text[512];
 
     (void)arg;
-    rs->status = 200;
+    if (strstr(rq->url, "/wait"))
+        end.runs = false;
+    if (end.failing && strstr(rq->url, end.failing)) {
+        end.failing = NULL;
+        rs->status = end.failing_status;
+        return rs->status ? 0 : -ECONNRESET;
+    }
+    rs->status = strstr(rq->url, "/networks/") && !end.bridge_created_at ? 404 : 200;
     snprintf(text, sizeof text,
-             "{\"ApiVersion\":\"1.44\",\"State\":{\"Status\":\"exited\",\"ExitCode\":%d,"
+             "{\"ApiVersion\":\"1.44\",\"State\":{\"Status\":\"%s\",\"ExitCode\":%d,"
              /* The image's health check can print any byte. */
              "\"Health\":{\"Log\":[{\"Output\":\"\\u0000\"}]},"
-             "\"OOMKilled\":%s,\"FinishedAt\":\"%s\"}}",
-             end.code, end.oom ? "true" : "false", end.finished_at);
-    if (!strstr(rq->url, "/wait"))
+             "\"OOMKilled\":%s,\"FinishedAt\":\"%s\"},"
+             "\"LiveRestoreEnabled\":false,\"Created\":\"%s\"}",
+             end.runs ? "running" : "exited", end.code, end.oom ? "true" : "false",
+             end.finished_at, end.bridge_created_at ? end.bridge_created_at : "");
+    if (strstr(rq->url, "/wait"))
+        snprintf(text, sizeof text, "{\"StatusCode\":%d}", end.code);
+    if (!strstr(rq->url, "/events"))
         nomad_mock_body(rs, text);
+    else if (end.events)
+        nomad_mock_body(rs, end.events);
     return 0;
 }
 
@@ -775,6 +794,44 @@ static void restart_of_the_machine_is_an_interruption(void **state)
         /* the machine was not restarted */
         assert_false(task_exit_after_restart("", NULL).interrupted);
     }
+}
+
+static void only_answers_show_a_restart_of_the_engine(void **state)
+{
+    static const char before[] = "2025-01-01T00:00:00Z", after[] = "2027-01-01T00:00:00Z";
+    static const struct {
+        const char *bridge_created_at, *events, *failing;
+        int failing_status;
+        bool runs;
+        int code;
+    } rows[] = {
+        { before, NULL, "/networks/", 0, false, 0 },
+        { before, NULL, "/networks/", 500, false, 0 },
+        { before, NULL, "/wait", 0, true, 0 },
+        { NULL, "{}", "/events", 0, false, 0 },
+        { NULL, NULL, NULL, 0, true, 0 },
+        { NULL, NULL, NULL, 0, false, -1 },
+        { after, NULL, "/info", 0, false, -1 },
+        { after, NULL, NULL, 0, true, -1 }, /* systemd has kept the socket open */
+    };
+    int failures = 0;
+
+    (void)state;
+    end.finished_at = "2026-01-01T00:00:00Z";
+    end.code = 0;
+    end.oom = false;
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+        end.bridge_created_at = rows[i].bridge_created_at;
+        end.events = rows[i].events;
+        end.failing = rows[i].failing;
+        end.failing_status = rows[i].failing_status;
+        end.runs = rows[i].runs;
+        if (task_exit_after_restart("", NULL).code != rows[i].code) {
+            print_error("row %zu has another exit code\n", i);
+            failures++;
+        }
+    }
+    assert_int_equal(failures, 0);
 }
 
 static int docker_set_up(void **state)
@@ -920,6 +977,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(used_container_name_is_freed),
         cmocka_unit_test(restart_of_the_machine_is_an_interruption),
         cmocka_unit_test(shutdown_of_each_init_system_is_an_interruption),
+        cmocka_unit_test(only_answers_show_a_restart_of_the_engine),
         cmocka_unit_test(interrupted_pull_can_be_retried),
         cmocka_unit_test(usage_is_read_for_both_versions_of_control_groups),
     };
