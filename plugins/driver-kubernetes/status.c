@@ -73,7 +73,8 @@ static void status_set_failed(struct pod_status *pod_status, const json_t *statu
     json_t *value;
 
     pod_status->life = POD_ENDED;
-    pod_status->code = -1;
+    /* The code -1 means that the work may be complete, which prevents another run. */
+    pod_status->code = *json_text(status, "reason") ? 1 : -1;
     pod_status->unclear = true;
     status_set_reason(
         pod_status, *json_text(status, "reason") ? json_text(status, "reason") : "Failed",
@@ -82,10 +83,13 @@ static void status_set_failed(struct pod_status *pod_status, const json_t *statu
         const json_t *end =
             json_object_get(json_object_get(value, "state"), "terminated");
 
-        if (json_int(end, "exitCode") && !*pod_status->message)
+        if (!json_int(end, "exitCode"))
+            continue;
+        pod_status->code = json_int(end, "exitCode");
+        if (!*pod_status->message)
             snprintf(pod_status->message, sizeof pod_status->message,
                      "init container %s exited with code %lld", json_text(value, "name"),
-                     (long long)json_int(end, "exitCode"));
+                     (long long)pod_status->code);
     }
     if (!*pod_status
               ->message) /* Kubernetes 1.20 sets no message for a pod that was deleted */

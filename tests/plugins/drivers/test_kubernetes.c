@@ -58,10 +58,13 @@ static void pod_status_is_recognized(void **state)
     assert_int_equal(status.life, POD_ENDED);
     assert_true(status.unclear);
     assert_string_equal(status.reason, "Evicted");
+    assert_int_equal(status.code, 1);
+    assert_int_equal(pod_status_from_json("{\"phase\":\"Failed\"}").code, -1);
     status = pod_status_from_json(
         "{\"phase\":\"Failed\",\"initContainerStatuses\":[{\"name\":\"i\",\"state\":{"
         "\"terminated\":{\"exitCode\":2}}}]}");
     assert_string_equal(status.message, "init container i exited with code 2");
+    assert_int_equal(status.code, 2);
     status = pod_status_from_json(
         "{\"phase\":\"Pending\",\"conditions\":[{\"type\":\"PodScheduled\",\"status\":"
         "\"False\","
