@@ -190,10 +190,30 @@ const struct nm_task_group *sched_alloc_group(const struct nm_alloc *alloc)
 
 /* ---- policy ------------------------------------------------------------------------ */
 
+/* Returns true if the task has failed because the result of its last run is unknown. The
+ * client reports this with the exit code -1 and a reason. */
+static bool task_result_is_unknown(const struct nm_task_state *state)
+{
+    for (uint32_t i = state && state->failed ? state->events.n : 0; i > 0; i--) {
+        const struct nm_task_event *event = state->events.v[i - 1];
+
+        if (nm_streq(event->type, "Restarting"))
+            break;
+        if (nm_streq(event->type, "Terminated"))
+            return event->exit_code == -1 && !nm_empty(event->message);
+    }
+    return false;
+}
+
 const struct nm_reschedule_policy *sched_reschedule_policy(const struct nm_alloc *alloc)
 {
     const struct nm_task_group *tg = sched_alloc_group(alloc);
 
+    /* No policy applies to work that may be complete: only an operator repeats it. */
+    if (tg && nm_streq(alloc->job->type, "batch"))
+        for (uint32_t i = 0; i < alloc->task_states.n; i++)
+            if (task_result_is_unknown(alloc->task_states.v[i]))
+                return NULL;
     return tg ? tg->reschedule_policy : NULL;
 }
 

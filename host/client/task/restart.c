@@ -123,7 +123,7 @@ enum restart_verdict restart_decide(struct restart_tracker *tracker, enum restar
     if (end == RESTART_UNKNOWN && !tracker->on_success) {
         restart_set_reason(reason,
                            "The result of the task is unknown; a batch task that may be "
-                           "complete is not restarted in this allocation");
+                           "complete does not run again automatically");
         return RESTART_NEVER;
     }
     if (finished) {

@@ -3,6 +3,7 @@
 import http.server
 import os
 import pathlib
+import re
 import socket
 import threading
 import urllib.request
@@ -452,6 +453,26 @@ def test_engine_restarts_without_agent(bridge):
     agent.start()
     alloc, = agent.until(lambda: agent.allocs('batch', 'failed') + agent.allocs('batch', 'complete'), 'the end of the task', timeout=120)
     assert alloc['ClientStatus'] == 'failed' and 'the result is unknown' in str(alloc['TaskStates']), alloc['TaskStates']
+
+
+def test_unknown_result_waits_for_operator():
+    """The work has finished before the restart of the Engine, and the default policies would repeat it."""
+    engine = Engine().start(live_restore=False)
+    engine.create_image('web:1')
+    agent = agent_start()
+    agent.cli('job', 'run', '-detach', agent.job_file(re.sub(r'(restart|reschedule) {[^}]*}', '', NO_RESTARTS % {'kind': 'batch'})))
+    agent.wait_for_log(agent.wait_for_alloc('batch')['ID'], 'ready')
+    agent.stop()
+    engine.run_client('stop', '--time=60', *engine.run_client('ps', '-q').split())
+    engine.stop()
+    engine.start(live_restore=False)
+    agent.start()
+    agent.wait_for_alloc('batch', 'failed')
+    agent.cli('job', 'eval', '-detach', 'batch')
+    agent.until(lambda: agent.get('/v1/job/batch')['Status'] == 'dead' or agent.allocs('batch', 'running'), 'the decision of the scheduler')
+    assert len(agent.allocs('batch')) == 1 and not engine.run_client('ps', '-q')
+    agent.cli('job', 'eval', '-detach', '-force-reschedule', 'batch')
+    agent.wait_for_log(agent.wait_for_alloc('batch')['ID'], 'ready')
 
 
 def test_tasks_run_after_shutdown(agent, engine):

@@ -135,11 +135,49 @@ static void alloc_index_is_parsed_from_the_name(void **state)
     assert_int_equal(sched_alloc_index(NULL), -1);
 }
 
+static void batch_work_that_may_be_complete_is_not_rescheduled(void **state)
+{
+    static const struct {
+        const char *type, *next_event;
+        int code;
+        bool is_rescheduled;
+    } rows[] = {
+        { "batch", "Not Restarting", -1, false },
+        { "batch", "Not Restarting", 1, true },
+        { "batch", "Restarting", -1, true }, /* the next start has failed */
+        { "service", "Not Restarting", -1, true },
+    };
+    struct nm_reschedule_policy policy = { .unlimited = true };
+    struct series series = { .arena = nm_arena_new(), .policy = &policy };
+
+    (void)state;
+    for (size_t i = 0; i < NM_COUNT(rows); i++) {
+        struct nm_task_event end = { .type = "Terminated",
+                                     .exit_code = rows[i].code,
+                                     .message = "reason" };
+        struct nm_task_event next = { .type = rows[i].next_event };
+        struct nm_task_state *task;
+        int64_t at_ns;
+
+        series.alloc = failed_alloc(&series, NULL);
+        series.alloc->job->type = rows[i].type;
+        set_failed_at(&series, NM_SECOND);
+        task = series.alloc->task_states.v[0];
+        nm_list_push(series.arena, &task->events, &end);
+        nm_list_push(series.arena, &task->events, &next);
+        assert_int_equal(sched_next_reschedule(series.alloc, &at_ns),
+                         rows[i].is_rescheduled);
+    }
+    nm_arena_free(series.arena);
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = { cmocka_unit_test(delays_match_recorded_answers),
-                                        cmocka_unit_test(
-                                            alloc_index_is_parsed_from_the_name) };
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(delays_match_recorded_answers),
+        cmocka_unit_test(alloc_index_is_parsed_from_the_name),
+        cmocka_unit_test(batch_work_that_may_be_complete_is_not_rescheduled),
+    };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
