@@ -565,7 +565,7 @@ int apply_region_failover(struct fsm_tx *tx, struct nm_region_failover_request *
 
 /* ---- stopping and purging ---------------------------------------------------------- */
 
-/* Completes the waiting evaluations of a job that is purged. */
+/* Completes the pending evaluations of a purged job, and cancels the blocked ones. */
 static void job_complete_evals(struct fsm_tx *tx, const struct nm_job *job,
                                int64_t now_ns)
 {
@@ -573,13 +573,13 @@ static void job_complete_evals(struct fsm_tx *tx, const struct nm_job *job,
     const struct nm_eval *old;
 
     while ((old = store_next(&it)) != NULL) {
+        bool is_blocked = nm_state_is(old->status, NM_EVAL_BLOCKED);
         struct nm_eval *eval;
 
-        if (!nm_state_is(old->status, NM_EVAL_PENDING) &&
-            !nm_state_is(old->status, NM_EVAL_BLOCKED))
+        if (!is_blocked && !nm_state_is(old->status, NM_EVAL_PENDING))
             continue;
         eval = NM_COPY(NULL, nm_eval, old);
-        eval->status = nm_state_text(NM_EVAL_COMPLETE);
+        eval->status = nm_state_text(is_blocked ? NM_EVAL_CANCELED : NM_EVAL_COMPLETE);
         eval->modify_index = tx->index;
         if (now_ns)
             eval->modify_time = now_ns;

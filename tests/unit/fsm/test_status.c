@@ -102,11 +102,30 @@ static void status_of_a_large_job_keeps_no_old_version(void **state)
     check_status_changes(1000);
 }
 
+static void purge_cancels_a_blocked_evaluation(void **state)
+{
+    struct nm_job_deregister_request request = { .job_id = "j",
+                                                 .opt.namespace = "default",
+                                                 .purge = true };
+    struct store_iter evals;
+
+    (void)state;
+    s = store_new();
+    fsm_init(s);
+    job_register_with_groups(1);
+    job_update_eval("blocked");
+    state_apply(s, FSM_job_deregister, &request);
+    evals = store_job_evals_by_status(s, "default", "j", "canceled", NULL);
+    assert_non_null(store_next(&evals));
+    store_free(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(status_of_a_small_job_keeps_no_old_version),
         cmocka_unit_test(status_of_a_large_job_keeps_no_old_version),
+        cmocka_unit_test(purge_cancels_a_blocked_evaluation),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
