@@ -338,14 +338,16 @@ void diff_set(struct object_differ *differ, const struct nomad_schema *schema,
 {
     const uint32_t *kept = nm_list_match(schema, old, now, differ->arena),
                    *known = nm_list_match(schema, now, old, differ->arena);
+    const uint32_t *first_old = nm_list_match(schema, old, old, differ->arena),
+                   *first_now = nm_list_match(schema, now, now, differ->arena);
     nm_list found = { 0 };
 
     for (uint32_t i = 0; i < old->n; i++)
-        if (kept[i] == NM_NOWHERE)
+        if (kept[i] == NM_NOWHERE && first_old[i] >= i)
             diff_push(differ, &found,
                       diff_simple(differ, schema, old->v[i], NULL, without, name));
     for (uint32_t i = 0; i < now->n; i++)
-        if (known[i] == NM_NOWHERE)
+        if (known[i] == NM_NOWHERE && first_now[i] >= i)
             diff_push(differ, &found,
                       diff_simple(differ, schema, NULL, now->v[i], without, name));
     assert(found.n <= old->n + now->n);

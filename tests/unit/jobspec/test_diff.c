@@ -302,12 +302,29 @@ static void change_of_a_sidecar_service_replaces_the_group(void **state)
     assert_false(service_replaces("", "Cluster"));
 }
 
+static void repeated_constraint_is_listed_once(void **state)
+{
+    struct nm_arena *arena = nm_arena_new();
+    struct nm_job *without = NM_NEW(arena, nm_job), *with = NM_NEW(arena, nm_job);
+    struct nm_constraint *constraint = NM_NEW(arena, nm_constraint);
+
+    (void)state;
+    without->id = with->id = "j";
+    constraint->operand = "distinct_hosts";
+    nm_list_push(arena, &with->constraints, constraint);
+    nm_list_push(arena, &with->constraints, constraint);
+    assert_int_equal(jobspec_diff_make(without, with, false, arena)->objects.n, 1);
+    assert_int_equal(jobspec_diff_make(with, without, false, arena)->objects.n, 1);
+    nm_arena_free(arena);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(differences_match_recorded_plans),
         cmocka_unit_test(job_does_not_differ_from_its_copy),
         cmocka_unit_test(each_changed_field_is_a_difference),
+        cmocka_unit_test(repeated_constraint_is_listed_once),
         cmocka_unit_test(infinite_numbers_are_shown),
         cmocka_unit_test(change_of_a_sidecar_service_replaces_the_group),
     };
