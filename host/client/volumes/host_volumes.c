@@ -15,6 +15,8 @@
 #define VOLUMES_FOLDER "host_volumes"
 #define MKDIR_VERSION "0.0.1"
 #define MODE_DEFAULT 0700
+/* Tasks reach their volumes through mounts, so other users need no path to them. */
+#define MODE_PARENT 0700
 /* longest time that a deletion waits for the tasks that use the volume */
 #define DELETION_WAIT_NS (20 * NM_SECOND)
 
@@ -133,6 +135,15 @@ static void host_volume_load_request(struct client *client, struct client_volume
                           work_new(client, NULL, volume->v.id));
 }
 
+/* Creates or closes the default folder of the volumes. It belongs to the agent's user,
+ * because plugin programs create their volumes here, too. */
+static void host_volumes_prepare_folder(struct client *client, struct nm_arena *arena)
+{
+    if (nm_empty(client->o.host_volumes_dir))
+        launcher_mkdir(client->launcher, VOLUMES_FOLDER, MODE_PARENT,
+                       client_agent_owner(arena), NULL, NULL);
+}
+
 /* Loads the saved volumes, once. */
 static void host_volumes_load(struct client *client)
 {
@@ -149,6 +160,7 @@ static void host_volumes_load(struct client *client)
         nm_value_from_json(arena, (char *)buffer.p, buffer.n, &all, &error) < 0 ||
         all->type != NM_MAP)
         return;
+    host_volumes_prepare_folder(client, arena);
     for (size_t i = 0; i < all->n; i++) {
         struct nm_saved_host_volume *saved = NM_NEW(arena, nm_saved_host_volume);
         struct client_volume *to;
@@ -357,10 +369,12 @@ static void host_volume_on_program_created(const struct nm_error *error, const c
 {
     struct host_volumes_work *work = arg;
 
-    if (error)
+    if (error) {
         call_refuse(work->call, 500, "%s", error->what);
-    else
+    } else {
+        host_volumes_prepare_folder(work->client, work->call->arena);
         host_volume_add(work->client, work->call, path, bytes, true, true);
+    }
     work_end(work);
 }
 
@@ -390,19 +404,17 @@ static void host_volume_create_folder(struct client *client, struct rpc_call *ca
     const char *who = host_volume_owner(call), *path;
     struct nm_error error = { 0 };
 
+    host_volumes_prepare_folder(client, arena);
     if (nm_empty(client->o.host_volumes_dir)) {
         path = nm_arena_printf(arena, "%s/%s/%s", client->o.alloc_dir, VOLUMES_FOLDER,
                                rq->id);
-        /* Plugin programs create their volumes here, too, and run as the agent's user. */
-        launcher_mkdir(client->launcher, VOLUMES_FOLDER, 0711, client_agent_owner(arena),
-                       NULL, NULL);
         launcher_mkdir(client->launcher,
                        nm_arena_printf(arena, "%s/%s", VOLUMES_FOLDER, rq->id), bits, who,
                        host_volume_on_folder_created, work_new(client, call, path));
         return;
     }
     path = nm_arena_printf(arena, "%s/%s", client->o.host_volumes_dir, rq->id);
-    if (net_make_dir(client->o.host_volumes_dir, 0755, &error) < 0)
+    if (net_make_dir(client->o.host_volumes_dir, MODE_PARENT, &error) < 0)
         call_refuse(call, 500, "cannot create the folder of the volume: %s", error.what);
     else
         launcher_create_volume(client->launcher, client->o.host_volumes_dir, rq->id, bits,

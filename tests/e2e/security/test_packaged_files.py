@@ -239,6 +239,26 @@ def test_volume_of_a_container_user(volumes_dir):
     assert not folder.exists()
 
 
+@pytest.mark.parametrize('volumes_dir', ['alloc/host_volumes', 'volumes'])
+def test_local_user_cannot_reach_a_volume(volumes_dir):
+    """The ID of a volume is public in /proc/PID/mountinfo, and a user of the node can have the same number as that of a container."""
+    agent = Agent(config='client {\n  host_volumes_dir = "/var/lib/nomad/volumes"\n}' * (volumes_dir == 'volumes')).start()
+    agent.cli('volume', 'create', str(ROOT / 'contrib/examples/shop/data.volume.hcl'))
+    folder, = (agent.data / volumes_dir).iterdir()
+    folder.chmod(0o777)
+
+    def is_open():
+        return subprocess.run(['touch', folder / 'file'], user=NOBODY, group=NOBODY, extra_groups=[]).returncode == 0
+
+    assert not is_open()
+    if volumes_dir != 'volumes':
+        agent.stop()
+        folder.parent.chmod(0o711)  # as an earlier version has left it
+        assert is_open()
+        agent.start()
+        agent.until(lambda: not is_open(), 'a closed folder')
+
+
 def test_example_ingress_routes_to_a_container_with_a_volume():
     """The example ingress, whose files only its own user can read, serves a page that a container has written into the shop's volume."""
     engine = Engine().start()
