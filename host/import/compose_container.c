@@ -148,9 +148,8 @@ static void build_check_context(struct input *origin, const char *context,
             is_excluded = false;
         is_excluded |= nm_streq(rule, "**/*.nv.hcl");
     }
-    /* Without rules, the context already includes .env and the Compose file. */
     if (!is_excluded)
-        input_report(origin, rules ? DIFFERENCE_BUILD_RULES : DIFFERENCE_BUILD_CONTEXT);
+        input_report(origin, DIFFERENCE_BUILD_RULES);
 }
 
 static void build_check_contexts(struct input *build)

@@ -417,6 +417,8 @@ static void mount_convert_volume(const struct compose_mount *mount)
             compose_read_name(compose, definition, mount->source, &is_external);
 
         if (mount_keeps_engine_volume(mount)) {
+            if (is_external && mount->is_read_only) /* otherwise SHARED_DATA */
+                input_report(mount->origin, DIFFERENCE_EXTERNAL_VOLUME);
             mount_convert_engine_volume(mount, definition, name);
             return;
         }

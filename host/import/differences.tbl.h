@@ -9,11 +9,13 @@
  * UNREAD_RISK(name, path, value, severity, text): such a row for DATA or ACCESS. It
  * applies even if a parent of the field has a harmless row.
  *
+ * Use SETUP for a step whose omission is evident, because the job then does not work.
  * Users write the names of risks: SHARED_DATA is -accept-risks=shared-data. */
 /* clang-format off */
 #define NO_EFFECT "These fields have no effect on the containers."
 #define PULLED "The node could pull a foreign image with this name. Use a registry of your own, and remove the field."
-#define IN_CONTEXT "A build could copy the secrets of the job into its image. Add the line **/*.nv.hcl at the end of its file .dockerignore."
+#define NEW_FOLDER "The job would use a new folder of the node, without the data, encryption or replication of this storage. Remove the field, and change the file of the volume."
+#define FOLDER "A volume is a folder of the node, without a size limit or replication."
 #define USE_COMPOSE_CONFIG "Run 'docker compose config --format json | nomad job import -', without --no-interpolate."
 #define STARTED "Kubernetes has already started this work, and the job would repeat it. Remove the object."
 #define HELD "An update would replace all instances, including those that this field holds back. Remove the field."
@@ -32,7 +34,7 @@ FOUND(UNKNOWN_FIELDS, UNKNOWN, "These fields are not converted. Check their spel
 
 /* both formats */
 FOUND(ONE_NODE, CHANGED, "All groups, except for a DaemonSet without claims, run on the one node that has the networks and volumes of the project. Choose it with -host; now it is")
-FOUND(CONTAINERS, CHANGED, "Containers lack the capability NET_RAW. The node limits their processes and logs, and sets NVIDIA_VISIBLE_DEVICES. They get the writable folders /alloc, /local and /secrets, and variables that begin with NOMAD_.")
+FOUND(CONTAINERS, CHANGED, "Containers lack the capability NET_RAW. The node limits their processes and logs, and sets NVIDIA_VISIBLE_DEVICES. They get the writable folders /alloc, /local and /secrets, and variables that begin with NOMAD_. Users of the node can enter these folders.")
 FOUND(NODE_DEFAULTS, CHANGED, "Containers do not swap, have the seccomp profile of Docker, and restart with other delays. The node can block the metadata service of its cloud, and uses its own credentials for registries. An uncommon registry can need allow_registries in its plugin \"docker\". A namespace other than default can need allow_networks and overcommit_namespaces there.")
 FOUND(IMAGE_REMOVAL, CHANGED, "A node deletes an image three minutes after its last task. Without hardened in its plugin \"docker\", this includes images that exist only on the node. To keep them, set gc { image = false } there.")
 FOUND(NODE_RETURN, CHANGED, "If a node reboots or loses its servers, its containers are replaced. Unfinished work can then start again, whatever its restart policy is.")
@@ -49,10 +51,9 @@ FOUND(AMBIGUOUS_NAME, DATA, "These names would resolve for all containers in all
 FOUND(EARLIER_JOB, DATA, "A job of an earlier import would continue to run, or has a group that moves to another job. Stop that job, and delete its file")
 FOUND(EARLIER_STORAGE, DATA, "The update would leave existing data behind. Use the options, folder and names of the earlier import, or move the data. The jobs would no longer use the")
 FOUND(EARLIER_NETWORK, ACCESS, "A network that exists keeps its options, so new restrictions would not apply. Stop the jobs, remove the network, and run")
-FOUND(VOLUME_ACCESS, CHANGED, "Unlike in a Docker volume, the users of the node can use the files in a volume, as far as their modes allow.")
 FOUND(JOB_NAME, CHANGED, "The printed commands replace a job and its variable, even those of another project, if the job has the name")
 FOUND(NEW_VOLUME, CHANGED, "Existing data is not copied to the new volume")
-FOUND(NODE_PATH, SETUP, "These paths or Docker volumes must exist on the node, and its plugin \"docker\" needs volumes { enabled = true }. Docker replaces a missing volume with an empty one.")
+FOUND(NODE_PATH, SETUP, "These paths or Docker volumes must exist on the node, and its plugin \"docker\" needs volumes { enabled = true }.")
 FOUND(SHARED_DATA, DATA, "The job and the original containers could write to this data at the same time. Mount it read-only, or copy it to a volume of the project. To use it in place, remove the original containers first.")
 FOUND(ENGINE_SOCKET, CHANGED, "These containers can control the containers of all jobs on the node. Docker does not know the results of checks. If a program such as Watchtower stops a container, its task fails.")
 FOUND(TMPFS, CHANGED, "A tmpfs has the options noexec, nosuid, nodev and relatime, and is empty after a restart. An old runc gives it the mode of the image's folder. If programs must run from it, or cannot write to it, use a volume.")
@@ -65,7 +66,7 @@ FOUND(VALUES_DISPLACED, DATA, "The variable has no space for both the new and th
 FOUND(VALUE_NORMALIZED, DATA, "HCL converts text to the Unicode form NFC, which changes the bytes of a value. Write it in this form, or mount it as a file from outside of the project:")
 FOUND(VALUES_TOO_LARGE, INVALID, "The values and files of a job exceed the 64 KiB of a variable. Divide the file, or mount large files from the node.")
 FOUND(PERMISSION, SETUP, "The plugin \"docker\" of the node must allow this with")
-FOUND(KILL_TIMEOUT, SETUP, "A node waits at most 30 seconds for a container to stop. Raise max_kill_timeout in its block client.")
+FOUND(KILL_TIMEOUT, DATA, "A node would kill these containers after 30 seconds, while they save their data. Raise max_kill_timeout in its block client, and accept this risk.")
 FOUND(SECRET_MISSING, SETUP, "The value of a secret is not in the input. In the file that ends with .nv.hcl, set the item")
 FOUND(CHECK_RESULT, CHANGED, "Checks begin without a delay, and each result changes the health at once. Intervals and timeouts are at least one second. A check that never passes fails the deployment.")
 FOUND(SHARED_NETWORK, CHANGED, "These containers start after the container whose network they use, and end with it. A restart of that container replaces the whole group; in a pod, this empties each emptyDir and repeats the init containers. The containers share /alloc, which contains their logs.")
@@ -102,15 +103,14 @@ FOUND(NETWORK_NAME, CHANGED, "The names of the project's networks end with .noma
 FOUND(PROFILE, CHANGED, "These services are omitted. To convert them, name their profile in COMPOSE_PROFILES.")
 FOUND(BUILD, SETUP, "Build the image on the node:")
 FOUND(BUILD_AGAIN, CHANGED, "A new build with the same tag does not update the job. After a change, write a new tag, such as image: NAME:2, and repeat the import and the build.")
-FOUND(BUILD_CONTEXT, SETUP, IN_CONTEXT)
-FOUND(BUILD_RULES, ACCESS, IN_CONTEXT)
+FOUND(BUILD_RULES, ACCESS, "A build could copy the secrets of the job into its image. Add the line **/*.nv.hcl at the end of its file .dockerignore.")
 FOUND(NO_RESTART, CHANGED, "These services are not restarted, as in Compose, but each exit counts as a failure, and can fail the deployment. If the exit code is not 0, services that still wait then do not start. An update starts only changed services again. For a server, write restart: always. For work that ends, use service_completed_successfully in each service that waits for it. If none waits, write restart: \"no\", without ports, labels and healthcheck.")
 FOUND(RESTART_ON_SUCCESS, CHANGED, "These services also restart after the exit code 0.")
 FOUND(ENDLESS_WORK, DATA, "These services would restart after a success, and so repeat their work without end. For a server, write restart: always. For work, wait for it with service_completed_successfully, in a network of its own.")
 FOUND(BATCH, CHANGED, "These services become batch jobs. After a success, 'nomad job run' repeats them only if they have changed or were garbage collected.")
 FOUND(STAGE, CHANGED, "These services wait for batch work. In an update, their old version runs until the work is complete, but Compose stops it first. They belong to the job")
 FOUND(WORK_BESIDE_SERVICE, DATA, "This work would change files that the old version of a service still uses. Before you run the printed commands, stop this job, and wait until its containers have ended:")
-FOUND(HEALTH_OF_IMAGE, CHANGED, "The dependency has no healthcheck with a test in this file, so it counts as healthy when it runs. Add the test.")
+FOUND(HEALTH_OF_IMAGE, DATA, "The dependency has no healthcheck with a test in this file, so it counts as healthy when it runs. Add the test.")
 FOUND(GUEST_ORDER, CHANGED, "Services in the network of the same other service start at the same time.")
 FOUND(GUEST_EXIT, CHANGED, "When one of these services ends, all services that share its network stop. Write restart: always.")
 FOUND(GUEST_DEPENDENCY, CHANGED, "These dependencies apply to all services that share the network of the waiting or the awaited service.")
@@ -123,6 +123,7 @@ FOUND(FILES_COPIED, CHANGED, "These files become a part of the job. Repeat the i
 FOUND(FOLDER_REPLACED, CHANGED, "These folders do not exist, so volumes replace them. Backups and other programs of the node will not find the files in the project. To keep a folder, create it before the import.")
 FOUND(WAS_VOLUME, DATA, "An earlier import has made this folder a volume, but the job would now use the folder. Write a named volume, or delete the file of the volume.")
 FOUND(SPLIT_VOLUME, DATA, "These mounts would show the old Docker volume, while the job writes to a new one. A backup would miss all new data. Instead, mount the volume")
+FOUND(EXTERNAL_VOLUME, DATA, "If the node lacks these volumes, Compose fails, but the job would read empty ones. Check that they exist, and accept this risk.")
 FOUND(READ_ONLY_VOLUME, CHANGED, "An empty volume does not get the files of an image that mounts it read-only.")
 FOUND(SHARED_VOLUME, CHANGED, "These volumes get the files, owner and mode of the image when the service starts, and only if they are still empty. Compose copies them before another service can write. If the files are needed, start this service first.")
 FOUND(PREPARED_VOLUME, ACCESS, "Earlier work prepares these volumes. If it adds files, the files of this image would be missing. Otherwise the owner and mode of the image would replace those that it has set. Add :nocopy to this mount. If the files are needed, give the work this image and target.")
@@ -148,11 +149,14 @@ UNREAD_RISK(FOREIGN_IMAGE, "service.pull_policy", "build", ACCESS, PULLED)
 UNREAD("service.platform|pull_policy", NULL, CHANGED, "The node pulls the image for its own platform, if it lacks the image or the tag is latest.")
 UNREAD("service.gpus", NULL, CHANGED, "The container gets no devices. Add a device block to its resources.")
 UNREAD("service.deploy.resources.reservations.devices", NULL, CHANGED, "The container gets no devices. Add a device block to its resources.")
-UNREAD("service.memswap_limit|mem_swappiness|oom_kill_disable", NULL, CHANGED, "Containers do not swap, and are killed at their memory limit.")
+UNREAD("service.oom_kill_disable", "false", SAME, NO_EFFECT)
+UNREAD_RISK(MEMORY_KILL, "service.oom_kill_disable", NULL, DATA, "The container would be killed at its memory limit. Set a sufficient limit, and remove the field.")
+UNREAD_RISK(AMBIGUOUS_NAME, "service.external_links", NULL, DATA, "These aliases would lead to another container, or to none. Let the clients use the name of the container.")
+UNREAD("service.memswap_limit|mem_swappiness", NULL, CHANGED, "Containers do not swap, and are killed at their memory limit.")
 UNREAD_RISK(CONFINEMENT, "service.annotations", NULL, ACCESS, SANDBOX)
-UNREAD("service.domainname|cpu_shares|external_links|device_cgroup_rules", NULL, CHANGED, NO_SETTING)
+UNREAD("service.domainname|cpu_shares|device_cgroup_rules", NULL, CHANGED, NO_SETTING)
 UNREAD("service.deploy.restart_policy.window", NULL, CHANGED, NO_SETTING)
-UNREAD("volume.labels", NULL, CHANGED, NO_SETTING)
+UNREAD_RISK(VOLUME_LABELS, "volume.labels", NULL, DATA, "A backup that selects Docker volumes by these labels would miss the data. Give it the path of the volume, and remove the field.")
 UNREAD_RISK(FIXED_ADDRESS, "service.networks.*.ipv4_address|ipv6_address|mac_address", NULL, ACCESS, "The container would get another address, so rules for this one would not apply to it. Use fixed addresses in only one network, and the mac_address of the service.")
 UNREAD_RISK(DEFAULT_ROUTE, "service.networks.*.priority|gw_priority", NULL, ACCESS, "Traffic could leave through another network, and so bypass a VPN or firewall. Make the other networks internal, and remove the field.")
 UNREAD("service.secrets|configs.*.uid|gid|mode", NULL, SAME, "As in Compose, a file keeps its owner and mode.")
@@ -167,11 +171,11 @@ FOUND(PROJECT_NAME, CHANGED, "The project is named after its folder, file and na
 FOUND(SERVICE_NAME, CHANGED, "These names resolve to containers, whether they are ready or not, and only within this project. There is no virtual address. Without a network of the project, each pod reaches only itself.")
 FOUND(SERVICE_ON_NODE, SETUP, "These pods use the network of the node, so no other port leads to them. Change the clients to use the targetPort.")
 FOUND(SERVICE_PORT, SETUP, "The name of a Service leads to the container itself. Change its clients to use the port")
+FOUND(OTHER_PORT, ACCESS, "Clients of this port could reach another program of the pod, and so bypass a proxy with its login. Set port to the targetPort, and change the clients.")
 FOUND(SERVICE_UNUSED, CHANGED, "These Services select no pod of this file, so their names do not resolve.")
 FOUND(NO_NAMES, CHANGED, "These pods are not in a network of the project. They and the other pods do not find each other by name.")
 FOUND(IMAGE_USER, ACCESS, "The user of the image is not checked. Set runAsUser to a user other than root.")
-FOUND(OPTIONAL_SOURCE, CHANGED, "These optional objects are not in the file, so the containers do not get their values.")
-FOUND(OPTIONAL_SECRET, ACCESS, "These optional Secrets are not in the file, so a program could start without its password. Add them, or remove the references.")
+FOUND(OPTIONAL_SOURCE, ACCESS, "These optional objects are not in the file, so a program could start without its password or restrictions. Add them, or remove the references.")
 FOUND(SERVICE_MESH, ACCESS, "No controller adds containers to these pods, so the encryption and the rules of a service mesh would not apply.")
 FOUND(ALL_NODES, ACCESS, "This DaemonSet would run on all nodes, and use their ports and files. Add a constraint to its job.")
 FOUND(MERGED_NODES, DATA, "Pods of different nodes would run on one node, and write to the same hostPath. Use a persistentVolumeClaim for each pod, or volumeClaimTemplates.")
@@ -179,6 +183,7 @@ FOUND(PROBE_REDIRECT, CHANGED, "These checks follow a redirect to another host, 
 FOUND(PROBE_GRPC, CHANGED, "These checks only connect to the port.")
 FOUND(PROBE_OF_GUEST, CHANGED, "These checks belong to the first container of the pod, and restart the whole group.")
 FOUND(INIT_ORDER, DATA, "These init containers would run at the same time, and before the sidecars. Combine them into one.")
+FOUND(SIDECAR_ORDER, DATA, "The other containers would not wait for this sidecar. Let their commands wait, and remove the probe.")
 FOUND(INIT_NETWORK, CHANGED, "These init containers have another address than their pod.")
 FOUND(INIT_RIGHTS, ACCESS, "If these init containers set firewall rules or routes for the pod, the other containers would start without them.")
 FOUND(RECREATE, DATA, "Each new instance waits only for the one that it replaces, so two versions could run at the same time. Stop the job before each update.")
@@ -186,14 +191,16 @@ FOUND(JOB_REPEATED, CHANGED, "'nomad job run' repeats this work if it has change
 FOUND(JOB_AGAIN, DATA, "An earlier import has included this work. Unlike 'kubectl apply', the printed commands can run it again. Omit its command 'nomad job run'.")
 FOUND(JOB_RETRY, CHANGED, "A retry restarts only the failed container. The init containers do not run again, and an emptyDir keeps its files.")
 FOUND(SCHEDULE, CHANGED, "Launches can differ when daylight saving time begins or ends, and after a launch that was skipped or suspended.")
-FOUND(STATEFUL_ORDER, CHANGED, "The instances of a StatefulSet start at the same time. Updates and stops do not follow their numbers.")
+FOUND(STATEFUL_ORDER, DATA, "The instances would start at the same time, so each could create a cluster of its own. If they need no order, write podManagementPolicy: Parallel.")
+FOUND(STATEFUL_UPDATE, CHANGED, "Updates and stops of these instances do not follow their numbers.")
 FOUND(ROLLING_UPDATE, CHANGED, "An update stops an instance before it starts its replacement. To start it first, set canary in the update block.")
 FOUND(JOB_LIMITS, CHANGED, "backoffLimit and activeDeadlineSeconds apply to each instance, and not to the Job as a whole.")
 FOUND(POD_FIELD, CHANGED, "These variables are not set, because their values are unknown before the container starts.")
+FOUND(POD_IDENTITY, DATA, "These variables would not be set, so instances could take the same role or do the same work. Write the value, or let the program read NOMAD_ALLOC_INDEX.")
 FOUND(POD_ADDRESS, CHANGED, "These variables contain the host name of the container instead of its address.")
 FOUND(CLAIM_MISSING, DATA, "These claims are not in the file. The containers would get an empty volume instead of the data that other workloads use. Import each claim in one file with all its workloads.")
 FOUND(VOLUME_OWNER, CHANGED, "These volumes belong to the runAsUser of their first container, or else to root. Other users need fsGroup. New files do not inherit this group.")
-FOUND(INTERNAL_BALANCER, ACCESS, "An annotation or address can restrict this load balancer, but the port of the node would admit everyone.")
+FOUND(INTERNAL_BALANCER, ACCESS, "An annotation or address can restrict this load balancer or NodePort, but the port of the node would admit everyone.")
 FOUND(STORAGE, DATA, "The container would not get this storage. Use a persistentVolumeClaim of its own, a configMap, a secret, an emptyDir or a hostPath.")
 FOUND(HOST_SUBPATH, ACCESS, "A container that can write to the hostPath could replace the subPath with a link to any path of the node. Use a persistentVolumeClaim, or mount the whole hostPath.")
 FOUND(EMPTY_DIR_SHARED, ACCESS, "All containers of the pod could read and change these whole volumes through /alloc, even without a mount. Use a persistentVolumeClaim.")
@@ -203,7 +210,7 @@ UNREAD_RISK(JOB_AGAIN, "Job.status.*", NULL, DATA, STARTED)
 UNREAD_RISK(JOB_AGAIN, "Pod.status.phase", "Succeeded", DATA, STARTED)
 UNREAD_RISK(JOB_AGAIN, "Pod.status.phase", "Failed", DATA, STARTED)
 UNREAD("[A-Z]*.apiVersion|kind|status", NULL, SAME, NO_EFFECT)
-/* object_has_guard() judges the annotations of routes and load balancers. */
+/* object_has_guard() judges the annotations of routes and published ports. */
 UNREAD("Ingress|Service|ServiceAccount|*Role|*RoleBinding|HorizontalPodAutoscaler.metadata.annotations.*", NULL, CHANGED, NO_CONTROLLER)
 UNREAD_RISK(CONFINEMENT, "template|Pod.metadata.annotations.*apparmor*|*seccomp*", NULL, ACCESS, NOT_RESTRICTED)
 UNREAD_RISK(HOOK_JOB, "*.metadata.annotations.*/hook", NULL, DATA, "This hook would start together with the application, even if it is meant for a test or a deletion. Remove the object.")
@@ -228,9 +235,16 @@ UNREAD_RISK(POLICIES, "NetworkPolicy|PodSecurityPolicy|ResourceQuota|LimitRange"
 UNREAD("ServiceAccount|Role|RoleBinding|ClusterRole|ClusterRoleBinding", NULL, CHANGED, "Containers get no rights in a Kubernetes API.")
 UNREAD("pod.serviceAccount*|automountServiceAccountToken|enableServiceLinks", NULL, CHANGED, "Containers get no rights in a Kubernetes API.")
 UNREAD("HorizontalPodAutoscaler|PodDisruptionBudget|PriorityClass", NULL, CHANGED, "These objects are not converted. Use scaling, migrate or priority in the job.")
-UNREAD_RISK(NEW_STORAGE, "PersistentVolume|StorageClass", NULL, DATA, "The job would use a new folder of the node instead of this storage. Remove the field, and change the file of the volume.")
-UNREAD_RISK(NEW_STORAGE, "PersistentVolumeClaim.spec.volumeName|dataSource*|selector", NULL, DATA, "The job would use a new folder of the node instead of this storage. Remove the field, and change the file of the volume.")
-UNREAD("PersistentVolumeClaim.spec.resources|storageClassName", NULL, CHANGED, "A volume is a folder of the node, without a size limit or replication.")
+UNREAD_RISK(NEW_STORAGE, "PersistentVolume|StorageClass", NULL, DATA, NEW_FOLDER)
+UNREAD("PersistentVolumeClaim.spec.storageClassName", "default", CHANGED, FOLDER)
+UNREAD("PersistentVolumeClaim.spec.storageClassName", "standard", CHANGED, FOLDER)
+UNREAD("PersistentVolumeClaim.spec.storageClassName", "local-path", CHANGED, FOLDER)
+UNREAD("PersistentVolumeClaim.spec.storageClassName", "hostpath", CHANGED, FOLDER)
+UNREAD_RISK(NEW_STORAGE, "PersistentVolumeClaim.spec.volumeName|dataSource*|selector|storageClassName", NULL, DATA, NEW_FOLDER)
+UNREAD("PersistentVolumeClaim.spec.resources", NULL, CHANGED, FOLDER)
+UNREAD("Deployment.spec.paused", "false", SAME, NO_EFFECT)
+UNREAD("pod.hostUsers", "true", SAME, NO_EFFECT)
+UNREAD("container.securityContext.procMount", "Default", SAME, NO_EFFECT)
 UNREAD("Deployment|StatefulSet|DaemonSet|Replica*.spec.selector|revisionHistoryLimit|podManagementPolicy", NULL, SAME, NO_EFFECT)
 UNREAD("Deployment|StatefulSet|DaemonSet.spec.strategy|updateStrategy|progressDeadlineSeconds|persistentVolumeClaimRetentionPolicy", NULL, CHANGED, UPDATED)
 UNREAD("*Set.spec.updateStrategy.type", "RollingUpdate", CHANGED, UPDATED)
@@ -249,10 +263,11 @@ UNREAD_RISK(EXACT_PATH, "Ingress.spec.rules.*.http.paths.*.pathType", "Exact", A
 UNREAD("pod.nodeSelector.*kubernetes?io/os|*kubernetes?io/arch", NULL, CHANGED, NOT_PLACED)
 UNREAD_RISK(ALL_NODES, "pod.nodeSelector.*", NULL, ACCESS, ANY_NODE)
 UNREAD_RISK(ALL_NODES, "pod.nodeName", NULL, ACCESS, ANY_NODE)
-UNREAD_RISK(ALL_NODES, "pod.affinity.nodeAffinity.required*", NULL, ACCESS, ANY_NODE)
+UNREAD_RISK(ALL_NODES, "pod.affinity.*.required*", NULL, ACCESS, ANY_NODE)
 UNREAD("pod.nodeSelector|affinity|tolerations|topologySpreadConstraints|priority*|preemptionPolicy|schedulerName|os", NULL, CHANGED, NOT_PLACED)
 UNREAD("pod.hostname", NULL, SAME, "As in Kubernetes, a pod with a number has this number in its host name.")
 UNREAD("pod.imagePullSecrets", NULL, SETUP, "Give the plugin \"docker\" of the node the credentials for the registry.")
+UNREAD_RISK(NAME_SERVERS, "pod.dnsConfig.nameservers|searches.*", NULL, ACCESS, "Names would resolve as on the node, and could lead to other servers or bypass a filter. Remove the field, and set dns_servers and dns_search_domains in the job.")
 UNREAD("pod.dnsPolicy|dnsConfig|subdomain|shareProcessNamespace", NULL, CHANGED, NO_SETTING)
 UNREAD("pod.securityContext.fsGroupChangePolicy", NULL, CHANGED, NO_SETTING)
 UNREAD("pod|container.securityContext.runAsUser|runAsGroup|runAsNonRoot", NULL, SAME, NOT_USED)
@@ -273,6 +288,8 @@ UNREAD_RISK(HOOKS, "container.lifecycle", NULL, DATA, "These hooks would not run
 
 #undef NO_EFFECT
 #undef PULLED
+#undef NEW_FOLDER
+#undef FOLDER
 #undef USE_COMPOSE_CONFIG
 #undef STARTED
 #undef HELD

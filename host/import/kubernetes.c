@@ -89,8 +89,11 @@ static void pod_convert_replicas(struct kubernetes_pod *pod, struct input *spec)
         input_report(pod->workload, DIFFERENCE_ROLLING_UPDATE);
     if (group->count > 1 && input_accept(spec, "strategy.type", "Recreate"))
         input_report(input_get(spec, "strategy"), DIFFERENCE_RECREATE);
-    if (nm_streq(pod->workload->scope, "StatefulSet") && group->count > 1)
-        input_report(pod->workload, DIFFERENCE_STATEFUL_ORDER);
+    if (nm_streq(pod->workload->scope, "StatefulSet") && group->count > 1) {
+        input_report(pod->workload, DIFFERENCE_STATEFUL_UPDATE);
+        if (!nm_streq(input_text(spec, "podManagementPolicy"), "Parallel"))
+            input_report(pod->workload, DIFFERENCE_STATEFUL_ORDER);
+    }
 }
 
 /* Reports the labels and annotations that put a pod or Namespace into a service mesh. */

@@ -60,8 +60,7 @@ static struct kubernetes_source source_read(struct kubernetes_pod *pod,
     input_consume(input_get(source.object, "kind")); /* the object now counts as used */
     input_get(source.object, "metadata.annotations"); /* accepts an empty map */
     if (source.is_optional && !source.object)
-        input_report(source.reference, source.is_secret ? DIFFERENCE_OPTIONAL_SECRET
-                                                        : DIFFERENCE_OPTIONAL_SOURCE);
+        input_report(source.reference, DIFFERENCE_OPTIONAL_SOURCE);
     return source;
 }
 
@@ -161,7 +160,8 @@ static const char *pod_read_field(struct kubernetes_pod *pod, struct input *from
     for (size_t i = 0; i < NM_COUNT(fields); i++)
         if (nm_streq(fields[i].path, path))
             return fields[i].value;
-    input_report(from, DIFFERENCE_POD_FIELD);
+    input_report(from, nm_has_prefix(path, "metadata.") ? DIFFERENCE_POD_IDENTITY
+                                                        : DIFFERENCE_POD_FIELD);
     input_consume(input_get(from, "resourceFieldRef"));
     return NULL;
 }

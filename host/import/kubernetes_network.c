@@ -121,6 +121,34 @@ static int64_t port_read_target(struct input *port, struct kubernetes_pod *pod)
     return kubernetes_read_port(pod, target);
 }
 
+/* Returns true if a pod can listen on the number that a Service redirects. */
+static bool pod_can_have_port(struct kubernetes_pod *pod, struct input *port)
+{
+    const char *number = input_peek(port, "port");
+
+    IMPORT_EACH (struct import_task, task, pod->group->tasks)
+        if (task->network_owner != task)
+            return true; /* a program behind a sidecar often declares no port */
+    INPUT_EACH (other, input_get(pod->owner->origin, "ports"))
+        if (nm_streq(input_peek(other, "containerPort"), number))
+            return true;
+    INPUT_EACH (other, port->parent)
+        if (nm_streq(input_peek(other, "targetPort"), number))
+            return true;
+    return false;
+}
+
+/* Reports the restrictions of a Service that a port of the node lacks. */
+static void service_check_public(struct input *service)
+{
+    struct input *family = input_first(input_get(service, "spec.ipFamilies"));
+
+    if (object_has_guard(service) || *input_peek(service, "spec.loadBalancerIP"))
+        input_report(service, DIFFERENCE_INTERNAL_BALANCER);
+    if (family && !family->next && input_accept(family, "", "IPv6"))
+        input_report(family, DIFFERENCE_IPV6_PORT);
+}
+
 static void service_convert_port(struct input *service, struct input *port,
                                  struct kubernetes_pod *pod)
 {
@@ -135,13 +163,15 @@ static void service_convert_port(struct input *service, struct input *port,
         import_report(pod->import, port, DIFFERENCE_SERVICE_PORT,
                       nm_arena_printf(pod->import->arena, "%lld instead of %lld.",
                                       (long long)target, (long long)number));
+    if (number != target && pod_can_have_port(pod, port))
+        input_report(port, DIFFERENCE_OTHER_PORT);
     if (is_balancer) {
         task_publish(pod->owner, port, "", number, target, protocol);
-        if (object_has_guard(service) || *input_peek(service, "spec.loadBalancerIP"))
-            input_report(service, DIFFERENCE_INTERNAL_BALANCER);
+        service_check_public(service);
     }
     if (input_accept(service, "spec.type", "NodePort") || (is_balancer && node_port)) {
         task_publish(pod->owner, port, "", node_port, target, protocol);
+        service_check_public(service);
         if (pod->group->has_host_network && node_port != target)
             input_report(port, DIFFERENCE_SERVICE_ON_NODE);
     } else if (node_port) {

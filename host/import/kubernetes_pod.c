@@ -63,6 +63,7 @@ static void task_convert_security(struct kubernetes_pod *pod, struct import_task
     struct output *config = task->config;
 
     task_convert_user(pod, task);
+    input_get(context, "seLinuxOptions"); /* accepts an empty map */
     input_accept(context, "seccompProfile.type", "RuntimeDefault");
     input_accept(pod->spec, "securityContext.seccompProfile.type", "RuntimeDefault");
     output_texts(config, "cap_add", input_texts(added, ""));
@@ -189,6 +190,7 @@ static struct import_task *pod_add_container(struct kubernetes_pod *pod,
     struct output *config = task->config;
 
     node->scope = "container";
+    input_get(node, "lifecycle"); /* accepts an empty map */
     if (!*input_text(node, "image"))
         input_reject(node, "Give the container an image.");
     output_text(config, "image", input_text(node, "image"));
@@ -239,6 +241,8 @@ void kubernetes_convert_pod(struct kubernetes_pod *pod)
             task_join_network(task, pod->owner);
         else if (node != node->parent->first)
             input_report(node->parent, DIFFERENCE_INIT_ORDER);
+        if (is_sidecar)
+            input_report(input_get(node, "startupProbe"), DIFFERENCE_SIDECAR_ORDER);
         if (!is_sidecar && !pod->group->has_host_network)
             input_report(node, DIFFERENCE_INIT_NETWORK);
         if (input_first(input_get(node, "securityContext.capabilities.add")) ||

@@ -194,7 +194,6 @@ struct import_volume *project_get_volume(struct input *origin, const char *name,
     volume = NM_GET(import->arena, struct import_volume);
     *volume = (struct import_volume){ .name = name, .source = source };
     nm_list_push(import->arena, &import->volumes, volume);
-    import_report(import, NULL, DIFFERENCE_VOLUME_ACCESS, NULL);
     import->needs_one_node = true;
     return volume;
 }

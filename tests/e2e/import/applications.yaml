@@ -297,6 +297,7 @@ kubernetes-shop:
     metadata: {name: db}
     spec:
       replicas: 2
+      podManagementPolicy: Parallel
       serviceName: db
       volumeClaimTemplates: [metadata: {name: data}]
       template:

@@ -58,6 +58,16 @@
     ":/d:ro']}}, volumes: {d: , " volumes "}}"
 #define OBJECT(kind, metadata)                                                           \
     POD("", "") "---\n{kind: " kind ", metadata: {name: o, " metadata "}}"
+#define SELECTED(container, metadata, spec)                                              \
+    "{apiVersion: v1, kind: Pod, metadata: {name: p, labels: {a: b}}, spec: "            \
+    "{containers: [{name: c, image: c, " container "}]}}\n---\n{kind: Service, "         \
+    "metadata: {name: s, " metadata "}, spec: {selector: {a: b}, " spec "}}"
+#define CLAIM(class)                                                                     \
+    POD("volumes: [{name: v, persistentVolumeClaim: {claimName: c}}]",                   \
+        "volumeMounts: [{name: v, mountPath: /v}]")                                      \
+    "---\n{kind: PersistentVolumeClaim, metadata: {name: c}, "                           \
+    "spec: {storageClassName: " class "}}"
+#define REMAPPED "ports: [{port: 1, targetPort: 2}]"
 #define UPDATED(strategy) WORKLOAD("StatefulSet", "", "updateStrategy: " strategy, "")
 
 static const struct {
@@ -65,6 +75,66 @@ static const struct {
     enum import_severity severity;
     const char *parts[5]; /* of the result; a part that begins with '!' must be missing */
 } cases[] = {
+    { POD("dnsConfig: {nameservers: [10.0.0.1]}", ""),
+      IMPORT_ACCESS,
+      { "[name-servers]" } },
+    { POD("dnsConfig: {searches: [a]}", ""), IMPORT_ACCESS, { "[name-servers]" } },
+    { POD("dnsConfig: {options: [name: ndots]}", ""), IMPORT_CHANGED, { "dnsConfig" } },
+    { POD("affinity: {podAntiAffinity: {requiredDuringScheduling: [a]}}", ""),
+      IMPORT_ACCESS,
+      { "[all-nodes]" } },
+    { SELECTED("", "", "type: NodePort, ipFamilies: [IPv6], ports: [port: 1]"),
+      IMPORT_ACCESS,
+      { "[ipv6-port]" } },
+    { BALANCER("", "selector: {app: w}, ipFamilies: [IPv6, IPv4]"),
+      IMPORT_CHANGED,
+      { "ipFamilies" } },
+    { SELECTED("", "annotations: {a/b: c}", "type: NodePort, ports: [port: 1]"),
+      IMPORT_ACCESS,
+      { "[internal-balancer]" } },
+    { SELECTED("}, {name: login, image: l", "", REMAPPED),
+      IMPORT_ACCESS,
+      { "[other-port]" } },
+    { SELECTED("ports: [containerPort: 1]", "", REMAPPED),
+      IMPORT_ACCESS,
+      { "[other-port]" } },
+    { SELECTED("", "", "ports: [{port: 1, targetPort: 2}, {port: 3, targetPort: 1}]"),
+      IMPORT_ACCESS,
+      { "[other-port]" } },
+    { SELECTED("ports: [containerPort: 2]", "", REMAPPED),
+      IMPORT_SETUP,
+      { "2 instead of 1" } },
+    { CLAIM("encrypted"), IMPORT_DATA, { "[new-storage]" } },
+    { CLAIM("local-path"), IMPORT_CHANGED, { "storageClassName" } },
+    { POD("", "envFrom: [configMapRef: {name: m, optional: true}]"),
+      IMPORT_ACCESS,
+      { "[optional-source]" } },
+    { POD("", "env: [{name: A, valueFrom: {fieldRef: {fieldPath: metadata.labels}}}]"),
+      IMPORT_DATA,
+      { "[pod-identity]" } },
+    { WORKLOAD("StatefulSet", "", "replicas: 2", ""),
+      IMPORT_DATA,
+      { "[stateful-order]" } },
+    { WORKLOAD("StatefulSet", "", "replicas: 2, podManagementPolicy: Parallel", ""),
+      IMPORT_CHANGED,
+      { "their numbers" } },
+    { POD("initContainers: [{name: s, image: s, restartPolicy: Always, "
+          "startupProbe: {exec: {command: [a]}}}]",
+          ""),
+      IMPORT_DATA,
+      { "[sidecar-order]" } },
+    { SERVICE("depends_on: {b: {condition: service_healthy}}}, b: {image: b"),
+      IMPORT_DATA,
+      { "[health-of-image]" } },
+    { SERVICE("external_links: ['live:db']"), IMPORT_DATA, { "[ambiguous-name]" } },
+    { SERVICE("oom_kill_disable: true"), IMPORT_DATA, { "[memory-kill]" } },
+    { SERVICE("volumes: ['d:/d']") "volumes: {d: {name: d, labels: [backup]}}",
+      IMPORT_DATA,
+      { "[volume-labels]" } },
+    { POD("hostUsers: true",
+          "lifecycle: {}, securityContext: {procMount: Default, seLinuxOptions: {}}"),
+      IMPORT_CHANGED,
+      { "procMount" } },
     { TRAEFIK("Host(`a.test`)", "]}, t: {image: 'traefik@sha256:0', labels: ["),
       IMPORT_CHANGED,
       { "!ingress {" } },
@@ -78,7 +148,9 @@ static const struct {
       { "[split-volume]" } },
     { BACKUP("/var/lib/docker/volumes/", ""), IMPORT_DATA, { "[split-volume]" } },
     { BACKUP("/disk/volumes/shop_d/_data/a", ""), IMPORT_DATA, { "[split-volume]" } },
-    { BACKUP("e", "e: {external: true}"), IMPORT_SETUP, { "![split-volume]" } },
+    { BACKUP("e", "e: {external: true}"),
+      IMPORT_DATA,
+      { "![split-volume]", "[external-volume]" } },
     { OBJECT("Secret", "annotations: {novel.io/inject: a}"),
       IMPORT_UNKNOWN,
       { "[controller]" } },
@@ -230,7 +302,7 @@ static const struct {
       { "[ambiguous-name]" } },
     { POD("volumes: [{name: v, configMap: {name: m, optional: true}}, name: w]",
           "volumeMounts: [{name: v, mountPath: /v/}, {name: w, mountPath: /v/w}]"),
-      IMPORT_CHANGED,
+      IMPORT_ACCESS,
       { "v-0/w/.mount" } },
     { POD("volumes: [{name: v, configMap: {name: m, optional: true}}, name: w]",
           "volumeMounts: [{name: v, mountPath: /v}, {name: w, mountPath: /v/w, subPath: "
@@ -279,7 +351,7 @@ static const struct {
       IMPORT_CHANGED,
       { "redirect to another host" } },
     { SERVICE("stop_grace_period: 1m30s"),
-      IMPORT_SETUP,
+      IMPORT_DATA,
       { "kill_timeout = \"1m30s\"", "max_kill_timeout" } },
     { SERVICE("command: [x, --token, hunter3, 'a://u:hunter4@b'], labels: {l: "
               "a-hunter5}, environment: {DB_PASS: hunter5}"),
@@ -340,14 +412,14 @@ static const struct {
     { SERVICE("tmpfs: '/t:nr_inodes=5'"), IMPORT_ACCESS, { "nr_inodes" } },
     { SERVICE("volumes: ['./d:/d:mode=700']"), IMPORT_ACCESS, { "mode=700" } },
     { SERVICE("build: ."),
-      IMPORT_SETUP,
+      IMPORT_ACCESS,
       { "docker tag a shop-a:1", "image = \"shop-a:1\"", "!can upgrade" } },
     { "services: {w: {image: 'x/y:latest'}, A: {image: x/y, build: a, profiles: [p]}}",
       IMPORT_SETUP,
       { "-p shop -f file.yaml build A && docker tag x/y shop-a:1", "image = \"shop-a:1\"",
         "!dockerignore" } },
     { "services: {a.b: {build: .., pull_policy: always}, w: {image: shop-a.b}}",
-      IMPORT_SETUP,
+      IMPORT_ACCESS,
       { "docker tag shop-a.b shop-a-b:1", "!can upgrade", "!force_pull",
         "dockerignore" } },
     { SERVICE("environment: {KEY: \"e\\u0301\"}"), IMPORT_DATA, { "KEY of a" } },
@@ -629,7 +701,7 @@ static const struct {
       { "alloc/data" } },
     { POD("", "envFrom: [secretRef: {name: s, optional: true}]"),
       IMPORT_ACCESS,
-      { "[optional-secret]" } },
+      { "[optional-source]" } },
     { POD("", "") "---\n{kind: Namespace, metadata: {name: n, labels: {istio-injection: "
                   "enabled}}}",
       IMPORT_ACCESS,
@@ -691,7 +763,7 @@ static const struct {
       { "\"seccomp=/nonexistent/shop/p.json\", \"seccomp:unconfined\"" } },
     { SERVICE("volumes: ['.:/www:ro']"), IMPORT_ACCESS, { "read or serve" } },
     { SERVICE("build: {context: a, additional_contexts: [all=.]}"),
-      IMPORT_SETUP,
+      IMPORT_ACCESS,
       { "dockerignore" } },
     { SERVICE("volumes: ['/a:/secrets/:ro', /local], tmpfs: /alloc"),
       IMPORT_INVALID,
