@@ -167,51 +167,57 @@ bool rank_spreads_by_class(const struct node_rank *rank)
 
 void rank_cache_spreads(struct node_rank *rank, struct nm_arena *arena)
 {
-    uint32_t count = rank->v->index.n_groups;
-
-    rank->group_count = count;
-    rank->spread_of_group = NM_GET_N(arena, count, double);
-    rank->has_new_counts = true;
     for (size_t i = 0; i < rank->n_spreads; i++)
-        rank->spread[i].value_of_group = NM_GET_N(arena, count, const char *);
+        rank->spread[i].value_of_group =
+            NM_GET_N(arena, rank->v->index.n_groups, struct spread_value *);
 }
 
-static double rank_sum_spreads(struct node_rank *rank, uint32_t slot)
+/* Returns the cache entry of an attribute value, and creates it if needed. */
+static struct spread_value *spread_get_value(struct rank_spread *spread, const char *text)
 {
-    uint32_t group = rank->group_count ? rank->v->index.group_of[slot] : 0;
-    double total = 0;
+    struct spread_value *value;
 
-    for (size_t i = 0; i < rank->n_spreads; i++) {
-        struct rank_spread *spread = &rank->spread[i];
-        const char *value = rank->group_count ? spread->value_of_group[group] : NULL;
-
-        pace_count_check(rank->request->context);
-        if (!value &&
-            !sched_resolve_target(spread->attribute, rank->v->node[slot].node, &value)) {
-            total -= 1;
-            continue;
-        }
-        if (rank->group_count)
-            spread->value_of_group[group] = value;
-        total += spread_score_value(rank, spread, value);
+    if (!spread->values)
+        spread->values = nm_map_new();
+    value = nm_map_get(spread->values, text);
+    if (!value) {
+        value = nm_alloc(sizeof *value);
+        *value = (struct spread_value){ .text = text, .change_count = UINT64_MAX };
+        nm_map_put(spread->values, text, value);
     }
-    return total;
+    return value;
+}
+
+static double spread_score_node(struct node_rank *rank, struct rank_spread *spread,
+                                uint32_t slot)
+{
+    uint32_t group = spread->value_of_group ? rank->v->index.group_of[slot] : 0;
+    struct spread_value *value =
+        spread->value_of_group ? spread->value_of_group[group] : NULL;
+    const char *text;
+
+    pace_count_check(rank->request->context);
+    if (!value) {
+        if (!sched_resolve_target(spread->attribute, rank->v->node[slot].node, &text))
+            return -1;
+        if (!spread->value_of_group)
+            return spread_score_value(rank, spread, text);
+        value = spread->value_of_group[group] = spread_get_value(spread, text);
+    }
+    if (value->change_count != spread->change_count) {
+        value->change_count = spread->change_count;
+        value->score = spread_score_value(rank, spread, value->text);
+    }
+    return value->score;
 }
 
 double rank_spread_score(struct node_rank *rank, uint32_t slot)
 {
-    uint32_t group;
+    double total = 0;
 
-    if (!rank->group_count)
-        return rank_sum_spreads(rank, slot);
-    for (uint32_t i = 0; rank->has_new_counts && i < rank->group_count; i++)
-        rank->spread_of_group[i] = NAN;
-    rank->has_new_counts = false;
-    group = rank->v->index.group_of[slot];
-    assert(group < rank->group_count);
-    if (isnan(rank->spread_of_group[group]))
-        rank->spread_of_group[group] = rank_sum_spreads(rank, slot);
-    return rank->spread_of_group[group];
+    for (size_t i = 0; i < rank->n_spreads; i++)
+        total += spread_score_node(rank, &rank->spread[i], slot);
+    return total;
 }
 
 static void spread_load_targets(struct rank_spread *spread, double count)
@@ -424,7 +430,6 @@ void rank_count_alloc(struct node_rank *rank, uint32_t slot, int delta)
     const struct nm_node *node = rank->v->node[slot].node;
 
     tally_add(&rank->collisions, slot, delta);
-    rank->has_new_counts = true;
     for (size_t i = 0; node && i < rank->n_spreads; i++) {
         struct rank_spread *spread = &rank->spread[i];
         const char *value;
@@ -434,6 +439,7 @@ void rank_count_alloc(struct node_rank *rank, uint32_t slot, int delta)
             continue;
         uses_add(&spread->uses, spread_counted_value(spread, value), delta);
         spread->is_even = false;
+        spread->change_count++;
     }
 }
 
@@ -504,6 +510,11 @@ double rank_final(struct node_rank *rank, uint32_t slot,
 void rank_done(struct node_rank *rank)
 {
     for (size_t i = 0; i < rank->n_spreads; i++) {
+        struct nm_map *values = rank->spread[i].values;
+
+        for (struct nm_map_iter iter = { 0 }; values && nm_map_next(values, &iter);)
+            free(iter.val);
+        nm_map_free(values);
         nm_map_free(rank->spread[i].uses.count);
         nm_map_free(rank->spread[i].targets);
     }

@@ -98,6 +98,13 @@ struct attribute_usage {
     struct nm_map *count; /* value -> count + 1 */
 };
 
+/* The cached score of all nodes that have one value of a spread's attribute. */
+struct spread_value {
+    const char *text;
+    double score;
+    uint64_t change_count; /* of the spread when `score` was computed */
+};
+
 struct rank_spread {
     const char *attribute; /* target, like "${meta.rack}" */
     const struct nm_spread *block;
@@ -108,7 +115,10 @@ struct rank_spread {
     double desired_total;   /* number of allocations that all targets want together */
     bool is_even;           /* `least` and `most` are up to date with `uses` */
     int64_t least, most;
-    const char **value_of_group; /* of the attribute, by index group; NULL: not known */
+    uint64_t change_count; /* of `uses` */
+    /* After rank_cache_spreads(): the values by their text, and by index group. */
+    struct nm_map *values;
+    struct spread_value **value_of_group;
 };
 
 /* The scoring of one group during one evaluation. */
@@ -130,11 +140,6 @@ struct node_rank {
     /* sum of the weights of this evaluation, earlier groups included */
     double spread_weights;
     double lowest_boost;
-    /* By index group: the result of rank_spread_score(), or NAN if it is not computed for
-     * the current counts. group_count is 0 unless rank_cache_spreads() was called. */
-    double *spread_of_group;
-    uint32_t group_count;
-    bool has_new_counts;          /* spread_of_group is outdated */
     struct rank_tally collisions; /* number of allocations of this group on each node */
     /* Average processor time and memory that a task with a device uses. 0 means unknown;
      * then no device counts as stranded. */
@@ -173,7 +178,7 @@ double rank_affinity_score(const struct node_rank *rank, uint32_t slot);
 double rank_spread_score(struct node_rank *rank, uint32_t slot);
 /* Returns true if rank_spread_score() is the same for all nodes of a class. */
 bool rank_spreads_by_class(const struct node_rank *rank);
-/* Lets rank_spread_score() compute one score for all nodes of an index group.
+/* Lets rank_spread_score() compute one score for all nodes with equal values.
  * rank_spreads_by_class() must be true. */
 void rank_cache_spreads(struct node_rank *rank, struct nm_arena *arena);
 void rank_done(struct node_rank *rank);
