@@ -138,6 +138,24 @@ static void shrunken_state_gets_a_full_snapshot(void **state)
     assert_true(snapshot_take_and_check(world) > index);
 }
 
+/* Increments leave deleted secrets and keys in the file. */
+static void age_and_key_rotation_end_the_increments(void **state)
+{
+    struct world *world = *state;
+    uint64_t index, rotated;
+
+    world_fill(world);
+    index = snapshot_take_and_check(world);
+    world_call(world, RPC_keyring_rotate, REQ(world, nm_keyring_rotate_request));
+    rotated = snapshot_take_and_check(world);
+    assert_true(rotated > index);
+    numbered_job_change(world, 3, 1);
+    assert_int_equal(snapshot_take_and_check(world), rotated);
+    world->server->consensus->increments_until -= 24 * 60 * NM_MINUTE;
+    numbered_job_change(world, 3, 2);
+    assert_true(snapshot_take_and_check(world) > rotated);
+}
+
 static void snapshot_damage(const char *path, size_t size, void *arg)
 {
     if (strstr(path, "/snap-"))
@@ -177,6 +195,7 @@ int main(void)
         WORLD_TEST(increment_has_the_size_of_the_change),
         WORLD_TEST(random_changes_are_saved),
         WORLD_TEST(shrunken_state_gets_a_full_snapshot),
+        WORLD_TEST(age_and_key_rotation_end_the_increments),
         WORLD_TEST(damaged_snapshot_is_replaced),
         WORLD_TEST(increments_wait_for_all_servers),
     };
