@@ -131,6 +131,7 @@ struct server {
     /* a snapshot that is no longer read and is freed in batches */
     struct fsm_snapshot *over;
     struct nm_timer over_timer;
+    struct nm_timer pack_timer; /* expires when the log is idle */
     struct server_leader_hook hooks[SERVER_HOOKS_MAX];
     size_t hooks_n, established;
     struct {

@@ -21,6 +21,7 @@
 #define DEV_SEGMENT (4u << 20)
 /* bytes in one piece of a snapshot; writing a piece takes much less than a millisecond */
 #define SNAPSHOT_PIECE (12u << 10)
+#define PACK_IDLE_NS NM_SECOND
 
 void server_die(struct server *server, const char *what)
 {
@@ -32,13 +33,26 @@ void server_die(struct server *server, const char *what)
     server->o.fatal(server->o.arg, what);
 }
 
+/* Each log entry packs some allocations. Without this function, an idle server would keep
+ * all that a large change has opened, and the next small changes would pay for them. */
+static void server_pack_allocs(void *arg)
+{
+    struct server *server = arg;
+
+    store_pack_some_allocs(server->store);
+    if (store_has_allocs_to_pack(server->store))
+        env_timer(server->env, &server->pack_timer, 0, server_pack_allocs, server);
+}
+
 /* ---- callbacks of the consensus ---------------------------------------------------- */
 static void server_on_apply(void *arg, const struct consensus_entry *entry)
 {
     struct server *server = arg;
 
-    if (!server->dead)
-        propose_apply(server, entry);
+    if (server->dead)
+        return;
+    env_timer(server->env, &server->pack_timer, PACK_IDLE_NS, server_pack_allocs, server);
+    propose_apply(server, entry);
 }
 
 static void server_on_elected(void *arg, uint64_t term)
@@ -519,6 +533,7 @@ void server_free(struct server *server)
     node_evals_cancel_all(server);
     env_timer_cancel(server->env, &server->asked_timer);
     env_timer_cancel(server->env, &server->over_timer);
+    env_timer_cancel(server->env, &server->pack_timer);
     fsm_snapshot_end(nm_take(&server->over));
     if (server->methods) {
         server->methods->free(server);

@@ -12,7 +12,7 @@
  * too long. */
 #ifdef NM_SANITIZED
 #define OPEN_KEPT 0u
-#define SETTLE_MIN UINT32_MAX
+#define SETTLE_MIN (UINT32_MAX / 2) /* leaves room for an addition */
 #define SETTLE_MAX UINT32_MAX
 #else
 #define OPEN_KEPT 1024u
@@ -208,6 +208,17 @@ void alloc_heap_settle(struct alloc_heap *heap)
         remaining -= row->packed ? 0 : NM_MIN(PACK_COST, remaining) - 1;
         record_close(row);
     }
+}
+
+bool store_has_allocs_to_pack(const struct store *store)
+{
+    return store->heap->next - store->heap->first > OPEN_KEPT;
+}
+
+void store_pack_some_allocs(struct store *store)
+{
+    assert(!store->writing);
+    alloc_heap_settle(store->heap);
 }
 
 const struct nm_alloc *store_alloc_open(const struct store_alloc *row)

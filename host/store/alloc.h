@@ -8,8 +8,8 @@
  *
  * [A1] A record is frozen: a changed allocation gets a new record. Opening and packing
  *      change nothing that a reader can see.
- * [A2] An object returned by store_alloc_open is valid until the next store_begin. Take a
- *      reference (nm_ref) to keep it longer.
+ * [A2] An object returned by store_alloc_open is valid until the next store_begin or
+ *      store_pack_some_allocs. Take a reference (nm_ref) to keep it longer.
  *
  * All functions run on the loop thread. */
 #ifndef STORE_ALLOC_H
@@ -76,5 +76,9 @@ const struct store_alloc *store_alloc_load(struct store *store, struct nm_pack_l
                                            const struct nm_job *job);
 /* Packs the allocation now. For callers that create very many in one loop iteration. */
 void store_alloc_pack(const struct store_alloc *row);
+bool store_has_allocs_to_pack(const struct store *store);
+/* Packs as many allocations as store_begin does. Call this function only where a log
+ * entry could be applied, too [A2]. */
+void store_pack_some_allocs(struct store *store);
 
 #endif

@@ -469,6 +469,32 @@ static void large_job_is_previewed_by_workers(void **state)
     world->node->env.work = env_work_real;
 }
 
+static void idle_server_packs_allocs(void **state)
+{
+    struct world *world = *state;
+    struct store *store = world->server->store;
+    struct store_iter allocs;
+    uint64_t index;
+    int64_t end_ns;
+
+    toy_new(world);
+    job_submit(world, job_new_small(world, 0));
+    world_advance(world, NM_MINUTE);
+    world_call(world, RPC_system_reconcile, REQ(world, nm_generic_request));
+    allocs = store_allocs_by_job(store, "default", "j0");
+    assert_non_null(store_next(&allocs));
+#ifdef NM_SANITIZED /* Other builds keep some allocations open. */
+    assert_true(store_has_allocs_to_pack(store));
+#endif
+    index = store_latest_index(store);
+    /* world_advance() would let the node read its allocation again. */
+    end_ns = sim_time(world->sim) + 2 * NM_SECOND;
+    while (sim_step(world->sim, end_ns)) {
+    }
+    assert_int_equal(store_latest_index(store), index);
+    assert_false(store_has_allocs_to_pack(store));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -485,6 +511,7 @@ int main(void)
         WORLD_TEST(forced_reschedule_is_done_in_parts),
         WORLD_TEST(purge_is_done_in_parts),
         WORLD_TEST(no_shutdown_delay_reaches_all_allocs),
+        WORLD_TEST(idle_server_packs_allocs),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
