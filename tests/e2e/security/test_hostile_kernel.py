@@ -68,16 +68,16 @@ def test_relay_lends_no_privileges():
     check_equal(relay_run(socket.socket(socket.AF_NETLINK, socket.SOCK_RAW), 0), 1)
 
 
-@pytest.mark.parametrize('name', ['epoll/max_user_watches', 'inotify/max_user_instances', 'inotify/max_user_watches'])
-def test_service_lifts_the_limits_for_watches(name):
+def test_service_lifts_only_the_limit_of_epoll():
     """These limits belong to the whole machine, so the test replaces their folders."""
-    limit = pathlib.Path('/proc/sys/fs', name)
+    limit = pathlib.Path('/proc/sys/fs/epoll/max_user_watches')
     assert limit.exists()
     for folder in 'epoll', 'inotify':
         subprocess.run(['mount', '-t', 'tmpfs', 'none', f'/proc/sys/fs/{folder}'], check=True)
     for command in re.findall(r'^ExecStartPre=-\+(.*)', UNIT.read_text(), re.M):
         subprocess.run(command, shell=True, check=True)
     assert int(limit.read_text()) > 10 ** 9
+    check_equal(os.listdir('/proc/sys/fs/inotify'), [])  # Most memory of these watches counts toward no task.
 
 
 @pytest.mark.parametrize('driver', ['docker', 'podman'])
