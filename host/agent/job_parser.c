@@ -21,6 +21,7 @@
 
 #include "agent/agent.h"
 #include "base/clock.h"
+#include "base/confine.h"
 #include "base/crypto/guard.h"
 #include "hcl/hcl.h"
 #include "jobspec/jobspec.h"
@@ -87,17 +88,6 @@ static int message_receive(int fd, size_t bytes_max, int64_t deadline_ns,
 }
 
 /* ---- the child --------------------------------------------------------------------- */
-/* Makes this process the first that the kernel kills if the machine runs out of memory.
- * It inherits the score of the agent, which usually exempts it. */
-static void oom_score_raise(void)
-{
-    static const char score[] = "1000";
-    _cleanup_close_ int fd = open("/proc/self/oom_score_adj", O_WRONLY | O_CLOEXEC);
-
-    if (fd >= 0)
-        (void)!write(fd, score, sizeof score - 1);
-}
-
 static void request_evaluate(const char *request, struct nm_buf *answer)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
@@ -124,7 +114,7 @@ void job_parser_main(void)
 {
     struct nm_buf request = { 0 }, answer = { 0 };
 
-    oom_score_raise();
+    nm_oom_score_raise();
     nm_guard_process(); /* variables can be secrets */
     prctl(PR_SET_NAME, "nomad-parser");
     if (message_receive(STDIN_FILENO, SIZE_MAX, INT64_MAX, &request) < 0)

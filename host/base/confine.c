@@ -296,3 +296,14 @@ int nm_drop_privileges(uid_t user, gid_t group, enum nm_file_access access)
         return -errno;
     return capabilities_keep(kept);
 }
+
+void nm_oom_score_raise(void)
+{
+    static const char score[] = "1000";
+    int fd = open("/proc/self/oom_score_adj", O_WRONLY | O_CLOEXEC);
+
+    if (fd >= 0) {
+        (void)!write(fd, score, sizeof score - 1);
+        close(fd);
+    }
+}

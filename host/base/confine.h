@@ -52,4 +52,11 @@ enum nm_file_access {
  * root also switches to this user and group. */
 int nm_drop_privileges(uid_t user, gid_t group, enum nm_file_access access);
 
+/* The memory of one process that downloads or unpacks, in bytes. */
+#define NM_CONFINED_MEMORY_MAX (4ull << 30)
+/* Lets the kernel kill this process before tasks if the node runs out of memory. The
+ * inherited score of the agent usually exempts it. Call this function before
+ * nm_guard_process(): afterward, only root can change the score. */
+void nm_oom_score_raise(void);
+
 #endif

@@ -15,11 +15,11 @@
 
 #include "base/mounts.h"
 #include "base/clock.h"
+#include "base/confine.h"
 #include "executor/executor.h"
 #include "launcher/launcher.h"
 #include "launcher/serve.h"
 
-#define RUN_ADDRESS_SPACE (RLIM_INFINITY >> 1 < (4ull << 30) ? RLIM_INFINITY : 4ull << 30)
 #define RUN_FILES_MAX 1024
 #define RUN_TIMEOUT_DEFAULT (10 * NM_MINUTE)
 #define CLEAN_TRIES 200
@@ -526,10 +526,11 @@ static _Noreturn void run_exit_with_error(int fd, const char *what)
 static void run_confine(const struct launcher_state *launcher, const struct op_request *a,
                         int out)
 {
-    struct rlimit as = { RUN_ADDRESS_SPACE, RUN_ADDRESS_SPACE };
+    struct rlimit as = { NM_CONFINED_MEMORY_MAX, NM_CONFINED_MEMORY_MAX };
     struct rlimit files = { RUN_FILES_MAX, RUN_FILES_MAX }, core = { 1, 1 };
     bool network = a->f.v[1] & RUN_NETWORK;
 
+    nm_oom_score_raise();
     if (geteuid() == 0) {
         /* The mounts of a namespace come apart when it ends. An agent that has opened
          * /proc/PID/root could then move files past the mount of its data folder. */

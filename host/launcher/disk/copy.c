@@ -18,6 +18,7 @@
 #include <sys/xattr.h>
 #include <unistd.h>
 
+#include "base/confine.h"
 #include "launcher/serve.h"
 
 #define COPY_DEPTH_MAX 256 /* nested folders; each holds three descriptors */
@@ -260,6 +261,7 @@ int op_copy(struct launcher_state *launcher, const struct op_request *request,
     struct stat status;
     int code = source < 0 ? source : target;
 
+    nm_oom_score_raise(); /* the task chooses the size of `links` */
     if (hard_links_check_protected(launcher, reterr) < 0 ||
         files_act_as_agent(launcher, reterr) < 0)
         return -EACCES;

@@ -13,6 +13,7 @@
 #include <stdatomic.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
@@ -162,6 +163,16 @@ static int child_confine(const struct fetch_process *process)
     return folder;
 }
 
+/* RLIMIT_AS would also count mapped files, such as the packs of a large repository. */
+static void child_limit_memory(void)
+{
+#ifndef NM_SANITIZED /* sanitizers reserve terabytes of addresses */
+    const struct rlimit limit = { NM_CONFINED_MEMORY_MAX, NM_CONFINED_MEMORY_MAX };
+
+    (void)setrlimit(RLIMIT_DATA, &limit);
+#endif
+}
+
 static _Noreturn void child_run(const struct fetch_process *process, pid_t parent)
 {
     struct nomad_fetch_request request = *process->request;
@@ -174,6 +185,7 @@ static _Noreturn void child_run(const struct fetch_process *process, pid_t paren
     worker->host.log = child_log;
     if (process->folder_count > 1)
         (void)setenv("TMPDIR", process->folders[1], 1);
+    child_limit_memory();
     shared->code = folder = child_confine(process);
     if (prctl(PR_SET_PDEATHSIG, SIGKILL) < 0 || getppid() != parent)
         _exit(1);

@@ -9,25 +9,11 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include "base/confine.h"
 #include "base/crypto/fips.h"
 #include "base/crypto/guard.h"
 #include "plugin/kinds/registry.h"
 #include "plugin/worker/worker.h"
-
-#define OOM_SCORE "500"
-
-/* Raises the OOM score, so that the kernel kills this process before the agent and tasks
- * if the node runs out of memory: the agent starts another worker. Not used for plugins
- * made for Nomad: they start tasks as child processes, which would inherit the score. */
-static void oom_score_raise(void)
-{
-    int fd = open("/proc/self/oom_score_adj", O_WRONLY | O_CLOEXEC);
-
-    if (fd >= 0) {
-        (void)!write(fd, OOM_SCORE, sizeof OOM_SCORE - 1);
-        close(fd);
-    }
-}
 
 int main(int argc, char **argv)
 {
@@ -48,6 +34,9 @@ int main(int argc, char **argv)
         close(5);
     }
     signal(SIGPIPE, SIG_IGN);
+    /* Plugins made for Nomad start tasks, which would inherit the score. */
+    if (argc == 2)
+        nm_oom_score_raise();
     nm_guard_process(); /* the memory contains settings and secrets of tasks */
     if (nm_fips_init(&error) < 0) {
         fprintf(stderr, "%s\n", error.what);
@@ -59,8 +48,6 @@ int main(int argc, char **argv)
         guest.path = argv[2];
         guest.data_dir = argv[3];
         guest.args = (const char *const *)argv + 4;
-    } else {
-        oom_score_raise();
     }
     result =
         worker_run(3, 4, argv[1], guest.path ? &guest : NULL, false, plugin_kind_get);

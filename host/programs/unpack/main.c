@@ -482,6 +482,7 @@ int main(int argc, char **argv)
     int n = argc - one, fd, r;
     struct unpack_limits max;
 
+    nm_oom_score_raise(); /* a launcher without root cannot do this */
     (void)prctl(PR_SET_DUMPABLE, 0); /* the launcher has set the limit of core dumps */
     if ((n != 5 && n != 7) || !out)
         return unpack_print_error(

@@ -1,0 +1,45 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A small artifact can need any amount of memory in processes that run outside of the limits of its task."""
+import bz2
+import pathlib
+import re
+import socket
+import subprocess
+import tarfile
+
+import pytest
+
+from lib import Agent, check_equal
+from lib.hostile import job_submit, shell
+
+
+def process_find(agent, name):
+    pids = agent.until(lambda: subprocess.run(['pgrep', '-x', name], capture_output=True, text=True).stdout.split(), f'the start of {name}')
+    return pathlib.Path('/proc', pids[0])
+
+
+def endless_archive_send(server):
+    """Answers one request with 100 GB of zeros, which the job does not select."""
+    entry = tarfile.TarInfo('skipped')
+    entry.size = 10 ** 11
+    body = bz2.compress(entry.tobuf()) + bz2.compress(bytes(10 ** 7)) * 10 ** 4
+    connection, _ = server.accept()
+    connection.recv(65536)
+    connection.sendall(b'HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s' % (len(body), body))
+    return connection
+
+
+@pytest.mark.parametrize('as_root', [False, True], ids=['packaged', 'root'])
+def test_kernel_kills_downloads_before_tasks(as_root):
+    """The service exempts the agent from the OOM killer. If these processes inherited that, the kernel would kill all tasks."""
+    agent = Agent()
+    agent.as_root = as_root
+    agent.start()
+    with socket.create_server(('127.0.0.1', 8001)), socket.create_server(('127.0.0.1', 8002)) as server:
+        for name, source in ('clone', 'git::http://127.0.0.1:8001/a.git'), ('archive', 'http://127.0.0.1:8002/a.tar.bz2//other'):
+            job_submit(agent, name, shell('true'), task=f'artifact {{\n source = "{source}"\n}}')
+        with endless_archive_send(server):
+            for name in 'git-remote-http', 'nomad-unpack':
+                process = process_find(agent, name)
+                agent.until(lambda: (process / 'oom_score_adj').read_text() == '1000\n', f'the score of {name}')
+                check_equal(re.findall(r'Max (?:data size|address space) +\d+ +(\d+)', (process / 'limits').read_text()), [str(4 << 30)])
