@@ -339,7 +339,7 @@ static int caller_resolve_secret(struct server *server, const char *secret,
         return 0;
     }
     if (token_is_expired(server, token))
-        return nm_fail_http(error, 403, "ACL token expired");
+        return nm_fail_http(error, 500, "ACL token expired");
     nm_arena_keep(arena, nm_arena_of(token));
     ret->token = token;
     return 0;
