@@ -23,7 +23,7 @@ struct acl {
     bool management;
     struct acl_set namespaces, variables, pools, volumes;
     enum acl_level level[ACL_AREAS];
-    acl_caps operator_caps;
+    acl_caps area_caps[ACL_AREAS];
 };
 
 static const struct acl management = { .management = true };
@@ -89,9 +89,10 @@ const struct acl *acl_new(const struct acl_policy *const *v, size_t count,
                                           rule->paths[k].name),
                           rule->paths[k].caps);
         }
-        for (size_t j = 0; j < ACL_AREAS; j++)
+        for (size_t j = 0; j < ACL_AREAS; j++) {
             acl->level[j] = NM_MAX(acl->level[j], v[i]->level[j]);
-        acl->operator_caps |= v[i]->operator_caps;
+            acl->area_caps[j] |= v[i]->area_caps[j];
+        }
     }
     return acl;
 }
@@ -294,8 +295,8 @@ bool acl_allows_area(const struct acl *acl, enum acl_area area, enum acl_level l
     return have != ACL_DENIED && have >= level;
 }
 
-bool acl_allows_operator(const struct acl *acl, enum acl_operator cap)
+bool acl_allows_in_area(const struct acl *acl, enum acl_area area, acl_caps any)
 {
-    return acl->management || (acl->level[ACL_OPERATOR] != ACL_DENIED &&
-                               (acl->operator_caps & ACL_BIT(cap)));
+    return acl->management ||
+           (acl->level[area] != ACL_DENIED && (acl->area_caps[area] & any));
 }

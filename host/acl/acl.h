@@ -41,6 +41,10 @@ enum acl_operator {
 #include "acl/capabilities.tbl.h"
     ACL_OP_N
 };
+enum acl_stored_policy {
+#define S(id, ...) ACL_##id,
+#include "acl/capabilities.tbl.h"
+};
 enum acl_area {
 #define A(id, ...) ACL_##id,
 #include "acl/capabilities.tbl.h"
@@ -75,7 +79,7 @@ struct acl_policy {
     struct acl_rules namespaces, pools, volumes;
     enum acl_level level[ACL_AREAS];
     bool is_set[ACL_AREAS];
-    acl_caps operator_caps;
+    acl_caps area_caps[ACL_AREAS];
     const char *text;
 };
 
@@ -125,7 +129,8 @@ bool acl_allows_indexed_volumes(const struct acl *acl, const char *source,
 /* Returns true if the rights for the area include `level`, which is ACL_LIST, ACL_READ or
  * ACL_WRITE. */
 bool acl_allows_area(const struct acl *acl, enum acl_area area, enum acl_level level);
-bool acl_allows_operator(const struct acl *acl, enum acl_operator cap);
+/* Returns true if any of the capabilities of this area is allowed. */
+bool acl_allows_in_area(const struct acl *acl, enum acl_area area, acl_caps any);
 
 /* ---- rights that a method requires (needs.tbl.h) ----------------------------------- */
 enum acl_need_kind {
@@ -134,16 +139,15 @@ enum acl_need_kind {
     ACL_NEED_RULE,
     ACL_NEED_NS, /* any of the capabilities */
     ACL_NEED_AREA,
-    ACL_NEED_OPERATOR
+    ACL_NEED_AREA_CAPS
 };
 struct acl_need {
     const char *name;
     enum acl_need_kind kind;
-    acl_caps caps; /* in a namespace: any of them is sufficient */
+    acl_caps caps; /* in a namespace or area: any of them is sufficient */
     acl_caps all;  /* alternatively, all of these together; 0: no alternative */
     enum acl_area area;
     enum acl_level level;
-    enum acl_operator op;
 };
 const struct acl_need *acl_need_find(const char *name); /* NULL: unknown */
 /* Returns true if the caller has the required rights. `ns` is the namespace for

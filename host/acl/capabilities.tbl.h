@@ -8,7 +8,8 @@
  *   P(ID, "text", read, write)         for node pools
  *   H(ID, "text", read, write)         for host volumes
  *   O(ID, "text", read, write)         for operator commands
- *   A(ID, "text")                      an area that has only levels
+ *   S(ID, "text", read, write)         for stored policies
+ *   A(ID, "text")                      an area that has levels
  *   I(have, given)                     the first capability includes the second */
 #ifndef N
 #define N(...)
@@ -24,6 +25,9 @@
 #endif
 #ifndef O
 #define O(...)
+#endif
+#ifndef S
+#define S(...)
 #endif
 #ifndef A
 #define A(...)
@@ -111,6 +115,10 @@ O(KEYRING_DELETE, "keyring-delete", 0, 1)
 O(JOIN_CLIENT, "join-client", 0, 0)
 O(JOIN_SERVER, "join-server", 0, 0)
 
+S(SENTINEL_READ, "sentinel-read", 1, 1)
+S(SENTINEL_SUBMIT, "sentinel-submit", 0, 1)
+S(SENTINEL_DELETE, "sentinel-delete", 0, 1)
+
 A(AGENT, "agent")
 A(NODE, "node")
 A(OPERATOR, "operator")
@@ -123,5 +131,6 @@ A(SENTINEL, "sentinel")
 #undef P
 #undef H
 #undef O
+#undef S
 #undef A
 #undef I

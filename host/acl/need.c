@@ -9,7 +9,10 @@ static const struct acl_need needs[] = {
 #define A(id, any, all_) { .name = #id, .kind = ACL_NEED_NS, .caps = any, .all = all_ },
 #define L(id, a, l)                                                                      \
     { .name = #id, .kind = ACL_NEED_AREA, .area = ACL_##a, .level = ACL_##l },
-#define C(id, cap) { .name = #id, .kind = ACL_NEED_OPERATOR, .op = ACL_OP_##cap },
+#define IN_AREA(id, a, cap)                                                              \
+    { .name = id, .kind = ACL_NEED_AREA_CAPS, .area = a, .caps = ACL_BIT(cap) },
+#define C(id, cap) IN_AREA(#id, ACL_OPERATOR, ACL_OP_##cap)
+#define P(id) IN_AREA(#id, ACL_SENTINEL, ACL_##id)
 #include "acl/needs.tbl.h"
 };
 
@@ -27,7 +30,7 @@ static bool acl_has_rights(const struct acl *acl)
         if (acl_allows_area(acl, (enum acl_area)i, ACL_LIST))
             return true;
     return acl_has_namespace(acl, "*") || acl_has_variables(acl, "*") ||
-           acl_has_pools(acl);
+           acl_has_pools(acl) || acl_allows_in_area(acl, ACL_SENTINEL, UINT64_MAX);
 }
 
 bool acl_meets_need(const struct acl *acl, const struct acl_need *need, const char *ns)
@@ -40,8 +43,8 @@ bool acl_meets_need(const struct acl *acl, const struct acl_need *need, const ch
                (need->all && acl_allows_namespace_all(acl, ns, need->all));
     case ACL_NEED_AREA:
         return acl_allows_area(acl, need->area, need->level);
-    case ACL_NEED_OPERATOR:
-        return acl_allows_operator(acl, need->op);
+    case ACL_NEED_AREA_CAPS:
+        return acl_allows_in_area(acl, need->area, need->caps);
     case ACL_NEED_RULE:
         if (!strcmp(need->name, "ANYTHING"))
             return acl_has_rights(acl);

@@ -7,6 +7,7 @@
  *   A(ID, capabilities, others)   any of these, or all of the others, in that namespace
  *   L(ID, area, level)    a level of an area
  *   C(ID, capability)     a capability for operator commands
+ *   P(ID)                 the capability for stored policies that has this ID
  *   K(ID, kind)           ANYONE: no rights; MANAGEMENT: a management token; RULE: the
  *                         method checks its own rule; ANYTHING: one right of any kind */
 #ifndef S
@@ -20,6 +21,9 @@
 #endif
 #ifndef C
 #define C(...)
+#endif
+#ifndef P
+#define P(...)
 #endif
 #ifndef K
 #define K(...)
@@ -89,10 +93,12 @@ L(OPERATOR_READ, OPERATOR, READ)
 L(OPERATOR_WRITE, OPERATOR, WRITE)
 L(QUOTA_READ, QUOTA, READ)
 L(QUOTA_WRITE, QUOTA, WRITE)
-L(SENTINEL_READ, SENTINEL, READ)
-L(SENTINEL_WRITE, SENTINEL, WRITE)
 L(PLUGIN_LIST, PLUGIN, LIST)
 L(PLUGIN_READ, PLUGIN, READ)
+
+P(SENTINEL_READ)
+P(SENTINEL_SUBMIT)
+P(SENTINEL_DELETE)
 
 C(SNAPSHOT_SAVE, SNAPSHOT_SAVE)
 C(KEYRING_READ, KEYRING_READ)
@@ -107,5 +113,6 @@ C(JOIN_SERVER, JOIN_SERVER)
 #undef A
 #undef L
 #undef C
+#undef P
 #undef K
 #undef B

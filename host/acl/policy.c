@@ -39,6 +39,17 @@ static const struct cap_row operator_caps[] = {
 #define O(id, text, ...) { text, { __VA_ARGS__ } },
 #include "acl/capabilities.tbl.h"
 };
+static const struct cap_row sentinel_caps[] = {
+#define S(id, text, ...) { text, { __VA_ARGS__ } },
+#include "acl/capabilities.tbl.h"
+};
+static const struct area_capabilities {
+    const struct cap_row *rows;
+    size_t count;
+} area_caps[ACL_AREAS] = {
+    [ACL_OPERATOR] = { operator_caps, NM_COUNT(operator_caps) },
+    [ACL_SENTINEL] = { sentinel_caps, NM_COUNT(sentinel_caps) },
+};
 static const char *const area_names[] = {
 #define A(id, text) text,
 #include "acl/capabilities.tbl.h"
@@ -333,7 +344,7 @@ static int area_reject(struct policy_parser *parser, enum acl_area area,
                        const char *policy, const struct nm_value *caps)
 {
     const char *name = area_names[area];
-    bool has_caps = area == ACL_OPERATOR || area == ACL_SENTINEL;
+    bool has_caps = area_caps[area].count > 0;
 
     return nm_fail(parser->error, -EINVAL,
                    "Invalid %s policy: &acl.%c%sPolicy{Policy:%s%s%s}", name,
@@ -353,6 +364,7 @@ static int area_parse(struct policy_parser *parser, enum acl_area area,
                    { "read", ACL_READ },
                    { "write", ACL_WRITE },
                    { "deny", ACL_DENIED } };
+    const struct area_capabilities *known = &area_caps[area];
 
     for (size_t i = 0; i < block_count(value); i++) {
         const char *policy = value_to_text(parser->arena,
@@ -365,23 +377,23 @@ static int area_parse(struct policy_parser *parser, enum acl_area area,
             l++;
         if (l == NM_COUNT(levels) ||
             (levels[l].level == ACL_LIST && area != ACL_PLUGIN) ||
-            (levels[l].level == ACL_NONE && !(caps && area == ACL_OPERATOR)))
+            (levels[l].level == ACL_NONE && !(caps && known->count)))
             return area_reject(parser, area, policy, caps);
         parser->policy->is_set[area] = true;
         parser->policy->level[area] =
             NM_MAX(parser->policy->level[area], levels[l].level);
-        if (area != ACL_OPERATOR)
+        if (!known->count)
             continue;
-        if (capabilities_check_list(parser, caps, "operator") < 0)
+        if (capabilities_check_list(parser, caps, area_names[area]) < 0)
             return -EINVAL;
-        invalid = capabilities_parse(parser, caps, operator_caps, NM_COUNT(operator_caps),
-                                     &parser->policy->operator_caps);
+        invalid = capabilities_parse(parser, caps, known->rows, known->count,
+                                     &parser->policy->area_caps[area]);
         if (invalid)
-            return nm_fail(parser->error, -EINVAL, "Invalid operator capability '%s'",
-                           invalid);
+            return nm_fail(parser->error, -EINVAL, "Invalid %s capability '%s'",
+                           area_names[area], invalid);
         if (levels[l].level == ACL_READ || levels[l].level == ACL_WRITE)
-            parser->policy->operator_caps |= shorthand_capabilities(
-                operator_caps, NM_COUNT(operator_caps), levels[l].level == ACL_WRITE);
+            parser->policy->area_caps[area] |= shorthand_capabilities(
+                known->rows, known->count, levels[l].level == ACL_WRITE);
     }
     return 0;
 }
@@ -555,10 +567,11 @@ static struct nm_value *area_to_value(const struct acl_policy *policy, enum acl_
 
     if (!policy->is_set[area])
         return nm_value_null(arena);
-    if (area == ACL_OPERATOR)
+    if (area_caps[area].count)
         nm_value_put(arena, value, "Capabilities",
-                     capabilities_to_value(arena, operator_caps, NM_COUNT(operator_caps),
-                                           policy->operator_caps, -1));
+                     capabilities_to_value(arena, area_caps[area].rows,
+                                           area_caps[area].count, policy->area_caps[area],
+                                           -1));
     nm_value_put(arena, value, "Policy", nm_value_str(arena, texts[policy->level[area]]));
     return value;
 }

@@ -226,7 +226,7 @@ static bool method_needs_operator(const struct rpc_method *method)
     enum acl_need_kind kind = acl_need_find(method->capability)->kind;
 
     return kind == ACL_NEED_MANAGEMENT || kind == ACL_NEED_AREA ||
-           kind == ACL_NEED_OPERATOR;
+           kind == ACL_NEED_AREA_CAPS;
 }
 
 static int node_request_check(const struct rpc_method *method, const void *request,

@@ -174,8 +174,8 @@ M(recommendation_apply, "Recommendation.ApplyRecommendations", nm_recommendation
 
 M(sentinel_list, "Sentinel.ListPolicies", nm_sentinel_policy_list_request, nm_sentinel_policy_list_response, BLOCKING, SENTINEL_READ, USER)
 M(sentinel_get, "Sentinel.GetPolicy", nm_sentinel_policy_specific_request, nm_single_sentinel_policy_response, BLOCKING, SENTINEL_READ, USER)
-M(sentinel_upsert, "Sentinel.UpsertPolicies", nm_sentinel_policy_upsert_request, nm_generic_response, WRITE, SENTINEL_WRITE, USER)
-M(sentinel_delete, "Sentinel.DeletePolicies", nm_sentinel_policy_delete_request, nm_generic_response, WRITE, SENTINEL_WRITE, USER)
+M(sentinel_upsert, "Sentinel.UpsertPolicies", nm_sentinel_policy_upsert_request, nm_generic_response, WRITE, SENTINEL_SUBMIT, USER)
+M(sentinel_delete, "Sentinel.DeletePolicies", nm_sentinel_policy_delete_request, nm_generic_response, WRITE, SENTINEL_DELETE, USER)
 
 M(node_pool_list, "NodePool.List", nm_node_pool_list_request, nm_node_pool_list_response, BLOCKING, RULE, USER)
 M(node_pool_get, "NodePool.GetNodePool", nm_node_pool_specific_request, nm_single_node_pool_response, BLOCKING, RULE, USER)

@@ -108,6 +108,9 @@ struct rpc_peer {
      * for calls, not for streams. The texts are NULL without a certificate. */
     const char *machine_id, *node_pool;
     bool has_client_certificate, has_server_certificate;
+    /* The address from which the first server has received the call. This member is set
+     * for calls, not for streams. "": a server has started the call itself. */
+    const char *origin;
 };
 
 struct rpc_server;
@@ -190,6 +193,10 @@ struct rpc_local;
 typedef void rpc_local_cb(const struct nm_error *error, void *resp, void *arg);
 struct rpc_local *rpc_local(struct rpc_server *server, enum rpc_method_id id,
                             const void *req, rpc_local_cb *cb, void *arg);
+/* Like rpc_local(), on behalf of the caller at the address `origin`. */
+struct rpc_local *rpc_local_for(const char *origin, struct rpc_server *server,
+                                enum rpc_method_id id, const void *req, rpc_local_cb *cb,
+                                void *arg);
 /* Cancels a call: cb is not called. */
 void rpc_local_cancel(struct rpc_local *local);
 
@@ -298,6 +305,11 @@ void rpc_caller_free(
     struct rpc_caller *caller); /* pending calls fail with NM_ESHUTDOWN */
 struct rpc_pending *rpc_call(struct rpc_caller *caller, enum rpc_method_id id,
                              const void *req, rpc_local_cb *cb, void *arg);
+/* Like rpc_call(), on behalf of the caller at the address `origin`. A server accepts this
+ * address only from its own process and from other servers. */
+struct rpc_pending *rpc_call_for(const char *origin, struct rpc_caller *caller,
+                                 enum rpc_method_id id, const void *req, rpc_local_cb *cb,
+                                 void *arg);
 void rpc_call_cancel(struct rpc_pending *pending); /* cb is not called */
 bool rpc_call_sent(
     const struct rpc_pending *pending); /* false: it waits for a connection */

@@ -77,6 +77,8 @@ def rights_read():
             rights[need] = f'`{names["A", row[0]]}:{row[1].lower()}`'
         elif macro == 'C':
             rights[need] = f'the operator capability `{names["O", row[0]]}`'
+        elif macro == 'P':
+            rights[need] = f'`{names["S", need]}`'
     return rights
 
 

@@ -357,3 +357,16 @@ def test_list_of_global_tokens():
     agent.put('/v1/acl/token', {'Type': 'management'})
     assert {token['Global'] for token in agent.get('/v1/acl/tokens')} == {True, False}
     assert {token['Global'] for token in agent.get('/v1/acl/tokens?global=true')} == {True}
+
+
+def test_capabilities_for_stored_policies():
+    agent = Agent().start(node=False)
+    commands = {'submit': ('apply', '-scope=submit-job', 'rule', '-'), 'read': ('list',), 'delete': ('delete', 'rule')}
+    blocks = {f'capabilities = ["sentinel-{name}"]': {name} for name in commands} | {
+        'policy = "read"\ncapabilities = ["sentinel-submit"]': {'read', 'submit'}, 'policy = "write"': set(commands),
+        'policy = "deny"\ncapabilities = ["sentinel-read"]': set()}
+    token = agent.put('/v1/acl/token', {'Type': 'client', 'Policies': ['rules']})['SecretID']
+    for block, allowed in blocks.items():
+        agent.put('/v1/acl/policy/rules', {'Name': 'rules', 'Rules': 'sentinel {\n%s\n}' % block})
+        for name, command in commands.items():
+            agent.cli('sentinel', *command, stdin='main = rule { true }', code=int(name not in allowed), NOMAD_TOKEN=token)

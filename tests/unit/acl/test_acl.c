@@ -128,8 +128,8 @@ static void policies_of_a_token_are_merged(void **state)
     assert_true(acl_allows_area(acl, ACL_NODE, ACL_WRITE));
     assert_false(acl_allows_area(acl, ACL_QUOTA, ACL_READ));
     assert_false(acl_allows_area(acl, ACL_AGENT, ACL_READ));
-    assert_true(acl_allows_operator(acl, ACL_OP_KEYRING_READ));
-    assert_false(acl_allows_operator(acl, ACL_OP_KEYRING_ROTATE));
+    assert_true(acl_allows_in_area(acl, ACL_OPERATOR, ACL_BIT(ACL_OP_KEYRING_READ)));
+    assert_false(acl_allows_in_area(acl, ACL_OPERATOR, ACL_BIT(ACL_OP_KEYRING_ROTATE)));
     assert_true(acl_allows_area(acl, ACL_PLUGIN, ACL_LIST));
     assert_false(acl_allows_area(acl, ACL_PLUGIN, ACL_READ));
     assert_true(acl_allows_area(acl_management, ACL_AGENT, ACL_WRITE) &&
