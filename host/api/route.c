@@ -398,7 +398,7 @@ struct rpc_pending *route_call_method(struct api *api, struct http_request *requ
                                       rpc_local_cb *cb, void *arg)
 {
     api->hooks->audit_set_namespace(request, rpc_method(id), req);
-    return rpc_call(api->caller, id, req, cb, arg);
+    return rpc_call_for(http_peer(request), api->caller, id, req, cb, arg);
 }
 
 /* Returns a text member of the request by its API name, or NULL if there is none. */
@@ -420,7 +420,8 @@ static void route_call_row_method(struct route_call *call)
             : call->api->caller;
 
     call->api->hooks->audit_set_namespace(call->request, call->method, call->req);
-    call->pending = rpc_call(to, call->method->id, call->req, route_on_response, call);
+    call->pending = rpc_call_for(http_peer(call->request), to, call->method->id,
+                                 call->req, route_on_response, call);
 }
 
 /* ---- incoming requests ------------------------------------------------------------- */

@@ -152,8 +152,8 @@ bool forward_to_leader(struct endpoint_call *call, void (*again)(void *arg))
     snprintf(request->leader, sizeof request->leader, "%s", leader);
     *forward_get_mark(call) = true;
     call->forward = request;
-    request->to =
-        rpc_call(to, call->rpc->method->id, call->req, forward_on_response, request);
+    request->to = rpc_call_for(call->rpc->peer.origin, to, call->rpc->method->id,
+                               call->req, forward_on_response, request);
     env_timer(server_env(call->server), &request->timer, LEADER_CHECK_INTERVAL,
               forward_check_leader, request);
     return true;

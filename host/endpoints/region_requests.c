@@ -105,8 +105,8 @@ void endpoint_call_regions(struct endpoint_call *call, const nomad_strings *regi
         region->name = regions->v[i];
         if (to) {
             endpoint_regions->open++;
-            region->call = rpc_call(
-                to, id,
+            region->call = rpc_call_for(
+                call->rpc->peer.origin, to, id,
                 request_copy_for_region(call, rpc_method(id)->req, req, region->name),
                 regions_on_response, region);
         } else {

@@ -117,8 +117,8 @@ static const struct yamux_stream_ops call_ops = { .data = call_on_data,
                                                   .ended = call_on_ended };
 
 struct rpc_pending *wire_call(struct wire_session *session, struct nm_env *env,
-                              enum rpc_method_id id, const void *req, rpc_local_cb *cb,
-                              void *arg)
+                              enum rpc_method_id id, const void *req, const char *origin,
+                              rpc_local_cb *cb, void *arg)
 {
     struct rpc_pending *pending = nm_alloc(sizeof *pending);
     struct nm_buf out = { 0 };
@@ -140,7 +140,8 @@ struct rpc_pending *wire_call(struct wire_session *session, struct nm_env *env,
     wire_header_write(
         &out,
         &(struct wire_header){ .seq = next_seq++,
-                               .method = call_method_name(session, pending->method) },
+                               .method = call_method_name(session, pending->method),
+                               .origin = origin },
         false);
     nm_msgpack_encode(pending->method->req, req, &out);
     yamux_stream_write(pending->st, out.p, out.n);

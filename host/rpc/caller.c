@@ -78,6 +78,7 @@ struct caller_waiter {
     struct rpc_pending *forwarded; /* the call to the server that has the node */
     enum rpc_method_id id;
     const void *req;
+    char *origin; /* for the header of the request, or NULL */
     struct nm_timer timer;
     rpc_local_cb *cb;
     void *arg;
@@ -90,6 +91,7 @@ static void waiter_free(struct caller_waiter *waiter)
         nm_list_del(&waiter->item);
     }
     nm_arena_unref(nm_arena_of(waiter->req));
+    free(waiter->origin);
     free(waiter);
 }
 
@@ -228,7 +230,7 @@ static void caller_send_waiting(struct rpc_caller *caller)
             continue;
         env_timer_cancel(caller->env, &waiter->timer);
         waiter->call = wire_call(caller->session, caller->env, waiter->id, waiter->req,
-                                 waiter_finish, waiter);
+                                 waiter->origin, waiter_finish, waiter);
     }
 }
 
@@ -294,7 +296,7 @@ static void caller_check_session(struct rpc_caller *caller)
         return;
     }
     caller->check_call = wire_call(caller->session, caller->env, caller->check->method,
-                                   request, caller_on_checked, caller);
+                                   request, NULL, caller_on_checked, caller);
     nm_unref(request);
 }
 
@@ -539,9 +541,18 @@ struct rpc_caller *rpc_caller_new_region(struct rpc_server *server, const char *
 struct rpc_pending *rpc_call(struct rpc_caller *caller, enum rpc_method_id id,
                              const void *req, rpc_local_cb *cb, void *arg)
 {
+    return rpc_call_for(NULL, caller, id, req, cb, arg);
+}
+
+struct rpc_pending *rpc_call_for(const char *origin, struct rpc_caller *caller,
+                                 enum rpc_method_id id, const void *req, rpc_local_cb *cb,
+                                 void *arg)
+{
     struct caller_waiter *waiter = waiter_new(caller, id, req, cb, arg);
 
     nm_assert_loop();
+    if (origin && caller->is_server_link)
+        waiter->origin = nm_strdup(origin);
     /* A node whose session has no stream left for a heartbeat would be marked as down. */
     if (id == RPC_node_update_status && caller->session && !caller->is_server_link &&
         yamux_is_full(caller->session->yamux))
@@ -549,10 +560,11 @@ struct rpc_pending *rpc_call(struct rpc_caller *caller, enum rpc_method_id id,
     if (id == RPC_node_update_status || id == RPC_node_register)
         caller_probe(caller);
     if (!caller->loop) {
-        waiter->local = rpc_local(caller->server, id, req, waiter_finish, waiter);
+        waiter->local =
+            rpc_local_for(origin, caller->server, id, req, waiter_finish, waiter);
     } else if (caller->session && !caller->check_call) {
-        waiter->call =
-            wire_call(caller->session, caller->env, id, req, waiter_finish, waiter);
+        waiter->call = wire_call(caller->session, caller->env, id, req, waiter->origin,
+                                 waiter_finish, waiter);
     } else {
         env_timer(caller->env, &waiter->timer, caller->servers_n ? WAIT_MAX : 0,
                   waiter_on_timeout, waiter);
@@ -667,6 +679,7 @@ struct rpc_pending *rpc_call_node(struct rpc_server *server, const char *node_id
     if (here)
         waiter->local = rpc_local(server, id, req, waiter_finish, waiter);
     else
-        waiter->call = wire_call(session, server->env, id, req, waiter_finish, waiter);
+        waiter->call =
+            wire_call(session, server->env, id, req, NULL, waiter_finish, waiter);
     return (struct rpc_pending *)waiter;
 }

@@ -166,6 +166,7 @@ struct rpc_call_state *rpc_dispatch_call(struct rpc_server *server,
     state->pub.arena = arena;
     state->pub.peer = peer;
     state->pub.peer.address = nm_arena_str(arena, peer.address);
+    state->pub.peer.origin = nm_arena_str(arena, nm_s(peer.origin));
     state->pub.peer.region = nm_arena_str(arena, peer.region);
     if (peer.machine_id) {
         state->pub.peer.machine_id = nm_arena_str(arena, peer.machine_id);
@@ -185,8 +186,18 @@ struct rpc_call_state *rpc_dispatch_call(struct rpc_server *server,
 struct rpc_local *rpc_local(struct rpc_server *server, enum rpc_method_id id,
                             const void *req, rpc_local_cb *cb, void *arg)
 {
-    return (struct rpc_local *)rpc_dispatch_call(server, rpc_method(id), req,
-                                                 rpc_peer_local, NULL, cb, arg);
+    return rpc_local_for(NULL, server, id, req, cb, arg);
+}
+
+struct rpc_local *rpc_local_for(const char *origin, struct rpc_server *server,
+                                enum rpc_method_id id, const void *req, rpc_local_cb *cb,
+                                void *arg)
+{
+    struct rpc_peer peer = rpc_peer_local;
+
+    peer.origin = origin;
+    return (struct rpc_local *)rpc_dispatch_call(server, rpc_method(id), req, peer, NULL,
+                                                 cb, arg);
 }
 
 void rpc_local_cancel(struct rpc_local *local)

@@ -101,7 +101,8 @@ void rpc_call_forward(struct rpc_call *call, struct rpc_caller *to)
     struct forward_relay *relay = NM_GET(call->arena, struct forward_relay);
 
     relay->from = call;
-    relay->to = rpc_call(to, call->method->id, call->req, relay_on_answer, relay);
+    relay->to = rpc_call_for(call->peer.origin, to, call->method->id, call->req,
+                             relay_on_answer, relay);
     rpc_on_cancel(call, relay_on_cancel, relay);
 }
 

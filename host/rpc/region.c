@@ -153,7 +153,8 @@ static bool hop_send(struct region_hop *hop)
     struct rpc_caller *to = rpc_region_caller(hop->server, hop->region);
 
     if (to)
-        hop->to = rpc_call(to, hop->from->method->id, hop->from->req, hop_on_answer, hop);
+        hop->to = rpc_call_for(hop->from->peer.origin, to, hop->from->method->id,
+                               hop->from->req, hop_on_answer, hop);
     return to;
 }
 

@@ -31,6 +31,7 @@ struct rpc_connection {
     struct wire_scan scan;
     uint64_t seq; /* from the header of the call */
     char *name;   /* method name from the header; NULL before the first header */
+    char *origin; /* from the header, or NULL */
     const struct rpc_method *method;
     struct rpc_call_state *call;
     struct rpc_stream_call *stream;
@@ -73,6 +74,7 @@ static void serve_free_if_done(struct rpc_connection *connection)
         return;
     nm_list_del(&connection->item);
     free(connection->name);
+    free(connection->origin);
     free(connection);
 }
 
@@ -92,7 +94,7 @@ static void serve_send_answer(struct rpc_connection *connection,
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = error ? nm_arena_new() : NULL;
     struct wire_header header = { connection->seq, connection->name,
-                                  error ? wire_error_text(arena, error) : "" };
+                                  error ? wire_error_text(arena, error) : "", NULL };
     struct nm_buf out = { 0 };
 
     wire_header_write(&out, &header, true);
@@ -154,7 +156,7 @@ static void long_answer_encode(void *arg)
 static void long_answer_send_to(const struct long_answer *answer,
                                 struct rpc_connection *connection)
 {
-    struct wire_header header = { connection->seq, connection->name, "" };
+    struct wire_header header = { connection->seq, connection->name, "", NULL };
     _cleanup_(nm_buf_done) struct nm_buf head = { 0 };
 
     nm_list_del(&connection->reader);
@@ -357,11 +359,14 @@ static bool serve_find_method(struct rpc_connection *connection)
 
 static void serve_start_call(struct rpc_connection *connection, const void *req)
 {
+    struct rpc_peer peer = wire_session_get_peer(connection->session);
+    bool is_server = peer.server || *peer.region;
+
+    peer.origin = is_server && connection->origin ? connection->origin : peer.address;
     connection->busy = true;
     connection->call =
-        rpc_dispatch_call(connection->session->server, connection->method, req,
-                          wire_session_get_peer(connection->session), connection->session,
-                          serve_on_answer, connection);
+        rpc_dispatch_call(connection->session->server, connection->method, req, peer,
+                          connection->session, serve_on_answer, connection);
 }
 
 static void serve_decode_call(struct rpc_connection *connection, const uint8_t *data,
@@ -562,7 +567,9 @@ static bool serve_read_header(struct rpc_connection *connection, const uint8_t *
     if (wire_header_read(data, size, arena, &header) < 0)
         return false;
     free(connection->name);
+    free(connection->origin);
     connection->name = nm_strdup(header.method);
+    connection->origin = *header.origin ? nm_strdup(header.origin) : NULL;
     connection->seq = header.seq;
     return true;
 }

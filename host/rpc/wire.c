@@ -180,6 +180,7 @@ int wire_header_read(const void *data, size_t size, struct nm_arena *arena,
     ret->method =
         nm_value_get_str(value, "ServiceMethod", nm_value_get_str(value, "Method", ""));
     ret->error = nm_value_get_str(value, "Error", "");
+    ret->origin = nm_value_get_str(value, "Origin", "");
     return 0;
 }
 
@@ -190,10 +191,13 @@ static void wire_put_text(struct nm_buf *out, const char *text)
 
 void wire_header_write(struct nm_buf *out, const struct wire_header *header, bool answer)
 {
-    nm_msgpack_put_map(out, answer ? 3 : 2);
+    nm_msgpack_put_map(out, answer || !nm_empty(header->origin) ? 3 : 2);
     if (answer) {
         wire_put_text(out, "Error");
         wire_put_text(out, nm_s(header->error));
+    } else if (!nm_empty(header->origin)) {
+        wire_put_text(out, "Origin");
+        wire_put_text(out, header->origin);
     }
     wire_put_text(out, "Seq");
     nm_msgpack_put_uint(out, header->seq);

@@ -46,6 +46,7 @@ void chan_end(struct wire_chan *ch); /* closes after the queued data is sent */
 struct wire_header {
     uint64_t seq;
     const char *method, *error;
+    const char *origin; /* of a request between servers, as in struct rpc_peer */
 };
 int wire_header_read(const void *data, size_t size, struct nm_arena *arena,
                      struct wire_header *ret);
@@ -128,8 +129,8 @@ struct wire_session *rpc_node_session(struct rpc_server *server, const char *nod
                                       bool *ret_here);
 /* Sends a call over a session, regardless of which side opened the session. */
 struct rpc_pending *wire_call(struct wire_session *session, struct nm_env *env,
-                              enum rpc_method_id id, const void *req, rpc_local_cb *cb,
-                              void *arg);
+                              enum rpc_method_id id, const void *req, const char *origin,
+                              rpc_local_cb *cb, void *arg);
 void wire_call_cancel(struct rpc_pending *pending);
 struct rpc_stream_call *wire_stream(struct wire_session *session, struct nm_env *env,
                                     enum rpc_method_id id, const void *req,

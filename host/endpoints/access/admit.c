@@ -219,7 +219,7 @@ static void admit_ask_policies(struct admit_call *admit, const void *object,
     struct policy_question question = {
         .operation = admit->operation,
         .namespace = admit->namespace,
-        .remote = admit->call->rpc->peer.address,
+        .remote = admit->call->rpc->peer.origin,
         .dry_run = admit->request.dry_run,
         .stored = admit->policies,
     };

@@ -301,7 +301,7 @@ bool policy_request_verdict(struct endpoint_call *call, void (*go_on)(void *arg)
         .operation = policy_get_operation(call->rpc->method->id),
         .namespace = endpoint_ns(call),
         .before = "null",
-        .remote = call->rpc->peer.address,
+        .remote = call->rpc->peer.origin,
     };
     struct nm_write_options *options;
     void *request;

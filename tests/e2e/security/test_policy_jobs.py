@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Open Policy Agent accepts, refuses and changes jobs. If it does not answer, the configuration decides."""
+import http.client
 import http.server
 import json
 import signal
@@ -11,7 +12,9 @@ from contextlib import closing
 import pytest
 
 from lib import Agent, Failure, check_contains, check_equal, conda_install, fail_unless, free_ports
-from lib.wire_node import Node
+from lib.installed import tls_context
+from lib.servers import Cluster
+from lib.wire_node import Node, TlsSocket, msgpack_encode
 
 JOB = '''
 job "%s" {
@@ -297,3 +300,23 @@ def test_batch_does_not_avoid_the_policy_for_nodes():
         with pytest.raises(RuntimeError, match='policy'):
             node.call(method, NodeID=node.id, NodeIDs=[node.id], AuthToken=agent.token)
     agent.get(f'/v1/node/{node.id}')
+
+
+def test_policy_sees_the_address_of_the_caller():
+    opa = Opa().start()
+    cluster = Cluster(config=f'plugin "opa" {{\nconfig {{\nurl = "http://127.0.0.1:{opa.port}/v1/data"\noperations = ["job.deregister"]\n}}\n}}\n').start()
+
+    def job_stop(server):
+        connection = http.client.HTTPSConnection(server.ip, server.http, source_address=('127.0.0.77', 0), context=tls_context())
+        connection.request('DELETE', '/v1/job/web', headers={'X-Nomad-Token': server.token})
+        return connection.getresponse().status == 200
+
+    for server in cluster.servers:
+        cluster.until(lambda: job_stop(server), 'an answer of the leader')
+    check_equal({question['remote'].split(':')[0] for question in opa.questions}, {'127.0.0.77'})
+
+    connection = TlsSocket(cluster.wait_for_leader())
+    connection.sendall(b'\x01' + msgpack_encode({'Seq': 1, 'ServiceMethod': 'Job.Deregister', 'Origin': '10.1.1.1:1'}) +
+                       msgpack_encode({'Region': 'global', 'AuthToken': server.token, 'JobID': 'forged'}))
+    cluster.until(lambda: opa.questions[-1]['object']['JobID'] == 'forged', 'the question about a forged address')
+    check_equal(opa.questions[-1]['remote'], '%s:%d' % connection.socket.getsockname())
