@@ -195,6 +195,9 @@ const char *endpoint_ns(const struct endpoint_call *call);
 /* Keeps a stored object alive as long as the answer. The result has a mutable type so
  * that it can be put into the answer, but it must not be changed. */
 void *endpoint_keep(struct endpoint_call *call, const void *obj);
+/* Returns the tagged version of a job in the namespace of the call, or NULL. */
+const struct nm_job *job_find_tagged_version(struct endpoint_call *call, const char *id,
+                                             const char *tag);
 /* Adds the IDs to a list in the answer. */
 void endpoint_copy_ids(struct endpoint_call *call, const nomad_strings *from,
                        nomad_strings *to);

@@ -347,9 +347,8 @@ static void call_begin(void *arg)
         endpoint_fail(call, &error);
         return;
     }
-    if (policy_request_verdict(call, call_begin))
-        return;
-    if (turn_acquire_for_call(call, call_begin))
+    if (turn_acquire_for_call(call, call_begin) &&
+        !policy_request_verdict(call, call_begin))
         call->row->fn(call);
 }
 
@@ -426,6 +425,20 @@ void *endpoint_keep(struct endpoint_call *call, const void *obj)
     if (obj)
         nm_arena_keep(call->arena, nm_arena_of(obj));
     return (void *)(uintptr_t)obj;
+}
+
+const struct nm_job *job_find_tagged_version(struct endpoint_call *call, const char *id,
+                                             const char *tag)
+{
+    struct store_iter it =
+        store_job_versions(endpoint_store(call), endpoint_ns(call), id);
+    const struct nm_job *job;
+
+    while ((job = store_next(&it)) != NULL) {
+        if (job->version_tag && nm_streq(job->version_tag->name, tag))
+            return job;
+    }
+    return NULL;
 }
 
 void endpoint_copy_ids(struct endpoint_call *call, const nomad_strings *from,

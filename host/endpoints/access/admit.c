@@ -220,7 +220,8 @@ static void admit_ask_policies(struct admit_call *admit, const void *object,
         .operation = admit->operation,
         .namespace = admit->namespace,
         .remote = admit->call->rpc->peer.origin,
-        .dry_run = admit->request.dry_run,
+        /* Other dry runs approve a version that is stored later, as by auto_revert. */
+        .dry_run = admit->call->rpc->method->id == RPC_job_plan,
         .stored = admit->policies,
     };
 

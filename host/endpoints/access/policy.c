@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Sends questions to policies, and interprets their verdicts (nomad/policy.h).
  *
- * admit.c asks about jobs and volumes. This file also asks the operator's plugins about
- * the requests of policy.tbl.h, once for each call, before the method runs. */
+ * admit.c asks about jobs and volumes. policy_request.c asks about other requests. */
 #include "endpoints/access/policy.h"
 
 #include "acl/acl.h"
@@ -259,67 +258,6 @@ struct nm_job *policy_patch_job(struct nm_arena *arena, const struct nm_job *job
         return patched;
     nm_error_prepend(reterr, "the job is invalid after the policy's change");
     return NULL;
-}
-
-/* ---- questions about requests ------------------------------------------------------ */
-static const char *policy_get_operation(enum rpc_method_id id)
-{
-    static const struct {
-        enum rpc_method_id id;
-        const char *operation;
-    } all[] = {
-#define P(method, operation) { RPC_##method, operation },
-#include "endpoints/access/policy.tbl.h"
-#undef P
-    };
-
-    for (size_t i = 0; i < NM_COUNT(all); i++)
-        if (all[i].id == id)
-            return all[i].operation;
-    return NULL;
-}
-
-static void request_on_verdict(const struct policy_verdict *verdict, void *arg)
-{
-    struct endpoint_call *call = arg;
-    bool override = policy_is_overridden(call, endpoint_ns(call));
-    struct nm_error error = { 0 };
-
-    if (policy_check_verdict(call->arena, verdict, override, &call->warnings, &error) <
-            0 ||
-        policy_refuse_patches(verdict, &error) < 0)
-        endpoint_fail(call, &error);
-    else
-        call->retry(call);
-}
-
-bool policy_request_verdict(struct endpoint_call *call, void (*go_on)(void *arg))
-{
-    const struct endpoints_policy *plugins = &endpoint_methods(call->server)->policy;
-    const struct nomad_schema *schema = call->rpc->method->req;
-    struct policy_question question = {
-        .operation = policy_get_operation(call->rpc->method->id),
-        .namespace = endpoint_ns(call),
-        .before = "null",
-        .remote = call->rpc->peer.origin,
-    };
-    struct nm_write_options *options;
-    void *request;
-
-    if (!question.operation || call->was_asked || !plugins->decide ||
-        !plugins->applies(question.operation, plugins->arg))
-        return false;
-    call->was_asked = true;
-    call->retry = go_on;
-    request = nm_copy_(schema, call->req, call->arena);
-    options = (struct nm_write_options *)(uintptr_t)rpc_request_get_options(
-        schema, request, &nm_write_options_schema);
-    if (options)
-        options->auth_token = "";
-    question.object = policy_encode_object(call->arena, schema, request);
-    policy_ask(call->server, call->arena, &question, call->caller.token, &call->policy,
-               request_on_verdict, call);
-    return true;
 }
 
 void endpoints_set_policy(struct server *server, const struct endpoints_policy *policy)

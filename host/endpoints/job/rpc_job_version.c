@@ -14,20 +14,6 @@ static void job_versions_watch(struct endpoint_call *call, struct store_watch *w
     store_watch_key(watch, STORE_BY_JOB_VERSIONS, endpoint_ns(call), in->job_id);
 }
 
-static const struct nm_job *job_find_tagged_version(struct endpoint_call *call,
-                                                    const char *id, const char *tag)
-{
-    struct store_iter it =
-        store_job_versions(endpoint_store(call), endpoint_ns(call), id);
-    const struct nm_job *job;
-
-    while ((job = store_next(&it)) != NULL) {
-        if (job->version_tag && nm_streq(job->version_tag->name, tag))
-            return job;
-    }
-    return NULL;
-}
-
 /* Sets *ret to the version with which all others are compared, or to NULL if each is
  * compared with its predecessor. */
 static int job_versions_get_base(struct endpoint_call *call,

@@ -1,8 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """Open Policy Agent accepts, refuses and changes jobs. If it does not answer, the configuration decides."""
+import functools
 import http.client
 import http.server
 import json
+import re
 import signal
 import subprocess
 import threading
@@ -11,7 +13,7 @@ from contextlib import closing
 
 import pytest
 
-from lib import Agent, Failure, check_contains, check_equal, conda_install, fail_unless, free_ports
+from lib import ROOT, Agent, Failure, check_contains, check_equal, conda_install, fail_unless, free_ports
 from lib.installed import tls_context
 from lib.servers import Cluster
 from lib.wire_node import Node, TlsSocket, msgpack_encode
@@ -320,3 +322,45 @@ def test_policy_sees_the_address_of_the_caller():
                        msgpack_encode({'Region': 'global', 'AuthToken': server.token, 'JobID': 'forged'}))
     cluster.until(lambda: opa.questions[-1]['object']['JobID'] == 'forged', 'the question about a forged address')
     check_equal(opa.questions[-1]['remote'], '%s:%d' % connection.socket.getsockname())
+
+
+def test_policy_sees_each_effect_of_a_request():
+    operations = re.findall(r'^P\(\w+, "(.*)"', (ROOT / 'host/endpoints/access/policy.tbl.h').read_text(), re.M)
+    opa = Opa().start()
+    agent = agent_start(opa, f'operations = {json.dumps(operations + ["job.register"])}')
+    node, twin = Node(agent), Node(agent)
+    file = agent.job_file((JOB % ('web', 'anna', 32)).replace('  meta {', '  parameterized {}\n  meta {'))
+    for command in ('run', '-detach', file), ('stop', '-detach', 'web'), ('tag', 'apply', '-name=off', 'web'), ('run', '-detach', file):
+        agent.cli('job', *command)
+    job = agent.get('/v1/job/web')
+    stop = {key: job[key] for key in ('ID', 'Name', 'Type', 'Meta', 'ParameterizedJob')} | {
+        'Stop': True, 'TaskGroups': [{'Name': 'g', 'Tasks': [{'Name': 't', 'Driver': 'raw_exec', 'Config': {'command': '/bin/true'}}]}]}
+    cases = [  # the request, the refused operation, and the members of the question that the rule requires
+        ('Job.Dispatch', {}, 'job.dispatch', {'before.Meta.owner': 'anna', 'object.Namespace': 'default'}),
+        ('Job.Scale', {'Target': {'Group': 'g'}}, 'job.scale', {'object.Target.Job': 'web'}),
+        ('Job.Stable', {'Stable': True}, 'job.register', {'dry_run': False}),
+        ('Job.Revert', {'TaggedVersion': 'off', 'VaultToken': 'hidden'}, 'job.revert', {'object.JobVersion': 1, 'object.VaultToken': ''}),
+        ('Job.Revert', {'JobVersion': 1}, 'job.deregister', {'object.JobID': 'web'}),
+        ('Job.Register', {'Job': stop}, 'job.deregister', {'object.JobID': 'web'}),
+        ('Job.Deregister', {}, 'job.deregister', {'before.ID': 'web'}),
+        ('Node.UpdateEligibility', {'Eligibility': 'ineligible'}, 'node.eligibility', {'before.Name': 'wire'}),
+        ('Node.UpdateDrain', {'Namespace': 'sandbox'}, 'node.drain', {'namespace': ''}),
+        ('Node.UpdateDrain', {'MarkEligible': True}, 'node.eligibility', {'object.Eligibility': 'eligible'}),
+        ('Node.UpdateDrain', {'DrainStrategy': {}}, 'node.eligibility', {'object.Eligibility': 'ineligible'}),
+        ('Node.Deregister', {'Ban': True, 'Force': True}, 'node.deregister', {'object.NodeID': twin.id}),
+    ]
+    assert set(operations) <= {case[2] for case in cases}
+
+    def is_refused(method, request, operation, members):
+        opa.decide_request = lambda question: question['operation'] != operation or any(
+            functools.reduce(lambda value, key: (value or {}).get(key), path.split('.'), question) != members[path] for path in members)
+        try:
+            node.call(method, JobID='web', NodeID=node.id, AuthToken=agent.token, **request)
+        except ConnectionError:  # The node is banned.
+            return False
+        except RuntimeError as error:
+            return 'refused by policy' in str(error) and 'does not respond' not in str(error)
+        return False
+
+    check_equal([(case[0], case[3]) for case in cases if not is_refused(*case)], [])
+    assert node.node['SecretID'] not in json.dumps(opa.questions) and agent.token not in json.dumps(opa.questions)
