@@ -22,6 +22,7 @@
 #define COMPARISON_BYTES 256
 /* Each entry of a list or map adds this to the size of a request, besides its texts. */
 #define ENTRY_BYTES 32
+#define WRITE_BYTES_MAX (1u << 20)
 
 struct node_limit {
     uint64_t entries; /* of each list or map */
@@ -270,4 +271,19 @@ int list_budget_check(const struct rpc_method *method, const void *request,
                         "The limit is %d, and lower if there are several long lists or "
                         "long entries. Split the job or the request",
                         cost.largest_name, cost.largest_count, ENTRIES_MAX);
+}
+
+int list_budget_check_write(const struct rpc_method *method, const void *request,
+                            const struct nomad_schema *schema, const void *entry,
+                            struct nm_error *reterr)
+{
+    if ((method->audience != RPC_USER && method->audience != RPC_ANY) ||
+        method_needs_operator(method) ||
+        list_budget_measure(method->req, request) <= WRITE_BYTES_MAX ||
+        list_budget_measure(schema, entry) <= WRITE_BYTES_MAX)
+        return 0;
+    return nm_fail_http(reterr, 400,
+                        "the request is too large: %s accepts %u bytes. Use shorter "
+                        "texts or fewer entries",
+                        method->name, WRITE_BYTES_MAX);
 }

@@ -10,5 +10,10 @@ int list_budget_check(const struct rpc_method *method, const void *request,
                       struct nm_error *reterr);
 /* Returns the size of an object, as the limits for the requests of nodes count it. */
 uint64_t list_budget_measure(const struct nomad_schema *schema, const void *object);
+/* Fails if a tenant's request and its log entry are both too large. Use it for calls that
+ * admit no job or volume. */
+int list_budget_check_write(const struct rpc_method *method, const void *request,
+                            const struct nomad_schema *schema, const void *entry,
+                            struct nm_error *reterr);
 
 #endif

@@ -534,7 +534,10 @@ static bool call_may_propose(struct endpoint_call *call, enum fsm_command cmd,
 {
     struct nm_error error = { 0 };
 
-    if (admit_check_command(call, cmd, obj, &error) == 0)
+    if (admit_check_command(call, cmd, obj, &error) == 0 &&
+        (call->admitted.n ||
+         list_budget_check_write(call->rpc->method, call->req,
+                                 fsm_command_schema((uint8_t)cmd), obj, &error) == 0))
         return true;
     endpoint_fail(call, &error);
     return false;

@@ -9,6 +9,9 @@
 
 #define NAME_MAX_LEN 256
 #define ONE_TIME_TTL (10 * NM_MINUTE)
+/* Limits for the valid one-time tokens of one ACL token, and of the region. */
+#define ONE_TIME_OWN_MAX 16
+#define ONE_TIME_ALL_MAX 4096
 
 /* ---- reads ------------------------------------------------------------------------- */
 static void acl_token_watch(struct endpoint_call *call, struct store_watch *watch)
@@ -531,6 +534,23 @@ static void one_time_token_on_created(struct endpoint_call *call, uint64_t index
     endpoint_reply(call);
 }
 
+static bool one_time_token_exceeds_limit(struct endpoint_call *call)
+{
+    struct store_iter all =
+        store_scan(endpoint_store(call), STORE_BY_ONE_TIME_TOKENS, 0, NULL, NULL, NULL);
+    const struct nm_one_time_token *token;
+    int64_t now_ns = endpoint_now(call);
+    size_t own_count = 0, all_count = 0;
+
+    while ((token = store_next(&all)) != NULL) {
+        if (nm_time_to_ns(token->expires_at) <= now_ns)
+            continue;
+        all_count++;
+        own_count += nm_streq(token->accessor_id, call->caller.token->accessor_id);
+    }
+    return own_count >= ONE_TIME_OWN_MAX || all_count >= ONE_TIME_ALL_MAX;
+}
+
 static void one_time_token_create(struct endpoint_call *call)
 {
     struct nm_one_time_token_upsert_request *req =
@@ -544,6 +564,12 @@ static void one_time_token_create(struct endpoint_call *call)
             endpoint_denied(&error);
             endpoint_fail(call, &error);
         }
+        return;
+    }
+    if (one_time_token_exceeds_limit(call)) {
+        endpoint_fail_http(call, 429,
+                           "too many one-time tokens are unused: exchange one, or wait "
+                           "until they expire");
         return;
     }
     req->token = NM_NEW(call->arena, nm_one_time_token);

@@ -14,7 +14,7 @@ import urllib.parse
 
 import pytest
 
-from lib import ROOT, Agent, check_contains, check_equal, cluster_start, fail_unless
+from lib import ROOT, Agent, Failure, check_contains, check_equal, cluster_start, fail_unless
 from lib.wire_node import Node, Session
 
 BUDGET_NS = 10_000_000
@@ -283,3 +283,36 @@ def test_methods_without_rights_refuse_large_requests():
         for token in '', agent.token:
             with pytest.raises(RuntimeError, match='the request is too large'):
                 session.call(method, {'Region': 'global', 'AuthToken': token, 'Cert': '\n' * 70_000})
+
+
+def test_small_writes_carry_no_large_texts():
+    agent = Agent().start(node=False)
+    long = '0' * (1100 << 10)
+    agent.put('/v1/jobs', {'Job': {'ID': 'web', 'TaskGroups': [{'Name': 'g', 'Count': 0, 'Tasks': [{'Name': 't', 'Driver': 'raw_exec'}]}]}})
+
+    def is_refused(path, body):
+        try:
+            agent.put(path, body)
+        except Failure as failure:
+            check_contains(str(failure), 'too large')
+            return True
+        return False
+
+    requests = {'/v1/job/web/versions/first/tag': {'Version': 0, 'Description': long},
+                '/v1/node/pools': {'Name': 'pool', 'Meta': {'a': long}},
+                '/v1/recommendation': {'JobID': 'web', 'Group': 'g', 'Task': 't', 'Resource': 'CPU', 'Value': 5, 'Meta': {'a': long}}}
+    check_equal([path for path, body in requests.items() if not is_refused(path, body)], [])
+
+
+def test_one_time_tokens_are_limited():
+    agent = Agent().start(node=False)
+
+    def create(_):
+        with contextlib.suppress(Failure):
+            return agent.put('/v1/acl/token/onetime')['OneTimeToken']
+
+    with concurrent.futures.ThreadPoolExecutor(8) as pool:
+        tokens = list(filter(None, pool.map(create, range(24))))
+    check_equal(len(tokens), 16)
+    agent.put('/v1/acl/token/onetime/exchange', {'OneTimeSecretID': tokens[0]['OneTimeSecretID']})
+    assert create(None)
