@@ -96,6 +96,12 @@ static int dispatch_validate(struct endpoint_call *call, const struct nm_job *pa
                        in->payload.n, PAYLOAD_MAX);
     if (in->priority && (in->priority < 1 || in->priority > 100))
         return nm_fail(error, NM_EVALIDATION, "job priority must be between [1, 100]");
+    /* Tasks use the job ID in paths and commands, and the caller is not their author. */
+    if (!nm_empty(in->id_prefix_template) &&
+        !jobspec_name_is_valid(in->id_prefix_template, "-_."))
+        return nm_fail_http(error, 400,
+                            "the ID prefix can have 128 characters: letters, digits, "
+                            "\"-\", \"_\" and \".\"");
     return dispatch_check_meta(call, in, config, error);
 }
 

@@ -319,3 +319,12 @@ def test_job_cannot_claim_another_region():
         session.call('Job.Register', {'Job': job | {'Priority': 90}, **options})
     session.call('Job.Register', {'Job': job, **options})
     assert agent.get('/v1/job/web')['Region'] == 'global'
+
+
+def test_dispatch_accepts_only_a_plain_id_prefix():
+    agent = Agent().start(node=False)
+    agent.put('/v1/jobs', {'Job': {'ID': 'work', 'Type': 'batch', 'ParameterizedJob': {},
+                                   'TaskGroups': [{'Name': 'g', 'Count': 0, 'Tasks': [{'Name': 't', 'Driver': 'raw_exec'}]}]}})
+    for prefix in 'a\nb', '/../', 'a b', '$(id)', 'a' * 129:
+        check_contains(agent.cli('job', 'dispatch', '-detach', f'-id-prefix-template={prefix}', 'work', code=1), 'the ID prefix')
+    check_contains(agent.cli('job', 'dispatch', '-detach', '-id-prefix-template=v1.2_a-B', 'work'), 'work/dispatch-v1.2_a-B-')
