@@ -222,6 +222,8 @@ int cli_acl_token_update(struct cli *cli)
         json_object_set_new(t, "Policies", option_to_json_list(cli, "policy"));
     if (cli_given(cli, "role-id") || cli_given(cli, "role-name"))
         json_object_set_new(t, "Roles", role_links(cli));
+    /* With its secret, the servers would import a token that was deleted meanwhile. */
+    json_object_del(t, "SecretID");
     r = cli_put(cli, t, &changed, "/v1/acl/token/%s", cli_esc(cli, cli->args[0]));
     json_decref(t);
     if (r < 0)

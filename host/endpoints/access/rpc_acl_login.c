@@ -256,9 +256,14 @@ void login_create_token(struct endpoint_call *call,
         NM_NEW(call->arena, nm_acl_token_upsert_request);
     const struct nm_value *claims = claims_parse(call->arena, &result->claims);
     struct nm_acl_token *token = NM_NEW(call->arena, nm_acl_token);
+    const struct nm_acl_auth_method *current =
+        store_acl_auth_method(endpoint_store(call), method->name);
     struct nm_error error = { 0 };
 
-    if (!claims) {
+    if (!current || current->modify_index != method->modify_index) {
+        endpoint_fail_http(call, 409,
+                           "the auth method has changed during the login; log in again");
+    } else if (!claims) {
         endpoint_fail_http(call, 500,
                            "the claims of the login plugin are not a JSON object");
     } else if (login_make_token(call, method, claims, token, &error) < 0) {

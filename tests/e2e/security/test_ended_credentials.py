@@ -4,19 +4,23 @@ import base64
 import concurrent.futures
 import contextlib
 import http.client
+import http.server
 import json
 import re
 import signal
 import ssl
 import subprocess
+import threading
+import time
 import urllib.error
 import urllib.request
 import uuid
 
 import pytest
 
-from lib import Agent, check_contains, check_equal, cluster_start, fail_unless
+from lib import Agent, Failure, check_contains, check_equal, cluster_start, fail_unless
 from lib.installed import cluster_wait_until_ready, regions_start, tls_context
+from lib.oidc import Key
 from lib.wire_node import Node, Session
 
 JOB = '''
@@ -427,3 +431,52 @@ def test_update_does_not_bring_back_a_deleted_token():
             session.call('ACL.DeleteTokens', {'Region': 'global', 'AuthToken': agent.token, 'AccessorIDs': [token['AccessorID']]})
             list(updates)
         check_equal(agent.get(f'/v1/acl/tokens?prefix={token["AccessorID"]}'), [])
+
+
+def json_server_start(answer):
+    """Answers each request with answer(path, body), and returns the URL of the server."""
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            body = json.dumps(answer(self.path, self.rfile.read(int(self.headers['Content-Length'] or 0)))).encode()
+            self.send_response(200)
+            self.send_header('Content-Length', str(len(body)))
+            self.end_headers()
+            self.wfile.write(body)
+
+        do_PUT = do_GET
+
+    server = http.server.ThreadingHTTPServer(('127.0.0.1', 0), Handler)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    return f'http://127.0.0.1:{server.server_port}'
+
+
+def test_update_command_does_not_import_a_deleted_token():
+    agent = Agent().start(node=False)
+    token = agent.put('/v1/acl/token', {'Type': 'client', 'Policies': ['any']})
+    updates = []
+
+    def answer(_, body):
+        updates.append(body)
+        return token
+
+    agent.cli('acl', 'token', 'update', '-name=new', token['AccessorID'], NOMAD_ADDR=json_server_start(answer))
+    path, update = f'/v1/acl/token/{token["AccessorID"]}', json.loads(max(updates))
+    check_equal(agent.put(path, update)['SecretID'], token['SecretID'])
+    agent.cli('acl', 'token', 'delete', token['AccessorID'])
+    with pytest.raises(Failure, match='cannot find token'):
+        agent.put(path, update)
+
+
+def test_login_ends_with_its_method():
+    agent, key = Agent().start(node=False), Key('first')
+
+    def answer(*_):
+        agent.call('DELETE', '/v1/acl/auth-method/keys')
+        return {'keys': [key.public_jwk()]}
+
+    agent.put('/v1/acl/auth-method', {'Name': 'keys', 'Type': 'JWT', 'TokenLocality': 'local', 'MaxTokenTTL': '1h',
+                                      'Config': {'JWKSURL': json_server_start(answer)}})
+    agent.put('/v1/acl/binding-rule', {'AuthMethod': 'keys', 'BindType': 'management'})
+    credential = key.sign_token({'iat': int(time.time()), 'exp': int(time.time()) + 3600})
+    with pytest.raises(Failure, match='has changed during the login'):
+        agent.put('/v1/acl/login', {'AuthMethodName': 'keys', 'LoginToken': credential})
