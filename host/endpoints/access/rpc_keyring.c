@@ -221,13 +221,25 @@ static int64_t keywatch_get_interval(const struct server *server)
     return NM_MIN(server_get_options(server)->keep.key_look_ns, CHECK_INTERVAL_MAX);
 }
 
+/* Returns true while a deletion is not applied. A change of its key would undo it. */
+static bool keyring_has_pending_deletion(struct server *server)
+{
+    NM_LIST_EACH (item, &endpoint_methods(server)->calls) {
+        const struct endpoint_call *call = NM_CONTAINER(item, struct endpoint_call, node);
+
+        if (call->lock.lock && call->row->id == RPC_keyring_delete)
+            return true;
+    }
+    return false;
+}
+
 static void keywatch_check_keys(void *arg)
 {
     struct keyring_watch *watch = arg;
     struct store_iter it = store_root_keys(server_store(watch->server));
     const struct nm_wrapped_root_keys *key;
     int64_t now = server_now(watch->server);
-    bool busy = watch->busy != 0, soon = busy;
+    bool busy = watch->busy || keyring_has_pending_deletion(watch->server), soon = busy;
 
     while (!busy && (key = store_next(&it)) != NULL) {
         keywatch_check_key(watch, key, now);
@@ -371,6 +383,11 @@ static void keyring_delete(struct endpoint_call *call)
     if (nm_state_is(key->state, NM_KEY_ACTIVE)) {
         endpoint_fail_http(call, 0,
                            "active root key cannot be deleted - call rotate first");
+        return;
+    }
+    if (nm_state_is(key->state, NM_KEY_PREPUBLISHED) &&
+        endpoint_methods(call->server)->keywatch->busy) {
+        endpoint_fail_http(call, 409, "the root keys are changing; try again");
         return;
     }
     if (!in->force && (root_key_count_secrets(call->server, key->key_id) ||

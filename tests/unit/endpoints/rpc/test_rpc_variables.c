@@ -237,6 +237,26 @@ static void rotation_rekeys_variables(void **state)
     assert_string_equal(root_key_state(world, second), "inactive");
 }
 
+/* The leader changes the state of the old key one second after a full rotation. */
+static void deleted_root_key_does_not_return(void **state)
+{
+    struct world *world = *state;
+    struct nm_keyring_rotate_request *rotation = REQ(world, nm_keyring_rotate_request);
+    struct nm_keyring_delete_request *deletion = REQ(world, nm_keyring_delete_request);
+
+    world_wait_root_key(world);
+    rotation->full = true;
+    for (int64_t early_ns = 1000; early_ns < NM_MILLISECOND; early_ns *= 8) {
+        deletion->key_id = nm_arena_str(nm_arena_of(deletion),
+                                        keyring_active_id(world->server->keyring));
+        world_call(world, RPC_keyring_rotate, rotation);
+        world_advance(world, NM_SECOND - early_ns);
+        world_call(world, RPC_keyring_delete, deletion);
+        world_advance(world, 5 * NM_SECOND);
+        assert_null(store_root_key(world->server->store, deletion->key_id));
+    }
+}
+
 /* On a busy machine, the first root key of a cluster takes long to create. The write
  * waits for it. */
 static void write_waits_for_the_first_root_key(void **state)
@@ -262,6 +282,7 @@ int main(void)
         WORLD_TEST(lock_expires_without_renewal),
         WORLD_TEST(variables_are_listed_with_filters),
         WORLD_TEST(rotation_rekeys_variables),
+        WORLD_TEST(deleted_root_key_does_not_return),
         WORLD_TEST(write_waits_for_the_first_root_key),
     };
 
