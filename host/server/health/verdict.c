@@ -68,6 +68,7 @@ struct group_tally {
     struct health_verdict worst; /* of the present allocations */
     const char *failure, *loss;  /* why allocations have ended without a successor */
     bool has_failed_item;        /* within the count of this version */
+    bool had_alloc;              /* in any version; it can have been collected */
     bool has_record;             /* of ended sysbatch work that is not present */
     bool has_completed, was_interrupted; /* the sysbatch work that the job wants now */
     const struct nm_group_order *order;  /* can be NULL */
@@ -949,6 +950,8 @@ static void tally_read_scheduling(struct health_tally *tally)
 
         if ((group = tally_find_group(tally, summary->summary.k[i]))) {
             group->queued = counts->queued;
+            group->had_alloc = counts->starting || counts->running || counts->complete ||
+                               counts->failed || counts->lost;
             /* The summary also counts killed tasks, and the work of other releases. */
             if (!group->has_record)
                 group->has_completed = counts->complete > 0;
@@ -1174,13 +1177,23 @@ static struct health_verdict group_judge_services(struct health_tally *tally,
     return verdict;
 }
 
+/* Returns true if a system job runs, but no node has ever matched this group. The group
+ * can have a wrong constraint, or be meant for nodes that this cluster lacks. */
+static bool group_is_unused(const struct health_tally *tally,
+                            const struct group_tally *group)
+{
+    return tally->is_system && !tally->is_batch && tally->has_present &&
+           !group->present && !group->had_alloc && !group->queued &&
+           !group_is_held(group);
+}
+
 static struct health_verdict group_judge(struct health_tally *tally,
                                          const struct group_tally *group)
 {
     struct health_verdict verdict = group->worst;
 
     verdict_merge(&verdict, group_judge_missing(tally, group));
-    if (verdict.state == DOWN && group->working)
+    if (verdict.state == DOWN && (group->working || group_is_unused(tally, group)))
         verdict.state = DEGRADED;
     verdict_merge(&verdict, group_judge_services(tally, group));
     return verdict;
