@@ -197,6 +197,8 @@ bool review_pattern_matches(const char *pattern, const char *text)
 static bool value_rule_names(const struct value_rule *rule,
                              const struct job_setting *setting)
 {
+    if (*rule->names == '=')
+        return setting->place && setting_is(setting, rule->names + 1);
     if (*rule->names == '*')
         return setting->parent && setting_is(setting->parent, rule->names + 1);
     return setting_is(setting, rule->names);
@@ -213,7 +215,10 @@ static void value_check(struct job_review *review, const struct job_setting *set
                                     setting->task ? setting->task->driver : "") ||
             !review_pattern_matches(rule->value, setting->text))
             continue;
-        sibling = setting_find_child(setting->parent, rule->sibling);
+        if (nm_has_prefix(rule->sibling, "../"))
+            sibling = setting_find_child(setting->parent->parent, rule->sibling + 3);
+        else
+            sibling = setting_find_child(setting->parent, rule->sibling);
         if (review_pattern_matches(rule->sibling_value, sibling ? sibling->text : "")) {
             review_report(review, rule->severity, setting, "%s", rule->message);
             return;
@@ -233,7 +238,7 @@ void review_check_job(struct job_review *review, const struct nm_job *job)
         if (setting->task && setting->object == setting->task)
             config_check(review, setting);
         review_check_combinations(review, setting);
-        if (setting->text || setting->object)
+        if (setting->text || setting->field)
             value_check(review, setting);
         if (!setting->text || !setting->field)
             continue;

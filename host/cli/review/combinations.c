@@ -4,6 +4,8 @@
 
 #include "base/text/strings.h"
 
+#define DEFAULT_MAX_KILL_TIMEOUT_NS (30 * NM_SECOND)
+
 /* Returns the value of an argument of a block, or "". */
 static const char *block_get_text(const struct job_setting *block, const char *name)
 {
@@ -166,23 +168,87 @@ static void config_check_class(struct job_review *review,
                       "The task has no program. Set jar_path or class.");
 }
 
-static void hostname_check(struct job_review *review, const struct job_setting *hostname)
+static bool group_has_only_raw_exec(const struct nm_task_group *group)
 {
-    const nm_list *tasks = &hostname->group->tasks;
+    const nm_list *tasks = &group->tasks;
 
     for (uint32_t i = 0; i < tasks->n; i++)
         if (!tasks->v[i] || !nm_streq(NM_AT(nm_task, *tasks, i)->driver, "raw_exec"))
-            return;
+            return false;
     /* The servers can add a proxy with another driver. */
-    for (uint32_t i = 0; i < hostname->group->services.n; i++) {
-        const struct nm_service *service = hostname->group->services.v[i];
+    for (uint32_t i = 0; i < group->services.n; i++) {
+        const struct nm_service *service = group->services.v[i];
 
         if (service && service->connect)
-            return;
+            return false;
     }
-    review_report(review, HCL_ERROR, hostname,
-                  "The driver \"raw_exec\" cannot set a host name, so the task will "
-                  "fail. Remove hostname, or use the driver \"exec\".");
+    return true;
+}
+
+static void network_check_drivers(struct job_review *review,
+                                  const struct job_setting *network)
+{
+    if (!group_has_only_raw_exec(network->group))
+        return;
+    if (*block_get_text(network, "hostname"))
+        review_report(review, HCL_ERROR, setting_find_child(network, "hostname"),
+                      "The driver \"raw_exec\" cannot set a host name, so the task will "
+                      "fail. Remove hostname, or use the driver \"exec\".");
+    if (setting_find_child(network, "dns"))
+        review_report(review, HCL_WARNING, setting_find_child(network, "dns"),
+                      "The driver \"raw_exec\" uses the name servers of the node. Remove "
+                      "this block, or use the driver \"exec\".");
+}
+
+/* A task of raw_exec reaches a volume by its path on the node. */
+static bool block_can_use_volume(const struct job_setting *block, const char *name)
+{
+    if (nm_streq(block->name, "volume_mount"))
+        return nm_streq(block_get_text(block, "volume"), name) ||
+               strchr(block_get_text(block, "volume"), '$');
+    for (uint32_t i = 0; block->object && i < block->children.n; i++)
+        if (block_can_use_volume(block->children.v[i], name))
+            return true;
+    return block->task && nm_streq(block->task->driver, "raw_exec");
+}
+
+static void volume_check_use(struct job_review *review, const struct job_setting *volume)
+{
+    const nm_dict *volumes = &volume->group->volumes;
+
+    for (uint32_t i = 0; i < volumes->n; i++)
+        if (volumes->v[i] == volume->object &&
+            !block_can_use_volume(volume->parent, volumes->k[i]))
+            review_report(review, HCL_WARNING, volume,
+                          "No task mounts this volume, so it only selects the node. Add "
+                          "a volume_mount block to a task.");
+}
+
+static void service_check_use(struct job_review *review, const struct job_setting *block)
+{
+    const struct nm_job *job = NM_AT(job_setting, review->settings, 0)->object;
+    const struct job_setting *restart = setting_find_child(block, "check_restart");
+    const struct job_setting *canary = setting_find_child(block, "canary_tags");
+    const struct nm_update_strategy *update = block->group->update;
+
+    if (restart && !setting_find_child(block, "check"))
+        review_report(review, HCL_WARNING, restart,
+                      "The service has no check. Add one, or remove this block.");
+    if (!canary)
+        canary = setting_find_child(block, "canary_meta");
+    if (canary && !(update && update->canary) && !(job->update && job->update->canary))
+        review_report(review, HCL_WARNING, canary,
+                      "The group has no canaries. Set canary in the update block, or "
+                      "remove this setting.");
+}
+
+static void kill_timeout_check(struct job_review *review,
+                               const struct job_setting *timeout)
+{
+    if (timeout->task->kill_timeout.ns > DEFAULT_MAX_KILL_TIMEOUT_NS)
+        review_report(review, HCL_WARNING, timeout,
+                      "By default, a node kills the task after 30 seconds. Make sure "
+                      "that max_kill_timeout of the clients is at least this long.");
 }
 
 static void payload_check(struct job_review *review, const struct job_setting *block)
@@ -261,8 +327,14 @@ void review_check_combinations(struct job_review *review,
         config_check_shell(review, setting);
         config_check_network(review, setting);
         config_check_class(review, setting);
-    } else if (nm_streq(setting->path, "group.network.hostname") && *setting->text) {
-        hostname_check(review, setting);
+    } else if (nm_streq(setting->path, "group.network")) {
+        network_check_drivers(review, setting);
+    } else if (nm_streq(setting->path, "group.volume")) {
+        volume_check_use(review, setting);
+    } else if (setting->field && setting->field->sub == &nm_service_schema) {
+        service_check_use(review, setting);
+    } else if (nm_streq(setting->path, "group.task.kill_timeout")) {
+        kill_timeout_check(review, setting);
     } else if (nm_streq(setting->path, "group.task.dispatch_payload")) {
         payload_check(review, setting);
     } else if (setting->object && setting_is(setting, "service.check")) {

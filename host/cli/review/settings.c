@@ -127,8 +127,11 @@ static void settings_add_field(struct settings_walk *walk, struct job_setting *b
     } else if (field->kind == NM_K_MAP && map->n) {
         struct job_setting *parent = setting_add(walk, block, block->object, name);
 
+        parent->field = field;
         for (uint32_t i = 0; i < map->n; i++)
             setting_add(walk, parent, map, map->k[i])->text = map->v[i];
+    } else if (field->kind == NM_K_STRINGSMAP && ((const nm_strings_map *)member)->n) {
+        setting_add(walk, block, block->object, name)->field = field;
     } else if (is_set) {
         nomad_strings texts = member_format(walk->arena, field, member);
 

@@ -4,6 +4,8 @@
  * V(severity, end of the path, driver, value, sibling, value of the sibling, message)
  *
  * A "*" before the path selects each member of that map. A block has an empty value.
+ * A "=" selects only what an HCL file sets, because JSON can contain all defaults.
+ * A "../" before the sibling selects a setting of the parent block.
  * Driver and values are regular expressions; a leading "!" negates one. The sibling is a
  * setting of the same block, whose value is empty if it is missing. The first matching
  * row applies. Use ERROR only if no node can start the task. Each row has a case in
@@ -21,6 +23,11 @@
       "This setting has no effect. Remove it, or set " sibling " to " wanted ".")
 #define ONLY_CATALOG(names, value) \
     V(WARNING, names, ANY, value, "provider", "^nomad$", "The provider \"nomad\" ignores this setting. Remove it.")
+#define IGNORED(names, value, sibling_value, sibling) \
+    V(WARNING, names, ANY, value, sibling, sibling_value, \
+      "This setting has no effect with this " sibling " setting. Remove it, or change " sibling ".")
+#define POLICY_DURATION(name) \
+    V(WARNING, name, ANY, "^[1-9]\\d{0,8}$", ALWAYS, "A number without a unit means nanoseconds. Write a text such as \"30s\".")
 #define ONE_OF(name, driver, values) \
     V(ERROR, "task.config." name, driver, "!^(" values "|)$|\\$", ALWAYS, "The driver rejects this value. Write one of: " values)
 #define SIZE(name) \
@@ -151,12 +158,41 @@ NEEDS("template.change_script", ANY, "change_mode", "script")
 NEEDS("task.config.cpu_cfs_period", ".", "cpu_hard_limit", "true")
 ONLY_CATALOG("service.enable_tag_override", "true")
 ONLY_CATALOG("service.weights", ANY)
+ONLY_CATALOG("=service.meta", ANY)
+ONLY_CATALOG("service.canary_meta", ANY)
+ONLY_CATALOG("service.tagged_addresses", ANY)
+V(WARNING, "service.check.initial_status", ANY, ".", "../provider", "^nomad$",
+  "The provider \"nomad\" ignores this setting. Remove it.")
+NEEDS("check.header", ANY, "type", "http")
+IGNORED("check.tls_skip_verify", "true", "^(tcp|script|command)$", "type")
+IGNORED("check.tls_server_name", ".", "^(tcp|script|command)$", "type")
+IGNORED("=template.change_mode", "^(restart|signal)$", "true", "once")
+IGNORED("=template.splay", "!^0$", "^noop$", "change_mode")
+IGNORED("=logs.max_files", ANY, "true", "disabled")
+IGNORED("=logs.max_file_size", ANY, "true", "disabled")
+IGNORED("=group.reschedule.interval", "!^0$", "true", "unlimited")
+IGNORED("=group.reschedule.max_delay", "!^0$", "^constant$", "delay_function")
+IGNORED("=group.update.progress_deadline", ANY, "^0$", "max_parallel")
+IGNORED("group.network.cni", ANY, "^(host|none|)$", "mode")
+V(WARNING, "=disconnect.reconcile", ANY, ".", "lost_after", "^0?$",
+  "The allocations of a disconnected node are lost at once. Set lost_after, or remove this setting.")
+V(WARNING, "service.kind", ANY, ".", ALWAYS,
+  "This setting has no effect. For a gateway, write a gateway block in connect.")
+V(WARNING, "task.volume_mount.selinux_label", "^(exec|java)$", ".", ALWAYS,
+  "This driver sets no labels. Remove the setting, and label the files on the node.")
+POLICY_DURATION("scaling.policy.cooldown")
+POLICY_DURATION("scaling.policy.cooldown_on_scale_up")
+POLICY_DURATION("scaling.policy.evaluation_interval")
+POLICY_DURATION("query_window")
+POLICY_DURATION("query_window_offset")
 ONE_OF("pid_mode", "^(exec|java)$", "private|host")
 ONE_OF("ipc_mode", "^(exec|java)$", "private|host")
 ONE_OF("drive_interface", "^qemu$", "ide|scsi|sd|mtd|floppy|pflash|virtio|none")
 SIZE("shm_size")
 SIZE("memory_swap")
 SIZE("memory_reservation")
+#undef IGNORED
+#undef POLICY_DURATION
 #undef NEEDS
 #undef ONLY_CATALOG
 #undef ONE_OF
