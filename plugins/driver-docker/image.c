@@ -15,6 +15,7 @@
 #include "common/cloud/node_identity.h"
 #include "common/engine/rights.h"
 #include "common/engine/private_images.h"
+#include "common/task/unknown.h"
 #include "docker.h"
 
 #define ID_MAX 96
@@ -717,16 +718,35 @@ int image_get(struct nomad_task *task, const struct config *config, char **ret_i
     return r;
 }
 
+/* Returns a copy without the options whose checks depend on an unknown value. */
+static struct config config_select_known(const struct config *config)
+{
+    struct config known = *config;
+    bool lacks_network = option_is_unknown(config->network_mode);
+
+    for (uint32_t i = 0; i < config->ports.n; i++)
+        lacks_network |= option_is_unknown(config->ports.v[i]);
+    if (lacks_network) {
+        known.network_mode = "none";
+        known.ipv4_address = known.ipv6_address = known.mac_address = "";
+        known.network_aliases.n = 0;
+    }
+    return known;
+}
+
 int image_prefetch(struct nomad_task *task)
 {
     const struct config *config = task->config;
-    json_t *request = container_json(task, config, config->image);
+    struct config known = config_select_known(config);
+    json_t *request = container_json(task, &known, config->image);
     char *id = NULL;
     int r;
 
     if (!request)
         return -EINVAL;
     json_decref(request);
+    if (option_is_unknown(config->image))
+        return 0;
     /* skip an image that is loaded from an archive: the archive is not downloaded yet */
     r = *config->load ? 0 : image_get(task, config, &id);
     if (r == 0 && id)

@@ -71,6 +71,7 @@ static const struct nomad_driver driver = {
     .task_state = &rooted_state,
     .fingerprint = driver_exec_fingerprint,
     .validate = driver_exec_validate,
+    .prefetch = rooted_prefetch,
     .start = driver_exec_start,
     .recover = rooted_recover,
     .stop = rooted_stop,
@@ -84,3 +85,4 @@ NOMAD_PLUGIN(DRIVER, "exec", "1.0.0", &driver, .config = &settings_schema,
              .init = rooted_init);
 NOMAD_FACT("hardening", "setting");
 NOMAD_FACT("hardened_capabilities", "net_bind_service");
+NOMAD_FACT("unknown_options", "command");

@@ -172,6 +172,7 @@ static const struct nomad_driver driver = {
     .task_state = &rooted_state,
     .fingerprint = java_fingerprint,
     .validate = java_validate,
+    .prefetch = rooted_prefetch,
     .start = java_start,
     .recover = rooted_recover,
     .stop = rooted_stop,
@@ -187,3 +188,4 @@ NOMAD_PLUGIN(DRIVER, "java", "1.0.0", &driver, .config = &settings_schema,
 NOMAD_FACT("hardening", "setting");
 NOMAD_FACT("hardened_capabilities", "net_bind_service");
 NOMAD_FACT("public_variables", "JAVA_HOME");
+NOMAD_FACT("unknown_options", "class jar_path");

@@ -5,6 +5,7 @@
 
 #include "common/engine/pids.h"
 #include "common/engine/rights.h"
+#include "common/task/unknown.h"
 #include "podman.h"
 
 char *container_name(const struct nomad_task *t, const char *task)
@@ -311,7 +312,7 @@ static int body_set_network(struct nomad_task *task, const struct config *config
         return body_set_ports(task, config, body, image);
     } else if (!strcmp(mode, "host") || !strcmp(mode, "none")) {
         body_set_namespace(body, "netns", mode, "");
-    } else {
+    } else if (!engine_is_dry_run(task) || !option_is_unknown(mode)) {
         return nomad_fail(task, -EINVAL, "Unknown/Unsupported network mode: %s", mode);
     }
     return 0;

@@ -3,6 +3,7 @@
  * pulls the image. */
 #include "common/engine/private_images.h"
 #include "common/engine/rights.h"
+#include "common/task/unknown.h"
 #include "podman.h"
 
 static const char *text_skip_prefix(const char *name, const char *prefix)
@@ -257,6 +258,8 @@ int image_prefetch(struct nomad_task *task)
     json_decref(request);
     if (r < 0)
         return -EINVAL;
+    if (option_is_unknown(config->image))
+        return 0;
     if (text_skip_prefix(config->image, "docker-archive:") ||
         text_skip_prefix(config->image, "oci-archive:"))
         return 0; /* the archive is not downloaded yet */

@@ -252,6 +252,14 @@ static int raw_exec_stats(struct nomad_task *task, struct nomad_stats *ret_stats
         task, &((struct raw_exec_state *)task->state)->exec, ret_stats);
 }
 
+static int raw_exec_prefetch(struct nomad_task *task)
+{
+    const struct raw_exec_settings *settings = task->instance->config;
+
+    return ids_check_early(task, "root", settings->denied_host_uids,
+                           settings->denied_host_gids);
+}
+
 static const struct nomad_driver driver = {
     .size = sizeof driver,
     .flags = NOMAD_CAN_SIGNAL | NOMAD_CAN_EXEC | NOMAD_NO_MOUNTS,
@@ -260,6 +268,7 @@ static const struct nomad_driver driver = {
     .task_state = &state_schema,
     .fingerprint = raw_exec_fingerprint,
     .validate = raw_exec_validate,
+    .prefetch = raw_exec_prefetch,
     .start = raw_exec_start,
     .recover = raw_exec_recover,
     .stop = raw_exec_stop,
@@ -273,3 +282,4 @@ NOMAD_FACT("idle", "stop");
 NOMAD_FACT("isolation", "none");
 NOMAD_PLUGIN(DRIVER, "raw_exec", "1.0.0", &driver, .config = &settings_schema,
              .init = raw_exec_init);
+NOMAD_FACT("unknown_options", "command");

@@ -9,7 +9,8 @@
  * is replaced, its replacement postpones the stop in turn.
  *
  * The drivers also check the new configuration. If a driver rejects it, the successor is
- * unhealthy without waiting for the deadline, and the predecessor keeps running.
+ * unhealthy without waiting for the deadline, and the predecessor keeps running. If some
+ * values exist only at the start, the drivers check the others.
  *
  * A failure does not keep the predecessor if the download can still succeed at the start
  * of the task. Otherwise such a job could never be updated.
@@ -26,15 +27,19 @@
 #include "client/allocation/allocation.h"
 #include "client/hooks/artifact_stage.h"
 #include "jobspec/jobspec.h"
+#include "plugin/facts.h"
 
 #define RETRY_MIN (2 * NM_SECOND)
 #define RETRY_MAX (30 * NM_SECOND)
+#define UNKNOWN_VALUE "${unknown}" /* see unknown_options in docs/SDK.md */
 
 struct alloc_prefetch_download {
     struct task_runner *task;
     /* Each is NULL if the download has ended, or never began. */
     struct driver_task *handle;
     struct artifacts_hook *artifacts;
+    struct user_check *user_check;
+    bool is_partial;         /* `handle` has only the known values of the config */
     bool needs_credentials;  /* decided before the first attempt has read any */
     bool awaits_credentials; /* counts as one running download */
 };
@@ -108,15 +113,35 @@ static bool text_can_use_template(const char *text)
 
 /* Returns true if no hook of the task can change this part of its configuration, which
  * can be NULL. */
-static bool task_value_is_known(struct task_runner *task, const struct nm_value *value)
+static bool value_is_known(const struct task_runner *task, const struct task_env *env,
+                           struct nm_arena *arena, const struct nm_value *value)
 {
     _cleanup_(nm_buf_done) struct nm_buf text = { 0 };
 
     if (value)
         nm_value_to_json(value, &text);
-    if (task_lacks_template_env(task) && text_can_use_template(nm_buf_cstr(&text)))
+    if (text_can_use_template(nm_buf_cstr(&text)) && task_lacks_template_env(task))
         return false;
-    return !task_text_lacks_variable(task, nm_buf_cstr(&text));
+    return !strstr(task_env_replace(env, arena, nm_buf_cstr(&text)), "${");
+}
+
+static bool task_value_is_known(struct task_runner *task, const struct nm_value *value)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+
+    return value_is_known(task, task_runner_env(task, arena), arena, value);
+}
+
+/* Returns the user with which the task will start, or UNKNOWN_VALUE. */
+static const char *task_predict_user(struct task_runner *task, struct nm_arena *arena)
+{
+    const char *user = nm_s(task->task->user);
+
+    if (!strstr(user, "${"))
+        return user;
+    if (!task_value_is_known(task, nm_value_str(arena, user)))
+        return UNKNOWN_VALUE;
+    return task_env_replace(task_runner_env(task, arena), arena, user);
 }
 
 /* Returns true if no hook of the task can change its image or the credentials for it. */
@@ -127,6 +152,39 @@ static bool task_image_is_known(struct task_runner *task)
     return config && nm_value_get(config, "image") &&
            task_value_is_known(task, nm_value_get(config, "image")) &&
            task_value_is_known(task, nm_value_get(config, "auth"));
+}
+
+/* Returns the config without the options and items of lists that a hook can change. Where
+ * the driver asks for it, they become UNKNOWN_VALUE instead. */
+static struct nm_value *task_select_known_config(struct task_runner *task,
+                                                 struct nm_arena *arena)
+{
+    const struct task_env *env = task_runner_env(task, arena);
+    const struct nm_value *config = task->task->config;
+    struct nm_value *known = nm_value_map(arena);
+    struct nm_value *unknown = nm_value_str(arena, "$" UNKNOWN_VALUE);
+
+    for (size_t i = 0; config->type == NM_MAP && i < config->n; i++) {
+        bool is_kept = plugin_has_fact(task->plugin, FACT_UNKNOWN_OPTIONS, config->k[i]);
+        struct nm_value *option = config->v[i], *items = nm_value_list(arena);
+
+        if (value_is_known(task, env, arena, option)) {
+            nm_value_put(arena, known, config->k[i], option);
+            continue;
+        }
+        for (size_t k = 0; option->type == NM_LIST && k < option->n; k++) {
+            if (value_is_known(task, env, arena, option->v[k]))
+                nm_value_add(arena, items, option->v[k]);
+            else if (is_kept)
+                nm_value_add(arena, items, unknown);
+        }
+        if (items->n || is_kept)
+            nm_value_put(arena, known, config->k[i], items->n ? items : unknown);
+    }
+    /* The driver must not pull an image without its credentials. */
+    if (nm_value_get(known, "image") && !task_image_is_known(task))
+        nm_value_put(arena, known, "image", unknown);
+    return known;
 }
 
 /* Returns the image, its credentials and the artifacts, with known variables replaced. */
@@ -283,20 +341,37 @@ static void download_finish(struct alloc_prefetch_download *download)
     prefetch_continue(download->task->alloc);
 }
 
+static void download_on_user(const struct nm_error *error, void *arg)
+{
+    struct alloc_prefetch_download *download = arg;
+
+    download->user_check = NULL;
+    if (error)
+        prefetch_reject(download->task, error);
+    download_finish(download);
+}
+
+static void download_call_driver(struct alloc_prefetch_download *download,
+                                 bool can_be_partial);
+
 static void download_on_image(const struct nm_error *error, void *arg)
 {
     struct alloc_prefetch_download *download = arg;
+    struct task_runner *task = download->task;
     struct nm_error err = error ? *error : (struct nm_error){ 0 };
 
     driver_task_free(nm_take(&download->handle));
     if (error) {
-        struct task_runner *task = download->task;
-        bool is_known = task_value_is_known(task, task->task->config);
+        bool is_known =
+            download->is_partial || task_value_is_known(task, task->task->config);
 
         if (is_known && err.code == -EINVAL)
             prefetch_reject(task, &err);
         else
             download_fail(download, &err, is_known || task_image_is_known(task));
+    } else if (download->is_partial && nm_value_get(task->task->config, "image") &&
+               !task_image_is_known(task)) {
+        download_call_driver(download, false); /* The present name can be right. */
     }
     download_finish(download);
 }
@@ -342,42 +417,80 @@ static void download_start_artifacts(struct alloc_prefetch_download *download)
         artifacts_prefetch(download->task, download_on_artifacts, download);
 }
 
-static void download_start_image(struct alloc_prefetch_download *download)
+/* Returns true if the start of the task will also fail to build its options. Can replace
+ * `error` with a more exact one. */
+static bool task_options_stay_invalid(struct task_runner *task, struct nm_arena *arena,
+                                      struct nm_error *error)
+{
+    struct nm_error mistake = { 0 };
+
+    if (plugin_check_config(task->plugin, task->task->config, arena, &mistake) < 0) {
+        *error = mistake;
+        return true;
+    }
+    return task_value_is_known(task, task->task->config) ||
+           task_uses_undefined_variable(task, arena);
+}
+
+static void download_call_driver(struct alloc_prefetch_download *download,
+                                 bool can_be_partial)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     struct task_runner *task = download->task;
+    const struct nm_value *config = task->task->config;
     struct driver_task_events ev = { .event = task_driver_event, .arg = task };
-    struct driver_task_options options = { 0 };
+    struct driver_task_options options = { 0 }, partial = { 0 };
     struct nm_error error = { 0 };
+    int code = task_prefetch_options(task, config, arena, &options, &error);
 
-    task->plugin = task_driver(task);
-    if (!task->plugin)
+    if (code == -EAGAIN) { /* The driver is restarting. */
+        download_fail(download, &error, true);
         return;
-    if (hook_validate_check(task, &error) < 0 || hook_user_check(task, &error) < 0 ||
-        hook_volumes_check(task, &error) < 0) {
+    }
+    if (code < 0 && task_options_stay_invalid(task, arena, &error)) {
         prefetch_reject(task, &error);
         return;
     }
-    if (task_prefetch_options(task, arena, &options, &error) < 0) {
-        struct nm_error mistake = { 0 };
-
-        if (error.code == -EAGAIN) /* The driver is restarting. */
-            download_fail(download, &error, true);
-        else if (plugin_check_config(task->plugin, task->task->config, arena, &mistake) <
-                 0)
-            prefetch_reject(task, &mistake);
-        else if (task_value_is_known(task, task->task->config) ||
-                 task_uses_undefined_variable(task, arena))
-            prefetch_reject(task, &error);
-        else if (nm_value_get(task->task->config, "image"))
+    download->is_partial =
+        can_be_partial && !task_value_is_known(task, config) &&
+        task_prefetch_options(task, task_select_known_config(task, arena), arena,
+                              &partial, NM_UNREAD) == 0;
+    if (download->is_partial) {
+        options = partial;
+    } else if (code < 0) {
+        if (nm_value_get(config, "image"))
             download_fail(download, &error, false);
         return;
     }
     if (!plugin_driver_prefetches(task->plugin))
         return;
+    if (can_be_partial)
+        options.user = task_predict_user(task, arena);
     download->handle = driver_task_new(task->plugin, &options, &ev);
     task->alloc->prefetch->running++;
     driver_task_prefetch(download->handle, download_on_image, download);
+}
+
+static void download_start_image(struct alloc_prefetch_download *download)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct task_runner *task = download->task;
+    struct nm_error error = { 0 };
+    const char *user;
+
+    task->plugin = task_driver(task);
+    if (!task->plugin)
+        return;
+    if (hook_validate_check(task, &error) < 0 || hook_volumes_check(task, &error) < 0) {
+        prefetch_reject(task, &error);
+        return;
+    }
+    user = task_predict_user(task, arena);
+    if (!nm_streq(user, UNKNOWN_VALUE))
+        download->user_check = hook_user_check(task, user, download_on_user, download);
+    if (download->user_check)
+        task->alloc->prefetch->running++;
+    download_call_driver(download, *plugin_fact(task->plugin, FACT_UNKNOWN_OPTIONS));
 }
 
 static void download_start(struct alloc_prefetch_download *download)
@@ -465,6 +578,11 @@ static void prefetch_on_deadline(void *arg)
 
         if (download->awaits_credentials)
             download_on_credentials(&error, download);
+        if (download->user_check) {
+            hook_user_cancel_check(download->user_check);
+            download_fail(download, &error, true);
+            download_on_user(NULL, download);
+        }
         if (download->handle)
             download_on_image(&error, download);
         if (download->artifacts) {
@@ -544,6 +662,8 @@ void alloc_prefetch_cancel(struct alloc_runner *alloc)
     if (!alloc->prefetch)
         return;
     for (size_t i = 0; i < alloc->tasks_n; i++) {
+        if (alloc->prefetch->v[i].user_check)
+            hook_user_cancel_check(alloc->prefetch->v[i].user_check);
         if (alloc->prefetch->v[i].handle)
             driver_task_free(alloc->prefetch->v[i].handle);
         if (alloc->prefetch->v[i].artifacts)

@@ -26,6 +26,8 @@ struct user_check {
     const char *denylist; /* NULL: the default, which includes the agent's user */
     const char *refusal;  /* reason why the task cannot have this user, or NULL */
     struct nm_work work;
+    void (*done)(const struct nm_error *error, void *arg); /* NULL: canceled */
+    void *arg;
 };
 
 struct user_account {
@@ -125,27 +127,10 @@ static void user_check_on_done(void *arg)
     if (check->refusal)
         nm_fail(&error, NM_EINVALID, REFUSAL_FORMAT, check->user, task->task->driver,
                 check->refusal);
+    if (check->done)
+        check->done(error.code ? &error : NULL, check->arg);
     nm_arena_free(check->arena);
-    task_runner_hook_end(task, error.code ? &error : NULL);
     task_runner_request_end(task);
-}
-
-static void user_check_start(struct task_runner *task)
-{
-    struct client *client = task->alloc->client;
-    const char *denylist = client_option(client, "user.denylist", "user.blacklist", NULL);
-    struct nm_arena *arena = nm_arena_new();
-    struct user_check *check = NM_GET(arena, struct user_check);
-
-    check->task = task;
-    check->arena = arena;
-    check->user = nm_arena_str(arena, task->user);
-    check->denylist = denylist ? nm_arena_str(arena, denylist) : NULL;
-    check->work = (struct nm_work){ .run = user_check_run,
-                                    .done = user_check_on_done,
-                                    .arg = check };
-    task_runner_request_begin(task);
-    client->env->work(client->env, &check->work);
 }
 
 static bool task_user_is_checked(const struct task_runner *task)
@@ -156,17 +141,41 @@ static bool task_user_is_checked(const struct task_runner *task)
     return option_list_has(checked, task->task->driver, strlen(task->task->driver));
 }
 
-int hook_user_check(const struct task_runner *task, struct nm_error *reterr)
+struct user_check *hook_user_check(struct task_runner *task, const char *user,
+                                   void (*done)(const struct nm_error *error, void *arg),
+                                   void *arg)
 {
-    const char *user = nm_s(task->task->user);
-    const char *denylist = client_option(task->alloc->client, "user.denylist",
-                                         "user.blacklist", DENIED_USERS);
+    struct client *client = task->alloc->client;
+    const char *denylist = client_option(client, "user.denylist", "user.blacklist", NULL);
+    struct user_check *check;
+    struct nm_arena *arena;
 
-    if (*user && task_user_is_checked(task) &&
-        option_list_has(denylist, user, strlen(user)))
-        return nm_fail(reterr, NM_EINVALID, REFUSAL_FORMAT, user, task->task->driver,
-                       USER_IS_LISTED);
-    return 0;
+    if (!*user || !task_user_is_checked(task))
+        return NULL;
+    arena = nm_arena_new();
+    check = NM_GET(arena, struct user_check);
+    check->task = task;
+    check->arena = arena;
+    check->done = done;
+    check->arg = arg;
+    check->user = nm_arena_str(arena, user);
+    check->denylist = denylist ? nm_arena_str(arena, denylist) : NULL;
+    check->work = (struct nm_work){ .run = user_check_run,
+                                    .done = user_check_on_done,
+                                    .arg = check };
+    task_runner_request_begin(task);
+    client->env->work(client->env, &check->work);
+    return check;
+}
+
+void hook_user_cancel_check(struct user_check *check)
+{
+    check->done = NULL;
+}
+
+static void hook_user_on_checked(const struct nm_error *error, void *arg)
+{
+    task_runner_hook_end(arg, error);
 }
 
 void hook_user_start(struct task_runner *task)
@@ -178,8 +187,6 @@ void hook_user_start(struct task_runner *task)
         user = task_env_replace(task_runner_env(task, arena), arena, user);
     free(task->user);
     task->user = nm_strdup(nm_s(user));
-    if (*task->user && task_user_is_checked(task))
-        user_check_start(task);
-    else
+    if (!hook_user_check(task, task->user, hook_user_on_checked, task))
         task_runner_hook_end(task, NULL);
 }

@@ -38,8 +38,14 @@ void hook_mesh_env(const struct task_runner *task, struct nm_arena *arena,
                    nomad_map *ret);
 void hook_volumes_cancel(struct task_runner *task);
 
+/* Checks whether the task can have this user. If the user needs no check, returns NULL
+ * and does not call `done`. The result is valid until that call or its cancellation. */
+struct user_check *hook_user_check(struct task_runner *task, const char *user,
+                                   void (*done)(const struct nm_error *error, void *arg),
+                                   void *arg);
+void hook_user_cancel_check(struct user_check *check);
+
 /* Each function fails if its hook is certain to reject the task. It changes nothing. */
-int hook_user_check(const struct task_runner *task, struct nm_error *reterr);
 int hook_validate_check(const struct task_runner *task, struct nm_error *reterr);
 int hook_volumes_check(const struct task_runner *task, struct nm_error *reterr);
 

@@ -290,11 +290,11 @@ static int task_fill_network(struct task_runner *task, const struct task_env *en
 }
 
 static int task_fill_config(struct task_runner *task, const struct task_env *env,
-                            struct nm_arena *arena, const struct nm_value **ret,
-                            struct nm_error *reterr)
+                            struct nm_arena *arena, const struct nm_value *config,
+                            const struct nm_value **ret, struct nm_error *reterr)
 {
     struct nm_value *value;
-    int r = task_env_config(env, arena, task->task->config, &value, reterr);
+    int r = task_env_config(env, arena, config, &value, reterr);
 
     if (r < 0)
         return nm_error_prepend(reterr, "config");
@@ -372,12 +372,14 @@ int task_driver_options(struct task_runner *task, struct nm_arena *arena,
     if (r == 0)
         r = task_fill_network(task, env, arena, &options->network, reterr);
     if (r == 0)
-        r = task_fill_config(task, env, arena, &options->config, reterr);
+        r = task_fill_config(task, env, arena, task->task->config, &options->config,
+                             reterr);
     return r;
 }
 
-int task_prefetch_options(struct task_runner *task, struct nm_arena *arena,
-                          struct driver_task_options *options, struct nm_error *reterr)
+int task_prefetch_options(struct task_runner *task, const struct nm_value *config,
+                          struct nm_arena *arena, struct driver_task_options *options,
+                          struct nm_error *reterr)
 {
     struct task_env *env = task_runner_env(task, arena);
 
@@ -391,10 +393,10 @@ int task_prefetch_options(struct task_runner *task, struct nm_arena *arena,
     task_fill_ports(task, arena, &options->ports);
     if (task_fill_network(task, env, arena, &options->network, reterr) < 0)
         return reterr->code;
-    return task_fill_config(task, env, arena, &options->config, reterr);
+    return task_fill_config(task, env, arena, config, &options->config, reterr);
 }
 
-bool task_text_lacks_variable(struct task_runner *task, const char *text)
+static bool task_text_lacks_variable(struct task_runner *task, const char *text)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
 

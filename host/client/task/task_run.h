@@ -88,9 +88,8 @@ bool task_digest_equals(const struct task_runner *task, enum task_digest kind,
                         uint32_t index, const char *hex);
 void task_digest_set(struct task_runner *task, enum task_digest kind, uint32_t index,
                      const char *hex);
-/* These functions return true if the text, or one of the blocks, refers to a variable
+/* Returns true if one of the blocks refers to a variable
  * that the task does not have now. (task_options.c) */
-bool task_text_lacks_variable(struct task_runner *task, const char *text);
 bool task_blocks_lack_variable(struct task_runner *task,
                                const struct nomad_schema *schema, const nm_list *blocks);
 /* Returns true if the task has a template with env = true that was not read yet. */
@@ -100,7 +99,8 @@ int task_driver_options(struct task_runner *task, struct nm_arena *arena,
                         struct driver_task_options *ret, struct nm_error *reterr);
 /* Like task_driver_options(), but for a download before the hooks of the task have run.
  */
-int task_prefetch_options(struct task_runner *task, struct nm_arena *arena,
-                          struct driver_task_options *ret, struct nm_error *reterr);
+int task_prefetch_options(struct task_runner *task, const struct nm_value *config,
+                          struct nm_arena *arena, struct driver_task_options *ret,
+                          struct nm_error *reterr);
 
 #endif

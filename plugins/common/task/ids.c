@@ -8,6 +8,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "common/task/unknown.h"
+
 /* the plugin that this file is linked into */
 extern const struct nomad_plugin nomad_plugin;
 
@@ -125,4 +127,16 @@ int ids_check(struct nomad_task *task, const char *user, const char *own,
                               "agent's plugin \"%s\")",
                               ids.groups[i], nomad_plugin.name);
     return 0;
+}
+
+int ids_check_early(struct nomad_task *task, const char *own, const char *denied_uids,
+                    const char *denied_gids)
+{
+    int code;
+
+    if (option_is_unknown(task->user))
+        return 0;
+    code = ids_check(task, task->user, own, denied_uids, denied_gids, NULL);
+    /* A missing user is like a missing file: an earlier task can still create it. */
+    return code == -EPERM ? -EINVAL : code;
 }

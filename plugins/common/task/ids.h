@@ -18,5 +18,8 @@ int ids_check_settings(struct nomad_instance *in, const char *denied_uids,
  * its groups is denied. ret_uid can be NULL. */
 int ids_check(struct nomad_task *task, const char *user, const char *own,
               const char *denied_uids, const char *denied_gids, int64_t *ret_uid);
+/* Runs ids_check() for the user of a task during the call `prefetch`. */
+int ids_check_early(struct nomad_task *task, const char *own, const char *denied_uids,
+                    const char *denied_gids);
 
 #endif

@@ -185,6 +185,14 @@ int rooted_validate(struct nomad_instance *in, const struct rooted_config *confi
 }
 
 /* ---- tasks ------------------------------------------------------------------------- */
+int rooted_prefetch(struct nomad_task *task)
+{
+    const struct rooted_settings *settings = task->instance->config;
+
+    return ids_check_early(task, "nobody", settings->denied_host_uids,
+                           settings->denied_host_gids);
+}
+
 static uint32_t rooted_exec_flags(const struct nomad_task *task)
 {
     const struct rooted_settings *settings = task->instance->config;

@@ -57,26 +57,35 @@ def test_old_processes_survive():
         server.until(lambda: {a['JobVersion'] for a in server.allocs(name, 'running')} == {2}, f'the end of the old tasks of {name}')
 
 
+LATE = {'Templates': [TEMPLATE | {'EmbeddedTmpl': 'folder=/tmp\nshell=/bin/sh\ntag=1\nnet=none\nmode=private\nuser=nobody\nmount=local:/c'}],
+        'Env': {'mode': 'replaced by the template', 'user': 'root'}}
 # Each row has members of the new config, members of its task, and the reason of the rejection.
 CONTAINER_UPDATES = [({'privileged': True}, {}, 'privileged'), ({'volumes': ['/srv:/srv']}, {}, 'volumes are not enabled'),
-                     ({'volumes': ['../../a:/a']}, {}, 'volumes are not enabled'), ({'volumes': ['/a']}, {}, 'source:target')]
+                     ({'volumes': ['../../a:/a']}, {}, 'volumes are not enabled'), ({'volumes': ['/a']}, {}, 'source:target'),
+                     ({'volumes': ['${mount}', '/srv:/srv']}, LATE, '"/srv"'),
+                     ({'image': 'localhost/web:${tag}', 'network_mode': '${net}', 'privileged': True}, LATE, 'privileged')]
 DRIVER_UPDATES = {
     'docker': CONTAINER_UPDATES,
     'podman': CONTAINER_UPDATES + [({'shm_size': 'big'}, {}, 'not a valid size'), ({'tty': True}, {}, 'tty'),
                                    ({'network_mode': 'bridge', 'ports': ['htp']}, {}, 'not found')],
     'exec': [({'cap_add': ['sys_admin']}, {}, 'does not allow'), ({}, {'User': 'root'}, 'user.denylist'),
-             ({'work_dir': 'tmp', 'args': ['${NOMAD_PORT_http}']}, {'Templates': [TEMPLATE]}, 'work_dir must be absolute')],
+             ({'work_dir': 'tmp', 'args': ['${NOMAD_PORT_http}']}, {'Templates': [TEMPLATE]}, 'work_dir must be absolute'),
+             ({}, {'User': '0:0'}, 'user.denylist'), ({}, {'User': 'nomad'}, 'group of the agent'), ({}, {'User': 'daemon'}, 'denied_host_uids'),
+             ({'command': '${shell}', 'pid_mode': '${mode}', 'work_dir': 'tmp'}, LATE, 'work_dir must be absolute')],
 }
 
 
 @pytest.mark.parametrize('driver', DRIVER_UPDATES)
 def test_driver_checks_its_rules_before_the_stop(driver):
     config, valid = {'command': '/bin/sh', 'args': ['-c', 'echo up; sleep 600']}, {}
+    late, missing = {'command': '${shell}', 'pid_mode': '${mode}'}, ({}, {'User': 'missing'})
     if driver != 'exec':
         (Engine() if driver == 'docker' else Podman()).start().create_image('localhost/web:1')
         config |= {'image': 'localhost/web:1', 'network_mode': 'none'}
         valid = {'volumes': ['local:/a', '../alloc/data:/b']}
-    agent = Agent().start()
+        late = {'image': 'localhost/web:${tag}', 'network_mode': '${net}', 'ports': ['ignored'], 'volumes': ['${mount}']}
+        missing = {'image': 'localhost/missing:1', 'command': '${shell}'}, LATE
+    agent = Agent(config='plugin "exec" {\n config { denied_host_uids = "1" }\n}').start()
 
     def submit(change, members):
         task = {'Name': 't', 'Driver': driver, 'Config': config | change, 'KillTimeout': 10**8} | members
@@ -90,7 +99,10 @@ def test_driver_checks_its_rules_before_the_stop(driver):
     for change, members, reason in DRIVER_UPDATES[driver]:
         check_contains(wait_for_event(agent, submit(change, members), 'Failed Validation'), reason)
         agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+    check_contains(wait_for_event(agent, submit(*missing), 'Prefetch Failed'), 'keeps running', 'missing')
+    agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
     agent.wait_for_log(submit(valid, {}), 'up')
+    agent.wait_for_log(submit(late, LATE | ({'User': '${user}'} if driver == 'exec' else {})), 'up')
 
 
 def test_old_process_survives_a_failure_on_another_node():
