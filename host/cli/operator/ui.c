@@ -55,6 +55,9 @@ int cli_ui(struct cli *cli)
         path = object_find_path(cli, cli->args[0]);
     if (!path)
         return 1;
+    if (!nm_empty(cli->region))
+        path = nm_arena_printf(cli->arena, "%s%cregion=%s", *path ? path : "/ui/",
+                               strchr(path, '?') ? '&' : '?', cli_esc(cli, cli->region));
     if (cli_flag(cli, "authenticate")) {
         if (cli_put(cli, NULL, &answer, "/v1/acl/token/onetime") < 0)
             return cli_fail("Could not get one-time token: %s", cli->err.what);

@@ -88,6 +88,9 @@ void cli_web_print_hint(struct cli *cli)
     if (!cli->web_path)
         return;
     url = nm_arena_printf(cli->arena, "%s%s", cli->address, cli->web_path);
+    if (!nm_empty(cli->region))
+        url = nm_arena_printf(cli->arena, "%s%cregion=%s", url,
+                              strchr(url, '?') ? '&' : '?', cli_esc(cli, cli->region));
     cli->web_path = NULL;
     fflush(stdout);
     if (cli_flag(cli, "ui"))

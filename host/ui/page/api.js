@@ -42,7 +42,7 @@ export const session = {
     return sessionStorage.getItem('nomad-region') || '';
   },
   set region(v) {
-    storeSessionValue('nomad-region', v);
+    if (v !== session.region) storeSessionValue('nomad-region', v);
   },
   down: false, // true while the agent does not answer
   rejection: '', // the message for a token that has expired or does not exist, or ''
@@ -146,6 +146,9 @@ export function read(path, topics = [], slot = '') {
   return e;
 }
 
+// Returns the region of the page, or undefined if it is the agent's and the token cannot read that.
+export const shownRegion = () => session.region || read('/v1/agent/self').data?.config?.Region;
+
 // Works like read() for data without events: reads the path again `ms` milliseconds after each response.
 export function poll(path, ms, topics, slot) {
   const e = read(path, topics, slot);
@@ -192,7 +195,7 @@ async function refreshEntry(e, query = '') {
     e.data = await res.json();
     e.receivedAt = Date.now();
     e.error = null;
-    if (e.slot) slots.set(e.slot, e);
+    if (e.slot && entries.get(e.path) === e) slots.set(e.slot, e);
   } catch (error) {
     e.error = error;
     if (error.status === 404) e.data = undefined;

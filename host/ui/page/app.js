@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 // The frame of the page: routing, menu and keys. A view is a function of its route and its state,
 // and returns { title, body }. The body is an array with a heading, or one placeholder without it.
-import { drawNow, setDrawFunction, h, patch, redraw } from './view.js';
-import { finishDrawing, outageReason, read, session, startWatch } from './api.js';
+import { addressRegion, drawNow, setDrawFunction, h, patch, redraw, withRegion } from './view.js';
+import { finishDrawing, outageReason, read, session, shownRegion, startWatch } from './api.js';
 import { link, showToast, toastView, errorNotice, rejectionNotice } from './components.js';
 
 const lazyView = (file, name) => () => import(`./views/${file}.js`).then((m) => m[name]);
@@ -41,7 +41,7 @@ const MENU = [
   ['clients', 'Nodes'], ['topology', 'Topology'], ['servers', 'Servers'], ['plugins', 'Plugins'], ['evaluations', 'Evaluations'], ['administration', 'Administration'],
 ];
 
-const viewStates = new Map(); // the state of each visited path
+const viewStates = new Map(); // the state of each visited path in each region
 let shownNodes = []; // the description of the last drawing
 let route = null;
 
@@ -53,8 +53,8 @@ function decodePathPart(text) {
   }
 }
 
-function navigate(href) {
-  history.pushState(null, '', href);
+function navigate(href, region) {
+  history.pushState(null, '', withRegion(href, region));
   resolveRoute();
   scrollTo(0, 0);
   document.querySelector('main')?.focus({ preventScroll: true });
@@ -72,13 +72,18 @@ function setQuery(change) {
 }
 
 function resolveRoute() {
+  if (session.region !== addressRegion()) {
+    document.querySelector('dialog')?.dispatchEvent(new Event('cancel')); // Its object is in the previous region.
+    session.region = addressRegion();
+  }
   const path = location.pathname.replace(/^\/ui\/?/, '').replace(/\/$/, '');
   const found = ROUTES.map(([re, names, view, place]) => [re.exec(path), names, view, place]).find(([m]) => m);
   const [m, names, view, place] = found || [[], [], null, null];
   const params = Object.fromEntries(names.map((n, i) => [n, m[i + 1] === undefined ? undefined : decodePathPart(m[i + 1])]));
   if (names.includes('ns')) params.ns ||= 'default';
-  const state = viewStates.get(path) || {};
-  viewStates.set(path, state);
+  const stateKey = `${session.region}/${path}`;
+  const state = viewStates.get(stateKey) || {};
+  viewStates.set(stateKey, state);
   if (viewStates.size > 50) viewStates.delete(viewStates.keys().next().value);
   route = { path, params, query: Object.fromEntries(new URLSearchParams(location.search)), place, state, navigate, setQuery, view: null };
   const mine = route;
@@ -110,20 +115,20 @@ function renderFrame() {
   document.title = `${title} · ${name}`;
   const regions = read('/v1/regions').data || [];
   const outage = outageReason();
-  const own = session.region || self?.config?.Region;
+  const selectRegion = ({ target }) => navigate(location.pathname, target.value === self?.config?.Region ? '' : target.value);
   const menuLink = ([where, text]) => h('a', { key: where, href: `/ui/${where}`, 'aria-current': route.place === where ? 'page' : false }, text);
   return [
     link('#main', 'Skip to content'),
     h('header', { class: 'top' },
       h('a', { class: 'brand', href: '/ui/', style: label?.BackgroundColor ? { 'background-color': label.BackgroundColor, color: label.TextColor } : {} }, name),
-      regions.length > 1 ? h('select', { 'aria-label': 'Region', value: own, onchange: (e) => (session.region = e.target.value) },
+      regions.length > 1 ? h('select', { 'aria-label': 'Region', value: shownRegion(), onchange: selectRegion },
         regions.map((r) => h('option', { key: r, value: r }, r))) : null,
       h('button', { type: 'button', class: 'seek', onclick: openSearch, title: 'Ctrl+K' }, 'Go to …'),
       h('nav', { 'aria-label': 'Main menu' }, menuEntries().map(menuLink)),
       menuLink(['settings/tokens', (session.token && !session.rejection) || self?.config?.ACL?.Enabled === false ? 'Access' : 'Log in'])),
     h('main', { id: 'main', tabindex: '-1' },
       outage ? h('div', { class: 'notice wait', role: 'alert' }, h('strong', {}, `${outage} `), 'The data on this page can be out of date. The page retries every few seconds.') : null,
-      h('div', { key: route.path.split('/').slice(0, 2).join('/') + (route.params.tab || ''), class: 'view' },
+      h('div', { key: session.region + route.path.split('/').slice(0, 2).join('/') + (route.params.tab || ''), class: 'view' },
         Array.isArray(body) ? body : [h('header', { class: 'head' }, h('h1', {}, title)), body])),
     toastView(),
   ];
@@ -183,7 +188,8 @@ async function startPage() {
   const query = new URLSearchParams(location.search);
   if (query.get('ott') || query.get('state')) {
     const login = await import('./views/access.js');
-    history.replaceState(null, '', location.pathname); // Secrets must not stay in the history.
+    if (query.get('ott')) session.region = addressRegion(); // A provider returns without the region.
+    history.replaceState(null, '', withRegion(location.pathname, session.region)); // Secrets must not stay in the history.
     if (query.get('ott')) await login.exchangeOneTimeToken(query.get('ott')).catch((e) => showToast(`The login link is not valid: ${e.message}`, 'bad'));
     else if (login.hasPendingLogin()) {
       const back = await login.completeProviderLogin(query).catch((e) => showToast(e.message, 'bad'));

@@ -29,6 +29,7 @@ export const paths = {
 };
 
 export const link = (href, ...kids) => h('a', { href }, ...kids);
+export const jobLink = (id, ns) => link(paths.job(id, ns), format.jobLabel(id, ns));
 
 // Returns a link for an address from a job. Only http and https addresses become links.
 export const externalLink = (href, text) =>

@@ -52,6 +52,9 @@ export const searchPattern = (text) => filterText(`(?i)${escapeRegExp(text)}`);
 // Returns a filter that selects the objects with these IDs.
 export const idFilter = (ids) => `ID matches ${filterText(`^(${[...new Set(ids)].map(escapeRegExp).sort().join('|')})$`)}`;
 
+// Names a job among those of all namespaces. An ID is unique in its namespace and has no spaces, unlike a name.
+export const jobLabel = (id, ns) => (ns === 'default' ? id : `${id} (${ns})`);
+
 export const shortId = (id) => (id || '').slice(0, 8);
 
 // ---- statuses: each is a pair of a tone (a color) and a word ------------------------------------

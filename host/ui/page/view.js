@@ -2,6 +2,16 @@
 // Rendering: h() describes an element, and patch() updates the document to match a description.
 // Text from the API becomes a text node or a property. It is never parsed as markup.
 
+export const addressRegion = () => new URLSearchParams(location.search).get('region') || '';
+
+// Returns an address of this page in a region. Each link has it, because regions use the same names.
+export function withRegion(href, region = addressRegion()) {
+  if (!region) return href;
+  const url = new URL(href, location.href);
+  url.searchParams.set('region', region);
+  return url.pathname + url.search;
+}
+
 export function h(tag, props, ...kids) {
   const list = [];
   const add = (kid) => {
@@ -11,6 +21,7 @@ export function h(tag, props, ...kids) {
     else list.push(typeof kid === 'object' ? kid : { text: String(kid) });
   };
   kids.forEach(add);
+  if (tag === 'a' && props.href?.startsWith('/ui/')) props = { ...props, href: withRegion(props.href) };
   return { tag, props: props || {}, kids: list };
 }
 

@@ -85,7 +85,7 @@ export function allocView(route, state) {
       perform('The allocation stops', () => call('PUT', `/v1/allocation/${id}/stop`));
   };
   const live = alloc.ClientStatus === 'running' && alloc.DesiredStatus === 'run';
-  const restart = () => perform('The allocation restarts', () => call('PUT', `/v1/client/allocation/${id}/restart`, { AllTasks: true }));
+  const restart = () => perform('The allocation restarts', () => call('PUT', `/v1/client/allocation/${id}/restart`, {}));
   return {
     title: alloc.Name,
     body: [

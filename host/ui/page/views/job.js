@@ -4,7 +4,7 @@ import { h, redraw } from '../view.js';
 import { call, get, poll, read } from '../api.js';
 import * as format from '../format.js';
 import {
-  addressLink, allocStrip, allocTally, allowedButton, allowedLink, currentCounts, deploymentProgress, emptyState, externalLink, facts, isAllowed, link, moreButton,
+  addressLink, allocStrip, allocTally, allowedButton, allowedLink, choice, currentCounts, deploymentProgress, emptyState, externalLink, facts, isAllowed, link, moreButton,
   openDialog, paths, perform, placeholder, statusMark, table, tabs, time,
 } from '../components.js';
 import { editor } from '../editor.js';
@@ -294,12 +294,15 @@ export const evalTable = (list, withJob) => table('Evaluations', [
   ['Changed', (e) => time(e.ModifyTime), 'num wide'],
 ], list, (e) => e.ID);
 
-function definitionTab(job) {
+function definitionTab(job, route) {
   const res = read(jobUrl(job.ID, job.Namespace, `/submission?version=${job.Version}`), ['Job']);
   if (!res.error && res.data === undefined) return placeholder(res);
   const source = res.data?.Source;
-  return [source ? null : h('p', { class: 'soft' }, 'The job was not submitted as a file, so it is shown as JSON.'),
-    editor({ label: 'Definition of the job', text: source || JSON.stringify(job, null, 2) })];
+  const { show = '' } = route.query;
+  const forms = h('div', { class: 'row' }, choice('Form', show, [['', 'Submitted file'], ['json', 'Current job']], (id) => route.setQuery({ show: id })),
+    h('span', { class: 'soft' }, 'The job can differ from its file.'));
+  return [source ? forms : h('p', { class: 'soft' }, 'The job was not submitted as a file, so it is shown as JSON.'),
+    editor({ label: 'Definition of the job', text: (!show && source) || JSON.stringify(job, null, 2) })];
 }
 
 function scheduleFacts(job) {
@@ -337,13 +340,13 @@ export function jobView(route, state) {
   return {
     title: job.ID,
     body: [
-      h('header', { class: 'head' }, h('h1', {}, job.Name), statusMark(status), status[2] ? h('small', { class: 'reason' }, status[2]) : null, jobButtons(job)),
+      h('header', { class: 'head' }, h('h1', {}, job.ID), statusMark(status), status[2] ? h('small', { class: 'reason' }, status[2]) : null, jobButtons(job)),
       publicAddresses(job),
-      facts([imageFact(job), ['Type', job.Type], ['Namespace', job.Namespace], ['Priority', job.Priority], ['Node pool', job.NodePool],
+      facts([job.Name !== job.ID && ['Name', job.Name], imageFact(job), ['Type', job.Type], ['Namespace', job.Namespace], ['Priority', job.Priority], ['Node pool', job.NodePool],
         ['Version', job.Version], ['Submitted', time(job.SubmitTime)], ...scheduleFacts(job),
         job.ParentID ? ['Parent', link(paths.job(job.ParentID, job.Namespace), job.ParentID)] : null]),
       job.UI?.Description ? h('p', {}, job.UI.Description) : null,
-      job.UI?.Links?.length ? h('p', { class: 'links' }, job.UI.Links.map((l) => externalLink(l.URL, l.Label))) : null,
+      job.UI?.Links?.length ? h('p', { class: 'links' }, job.UI.Links.map((l) => externalLink(l.Url, l.Label))) : null,
       tabs('Parts of the job', tab, [
         ['', 'Overview'], !format.isParentJob(job) && ['logs', 'Logs', isAllowed('READ_LOGS', job.Namespace)],
         !format.isParentJob(job) && jobActions(job).length && ['actions', 'Actions'],

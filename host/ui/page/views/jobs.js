@@ -8,7 +8,7 @@ import { h, redraw } from '../view.js';
 import { read } from '../api.js';
 import * as format from '../format.js';
 import {
-  allocStrip, allocTally, allowedLink, button, choice, currentCounts, emptyState, formPath, isAllowed, link, moreButton, namespaceSelect, pagerView, paginate, paths,
+  allocStrip, allocTally, allowedLink, button, choice, currentCounts, emptyState, formPath, isAllowed, jobLink, link, moreButton, namespaceSelect, pagerView, paginate,
   placeholder, searchField, statusMark, table, time,
 } from '../components.js';
 import { nextLaunch, runStrip } from './runs.js';
@@ -72,21 +72,20 @@ function jobCells(job) {
 }
 
 export const JOB_COLUMNS = [
-  ['Name', (job) => link(paths.job(job.ID, job.Namespace), job.Name || job.ID), 'name'],
+  ['Name', (job) => jobLink(job.ID, job.Namespace), 'name'],
   ['Status', (job) => [statusMark(job.state), job.state[2] ? h('small', { class: 'reason' }, job.state[2]) : null]],
   ['Allocations', jobCells, 'cells'],
 ];
 
-const jobTable = (jobs, showNamespace) => table('Jobs', [
+const jobTable = (jobs) => table('Jobs', [
   ...JOB_COLUMNS,
-  ...(showNamespace ? [['Namespace', (job) => job.Namespace, 'wide']] : []),
   ['Type', (job) => job.Type, 'wide'],
   ['Priority', (job) => job.Priority, 'wide num'],
   ['Submitted', (job) => time(job.SubmitTime), 'wide num'],
 ], jobs, jobKey);
 
 export function emptyList(route, hasJobs) {
-  if (hasJobs || Object.keys(route.query).length)
+  if (hasJobs || Object.keys(route.query).some((name) => name !== 'region'))
     return emptyState('No job matches', 'Change the filter, or ', button('show all jobs', () => route.setQuery({ q: '', ns: '', show: '' }), 'link'), '.');
   return emptyState('Nothing runs here yet', isAllowed('REGISTER_JOB', '*')
     ? [link('/ui/jobs/run', 'Run a job'), ' by pasting its file, or use ', h('code', {}, 'nomad job run'), '.'] : 'Your token shows only the jobs that it can list.');
@@ -123,7 +122,7 @@ export function jobsView(route, state) {
       firstJobs.length ? h('div', { class: 'horizon' }, allocStrip(countStates(firstJobs)), first.more ? h('small', {}, `Health of the first ${firstJobs.length} jobs`) : null) : null,
       firstJobs.length ? choice('Which jobs', show, choices, (id) => route.setQuery({ show: id })) : null,
       placeholder(first) || placeholder(candidates) || placeholder(page.res) || [
-        rows.length ? jobTable(rows, !route.query.ns && rows.some((job) => job.Namespace !== 'default')) : emptyList(route, firstJobs.length),
+        rows.length ? jobTable(rows) : emptyList(route, firstJobs.length),
         isFirstPage ? moreButton(candidates, readMore) : null,
         page.pager,
       ],

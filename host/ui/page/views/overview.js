@@ -4,7 +4,7 @@
 import { h } from '../view.js';
 import { poll, read } from '../api.js';
 import * as format from '../format.js';
-import { allocStrip, allowedLink, deploymentProgress, link, paths, placeholder, statusMark, table, time } from '../components.js';
+import { allocStrip, allowedLink, deploymentProgress, isAllowed, jobLink, link, paths, placeholder, statusMark, table, time } from '../components.js';
 import { STEP_S, usageChart } from '../chart.js';
 import { JOB_COLUMNS, emptyList, jobKey, readJobs } from './jobs.js';
 import { cpuCapacity, memoryCapacity } from './nodes.js';
@@ -60,17 +60,25 @@ function sumHistories(histories) {
   });
 }
 
+// Returns a note if early sums lack a node, whose history begins when its agent starts.
+export function describeGaps(histories) {
+  const starts = histories.map((history) => history[0].Time);
+  const last = Math.max(...starts);
+  return last - Math.min(...starts) >= STEP_S ? `, incomplete before ${format.clockTime(new Date(last * 1000))}` : '';
+}
+
 function capacityCharts(nodes) {
   const ready = nodes.filter((node) => node.Status === 'ready');
   if (!ready.length) return null;
   const asked = ready.slice(0, MEASURED_NODES_MAX).map((node) => ({ node, ...poll(`/v1/client/stats?node_id=${node.ID}&history=true`, POLL_MS) }));
   const measured = asked.filter(({ data, error }) => data?.History && !error);
-  const history = sumHistories(measured.map(({ data }) => data.History));
+  const histories = measured.map(({ data }) => data.History);
+  const history = sumHistories(histories);
   const usage = { history, current: history.at(-1), error: !measured.length && asked[0].error };
   const scope = measured.length < ready.length ? `, on ${measured.length} of ${ready.length} nodes` : '';
   const chart = (name, capacityOf, reservedOf) => {
     const capacity = sum(measured.length ? measured : asked, ({ node }) => capacityOf(node));
-    return usageChart(name, usage, capacity, measured.length && `${Math.round((100 * sum(measured, reservedOf)) / capacity)} % reserved${scope}`);
+    return usageChart(name, usage, capacity, measured.length && `${Math.round((100 * sum(measured, reservedOf)) / capacity)} % reserved${scope}${describeGaps(histories)}`);
   };
   return h('div', { class: 'charts' },
     chart('CPU', cpuCapacity, ({ data }) => data.AllocatedCPU), chart('Memory', memoryCapacity, ({ data }) => data.AllocatedMemoryMB * 1048576));
@@ -85,7 +93,7 @@ function jobsCard(route, { first, firstJobs, attention }) {
 function deploymentsCard() {
   const res = read(`/v1/deployments?namespace=*&reverse=true&per_page=100&filter=${ACTIVE_FILTER}`, ['Deployment']);
   return !!res.data?.length && card('Running deployments', null, foldedList(res.data.map((deployment) => h('li', {},
-    h('span', {}, link(paths.job(deployment.JobID, deployment.Namespace), deployment.JobID), ` version ${deployment.JobVersion}`,
+    h('span', {}, jobLink(deployment.JobID, deployment.Namespace), ` version ${deployment.JobVersion}`,
       h('small', { class: 'reason' }, deployment.StatusDescription)),
     allocStrip(deploymentProgress(Object.values(deployment.TaskGroups || {})))))));
 }
@@ -111,7 +119,8 @@ function verdict(responses, problems) {
   const all = kinds.flatMap(([, list]) => list);
   const subject = kinds.map(([kind, list]) => format.plural(list.length, kind)).join(' and ');
   if (all.length) return statusMark([all.some(({ state }) => state[0] === 'bad') ? 'bad' : 'wait', `${subject} ${all.length === 1 ? 'needs' : 'need'} attention`]);
-  return responses.every((res) => (res.error ? res.error.status === 403 : res.data)) ? statusMark(['good', 'Nothing needs attention']) : null;
+  const scope = isAllowed('MANAGEMENT', '*') ? '' : ' that your token can read';
+  return responses.every((res) => (res.error ? res.error.status === 403 : res.data)) ? statusMark(['good', `Nothing${scope} needs attention`]) : null;
 }
 
 export function overviewView(route, state) {

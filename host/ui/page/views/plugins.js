@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The plugins of all kinds on nodes and servers, with their health and its reason.
 import { h } from '../view.js';
-import { poll, read } from '../api.js';
+import { poll, read, session } from '../api.js';
 import * as format from '../format.js';
 import { choice, emptyState, link, paginate, paths, placeholder, searchField, statusMark, table } from '../components.js';
 
@@ -70,8 +70,9 @@ export const pluginsTab = (node, route) => pluginList([readNode(node)], route, f
 export function pluginsView(route) {
   const nodes = read('/v1/nodes?resources=true', ['Node']);
   const members = poll('/v1/agent/members', PLUGINS_MS).data;
-  const names = new Set(nodes.data?.map((node) => `${node.Name}.${members?.ServerRegion}`)); // A server can be a node, too.
-  const servers = (members?.Members || []).filter((member) => member.Tags.region === members.ServerRegion && member.Status !== 'left' && !names.has(member.Name));
+  const region = session.region || members?.ServerRegion;
+  const names = new Set(nodes.data?.map((node) => `${node.Name}.${region}`)); // A server can be a node, too.
+  const servers = (members?.Members || []).filter((member) => member.Tags.region === region && member.Status !== 'left' && !names.has(member.Name));
   const { rows, pager } = paginate(route, [...servers, ...[...(nodes.data || [])].sort((a, b) => a.Name.localeCompare(b.Name))], AGENTS_PER_PAGE);
   return {
     title: 'Plugins',

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Plans and registers a job from its file.
 import { h, redraw } from '../view.js';
-import { call, get, send, session } from '../api.js';
+import { call, get, send, shownRegion } from '../api.js';
 import * as format from '../format.js';
 import { perform, allowedButton, button, choice, namespaceField, paths, errorNotice } from '../components.js';
 import { editor, errorPlaces } from '../editor.js';
@@ -56,14 +56,19 @@ const outdatedNotice = (state) => [
   h('div', { class: 'actions' }, button('Load the current version', () => ((state.subject = null), redraw()), 'main')),
 ];
 
+async function requestPlan(job) {
+  const region = shownRegion();
+  if (region && job.Region && ![region, 'global'].includes(job.Region)) throw new Error(`The file names the region ${job.Region}, but this page shows ${region}.`);
+  return (await send('POST', `/v1/job/${encodeURIComponent(job.ID)}/plan?namespace=${encodeURIComponent(job.Namespace)}`, { Job: job, Diff: true })).json();
+}
+
 async function planJob(state) {
   Object.assign(state, { busy: true, error: null, plan: null });
   redraw();
   const { text, vars } = state;
   try {
     state.job = await parseJob(state);
-    const ns = encodeURIComponent(state.job.Namespace);
-    state.plan = await (await send('POST', `/v1/job/${encodeURIComponent(state.job.ID)}/plan?namespace=${ns}`, { Job: state.job, Diff: true })).json();
+    state.plan = await requestPlan(state.job);
   } catch (e) {
     state.error = e;
   }
@@ -115,7 +120,7 @@ const needsFiles = (error) => /filesystem function disabled/.test(error?.message
 // Returns a job as JSON without null members, which mean the same as missing ones.
 const jobToJson = (job) => JSON.stringify(job, (_, value) => value ?? undefined, 2);
 
-// Loads an existing job into the editor: its file if the servers can parse it, and otherwise its JSON.
+// Loads an existing job into the editor: its file if that results in this job, and otherwise its JSON.
 async function loadJobFile(state, id, ns) {
   const { subject } = state;
   try {
@@ -126,8 +131,12 @@ async function loadJobFile(state, id, ns) {
     const vars = [sub.Variables, ...flags].filter(Boolean).join('\n');
     const drafts = { file: sub.Source, json: jobToJson(job) };
     // A request can override the namespace or the ID of its file. That file would change another job.
-    const checkFile = (parsed) => { if (!isSameJob(parsed, job)) drafts.file = null; };
-    const fileError = sub.Source && await parseJob({ text: sub.Source, vars, ns }).then(checkFile, (error) => error.status !== 403 && error);
+    // A file can also lack later changes, such as a scaled count.
+    const checkFile = async (parsed) => {
+      if (!isSameJob(parsed, job)) drafts.file = null;
+      else if ((await requestPlan({ ...parsed, Stop: job.Stop })).Diff.Type !== 'None') throw new Error('The file differs from the job.');
+    };
+    const fileError = sub.Source && await parseJob({ text: sub.Source, vars, ns }).then(checkFile).catch((error) => error.status !== 403 && error);
     const draft = drafts.file && !fileError ? 'file' : 'json';
     if (state.subject === subject) Object.assign(state, { original: job, drafts, draft, fileError, vars, text: drafts[draft] });
   } catch (e) {
@@ -144,7 +153,7 @@ function draftChoice(state) {
     Object.assign(state, { draft, text: state.drafts[draft], plan: null, error: null });
     redraw();
   };
-  const reason = needsFiles(state.fileError) ? 'The job file reads other files, which the servers do not have.' : 'The servers cannot parse the stored job file.';
+  const reason = needsFiles(state.fileError) ? 'The job file reads other files, which the servers do not have.' : 'The stored job file does not result in the current job.';
   return h('div', { class: 'row' }, choice('Format', state.draft, [['file', 'Job file'], ['json', 'JSON']], select),
     state.fileError ? h('span', { class: 'soft' }, `${reason} The JSON contains the whole job.`) : null);
 }
@@ -159,7 +168,7 @@ function planError(error) {
 
 export function runJobView(route, state) {
   const { job, ns = 'default' } = route.query;
-  const subject = job ? `${session.region}/${ns}/${job}` : ''; // All jobs share the state of this path.
+  const subject = job ? `${ns}/${job}` : ''; // All jobs share the state of this path.
   if (state.subject !== subject) {
     Object.assign(state, { subject, text: '', vars: '', original: null, drafts: null, plan: null, error: null, ns, nsKey: null });
     if (job) loadJobFile(state, job, ns);

@@ -18,7 +18,7 @@ const NODE_TONES = [[/missed|down|unhealthy|fail/i, 'bad'], [/drain|ineligible|d
 
 // An event is { kind, at, tone, subject, href, text, detail }; `at` is a time of the API.
 function deploymentEvents({ JobID, Namespace, JobVersion, Status, StatusDescription, CreateTime, ModifyTime }) {
-  const common = { kind: 'deployment', subject: JobID, href: paths.job(JobID, Namespace, 'deployments') };
+  const common = { kind: 'deployment', subject: format.jobLabel(JobID, Namespace), href: paths.job(JobID, Namespace, 'deployments') };
   const start = { ...common, at: CreateTime, tone: 'wait', text: `Version ${JobVersion} began to deploy` };
   if (!DEPLOYMENT_ENDS[Status]) return [start];
   const detail = Status === 'successful' ? '' : StatusDescription;
@@ -26,7 +26,7 @@ function deploymentEvents({ JobID, Namespace, JobVersion, Status, StatusDescript
 }
 
 function allocEvents(alloc) {
-  const common = { kind: 'task', subject: alloc.JobID.replace(/\/(periodic|dispatch)-.*/, ''), href: paths.alloc(alloc.ID), tone: 'bad' };
+  const common = { kind: 'task', subject: format.jobLabel(alloc.JobID.replace(/\/(periodic|dispatch)-.*/, ''), alloc.Namespace), href: paths.alloc(alloc.ID), tone: 'bad' };
   const found = [];
   for (const [task, state] of Object.entries(alloc.TaskStates || {})) {
     let cause = null; // the first event that explains the end of the current process

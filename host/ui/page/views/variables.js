@@ -38,9 +38,11 @@ function startEditing(state, v) {
 }
 
 async function saveVariable(state, route, path, ns, index) {
-  const Items = Object.fromEntries(state.rows.filter((x) => x.k).map((x) => [x.k, x.v]));
+  const rows = state.rows.filter((x) => x.k || x.v);
+  const Items = Object.fromEntries(rows.filter((x) => x.k).map((x) => [x.k, x.v]));
   state.error = null;
   try {
+    if (Object.keys(Items).length < rows.length) throw new Error('Each value needs its own key.');
     await call('PUT', variableUrl(path, ns, `&cas=${index}`), { Path: path, Namespace: ns, Items });
     state.rows = null;
     showToast(`${path} is saved`);
@@ -97,10 +99,10 @@ export function variableView(route, state) {
 }
 
 export function newVariableView(route, state) {
-  if (!state.rows) startEditing(state);
+  const { path } = route.query; // The page of a waiting job links here with the path.
+  if (!state.rows || state.linkedPath !== path) startEditing(Object.assign(state, { path, linkedPath: path }));
   const nsField = namespaceField(state, 'Namespace', 'WRITE_VARIABLE', route.query.ns);
   if (!state.ns) return { title: 'New variable', body: h('div', { class: 'loading' }) };
-  state.path ??= route.query.path; // The page of a waiting job links here with the path.
   return {
     title: 'New variable',
     body: [
