@@ -16,6 +16,7 @@
 #define PAUSE_PER_CPU_TIME 3
 /* Earlier idle time shortens a pause by up to this time, so short rounds do not wait. */
 #define PAUSE_CREDIT_NS (300 * NM_MILLISECOND)
+#define WATCHED_ASSURED_MIB 16
 #define NS_PER_US 1000
 #define US_PER_SECOND 1000000
 
@@ -32,6 +33,12 @@ static const struct {
     [TEMPLATE_OUTPUT] = { 16u << 20, "bytes of output", 1 },
     [TEMPLATE_ENV_LINES] = { 50000, "lines with env = true", 1 },
     [TEMPLATE_WATCHES] = { 10000, "variables, services, keys and secrets", 1 },
+    /* A server can copy the same instances for all of them at once. */
+    [TEMPLATE_SELECTIONS] = { 256, "calls of nomadService with a key", 1 },
+    [TEMPLATE_WATCHED_BYTES] = { 256u << 20,
+                                 "bytes of watched data (the limit grows with "
+                                 "resources.memory, up to 256 MiB)",
+                                 1 },
 };
 
 /* Unlike the wall clock, this clock does not depend on the load of the machine. */
@@ -53,21 +60,39 @@ static size_t alloc_get_cost(const struct alloc_runner *alloc,
     return cost;
 }
 
-static int budget_fail(enum template_resource resource, struct nm_error *reterr)
+/* Watched data stays in the agent. Its limit follows the reserved memory, so that many
+ * small allocations cannot multiply it. */
+static size_t alloc_get_limit(const struct alloc_runner *alloc,
+                              enum template_resource resource)
+{
+    size_t max = limits[resource].max, mib = WATCHED_ASSURED_MIB;
+
+    if (resource != TEMPLATE_WATCHED_BYTES)
+        return max;
+    for (size_t i = 0; i < alloc->tasks_n; i++)
+        if (alloc->tasks[i]->task->resources)
+            mib += (size_t)alloc->tasks[i]->task->resources->memory_mb;
+    return NM_MIN(mib, max >> 20) << 20;
+}
+
+static int budget_fail(const struct alloc_runner *alloc, enum template_resource resource,
+                       struct nm_error *reterr)
 {
     return nm_fail(reterr, NM_EINVALID,
                    "the templates of the allocation need more than %zu %s: simplify "
                    "them, or download large files as artifacts",
-                   limits[resource].max, limits[resource].what);
+                   alloc_get_limit(alloc, resource), limits[resource].what);
 }
 
 int template_budget_add(struct task_templates *templates, enum template_resource resource,
                         size_t amount, struct nm_error *reterr)
 {
+    const struct alloc_runner *alloc = templates->task->alloc;
+
     templates->task->template_cost[resource] += amount;
-    if (alloc_get_cost(templates->task->alloc, resource) >
-        limits[resource].max * limits[resource].unit)
-        return budget_fail(resource, reterr);
+    if (alloc_get_cost(alloc, resource) >
+        alloc_get_limit(alloc, resource) * limits[resource].unit)
+        return budget_fail(alloc, resource, reterr);
     return 0;
 }
 
@@ -76,6 +101,8 @@ static int template_budget_check(struct task_templates *templates,
 {
     int code = 0;
 
+    if (templates->is_oversized)
+        return budget_fail(templates->task->alloc, TEMPLATE_WATCHED_BYTES, reterr);
     for (int resource = 0; code == 0 && resource < TEMPLATE_RESOURCE_COUNT; resource++)
         code = template_budget_add(templates, resource, 0, reterr);
     return code;
@@ -135,7 +162,7 @@ int template_budget_render(struct task_templates *templates,
                                    reterr) < 0 ||
         template_budget_check(templates, reterr) < 0)
         return reterr->code;
-    return usage.is_exhausted ? budget_fail(TEMPLATE_MEMORY, reterr) : code;
+    return usage.is_exhausted ? budget_fail(task->alloc, TEMPLATE_MEMORY, reterr) : code;
 }
 
 void template_budget_end_round(struct task_templates *templates)

@@ -39,6 +39,8 @@ struct task_templates {
     bool is_partial;  /* the round writes some files, while others lack data */
     bool is_overdue;  /* a running task has lacked data for MISSING_REPORT_DELAY */
     bool is_canceled; /* the hook was canceled during the round */
+    /* an answer has exceeded TEMPLATE_WATCHED_BYTES; each further round fails */
+    bool is_oversized;
     size_t writing;
     bool want_restart, want_scripts, want_signals;
     bool changed_during_start; /* files changed while the driver was starting the task */

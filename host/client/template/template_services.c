@@ -11,7 +11,7 @@
  *      token again and again. An error affects only the requester.
  * [S3] `list`, `journal_id` and `index` are always from the same answer. The server
  *      decides whether it can send a difference to that answer.
- * [S4] Each callback runs from a timer of its own, never while a list is traversed. */
+ * [S4] No callback runs while a list is traversed. */
 #include "client/template/template_services.h"
 
 #include "client/node/node.h"
@@ -165,6 +165,9 @@ static void subscription_on_answer(const struct nm_error *error, void *answer, v
     history_update(subscription->client);
     NM_LIST_EACH (item, &subscription->admitted)
         subscriber_notify(NM_CONTAINER(item, struct service_subscriber, item));
+    /* The requester's budget must count this list before the next answer is stored. */
+    env_timer_cancel(subscription->client->env, &requester->notify);
+    subscriber_on_notify(requester);
 }
 
 static void request_set_query(struct nm_service_registration_by_name_request *request,

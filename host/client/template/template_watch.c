@@ -19,6 +19,7 @@
 #define POLL_INTERVAL (10 * NM_SECOND)
 #define MISSING_REPORT_DELAY (3 * NM_SECOND)
 #define MISSING_NAMES_MAX 3 /* names that an event lists; the rest is only counted */
+#define KEY_COPIES 4        /* in the watch, its map, its request and its message */
 
 struct template_dep {
     struct task_templates *templates;
@@ -239,18 +240,31 @@ static bool dep_value_differs(const struct template_dep *dep,
     return value ? !dep->value || !nm_value_equal(value, dep->value) : dep->value != NULL;
 }
 
+static size_t dep_get_value_bytes(const struct template_dep *dep)
+{
+    return dep && dep->arena ? nm_arena_size(dep->arena) : 0;
+}
+
 /* Stores the value `value`, and takes ownership of its arena `arena`. `value` is NULL if
  * the object does not exist. May free `dep`. */
 static void dep_set_value(struct template_dep *dep, struct nm_arena *arena,
                           struct nm_value *value)
 {
+    struct task_templates *templates = dep->templates;
     bool changed = dep_value_differs(dep, value);
 
+    templates->task->template_cost[TEMPLATE_WATCHED_BYTES] -= dep_get_value_bytes(dep);
     nm_arena_free(dep->arena);
     dep->arena = arena;
     dep->value = value;
     dep_set_error(dep, NULL);
-    if (changed || !dep->known) {
+    if (template_budget_add(templates, TEMPLATE_WATCHED_BYTES, dep_get_value_bytes(dep),
+                            NM_UNREAD) < 0) {
+        /* All other answers could arrive before the next round. */
+        templates->is_oversized = true;
+        template_watch_stop(templates);
+        template_changed(templates);
+    } else if (changed || !dep->known) {
         dep->templates->change_index = NM_MAX(
             dep->templates->change_index,
             dep->known && dep->kind == RENDERER_VAR ? dep->index : CHANGE_INDEX_UNKNOWN);
@@ -462,17 +476,34 @@ void template_repeat_secrets(struct task_runner *task)
             store_watch_restart(((struct template_dep *)iter.val)->store);
 }
 
+/* Returns the length of the part of a key that dep_request() sends. Equal requests must
+ * share a watch, because a server builds all their answers before the budget sees one. */
+static int key_get_sent_length(enum renderer_source kind, const char *key)
+{
+    size_t at = strcspn(key, "@");
+
+    if (kind == RENDERER_VAR || kind == RENDERER_VAR_LIST)
+        return (int)(at + strcspn(key + at, "."));
+    return kind == RENDERER_SERVICES && at ? 0 : (int)strlen(key);
+}
+
 const struct nm_value *template_watch_get(struct task_templates *templates,
                                           enum renderer_source kind, const char *key)
 {
     static const struct nm_value yes = { .type = NM_BOOL, .b = true },
                                  no = { .type = NM_BOOL };
     enum renderer_source asked = kind == RENDERER_VAR_EXISTS ? RENDERER_VAR : kind;
-    _cleanup_free_ char *name = nm_asprintf("%d %s", (int)asked, key);
+    _cleanup_free_ char *name =
+        nm_asprintf("%d %.*s", (int)asked, key_get_sent_length(asked, key), key);
     struct template_dep *dep = nm_map_get(templates->deps, name);
+    bool is_selection = kind == RENDERER_SERVICE && strchr(key, '\n');
+    size_t bytes = KEY_COPIES * strlen(dep ? dep->key : key) + dep_get_value_bytes(dep);
 
     if ((!dep || !dep->used) &&
-        template_budget_add(templates, TEMPLATE_WATCHES, 1, NM_UNREAD) < 0)
+        (template_budget_add(templates, TEMPLATE_WATCHES, 1, NM_UNREAD) < 0 ||
+         (is_selection &&
+          template_budget_add(templates, TEMPLATE_SELECTIONS, 1, NM_UNREAD) < 0) ||
+         template_budget_add(templates, TEMPLATE_WATCHED_BYTES, bytes, NM_UNREAD) < 0))
         return NULL; /* template_budget_render() reports the error */
     if (!dep) {
         dep = nm_alloc(sizeof *dep);

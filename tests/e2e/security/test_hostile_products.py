@@ -1,11 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """The agent does not copy one large value of a job for each of its many blocks."""
+import json
 import pathlib
 import re
 
 import pytest
 
 from lib import Agent, check_contains
+from lib.hostile import job_events, job_submit, shell
 from lib.registry import Registry
 
 LARGE = '${X}' * 20  # 2 MB on the node
@@ -73,3 +75,26 @@ def test_watches_of_artifacts():
     for i in range(count):
         node.agent.until(lambda: 'new' in node.agent.cli('alloc', 'fs', alloc, f't/local/{i}/file'), 'the turn of each artifact')
     node.check_memory()
+
+
+def template_repeat(agent, call, count):
+    """Returns the events of a small task whose template repeats a call with different numbers."""
+    text = json.dumps('{{ range loop %d }}{{ $unused := %s }}{{ end }}' % (count, call))
+    job_submit(agent, 'watcher', shell('true'), memory=16, task=f'template {{\n destination = "local/a"\n data = {text}\n}}')
+    return job_events(agent, 'watcher')
+
+
+@pytest.mark.parametrize('call, count, limit', [('nomadService 1 (print .) "other.s"', 250, '33554432 bytes of watched data'),
+                                                ('nomadVarList (printf "%10000d" .)', 2000, '33554432 bytes of watched data'),
+                                                ('nomadService 1 (print .) "other.s"', 2000, '256 calls')], ids=['values', 'keys', 'selections'])
+def test_watches_of_a_template(call, count, limit):
+    node = Node()
+    node.run(service(0, Tags=[f'{i:01000}' for i in range(150)]))
+    node.agent.until(lambda: node.agent.get('/v1/service/s'), 'the service')
+    check_contains(template_repeat(node.agent, call, count), f'more than {limit}')
+    node.check_memory()
+
+
+def test_equal_requests_share_a_watch():
+    call = 'print (nomadServices (print .)) (nomadVarExists (print "nomad/jobs@default." .)) (nomadVarList (print "nomad/jobs@." .))'
+    check_contains(template_repeat(Agent().start(), call, 10001), 'Task started')
