@@ -47,6 +47,18 @@ static bool file_is_within(int fd, int folder, dev_t disk)
     return strncmp(file, top, n) == 0 && (file[n] == '/' || !file[n]);
 }
 
+/* Returns true if the open file is in one of the client's folders, whose names begin with
+ * a dot. A download there can have an SSH key, or a file for secrets/. */
+static bool file_is_internal(int fd, const char *root)
+{
+    char file[PATH_MAX], top[PATH_MAX];
+
+    if (!file_get_path(fd, file) || !realpath(root, top))
+        return true;
+    return nm_has_prefix(file, top) && nm_has_prefix(file + strlen(top), "/.") &&
+           strchr(file + strlen(top) + 1, '/');
+}
+
 /* Returns true if the open file is in a folder of secrets, or if that is unknown. */
 static bool file_is_secret(struct alloc_runner *alloc, int fd)
 {
@@ -54,7 +66,7 @@ static bool file_is_secret(struct alloc_runner *alloc, int fd)
     _cleanup_free_ char *root = alloc_path(alloc, "");
     struct stat st;
 
-    if (stat(root, &st) < 0)
+    if (stat(root, &st) < 0 || file_is_internal(fd, root))
         return true;
     for (size_t i = 0; i < alloc->tasks_n * NM_COUNT(folders); i++) {
         _cleanup_free_ char *path =

@@ -1,13 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Runs each download of a fetch plugin in a confined child process of the worker.
  *
- * The child writes into a new folder beside the destination, and into a temporary folder.
+ * The child writes its result and its temporary files into two new folders beside the
+ * destination, so they count toward the disk of the allocation and are removed with it.
  * The worker then moves the result to the destination. If the worker is root, both
- * folders belong to the child's user. Other processes of this user cannot reach the first
- * folder, because the folder of the destination is private. */
+ * folders belong to the child's user. Other processes of this user cannot reach them,
+ * because the folder of the destination is private. */
 #include <fcntl.h>
 #include <poll.h>
 #include <pwd.h>
+#include <sched.h>
 #include <signal.h>
 #include <stdarg.h>
 #include <stdatomic.h>
@@ -22,6 +24,7 @@
 #include "base/confine.h"
 #include "base/artifact_filter.h"
 #include "base/destination.h"
+#include "base/mounts.h"
 #include "base/text/strings.h"
 #include "executor/executor.h"
 #include "plugin/kinds/fetch.h"
@@ -44,6 +47,10 @@ struct fetch_shared {
     char reason[1024];
 };
 
+/* FOLDER_ALIAS is a short path to FOLDER_TEMPORARY, and can be missing. It is a link, or
+ * for a worker of root a mount point, because the child then has another user. */
+enum { FOLDER_RESULT, FOLDER_TEMPORARY, FOLDER_ALIAS, FOLDER_COUNT };
+
 struct fetch_process {
     struct worker *worker;
     const struct nomad_fetch_request *request;
@@ -53,8 +60,7 @@ struct fetch_process {
     uid_t user;
     gid_t group;
     enum nm_file_access access;
-    /* the folder of the result, and the temporary folder if there is one */
-    char *folders[2];
+    char *folders[FOLDER_COUNT];
     size_t folder_count;
     struct fetch_shared *shared;
 };
@@ -136,23 +142,37 @@ static int child_deny_metadata(const struct fetch_process *process)
                       "them with the client's option \"metadata.namespaces\"");
 }
 
+/* Sets TMPDIR. If root cannot mount, the files stay in the mount point. */
+static void child_set_temporary(const struct fetch_process *process)
+{
+    struct mount_attr follower = { .propagation = MS_SLAVE };
+    const char *alias = process->folders[FOLDER_ALIAS];
+
+    if (alias && geteuid() == 0 && unshare(CLONE_NEWNS) == 0 &&
+        mount_setattr(AT_FDCWD, "/", AT_RECURSIVE, &follower, sizeof follower) == 0)
+        (void)nm_mount_bind(process->folders[FOLDER_TEMPORARY], alias, NM_MOUNT_SAFE);
+    (void)setenv("TMPDIR", alias ? alias : process->folders[FOLDER_TEMPORARY], 1);
+}
+
 /* Confines the process. Returns a descriptor of the result's folder, or -errno. */
 static int child_confine(const struct fetch_process *process)
 {
-    const char *own[] = { process->folders[0], process->folders[1], process->ssh_folder };
+    const char *own[] = { process->folders[FOLDER_RESULT],
+                          process->folders[FOLDER_TEMPORARY], process->ssh_folder };
     int folder, code = child_deny_metadata(process);
 
     if (code < 0)
         return code;
     if (process->is_isolated)
         code = nm_confine_writes((const char *const *)process->folders,
-                                 process->folder_count);
+                                 geteuid() == 0 ? process->folder_count : FOLDER_ALIAS);
     if (process->is_isolated && code == 0)
         code = fetch_confine_reads(process->worker, &process->download->private_paths,
                                    (struct nm_paths){ own, NM_COUNT(own) });
     if (code < 0)
         return fetch_fail(code, "cannot confine the download", NM_CONFINE_HINT);
-    folder = open(process->folders[0], O_PATH | O_DIRECTORY); /* programs inherit it */
+    /* Programs inherit this descriptor. */
+    folder = open(process->folders[FOLDER_RESULT], O_PATH | O_DIRECTORY);
     code = folder < 0
                ? -errno
                : nm_drop_privileges(process->user, process->group, process->access);
@@ -183,8 +203,7 @@ static _Noreturn void child_run(const struct fetch_process *process, pid_t paren
     close(worker->fd);
     worker->fd = -1;
     worker->host.log = child_log;
-    if (process->folder_count > 1)
-        (void)setenv("TMPDIR", process->folders[1], 1);
+    child_set_temporary(process);
     child_limit_memory();
     shared->code = folder = child_confine(process);
     if (prctl(PR_SET_PDEATHSIG, SIGKILL) < 0 || getppid() != parent)
@@ -257,6 +276,8 @@ static int fetch_create_folders(struct fetch_process *process)
     const char *temporary = getenv("TMPDIR");
     int code = fetch_add_folder(process, process->request->dest, ".");
 
+    if (code == 0)
+        code = fetch_add_folder(process, process->request->dest, ".");
     if (code < 0) {
         _cleanup_free_ char *what =
             nm_asprintf("cannot create '%s'", process->request->dest);
@@ -265,7 +286,11 @@ static int fetch_create_folders(struct fetch_process *process)
     }
     if (nm_empty(temporary) || strlen(temporary) > TMPDIR_LENGTH_MAX)
         temporary = "/tmp";
-    (void)fetch_add_folder(process, temporary, "/fetch-"); /* few plugins need it */
+    /* Few plugins need the alias. */
+    if (fetch_add_folder(process, temporary, "/fetch-") == 0 && geteuid() != 0 &&
+        (rmdir(process->folders[FOLDER_ALIAS]) < 0 ||
+         symlink(process->folders[FOLDER_TEMPORARY], process->folders[FOLDER_ALIAS]) < 0))
+        return fetch_fail(-errno, "cannot create TMPDIR", nm_code_text(-errno));
     return 0;
 }
 
@@ -293,7 +318,8 @@ static void fetch_wait(const struct fetch_process *process, pid_t child,
 /* Moves the result to the destination, and gives it to the worker's user. */
 static int fetch_move_result(const struct fetch_process *process)
 {
-    _cleanup_free_ char *path = nm_asprintf("%s/" RESULT_NAME, process->folders[0]);
+    _cleanup_free_ char *path =
+        nm_asprintf("%s/" RESULT_NAME, process->folders[FOLDER_RESULT]);
     const char *destination = process->request->dest;
 
     if (rename(path, destination) < 0)
@@ -352,7 +378,7 @@ int fetch_process_run(struct worker_job *job, const struct nomad_fetch_request *
         code = fetch_run_child(&process, job->stream, ret);
     /* The worker deletes no files by name in folders that the child could change. */
     for (size_t i = 0; i < process.folder_count; i++) {
-        (void)rmdir(process.folders[i]);
+        (void)remove(process.folders[i]);
         free(process.folders[i]);
     }
     munmap(process.shared, sizeof *process.shared);

@@ -1,16 +1,18 @@
 # SPDX-License-Identifier: Apache-2.0
 """A small artifact can need any amount of memory in processes that run outside of the limits of its task."""
 import bz2
+import os
 import pathlib
 import re
+import signal
 import socket
 import subprocess
 import tarfile
 
 import pytest
 
-from lib import Agent, check_equal
-from lib.hostile import job_submit, shell
+from lib import Agent, Failure, check_equal
+from lib.hostile import job_events, job_submit, shell
 
 
 def process_find(agent, name):
@@ -43,3 +45,22 @@ def test_kernel_kills_downloads_before_tasks(as_root):
                 process = process_find(agent, name)
                 agent.until(lambda: (process / 'oom_score_adj').read_text() == '1000\n', f'the score of {name}')
                 check_equal(re.findall(r'Max (?:data size|address space) +\d+ +(\d+)', (process / 'limits').read_text()), [str(4 << 30)])
+
+
+@pytest.mark.parametrize('as_root', [False, True], ids=['packaged', 'root'])
+def test_clone_stays_on_the_disk_of_its_allocation(as_root):
+    """No limit applies to /tmp, which can be in memory. A killed download would leave its files there."""
+    agent = Agent()
+    agent.as_root = as_root
+    agent.start()
+    with socket.create_server(('127.0.0.1', 8001)):
+        job_submit(agent, 'clone', shell('true'), task='artifact {\n source = "git::http://127.0.0.1:8001/a.git?sshkey=a2V5"\n}')
+        process = process_find(agent, 'git-remote-http')
+        key, = agent.data.glob('alloc/*/.*/*/nomad-git-*/key')
+        alloc_id, path = str(key.relative_to(agent.data / 'alloc')).split('/', 1)
+        with pytest.raises(Failure, match='prohibited'):
+            agent.cli('alloc', 'fs', alloc_id, path)
+        os.killpg(os.getpgid(int(process.name)), signal.SIGKILL)
+        job_events(agent, 'clone')
+    check_equal(list(pathlib.Path('/tmp').glob('fetch-*')), [])
+    agent.until(lambda: not key.parent.exists(), 'the removal of the clone')

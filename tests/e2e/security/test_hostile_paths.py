@@ -189,7 +189,7 @@ def test_canceled_clone_leaves_nothing(as_root):
         job_submit(agent, 'clone', task_text('t', 'exec', 'true', settings=f'artifact {{\n source = "{source}"\n}}'))
         server.settimeout(60)
         with server.accept()[0]:
-            folder, = pathlib.Path('/tmp').glob('fetch-*/nomad-git-*')
+            folder, = agent.data.glob('alloc/*/.*/*/nomad-git-*')
             agent.cli('job', 'stop', '-detach', 'clone')
             wait_until(lambda: not folder.exists(), 'the removal of the clone')
 
