@@ -18,7 +18,8 @@
  * task by its id. It fails with -ENOENT if there is no such task, and with -EAGAIN if it
  * cannot find out yet; the host then retries recover. If recover finally fails, the host
  * can call start for a new task. For processes that exec_start has started, the host does
- * this search: exec_attach of a zeroed struct nomad_exec finds the process.
+ * this search: exec_attach of a zeroed struct nomad_exec finds the process. After -EIDRM
+ * (the task may have finished, but was removed), the host does not repeat batch work.
  *
  * stop returns when the task has terminated, or -errno if it could not be terminated.
  * destroy frees what is left of the task (a container, a directory); the task does not

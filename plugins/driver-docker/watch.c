@@ -234,8 +234,11 @@ static void report_end(struct docker_container *container, enum outcome outcome,
         box_report(&container->box,
                    "the Docker Engine was killed while it started the container: the "
                    "container may have run, and its exit status is unknown");
-    } else if (outcome == GONE) {
+    } else if (outcome == GONE && container->reported && container->told_code) {
+        container->box.exit.code = container->told_code;
         box_report(&container->box, "the container was removed by another program");
+    } else if (outcome == GONE) {
+        box_report_removed(&container->box);
     } else if (container->away && !container->reported &&
                container->box.exit.code == LOST_CODE) {
         container->box.exit.code = -1;

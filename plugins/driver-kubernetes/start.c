@@ -399,7 +399,8 @@ int kube_recover(struct nomad_task *task)
     snprintf(namespace, sizeof namespace, "%s", st->namespace);
     r = pod_find(task, namespace, name, &pod);
     if (r == 0)
-        return nomad_fail(task, -ENOENT, "the pod '%s' no longer exists", name);
+        return nomad_fail(task, -EIDRM,
+                          "the pod '%s' no longer exists: the result is unknown", name);
     if (r < 0)
         return r;
     p = pod_new(task, namespace, name, pod_container_name(pod));

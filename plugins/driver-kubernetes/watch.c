@@ -68,7 +68,10 @@ void pod_update_state(struct pod *p, const json_t *pod)
     pthread_mutex_lock(&p->lock);
     if (pod && *p->uid && strcmp(p->uid, uid)) {
         now = gone;
-        snprintf(now.message, sizeof now.message, "the pod was replaced by another one");
+        /* The watch has missed the end, so the pod may have finished its work. */
+        now.disrupted = p->now.deleted;
+        snprintf(now.message, sizeof now.message,
+                 "the pod no longer exists: the result is unknown");
     } else if (pod) {
         snprintf(p->uid, sizeof p->uid, "%s", uid);
     }

@@ -228,13 +228,14 @@ static void *container_wait_exit(void *arg)
                 break;
             if (outcome == UNNOTED)
                 container->exit.code = -1;
-            box_report(container, outcome == GONE
-                                      ? "the container was removed by another program"
-                                  : outcome == UNNOTED
-                                      ? "Podman was killed while it started the "
-                                        "container: the container may have run, and "
-                                        "its exit status is unknown"
-                                      : NULL);
+            if (outcome == GONE)
+                box_report_removed(container);
+            else
+                box_report(container, outcome == UNNOTED
+                                          ? "Podman was killed while it started the "
+                                            "container: the container may have run, and "
+                                            "its exit status is unknown"
+                                          : NULL);
             break;
         }
         if (outcome == AWAY && !logged)
@@ -455,7 +456,7 @@ static int recover_start(struct nomad_task *task)
 
 static int podman_recover(struct nomad_task *task)
 {
-    const struct state *st = task->state;
+    struct state *st = task->state;
     struct http_answer answer;
     bool gone;
 
@@ -466,8 +467,7 @@ static int podman_recover(struct nomad_task *task)
            answer_is_not_found(&answer);
     answer_done(&answer);
     if (gone)
-        return nomad_fail(task, -ENOENT, "container %.12s no longer exists",
-                          st->container_id);
+        return engine_fail_removed(task, &st->output);
     return container_watch(
         task, st->container_id); /* if Podman is down, the waiter waits for it */
 }

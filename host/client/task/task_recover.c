@@ -168,6 +168,12 @@ static void task_on_supervisors_removed(void *arg)
     task_runner_request_end(task);
 }
 
+static bool task_is_batch_work(const struct task_runner *task)
+{
+    return nm_has_suffix(task->alloc->alloc->job->type, "batch") &&
+           !task->run->tracker.on_success;
+}
+
 /* Handles a task that cannot be recovered. Kills any remains of the task [I5]. The task
  * then waits until the servers confirm that it must run. */
 void task_action_recover_failed(struct task_runner *task)
@@ -185,6 +191,10 @@ void task_action_recover_failed(struct task_runner *task)
     }
     if (!task->run->driver_state.n && task->run->err.code == -ENOENT && task->handle) {
         task_reset_unstarted(task);
+        return;
+    }
+    if (task->run->err.code == -EIDRM && task_is_batch_work(task)) {
+        task_action_lost(task);
         return;
     }
     log_warn(CLIENT_LOG,

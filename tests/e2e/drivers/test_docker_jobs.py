@@ -475,6 +475,22 @@ def test_unknown_result_waits_for_operator():
     agent.wait_for_log(agent.wait_for_alloc('batch')['ID'], 'ready')
 
 
+@pytest.mark.parametrize('machine_restarts', [False, True])
+def test_containers_are_pruned_without_agent(agent, engine, machine_restarts):
+    for kind in 'service', 'batch':
+        agent.cli('job', 'run', '-detach', agent.job_file(NO_RESTARTS % {'kind': kind}))
+        agent.wait_for_log(agent.wait_for_alloc(kind)['ID'], 'ready')
+    agent.stop()
+    engine.run_client('stop', '--time=60', *engine.run_client('ps', '-q').split())
+    engine.run_client('container', 'prune', '--force')
+    if machine_restarts:
+        agent.change_boot_id()
+    agent.start()
+    if not machine_restarts:
+        assert 'the result is unknown' in str(agent.wait_for_alloc('batch', 'failed')['TaskStates'])
+    agent.until(lambda: len(engine.run_client('ps', '-q').split()) == 1 + machine_restarts, 'new containers')
+
+
 def test_tasks_run_after_shutdown(agent, engine):
     """After a shutdown, tasks run again, also if they ended with exit code 0 when they were asked to."""
     def machine_shut_down():

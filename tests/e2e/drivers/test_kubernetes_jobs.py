@@ -508,7 +508,7 @@ def test_worker_restarts_during_an_outage():
 def test_deletion_during_an_outage_is_noticed():
     """The watch has missed the deletion, and the first request for the missing pod fails."""
     world = World(Kube())
-    world.job_submit('missed', shell_config(POLITE))
+    world.job_submit('missed', shell_config(POLITE), type='service', attempts=1)
     kube, alloc = world.kube, world.wait_for_job('missed', 'running')
     pod, = kube.list_pods()
     kube.stop()
@@ -518,6 +518,23 @@ def test_deletion_during_an_outage_is_noticed():
     refused = requests_refuse(kube, lambda method, path: path.endswith(f'pods/{pod}') and not refused)
     kube.start()
     world.agent.until(lambda: alloc['ID'][:8] in str(kube.list_pods()), 'another pod')
+
+
+@pytest.mark.parametrize('absent', ['agent', 'kube'])
+def test_finished_pod_is_removed_unseen(absent):
+    world = World(Kube())
+    world.job_submit('once', shell_config(POLITE), attempts=1)
+    kube, alloc = world.kube, world.wait_for_job('once', 'running')
+    pod, = kube.list_pods()
+    getattr(world, absent).stop()
+    kube.create_file(alloc['ID'], 'local/end')
+    wait_until(lambda: kube.get_object('pods', pod)['status']['phase'] == 'Succeeded', 'the end of the work')
+    kube.evict(pod)
+    wait_until(lambda: not kube.list_pods(), 'the removal of the pod')
+    kube.expire_history()
+    getattr(world, absent).start()
+    world.agent.until(lambda: kube.list_pods() or world.agent.allocs('once', 'failed'), 'the decision of the client')
+    assert not kube.list_pods() and 'the result is unknown' in str(world.agent.allocs('once'))
 
 
 def test_signal_waits_for_a_refused_file():

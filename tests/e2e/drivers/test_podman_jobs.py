@@ -153,6 +153,15 @@ def test_killed_over_a_start(agent, podman):
         check_equal('Exit Code: 3' in events or 'the container may have run' in str(events), True)
 
 
+def test_container_is_removed_without_agent(agent, podman):
+    job_submit(agent, 'once', shell_config("trap 'exit 0' TERM; echo ready; while :; do sleep 0.1; done"), type='batch')
+    agent.wait_for_log(agent.wait_for_alloc('once')['ID'], 'ready')
+    agent.stop()
+    podman.run_client('rm', '--force', '--all')
+    agent.start()
+    assert 'the result is unknown' in str(agent.wait_for_alloc('once', 'failed')['TaskStates'])
+
+
 def end_with_machine(agent, podman, end):
     """Starts tasks whose policy allows no restart, and checks that they run again after end() and a restart."""
     kinds = 'service', 'batch'

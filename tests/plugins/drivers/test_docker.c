@@ -693,6 +693,7 @@ static struct {
     const char *failing;
     int failing_status;
     bool runs; /* until the driver waits for the container */
+    bool is_pruned; /* as soon as it has exited */
 } end;
 
 static int end_answer(void *arg, const struct nomad_http_request *rq,
@@ -709,6 +710,11 @@ static int end_answer(void *arg, const struct nomad_http_request *rq,
         return rs->status ? 0 : -ECONNRESET;
     }
     rs->status = strstr(rq->url, "/networks/") && !end.bridge_created_at ? 404 : 200;
+    if (end.is_pruned && !end.runs && strstr(rq->url, "/json")) {
+        rs->status = 404;
+        nomad_mock_body(rs, "{\"message\":\"No such container\"}");
+        return 0;
+    }
     snprintf(text, sizeof text,
              "{\"ApiVersion\":\"1.44\",\"State\":{\"Status\":\"%s\",\"ExitCode\":%d,"
              /* The image's health check can print any byte. */
@@ -832,6 +838,18 @@ static void only_answers_show_a_restart_of_the_engine(void **state)
         }
     }
     assert_int_equal(failures, 0);
+}
+
+static void pruned_container_has_failed_or_has_no_result(void **state)
+{
+    (void)state;
+    end.is_pruned = end.runs = true;
+    end.code = 0;
+    assert_int_equal(task_exit_after_restart("", NULL).code, -1);
+    end.runs = true;
+    end.code = 137;
+    assert_int_equal(task_exit_after_restart("", NULL).code, 137);
+    end.is_pruned = false;
 }
 
 static int docker_set_up(void **state)
@@ -978,6 +996,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(restart_of_the_machine_is_an_interruption),
         cmocka_unit_test(shutdown_of_each_init_system_is_an_interruption),
         cmocka_unit_test(only_answers_show_a_restart_of_the_engine),
+        cmocka_unit_test(pruned_container_has_failed_or_has_no_result),
         cmocka_unit_test(interrupted_pull_can_be_retried),
         cmocka_unit_test(usage_is_read_for_both_versions_of_control_groups),
     };
