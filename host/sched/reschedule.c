@@ -123,11 +123,15 @@ bool sched_alloc_has_failed(const struct nm_alloc *alloc)
            !sched_alloc_server_terminal(alloc) && !sched_alloc_has_succeeded(alloc);
 }
 
-bool sched_alloc_stays_done(const struct nm_alloc *alloc, const struct nm_job *job)
+static bool alloc_is_of_release(const struct nm_alloc *alloc, const struct nm_job *job)
 {
     return alloc->job && alloc->job->create_index == job->create_index &&
-           alloc->job->version >= jobspec_release(job) &&
-           sched_alloc_has_succeeded(alloc);
+           alloc->job->version >= jobspec_release(job);
+}
+
+bool sched_alloc_stays_done(const struct nm_alloc *alloc, const struct nm_job *job)
+{
+    return alloc_is_of_release(alloc, job) && sched_alloc_has_succeeded(alloc);
 }
 
 bool sched_alloc_is_late_success(const struct nm_alloc *alloc, const struct nm_job *job)
@@ -190,11 +194,11 @@ const struct nm_task_group *sched_alloc_group(const struct nm_alloc *alloc)
 
 /* ---- policy ------------------------------------------------------------------------ */
 
-/* Returns true if the task has failed because the result of its last run is unknown. The
- * client reports this with the exit code -1 and a reason. */
+/* Returns true if the result of the task's last run is unknown. The client reports this
+ * with the exit code -1 and a reason. */
 static bool task_result_is_unknown(const struct nm_task_state *state)
 {
-    for (uint32_t i = state && state->failed ? state->events.n : 0; i > 0; i--) {
+    for (uint32_t i = state ? state->events.n : 0; i > 0; i--) {
         const struct nm_task_event *event = state->events.v[i - 1];
 
         if (nm_streq(event->type, "Restarting"))
@@ -205,16 +209,38 @@ static bool task_result_is_unknown(const struct nm_task_state *state)
     return false;
 }
 
+/* Returns true if an unknown result has failed the batch allocation, and a main task may
+ * have done its work. Only an operator repeats such work. */
+static bool alloc_may_be_complete(const struct nm_alloc *alloc)
+{
+    const struct nm_task_group *tg = sched_alloc_group(alloc);
+    bool has_failed = false, may_be_done = false;
+
+    if (!tg || !nm_streq(alloc->job->type, "batch"))
+        return false;
+    for (uint32_t i = 0; i < tg->tasks.n; i++) {
+        const struct nm_task *task = tg->tasks.v[i];
+        const struct nm_task_state *state = nm_dict_get(&alloc->task_states, task->name);
+        bool is_unknown = task_result_is_unknown(state);
+
+        has_failed |= is_unknown && state->failed;
+        may_be_done |= (!task->lifecycle || task->leader) &&
+                       (is_unknown || task_has_finished(state));
+    }
+    return has_failed && may_be_done;
+}
+
+bool sched_alloc_awaits_operator(const struct nm_alloc *alloc, const struct nm_job *job)
+{
+    return alloc_is_of_release(alloc, job) && !sched_alloc_server_terminal(alloc) &&
+           nm_empty(alloc->next_allocation) && alloc_may_be_complete(alloc);
+}
+
 const struct nm_reschedule_policy *sched_reschedule_policy(const struct nm_alloc *alloc)
 {
     const struct nm_task_group *tg = sched_alloc_group(alloc);
 
-    /* No policy applies to work that may be complete: only an operator repeats it. */
-    if (tg && nm_streq(alloc->job->type, "batch"))
-        for (uint32_t i = 0; i < alloc->task_states.n; i++)
-            if (task_result_is_unknown(alloc->task_states.v[i]))
-                return NULL;
-    return tg ? tg->reschedule_policy : NULL;
+    return tg && !alloc_may_be_complete(alloc) ? tg->reschedule_policy : NULL;
 }
 
 int64_t sched_alloc_last_event_ns(const struct nm_alloc *alloc)

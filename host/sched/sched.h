@@ -323,6 +323,8 @@ bool sched_alloc_has_failed(const struct nm_alloc *alloc);
 /* Returns true if the allocation has succeeded in the present release of the batch job,
  * so that its work must not run again. */
 bool sched_alloc_stays_done(const struct nm_alloc *alloc, const struct nm_job *job);
+/* Returns true if batch work of the job's current release has an unknown result. */
+bool sched_alloc_awaits_operator(const struct nm_alloc *alloc, const struct nm_job *job);
 /* Returns an allocation that `alloc` replaces or awaits, and that has done the same work
  * although it was stopped or lost. Returns NULL if there is none. */
 const struct nm_alloc *sched_alloc_find_late_success(const struct store *store,

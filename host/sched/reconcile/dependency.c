@@ -291,7 +291,8 @@ static void progress_count_alloc(struct sched_context *context,
         group_progress->complete++;
         group_progress->finishing += nm_state_is(alloc->client_status, NM_ALLOC_RUNNING);
         progress_add_result(context, group_progress, alloc);
-    } else if (sysbatch || alloc->job->version == progress->job->version) {
+    } else if (sysbatch || alloc->job->version == progress->job->version ||
+               sched_alloc_awaits_operator(alloc, progress->job)) {
         group_progress->failed +=
             alloc_has_failed_permanently(alloc) &&
             (progress->system || !alloc_is_spare(context->st, alloc));

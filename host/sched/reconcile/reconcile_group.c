@@ -885,7 +885,8 @@ static void group_ignore_old_work(struct reconcile_group *group)
         if (!alloc->job || (alloc->job->version >= job->version &&
                             alloc->job->create_index >= job->create_index))
             continue;
-        done = sched_alloc_stays_done(alloc, job);
+        done =
+            sched_alloc_stays_done(alloc, job) || sched_alloc_awaits_operator(alloc, job);
         if (!beyond && (live || done))
             continue;
         group->v[i].marks = RA_GONE;

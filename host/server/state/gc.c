@@ -420,6 +420,7 @@ static bool alloc_prevents_rerun(const struct store *store, const struct nm_allo
     if (nm_streq(job->type, "sysbatch") && alloc_shows_late_success(store, alloc))
         return true;
     return sched_alloc_stays_done(alloc, job) ||
+           sched_alloc_awaits_operator(alloc, job) ||
            (done && sched_alloc_stays_done(done, job)) ||
            (nm_streq(job->type, "sysbatch") && nm_empty(alloc->next_allocation) &&
             (!fsm_alloc_is_server_terminal(alloc) || sched_alloc_has_succeeded(alloc)));

@@ -471,8 +471,13 @@ def test_unknown_result_waits_for_operator():
     agent.cli('job', 'eval', '-detach', 'batch')
     agent.until(lambda: agent.get('/v1/job/batch')['Status'] == 'dead' or agent.allocs('batch', 'running'), 'the decision of the scheduler')
     assert len(agent.allocs('batch')) == 1 and not engine.run_client('ps', '-q')
+    for count in 2, 3:
+        agent.cli('job', 'scale', '-detach', 'batch', str(count))
+        agent.until(lambda n=count: len(agent.allocs('batch', 'running')) >= n - 1, 'the added item')
+        assert [a['ClientStatus'] for a in agent.allocs('batch') if a['Name'].endswith('[0]')] == ['failed']
+        agent.cli('system', 'gc')
     agent.cli('job', 'eval', '-detach', '-force-reschedule', 'batch')
-    agent.wait_for_log(agent.wait_for_alloc('batch')['ID'], 'ready')
+    agent.until(lambda: len(engine.run_client('ps', '-q').split()) == 3, 'the repeated work')
 
 
 @pytest.mark.parametrize('machine_restarts', [False, True])

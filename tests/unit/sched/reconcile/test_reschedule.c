@@ -140,12 +140,13 @@ static void batch_work_that_may_be_complete_is_not_rescheduled(void **state)
     static const struct {
         const char *type, *next_event;
         int code;
-        bool is_rescheduled;
+        bool is_rescheduled, is_prestart;
     } rows[] = {
-        { "batch", "Not Restarting", -1, false },
-        { "batch", "Not Restarting", 1, true },
-        { "batch", "Restarting", -1, true }, /* the next start has failed */
-        { "service", "Not Restarting", -1, true },
+        { "batch", "Not Restarting", -1, false, false },
+        { "batch", "Not Restarting", 1, true, false },
+        { "batch", "Restarting", -1, true, false }, /* the next start has failed */
+        { "batch", "Not Restarting", -1, true, true },
+        { "service", "Not Restarting", -1, true, false },
     };
     struct nm_reschedule_policy policy = { .unlimited = true };
     struct series series = { .arena = nm_arena_new(), .policy = &policy };
@@ -156,11 +157,17 @@ static void batch_work_that_may_be_complete_is_not_rescheduled(void **state)
                                      .exit_code = rows[i].code,
                                      .message = "reason" };
         struct nm_task_event next = { .type = rows[i].next_event };
+        struct nm_task_lifecycle_config prestart = { .hook = "prestart" };
+        struct nm_task spec = { .name = "t" };
+        struct nm_task_group *group;
         struct nm_task_state *task;
         int64_t at_ns;
 
         series.alloc = failed_alloc(&series, NULL);
         series.alloc->job->type = rows[i].type;
+        spec.lifecycle = rows[i].is_prestart ? &prestart : NULL;
+        group = series.alloc->job->task_groups.v[0];
+        nm_list_push(series.arena, &group->tasks, &spec);
         set_failed_at(&series, NM_SECOND);
         task = series.alloc->task_states.v[0];
         nm_list_push(series.arena, &task->events, &end);
