@@ -350,6 +350,8 @@ void store_watch_table(struct store_watch *watch, enum store_table table);
  * node. */
 void store_watch_key(struct store_watch *watch, enum store_index_id ix, const char *left,
                      const char *right);
+/* For change hooks: fires the watches of a key as if one of its rows had changed. */
+void store_watch_touch_key(struct store *store, enum store_index_id ix, const char *key);
 void store_watch_done(struct store_watch *watch); /* disarms; can be called twice */
 
 /* ---- replacing the whole state -----------------------------------------------------

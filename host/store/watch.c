@@ -156,6 +156,11 @@ void watch_touch_table(struct store *store, enum store_table table)
         watch_mark_channel(store, channel_key_start(ix, 0));
 }
 
+void store_watch_touch_key(struct store *store, enum store_index_id ix, const char *key)
+{
+    watch_mark_channel(store, channel_key_add(channel_key_start(ix, 1), key));
+}
+
 void watch_touch_all(struct store *store)
 {
     struct watch_chan *chan, *tmp;

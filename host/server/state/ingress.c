@@ -210,6 +210,7 @@ struct ingress_entry {
 struct ingress_job {
     char *namespace, *id;
     size_t backend_count;
+    size_t canary_count;    /* among the backends */
     struct nm_arena *arena; /* owns the entries; NULL if they are outdated */
     nm_list entries;
 };
@@ -480,8 +481,14 @@ static void ingress_cache_touch(struct ingress_cache *cache,
         nm_map_put(cache->jobs, key, job);
     }
     nm_arena_unref(nm_take(&job->arena));
-    if (instance_is_backend(instance))
+    if (instance_is_backend(instance)) {
         job->backend_count += change;
+        job->canary_count += instance->ingress->canary ? change : 0;
+    } else if (change && job->canary_count) {
+        /* Proxies watch only the backends, but this instance can begin or end a trial. */
+        store_watch_touch_key(cache->server->store, STORE_SERVICES_BY_INGRESS,
+                              NM_INGRESS_BACKEND);
+    }
     if (!job->backend_count)
         ingress_job_free(nm_map_del(cache->jobs, key));
 }

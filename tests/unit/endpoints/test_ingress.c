@@ -651,6 +651,49 @@ static void other_services_do_not_change_the_view(void **state)
     assert_true(
         CALL(world, nm_ingress_routes_response, RPC_ingress_view, proxy)->meta.index >
         index);
+    index = CALL(world, nm_ingress_routes_response, RPC_ingress_view, proxy)->meta.index;
+    proxy_register_port(world, proxy, "failing");
+    assert_int_equal(
+        CALL(world, nm_ingress_routes_response, RPC_ingress_view, proxy)->meta.index,
+        index);
+}
+
+static void view_count_routes(const struct nm_error *error, void *resp, void *arg)
+{
+    const struct nm_ingress_routes_response *response = resp;
+
+    if (!error)
+        *(int *)arg = (int)response->routes.n;
+}
+
+static void end_of_a_trial_wakes_the_proxies(void **state)
+{
+    struct world *world = *state;
+    struct nm_ingress_view_request *proxy = world_run_proxy(world);
+    struct nm_service_registration_upsert_request *old =
+        instance_new(world, proxy, "", "10.0.0.1", "passing", false);
+    struct nm_service_registration *instance = old->services.v[0];
+    struct nm_service_registration_delete_by_id_request *stop =
+        REQ(world, nm_service_registration_delete_by_id_request);
+    int route_count = -1;
+
+    instance->ingress_role = "";
+    instance->ingress = NULL;
+    world_call(world, RPC_service_upsert, old);
+    instance_register(world, proxy, "a.test", "10.0.0.2", "passing", true);
+    assert_view(world, proxy, "");
+    proxy->opt.min_query_index =
+        CALL(world, nm_ingress_routes_response, RPC_ingress_view, proxy)->meta.index;
+    rpc_local(world->rpc, RPC_ingress_view, proxy, view_count_routes, &route_count);
+    world_advance(world, NM_SECOND);
+    assert_int_equal(route_count, -1);
+
+    stop->id = instance->id;
+    stop->opt.namespace = "default";
+    stop->opt.auth_token = proxy->opt.auth_token;
+    world_call(world, RPC_service_delete_by_id, stop);
+    world_advance(world, NM_SECOND);
+    assert_int_equal(route_count, 1);
 }
 
 static void proxy_gets_only_its_own_routes(void **state)
@@ -955,6 +998,7 @@ int main(void)
         WORLD_TEST(outdated_proxy_changes_the_status),
         WORLD_TEST(drain_waits_until_proxies_have_loaded_the_removal),
         WORLD_TEST(other_services_do_not_change_the_view),
+        WORLD_TEST(end_of_a_trial_wakes_the_proxies),
         WORLD_TEST(proxy_gets_only_its_own_routes),
         WORLD_TEST(proxy_gets_only_certificates_of_assigned_hosts),
         WORLD_TEST(wildcard_never_covers_a_foreign_host),
