@@ -365,6 +365,8 @@ static int area_parse(struct policy_parser *parser, enum acl_area area,
                    { "write", ACL_WRITE },
                    { "deny", ACL_DENIED } };
     const struct area_capabilities *known = &area_caps[area];
+    /* Earlier versions have stored these capabilities without a check. */
+    bool is_lenient = !parser->strict && area == ACL_SENTINEL;
 
     for (size_t i = 0; i < block_count(value); i++) {
         const char *policy = value_to_text(parser->arena,
@@ -384,11 +386,11 @@ static int area_parse(struct policy_parser *parser, enum acl_area area,
             NM_MAX(parser->policy->level[area], levels[l].level);
         if (!known->count)
             continue;
-        if (capabilities_check_list(parser, caps, area_names[area]) < 0)
+        if (!is_lenient && capabilities_check_list(parser, caps, area_names[area]) < 0)
             return -EINVAL;
         invalid = capabilities_parse(parser, caps, known->rows, known->count,
                                      &parser->policy->area_caps[area]);
-        if (invalid)
+        if (invalid && !is_lenient)
             return nm_fail(parser->error, -EINVAL, "Invalid %s capability '%s'",
                            area_names[area], invalid);
         if (levels[l].level == ACL_READ || levels[l].level == ACL_WRITE)

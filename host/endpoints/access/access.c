@@ -15,6 +15,7 @@
  *        one must call endpoint_caller_is_current() before they send anything. */
 
 #include "acl/acl.h"
+#include "base/logging/log.h"
 #include "endpoints/internal.h"
 
 #define CACHED_ACLS_MAX 512
@@ -46,7 +47,7 @@ static struct access_state *access_get_cache(struct server *server)
 }
 
 /* Returns the combined rights of the named policies. Policies that do not exist are
- * ignored. */
+ * ignored. An unreadable policy could deny anything, so it leaves no rights. */
 static const struct acl *access_get_acl(struct server *server, nomad_strings *names,
                                         struct nm_arena *arena)
 {
@@ -67,11 +68,21 @@ static const struct acl *access_get_acl(struct server *server, nomad_strings *na
         for (uint32_t i = 0; i < names->n; i++) {
             const struct nm_acl_policy *policy =
                 store_acl_policy(server_store(server), names->v[i]);
+            struct nm_error error = { 0 };
             struct acl_policy *read;
 
-            if (policy && acl_policy_parse(policy->rules, false, access->arena, &read,
-                                           NM_UNREAD) == 0)
-                v[n++] = read;
+            if (!policy)
+                continue;
+            if (acl_policy_parse(policy->rules, false, access->arena, &read, &error) <
+                0) {
+                log_warn("server",
+                         "cannot read an ACL policy: its holders have no rights until "
+                         "you correct it",
+                         "name", policy->name, "reason", error.what, NULL);
+                n = 0;
+                break;
+            }
+            v[n++] = read;
         }
         acl = acl_new(v, n, access->arena);
         nm_map_put(access->rights, nm_buf_cstr(&key), (void *)(uintptr_t)acl);

@@ -1024,6 +1024,44 @@ static void ban_includes_the_certificate_from_before_a_purge(void **state)
     assert_non_null(store_machine_ban(world->server->store, "old"));
 }
 
+/* Another version of the program has accepted the second policy of the token. */
+static void stored_policy_never_loses_its_denials(void **state)
+{
+    static const struct {
+        const char *block;
+        bool is_readable;
+    } rows[] = {
+        { "sentinel { policy = \"read\" capabilities = [\"list\"] }", true },
+        { "sentinel { policy = \"read\" capabilities = \"list\" }", true },
+        { "operator { capabilities = [\"future\"] }", false },
+    };
+    struct world *world = *state;
+    const struct nm_acl_token_upsert_response *created;
+    _cleanup_free_ char *token = NULL;
+
+    free(token_create_client(world, "wide",
+                             "node { policy = \"read\" } quota { policy = \"read\" }"));
+    free(token_create_client(world, "narrow", "node { policy = \"deny\" }"));
+    created = SEND(world, RPC_acl_token_upsert, MANAGEMENT_TOKEN,
+                   "{'Tokens':[{'Type':'client','Policies':['wide','narrow']}]}");
+    token = nm_strdup(NM_AT(nm_acl_token, created->tokens, 0)->secret_id);
+    for (size_t i = 0; i < NM_COUNT(rows); i++) {
+        struct nm_acl_policy_upsert_request *request = request_from_json(
+            world, RPC_acl_policy_upsert, "", "{'Policies':[{'Name':'narrow'}]}");
+
+        NM_AT(nm_acl_policy, request->policies, 0)->rules = nm_arena_printf(
+            nm_arena_of(request), "node { policy = \"deny\" } %s", rows[i].block);
+        server_propose(world->server, FSM_acl_policies_upsert,
+                       &nm_acl_policy_upsert_request_schema, request, NULL, NULL);
+        world_advance(world, NM_SECOND);
+        DENIED(world, RPC_node_list, token, "{}");
+        if (rows[i].is_readable)
+            SEND(world, RPC_quota_list, token, "{}");
+        else
+            DENIED(world, RPC_quota_list, token, "{}");
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -1060,6 +1098,7 @@ int main(void)
         HOSTILE_TEST(deleted_deployment_shows_no_foreign_allocations),
         HOSTILE_TEST(plan_shows_only_what_the_caller_can_read),
         HOSTILE_TEST(identity_for_another_audience_is_no_token),
+        HOSTILE_TEST(stored_policy_never_loses_its_denials),
     };
 
     nm_log_set_level(NM_LOG_ERROR);
