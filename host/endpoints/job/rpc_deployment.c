@@ -2,6 +2,7 @@
 /* Implements the RPC methods Deployment.*, with which users read and change deployments
  * (docs/internals/servers.md, "Deployments"). Automatic changes are in
  * server/deployment/deploy.c. */
+#include "base/memory/hash.h"
 #include "endpoints/internal.h"
 
 /* ---- reads ------------------------------------------------------------------------- */
@@ -290,6 +291,19 @@ static bool allocs_have_auto_revert(struct endpoint_call *call,
     return false;
 }
 
+/* Each repetition would make all servers copy the allocation again. */
+static nomad_strings ids_remove_duplicates(struct nm_arena *arena,
+                                           const nomad_strings *ids)
+{
+    _cleanup_(nm_places_done) struct nm_places seen = { 0 };
+    nomad_strings unique = { 0 };
+
+    for (uint32_t i = 0; i < ids->n; i++)
+        if (nm_places_insert(&seen, ids->v[i]))
+            nm_strings_push(arena, &unique, ids->v[i]);
+    return unique;
+}
+
 static void deployment_set_health(struct endpoint_call *call)
 {
     const struct nm_deployment_alloc_health_request *in = call->req;
@@ -310,11 +324,13 @@ static void deployment_set_health(struct endpoint_call *call)
         return;
     req = NM_NEW(call->arena, nm_apply_deployment_alloc_health_request);
     req->deployment_id = in->deployment_id;
-    req->healthy_allocation_ids = in->healthy_allocation_ids;
-    req->unhealthy_allocation_ids = in->unhealthy_allocation_ids;
+    req->healthy_allocation_ids =
+        ids_remove_duplicates(call->arena, &in->healthy_allocation_ids);
+    req->unhealthy_allocation_ids =
+        ids_remove_duplicates(call->arena, &in->unhealthy_allocation_ids);
     req->timestamp = nm_time_from_ns(endpoint_now(call));
     if (in->unhealthy_allocation_ids.n) {
-        if (allocs_have_auto_revert(call, deployment, &in->unhealthy_allocation_ids))
+        if (allocs_have_auto_revert(call, deployment, &req->unhealthy_allocation_ids))
             req->job =
                 deploy_rollback(call->server, call->arena, deployment, false, &desc);
         response_set_reverted_version(call, req->job);

@@ -305,7 +305,6 @@ static void snapshot_work_create(struct csi_storage_work *work,
                                   : "";
     const struct nm_csi_plugin *csi_plugin =
         store_csi_plugin(endpoint_store(work->call), plugin);
-    struct nm_client_csi_controller_create_snapshot_request *request;
     struct nm_error error = { 0 };
 
     if (!volume) {
@@ -327,7 +326,12 @@ static void snapshot_work_create(struct csi_storage_work *work,
     } else if (csi_owner_check_new_snapshot(work->call, volume, snapshot, &error) < 0) {
         snapshot_work_add_error(work, nm_arena_str(arena, error.what));
     } else {
-        request = NM_NEW(arena, nm_client_csi_controller_create_snapshot_request);
+        /* In the arena of the call, the copies of the secrets would add up. */
+        _cleanup_unref_ struct nm_client_csi_controller_create_snapshot_request *request =
+            NM_MAKE(nm_client_csi_controller_create_snapshot_request);
+
+        arena = nm_arena_of(request);
+        nm_arena_keep(arena, work->call->arena);
         request->external_source_volume_id = nm_arena_str(arena, volume->external_id);
         request->name = snapshot->name;
         request->parameters = snapshot->parameters;

@@ -8,6 +8,7 @@
  *              it if needed, then each node on which it is mounted
  *   delete     if it is unused, its controller deletes it -> removed with a log entry */
 #include "acl/acl.h"
+#include "base/memory/hash.h"
 #include "endpoints/access/admit.h"
 #include "endpoints/volume/csi_owner.h"
 
@@ -633,6 +634,7 @@ static void volume_work_start(struct endpoint_call *call, const nm_list *volumes
                               bool create)
 {
     struct csi_volume_work *work = NM_GET(call->arena, struct csi_volume_work);
+    _cleanup_(nm_places_done) struct nm_places seen = { 0 };
     struct nm_error error = { 0 };
 
     work->call = call;
@@ -653,7 +655,12 @@ static void volume_work_start(struct endpoint_call *call, const nm_list *volumes
         volume->access_mode = volume->attachment_mode = "";
         volume->create_index = volume->modify_index = 0;
         nm_list_push(call->arena, &work->volumes, volume);
-        csi_volume_validate(work, volume, &error);
+        /* Each repetition would copy the stored volume into the log entry again. */
+        if (csi_volume_validate(work, volume, &error) == 0 &&
+            !nm_places_insert(&seen, nm_arena_printf(call->arena, "%.200s/%s",
+                                                     volume->namespace, volume->id)))
+            nm_fail_http(&error, 400, "the request has the volume \"%s\" more than once",
+                         volume->id);
     }
     if (error.code)
         endpoint_fail(call, &error);
@@ -719,7 +726,6 @@ static void removal_delete_next(struct csi_volume_removal *removal)
 {
     const struct nm_csi_volume_delete_request *in = removal->call->req;
     struct nm_csi_volume_deregister_request *req;
-    struct nm_client_csi_controller_delete_volume_request *request;
     struct nm_error error = { 0 };
     const struct nm_csi_volume *volume;
     const char *id;
@@ -746,16 +752,18 @@ static void removal_delete_next(struct csi_volume_removal *removal)
                                        volume->plugin_id, &in->secrets, &error) < 0) {
         endpoint_fail(removal->call, &error);
     } else {
-        request =
-            NM_NEW(removal->call->arena, nm_client_csi_controller_delete_volume_request);
-        request->external_volume_id =
-            nm_arena_str(removal->call->arena, volume->external_id);
+        /* In the arena of the call, the copies of the secrets would add up. */
+        _cleanup_unref_ struct nm_client_csi_controller_delete_volume_request *request =
+            NM_MAKE(nm_client_csi_controller_delete_volume_request);
+        struct nm_arena *arena = nm_arena_of(request);
+
+        nm_arena_keep(arena, removal->call->arena);
+        request->external_volume_id = nm_arena_str(arena, volume->external_id);
         for (uint32_t i = 0; i < volume->secrets.n; i++)
-            nm_map_add(removal->call->arena, &request->secrets, volume->secrets.k[i],
+            nm_map_add(arena, &request->secrets, volume->secrets.k[i],
                        volume->secrets.v[i]);
         for (uint32_t i = 0; i < in->secrets.n; i++)
-            nm_map_add(removal->call->arena, &request->secrets, in->secrets.k[i],
-                       in->secrets.v[i]);
+            nm_map_add(arena, &request->secrets, in->secrets.k[i], in->secrets.v[i]);
         nm_map_normalize(&request->secrets, NM_K_MAP);
         csi_ask_controller(removal->call->server, volume->plugin_id,
                            RPC_client_csi_controller_delete_volume, request, true,

@@ -316,3 +316,21 @@ def test_one_time_tokens_are_limited():
     check_equal(len(tokens), 16)
     agent.put('/v1/acl/token/onetime/exchange', {'OneTimeSecretID': tokens[0]['OneTimeSecretID']})
     assert create(None)
+
+
+def test_repeated_ids_set_the_health_once():
+    agent = Agent(jobs=False).start(node=False)
+    Node(agent)
+    agent.put('/v1/jobs', {'Job': {'ID': 'web', 'TaskGroups': [{
+        'Name': 'g', 'EphemeralDisk': {'SizeMB': 20000}, 'Tasks': [
+            {'Name': f't{i}', 'Driver': 'raw_exec', 'Resources': {'CPU': 10, 'MemoryMB': 10}} for i in range(128)]}]}})
+    alloc = agent.get('/v1/allocation/' + agent.until(lambda: agent.allocs('web'), 'an allocation')[0]['ID'])
+
+    def peak_mib():
+        return int(re.search(r'VmHWM:\s+(\d+)', pathlib.Path(f'/proc/{agent.proc.pid}/status').read_text())[1]) >> 10
+
+    before = peak_mib()
+    agent.put(f'/v1/deployment/allocation-health/{alloc["DeploymentID"]}', {
+        'DeploymentID': alloc['DeploymentID'], 'HealthyAllocationIDs': [alloc['ID']] * 2000, 'UnhealthyAllocationIDs': [alloc['ID']] * 2000})
+    assert peak_mib() - before < 40
+    check_equal(agent.get(f'/v1/allocation/{alloc["ID"]}')['DeploymentStatus']['Healthy'], False)

@@ -3,6 +3,9 @@
 wire_node.py imitates the nodes, so that a test can choose each answer of a plugin."""
 import http.client
 import json
+import pathlib
+import re
+import socket
 import threading
 
 import pytest
@@ -284,3 +287,29 @@ def test_owner_of_snapshot_is_on_later_page():
     for snapshot, code in ('foreign', 1), ('unknown', 1), ('own', 0):
         server.cli('volume', 'snapshot', 'delete', 'disks', snapshot, code=code, NOMAD_TOKEN=token, NOMAD_NAMESPACE='team')
     check_equal([request['ID'] for method, request in node.asked if method == 'CSI.ControllerDeleteSnapshot'], ['own'])
+
+
+def test_repeated_entries_do_not_multiply_a_volume():
+    server = server_start()
+    node = node_register(server, 'n1')
+    controller_place(server, node)
+    server.put('/v1/volume/csi/db', volume_request('db', ExternalID='disk-1', Secrets={'password': 'x' * 200_000}))
+    requests = {'CreateSnapshot': {'Snapshots': [{'SourceVolumeID': 'db'}] * 200},
+                'Register': {'Volumes': volume_request('db', ExternalID='disk-1', Name='')['Volumes'] * 200},
+                'Delete': {'VolumeIDs': ['db'] * 200}}
+    process, grown_mib = pathlib.Path(f'/proc/{server.proc.pid}'), {}
+
+    def peak_mib():
+        return int(re.search(r'VmHWM:\s*(\d+)', (process / 'status').read_text())[1]) >> 10
+
+    node.session.sock.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    for method, request in requests.items():
+        (process / 'clear_refs').write_text('5')  # resets VmHWM
+        before = peak_mib()
+        try:
+            node.call(f'CSIVolume.{method}', AuthToken=server.token, **request)
+        except RuntimeError as error:
+            assert 'more than once' in str(error)
+        grown_mib[method] = peak_mib() - before
+        node.asked.clear()
+    assert max(grown_mib.values()) < 25, grown_mib
