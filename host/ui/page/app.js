@@ -72,10 +72,8 @@ function setQuery(change) {
 }
 
 function resolveRoute() {
-  if (session.region !== addressRegion()) {
-    document.querySelector('dialog')?.dispatchEvent(new Event('cancel')); // Its object is in the previous region.
-    session.region = addressRegion();
-  }
+  document.querySelector('dialog')?.dispatchEvent(new Event('cancel')); // Its object belongs to the previous view.
+  session.region = addressRegion();
   const path = location.pathname.replace(/^\/ui\/?/, '').replace(/\/$/, '');
   const found = ROUTES.map(([re, names, view, place]) => [re.exec(path), names, view, place]).find(([m]) => m);
   const [m, names, view, place] = found || [[], [], null, null];

@@ -109,3 +109,99 @@ def test_overview_names_its_scope():
     browser.js('sessionStorage.setItem("nomad-token", arguments[0])', agent.put('/v1/acl/token', {'Type': 'client', 'Policies': ['nodes']})['SecretID'])
     browser.open(f'{agent.addr}/ui/')
     browser.see('Nothing that your token can read needs attention')
+
+
+def requests_hold(browser, part):
+    """Delays the requests whose address contains `part`. In the page, release() sends the last one and waits until its answer is drawn."""
+    browser.js('''const [part, send] = [arguments[0], fetch];
+        window.fetch = (url, options) => (!url.includes(part) ? send(url, options) : new Promise((resolve) => {
+            window.release = async () => {
+                window.fetch = send;
+                const res = await send(url, options);
+                await res.clone().blob();
+                resolve(res);
+                for (let i = 0; i < 5; i++) await new Promise(requestAnimationFrame);
+            };
+        }))''', part)
+
+
+def requests_release(browser):
+    browser.until('!!window.release', 'the request')
+    browser.js('return release()')
+
+
+def alloc_open(tab):
+    """Returns an agent, a browser that shows a tab of its allocation, and the folder of this allocation."""
+    agent = Agent().start()
+    agent.cli('job', 'run', '-detach', agent.job_file(JOB))
+    alloc = agent.wait_for_alloc('clock')['ID']
+    browser = browser_start(1280, 900, operator_of=agent)
+    browser.open(f'{agent.addr}/ui/allocations/{alloc}/{tab}')
+    return agent, browser, agent.data / 'alloc' / alloc
+
+
+def test_terminal_runs_command_once():
+    agent, browser, folder = alloc_open('exec')
+    browser.until('!!document.querySelector(".xterm")', 'the terminal')
+    browser.js('''const input = document.querySelector("form input");
+        input.value = arguments[0]; input.dispatchEvent(new Event("input")); input.form.requestSubmit()''', f'/usr/bin/mktemp {folder}/alloc/run.XXX')
+    browser.see('exited with code 0')
+    browser.click('Files')
+    browser.see('alloc/')
+    browser.click('Terminal')
+    browser.until('/[#$]|run/.test(document.querySelector(".xterm-rows")?.innerText)', 'output')
+    expect_equal(len(list(folder.glob('alloc/run.*'))), 1, 'the runs of the command')
+
+
+def test_preview_shows_named_file():
+    agent, browser, folder = alloc_open('fs')
+    for name in 'first', 'second':
+        (folder / 'alloc' / name).write_text(f'text of {name}')
+    browser.click('alloc/')
+    requests_hold(browser, 'first')
+    browser.click('first')
+    browser.click('second')
+    browser.see('text of second')
+    requests_release(browser)
+    expect_equal(browser.js('return document.querySelector("pre").innerText'), 'text of second', 'the preview')
+    (folder / 'alloc/first').write_text('grown\n' * 20000)
+    browser.click('first')
+    browser.see('download it for the rest')
+
+
+def test_dialog_ends_with_its_view():
+    agent, browser, _ = alloc_open('')
+    browser.click('clock', '.facts a')
+    browser.click('Scale')
+    browser.see('Scale g')
+    browser.js('history.back()')
+    browser.until(f'!{DIALOG}', 'the end of the dialog')
+
+
+def test_plan_belongs_to_shown_namespace():
+    agent = Agent(jobs=False).start(node=False)
+    agent.put('/v1/namespace/team', {'Name': 'team'})
+    browser = browser_start(1280, 900, operator_of=agent)
+    browser.open(f'{agent.addr}/ui/jobs/run')
+    editor_set(browser, JOB)
+    requests_hold(browser, '/plan')
+    browser.click('Plan')
+    browser.see('Planning')
+    browser.js('const field = document.querySelector(".field select"); field.value = "team"; field.dispatchEvent(new Event("change"))')
+    requests_release(browser)
+    expect_equal(browser.until('document.querySelector(".actions .main:enabled")?.innerText', 'the button'), 'Plan', 'the next step')
+
+
+def test_action_runs_shown_command():
+    """The allocation belongs to an earlier version, because the canary finds no node."""
+    agent = Agent().start()
+    actions = ''.join(f'action "{name}" {{\ncommand = "/bin/echo"\nargs = ["{word}"]\n}}\n' for name, word in (('changed', 'earlier'), ('kept', 'same')))
+    text = JOB.replace('resources', actions + 'resources').replace('task "tick"', 'update { canary = 1 }\ntask "tick"')
+    agent.cli('job', 'run', '-detach', agent.job_file(text))
+    alloc = agent.wait_for_alloc('clock')['ID']
+    agent.cli('job', 'run', '-detach', agent.job_file(text.replace('earlier', 'later').replace('memory = 20', 'memory = 9000000')))
+    assert 'earlier' in agent.cli('action', '-i=false', '-job', 'clock', '-alloc', alloc, '-group', 'g', '-task', 'tick', 'changed')
+    browser = browser_start(1280, 900, operator_of=agent)
+    browser.open(f'{agent.addr}/ui/jobs/clock/actions')
+    browser.until('!!document.querySelector("td button")', 'the buttons')
+    expect_equal(browser.js('return [...document.querySelectorAll("td button")].map((b) => b.ariaLabel)'), ['Run kept'], 'the offered actions')

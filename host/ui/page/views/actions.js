@@ -13,6 +13,7 @@ const OUTPUT_LENGTH_MAX = 100000; // Older output of a run is removed.
 export const jobActions = (job) => (job.TaskGroups || []).flatMap((group) => group.Tasks.flatMap((task) =>
   (task.Actions || []).map((action) => ({ ...action, group: group.Name, task: task.Name }))));
 
+const actionKey = (action) => JSON.stringify([action.group, action.task, action.Name]);
 const isActive = (run) => ['queued', 'running'].includes(run.status[1]);
 
 function finishRun(run, status, runs) {
@@ -52,9 +53,18 @@ function startQueuedRuns(runs) {
 
 const commandLine = (action) => [action.Command, ...(action.Args || [])].map((word) => (/^[\w./=:-]+$/.test(word) ? word : JSON.stringify(word))).join(' ');
 
+// Returns the allocations that have the action as it is shown. Each one runs the command of its own job version.
+function allocsWithAction(job, action, allocs) {
+  const samples = new Map(allocs.map((alloc) => [alloc.JobVersion, alloc.ID]));
+  return allocs.filter(({ JobVersion }) => {
+    const version = JobVersion === job.Version ? job : read(`/v1/allocation/${samples.get(JobVersion)}`, ['Allocation']).data?.Job;
+    return version?.Version === JobVersion && jobActions(version).some((own) => actionKey(own) === actionKey(action) && commandLine(own) === commandLine(action));
+  });
+}
+
 async function runAction(job, action, allocs, runs) {
   const options = allocs.map((alloc) => [alloc.ID, `${format.shortId(alloc.ID)} on ${alloc.NodeName}`]);
-  if (allocs.length > 1) options.push(['all', `All ${allocs.length} allocations`]);
+  if (allocs.length > 1) options.push(['all', `All ${allocs.length} allocations with this command`]);
   const values = await openDialog({
     title: `Run ${action.Name}?`, text: h('code', {}, commandLine(action)), verb: 'Run',
     fields: { target: { label: 'Allocation', value: allocs[0].ID, options } },
@@ -79,8 +89,9 @@ export function actionsTab(job, route, state) {
   const res = read(`/v1/allocations?namespace=${encodeURIComponent(job.Namespace)}&filter=${filter}`, ['Allocation']);
   const runs = (state.runs ||= []);
   const runButton = (action) => {
-    const allocs = res.data.filter((alloc) => alloc.TaskGroup === action.group && alloc.TaskStates?.[action.task]?.State === 'running');
-    if (!allocs.length) return h('span', { class: 'soft' }, 'The task is not running.');
+    const running = res.data.filter((alloc) => alloc.TaskGroup === action.group && alloc.TaskStates?.[action.task]?.State === 'running');
+    const allocs = allocsWithAction(job, action, running);
+    if (!allocs.length) return h('span', { class: 'soft' }, running.length ? 'The task runs another version.' : 'The task is not running.');
     if (!isAllowed('ALLOC_EXEC', job.Namespace, { alloc_id: allocs[0].ID, task: action.task })) return deniedButton('Run');
     return button('Run', () => runAction(job, action, allocs, runs), '', { 'aria-label': `Run ${action.Name}` });
   };
@@ -90,7 +101,7 @@ export function actionsTab(job, route, state) {
       ['Task', (action) => `${action.group} / ${action.task}`],
       ['Command', (action) => h('code', {}, commandLine(action)), 'text wide'],
       ['Run', runButton, 'num'],
-    ], actions, (action) => JSON.stringify([action.group, action.task, action.Name])),
+    ], actions, actionKey),
     runs.length ? h('h2', {}, 'Output') : null,
     runs.map((run) => runSection(run, runs)),
   ];

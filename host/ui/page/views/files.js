@@ -7,16 +7,17 @@ import { perform, button, deniedNotice, isAllowed, saveFile, table, time, errorN
 
 const PREVIEW_BYTES = 65536;
 
-async function openFile(alloc, state, path, size) {
-  state.file = { path, size, text: null, error: null };
+async function openFile(alloc, state, path) {
+  const file = (state.file = { path, text: null, error: null });
   redraw();
   try {
-    const res = await send('GET', `/v1/client/fs/readat/${alloc.ID}?path=${encodeURIComponent(path)}&offset=0&limit=${PREVIEW_BYTES}`);
+    const res = await send('GET', `/v1/client/fs/readat/${alloc.ID}?path=${encodeURIComponent(path)}&offset=0&limit=${PREVIEW_BYTES + 1}`);
     const data = new Uint8Array(await res.arrayBuffer());
-    state.file.text = data.includes(0) ? null : new TextDecoder().decode(data);
-    state.file.binary = state.file.text === null;
+    file.isCut = data.length > PREVIEW_BYTES;
+    file.text = data.includes(0) ? null : new TextDecoder().decode(data.subarray(0, PREVIEW_BYTES));
+    file.binary = file.text === null;
   } catch (e) {
-    state.file.error = e;
+    file.error = e;
   }
   redraw();
 }
@@ -29,10 +30,10 @@ const downloadFile = (alloc, path) => perform('The file is downloaded', async ()
 function filePreview(alloc, state) {
   const f = state.file;
   return h('section', { 'aria-label': f.path },
-    h('header', { class: 'row' }, h('code', {}, f.path), h('span', { class: 'soft' }, format.bytes(f.size)),
+    h('header', { class: 'row' }, h('code', {}, f.path),
       h('div', { class: 'tools' }, button('Download', () => downloadFile(alloc, f.path)), button('Close', () => ((state.file = null), redraw()), 'quiet'))),
     f.error ? errorNotice(f.error) : f.binary ? h('p', { class: 'soft' }, 'The file does not contain text.') : h('pre', { class: 'source', tabindex: '0' }, f.text),
-    f.text && f.size > PREVIEW_BYTES ? h('p', { class: 'soft' }, `The first ${format.bytes(PREVIEW_BYTES)}; download it for the rest.`) : null);
+    f.text && f.isCut ? h('p', { class: 'soft' }, `The first ${format.bytes(PREVIEW_BYTES)}; download it for the rest.`) : null);
 }
 
 export function filesTab(alloc, route, state) {
@@ -48,7 +49,7 @@ export function filesTab(alloc, route, state) {
       steps.map((name, i) => [' / ', button(name, enter(`/${steps.slice(0, i + 1).join('/')}`), 'link')])),
     state.file ? filePreview(alloc, state) : null,
     placeholder(res) || table('Files', [
-      ['Name', (f) => button(f.Name + (f.IsDir ? '/' : ''), f.IsDir ? enter(full(f)) : () => openFile(alloc, state, full(f), f.Size), 'link'), 'name'],
+      ['Name', (f) => button(f.Name + (f.IsDir ? '/' : ''), f.IsDir ? enter(full(f)) : () => openFile(alloc, state, full(f)), 'link'), 'name'],
       ['Size', (f) => (f.IsDir ? '' : format.bytes(f.Size)), 'num'],
       ['Mode', (f) => h('code', {}, f.FileMode), 'wide'],
       ['Changed', (f) => time(f.ModTime), 'num'],

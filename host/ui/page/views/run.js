@@ -65,14 +65,15 @@ async function requestPlan(job) {
 async function planJob(state) {
   Object.assign(state, { busy: true, error: null, plan: null });
   redraw();
-  const { text, vars } = state;
+  const readInput = () => JSON.stringify([state.subject, state.text, state.vars, state.ns]);
+  const input = readInput();
   try {
     state.job = await parseJob(state);
     state.plan = await requestPlan(state.job);
   } catch (e) {
     state.error = e;
   }
-  if (text !== state.text || vars !== state.vars) state.plan = state.error = null; // The user has typed meanwhile.
+  if (input !== readInput()) state.plan = state.error = null; // The user has changed the form meanwhile.
   state.busy = false;
   redraw();
 }
@@ -140,7 +141,7 @@ async function loadJobFile(state, id, ns) {
     const draft = drafts.file && !fileError ? 'file' : 'json';
     if (state.subject === subject) Object.assign(state, { original: job, drafts, draft, fileError, vars, text: drafts[draft] });
   } catch (e) {
-    state.error = e;
+    if (state.subject === subject) state.error = e;
   }
   redraw();
 }

@@ -7,6 +7,7 @@ import { libraryPlaceholder } from '../libraries.js';
 import { decodeBase64 } from '../log_reader.js';
 
 const INPUT_BYTES_MAX = 16384; // in one message
+const SHELL = '/bin/sh';
 
 // Tasks usually have no variable TERM, which full-screen programs need. A shell can set it for itself.
 function commandWords(text) {
@@ -31,8 +32,11 @@ function openTerminal(element) {
   return terminal;
 }
 
-function createShell(alloc, task, command, state) {
+function createShell(alloc, task, state) {
   return (element) => {
+    // A submitted command runs once. Another task or a later visit gets the shell.
+    Object.assign(state, { command: state.submitted || SHELL, submitted: null });
+    const command = commandWords(state.command);
     const terminal = openTerminal(element);
     const size = () => ({ tty_size: { width: terminal.cols, height: terminal.rows } });
     const socket = openSocket(`/v1/client/allocation/${alloc.ID}/exec`, { task, tty: true, command: JSON.stringify(command) }, size());
@@ -65,14 +69,14 @@ export function terminalTab(alloc, route, state) {
   const [task, which] = selectTask(alloc, route);
   if (!isAllowed('ALLOC_EXEC', alloc.Namespace, { alloc_id: alloc.ID, task }))
     return [which, deniedNotice('run commands in this task', 'the capability alloc-exec, and for raw_exec also alloc-node-exec')];
-  state.command ||= '/bin/sh';
+  state.command ??= SHELL;
   state.run ||= 1;
+  const pending = libraryPlaceholder('terminal');
   return [
-    h('form', { class: 'tools row', onsubmit: (e) => (e.preventDefault(), state.run++, (state.ended = ''), redraw()) }, which,
+    h('form', { class: 'tools row', onsubmit: (e) => (e.preventDefault(), state.run++, (state.submitted = state.command), redraw()) }, which,
       h('label', { class: 'inline' }, 'Command ', h('input', { value: state.command, oninput: (e) => (state.command = e.target.value) })),
-      h('button', { type: 'submit' }, state.ended ? 'Start again' : 'Reconnect'), h('span', { class: 'soft wide' }, 'Shift+Tab leaves the terminal')),
+      h('button', { type: 'submit', disabled: !!pending }, state.ended ? 'Start again' : 'Reconnect'), h('span', { class: 'soft wide' }, 'Shift+Tab leaves the terminal')),
     h('p', { class: 'soft', role: 'status' }, state.ended),
-    libraryPlaceholder('terminal')
-      || h('div', { class: 'shell' }, h('div', { key: `${task} ${state.run}`, init: createShell(alloc, task, commandWords(state.command), state) })),
+    pending || h('div', { class: 'shell' }, h('div', { key: `${task} ${state.run}`, init: createShell(alloc, task, state) })),
   ];
 }
