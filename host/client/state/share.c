@@ -29,6 +29,10 @@ static const struct {
     [SHARE_CATALOG_REQUEST] = { "catalog requests of templates", 16384, 1000 },
     /* a thread of a discovery plugin */
     [SHARE_CATALOG_CALL] = { "plugin calls of templates", 768, 200 },
+    /* an answer of any size, in a server and in the agent */
+    [SHARE_SERVICE_READ] = { "service reads of templates", 8, 5000 },
+    /* up to 32 MiB in the agent */
+    [SHARE_LARGE_ANSWER] = { "large catalog answers for templates", 8, 1000 },
 };
 
 /* The use of one kind by one namespace. The client's arena owns this struct. */

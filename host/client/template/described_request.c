@@ -5,7 +5,6 @@
 
 #include "base/text/url.h"
 
-#define RESPONSE_BYTES_MAX (32u << 20)
 #define RESPONSE_MARGIN_NS (25 * NM_SECOND) /* in addition to the wait of the query */
 #define CERTIFICATES_MAX_AGE_NS (10 * NM_MINUTE)
 #define HEADER_PREFIX "header:"
@@ -63,7 +62,7 @@ static bool description_is_valid(const nomad_map *items)
 
 struct net_transfer *
 described_request_send(struct client *client, const nomad_map *items, int64_t wait_ns,
-                       struct nm_error *reterr,
+                       size_t body_bytes_max, struct nm_error *reterr,
                        void (*done)(const struct net_response *response, void *arg),
                        void *arg)
 {
@@ -78,7 +77,7 @@ described_request_send(struct client *client, const nomad_map *items, int64_t wa
         .header_names = names,
         .header_values = values,
         .wanted_header = nm_map_value(items, "index_header"),
-        .body_bytes_max = RESPONSE_BYTES_MAX,
+        .body_bytes_max = body_bytes_max,
     };
 
     if (!description_is_valid(items)) {

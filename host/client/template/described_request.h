@@ -10,7 +10,7 @@
  * error if the description cannot be used. */
 struct net_transfer *
 described_request_send(struct client *client, const nomad_map *items, int64_t wait_ns,
-                       struct nm_error *reterr,
+                       size_t body_bytes_max, struct nm_error *reterr,
                        void (*done)(const struct net_response *response, void *arg),
                        void *arg);
 /* Frees the certificates that the requests of this client have read. */

@@ -33,7 +33,7 @@ static const struct {
     [TEMPLATE_OUTPUT] = { 16u << 20, "bytes of output", 1 },
     [TEMPLATE_ENV_LINES] = { 50000, "lines with env = true", 1 },
     [TEMPLATE_WATCHES] = { 10000, "variables, services, keys and secrets", 1 },
-    /* A server can copy the same instances for all of them at once. */
+    /* A server sorts all instances for each of them after each change. */
     [TEMPLATE_SELECTIONS] = { 256, "calls of nomadService with a key", 1 },
     [TEMPLATE_WATCHED_BYTES] = { 256u << 20,
                                  "bytes of watched data (the limit grows with "

@@ -10,12 +10,17 @@
 #include "client/services/hook_catalog.h"
 #include "client/state/share.h"
 #include "client/template/described_request.h"
+#include "client/template/service_read.h"
 #include "client/template/template_hook.h"
 #include "jobspec/jobspec.h"
 #include "jobspec/providers/task_catalog.h"
 #include "plugin/facts.h"
 
 #define LOOKUP_WAIT_NS (60 * NM_SECOND)
+/* Thousands of requests can wait for a change, and receive their answers at once. A
+ * larger answer is therefore requested again, with SHARE_LARGE_ANSWER and no wait. */
+#define SMALL_ANSWER_BYTES_MAX (64u << 10)
+#define LARGE_ANSWER_BYTES_MAX (32u << 20)
 
 struct template_lookup {
     struct nm_arena *arena; /* owns this struct and the result */
@@ -25,7 +30,9 @@ struct template_lookup {
     struct plugin *plugin;
     const char *expired_text; /* from the description of the request */
     struct share_ticket ticket;
-    /* At most one of these three is in progress. */
+    bool is_large;
+    /* At most one of these four is in progress. */
+    struct service_read *read;
     struct rpc_pending *server_call;
     struct catalog_call *plugin_call;
     struct net_transfer *transfer;
@@ -120,23 +127,24 @@ static void lookup_on_instances(const struct nm_error *error, void *answer, void
     struct template_lookup *lookup = arg;
     struct catalog_found found = { 0 };
     const struct nomad_service **services;
+    /* The watch keeps the lookup's arena, which counts toward the job's limit. */
+    _cleanup_(nm_arena_freep) struct nm_arena *scratch = nm_arena_new();
 
     if (error) {
         lookup_fail(lookup, error);
         return;
     }
-    services =
-        NM_GET_N(lookup->arena, response->services.n + 1, const struct nomad_service *);
+    services = NM_GET_N(scratch, response->services.n + 1, const struct nomad_service *);
     found.services = services;
     for (uint32_t i = 0; i < response->services.n; i++) {
         const struct nm_service_registration *instance = response->services.v[i];
-        struct nomad_service *service = NM_GET(lookup->arena, struct nomad_service);
+        struct nomad_service *service = NM_GET(scratch, struct nomad_service);
 
         service->id = instance->id;
         service->name = instance->service_name;
         service->address = instance->address;
         service->port = instance->port;
-        service->tags = tags_without_health(lookup->arena, &instance->tags);
+        service->tags = tags_without_health(scratch, &instance->tags);
         service->status =
             service->tags.n == instance->tags.n ? NOMAD_PASSING : NOMAD_CRITICAL;
         if (!*lookup->query.tag ||
@@ -183,8 +191,8 @@ static void lookup_ask_servers(struct template_lookup *lookup)
         template_set_query_options(lookup->task, lookup->query.index, &request->opt,
                                    nm_arena_of(request));
         request->service_name = nm_arena_str(nm_arena_of(request), lookup->query.name);
-        lookup->server_call =
-            rpc_call(servers, RPC_service_get, request, lookup_on_instances, lookup);
+        lookup->read = service_read_start(lookup->task->alloc->client, request,
+                                          lookup_on_instances, lookup);
         nm_unref(request);
     } else {
         struct nm_service_registration_list_request *request =
@@ -199,12 +207,22 @@ static void lookup_ask_servers(struct template_lookup *lookup)
 }
 
 /* ---- plugins ----------------------------------------------------------------------- */
+static void lookup_continue(void *lookup);
+
 static void lookup_on_response(const struct net_response *response, void *arg)
 {
     struct template_lookup *lookup = arg;
     struct nm_value *value = nm_value_null(lookup->arena);
     struct nm_error error = { 0 };
 
+    lookup->transfer = NULL;
+    if (response->error && response->error->code == -EFBIG && !lookup->is_large) {
+        lookup->is_large = true;
+        lookup->query.index = 0;
+        share_release(&lookup->ticket);
+        lookup_continue(lookup);
+        return;
+    }
     if (response->error) {
         nm_fail(&error, -EIO, "%s: %s", lookup->catalog,
                 response->error->code == -ETIME ? "the catalog did not respond in time"
@@ -230,9 +248,10 @@ static void lookup_send_request(struct template_lookup *lookup, const nomad_map 
 
     lookup->expired_text =
         nm_arena_str(lookup->arena, nm_s(nm_map_value(items, "expired_text")));
-    lookup->transfer = described_request_send(lookup->task->alloc->client, items,
-                                              lookup->query.index ? LOOKUP_WAIT_NS : 0,
-                                              &error, lookup_on_response, lookup);
+    lookup->transfer = described_request_send(
+        lookup->task->alloc->client, items, lookup->query.index ? LOOKUP_WAIT_NS : 0,
+        lookup->is_large ? LARGE_ANSWER_BYTES_MAX : SMALL_ANSWER_BYTES_MAX, &error,
+        lookup_on_response, lookup);
     if (!lookup->transfer)
         lookup_fail(lookup, &error);
 }
@@ -299,7 +318,7 @@ static bool lookup_may_use_agent_credential(const struct template_lookup *lookup
 
 static int lookup_ask_plugin(struct template_lookup *lookup, struct nm_error *reterr);
 
-static void lookup_on_granted(void *lookup)
+static void lookup_continue(void *lookup)
 {
     struct nm_error error = { 0 };
 
@@ -315,9 +334,11 @@ static bool lookup_acquire_share(struct template_lookup *lookup)
     lookup->ticket = (struct share_ticket){
         .kind = is_described ? SHARE_CATALOG_REQUEST : SHARE_CATALOG_CALL,
         .bytes = strlen(lookup->query.name),
-        .on_granted = lookup_on_granted,
+        .on_granted = lookup_continue,
         .arg = lookup,
     };
+    if (lookup->is_large)
+        lookup->ticket.kind = SHARE_LARGE_ANSWER;
     return share_acquire(alloc->client, alloc->alloc->namespace, &lookup->ticket);
 }
 
@@ -490,6 +511,8 @@ struct template_lookup *template_lookup_start(struct task_runner *task, const ch
 
 void template_lookup_cancel(struct template_lookup *lookup)
 {
+    if (lookup->read)
+        service_read_cancel(lookup->read);
     if (lookup->server_call)
         rpc_call_cancel(lookup->server_call);
     if (lookup->plugin_call)

@@ -21,11 +21,11 @@ class Catalog:
         # Instance 0 has an allocation of its own, because a write measures all registrations of its allocation.
         self.allocs = [alloc['ID'] for alloc in server.allocs('web')]
 
-    def put(self, numbers, port=80, name='web'):
+    def put(self, numbers, port=80, name='web', **members):
         """Adds or replaces instances with one log entry, and returns its index."""
         return self.node.call('ServiceRegistration.Upsert', Namespace='default', Services=[
             {'ID': instance_id(number), 'ServiceName': name, 'Namespace': 'default', 'NodeID': self.node.id, 'Datacenter': 'catalog',
-             'JobID': 'web', 'AllocID': self.allocs[min(number, 1)], 'Address': '10.0.0.1', 'Port': port} for number in numbers])['Index']
+             'JobID': 'web', 'AllocID': self.allocs[min(number, 1)], 'Address': '10.0.0.1', 'Port': port, **members} for number in numbers])['Index']
 
     def fill(self, count):
         for first in range(0, count, 250):

@@ -1,0 +1,95 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The large answers for the watches of a template are not all in transit at once."""
+import contextlib
+import http.server
+import json
+import pathlib
+import re
+import threading
+import time
+
+from lib import Agent, cluster_start
+from lib.catalog import CONFIG, Catalog
+from lib.hostile import job_events, job_submit, shell
+
+GROWTH_MAX_MB = 100
+ON_REAL_NODE = 'constraint {\n attribute = "${node.datacenter}"\n value = "dc1"\n}'
+
+
+def peak_megabytes(agent):
+    return int(re.search(r'VmHWM:\s*(\d+)', pathlib.Path(f'/proc/{agent.proc.pid}/status').read_text())[1]) >> 10
+
+
+def reader_submit(agent, text):
+    job_submit(agent, 'reader', shell('sleep 3600'), memory=16, group=ON_REAL_NODE,
+               task=f'template {{\n destination = "local/a"\n change_mode = "noop"\n data = {json.dumps(text)}\n'
+                    'wait {\n min = "10ms"\n max = "20ms"\n}\n}')
+
+
+def reader_start(agent, text):
+    """Returns the rendered file."""
+    reader_submit(agent, text)
+    return agent.data / 'alloc' / agent.wait_for_alloc('reader')['ID'] / 't/local/a'
+
+
+def large_service_start():
+    (server,), (client,) = cluster_start(1, 1, server_config=CONFIG.replace('}', 'default_service_provider = "nomad"\n}'))
+    catalog = Catalog(server)
+    for number in range(5):
+        catalog.put([number], Tags=[f'{i:01000}' for i in range(200)])
+    return server, client, catalog, peak_megabytes(server)
+
+
+def test_many_keys():
+    server, client, _, before = large_service_start()
+    reader_submit(client, '{{ range loop 250 }}{{ nomadService 9 (print .) "other.web" }}{{ end }}')
+    assert 'bytes of watched data' in job_events(client, 'reader')
+    assert peak_megabytes(server) - before < GROWTH_MAX_MB
+
+
+def test_many_tags():
+    server, client, catalog, before = large_service_start()
+    file = reader_start(client, '{{ range loop 250 }}{{ len (service (print "t" . ".web")) }}{{ end }}')
+    catalog.put([5], Tags=[f't{i}' for i in range(250)])
+    client.until(lambda: file.read_text() == '1' * 250, 'the new instance')
+    assert peak_megabytes(server) - before < GROWTH_MAX_MB
+
+
+def test_selections_follow_a_service():
+    agent = Agent(config=CONFIG).start()
+    catalog = Catalog(agent)
+    file = reader_start(agent, '{{ range loop 50 }}{{ range nomadService 1 (print .) "web" }}{{ .Port }}{{ end }}{{ end }}')
+    for port in 1, 2:
+        catalog.put(range(5), port=port)
+        agent.until(lambda: file.read_text() == str(port) * 50, 'the new port')
+
+
+def test_large_answers_of_consul():
+    changed = threading.Event()
+    padding = b' ' * (4 << 20)
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            if '/v1/kv/' not in self.path:
+                return self.send_error(404)
+            if index := re.search(r'index=([56])', self.path):
+                (changed if index[1] == '5' else threading.Event()).wait()
+            is_new = changed.is_set()
+            self.send_response(200)
+            self.send_header('X-Consul-Index', 5 + is_new)
+            self.end_headers()
+            with contextlib.suppress(OSError):
+                if is_new:
+                    self.wfile.write(padding)
+                    time.sleep(0.3)  # a slow network
+                self.wfile.write(json.dumps([{'Key': 'k', 'Value': 'Yg==' if is_new else 'YQ=='}]).encode())
+
+    consul = http.server.ThreadingHTTPServer(('127.0.0.1', 0), Handler)
+    consul.socket.listen(256)
+    threading.Thread(target=consul.serve_forever, daemon=True).start()
+    agent = Agent(config=f'consul {{\n address = "127.0.0.1:{consul.server_port}"\n}}').start()
+    file = reader_start(agent, '{{ range loop 60 }}{{ key (print "k" .) }}{{ end }}')
+    before = peak_megabytes(agent)
+    changed.set()
+    agent.until(lambda: file.read_text() == 'b' * 60, 'the new values')
+    assert peak_megabytes(agent) - before < GROWTH_MAX_MB
