@@ -133,7 +133,7 @@ sched_pool_rules(const struct store *store, const char *pool,
  *             early, and the amount is unknown.
  *
  * A plan of up to SCHED_BORROWS changes can point to the ids of nodes and allocations in
- * the state itself: encode it before the next log entry is applied. A larger plan keeps
+ * the state itself: encode it before you return to the event loop. A larger plan keeps
  * these objects alive. If the input has first_stops, that number is the limit. */
 #define SCHED_BORROWS 32u
 struct sched_output {

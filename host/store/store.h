@@ -8,7 +8,7 @@
  * [T1] Objects are frozen once they are stored. To change an object, store a new object
  *      with the same key. The store holds a reference; readers borrow the object. It
  *      stays valid until the next store_begin (the next log entry), even if it is
- *      replaced or deleted before.
+ *      replaced or deleted before. For allocations, see [A2] in alloc.h.
  * [T2] Iteration is in key order. Within one log entry an iterator stays valid across
  *      puts and deletes. To use it across entries, hold it (store_iter_hold).
  * [T3] A watch fires once, after the entry that changed a watched row is complete.
