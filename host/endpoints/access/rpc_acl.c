@@ -158,9 +158,11 @@ static void job_acl_validate(struct nm_arena *arena, const struct nm_job_acl *ac
         nm_strings_push(arena, invalid, "group must be set to set task");
 }
 
-static int acl_policy_validate(struct nm_arena *arena, const struct nm_acl_policy *policy,
-                               uint32_t at, struct nm_error *error)
+static int acl_policy_validate(struct endpoint_call *call,
+                               const struct nm_acl_policy *policy, uint32_t at,
+                               struct nm_error *error)
 {
+    struct nm_arena *arena = call->arena;
     struct nm_error inner = { 0 };
     nomad_strings invalid = { 0 };
     struct acl_policy *read;
@@ -171,6 +173,12 @@ static int acl_policy_validate(struct nm_arena *arena, const struct nm_acl_polic
     if (acl_policy_parse(policy->rules, true, arena, &read, &inner) < 0)
         nm_strings_push(arena, &invalid,
                         nm_arena_printf(arena, "failed to parse rules: %s", inner.what));
+    /* An older server would skip the whole policy, including its denials. */
+    else if (read->is_set[ACL_SENTINEL] && !read->level[ACL_SENTINEL] &&
+             !server_cluster_speaks(call->server, SERVER_SPEAKS_SENTINEL_CAPS))
+        nm_strings_push(arena, &invalid,
+                        "the block sentinel needs `policy` until all servers are "
+                        "upgraded");
     if (strlen(policy->description) > DESCRIPTION_MAX)
         nm_strings_push(
             arena, &invalid,
@@ -212,7 +220,7 @@ static void acl_policy_upsert(struct endpoint_call *call)
     for (uint32_t i = 0; i < req->policies.n; i++) {
         struct nm_acl_policy *policy = req->policies.v[i];
 
-        if (acl_policy_validate(call->arena, policy, i, &error) < 0) {
+        if (acl_policy_validate(call, policy, i, &error) < 0) {
             endpoint_fail(call, &error);
             return;
         }

@@ -165,6 +165,26 @@ static void purge_without_tombstones_needs_ended_tasks(void **state)
     assert_null(store_job(world->server->store, "default", "db"));
 }
 
+static void sentinel_capabilities_wait_for_all_servers(void **state)
+{
+    struct world *world = *state;
+    struct nm_acl_token_bootstrap_request *first =
+        REQ(world, nm_acl_token_bootstrap_request);
+    struct nm_acl_policy_upsert_request *req = REQ(world, nm_acl_policy_upsert_request);
+    struct nm_acl_policy *policy = NM_NEW(nm_arena_of(req), nm_acl_policy);
+
+    first->bootstrap_secret = req->opt.auth_token = OTHER_ID;
+    world_call(world, RPC_acl_bootstrap, first);
+    policy->name = "reader";
+    policy->rules = "sentinel { capabilities = [\"sentinel-read\"] }";
+    nm_list_push(nm_arena_of(req), &req->policies, policy);
+    world_call(world, RPC_acl_policy_upsert, req);
+    member_announce(world->server, "14");
+    world_send(world, RPC_acl_policy_upsert, req);
+    assert_null(world_await(world));
+    assert_non_null(strstr(world->e.what, "until all servers are upgraded"));
+}
+
 struct log_search {
     const char *text;
     int lines;
@@ -197,7 +217,7 @@ static void leader_refuses_an_older_server(void **state)
     member_announce(world->server, "10");
     world_advance(world, NM_SECOND);
     assert_int_equal(consensus_get_servers(world->server->consensus, in), 1);
-    member_announce(world->server, "14");
+    member_announce(world->server, "15");
     world_advance(world, NM_SECOND);
     assert_int_equal(consensus_get_servers(world->server->consensus, in), 2);
 }
@@ -257,6 +277,7 @@ int main(void)
         WORLD_TEST(older_server_gets_an_entry_for_purged_services),
         WORLD_TEST(purge_without_tombstones_needs_ended_tasks),
         WORLD_TEST(start_order_waits_for_servers_that_store_releases),
+        ACL_TEST(sentinel_capabilities_wait_for_all_servers),
         WORLD_TEST(leader_refuses_an_older_server),
         WORLD_TEST(mixed_cluster_accepts_its_oldest_version),
         WORLD_TEST(new_server_reports_a_newer_cluster),
