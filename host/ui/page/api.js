@@ -17,6 +17,7 @@ function storeSessionValue(name, v) {
   if (v) sessionStorage.setItem(name, v);
   else sessionStorage.removeItem(name);
   clearCache();
+  if (name === 'nomad-token' && !v) dispatchEvent(new Event('logout'));
 }
 
 // The tabs of a browser share one log-in: a tab without a token asks the others when it opens.
@@ -108,9 +109,15 @@ export async function send(method, path, body, options) {
   return res;
 }
 
+const pendingCalls = new Map(); // the promise of the response for each request
+
 // Sends a request that changes objects, and returns its response. The page then reads its data again.
+// While an equal request waits, this function shares its response, so that another click repeats nothing.
 export async function call(method, path, body, headers) {
-  const text = await (await send(method, path, body, { headers: { ...tokenHeaders(), ...headers } })).text();
+  const options = { headers: { ...tokenHeaders(), ...headers } };
+  const key = JSON.stringify([method, buildUrl(path), body, options]);
+  if (!pendingCalls.has(key)) pendingCalls.set(key, send(method, path, body, options).then((res) => res.text()).finally(() => pendingCalls.delete(key)));
+  const text = await pendingCalls.get(key);
   invalidate('*');
   return text ? JSON.parse(text) : null;
 }
@@ -150,6 +157,7 @@ export function read(path, topics = [], slot = '') {
 export const shownRegion = () => session.region || read('/v1/agent/self').data?.config?.Region;
 
 // Works like read() for data without events: reads the path again `ms` milliseconds after each response.
+// After an error, it returns the old data only if outageReason() marks them.
 export function poll(path, ms, topics, slot) {
   const e = read(path, topics, slot);
   if (!e.poll && !e.busy)
@@ -157,7 +165,7 @@ export function poll(path, ms, topics, slot) {
       e.poll = 0;
       scheduleRefresh(e);
     }, ms);
-  return e;
+  return e.error?.status && !isOutdated(e) ? { ...e, data: undefined } : e;
 }
 
 // Marks the entries that the last drawing did not use as stale, and limits their number.

@@ -72,7 +72,7 @@ function setQuery(change) {
 }
 
 function resolveRoute() {
-  document.querySelector('dialog')?.dispatchEvent(new Event('cancel')); // Its object belongs to the previous view.
+  for (const dialog of document.querySelectorAll('dialog')) dialog.dispatchEvent(new Event('cancel')); // Its object belongs to the previous view.
   session.region = addressRegion();
   const path = location.pathname.replace(/^\/ui\/?/, '').replace(/\/$/, '');
   const found = ROUTES.map(([re, names, view, place]) => [re.exec(path), names, view, place]).find(([m]) => m);
@@ -182,6 +182,14 @@ function handleClick(e) {
   navigate(anchor.href);
 }
 
+// Ignores the rest of a double click or of a held Enter. It would repeat a command, or confirm the next step unseen.
+function ignoreRepetition(e) {
+  const isRepeated = e.type === 'click' ? e.detail > 1 && e.target.closest('button') : e.repeat && e.key === 'Enter' && e.target.closest('button, input, select');
+  if (!isRepeated || e.target.closest('.pager')) return;
+  e.preventDefault();
+  e.stopPropagation();
+}
+
 async function startPage() {
   const query = new URLSearchParams(location.search);
   if (query.get('ott') || query.get('state')) {
@@ -197,6 +205,8 @@ async function startPage() {
   document.body.textContent = '';
   setDrawFunction(drawPage);
   addEventListener('popstate', resolveRoute);
+  addEventListener('logout', () => (viewStates.clear(), resolveRoute())); // The states contain data that the token has read.
+  for (const type of ['click', 'keydown']) addEventListener(type, ignoreRepetition, { capture: true });
   addEventListener('keydown', handleKey);
   addEventListener('click', handleClick);
   setInterval(redraw, 15000); // Updates relative times such as "3 min ago".

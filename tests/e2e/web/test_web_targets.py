@@ -1,7 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
 """The web page names each object without ambiguity, and changes only what its user has chosen."""
-from lib import Agent
+import pytest
+
+from lib import Agent, cluster_start
 from lib.installed import regions_start
+from lib.servers import Cluster
 from web_lib import EDITOR, JOB, TICKS, browser_start, editor_set, expect_equal, page_navigate
 
 DIALOG = 'document.querySelector("dialog")'
@@ -32,6 +35,9 @@ def test_address_has_region():
     browser.until(f'{REGION}.value == "east" && !{DIALOG}', 'the previous region, without the dialog')
     page_navigate(browser, 'plugins?show=all&region=east')
     browser.see('server1.east')
+    page_navigate(browser, 'servers?region=east')
+    browser.see('in the region west')
+    browser.see('If a server fails')
 
     page_navigate(browser, 'jobs/run?region=east')
     editor_set(browser, JOB.replace('group "g"', 'region = "west"\ngroup "g"'))
@@ -205,3 +211,134 @@ def test_action_runs_shown_command():
     browser.open(f'{agent.addr}/ui/jobs/clock/actions')
     browser.until('!!document.querySelector("td button")', 'the buttons')
     expect_equal(browser.js('return [...document.querySelectorAll("td button")].map((b) => b.ariaLabel)'), ['Run kept'], 'the offered actions')
+
+
+def requests_count(browser, part):
+    """Counts in `window.sent` the requests with a change whose address contains `part`."""
+    browser.js('''const [part, send] = [arguments[0], fetch];
+        window.sent = 0;
+        window.fetch = (url, options) => ((window.sent += url.includes(part) && options.method != "GET"), send(url, options))''', part)
+
+
+@pytest.mark.parametrize('gesture', ['click while waiting', 'double click', 'held key'])
+def test_gesture_acts_once(gesture):
+    agent = Agent(jobs=False).start(node=False)
+    agent.cli('job', 'run', agent.job_file(JOB.replace('group "g"', 'type = "batch"\nperiodic { crons = ["0 0 1 1 *"] }\ngroup "g"')))
+    browser = browser_start(1280, 900, operator_of=agent)
+    if gesture == 'click while waiting':
+        browser.open(f'{agent.addr}/ui/jobs/clock')
+        requests_hold(browser, '/force')
+        requests_count(browser, '/force')
+        for _ in range(2):
+            browser.click('Run now')
+        requests_release(browser)
+        browser.see('clock/periodic-')
+        expect_equal(browser.js('return sent'), 1, 'the launches')
+    elif gesture == 'double click':
+        browser.open(f'{agent.addr}/ui/jobs/run')
+        editor_set(browser, JOB.replace('clock', 'other'))
+        requests_count(browser, '/v1/jobs?')
+        box = browser.js('return arguments[0].getBoundingClientRect().toJSON()', browser.find('Plan'))
+        for count in 1, 2:
+            for kind in 'mousePressed', 'mouseReleased':
+                browser.cdp('Input.dispatchMouseEvent', type=kind, x=box['x'] + 9, y=box['y'] + 9, button='left', clickCount=count)
+            expect_equal(browser.js('return sent'), 0, 'the registrations')
+            browser.find('Run other')
+    else:
+        agent.put('/v1/var/kept', {'Items': {'key': 'value'}})
+        browser.open(f'{agent.addr}/ui/variables/var/kept')
+        requests_count(browser, '/v1/var/')
+        browser.js('arguments[0].focus()', browser.find('Delete'))
+        for repeats in False, True:
+            browser.cdp('Input.dispatchKeyEvent', type='keyDown', key='Enter', text='\r', windowsVirtualKeyCode=13, autoRepeat=repeats)
+        expect_equal(browser.js(f'return [sent, !!{DIALOG}]'), [0, True], 'the deletions, and the question')
+
+
+def test_logout_removes_read_data():
+    agent = Agent(jobs=False).start(node=False)
+    agent.cli('job', 'run', '-detach', agent.job_file(JOB))
+    browser = browser_start(1280, 900, operator_of=agent)
+    browser.open(f'{agent.addr}/ui/jobs/run?job=clock')
+    browser.see('raw_exec')
+    browser.click('Access')
+    browser.click('Log out')
+    browser.see('Logged out')
+    browser.js('history.back()')
+    expect_equal(browser.until(f'{EDITOR} && [{EDITOR}.getValue()]', 'the editor'), [''], 'the job file')
+
+
+def test_terminal_reads_command_as_shell():
+    agent, browser, folder = alloc_open('exec')
+    kept = folder / 'alloc/kept'
+    kept.touch()
+    browser.until('!!document.querySelector(".xterm")', 'the terminal')
+    browser.js('''const input = document.querySelector("form input");
+        input.value = arguments[0]; input.dispatchEvent(new Event("input")); input.form.requestSubmit()''', f'/bin/rm -f "an old copy" && ls {kept}')
+    browser.see('exited with code 0')
+    assert kept.exists()
+
+
+def test_intention_is_replaced_on_request():
+    agent = Agent(jobs=False).start(node=False)
+    agent.put('/v1/intention', {'Source': 'web', 'Destination': 'db', 'Action': 'deny'})
+    browser = browser_start(1280, 900, operator_of=agent)
+    browser.open(f'{agent.addr}/ui/intentions')
+    browser.click('New intention')
+    browser.type('Source', 'web')
+    browser.type('Destination', 'db')
+    browser.click('Save')
+    browser.until('/exists already|is saved/.test(document.body.innerText)', 'the result')
+    expect_equal([x['Action'] for x in agent.get('/v1/intentions')], ['deny'], 'the intentions')
+    browser.click('Replace an existing intention', 'input')
+    browser.click('Save')
+    agent.until(lambda: [x['Action'] for x in agent.get('/v1/intentions')] == ['allow'], 'the new intention')
+
+
+def test_csi_volume_is_named_by_id():
+    agent = Agent(jobs=False).start(node=False)
+    browser = browser_start(1280, 900, operator_of=agent)
+    browser.open(f'{agent.addr}/ui/jobs')
+    browser.js('''const [send, volume] = [fetch, { ID: "orders", Name: "scratch", Namespace: "default" }];
+        window.fetch = async (url, options) => (/volume.*csi/.test(url) ? Response.json(url.includes("orders") ? volume : [volume]) : send(url, options))''')
+    browser.click('Storage')
+    expect_equal(browser.until('document.querySelector("td.name")?.innerText', 'the volume'), 'orders', 'the name')
+    browser.click('orders')
+    browser.click('Delete')
+    browser.see('Delete orders?')
+
+
+def test_checks_end_with_their_node():
+    (server,), (client,) = cluster_start(servers=1, clients=1, server_config='server { heartbeat_grace = "1h" }')
+    service = '''network {
+          port "p" {}
+        }
+        service {
+          name = "clock"
+          provider = "nomad"
+          port = "p"
+          check {
+            name = "reachable"
+            type = "tcp"
+            interval = "30s"
+            timeout = "30s"
+          }
+        }
+        '''
+    server.cli('job', 'run', '-detach', server.job_file(JOB.replace('task "tick"', service + 'task "tick"')))
+    server.wait_for_alloc('clock')
+    browser = browser_start(1280, 900, operator_of=server)
+    browser.open(f'{server.addr}/ui/services/clock')
+    browser.see('reachable')
+    client.kill()
+    browser.see('unknown: ')
+
+
+@pytest.mark.full
+def test_failed_server_is_unhealthy():
+    server, _, other = Cluster().start().servers
+    browser = browser_start(1280, 900, operator_of=server)
+    browser.open(f'{server.addr}/ui/servers')
+    browser.see('tolerates the failure of 1 server')
+    other.kill()
+    browser.see('unhealthy')
+    browser.see('If a server fails')

@@ -1,32 +1,42 @@
 // SPDX-License-Identifier: Apache-2.0
 // The lists of servers and evaluations.
 import { h, redraw } from '../view.js';
-import { poll, read } from '../api.js';
+import { poll, read, session } from '../api.js';
 import * as format from '../format.js';
 import { link, choice, emptyState, facts, statusMark, moreButton, namespaceSelect, table, time, paths, placeholder } from '../components.js';
 import { evalTable } from './job.js';
 
+// Returns the report of autopilot about the region, or undefined. With an unhealthy server, its status is 429.
+function readHealth() {
+  const { data, error } = poll('/v1/operator/autopilot/health', 10000);
+  return error?.status === 429 && error.message[0] === '{' ? JSON.parse(error.message) : data;
+}
+
+const describeTolerance = (count) => (count > 0 ? `The region tolerates the failure of ${format.plural(count, 'server')}.`
+  : 'If a server fails, the region can stop scheduling until it is back. Three healthy servers tolerate one failure.');
+
 export function serversView() {
   const res = poll('/v1/agent/members', 10000);
   const leader = poll('/v1/status/leader', 10000).data || '';
-  const health = poll('/v1/operator/autopilot/health', 10000).data?.Servers || [];
+  const health = readHealth();
   const wait = placeholder(res);
   const rows = format.attentionFirst(res.data?.Members || [], (m) => [format.tone(m.Status)]);
-  const alive = rows.filter((m) => m.Status === 'alive').length;
-  const spare = alive - Math.floor(rows.length / 2) - 1;
+  const role = ({ Addr, Tags }) => {
+    if (Tags.region !== (session.region || res.data.ServerRegion)) return `in the region ${Tags.region}`;
+    return leader.replace(/[[\]]/g, '') === `${Addr}:${Tags.port}` ? h('b', {}, 'leader') : 'follower';
+  };
   return {
     title: 'Servers',
     body: [
       h('header', { class: 'head' }, h('h1', {}, 'Servers')),
       wait || [
-        h('p', { class: 'soft' }, rows.length < 2 ? 'There is one server: if it fails, the cluster schedules nothing until it is back. Three servers tolerate one failure.'
-          : spare < 1 ? 'If another server fails, the cluster schedules nothing until one is back.' : `The cluster tolerates the failure of ${format.plural(spare, 'server')}.`),
+        health && h('p', { class: 'soft' }, describeTolerance(health.FailureTolerance)),
         table('Servers', [
           ['Name', (m) => m.Name, 'name'],
           ['Status', (m) => statusMark([format.tone(m.Status), m.Status])],
-          ['Role', (m) => (leader.split(':')[0] === m.Addr && leader.endsWith(`:${m.Tags.port}`) ? h('b', {}, 'leader') : 'follower')],
+          ['Role', role],
           ['Health', (m) => {
-            const s = health.find((x) => x.Name === m.Name);
+            const s = health?.Servers?.find((x) => x.Name === m.Name);
             return s ? statusMark(s.Healthy ? ['good', 'healthy'] : ['bad', 'unhealthy']) : '–';
           }, 'wide'],
           ['Address', (m) => h('code', {}, `${m.Addr}:${m.Port}`), 'wide'],

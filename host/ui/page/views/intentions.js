@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The intentions of the cluster's own service mesh: which service can connect to which.
 import { h } from '../view.js';
-import { call, poll, invalidate } from '../api.js';
+import { call, get, poll, invalidate, session } from '../api.js';
 import { link, perform, allowedButton, openDialog, emptyState, statusMark, namespaceOptions, namespaceSelect, searchField, table, paths, placeholder } from '../components.js';
 
 const TOPIC = 'Intention'; // the event stream has no such topic, so the list is polled
@@ -13,28 +13,35 @@ const serviceLink = (ns, name) => (name === '*' ? `${ns}/*` : link(paths.service
 // Splits "namespace/service". A service without a namespace is in `own`.
 function splitServiceName(text, own) {
   const at = text.indexOf('/');
-  return at < 0 ? [own, text] : [text.slice(0, at), text.slice(at + 1)];
+  return at < 0 ? [own, text] : [text.slice(0, at) || own, text.slice(at + 1)];
+}
+
+async function saveIntention(values) {
+  const [SourceNamespace, Source] = splitServiceName(values.source.trim(), values.ns);
+  const [ns, Destination] = splitServiceName(values.destination.trim(), values.ns);
+  const body = { SourceNamespace, Source, Destination, Action: values.action, Description: values.description };
+  const { region } = session;
+  const others = values.replace ? [] : await get(`/v1/intentions?namespace=${encode(ns)}`);
+  const old = others.find((x) => source(x) === source(body) && x.Destination === Destination);
+  if (old) throw new Error(`An intention to ${old.Action} these connections exists already.`);
+  if (region !== session.region) throw new Error('The intention is not saved, because you left its region.');
+  await call('PUT', `/v1/intention?namespace=${encode(ns)}`, body);
 }
 
 async function createIntention(preferred) {
   const hint = 'A service, namespace/service, or * for all services of the namespace.';
-  const v = await openDialog({
+  await openDialog({
     title: 'New intention',
-    verb: 'Save',
+    verb: 'Save', done: 'The intention is saved.', submit: saveIntention,
     fields: {
       ns: { label: 'Namespace', ...await namespaceOptions('WRITE_INTENTION', preferred) },
       source: { label: 'Source', required: true, hint },
       destination: { label: 'Destination', required: true },
       action: { label: 'Action', value: 'allow', options: [['allow', 'Allow'], ['deny', 'Deny']] },
       description: { label: 'Description' },
+      replace: { label: 'Replace an existing intention', type: 'checkbox' },
     },
   });
-  if (!v) return;
-  const [SourceNamespace, Source] = splitServiceName(v.source.trim(), v.ns);
-  const [ns, Destination] = splitServiceName(v.destination.trim(), v.ns);
-  const body = { SourceNamespace, Source, Destination, Action: v.action, Description: v.description };
-  await perform('The intention is saved.', () => call('PUT', `/v1/intention?namespace=${encode(ns)}`, body));
-  invalidate(TOPIC);
 }
 
 async function deleteIntention(x) {

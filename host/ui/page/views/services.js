@@ -28,7 +28,9 @@ export function servicesView(route) {
 }
 
 function checkList(x) {
-  const all = Object.values(poll(`/v1/client/allocation/${x.AllocID}/checks`, 10000).data || {}).filter((c) => c.Service === x.ServiceName);
+  const { data, error } = poll(`/v1/client/allocation/${x.AllocID}/checks`, 10000);
+  if (data === undefined) return h('span', { class: 'soft' }, error ? `unknown: ${error.message}` : '…');
+  const all = Object.values(data || {}).filter((c) => c.Service === x.ServiceName);
   if (!all.length) return h('span', { class: 'soft' }, 'none');
   return all.map((c) => h('div', { key: c.ID, title: c.Output },
     statusMark([format.tone(c.Status), (c.Check || c.Name || c.Status).replace(`service: "${c.Service}" `, '')]),

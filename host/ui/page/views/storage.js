@@ -17,6 +17,9 @@ const PAIRS_HINT = 'One key=value on each line.';
 const volumePath = (kind, volume) => `/ui/storage/volumes/${kind}/${encodeURIComponent(volume.ID)}@${encodeURIComponent(volume.Namespace || 'default')}`;
 const volumeUrl = (kind, id, ns, rest = '') => `/v1/volume/${kind === 'csi' ? 'csi' : 'host'}/${encodeURIComponent(id)}${rest}?namespace=${encodeURIComponent(ns)}`;
 
+// Returns the name by which jobs request a volume. The member Name of a CSI volume is any text.
+const volumeName = (kind, volume) => (kind === 'csi' ? volume.ID : volume.Name);
+
 const hostState = (volume) => [{ ready: 'good', pending: 'wait' }[volume.State] || 'bad', volume.State || 'unknown'];
 const csiState = (volume) => (volume.Schedulable ? ['good', 'ready'] : ['bad', 'plugin unhealthy']);
 const healthState = (healthy, expected) => [healthy < expected || !expected ? 'bad' : 'good', `${healthy} of ${expected} healthy`];
@@ -108,7 +111,7 @@ async function deleteVolume(route, kind, volume) {
     route.navigate('/ui/storage');
   };
   await openDialog({
-    title: `Delete ${volume.Name}?`, text: 'The plugin deletes the data of the volume. You cannot undo this.', verb: 'Delete', tone: 'bad', done: `${volume.Name} is deleted`, submit,
+    title: `Delete ${volumeName(kind, volume)}?`, text: 'The plugin deletes the data of the volume. You cannot undo this.', verb: 'Delete', tone: 'bad', done: `${volumeName(kind, volume)} is deleted`, submit,
     fields: kind === 'csi' ? {
       keep: { type: 'checkbox', label: 'Only deregister the volume, and keep its data' },
       secrets: { label: 'Secrets', rows: 2, hint: `Only if the plugin needs them. ${PAIRS_HINT}` },
@@ -131,7 +134,7 @@ const describeClaims = (volume) => [[volume.CurrentWriters, 'writer'], [volume.C
   .filter(([count]) => count).map(([count, noun]) => format.plural(count, noun)).join(', ') || 'none';
 
 const csiTable = (volumes) => table('CSI volumes', [
-  ['Name', (volume) => link(volumePath('csi', volume), volume.Name || volume.ID), 'name'],
+  ['Name', (volume) => link(volumePath('csi', volume), volumeName('csi', volume)), 'name'],
   ['Status', (volume) => statusMark(csiState(volume))],
   ['Namespace', (volume) => volume.Namespace, 'wide'],
   ['Plugin', (volume) => volume.PluginID, 'wide'],
@@ -179,6 +182,7 @@ const describePairs = (pairs) => Object.entries(pairs || {}).map((pair) => pair.
 const describeSize = (size) => (size ? format.bytes(size) : '');
 
 const volumeFacts = (volume) => facts([
+  ['Name', volume.Name],
   ['Namespace', volume.Namespace],
   ['Plugin', volume.PluginID || '–'],
   volume.NodeID && ['Node', nodeLink(volume.NodeID)],
@@ -202,9 +206,9 @@ export function volumeView(route) {
   if (pending) return { title: id, body: pending };
   const volume = res.data;
   return {
-    title: volume.Name,
+    title: volumeName(kind, volume),
     body: [
-      h('header', { class: 'head' }, h('h1', {}, volume.Name), statusMark(kind === 'csi' ? csiState(volume) : hostState(volume)),
+      h('header', { class: 'head' }, h('h1', {}, volumeName(kind, volume)), statusMark(kind === 'csi' ? csiState(volume) : hostState(volume)),
         h('div', { class: 'tools' }, allowedButton(kind === 'csi' ? 'CSI_WRITE' : 'HOST_VOLUME_DELETE', ns, 'Delete', () => deleteVolume(route, kind, volume)))),
       volumeFacts(volume),
       h('h2', {}, 'Allocations'),

@@ -9,8 +9,10 @@ import { decodeBase64 } from '../log_reader.js';
 const INPUT_BYTES_MAX = 16384; // in one message
 const SHELL = '/bin/sh';
 
+// Plain words need no shell, which an image can lack. Other text has quotes or operators that only a shell reads.
 // Tasks usually have no variable TERM, which full-screen programs need. A shell can set it for itself.
 function commandWords(text) {
+  if (/[^\w\s./=:,@%+-]/.test(text)) return [SHELL, '-c', text];
   const words = text.trim().split(/\s+/);
   return words.length === 1 && /(^|\/)(a|ba|da|z)?sh$/.test(words[0]) ? [words[0], '-c', 'export TERM=xterm-256color; exec "$0"', words[0]] : words;
 }
@@ -75,7 +77,7 @@ export function terminalTab(alloc, route, state) {
   return [
     h('form', { class: 'tools row', onsubmit: (e) => (e.preventDefault(), state.run++, (state.submitted = state.command), redraw()) }, which,
       h('label', { class: 'inline' }, 'Command ', h('input', { value: state.command, oninput: (e) => (state.command = e.target.value) })),
-      h('button', { type: 'submit', disabled: !!pending }, state.ended ? 'Start again' : 'Reconnect'), h('span', { class: 'soft wide' }, 'Shift+Tab leaves the terminal')),
+      h('button', { type: 'submit', disabled: !!pending }, 'Run command'), h('span', { class: 'soft wide' }, 'Shift+Tab leaves the terminal')),
     h('p', { class: 'soft', role: 'status' }, state.ended),
     pending || h('div', { class: 'shell' }, h('div', { key: `${task} ${state.run}`, init: createShell(alloc, task, state) })),
   ];
