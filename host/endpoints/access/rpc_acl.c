@@ -177,8 +177,8 @@ static int acl_policy_validate(struct endpoint_call *call,
     else if (read->is_set[ACL_SENTINEL] && !read->level[ACL_SENTINEL] &&
              !server_cluster_speaks(call->server, SERVER_SPEAKS_SENTINEL_CAPS))
         nm_strings_push(arena, &invalid,
-                        "the block sentinel needs `policy` until all servers are "
-                        "upgraded");
+                        "the block with the rights for stored policies needs `policy` "
+                        "until all servers are upgraded");
     if (strlen(policy->description) > DESCRIPTION_MAX)
         nm_strings_push(
             arena, &invalid,
