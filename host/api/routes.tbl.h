@@ -265,7 +265,7 @@ R(GET, "/v1/acl/policy/:_ID", acl_policy_get, 0, "", NULL, "Policy", "ACL policy
 R(PUT, "/v1/acl/policy/:_ID", acl_policy_upsert, 0, "", "Policies+", "", NULL, prepare_acl_item, NULL)
 R(DELETE, "/v1/acl/policy/:_ID", acl_policy_delete, 0, "", NULL, "", NULL, prepare_acl_item, NULL)
 R(PUT, "/v1/acl/bootstrap", acl_bootstrap, 0, "", "?.|failed to decode request body: ", NULL, NULL, NULL, finish_acl_first)
-R(GET, "/v1/acl/tokens", acl_token_list, 0, "global:b=GlobalOnly", NULL, "Tokens", NULL, NULL, NULL)
+R(GET, "/v1/acl/tokens", acl_token_list, 0, "", NULL, "Tokens", NULL, NULL, NULL)
 R(PUT, "/v1/acl/token", acl_token_upsert, 0, "", "Tokens+", NULL, NULL, NULL, finish_acl_first)
 R(GET, "/v1/acl/token/self", acl_who_am_i, 0, "", NULL, NULL, NULL, NULL, finish_self)
 R(PUT, "/v1/acl/token/onetime", acl_onetime_upsert, 0, "", NULL, NULL, NULL, NULL, NULL)

@@ -69,7 +69,7 @@ PARAMETERS = {
     'force': ('BOOL', 'skip the checks that protect the object'),
     'format': ('STRING', 'format of a metrics plugin, such as `prometheus`; default: JSON'),
     'full': ('BOOL', 'encrypt all variables with the new key'),
-    'global': ('BOOL', 'a job: stop it in all its regions; tokens: list only global ones'),
+    'global': ('BOOL', 'stop the job in all its regions'),
     'group': ('STRING', 'name of the task group'),
     'history': ('BOOL', 'include the usage of the last hour'),
     'health': ('BOOL', 'include the health of each job'),

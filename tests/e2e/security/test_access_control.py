@@ -352,13 +352,6 @@ def test_rights_for_a_scaling_policy():
         check_contains(agent.cli('operator', 'api', f'/v1/scaling/policy/{token["AccessorID"]}', code=None, NOMAD_TOKEN=token['SecretID']), answer)
 
 
-def test_list_of_global_tokens():
-    agent = Agent().start(node=False)
-    agent.put('/v1/acl/token', {'Type': 'management'})
-    assert {token['Global'] for token in agent.get('/v1/acl/tokens')} == {True, False}
-    assert {token['Global'] for token in agent.get('/v1/acl/tokens?global=true')} == {True}
-
-
 def test_capabilities_for_stored_policies():
     agent = Agent().start(node=False)
     commands = {'submit': ('apply', '-scope=submit-job', 'rule', '-'), 'read': ('list',), 'delete': ('delete', 'rule')}
