@@ -10,8 +10,8 @@
 #include "sched/node/feasible.h"
 #include "sched/node/view.h"
 
-/* A counter for each node. It is a small hash table, because an evaluation usually counts
- * allocations on few of the nodes. */
+/* A counter for each node, or for each index of a name. It is a small hash table, because
+ * an evaluation usually counts allocations for few of them. */
 struct rank_tally {
     struct tally_count {
         uint32_t place; /* slot + 1; 0: unused */

@@ -117,25 +117,23 @@ placements_find_replacement(struct reconcile_placement *v, size_t first, size_t 
     return NULL;
 }
 
-/* Returns how many instances of the group have each index below names->size after the
- * plan. The caller frees the array. */
-static uint32_t *group_count_indexes(const struct reconcile_group *group,
-                                     const struct reconcile_names *names,
-                                     size_t first_place)
+/* Counts how many instances of the group have each index below names->size after the
+ * plan. */
+static void group_count_indexes(const struct reconcile_group *group,
+                                const struct reconcile_names *names, size_t first_place,
+                                struct rank_tally *count)
 {
-    uint32_t *count = nm_alloc((size_t)names->size * sizeof *count);
-
     for (size_t i = 0; i < group->n; i++)
-        if (group->v[i].index >= 0 && group->v[i].index < names->size)
-            count[group->v[i].index] += group_counts_alloc(group, &group->v[i]);
+        if (group->v[i].index >= 0 && group->v[i].index < names->size &&
+            group_counts_alloc(group, &group->v[i]))
+            tally_add(count, (uint32_t)group->v[i].index, 1);
     for (size_t i = first_place; i < group->reconciler->n_place; i++) {
         int64_t index = sched_alloc_index(group->reconciler->place[i].name);
 
         if (index >= 0 && index < names->size)
-            count[index]++;
+            tally_add(count, (uint32_t)index, 1);
         ctx_count_work(group->reconciler->context, WORK_VISIT);
     }
-    return count;
 }
 
 /* Returns true if the allocation has the status "unknown" or its node is disconnected.
@@ -154,24 +152,24 @@ void group_rename_duplicates(struct reconcile_group *group,
                              const struct reconcile_names *names, size_t first_place,
                              size_t first_destroy)
 {
-    _cleanup_free_ uint32_t *count = NULL;
+    _cleanup_(tally_done) struct rank_tally count = { 0 };
     struct reconciler *reconciler = group->reconciler;
     int64_t unused = 0;
 
     if (reconciler->batch || (int64_t)group->n + settled_count_live(group->settled) < 2 ||
         group_has_unpromoted_canaries(group))
         return;
-    count = group_count_indexes(group, names, first_place);
+    group_count_indexes(group, names, first_place, &count);
     for (size_t i = 0; i < group->n; i++) {
         const struct nm_alloc *alloc = group->v[i].alloc;
         int64_t index = group->v[i].index;
         struct reconcile_placement *placement;
 
-        if (index < 0 || index >= names->size || count[index] < 2 ||
+        if (index < 0 || index >= names->size || tally_get(&count, (uint32_t)index) < 2 ||
             alloc_is_silent(group, alloc))
             continue;
-        while (unused < names->count &&
-               (count[unused] || settled_has_part(group->settled, unused)))
+        while (unused < names->count && (tally_get(&count, (uint32_t)unused) ||
+                                         settled_has_part(group->settled, unused)))
             unused++;
         if (unused == names->count)
             return;
@@ -186,8 +184,8 @@ void group_rename_duplicates(struct reconcile_group *group,
             continue;
         placement->name = names_format(names, unused);
         placement->why = group_explain_alloc(group, placement->name);
-        count[index]--;
-        count[unused]++;
+        tally_add(&count, (uint32_t)index, -1);
+        tally_add(&count, (uint32_t)unused, 1);
     }
 }
 
