@@ -19,7 +19,7 @@
 /* mallinfo2() is slow because it visits each free chunk of the heap. For every
  * HEAP_PIECES chunks, the next call is delayed by one interval, up to HEAP_SKIP_MAX
  * intervals. */
-#define HEAP_PIECES 5000u
+#define HEAP_PIECES 1000u
 #define HEAP_SKIP_MAX 60u
 /* With more bytes of anonymous memory, the heap is neither measured nor trimmed. Both
  * visit its free chunks, which blocks the loop for about 150 ms for each GiB. */
