@@ -92,6 +92,7 @@ struct health_tally {
     bool is_batch, is_system, has_ended;
     bool has_present, has_outdated; /* allocations; outdated: of an older job version */
     bool has_working, has_live, has_pending_eval;
+    bool has_completed;         /* the sysbatch work of one group */
     struct group_tally *groups; /* sorted by name */
     nomad_strings absent_node_ids;
 };
@@ -955,6 +956,7 @@ static void tally_read_scheduling(struct health_tally *tally)
             /* The summary also counts killed tasks, and the work of other releases. */
             if (!group->has_record)
                 group->has_completed = counts->complete > 0;
+            tally->has_completed |= tally->is_batch && group->has_completed;
         }
     }
     store_iter_reverse(&evals);
@@ -1177,14 +1179,17 @@ static struct health_verdict group_judge_services(struct health_tally *tally,
     return verdict;
 }
 
-/* Returns true if a system job runs, but no node has ever matched this group. The group
+/* Returns true if other groups work, but no node has ever matched this group. The group
  * can have a wrong constraint, or be meant for nodes that this cluster lacks. */
 static bool group_is_unused(const struct health_tally *tally,
                             const struct group_tally *group)
 {
-    return tally->is_system && !tally->is_batch && tally->has_present &&
+    /* A later step of sysbatch work can also have found no eligible node. */
+    bool is_filtered = group->placement && group->placement->nodes_filtered;
+
+    return tally->is_system && (tally->has_present || tally->has_completed) &&
            !group->present && !group->had_alloc && !group->queued &&
-           !group_is_held(group);
+           !group_is_held(group) && (!tally->is_batch || is_filtered);
 }
 
 static struct health_verdict group_judge(struct health_tally *tally,
