@@ -305,6 +305,7 @@ static const struct nomad_driver driver = {
     .task_state = &state_schema,
     .fingerprint = kubernetes_fingerprint,
     .validate = kubernetes_validate,
+    .prefetch = plan_check,
     .start = kube_start,
     .recover = kube_recover,
     .stop = kubernetes_stop,
@@ -323,3 +324,5 @@ NOMAD_PLUGIN(DRIVER, "kubernetes", "0.1.0", &driver, .config = &kube_settings_sc
              .fini = kubernetes_fini, .list_external = kube_list_external,
              .remove_external = kube_remove_external);
 NOMAD_FACT("isolation", "elsewhere");
+NOMAD_FACT("unknown_options",
+           "image pod_spec manifest container namespace service_account");

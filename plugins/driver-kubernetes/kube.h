@@ -146,6 +146,8 @@ struct kubernetes_plan {
     char namespace[NAME_MAX_], name[NAME_MAX_], container[NAME_MAX_];
 };
 int plan_make(struct nomad_task *task, struct kubernetes_plan *ret);
+/* Makes and discards a plan without the files of the task, for the call `prefetch`. */
+int plan_check(struct nomad_task *task);
 void plan_done(struct kubernetes_plan *plan);
 /* Returns a member that is an object or a list, which is created if it is missing.
  * Returns NULL if `object` is not an object. */

@@ -7,6 +7,7 @@
  * containers, because Nomad decides about restarts. */
 #include <ctype.h>
 
+#include "common/task/unknown.h"
 #include "common/text/text.h"
 #include "common/text/yaml_json.h"
 #include "kube.h"
@@ -405,9 +406,7 @@ static int pod_fill_container(struct nomad_task *task, const struct config *conf
     }
     container_set_environment(config, name, box);
     r = container_set_ports(task, config, box);
-    if (r == 0)
-        r = container_set_resources(task, config, spec, box);
-    return r < 0 ? r : container_set_user(task, box);
+    return r < 0 ? r : container_set_resources(task, config, spec, box);
 }
 
 /* ---- volumes ----------------------------------------------------------------------- */
@@ -541,7 +540,7 @@ static void pod_set_scheduling(struct nomad_task *task, const struct config *con
     }
 }
 
-static int pod_fill(struct nomad_task *task, struct kubernetes_plan *plan)
+static int pod_fill(struct nomad_task *task, struct kubernetes_plan *plan, bool is_early)
 {
     const struct config *config = task->config;
     json_t *spec = json_get_or_add(plan->pod, "spec", false), *box;
@@ -551,12 +550,16 @@ static int pod_fill(struct nomad_task *task, struct kubernetes_plan *plan)
     pod_set_scheduling(task, config, spec);
     box = pod_get_task_container(task, config, spec);
     r = box ? pod_fill_container(task, config, plan->name, spec, box) : -EINVAL;
+    if (r == 0 && !(is_early && option_is_unknown(task->user)))
+        r = container_set_user(task, box);
     if (r == 0)
         r = container_set_volumes(task, config, spec, box);
     if (r < 0)
         return r;
     if (restricted_is_enabled(task->instance))
         restricted_set_defaults(spec);
+    if (is_early) /* The folders of the task do not exist yet. */
+        return 0;
     plan->env = files_env(task);
     plan->files = files_read(task, json_get_or_add(spec, "volumes", true),
                              json_get_or_add(box, "volumeMounts", true), plan->name,
@@ -567,15 +570,18 @@ static int pod_fill(struct nomad_task *task, struct kubernetes_plan *plan)
     return plan->files ? 0 : -EINVAL;
 }
 
-int plan_make(struct nomad_task *task, struct kubernetes_plan *ret)
+static int plan_build(struct nomad_task *task, struct kubernetes_plan *ret, bool is_early)
 {
+    const struct config *config = task->config;
+    bool lacks_rights = is_early && (option_is_unknown(config->namespace) ||
+                                     option_is_unknown(config->service_account));
     int r;
 
     *ret = (struct kubernetes_plan){ .objects = json_array() };
     pod_name(task, ret->name);
     ret->pod = pod_create_base(task, task->config, ret->objects);
-    r = ret->pod ? pod_fill(task, ret) : -EINVAL;
-    if (r == 0) {
+    r = ret->pod ? pod_fill(task, ret, is_early) : -EINVAL;
+    if (r == 0 && !lacks_rights) {
         json_put_text(ret->pod, "apiVersion", "v1");
         json_put_text(ret->pod, "kind", "Pod");
         json_object_del(ret->pod, "status");
@@ -584,6 +590,26 @@ int plan_make(struct nomad_task *task, struct kubernetes_plan *ret)
     if (r < 0)
         plan_done(ret);
     return r;
+}
+
+int plan_make(struct nomad_task *task, struct kubernetes_plan *ret)
+{
+    return plan_build(task, ret, false);
+}
+
+int plan_check(struct nomad_task *task)
+{
+    const struct config *config = task->config;
+    struct kubernetes_plan plan;
+    int code;
+
+    /* The other options only change the pod that these options select. */
+    if (option_is_unknown(config->pod_spec) || option_is_unknown(config->manifest) ||
+        option_is_unknown(config->container))
+        return 0;
+    code = plan_build(task, &plan, true);
+    plan_done(&plan);
+    return code == -EPERM ? -EINVAL : code;
 }
 
 void plan_done(struct kubernetes_plan *plan)

@@ -23,6 +23,7 @@
 
 #include "common/task/connector.h"
 #include "common/task/program.h"
+#include "common/task/unknown.h"
 
 #define EMULATOR "qemu-system-"
 #define MEMORY_MIN_MB 128
@@ -245,7 +246,8 @@ static int settings_check_lists(struct nomad_instance *in,
                                 const struct qemu_config *config)
 {
     const struct qemu_settings *settings = in->config;
-    bool ok = !settings->emulators_allowlist.n;
+    /* emulator_find() refuses an unknown emulator at the start. */
+    bool ok = !settings->emulators_allowlist.n || option_is_unknown(config->emulator);
 
     for (uint32_t i = 0; i < settings->emulators_allowlist.n; i++)
         ok = ok || !strcmp(emulator_architecture(settings->emulators_allowlist.v[i]),
@@ -620,7 +622,7 @@ static int emulator_find(struct nomad_task *task, char path[QEMU_PATH_MAX])
     struct stat st;
 
     snprintf(name, sizeof name, EMULATOR "%s", emulator_architecture(config->emulator));
-    if (program_find(name, path, &st))
+    if (!option_is_unknown(config->emulator) && program_find(name, path, &st))
         return 0;
     return nomad_fail(task, -ENOENT,
                       "failed to resolve path to \"%s\" executable: it was not found in "
@@ -628,33 +630,55 @@ static int emulator_find(struct nomad_task *task, char path[QEMU_PATH_MAX])
                       name);
 }
 
+/* Runs the checks that need no file of the task. Finds the emulator unless `program` is
+ * NULL. */
+static int qemu_check_task(struct nomad_task *task, char *program)
+{
+    const struct qemu_config *config = task->config;
+    int64_t memory = task->resources->memory_bytes >> 20;
+    const char *reason;
+
+    if (memory < MEMORY_MIN_MB || memory > MEMORY_MAX_MB)
+        return nomad_fail(task, -EINVAL,
+                          "QEMU memory assignment out of bounds: %lld MB is not between "
+                          "%d and %d",
+                          (long long)memory, MEMORY_MIN_MB, MEMORY_MAX_MB);
+    if (!strcmp(config->accelerator, "kvm") && (reason = kvm_missing()))
+        return nomad_fail(task, -ENODEV,
+                          "accelerator \"kvm\" does not work on this node: %s", reason);
+    return program ? emulator_find(task, program) : 0;
+}
+
+static int qemu_prefetch(struct nomad_task *task)
+{
+    const struct qemu_config *config = task->config;
+    struct qemu_line line = { 0 };
+    char program[QEMU_PATH_MAX];
+    int r = qemu_check_task(task, option_is_unknown(config->emulator) ? NULL : program);
+
+    if (r == 0 && task->ports.n)
+        r = line_add_ports(task, &line);
+    line_done(&line);
+    return r < 0 ? -EINVAL : 0;
+}
+
 static int qemu_start(struct nomad_task *task, struct nomad_network *ret_network)
 {
     const struct qemu_settings *settings = task->instance->config;
     const struct qemu_config *config = task->config;
-    int64_t memory = task->resources->memory_bytes >> 20;
     char program[QEMU_PATH_MAX], image[QEMU_PATH_MAX];
     struct nomad_exec_spec spec = { .size = sizeof spec,
                                     .command = program,
                                     .cwd = task->task_dir };
     struct qemu_isolation isolation = { 0 };
     struct qemu_line line = { 0 };
-    const char *reason;
     int r = qemu_validate(task->instance, config);
 
     (void)ret_network;
-    if (r == 0 && (memory < MEMORY_MIN_MB || memory > MEMORY_MAX_MB))
-        r = nomad_fail(task, -EINVAL,
-                       "QEMU memory assignment out of bounds: %lld MB is not between "
-                       "%d and %d",
-                       (long long)memory, MEMORY_MIN_MB, MEMORY_MAX_MB);
+    if (r == 0)
+        r = qemu_check_task(task, program);
     if (r == 0)
         r = image_find(task, config->image_path, &settings->image_paths, image);
-    if (r == 0)
-        r = emulator_find(task, program);
-    if (r == 0 && !strcmp(config->accelerator, "kvm") && (reason = kvm_missing()))
-        r = nomad_fail(task, -ENODEV,
-                       "accelerator \"kvm\" does not work on this node: %s", reason);
     if (r == 0)
         r = line_add_all(task, image, &line);
     spec.args = line.args;
@@ -813,6 +837,7 @@ static const struct nomad_driver driver = {
     .task_state = &state_schema,
     .fingerprint = qemu_fingerprint,
     .validate = qemu_validate,
+    .prefetch = qemu_prefetch,
     .start = qemu_start,
     .recover = qemu_recover,
     .stop = qemu_stop,
@@ -823,3 +848,4 @@ NOMAD_FACT("idle", "stop");
 NOMAD_PLUGIN(DRIVER, "qemu", "1.0.0", &driver, .config = &settings_schema,
              .state_size = sizeof(struct qemu_installation));
 NOMAD_FACT("hardening", "setting");
+NOMAD_FACT("unknown_options", "image_path emulator");

@@ -4,6 +4,7 @@ import pytest
 
 from lib import Agent, check_contains, check_equal, cluster_start
 from lib.engine import Engine
+from lib.kube import Kube
 from lib.podman import Podman
 from lib.script_jobs import NO_RESTART, QUICK_UPDATE, job_submit, wait_for_deployment, wait_for_event, wait_for_new_alloc
 
@@ -103,6 +104,40 @@ def test_driver_checks_its_rules_before_the_stop(driver):
     agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
     agent.wait_for_log(submit(valid, {}), 'up')
     agent.wait_for_log(submit(late, LATE | ({'User': '${user}'} if driver == 'exec' else {})), 'up')
+
+
+# Each driver has a valid config that needs the template, and changes with the reason of their rejection.
+TEMPLATED = {
+    'qemu': ({'image_path': 'local/disk${tag}', 'args': ['-S', '-name', '${mode}']},
+             [({'drive_interface': 'usb'}, 'drive_interface'), ({'port_map': [{'htp': 80}]}, 'Unknown port label'),
+              ({'emulator': 'missing'}, 'not found in PATH')]),
+    'kubernetes': ({'image': 'busybox:${tag}', 'command': '${shell}', 'args': ['-c', 'sleep 600']},
+                   [({'ports': ['htp']}, 'has no port'), ({'pod_spec': 'spec: ['}, 'not YAML'),
+                    ({'service_account': 'admin'}, 'allowed_service_accounts')]),
+}
+
+
+@pytest.mark.parametrize('driver', TEMPLATED)
+def test_driver_checks_the_known_values(driver):
+    config, changes = TEMPLATED[driver]
+    agent = Agent(config='plugin "kubernetes" {\n config {\n%s\n}\n}' % Kube().plugin_settings() if driver == 'kubernetes' else '').start()
+    templates = LATE['Templates'] + [{'EmbeddedTmpl': 'x' * 512, 'DestPath': 'local/disk1'}]
+
+    def submit(change):
+        task = {'Name': 't', 'Driver': driver, 'Config': config | change, 'KillTimeout': 10**8, 'Templates': templates}
+        group = {'Name': 'g', 'Tasks': [task], 'Networks': [{'DynamicPorts': [{'Label': 'http'}]}], 'Update': {'MinHealthyTime': 10**8}}
+        agent.put('/v1/jobs', {'Job': {'ID': 'j', 'TaskGroups': [group]}})
+        version = agent.get('/v1/job/j')['Version']
+        return agent.until(lambda: next((a['ID'] for a in agent.allocs('j') if a['JobVersion'] == version), None), f'version {version}')
+
+    old = submit({})
+    wait_for_deployment(agent, 'j', 0, 'successful')
+    for change, reason in changes:
+        check_contains(wait_for_event(agent, submit(change), 'Failed Validation'), reason)
+        check_equal([a['ID'] for a in agent.allocs('j', 'running')], [old])
+    if driver == 'kubernetes':
+        wait_for_event(agent, submit({'pod_spec': 'containers: [{name: c${tag}}]', 'container': 'c1'}), 'Started')
+    wait_for_event(agent, submit({'port_map': [{'http': 80}]} if driver == 'qemu' else {'ports': ['http']}), 'Started')
 
 
 def test_old_process_survives_a_failure_on_another_node():
