@@ -5,6 +5,8 @@
 #include "base/text/strings.h"
 
 #define DEFAULT_MAX_KILL_TIMEOUT_NS (30 * NM_SECOND)
+#define KILL_LIMIT "nomad.max_kill_timeout" /* an attribute of nodes */
+#define KILL_LIMITS_MAX 8
 
 /* Returns the value of an argument of a block, or "". */
 static const char *block_get_text(const struct job_setting *block, const char *name)
@@ -242,13 +244,75 @@ static void service_check_use(struct job_review *review, const struct job_settin
                       "remove this setting.");
 }
 
+/* Returns the first node that matches the filter, or NULL. The caller frees it. */
+static json_t *node_find_first(struct cli *cli, const char *filter)
+{
+    json_t *list = NULL, *node = NULL;
+
+    if (cli_get(cli, &list, "/v1/nodes?per_page=1&filter=%s", cli_esc(cli, filter)) ==
+            0 &&
+        json_array_size(list))
+        cli_get(cli, &node, "/v1/node/%s", json_text(json_array_get(list, 0), "ID"));
+    json_decref(list);
+    return node;
+}
+
+/* Reads one node for each limit in the cluster. Without any, assumes the default. */
 static void kill_timeout_check(struct job_review *review,
                                const struct job_setting *timeout)
 {
-    if (timeout->task->kill_timeout.ns > DEFAULT_MAX_KILL_TIMEOUT_NS)
+    struct cli *cli = review->cli;
+    const char *filter = "Status == ready", *subject = "By default, a node";
+    int64_t wanted_ns = timeout->task->kill_timeout.ns;
+    int64_t limit_ns = DEFAULT_MAX_KILL_TIMEOUT_NS;
+    char limit[40];
+
+    if (wanted_ns <= limit_ns || cli_hints_disabled())
+        return;
+    for (int i = 0; i < KILL_LIMITS_MAX && !cli_flag(cli, "output"); i++) {
+        json_t *node = node_find_first(cli, filter);
+
+        if (!node)
+            break;
+        if (nm_duration_parse(json_text(json_member(node, "Attributes"), KILL_LIMIT),
+                              &limit_ns) < 0)
+            limit_ns = DEFAULT_MAX_KILL_TIMEOUT_NS;
+        subject = nm_arena_printf(cli->arena, "The node \"%s\"", json_text(node, "Name"));
+        json_decref(node);
+        if (limit_ns < wanted_ns)
+            break;
+        nm_duration_text(limit_ns, limit);
+        filter = nm_arena_printf(
+            cli->arena, "%s and Attributes[\"" KILL_LIMIT "\"] != \"%s\"", filter, limit);
+    }
+    nm_duration_text(limit_ns, limit);
+    if (limit_ns < wanted_ns)
         review_report(review, HCL_WARNING, timeout,
-                      "By default, a node kills the task after 30 seconds. Make sure "
-                      "that max_kill_timeout of the clients is at least this long.");
+                      "%s kills a task after %s. Raise max_kill_timeout on the clients "
+                      "that run this job.",
+                      subject, limit);
+}
+
+/* A group inherits each setting that its update block lacks from the block of the job. */
+static void revert_check(struct job_review *review, const struct job_setting *revert)
+{
+    const struct nm_job *job = NM_AT(job_setting, review->settings, 0)->object;
+
+    for (uint32_t i = 0; i < job->task_groups.n; i++) {
+        const struct nm_task_group *group = job->task_groups.v[i];
+        const struct nm_update_strategy *update = group ? group->update : NULL;
+
+        if (revert->group && revert->group != group)
+            continue;
+        if (!update || !NM_HAS(nm_update_strategy, update, max_parallel))
+            update = job->update;
+        if (!update || !NM_HAS(nm_update_strategy, update, max_parallel) ||
+            update->max_parallel)
+            return;
+    }
+    review_report(review, HCL_WARNING, revert,
+                  "Without a deployment, nothing is reverted. Write a max_parallel of at "
+                  "least 1.");
 }
 
 static void payload_check(struct job_review *review, const struct job_setting *block)
@@ -335,6 +399,9 @@ void review_check_combinations(struct job_review *review,
         service_check_use(review, setting);
     } else if (nm_streq(setting->path, "group.task.kill_timeout")) {
         kill_timeout_check(review, setting);
+    } else if (setting->field && setting_is(setting, "update.auto_revert") &&
+               nm_streq(setting->text, "true")) {
+        revert_check(review, setting);
     } else if (nm_streq(setting->path, "group.task.dispatch_payload")) {
         payload_check(review, setting);
     } else if (setting->object && setting_is(setting, "service.check")) {

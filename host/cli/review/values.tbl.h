@@ -147,8 +147,6 @@ V(WARNING, "template.data", ANY, ".", "source", ".",
   "The template uses only one of source and data. Remove the other.")
 V(WARNING, "check.args", ANY, ".", "type", "^(tcp|http|grpc)$",
   "This type of check runs no command. Write type = \"script\", or remove the arguments.")
-V(WARNING, "update.auto_revert", ANY, "true", "max_parallel", "^0$",
-  "Without a deployment, nothing is reverted. Write a max_parallel of at least 1.")
 NEEDS("check.method", ".", "type", "http")
 NEEDS("check.body", ".", "type", "http")
 NEEDS("check.protocol", "^https$", "type", "http")

@@ -140,6 +140,10 @@ static bool secret_store_is_undetected(const struct client *client, const char *
 
 void fp_nomad(struct client *client, struct nm_node *node)
 {
+    char limit[40];
+
+    nm_duration_text(client->o.max_kill_timeout_ns, limit);
+    fp_attr(node, "nomad.max_kill_timeout", limit);
     fp_attr(node, "nomad.version", client->o.version);
     fp_attr(node, "nomad.revision", NM_VERSION);
     fp_attr(node, NM_PROVIDERS_ATTRIBUTE, "1");

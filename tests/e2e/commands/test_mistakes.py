@@ -59,6 +59,18 @@ def test_table_of_mistakes(agent):
             assert json.loads(message) in printed, f'no case prints {message}'
 
 
+def test_kill_timeout_is_compared_with_the_nodes():
+    agent = Agent(config='client { max_kill_timeout = "2m" }').start()
+
+    def validate(timeout):
+        return job_command(agent, 'validate', text=job_format(f'@task kill_timeout = "{timeout}"'), code=0)
+
+    agent.until(lambda: 'max_kill_timeout' not in validate('2m'), 'no warning')
+    check_contains(validate('3m'), 'after 2m', 'max_kill_timeout')
+    Agent(name='hasty', join=agent).start()
+    agent.until(lambda: '"hasty" kills a task after 30s' in validate('2m'), 'a warning about the second node')
+
+
 def test_certain_failure_changes_nothing(agent):
     wrong = job_format('@config port = ["http"]')
     for command, code in ('validate', 1), ('plan', 255), ('run', 1):
