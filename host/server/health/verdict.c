@@ -178,6 +178,17 @@ static void tally_limit_validity(struct health_tally *tally, int64_t valid_ns)
         tally->valid_ns = valid_ns;
 }
 
+/* Returns true if this version of the job had a fault at its last verdict. The garbage
+ * collection can have deleted the failed or lost allocation since. */
+static bool job_had_fault(const struct health_tally *tally)
+{
+    const struct nm_job *job = tally->job;
+    const struct nm_job_health *stored =
+        store_job_health(tally->store, job->namespace, job->id);
+
+    return health_has_fault(stored) && stored->job_modify_index == job->job_modify_index;
+}
+
 /* ---- allocations ------------------------------------------------------------------- */
 /* Returns true if the task has started less than `span_ns` ago, and records when that
  * ends. The time of the report limits the error from a node whose clock is ahead. */
@@ -320,6 +331,27 @@ static bool alloc_start_is_decided(const struct nm_alloc *alloc)
            NM_HAS(nm_alloc_deployment_status, alloc->deployment_status, healthy);
 }
 
+/* Returns true if the allocation replaces one that has not ended in order. The verdict
+ * must not depend on details that can vanish, such as the status of a lost node. */
+static bool alloc_continues_outage(const struct health_tally *tally,
+                                   const struct nm_alloc *alloc)
+{
+    const struct nm_alloc *previous;
+
+    if (nm_empty(alloc->previous_allocation) || jobspec_alloc_has_started(alloc))
+        return false;
+    previous = store_alloc(tally->store, alloc->previous_allocation);
+    if (!previous || !previous->job)
+        return job_had_fault(tally);
+    if (!sched_alloc_has_failed(previous) &&
+        !nm_state_is(previous->client_status, NM_ALLOC_LOST))
+        return false;
+    /* The submission of other tasks is a new start. */
+    return previous->job->version == tally->job->version || job_had_fault(tally) ||
+           jobspec_group_has_same_work(previous->job, tally->job,
+                                       sched_group(tally->job, alloc->task_group));
+}
+
 /* Judges an allocation that does not work yet. If it replaces one that has failed or is
  * lost, the outage continues until its first start has succeeded. */
 static struct health_verdict alloc_judge_start(struct health_tally *tally,
@@ -334,6 +366,8 @@ static struct health_verdict alloc_judge_start(struct health_tally *tally,
         fault = alloc_describe_end(tally, previous);
     if (fault)
         return (struct health_verdict){ DOWN, fault };
+    if (alloc_continues_outage(tally, alloc))
+        return VERDICT(tally, DOWN, STARTING_FORMAT " after a fault", alloc->task_group);
     return VERDICT(tally, PROGRESSING, STARTING_FORMAT, alloc->task_group);
 }
 
@@ -518,21 +552,25 @@ static bool alloc_works(const struct nm_alloc *alloc, struct health_verdict verd
     return false;
 }
 
-/* Returns true if no task has started by the healthy_deadline, and otherwise records that
- * time. The node's own timer starts only after the waits for predecessors and volumes. */
+/* Returns true if a start has outlasted the healthy_deadline, and otherwise records that
+ * time. After the first task has started, the time counts from the last report. The
+ * node's own timer covers neither restarts nor the waits for predecessors and volumes. */
 static bool alloc_is_late(struct health_tally *tally, const struct nm_alloc *alloc)
 {
     const struct nm_task_group *group = sched_group(alloc->job, alloc->task_group);
-    int64_t limit_ns = START_DEADLINE_NS, at_ns;
+    int64_t limit_ns = START_DEADLINE_NS, since_ns = alloc->create_time, at_ns;
 
-    if (tally->is_batch || !group || jobspec_alloc_has_started(alloc) ||
-        alloc_start_is_decided(alloc))
+    if (tally->is_batch || !group ||
+        (nm_state_is(alloc->client_status, NM_ALLOC_RUNNING) &&
+         !alloc_has_waiting_task(alloc)))
         return false;
+    if (jobspec_alloc_has_started(alloc) || alloc_start_is_decided(alloc))
+        since_ns = alloc->modify_time;
     if (group->update && !nm_empty(alloc->deployment_id))
         limit_ns = group->update->healthy_deadline.ns;
     else if (group->migrate)
         limit_ns = group->migrate->healthy_deadline.ns;
-    if (limit_ns <= 0 || __builtin_add_overflow(alloc->create_time, limit_ns, &at_ns))
+    if (limit_ns <= 0 || __builtin_add_overflow(since_ns, limit_ns, &at_ns))
         return false;
     if (at_ns <= tally->now_ns)
         return true;
@@ -1076,17 +1114,6 @@ static bool group_is_short(const struct health_tally *tally,
     return group->present < count;
 }
 
-/* Returns true if this version of the job had a fault at its last verdict. The garbage
- * collection can have deleted the failed or lost allocation since. */
-static bool job_had_fault(const struct health_tally *tally)
-{
-    const struct nm_job *job = tally->job;
-    const struct nm_job_health *stored =
-        store_job_health(tally->store, job->namespace, job->id);
-
-    return health_has_fault(stored) && stored->job_modify_index == job->job_modify_index;
-}
-
 /* Returns true if a batch group has fewer allocations than items by design. */
 static bool group_can_lack_items(const struct health_tally *tally,
                                  const struct group_tally *group)
@@ -1095,6 +1122,28 @@ static bool group_can_lack_items(const struct health_tally *tally,
 
     return tally->has_ended || (max_running && group->live >= max_running) ||
            (group->present && tally->has_pending_eval);
+}
+
+/* Returns how many instances of a service have run in an older stable version, and were
+ * wanted ever since. No wait excuses their absence, whatever has ended them. */
+static int64_t group_count_established(const struct health_tally *tally,
+                                       const struct group_tally *group)
+{
+    const struct nm_job *job = tally->job;
+    struct store_iter versions =
+        store_job_versions(tally->store, job->namespace, job->id);
+    int64_t count = group->group->count;
+
+    while (!tally->is_batch && (job = store_next(&versions)) != NULL) {
+        const struct nm_task_group *past = sched_group(job, group->group->name);
+
+        if (job->stop || job->schedule || !past || past->schedule)
+            break;
+        count = NM_MIN(count, past->count);
+        if (job->stable && job->version != tally->job->version)
+            return count;
+    }
+    return 0;
 }
 
 /* Judges the allocations that a group lacks. Each fault is DOWN. */
@@ -1110,6 +1159,12 @@ static struct health_verdict group_judge_missing(struct health_tally *tally,
                        group_describe_placement(tally, group));
     if (is_short && cause)
         return (struct health_verdict){ DOWN, cause };
+    if (is_short && group_is_held(group) && group->had_alloc &&
+        nm_state_is(group->order->state, NM_ORDER_WAITING) &&
+        !(group->queued && metric) &&
+        group->present < group_count_established(tally, group))
+        return VERDICT(tally, DOWN, SHORT_FORMAT ", and waits: %s", group->group->name,
+                       nm_s(group->order->reason));
     if (group_is_held(group) && (group_is_closed(group) || !(group->queued && metric)))
         return group_judge_order(tally, group, is_short);
     if (group->queued && metric && tally->is_batch &&

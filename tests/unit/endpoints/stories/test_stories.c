@@ -25,6 +25,7 @@
 
 #define WORDS_MAX 32
 #define ALLOCS_MAX 64
+#define SEQUENCES_PER_SERVER 40
 #define SETTLE_NS (3 * NM_SECOND)
 
 struct story {
@@ -693,7 +694,7 @@ static void file_play(void **state)
     assert_int_equal(failures, 0);
 }
 
-/* ---- the health after each pair of events ------------------------------------------ */
+/* ---- the health after sequences of events ------------------------------------------ */
 
 /* Each job has one allocation on each of two nodes, which have no room for another. */
 static const char *const pair_jobs[] = {
@@ -714,6 +715,8 @@ static const char *const pair_events[] = {
     "exit $live complete",
     "fails * Alloc.Stop AllocID=$live",
     "hold stops",
+    "hold starts",
+    "wait 40s",
     "cut 1",
     "cut 1;back 1",
     "unplug 1;fails * Node.Deregister NodeID=$n1",
@@ -728,6 +731,10 @@ static const char *const pair_events[] = {
     "fails * Job.Scale JobID=j Target.Group=g Count=0",
     "fails * Job.Scale JobID=j Target.Group=g Count=1",
     "call Job.Deregister JobID=j;run",
+    "call Job.Deregister JobID=j Purge=true;run",
+    "fails * Job.Revert JobID=j JobVersion=0",
+    "fails * Deployment.Promote DeploymentID=$deployment All=true",
+    "call System.GarbageCollect",
     ("call Job.Register Job=$job Job.ID=urgent Job.Type=system Job.Priority=90 "
      "Job.group.Count=1 Job.group.ReschedulePolicy=null Job.group.Update=null "
      "Job.group.Disconnect=null Job.group.DependsOn=[] Job.Datacenters.0=first"),
@@ -738,12 +745,16 @@ struct work {
     unsigned wanted, running, done;
     unsigned canceled; /* sysbatch work that a user has stopped */
     unsigned begun;    /* has run since the last start of the job, and is still wanted */
-    bool is_changing; /* an allocation starts or stops */
+    unsigned broken;   /* has failed or was lost, and was not run or submitted since */
+    unsigned stopping;
+    bool is_changing;  /* an allocation starts or stops */
     bool has_outdated;
+    nomad_strings running_ids;
 };
 
-static void work_add_alloc(struct work *work, struct story *story,
-                           const struct nm_job *job, const struct nm_alloc *alloc)
+static void work_add_alloc(struct work *work, const struct work *before,
+                           struct story *story, const struct nm_job *job,
+                           const struct nm_alloc *alloc)
 {
     const char *result = nm_map_value(&story->results, alloc->id);
     unsigned node = 0, bit;
@@ -756,8 +767,17 @@ static void work_add_alloc(struct work *work, struct story *story,
     if (nm_streq(job->type, "sysbatch") && alloc->desired_transition &&
         alloc->desired_transition->migrate)
         work->canceled |= bit;
+    /* A new version of a batch job repeats the work in any case. */
+    if (nm_strings_has(&before->running_ids, alloc->id) &&
+        (!nm_has_suffix(job->type, "batch") || alloc->job->version == job->version) &&
+        (nm_streq(nm_s(result), "failed") || !story->is_connected[node]))
+        work->broken |= bit;
     if (fsm_alloc_is_client_terminal(alloc) || !story->is_connected[node])
         return;
+    if (fsm_alloc_is_terminal(alloc))
+        work->stopping |= bit;
+    else if (nm_empty(alloc->previous_allocation))
+        work->broken &= ~bit; /* A placement without a predecessor is a new start. */
     if (fsm_alloc_is_terminal(alloc) || !nm_streq(alloc->client_status, "running")) {
         work->is_changing = true;
         return;
@@ -766,6 +786,7 @@ static void work_add_alloc(struct work *work, struct story *story,
         nm_value_put(story->arena, story->variables, "$live",
                      nm_value_str(story->arena, alloc->id));
     work->running |= bit;
+    nm_strings_push(story->arena, &work->running_ids, alloc->id);
     work->has_outdated |= alloc->job->version != job->version;
 }
 
@@ -773,16 +794,18 @@ static void work_update(struct work *work, struct story *story, const struct nm_
 {
     const struct store *store = story->world->server->store;
     int64_t count = NM_AT(nm_task_group, job->task_groups, 0)->count;
+    struct work before = *work;
 
     *work = (struct work){ .done = work->done,
                            .canceled = work->canceled,
-                           .begun = work->begun };
+                           .begun = work->begun,
+                           .broken = work->broken };
     nm_value_put(story->arena, story->variables, "$live", value_parse(story, "none"));
     for (uint32_t i = 0; i < story->allocs.n; i++) {
         const struct nm_alloc *alloc = store_alloc(store, story->allocs.v[i]);
 
         if (alloc && nm_streq(alloc->job_id, job->id))
-            work_add_alloc(work, story, job, alloc);
+            work_add_alloc(work, &before, story, job, alloc);
     }
     for (int i = 0; i < NODES_MAX; i++) {
         const struct nm_node *node = store_node(store, story->world->toy[i].id);
@@ -795,12 +818,15 @@ static void work_update(struct work *work, struct story *story, const struct nm_
             work->wanted |= 1u << i;
     }
     work->begun = (work->begun | work->running) & work->wanted;
+    work->broken &= work->wanted & ~(work->running | work->done);
 }
 
 /* Returns true if the state agrees with the numbers of wanted and working instances. */
 static bool work_allows_state(const struct work *work, struct story *story,
-                              const struct nm_job *job, const char *state)
+                              const struct nm_job *job,
+                              const struct nm_job_health *health)
 {
+    const char *state = health->state;
     const struct nm_deployment *deployment = job_latest_deployment(story->world, job->id);
     const struct nm_task_group *group = job->task_groups.v[0];
     unsigned working = work->running | work->done;
@@ -811,6 +837,10 @@ static bool work_allows_state(const struct work *work, struct story *story,
     if (nm_streq(state, "healthy"))
         return __builtin_popcount(working | work->canceled) >= wanted_count;
     if (nm_streq(state, "progressing")) {
+        if (is_batch && strstr(nm_s(health->reason), "exhausted"))
+            return !nm_streq(job->status, "dead");
+        if (work->broken && __builtin_popcount(working) < wanted_count)
+            return false;
         if (work->is_changing || (is_batch && !nm_streq(job->status, "dead")))
             return true;
         return (is_updating || group->depends_on.n) &&
@@ -818,7 +848,7 @@ static bool work_allows_state(const struct work *work, struct story *story,
     }
     if (nm_streq(state, "down"))
         return group->count && !work->running;
-    if (!working && !work->is_changing)
+    if (!working && !work->stopping)
         return false;
     return __builtin_popcount(work->running & work->wanted) < wanted_count ||
            work->has_outdated || work->is_changing || (is_batch && group->count) ||
@@ -835,13 +865,15 @@ static void story_run_event(struct story *story, struct work *work, const char *
         story_run_step(story, line);
     if (strstr(event, "Job.Deregister"))
         work->begun = 0;
+    if (strstr(event, "run") || strstr(event, "Job.Revert"))
+        work->broken = 0;
     story_advance(story, SETTLE_NS);
     job = store_job(story->world->server->store, "default", "j");
     /* The health follows a change within one or two seconds. */
     for (int i = 0; job && !story->failure; i++) {
         health = store_job_health(story->world->server->store, "default", "j");
         work_update(work, story, job);
-        if (work_allows_state(work, story, job, health->state))
+        if (work_allows_state(work, story, job, health))
             break;
         if (i == 2)
             story->failure = nm_arena_printf(
@@ -853,50 +885,85 @@ static void story_run_event(struct story *story, struct work *work, const char *
     }
 }
 
-static bool pair_play(struct world *world, const char *job, const char *first,
-                      const char *second)
+/* Neither a garbage collection nor a new leader changes the work. So the state must stay,
+ * even where work_allows_state() accepts several ones. */
+static void story_check_forgetting(struct story *story, struct work *work)
 {
-    const char *events[] = {
-        "node 1 Datacenter=first;node 2;job task.Resources.MemoryMB=3000",
-        job,
-        first,
-        second,
-        strstr(job, "batch") ? "exit $live complete" : "wait 1s",
-        "call System.GarbageCollect;fails * Node.UpdateEligibility NodeID=$n2 "
-        "Eligibility=ineligible",
-    };
+    const struct nm_job_health *health =
+        store_job_health(story->world->server->store, "default", "j");
+    const char *state = health ? nm_arena_str(story->arena, health->state) : "*";
+    uint32_t placed = story->allocs.n;
+    struct work before = *work;
+
+    story_run_event(story, work, "call System.GarbageCollect;restart");
+    health = store_job_health(story->world->server->store, "default", "j");
+    if (health && placed == story->allocs.n && before.running == work->running)
+        story_check(
+            story, nm_arena_printf(story->arena, "%s: %s", health->state, health->reason),
+            nm_arena_printf(story->arena, "%s: *", state));
+}
+
+/* Plays the events that the digits of `number` select. */
+static bool sequence_play(struct world *world, const char *job, uint64_t number,
+                          int length)
+{
+    const char *played = job;
     struct work work = { 0 };
     struct story story;
     bool has_passed;
 
     story_init(&story, world);
-    for (size_t i = 0; i < NM_COUNT(events) && !story.failure; i++)
-        story_run_event(&story, &work, events[i]);
+    story_run_event(&story, &work,
+                    "node 1 Datacenter=first;node 2;job task.Resources.MemoryMB=3000");
+    story_run_event(&story, &work, job);
+    for (int i = 0; i < length && !story.failure; i++, number /= NM_COUNT(pair_events)) {
+        const char *event = pair_events[number % NM_COUNT(pair_events)];
+
+        played = nm_arena_printf(story.arena, "%s | %.48s", played, event);
+        story_run_event(&story, &work, event);
+    }
+    if (strstr(job, "batch"))
+        story_run_event(&story, &work, "exit $live complete");
+    story_check_forgetting(&story, &work);
+    story_run_event(&story, &work,
+                    "fails * Node.UpdateEligibility NodeID=$n2 Eligibility=ineligible");
     has_passed = !story.failure;
     if (!has_passed)
-        print_error("%s | %.48s | %.48s | %s\n", job, first, second, story.failure);
+        print_error("%s | %s\n", played, story.failure);
     story_done(&story);
     return has_passed;
 }
 
-/* Plays a sample. With ALL_PAIRS=1, plays all pairs, which takes more than a minute. */
+/* Plays a fixed sample of the sequences of events. EVENTS sets their length, and
+ * SEQUENCES their number for each job. A large number selects all of them. */
 static void health_agrees_with_the_work(void **state)
 {
-    size_t count = NM_COUNT(pair_events), stride = getenv("ALL_PAIRS") ? 1 : count - 2;
+    int length = getenv("EVENTS") ? atoi(getenv("EVENTS")) : 3;
+    uint64_t count = getenv("SEQUENCES") ? strtoull(getenv("SEQUENCES"), NULL, 10) : 20;
+    uint64_t total = 1;
     int failures = 0;
+    struct nm_rng rng;
 
+    nm_rng_seed(&rng, count);
+    for (int i = 0; i < length; i++)
+        total *= NM_COUNT(pair_events);
     for (size_t job = 0; job < NM_COUNT(pair_jobs); job++) {
         struct story story;
 
-        world_new_with_acl(state);
-        story_init(&story, *state);
-        story_run_step(&story, "as ''");
-        story_run_step(&story, "call ACL.Bootstrap BootstrapSecret=$root");
-        story_done(&story);
-        for (size_t i = job % stride; i < count * count; i += stride)
-            failures += !pair_play(*state, pair_jobs[job], pair_events[i / count],
-                                   pair_events[i % count]);
-        world_free(state);
+        for (uint64_t left = NM_MIN(count, total); left;) {
+            world_new_with_acl(state);
+            story_init(&story, *state);
+            story_run_step(&story, "as ''");
+            story_run_step(&story, "call ACL.Bootstrap BootstrapSecret=$root");
+            story_done(&story);
+            /* Each restart reads the whole log of the server. */
+            for (int i = 0; i < SEQUENCES_PER_SERVER && left; i++, left--) {
+                uint64_t number = count < total ? nm_rng_u64(&rng) : left;
+
+                failures += !sequence_play(*state, pair_jobs[job], number, length);
+            }
+            world_free(state);
+        }
     }
     assert_int_equal(failures, 0);
 }
@@ -909,7 +976,7 @@ static void health_agrees_with_the_work(void **state)
         }                                                                                \
     }
 
-int main(void)
+int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         STORIES("disconnect"), STORIES("deployments"), STORIES("placement"),
@@ -919,6 +986,8 @@ int main(void)
         cmocka_unit_test(health_agrees_with_the_work),
     };
 
+    if (argc > 1)
+        cmocka_set_test_filter(argv[1]);
     nm_log_set_level(NM_LOG_ERROR);
     world_heartbeat_ns = 2 * NM_SECOND;
     world_failover_ns = 30 * NM_SECOND;
