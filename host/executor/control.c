@@ -67,8 +67,8 @@ int control_open(const char *dir, int64_t pid, int64_t started,
         return nm_fail(reterr, code, "the supervisor's state at '%s' cannot be read: %s",
                        dir, nm_code_text(code));
     }
-    if ((pid && control->state.task_pid != pid) ||
-        (started && control->state.task_started != started)) {
+    if (code == 0 && ((pid && control->state.task_pid != pid) ||
+                      (started && control->state.task_started != started))) {
         control_close(control);
         return nm_fail(reterr, -ESTALE, "the supervisor at '%s' manages a different task",
                        dir);

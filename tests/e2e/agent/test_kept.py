@@ -268,6 +268,26 @@ def test_power_cut():
     agent.close()
 
 
+def test_power_cut_empties_unsynced_files():
+    """Supervisors sync only the result. Finished work stays done, and interrupted work runs again."""
+    agent = Agent().start()
+    for name in 'finished', 'interrupted':
+        job_submit(agent, name, 'echo start; until [ -e $NOMAD_ALLOC_DIR/go ]; do sleep 0.1; done', kind='batch', group=NEVER)
+        agent.wait_for_log(agent.wait_for_alloc(name)['ID'], 'start')
+    finished = agent.allocs('finished')[0]['ID']
+    agent.stop()
+    (agent.data / 'alloc' / finished / 'alloc/go').touch()
+    wait_for_processes(agent, finished)
+    signal_tasks(agent, signal.SIGKILL)
+    wait_for_processes(agent)
+    for state in agent.data.glob('**/executor/*/state'):
+        state.write_text('')
+    agent.start()
+    agent.until(lambda: task_output(agent, 'interrupted').count('start') == 2, 'the repeated work')
+    agent.wait_for_alloc('finished', 'complete')
+    assert task_output(agent, 'finished').count('start') == 1
+
+
 def test_interrupted_batch_tasks_run_again():
     """Batch tasks that the shutdown of the machine interrupts run again, even if they end with exit code 0."""
     agent = Agent().start()
