@@ -490,8 +490,7 @@ static void tcall_on_recovered(const struct nm_error *error,
         (call->retries++ < RECOVER_POLLS_MAX || task_is_unreachable(task, error))) {
         env_timer(task->plugin->all->env, &call->retry, RECOVER_POLL_NS,
                   tcall_send_recover, call);
-    } else if (call->start_cb && error && !task->unwanted &&
-               (error->code == -ENOENT || error->code == -EIDRM)) {
+    } else if (call->start_cb && error && error->code == -ENOENT && !task->unwanted) {
         tcall_repeat_start(call);
     } else if (call->start_cb && error && error->code == -ENOTSUP) {
         /* the driver cannot determine whether the task was started */

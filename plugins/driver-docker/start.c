@@ -733,7 +733,7 @@ static int recover_start(struct nomad_task *task)
 
 int docker_recover(struct nomad_task *task)
 {
-    struct state *st = task->state;
+    const struct state *st = task->state;
     struct http_answer answer;
     int r;
 
@@ -745,7 +745,7 @@ int docker_recover(struct nomad_task *task)
                        st->container_id);
     if (r == 0 && answer_is_not_found(&answer)) {
         answer_done(&answer);
-        return engine_fail_removed(task, &st->output);
+        return nomad_fail(task, -EIDRM, "the container no longer exists");
     }
     answer_done(&answer);
     return container_watch_again(

@@ -12,6 +12,7 @@
 #define END_S 10 /* seconds to wait for the exit event after a stop */
 #define SHORT_NS (30 * SECOND)
 #define RUNNING 1
+#define EXITED 2
 
 static pthread_mutex_t list_lock = PTHREAD_MUTEX_INITIALIZER;
 static struct goplugin_task *list;
@@ -246,22 +247,24 @@ int task_start(struct nomad_task *task, struct nomad_network *ret_network)
     return r;
 }
 
-/* Checks whether the driver runs a task whose start was interrupted. Only the driver has
+/* Checks whether the driver has a task whose start was interrupted. Only the driver has
  * this information. */
-static int task_check_running(struct nomad_task *task)
+static int task_check_started(struct nomad_task *task)
 {
     const struct grpc_call call =
         peer_call(DRIVER "InspectTask", &go__inspected__descriptor, SHORT_NS);
     Go__TaskRef m = GO__TASK_REF__INIT;
     struct grpc_status st;
     Go__Inspected *there;
-    bool runs;
+    bool has_started;
 
     m.task_id = (char *)(uintptr_t)task->id;
     there = peer_ask(&call, &m, &st);
-    runs = there && there->task && there->task->state == RUNNING;
+    has_started = there && there->task &&
+                  (there->task->state == RUNNING || there->task->state == EXITED);
     grpc_free(there);
-    return runs ? 0 : nomad_fail(task, -ENOENT, "the task is unknown to the driver");
+    return has_started ? 0
+                       : nomad_fail(task, -ENOENT, "the task is unknown to the driver");
 }
 
 static int task_attach(struct nomad_task *task)
@@ -295,7 +298,7 @@ int task_recover(struct nomad_task *task)
     int r;
 
     running_new(task);
-    r = st->version < 0 ? task_check_running(task) : task_attach(task);
+    r = st->version < 0 ? task_check_started(task) : task_attach(task);
     return r < 0 ? r : watch_task(task);
 }
 

@@ -203,6 +203,8 @@ static bool pod_confirm_state(struct pod *pod)
 
     if (pod_find(pod->task, pod->namespace, pod->name, &object) == -EAGAIN)
         return false;
+    if (!object) /* The watch has missed the end, as if another pod had this name. */
+        pod_update_state(pod, json_null());
     pod_update_state(pod, object);
     json_decref(object);
     return true;
@@ -240,7 +242,8 @@ static int pod_wait_running(struct pod *pod)
         }
         if (r < 0)
             return r;
-        if (now.life == POD_GONE || (now.life == POD_WAITS && now.deleted))
+        if ((now.life == POD_GONE && now.disrupted) ||
+            (now.life == POD_WAITS && now.deleted))
             return nomad_fail(pod->task, -EAGAIN,
                               "the pod was deleted before it started");
         if (now.life > POD_WAITS)
@@ -399,8 +402,7 @@ int kube_recover(struct nomad_task *task)
     snprintf(namespace, sizeof namespace, "%s", st->namespace);
     r = pod_find(task, namespace, name, &pod);
     if (r == 0)
-        return nomad_fail(task, -EIDRM,
-                          "the pod '%s' no longer exists: the result is unknown", name);
+        return nomad_fail(task, -EIDRM, "the pod '%s' no longer exists", name);
     if (r < 0)
         return r;
     p = pod_new(task, namespace, name, pod_container_name(pod));

@@ -456,7 +456,7 @@ static int recover_start(struct nomad_task *task)
 
 static int podman_recover(struct nomad_task *task)
 {
-    struct state *st = task->state;
+    const struct state *st = task->state;
     struct http_answer answer;
     bool gone;
 
@@ -467,7 +467,7 @@ static int podman_recover(struct nomad_task *task)
            answer_is_not_found(&answer);
     answer_done(&answer);
     if (gone)
-        return engine_fail_removed(task, &st->output);
+        return nomad_fail(task, -EIDRM, "the container no longer exists");
     return container_watch(
         task, st->container_id); /* if Podman is down, the waiter waits for it */
 }

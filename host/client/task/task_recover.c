@@ -15,6 +15,9 @@
 /* while the driver answers that it cannot reach the task */
 #define UNREACHABLE_TIMEOUT NM_MINUTE
 #define DRIVER_TIMEOUT (5 * NM_MINUTE) /* while the driver is missing */
+/* A driver reports an earlier exit only after its answer to `recover`. A stop of batch
+ * work waits for this report, because finished work would count as interrupted. */
+#define EARLIER_EXIT_WAIT_NS (4 * NM_SECOND)
 
 static void task_on_recover_answer(const struct nm_error *error, void *arg)
 {
@@ -46,6 +49,7 @@ void task_resume(struct task_runner *task)
         return;
     }
     task->st = TASK_RECOVERING;
+    task->run->may_be_signaled = task->killing || task->restarting || task->run->pausing;
 }
 
 void task_runner_recover(struct task_runner *task)
@@ -136,6 +140,9 @@ void task_action_recovered(struct task_runner *task)
         task->started_ns = env_now(task_client(task)->env);
     if (!task_start_is_reported(task))
         task_runner_emit(task, task_event_new("Started"));
+    if (task_is_batch_work(task) && !task->run->may_be_signaled)
+        task->run->earliest_stop_ns =
+            env_mono(task_client(task)->env) + EARLIER_EXIT_WAIT_NS;
     task->hooks->recovered(task);
     task_logs_follow(task);
     task_enter_running(task);
@@ -168,14 +175,16 @@ static void task_on_supervisors_removed(void *arg)
     task_runner_request_end(task);
 }
 
-static bool task_is_batch_work(const struct task_runner *task)
+/* Returns false only if the start was not completed, and the driver has found no task. */
+static bool task_may_have_run(const struct task_runner *task)
 {
-    return nm_has_suffix(task->alloc->alloc->job->type, "batch") &&
-           !task->run->tracker.on_success;
+    return nm_state_is(task->state, NM_TASK_RUNNING) || !task->handle ||
+           task->run->err.code != -ENOENT;
 }
 
-/* Handles a task that cannot be recovered. Kills any remains of the task [I5]. The task
- * then waits until the servers confirm that it must run. */
+/* Handles a task that cannot be recovered. Kills any remains of the task [I5]. Batch work
+ * that may have run has an unknown result, whatever its driver is. Other tasks wait until
+ * the servers confirm that they must run. */
 void task_action_recover_failed(struct task_runner *task)
 {
     struct nm_task_event *event;
@@ -185,16 +194,16 @@ void task_action_recover_failed(struct task_runner *task)
         return;
     task->seek_since_ns = 0;
     task->run->seek_reported = false;
+    if (!task->run->ended && task_is_batch_work(task) && task_may_have_run(task)) {
+        task->run->ended = true;
+        task_result_report_unknown(task);
+    }
     if (task->run->ended && task->handle) {
         task_start_cleanup(task);
         return;
     }
     if (!task->run->driver_state.n && task->run->err.code == -ENOENT && task->handle) {
         task_reset_unstarted(task);
-        return;
-    }
-    if (task->run->err.code == -EIDRM && task_is_batch_work(task)) {
-        task_action_lost(task);
         return;
     }
     log_warn(CLIENT_LOG,

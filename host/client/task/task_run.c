@@ -96,6 +96,8 @@ void task_action_prepare(struct task_runner *task)
         task->run->early_exit = false;
     task->restarting = task->run->restart_counts = false;
     task->stop_tries = 0;
+    task->run->may_be_signaled = false;
+    task->run->earliest_stop_ns = 0;
     task->wait_until_ns = 0;
     task_hooks_run(task);
 }
@@ -193,6 +195,10 @@ static void task_on_exit(const struct nomad_exit *exit, void *arg)
            NM_MIN((size_t)exit->size ? (size_t)exit->size : sizeof task->run->exit,
                   sizeof task->run->exit));
     task->run->exit.error = task->run->exit_error;
+    /* The servers read the exit code 0 as a success. */
+    if (!exit->code && !exit->signal && !exit->oom &&
+        (task->run->exit.interrupted || !nm_empty(exit->error)))
+        task->run->exit.code = -1;
     task_runner_event(task, TASK_EV_EXITED);
 }
 
@@ -405,9 +411,14 @@ void task_start_cleanup(struct task_runner *task)
 
 void task_action_start_failed(struct task_runner *task)
 {
-    struct nm_task_event *event = task_event_new("Driver Failure");
+    struct nm_task_event *event;
     char reason[CLIENT_ERROR_MAX];
 
+    if (task->run->err.code == -EIDRM) { /* A new worker has searched for the task. */
+        task_action_recover_failed(task);
+        return;
+    }
+    event = task_event_new("Driver Failure");
     nm_error_text(&task->run->err, reason, sizeof reason);
     event->driver_error = nm_arena_str(nm_arena_of(event), reason);
     task_event_detail(event, "driver_error", reason);
@@ -429,23 +440,14 @@ void task_action_early_exit(struct task_runner *task)
 
 void task_action_exited(struct task_runner *task)
 {
-    struct nm_task_event *event = task_event_new("Terminated");
-
-    task_event_exit(event, &task->run->exit);
-    task_runner_emit(task, event);
-    task->hooks->prekill(task);
-    task_logs_follow(task); /* reads the end of the log */
+    task_result_report(task);
     task_start_cleanup(task);
 }
 
 void task_action_lost(struct task_runner *task)
 {
-    memset(&task->run->exit, 0, sizeof task->run->exit);
-    task->run->exit.size = sizeof task->run->exit;
-    task->run->exit.code = -1;
-    free(task->run->exit_error);
-    task->run->exit.error = task->run->exit_error = nm_strdup(task->run->err.what);
-    task_action_exited(task);
+    task_result_report_unknown(task);
+    task_start_cleanup(task);
 }
 
 /* ---- stop -------------------------------------------------------------------------- */
@@ -470,6 +472,7 @@ void task_action_cancel_start(struct task_runner *task)
 
     if (!task->handle)
         return; /* task_on_start_saved checks `killing` */
+    task->run->may_be_signaled = true;
     alloc_runner_ref(task->alloc);
     driver_task_stop(task->handle, timeout, task->task->kill_signal,
                      task_on_start_canceled, task->alloc);
@@ -522,8 +525,16 @@ static void task_on_stop_saved(int code, void *arg)
 
 void task_action_stop(struct task_runner *task)
 {
+    int64_t wait_ns = task->run->earliest_stop_ns - env_mono(task_client(task)->env);
+
     task_cancel_timer(task);
+    if (wait_ns > 0 && !task->alloc->timed_out) {
+        task->st = TASK_DELAY;
+        task_set_timer(task, wait_ns);
+        return;
+    }
     task->st = TASK_STOPPING;
+    task->run->may_be_signaled = true;
     if (task->hooks->defers_stop(task))
         return;
     if (task->stop_tries++ >= STOP_TRIES && !task_stop_needs_driver(task)) {
@@ -690,8 +701,7 @@ static void task_read_result(struct task_runner *task)
 void task_action_decide_restart(struct task_runner *task)
 {
     struct client *client = task_client(task);
-    bool success = !task->run->exit.code && !task->run->exit.signal &&
-                   !task->run->exit.oom && nm_empty(task->run->exit.error);
+    bool success = task_result_is_success(task);
     char reason[128];
     int64_t delay;
 

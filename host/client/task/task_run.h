@@ -43,6 +43,12 @@ void task_start_cleanup(struct task_runner *task); /* the program has ended */
 void task_on_destroyed(const struct nm_error *error,
                        void *arg); /* for driver_task_destroy */
 
+/* The end of a program (task_result.c). Sidecars are not batch work. */
+bool task_is_batch_work(const struct task_runner *task);
+bool task_result_is_success(const struct task_runner *task);
+void task_result_report(struct task_runner *task);         /* reports run->exit */
+void task_result_report_unknown(struct task_runner *task); /* run->err is the reason */
+
 /* Stops a running task that will start again. */
 void task_stop_for_restart(struct task_runner *task);
 /* These functions pause the task if required, and then return true. In that case the

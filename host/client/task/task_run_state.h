@@ -21,6 +21,10 @@ struct task_run_state {
     bool lost;          /* not recovered: the driver must clean it up */
     bool seek_reported; /* an event reports that the driver is still awaited */
 
+    /* The stop of the attempt. */
+    bool may_be_signaled;     /* the driver may have received a request to stop */
+    int64_t earliest_stop_ns; /* monotonic; 0: at once */
+
     /* The end of the attempt. */
     bool ended;  /* the program has ended; see exit and exit_error */
     bool killed; /* it ended because it was killed */

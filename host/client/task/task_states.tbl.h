@@ -9,7 +9,7 @@
  *   STARTING    the driver starts the program
  *   RECOVERING  the driver looks for the program after a restart of the agent
  *   RUNNING     the program runs
- *   DELAY       shutdown_delay, before the program is stopped
+ *   DELAY       shutdown_delay, or the wait for a recovered result, before the program is stopped
  *   STOPPING    the driver stops the program
  *   CLEANING    the program has ended, and the driver removes what belongs to it
  *   BACKOFF     the delay of the restart policy, before the next start

@@ -98,22 +98,11 @@ void box_report(struct engine_container *container, const char *error)
     container->task->host->driver->exited(container->task, &container->exit);
 }
 
-static const char removed_text[] =
-    "the container was removed by another program: the result is unknown";
-
 void box_report_removed(struct engine_container *container)
 {
-    container->exit =
-        (struct nomad_exit){ .code = -1, .interrupted = container->machine_restarted };
-    box_report(container, removed_text);
-}
-
-int engine_fail_removed(struct nomad_task *task, struct output_place *output)
-{
-    /* An engine with temporary storage loses all containers when the machine restarts. */
-    if (machine_was_restarted(output))
-        return nomad_fail(task, -ENOENT, "the container no longer exists");
-    return nomad_fail(task, -EIDRM, "%s", removed_text);
+    container->exit = (struct nomad_exit){ .code = -1 };
+    box_report(container,
+               "the container was removed by another program: the result is unknown");
 }
 
 /* ---- stopping ---------------------------------------------------------------------- */

@@ -206,8 +206,6 @@ bool box_is_interrupted(const struct engine_container *container, const json_t *
 void box_report(struct engine_container *container, const char *error);
 /* Reports a container that was removed before its exit was read. */
 void box_report_removed(struct engine_container *container);
-/* Returns the error of `recover` for such a container. */
-int engine_fail_removed(struct nomad_task *task, struct output_place *output);
 
 void engine_remove(struct nomad_task *task, const char *id);
 

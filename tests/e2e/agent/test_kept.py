@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from lib import Agent, fail_unless, process_is_alive
+from lib import Agent, cluster_start, fail_unless, process_is_alive
 
 
 def job_text(name, script, *, kind='service', group='', task='', driver='raw_exec'):
@@ -266,6 +266,22 @@ def test_power_cut():
     agent.cli('alloc', 'restart', agent.allocs('service')[0]['ID'])
     agent.until(lambda: task_output(agent, 'service').count('read=hidden') == 3, 'the file is there after each restart')
     agent.close()
+
+
+def test_work_finishes_before_a_drain_without_agent():
+    (server,), clients = cluster_start(server_config='server {\n  heartbeat_grace = "5m"\n}')
+    job_submit(server, 'once', 'echo start; until [ -e $NOMAD_ALLOC_DIR/go ]; do sleep 0.1; done', kind='batch')
+    alloc = server.wait_for_alloc('once')
+    server.wait_for_log(alloc['ID'], 'start')
+    client, = [client for client in clients if client.name == alloc['NodeName']]
+    client.stop()
+    (client.data / 'alloc' / alloc['ID'] / 'alloc/go').touch()
+    wait_for_processes(client, alloc['ID'])
+    server.cli('node', 'drain', '-enable', '-yes', '-detach', '-deadline=1s', alloc['NodeID'])
+    replacement = server.wait_for_alloc('once', 'pending')['ID']
+    client.start()
+    server.until(lambda: not server.allocs('once', 'pending'), 'the decision about the replacement')
+    assert "'Started'" not in str(server.get(f'/v1/allocation/{replacement}')['TaskStates'])
 
 
 def test_power_cut_empties_unsynced_files():

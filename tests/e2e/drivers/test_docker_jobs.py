@@ -491,9 +491,8 @@ def test_containers_are_pruned_without_agent(agent, engine, machine_restarts):
     if machine_restarts:
         agent.change_boot_id()
     agent.start()
-    if not machine_restarts:
-        assert 'the result is unknown' in str(agent.wait_for_alloc('batch', 'failed')['TaskStates'])
-    agent.until(lambda: len(engine.run_client('ps', '-q').split()) == 1 + machine_restarts, 'new containers')
+    assert 'the result is unknown' in str(agent.wait_for_alloc('batch', 'failed')['TaskStates'])
+    agent.until(lambda: len(engine.run_client('ps', '-q').split()) == 1, 'a new container of the service')
 
 
 def test_tasks_run_after_shutdown(agent, engine):

@@ -281,3 +281,29 @@ def test_agent_and_driver_killed():
     wait_until(lambda: not process_is_alive(pid), 'the end of the task')
     agent.close()
     wait_until(lambda: not process_is_alive(driver_pid), 'the end of a driver without tasks')
+
+
+def test_batch_work_ends_without_driver():
+    agent = agent_configure().start()
+    job_submit(agent, 'once', 'echo $$ ready; until [ -e $NOMAD_ALLOC_DIR/end ]; do sleep 0.1; done', 'batch')
+    alloc = agent.wait_for_alloc('once')
+    agent.wait_for_log(alloc['ID'], 'ready')
+    pid, driver_pid = int(alloc_logs(agent, alloc).split()[0]), driver_pid_read(agent)
+    agent.stop()
+    (agent.data / 'alloc' / alloc['ID'] / 'alloc/end').touch()
+    wait_until(lambda: not os.path.exists(f'/proc/{pid}'), 'the end of the work')
+    os.kill(driver_pid, signal.SIGKILL)
+    agent.start()
+    agent.until(lambda: agent.allocs('once', 'failed') + agent.allocs('once', 'complete'), 'the end of the task')
+    assert alloc_logs(agent, alloc).count('ready') == 1
+    check_contains(str(task_events(agent, alloc)), 'the result is unknown')
+
+
+def test_batch_work_ends_during_an_interrupted_start():
+    agent = agent_configure().start()
+    job_submit(agent, 'once', 'echo run >> $NOMAD_ALLOC_DIR/runs', 'batch', more='fail = "hang"')
+    runs, = agent.until(lambda: list(agent.data.glob('alloc/*/alloc/runs')), 'the work')
+    agent.kill()
+    agent.start()
+    agent.until(lambda: agent.allocs('once', 'complete') or runs.read_text().count('run') > 1, 'the decision of the client')
+    assert runs.read_text() == 'run\n'

@@ -537,6 +537,36 @@ def test_finished_pod_is_removed_unseen(absent):
     assert not kube.list_pods() and 'the result is unknown' in str(world.agent.allocs('once'))
 
 
+@pytest.mark.parametrize('finder', ['watch', 'new worker', 'timeout'])
+def test_pod_runs_and_is_removed_during_its_start(finder):
+    world, scheduled = World(Kube(), 'start_timeout = "1s"' if finder == 'timeout' else ''), threading.Event()
+    kube, agent = world.kube, world.agent
+    if finder == 'timeout':  # At first the driver cannot read the pod, and later it cannot list pods.
+        requests_refuse(kube, lambda method, path: method == 'GET' and (
+            path.split('?')[0].endswith('/pods') if scheduled.is_set() else '/pods/' in path))
+
+    def run_pod(pod):
+        kube.create_event(pod, 'Warning', 'FailedScheduling', 'no node is free')
+        scheduled.wait()
+        Kube.run_pod(kube, pod)
+
+    kube.run_pod = run_pod
+    world.job_submit('once', shell_config('true'), attempts=1)
+    agent.until(lambda: 'no node is free' in str(agent.allocs('once')), 'the waiting pod')
+    pod, = kube.list_pods()
+    kube.stop()
+    scheduled.set()
+    wait_until(lambda: kube.get_object('pods', pod)['status']['phase'] == 'Succeeded', 'the end of the work')
+    kube.evict(pod)
+    wait_until(lambda: not kube.list_pods(), 'the removal of the pod')
+    kube.expire_history()
+    for pid in agent.plugin_workers('kubernetes') if finder == 'new worker' else ():
+        os.kill(pid, SIGKILL)
+    kube.start()
+    alloc, = agent.until(lambda: agent.allocs('once', 'failed') + agent.allocs('once', 'complete'), 'the end of the task')
+    assert len(kube.containers) == 1 and 'the result is unknown' in str(alloc)
+
+
 def test_signal_waits_for_a_refused_file():
     world = World(Kube())
     world.agent.put('/v1/var/nomad/jobs', {'Items': {'v': 'one'}})

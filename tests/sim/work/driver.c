@@ -173,6 +173,7 @@ static void handle_report_exit(void *arg)
     struct driver_task *task = arg;
     struct nomad_exit exit = { .size = sizeof exit, .code = task->process->exit_code };
 
+    exit.interrupted = task->process->is_interrupted;
     for (uint32_t i = 0; i < task->stops.n; i++)
         call_answer(task->stops.v[i]);
     if (handle_is_open(task))

@@ -112,8 +112,10 @@ static void machine_cut_power(struct machine *machine)
     for (EACH_PROCESS (process)) {
         if (process->machine != machine)
             continue;
+        process->is_interrupted |= !process->ended_at;
         process_end(process, OUTCOME_KILLED);
-        process->is_forgotten = true;
+        /* Supervisors keep the results of batch work on disk. */
+        process->is_forgotten |= !nm_has_suffix(process->version->job->type, "batch");
     }
 }
 

@@ -111,6 +111,7 @@ struct process {
     int exit_code;
     struct driver_task *handle;
     bool is_forgotten;    /* The driver cannot recover it. */
+    bool is_interrupted;  /* A power failure has ended it. */
     bool is_collected;    /* The client has saved its exit. */
     int64_t confirmed_at; /* when the servers learned of its success, or 0 */
     bool is_restarted;    /* A user has requested that it runs again. */

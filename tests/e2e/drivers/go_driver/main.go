@@ -166,6 +166,9 @@ func start(in object) (object, error) {
 	}()
 	log.Info("task started", "pid", t.pid)
 	events <- object{"taskId": c["id"], "message": fmt.Sprintf("the script has pid %d", t.pid)}
+	if config["fail"] == "hang" {
+		select {}
+	}
 	state, _ := json.Marshal(t.pid)
 	return object{"handle": object{"version": 3, "driverState": state}}, nil
 }
@@ -250,6 +253,20 @@ func wait(in object) (object, error) {
 	return object{"result": object{"code": t.code, "signal": t.sig}}, nil
 }
 
+func inspect(in object) (object, error) {
+	const running, exited = 1, 2
+	t, err := find(in["taskId"])
+	if err != nil {
+		return nil, err
+	}
+	select {
+	case <-t.done:
+		return object{"task": object{"state": exited}}, nil
+	default:
+		return object{"task": object{"state": running}}, nil
+	}
+}
+
 func destroy(in object) (object, error) {
 	t, err := find(in["taskId"])
 	if err != nil {
@@ -325,6 +342,7 @@ var driver = map[string]unary{
 	"StartTask":      {"Start", "Started", start},
 	"RecoverTask":    {"Recover", "Nothing", recoverTask},
 	"WaitTask":       {"TaskRef", "Waited", wait},
+	"InspectTask":    {"TaskRef", "Inspected", inspect},
 	"StopTask":       {"Stop", "Nothing", stop},
 	"DestroyTask":    {"Destroy", "Nothing", destroy},
 	"CreateNetwork":  {"NetworkWish", "NetworkMade", createNetwork},
