@@ -84,6 +84,26 @@ static int bind_prepare_target(const struct launcher_state *launcher, const char
     return code < 0 ? code : folder;
 }
 
+/* A mount point is a second path to its source, so it gets the same protection. */
+static int bind_protect_target(const struct launcher_state *launcher,
+                               const struct op_request *request)
+{
+    _cleanup_close_ int from = folder_open_allocation(launcher, request->v[BIND_FOLDER]);
+    _cleanup_close_ int to = folder_open_allocation(launcher, request->v[BIND_TARGET]);
+    struct stat status;
+
+    if (from < 0 || to < 0)
+        return NM_MIN(from, to);
+    if (fstat(from, &status) < 0)
+        return -errno;
+    if (status.st_mode & S_IXOTH)
+        return 0;
+    if (fchmod(to, launcher->policy ? 0750 : 0700) < 0 ||
+        (launcher->policy && fchown(to, (uid_t)-1, launcher->owner_group) < 0))
+        return -errno;
+    return 0;
+}
+
 static int bind_create(const struct launcher_state *launcher,
                        const struct op_request *request)
 {
@@ -91,6 +111,7 @@ static int bind_create(const struct launcher_state *launcher,
     char source_path[PATH_MAX];
     struct stat status;
     const char *name;
+    int code;
 
     top = beneath_mkdir(launcher->alloc_dir, request->v[BIND_FOLDER], 0);
     source = top < 0 ? top : bind_open_source(top, request->v[BIND_PATH]);
@@ -102,8 +123,9 @@ static int bind_create(const struct launcher_state *launcher,
     if (!*source_path || mount_path_is_long(source_path))
         return -ENAMETOOLONG;
     folder = bind_prepare_target(launcher, request->v[BIND_TARGET], &name);
-    if (folder < 0)
-        return folder;
+    code = folder < 0 ? folder : bind_protect_target(launcher, request);
+    if (code < 0)
+        return code;
     /* The removal of a peer would also unmount the mounts below its source. */
     tree = mount_clone(source, MS_SLAVE, AT_RECURSIVE);
     if (tree == -EPERM || tree == -EACCES || tree == -ENOSYS)

@@ -1,16 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Creates the folders of an allocation. One request lists all folders, so that each
  * parent is resolved once and each user is looked up once. */
+#include <endian.h>
 #include <fcntl.h>
 #include <linux/magic.h>
+#include <linux/posix_acl.h>
+#include <linux/posix_acl_xattr.h>
 #include <sys/stat.h>
 #include <sys/statfs.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #include "launcher/serve.h"
 
 #define STRINGS_PER_FOLDER 3
 #define PARENTS_MAX 8
+#define ACCESS_LIST "system.posix_acl_access"
+#define ACCESS_ENTRIES_MAX 500
 
 struct folder_state {
     const char *path, *user;
@@ -165,5 +171,67 @@ int op_folders(struct launcher_state *launcher, const struct op_request *request
         launcher->secrets_on_disk_reported = true;
     }
     serve_reply_full(launcher, &reply, "", on_disk.what, strlen(on_disk.what), -1);
+    return 0;
+}
+
+/* ---- users of closed folders ------------------------------------------------------- */
+static struct posix_acl_xattr_entry access_entry(uint16_t tag, mode_t rights, uid_t id)
+{
+    return (struct posix_acl_xattr_entry){ htole16(tag), htole16(rights & 7),
+                                           htole32(id) };
+}
+
+/* Lets a user list and enter a folder; see acl(5). Returns 0 or -errno. */
+static int access_list_add(int folder, mode_t mode, uid_t user)
+{
+    const mode_t rights = ACL_READ | ACL_EXECUTE;
+    struct {
+        struct posix_acl_xattr_header header;
+        struct posix_acl_xattr_entry v[ACCESS_ENTRIES_MAX];
+    } list = { { htole32(POSIX_ACL_XATTR_VERSION) },
+               { access_entry(ACL_USER_OBJ, mode >> 6, 0),
+                 access_entry(ACL_GROUP_OBJ, mode >> 3, 0), access_entry(ACL_MASK, 0, 0),
+                 access_entry(ACL_OTHER, mode, 0) } };
+    ssize_t size = fgetxattr(folder, ACCESS_LIST, &list, sizeof list - sizeof *list.v);
+    size_t count = size > 0 ? (size_t)size / sizeof *list.v : 4, at = 1;
+
+    if (size < 0 && errno != ENODATA)
+        return -errno;
+    while (le16toh(list.v[at].e_tag) == ACL_USER && le32toh(list.v[at].e_id) < user)
+        at++;
+    if (le16toh(list.v[at].e_tag) != ACL_USER || le32toh(list.v[at].e_id) != user)
+        memmove(&list.v[at + 1], &list.v[at], (count++ - at) * sizeof *list.v);
+    list.v[at] = access_entry(ACL_USER, rights, user);
+    list.v[count - 2] = access_entry(ACL_MASK, rights, 0);
+    if (fsetxattr(folder, ACCESS_LIST, &list, sizeof list.header + count * sizeof *list.v,
+                  0) < 0)
+        return -errno;
+    return 0;
+}
+
+int folder_open_allocation(const struct launcher_state *launcher, const char *path)
+{
+    _cleanup_free_ char *name = nm_asprintf("%.*s", (int)strcspn(path, "/"), path);
+
+    return beneath_open(launcher->alloc_dir, name, O_RDONLY | O_DIRECTORY);
+}
+
+int folder_admit_user(const struct launcher_state *launcher, const char *path, uid_t user,
+                      struct nm_error *reterr)
+{
+    _cleanup_close_ int folder = folder_open_allocation(launcher, path);
+    struct stat status;
+    int code;
+
+    if (user == 0 || user == launcher->owner || folder < 0 ||
+        fstat(folder, &status) < 0 || status.st_mode & S_IXOTH)
+        return 0;
+    code = access_list_add(folder, status.st_mode, user);
+    if (code < 0)
+        return nm_fail(reterr, code,
+                       "cannot admit user %u to the folder of the allocation: %s. If its "
+                       "file system has no POSIX ACLs, the operator can set the client's "
+                       "option \"alloc_dir.open\"",
+                       user, nm_code_text(code));
     return 0;
 }

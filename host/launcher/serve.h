@@ -298,6 +298,11 @@ int op_hold(struct launcher_state *launcher, const struct op_request *request,
             struct nm_error *error);
 int op_clean(struct launcher_state *launcher, const struct op_request *request,
              struct nm_error *error);
+/* Opens the first component of a path below alloc_dir. Returns a descriptor or -errno. */
+int folder_open_allocation(const struct launcher_state *launcher, const char *path);
+/* Lets a user enter that folder if it is closed to other users. */
+int folder_admit_user(const struct launcher_state *launcher, const char *path, uid_t user,
+                      struct nm_error *reterr);
 /* These operations send their answer themselves if they return 0. */
 int op_folders(struct launcher_state *launcher, const struct op_request *request,
                struct nm_error *error);

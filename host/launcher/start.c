@@ -291,6 +291,10 @@ int op_exec(struct launcher_state *launcher, const struct op_request *request,
                             &exec_spec, error);
     if (code == 0)
         code = spec_complete(launcher, &exec_spec, request->arena, error);
+    if (code == 0 && exec_spec.ids_set && nm_empty(exec_spec.root) &&
+        !nm_empty(exec_spec.own_dir))
+        code =
+            folder_admit_user(launcher, exec_spec.own_dir, (uid_t)exec_spec.uid, error);
     if (code == 0)
         exec_spec_encode(&exec_spec, &spec);
     if (code == 0 && (told < 0 || write(told, spec.p, spec.n) != (ssize_t)spec.n))

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Creates and removes the folder of an allocation (docs/internals/client.md, "Folders"):
  *
- *     <id>/        0755
+ *     <id>/        0755, or closed to other users (folders_add_top())
  *       alloc/     shared by its tasks: logs/ tmp/ data/ 0777
  *       <task>/    0777: local/ 0777, secrets/ and private/ in memory, tmp/ 01777
  *       .<name>    files of the client, the launcher and the executors
@@ -20,6 +20,7 @@
 #include "client/allocation/allocation.h"
 #include "client/ingress/ingress.h"
 #include "jobspec/jobspec.h"
+#include "plugin/facts.h"
 
 #define SECRETS_BYTES (INT64_C(1) << 20)
 #define NOBODY "65534:65534"
@@ -146,6 +147,39 @@ static void folders_add_task(struct alloc_dir_folders *folders,
     folders_add(folders, 0777, NULL, SECRETS_BYTES, "/%s/private", task->name);
 }
 
+static bool alloc_dir_is_closed(const struct alloc_runner *alloc)
+{
+    const struct client *client = alloc->client;
+
+    if (!client_is_hardened(client) || !client->plugins ||
+        nm_streq(client_option(client, "alloc_dir.open", NULL, ""), "true"))
+        return false;
+    for (uint32_t i = 0; i < alloc->tg->tasks.n; i++) {
+        const struct plugin *driver = plugins_find(
+            client->plugins, NOMAD_DRIVER, NM_AT(nm_task, alloc->tg->tasks, i)->driver);
+
+        /* Such a driver can run tasks as users of which the launcher does not learn. */
+        if (driver && nm_empty(plugin_fact(driver, FACT_HARDENING)) &&
+            nm_empty(plugin_fact(driver, FACT_ISOLATION)))
+            return false;
+    }
+    return true;
+}
+
+/* A container can run as any user, so only this folder can protect those inside it. The
+ * launcher admits the users of tasks that need its path (folder_admit_user()). */
+static void folders_add_top(struct alloc_dir_folders *folders,
+                            const struct alloc_runner *alloc)
+{
+    if (!alloc_dir_is_closed(alloc))
+        folders_add(folders, 0755, NULL, 0, "%s", "");
+    else if (geteuid() == 0) /* Tasks without isolation have the group root. */
+        folders_add(folders, 0700, NULL, 0, "%s", "");
+    else
+        folders_add(folders, 0750, nm_arena_printf(folders->arena, "0:%u", getegid()), 0,
+                    "%s", "");
+}
+
 /* Repeats a check of the servers, because Nomad's servers accept these names. */
 static int alloc_dir_check_names(const struct nm_task_group *group,
                                  struct nm_error *reterr)
@@ -175,7 +209,7 @@ static void alloc_dir_request(struct alloc_runner *alloc, bool only_memory,
         done(alloc);
         return;
     }
-    folders_add(&folders, 0755, NULL, 0, "%s", "");
+    folders_add_top(&folders, alloc);
     for (size_t i = 0; i < NM_COUNT(shared); i++)
         folders_add(&folders, 0777, shared_owner, 0, "/alloc%s", shared[i]);
     for (uint32_t i = 0; i < alloc->tg->tasks.n; i++)

@@ -224,7 +224,7 @@ def test_unpacking_is_confined(as_root):
 @pytest.mark.parametrize('own_mount', [False, True], ids=['folder', 'mount_point'])
 def test_tasks_leave_no_set_user_id_programs(as_root, own_mount):
     """The data lies on a disk of the operator without the option nosuid. A user of the node runs a program that a container has left."""
-    agent = agent_create(as_root)
+    agent = agent_create(as_root, 'client {\n options = { "alloc_dir.open" = "true" }\n}')
     mount('none', agent.data, flags=MS_REMOUNT | MS_BIND)
     if own_mount:
         (agent.data / 'alloc').mkdir()
