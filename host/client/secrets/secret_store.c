@@ -10,6 +10,7 @@
 #include "base/backoff.h"
 #include "client/secrets/secret_plugins.h"
 #include "client/secrets/secret_store.h"
+#include "client/state/share.h"
 #include "client/task/task.h"
 #include "plugin/facts.h"
 #include "jobspec/jobspec.h"
@@ -31,6 +32,7 @@ struct store_watch {
     store_cb *cb;
     void *arg;
     struct secret_call *call, *old_call;
+    struct share_ticket ticket; /* for a read; renewals must not wait */
     struct nm_timer timer, old_timer;
     char *revision, *lease, *old_lease;
     int64_t first_ns; /* duration of the lease when it was new */
@@ -298,6 +300,7 @@ static void store_on_failure(struct store_watch *watch, const struct nm_error *e
 {
     int64_t pause = nm_backoff_pause(watch->failures++, RETRY_MIN, RETRY_MAX);
 
+    share_release(&watch->ticket);
     string_replace(&watch->revision,
                    NULL); /* the next answer then includes and confirms the value */
     if (watch->failures >= UNHEALTHY_FAILURES && error_is_temporary(error))
@@ -413,6 +416,7 @@ static void store_on_answer(const struct nm_error *error,
         store_on_failure(watch, error);
         return;
     }
+    share_release(&watch->ticket);
     store_report_health(watch, NULL);
     if (!answer->n) { /* unchanged */
         watch->failures = 0;
@@ -466,7 +470,7 @@ static void store_renew_lease(void *arg)
         plugin_secret_renew(plugin, &session, watch->lease, store_on_renewed, watch);
 }
 
-static void store_request_value(void *arg)
+static void store_send_request(void *arg)
 {
     static const uint32_t verbs[] = { ['r'] = NOMAD_SECRETS_READ,
                                       ['w'] = NOMAD_SECRETS_WRITE,
@@ -503,6 +507,19 @@ static void store_request_value(void *arg)
         nm_map_set(arena, &question.parameters, key, nm_s(pair));
     }
     watch->call = plugin_secret_ask(plugin, &session, &question, store_on_answer, watch);
+}
+
+static void store_request_value(void *arg)
+{
+    struct store_watch *watch = arg;
+    struct alloc_runner *alloc = watch->task->alloc;
+
+    watch->ticket = (struct share_ticket){ .kind = SHARE_SECRET_READ,
+                                           .bytes = strlen(watch->key),
+                                           .on_granted = store_send_request,
+                                           .arg = watch };
+    if (share_acquire(alloc->client, alloc->alloc->namespace, &watch->ticket))
+        store_send_request(watch);
 }
 
 /* ---- start and end ----------------------------------------------------------------- */
@@ -554,6 +571,7 @@ void store_watch_restart(struct store_watch *watch)
 {
     if (watch->call)
         secret_call_cancel(nm_take(&watch->call));
+    share_release(&watch->ticket);
     env_timer(watch->task->alloc->client->env, &watch->timer, 0, store_request_value,
               watch);
 }
@@ -564,6 +582,7 @@ void store_watch_free(struct store_watch *watch, bool revoke)
     env_timer_cancel(watch->task->alloc->client->env, &watch->old_timer);
     if (watch->call)
         secret_call_cancel(watch->call);
+    share_release(&watch->ticket);
     if (watch->old_call)
         secret_call_cancel(watch->old_call);
     if (revoke) {

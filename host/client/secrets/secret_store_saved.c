@@ -17,7 +17,7 @@
 struct store_memory {
     struct nm_arena *arena;
     struct nm_value *all; /* key -> value                                            */
-    bool writing, pending;
+    bool writing, pending, was_full;
 };
 
 /* Reads the file into `ret`, which stays empty if there is no file. */
@@ -136,6 +136,17 @@ void store_memory_set(struct task_runner *task, const char *key,
                          nm_value_copy(arena, memory->all->v[i]));
     if (value)
         nm_value_put(arena, all, key, nm_value_copy(arena, value));
+    /* Values outlast their watches, so the budget of templates does not limit them. */
+    if (value && nm_arena_size(arena) > FILE_BYTES_MAX) {
+        nm_arena_free(arena);
+        if (!memory->was_full)
+            log_warn(CLIENT_LOG, "a task has too many secrets to save them all",
+                     "alloc_id", task->alloc->id, NULL);
+        memory->was_full = true;
+        if (store_memory_find(task, key))
+            store_memory_set(task, key, NULL);
+        return;
+    }
     nm_arena_free(memory->arena);
     memory->arena = arena;
     memory->all = all;

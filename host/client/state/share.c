@@ -33,6 +33,8 @@ static const struct {
     [SHARE_SERVICE_READ] = { "service reads of templates", 8, 5000 },
     /* up to 32 MiB in the agent */
     [SHARE_LARGE_ANSWER] = { "large catalog answers for templates", 8, 1000 },
+    /* a thread of a secrets plugin, and its answer there and in the agent */
+    [SHARE_SECRET_READ] = { "secret reads of templates", 64, 500 },
 };
 
 /* The use of one kind by one namespace. The client's arena owns this struct. */

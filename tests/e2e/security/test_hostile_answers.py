@@ -5,12 +5,14 @@ import http.server
 import json
 import pathlib
 import re
+import subprocess
 import threading
 import time
 
 from lib import Agent, cluster_start
 from lib.catalog import CONFIG, Catalog
 from lib.hostile import job_events, job_submit, shell
+from lib.vault import Vault
 
 GROWTH_MAX_MB = 100
 ON_REAL_NODE = 'constraint {\n attribute = "${node.datacenter}"\n value = "dc1"\n}'
@@ -20,9 +22,9 @@ def peak_megabytes(agent):
     return int(re.search(r'VmHWM:\s*(\d+)', pathlib.Path(f'/proc/{agent.proc.pid}/status').read_text())[1]) >> 10
 
 
-def reader_submit(agent, text):
+def reader_submit(agent, text, task=''):
     job_submit(agent, 'reader', shell('sleep 3600'), memory=16, group=ON_REAL_NODE,
-               task=f'template {{\n destination = "local/a"\n change_mode = "noop"\n data = {json.dumps(text)}\n'
+               task=f'{task}\ntemplate {{\n destination = "local/a"\n change_mode = "noop"\n data = {json.dumps(text)}\n'
                     'wait {\n min = "10ms"\n max = "20ms"\n}\n}')
 
 
@@ -93,3 +95,27 @@ def test_large_answers_of_consul():
     changed.set()
     agent.until(lambda: file.read_text() == 'b' * 60, 'the new values')
     assert peak_megabytes(agent) - before < GROWTH_MAX_MB
+
+
+def vault_agent_start():
+    vault = Vault().start()
+    agent = Agent(config=f'vault {{\n enabled = true\n address = "{vault.addr}"\n default_identity {{\n aud = ["vault.io"]\n ttl = "1h"\n}}\n}}').start()
+    vault.trust_agent(agent, 'path "*" { capabilities = ["read", "update"] }', '1h')
+    return vault, agent
+
+
+def test_large_answers_of_vault():
+    """Each read in transit has a thread of the plugin."""
+    vault, agent = vault_agent_start()
+    vault.call('PUT', 'secret/data/a', {'data': {'a': 'x' * 900_000}})
+    reader_submit(agent, '{{ range loop 1000 }}{{ with secret (print "secret/data/a?x=" .) }}{{ end }}{{ end }}', 'vault {}')
+    assert 'bytes of watched data' in job_events(agent, 'reader')
+    worker = int(subprocess.check_output(['pgrep', '-f', 'nomad-plugin-worker vault']))
+    assert len(list(pathlib.Path(f'/proc/{worker}/task').iterdir())) < 100
+
+
+def test_saved_answers_are_limited():
+    """The template watches one answer at a time, but the client saves each answer to a write."""
+    _, agent = vault_agent_start()
+    reader_submit(agent, '{{ with secret "sys/tools/random/131072" "format=hex" (print "x=" (timestamp "15:04:05.000")) }}{{ end }}', 'vault {}')
+    agent.until(lambda: 'too many secrets' in agent.log.read_text(), 'the refusal')
