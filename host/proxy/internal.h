@@ -22,6 +22,9 @@ struct proxy {
     struct nm_list strangers;   /* inbound connections in their handshake, oldest first */
     size_t strangers_n;
     uv_fs_event_t folder;
+    uv_timer_t poll;        /* runs only if `folder` cannot be watched */
+    int64_t file_change_ns; /* of the file at the last poll */
+    ino_t file_inode;
     uv_signal_t signals[2];
     uv_pipe_t ready;
     bool is_draining; /* a signal has closed the listeners */

@@ -12,6 +12,8 @@
 /* When no descriptors are free, accept() fails and the listener stays readable. The
  * listener then pauses for this time, to avoid a busy loop. */
 #define ACCEPT_PAUSE_MS 100
+/* Other tasks of the same user can exhaust inotify. The proxy then polls its file. */
+#define FILE_POLL_MS 250
 
 struct proxy_listener {
     struct proxy *proxy;
@@ -204,6 +206,20 @@ static void proxy_on_folder_change(uv_fs_event_t *watch, const char *name, int e
                   NULL);
 }
 
+static void proxy_poll_file(uv_timer_t *timer)
+{
+    struct proxy *proxy = NM_CONTAINER(timer, struct proxy, poll);
+    int64_t previous_ns = proxy->file_change_ns;
+    struct stat status;
+
+    if (stat(proxy->path, &status) < 0)
+        return;
+    proxy->file_change_ns = status.st_ctim.tv_sec * NM_SECOND + status.st_ctim.tv_nsec;
+    if (proxy->file_change_ns != previous_ns || status.st_ino != proxy->file_inode)
+        proxy_on_folder_change(&proxy->folder, NULL, 0, 0);
+    proxy->file_inode = status.st_ino;
+}
+
 /* ---- readiness --------------------------------------------------------------------- */
 static void ready_on_closed(uv_handle_t *handle)
 {
@@ -306,11 +322,11 @@ static int proxy_start(struct proxy *proxy, struct nm_error *reterr)
     uv_fs_event_init(&proxy->loop, &proxy->folder);
     uv_unref((uv_handle_t *)&proxy->folder);
     r = uv_fs_event_start(&proxy->folder, proxy_on_folder_change, dirname(folder), 0);
-    if (r < 0)
-        return nm_fail(reterr, r,
-                       "cannot watch the folder of %s: %s; check the limit "
-                       "fs.inotify.max_user_instances",
-                       proxy->path, uv_strerror(r));
+    if (r < 0) {
+        uv_timer_init(&proxy->loop, &proxy->poll);
+        uv_unref((uv_handle_t *)&proxy->poll);
+        uv_timer_start(&proxy->poll, proxy_poll_file, FILE_POLL_MS, FILE_POLL_MS);
+    }
     r = proxy_load(proxy, reterr);
     return r < 0 ? r : ready_open(proxy, reterr);
 }

@@ -497,8 +497,11 @@ def check_impostors(mesh):
         return 'the certificate of another service' in (folder / 'log').read_text()
     program = mesh.server.get(f'/v1/node/{mesh.web["own"]["NodeID"]}')['Attributes']['mesh.proxy.command']
     with open(folder / 'log', 'w') as log:
-        proxy = subprocess.Popen([program, write_config()], stderr=log)
+        # Another task of the same user can exhaust inotify.
+        proxy = subprocess.Popen(['unshare', '-r', 'sh', '-ec', 'echo 0 > /proc/sys/user/max_inotify_instances; exec "$0" "$1"',
+                                  program, write_config()], stderr=log)
     mesh.until(is_refused, 'a refused impostor')
+    one_right, = free_ports(1)  # The proxy must notice this change.
     mesh.until(lambda: write_config() and all(echo_open(('127.0.0.1', one_right)) for _ in range(2)), 'the second instance')
     proxy.terminate()
     fail_unless(proxy.wait(WAIT_S) == 0, f'the proxy failed: {(folder / "log").read_text()}')
