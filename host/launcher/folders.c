@@ -90,7 +90,7 @@ static bool mount_is_refused(int code)
     return code == -EPERM || code == -EACCES || code == -ENOTSUP;
 }
 
-static bool folder_is_in_memory(int fd)
+bool folder_is_in_memory(int fd)
 {
     struct statfs fs;
 

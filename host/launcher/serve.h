@@ -298,6 +298,10 @@ int op_hold(struct launcher_state *launcher, const struct op_request *request,
             struct nm_error *error);
 int op_clean(struct launcher_state *launcher, const struct op_request *request,
              struct nm_error *error);
+/* Moves this process, which has one thread, under the memory limit that all downloads
+ * share. The process stays in its control group if that has a lower limit. */
+void download_group_enter(const struct launcher_state *launcher);
+bool folder_is_in_memory(int fd);
 /* Opens the first component of a path below alloc_dir. Returns a descriptor or -errno. */
 int folder_open_allocation(const struct launcher_state *launcher, const char *path);
 /* Lets a user enter that folder if it is closed to other users. */

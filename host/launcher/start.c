@@ -488,8 +488,10 @@ int op_worker(struct launcher_state *launcher, const struct op_request *request,
     if (pid == 0) {
         child_reset_process(launcher);
         child_place_fds(request->fds, request->f.fds_n);
-        if (request->f.v[0]) /* is_fetcher */
+        if (request->f.v[0]) { /* is_fetcher */
+            download_group_enter(launcher);
             metadata_prepare_worker(launcher->owner);
+        }
         if (!as_root)
             child_switch_to_agent_user(launcher);
         child_die_with_parent(self);
@@ -535,6 +537,8 @@ static void run_confine(const struct launcher_state *launcher, const struct op_r
     bool network = a->f.v[1] & RUN_NETWORK;
 
     nm_oom_score_raise();
+    if (!nm_empty(a->v[0])) /* The program works in the folder of an allocation. */
+        download_group_enter(launcher);
     if (geteuid() == 0) {
         /* The mounts of a namespace come apart when it ends. An agent that has opened
          * /proc/PID/root could then move files past the mount of its data folder. */

@@ -304,9 +304,9 @@ static void artifact_on_unpacked(const struct launcher_answer *answer, void *arg
         return;
     }
     if (answer->status != 0) {
-        nm_fail(&error, NM_EINVALID, "cannot unpack: %.*s",
-                (int)NM_MIN(answer->n, (size_t)512),
-                answer->n ? (const char *)answer->data : "the program failed");
+        nm_fail(&error, NM_EINVALID, "cannot unpack: %.*s%s",
+                (int)NM_MIN(answer->n, (size_t)512), nm_s(answer->data),
+                answer->n ? "" : "the program failed, possibly for lack of memory");
         artifact_fail(artifact, &error);
         return;
     }

@@ -26,8 +26,7 @@ int metadata_create_groups(const int64_t ports[METADATA_PORTS_MAX],
 int metadata_deny(struct cgroup *group, struct nm_error *reterr);
 
 /* Moves the calling process, which becomes the worker of a fetch plugin, into a child of
- * its control group. The limits of the agent's service therefore still apply. After a
- * failure, metadata_deny_download() fails. */
+ * its control group. After a failure, metadata_deny_download() fails. */
 void metadata_prepare_worker(uid_t user);
 /* Denies metadata services to the calling child of such a worker. The process must then
  * lose its write access to control groups. Returns 0 or -errno. */

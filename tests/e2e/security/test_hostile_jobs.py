@@ -321,9 +321,9 @@ def test_exploited_download_gets_no_token(layout):
 def test_unprotected_download_fails_in_cloud():
     root = pathlib.Path('/sys/fs/cgroup')
     own = pathlib.Path('/proc/self/cgroup').read_text().rpartition('0::/')[2].strip()
-    group = (root if (root / 'cgroup.controllers').exists() else root / 'unified') / own / 'nomad_fetch_0'
-    group.mkdir(exist_ok=True)
-    mount('none', group, 'tmpfs')
+    for parent in (root / own, root / 'nomad_downloads') if (root / 'cgroup.controllers').exists() else (root / 'unified' / own,):
+        (parent / 'nomad_fetch_0').mkdir(parents=True, exist_ok=True)
+        mount('none', parent / 'nomad_fetch_0', 'tmpfs')
     agent = agent_create(True)
     agent.env['AZURE_ENV_URL'] = 'http://127.0.0.1:1/instance'
     job_submit(agent.start(), 'fetch', shell('true'), task=f'artifact {{\n source = "http://{CLOUD_IP}/web"\n}}')

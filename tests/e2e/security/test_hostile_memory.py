@@ -20,6 +20,14 @@ def process_find(agent, name):
     return pathlib.Path('/proc', pids[0])
 
 
+def check_shared_limit(process):
+    root = pathlib.Path('/sys/fs/cgroup')
+    is_unified = (root / 'cgroup.controllers').exists()
+    group = re.search(rf':{"" if is_unified else "memory"}:/(.*?)(/nomad_fetch.*)?$', (process / 'cgroup').read_text(), re.M)[1]
+    limit = root / group / 'memory.max' if is_unified else root / 'memory' / group / 'memory.limit_in_bytes'
+    assert int(limit.read_text()) <= max(4 << 30, os.sysconf('SC_PHYS_PAGES') * os.sysconf('SC_PAGESIZE') // 4)
+
+
 def endless_archive_send(server):
     """Answers one request with 100 GB of zeros, which the job does not select."""
     entry = tarfile.TarInfo('skipped')
@@ -45,6 +53,7 @@ def test_kernel_kills_downloads_before_tasks(as_root):
                 process = process_find(agent, name)
                 agent.until(lambda: (process / 'oom_score_adj').read_text() == '1000\n', f'the score of {name}')
                 check_equal(re.findall(r'Max (?:data size|address space) +\d+ +(\d+)', (process / 'limits').read_text()), [str(4 << 30)])
+                check_shared_limit(process)
 
 
 @pytest.mark.parametrize('as_root', [False, True], ids=['packaged', 'root'])
