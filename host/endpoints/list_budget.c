@@ -23,6 +23,7 @@
 /* Each entry of a list or map adds this to the size of a request, besides its texts. */
 #define ENTRY_BYTES 32
 #define WRITE_BYTES_MAX (1u << 20)
+#define SHORTENED_ENTRIES_MAX 16u
 
 struct node_limit {
     uint64_t entries; /* of each list or map */
@@ -286,4 +287,64 @@ int list_budget_check_write(const struct rpc_method *method, const void *request
                         "the request is too large: %s accepts %u bytes. Use shorter "
                         "texts or fewer entries",
                         method->name, WRITE_BYTES_MAX);
+}
+
+/* ---- shortening what cannot be refused --------------------------------------------- */
+
+static const char *text_shorten(const char *text, size_t bytes, struct nm_arena *arena)
+{
+    if (strnlen(nm_s(text), bytes + 1) <= bytes)
+        return text;
+    while (bytes && (text[bytes] & 0xc0) == 0x80) /* inside of a UTF-8 character */
+        bytes--;
+    return nm_arena_strn(arena, text, bytes);
+}
+
+static uint32_t entries_count_dropped(uint32_t count)
+{
+    return count - NM_MIN(count, SHORTENED_ENTRIES_MAX);
+}
+
+static void member_shorten(const struct nomad_field *field, void *member, size_t bytes,
+                           struct nm_arena *arena)
+{
+    if (field->kind == NM_K_STRING) {
+        *(const char **)member = text_shorten(*(const char **)member, bytes, arena);
+    } else if (field->kind == NM_K_BLOCK) {
+        *(void **)member =
+            list_budget_shorten(field->sub, *(void **)member, bytes, arena);
+    } else if (field->kind == NM_K_LIST && ((nm_list *)member)->n) {
+        nm_list *all = member, kept = { 0 };
+
+        for (uint32_t i = entries_count_dropped(all->n); i < all->n; i++)
+            nm_list_push(arena, &kept,
+                         list_budget_shorten(field->sub, all->v[i], bytes, arena));
+        *all = kept;
+    } else if (field->kind == NM_K_STRINGS && ((nomad_strings *)member)->n) {
+        nomad_strings *all = member, kept = { 0 };
+
+        for (uint32_t i = entries_count_dropped(all->n); i < all->n; i++)
+            nm_strings_push(arena, &kept, text_shorten(all->v[i], bytes, arena));
+        *all = kept;
+    } else if (field->kind == NM_K_MAP && ((nomad_map *)member)->n) {
+        nomad_map *all = member, kept = { 0 };
+
+        for (uint32_t i = entries_count_dropped(all->n); i < all->n; i++)
+            nm_map_set(arena, &kept, text_shorten(all->k[i], bytes, arena),
+                       text_shorten(all->v[i], bytes, arena));
+        *all = kept;
+    }
+}
+
+void *list_budget_shorten(const struct nomad_schema *schema, const void *object,
+                          size_t text_bytes, struct nm_arena *arena)
+{
+    void *copy = object ? nm_shallow_(schema, object, arena) : NULL;
+
+    for (uint32_t i = 0; copy && i < schema->n; i++) {
+        const struct nomad_field *field = nm_row(schema, i);
+
+        member_shorten(field, NM_AT_OFFSET(copy, field), text_bytes, arena);
+    }
+    return copy;
 }

@@ -15,5 +15,10 @@ uint64_t list_budget_measure(const struct nomad_schema *schema, const void *obje
 int list_budget_check_write(const struct rpc_method *method, const void *request,
                             const struct nomad_schema *schema, const void *entry,
                             struct nm_error *reterr);
+/* Returns a copy in which no text exceeds `text_bytes`, and each list or map has only its
+ * last 16 entries. Covers the kinds of members that events, task states and the status of
+ * a network have. Returns NULL for NULL. */
+void *list_budget_shorten(const struct nomad_schema *schema, const void *object,
+                          size_t text_bytes, struct nm_arena *arena);
 
 #endif

@@ -9,6 +9,7 @@
 #include "acl/acl.h"
 #include "base/text/strings.h"
 #include "endpoints/internal.h"
+#include "endpoints/list_budget.h"
 
 #define BATCH_WAIT (50 * NM_MILLISECOND)
 #define BATCH_MAX 12u /* reports in one log entry, so that applying it stays short */
@@ -16,6 +17,10 @@
 /* A larger report gets a log entry of its own. If the log refuses this entry, the reports
  * of other nodes are not lost with it. */
 #define BATCH_BYTES_MAX (1u << 20)
+/* A report can have this size for each task of its group, and once for the rest. */
+#define REPORT_PART_BYTES (64u << 10)
+#define REPORT_TEXT_BYTES 4096u /* the size of a task's result */
+#define REPORT_TEXT_BYTES_MIN 64u
 /* Limits for the allocations that one node reports after a restore. */
 #define FORGOTTEN_MAX 2000u
 #define FORGOTTEN_BYTES_MAX 2048u
@@ -154,7 +159,7 @@ struct update_call {
     uint32_t next_report;
     /* unfinished batches of the call, plus one while it has reports in no batch */
     unsigned wait_count;
-    struct nm_error *error; /* of the first batch that has failed, or NULL */
+    struct nm_error *error; /* of a report or batch that has failed, or NULL */
 };
 
 /* Ends one wait of the call, and answers the call after its last wait. */
@@ -392,9 +397,6 @@ static void update_batch_add(struct update_batch *batch, const struct nm_alloc *
         return;
     copy = NM_COPY(batch->arena, nm_alloc, rep);
     copy->modify_time = now;
-    /* Both are unused, and a deep free-form value in them would fail the whole batch. */
-    copy->job = NULL;
-    copy->services = NULL;
     if (copy->deployment_status) /* the scheduler chooses the canaries */
         copy->deployment_status->canary = false;
     /* A lost allocation can run again, so one that has finished must not become lost. */
@@ -440,6 +442,82 @@ static size_t report_measure(const struct nm_alloc *report)
     return encoded.n;
 }
 
+/* Shortens the members that a job can influence, and drops unknown tasks. */
+static void report_shorten(struct nm_alloc *report, const nm_list *tasks,
+                           size_t text_bytes, struct nm_arena *arena)
+{
+    nm_dict states = { 0 };
+
+    for (uint32_t i = 0; i < tasks->n; i++) {
+        const char *name = NM_AT(nm_task, *tasks, i)->name;
+        const struct nm_task_state *state = nm_dict_get(&report->task_states, name);
+        struct nm_task_state *copy =
+            list_budget_shorten(&nm_task_state_schema, state, text_bytes, arena);
+
+        if (!copy)
+            continue;
+        if (strlen(nm_s(state->result)) <= REPORT_TEXT_BYTES)
+            copy->result = state->result; /* the input of later tasks */
+        nm_dict_put(arena, &states, nm_arena_str(arena, name), copy);
+    }
+    report->task_states = states;
+    report->network_status = list_budget_shorten(
+        &nm_alloc_network_status_schema, report->network_status, text_bytes, arena);
+    report->service_fault =
+        nm_arena_printf(arena, "%.*s", (int)text_bytes, nm_s(report->service_fault));
+}
+
+/* Makes a copy of a report fit its limit, because a refusal would hide the status.
+ * Returns the new size, or 0 if the report stays too large. */
+static size_t report_limit_size(struct nm_alloc *report, const struct nm_alloc *stored)
+{
+    const struct nm_task_group *group =
+        stored->job ? sched_group(stored->job, stored->task_group) : NULL;
+    nm_list tasks = group ? group->tasks : (nm_list){ 0 };
+    size_t bytes, limit = (size_t)(tasks.n + 1) * REPORT_PART_BYTES;
+
+    /* Both are unused, and a deep free-form value in them would fail the whole batch. */
+    report->job = NULL;
+    report->services = NULL;
+    for (size_t text_bytes = REPORT_TEXT_BYTES; (bytes = report_measure(report)) > limit;
+         text_bytes /= 8) {
+        if (text_bytes < REPORT_TEXT_BYTES_MIN)
+            return 0;
+        report_shorten(report, &tasks, text_bytes, nm_arena_of(report));
+    }
+    return bytes;
+}
+
+static void update_call_add_report(struct endpoint_call *call,
+                                   const struct nm_alloc *received)
+{
+    const struct nm_alloc *stored = store_alloc(endpoint_store(call), received->id);
+    _cleanup_unref_ struct nm_alloc *report = NM_SHALLOW(NULL, nm_alloc, received);
+    struct update_batch *batch = update_batch_get(call->server);
+    struct update_call *update = call->state;
+    size_t bytes;
+
+    if (!stored) {
+        update_batch_add_call(batch, call);
+        return;
+    }
+    bytes = report_limit_size(report, stored);
+    if (!bytes) {
+        update->error = NM_GET(call->arena, struct nm_error);
+        nm_fail_http(update->error, 400, "the report about allocation %s is too large",
+                     stored->id);
+        return;
+    }
+    if (batch->req->alloc.n == BATCH_MAX ||
+        (batch->bytes && batch->bytes + bytes > BATCH_BYTES_MAX)) {
+        update_batch_send(batch);
+        batch = update_batch_get(call->server);
+    }
+    batch->bytes += bytes;
+    update_batch_add_call(batch, call);
+    update_batch_add(batch, report);
+}
+
 /* Adds up to TAKE_MAX reports of the request to the open batch. If reports remain,
  * continues in the next loop iteration. */
 static void node_update_alloc_continue(void *arg)
@@ -448,20 +526,9 @@ static void node_update_alloc_continue(void *arg)
     const struct nm_alloc_update_request *in = call->req;
     struct update_call *update = call->state;
     uint32_t at = update->next_report, end = NM_MIN(in->alloc.n, at + TAKE_MAX);
-    struct update_batch *batch = update_batch_get(call->server);
 
-    for (; at < end; at++) {
-        size_t bytes = report_measure(in->alloc.v[at]);
-
-        if (batch->req->alloc.n == BATCH_MAX ||
-            (batch->bytes && batch->bytes + bytes > BATCH_BYTES_MAX)) {
-            update_batch_send(batch);
-            batch = update_batch_get(call->server);
-        }
-        batch->bytes += bytes;
-        update_batch_add_call(batch, call);
-        update_batch_add(batch, in->alloc.v[at]);
-    }
+    for (; at < end; at++)
+        update_call_add_report(call, in->alloc.v[at]);
     if (at < in->alloc.n) {
         update->next_report = at;
         env_timer(server_env(call->server), &call->timer, 0, node_update_alloc_continue,

@@ -1062,6 +1062,36 @@ static void stored_policy_never_loses_its_denials(void **state)
     }
 }
 
+static void long_reports_are_shortened(void **state)
+{
+    struct world *world = *state;
+    const struct toy *toy = toy_new(world);
+    const char *id = job_place(world, "long", toy, "'Count':1");
+    struct nm_alloc_update_request *request = request_from_json(
+        world, RPC_node_update_alloc, toy->secret,
+        "{'Alloc':[{'ID':'%s','ClientStatus':'complete','TaskStates':{'t':{'State':"
+        "'dead','Events':[{'Type':'Terminated','ExitCode':3}]},'unknown':{}}}]}",
+        id);
+    const struct nm_alloc *alloc = request->alloc.v[0];
+    struct nm_task_state *task = nm_dict_get(&alloc->task_states, "t");
+    struct nm_task_event *event = task->events.v[0];
+    _cleanup_(nm_buf_done) struct nm_buf stored = { 0 };
+
+    task->result = long_text_new(request, 4096);
+    event->message = event->driver_error = long_text_new(request, 10000);
+    nm_map_set(nm_arena_of(request), &event->details, event->message, event->message);
+    list_repeat_first(request, &task->events, 100);
+    world_call(world, RPC_node_update_alloc, request);
+    alloc = store_alloc(world->server->store, id);
+    nm_msgpack_encode(&nm_alloc_schema, alloc, &stored);
+    assert_in_range(stored.n, 1, 128u << 10);
+    assert_string_equal(alloc->client_status, "complete");
+    assert_int_equal(alloc->task_states.n, 1);
+    task = alloc->task_states.v[0];
+    assert_int_equal(strlen(task->result), 4096);
+    assert_int_equal(NM_AT(nm_task_event, task->events, 0)->exit_code, 3);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -1099,6 +1129,7 @@ int main(void)
         HOSTILE_TEST(plan_shows_only_what_the_caller_can_read),
         HOSTILE_TEST(identity_for_another_audience_is_no_token),
         HOSTILE_TEST(stored_policy_never_loses_its_denials),
+        HOSTILE_TEST(long_reports_are_shortened),
     };
 
     nm_log_set_level(NM_LOG_ERROR);
