@@ -156,6 +156,7 @@ struct update_batch {
 
 /* The state of one call of Node.UpdateAlloc. */
 struct update_call {
+    nm_list reports; /* the last report about each allocation */
     uint32_t next_report;
     /* unfinished batches of the call, plus one while it has reports in no batch */
     unsigned wait_count;
@@ -386,6 +387,27 @@ static void update_batch_add_system_retry(struct update_batch *batch,
     nm_list_push(batch->arena, &batch->req->evals, eval);
 }
 
+static bool report_ends_all_tasks(const struct nm_alloc *report)
+{
+    for (uint32_t i = 0; i < report->task_states.n; i++) {
+        const struct nm_task_state *task = report->task_states.v[i];
+
+        if (task && !nm_state_is(task->state, NM_TASK_DEAD))
+            return false;
+    }
+    return endpoint_alloc_has_finished(report);
+}
+
+/* Returns true if the report adds nothing to a stored end that needs an evaluation. */
+static bool report_repeats_end(const struct nm_alloc *updated,
+                               const struct nm_alloc *stored)
+{
+    return endpoint_alloc_has_finished(stored) &&
+           nm_streq(updated->client_status, stored->client_status) &&
+           report_ends_all_tasks(updated) == report_ends_all_tasks(stored) &&
+           sched_alloc_has_succeeded(updated) == sched_alloc_has_succeeded(stored);
+}
+
 static void update_batch_add(struct update_batch *batch, const struct nm_alloc *rep)
 {
     const struct nm_alloc *stored = store_alloc(server_store(batch->server), rep->id);
@@ -413,6 +435,10 @@ static void update_batch_add(struct update_batch *batch, const struct nm_alloc *
         nm_state_is(rep->desired_status, NM_DESIRED_STOP)
             ? report_get_stop_reason(batch->server, stored, &failed)
             : "";
+    if (report_repeats_end(&failed, stored) && !*copy->desired_description) {
+        copy->modify_time = stored->modify_time; /* the delay of a retry starts there */
+        return;
+    }
     trigger = report_get_eval_trigger(batch->server, &failed, stored, now);
     if (!trigger &&
         (*copy->desired_description || report_ends_forgotten_stop(rep, stored)))
@@ -523,13 +549,12 @@ static void update_call_add_report(struct endpoint_call *call,
 static void node_update_alloc_continue(void *arg)
 {
     struct endpoint_call *call = arg;
-    const struct nm_alloc_update_request *in = call->req;
     struct update_call *update = call->state;
-    uint32_t at = update->next_report, end = NM_MIN(in->alloc.n, at + TAKE_MAX);
+    uint32_t at = update->next_report, end = NM_MIN(update->reports.n, at + TAKE_MAX);
 
     for (; at < end; at++)
-        update_call_add_report(call, in->alloc.v[at]);
-    if (at < in->alloc.n) {
+        update_call_add_report(call, update->reports.v[at]);
+    if (at < update->reports.n) {
         update->next_report = at;
         env_timer(server_env(call->server), &call->timer, 0, node_update_alloc_continue,
                   call);
@@ -558,17 +583,6 @@ static void node_select_tombstone(struct endpoint_call *call, const char *id,
     if (tombstone && call->caller.node &&
         nm_streq(tombstone->node_id, call->caller.node->id))
         nm_strings_push(call->arena, &request->tombstones, id);
-}
-
-static bool report_ends_all_tasks(const struct nm_alloc *report)
-{
-    for (uint32_t i = 0; i < report->task_states.n; i++) {
-        const struct nm_task_state *task = report->task_states.v[i];
-
-        if (task && !nm_state_is(task->state, NM_TASK_DEAD))
-            return false;
-    }
-    return endpoint_alloc_has_finished(report);
 }
 
 /* Deletes tombstones for a client of Nomad, which does not know them, and sends an
@@ -633,6 +647,19 @@ static void node_delete_tombstones(struct endpoint_call *call)
         endpoint_reply(call);
 }
 
+static nm_list reports_select_last(const nm_list *reports, struct nm_arena *arena)
+{
+    _cleanup_(nm_map_freep) struct nm_map *last = nm_map_new();
+    nm_list selected = { 0 };
+
+    for (uint32_t i = 0; i < reports->n; i++)
+        nm_map_put(last, NM_AT(nm_alloc, *reports, i)->id, &reports->v[i]);
+    for (uint32_t i = 0; i < reports->n; i++)
+        if (nm_map_get(last, NM_AT(nm_alloc, *reports, i)->id) == &reports->v[i])
+            nm_list_push(arena, &selected, reports->v[i]);
+    return selected;
+}
+
 static void node_update_alloc(struct endpoint_call *call)
 {
     const struct nm_alloc_update_request *in = call->req;
@@ -661,6 +688,7 @@ static void node_update_alloc(struct endpoint_call *call)
     if (sched_node_client(node) != SCHED_CLIENT_OWN)
         node_delete_ended_tombstones(call, &in->alloc);
     update = call->state = NM_GET(call->arena, struct update_call);
+    update->reports = reports_select_last(&in->alloc, call->arena);
     update->wait_count = 1;
     node_update_alloc_continue(call);
 }

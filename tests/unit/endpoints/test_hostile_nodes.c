@@ -1092,6 +1092,39 @@ static void long_reports_are_shortened(void **state)
     assert_int_equal(NM_AT(nm_task_event, task->events, 0)->exit_code, 3);
 }
 
+static void repeated_failure_creates_one_evaluation(void **state)
+{
+    static const char *const types[] = { "system", "service" };
+    struct world *world = *state;
+    const struct store *store = world->server->store;
+    const struct toy *toy = toy_new(world);
+
+    for (size_t i = 0; i < NM_COUNT(types); i++) {
+        struct nm_job_register_request *job =
+            job_request_new(world, types[i], toy, "'Count':1");
+        struct nm_alloc_update_request *report;
+        size_t before;
+
+        job->job->type = types[i];
+        NM_AT(nm_task_group, job->job->task_groups, 0)->reschedule_policy = NULL;
+        world_call(world, RPC_job_register, job);
+        world_advance(world, 2 * NM_SECOND);
+        report = request_from_json(world, RPC_node_update_alloc, toy->secret,
+                                   "{'Alloc':[{'ID':'%s','ClientStatus':'failed'}]}",
+                                   job_first_alloc(world, "default", types[i])->id);
+        list_repeat_first(report, &report->alloc, 50);
+        before = store_count(store, STORE_EVALS);
+        for (int round = 0; round < 8; round++) {
+            world_call(world, RPC_node_update_alloc, report);
+            world_advance(world, 500 * NM_MILLISECOND);
+        }
+        /* The scheduler can add one for a delayed replacement. */
+        assert_in_range(store_count(store, STORE_EVALS) - before, 1, 2);
+        world_advance(world, NM_MINUTE);
+        assert_int_equal(job_count_running(world, types[i], 0), 1);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -1130,6 +1163,7 @@ int main(void)
         HOSTILE_TEST(identity_for_another_audience_is_no_token),
         HOSTILE_TEST(stored_policy_never_loses_its_denials),
         HOSTILE_TEST(long_reports_are_shortened),
+        HOSTILE_TEST(repeated_failure_creates_one_evaluation),
     };
 
     nm_log_set_level(NM_LOG_ERROR);
