@@ -7,6 +7,7 @@
 #include "endpoints/job/job.h"
 #include "jobspec/jobspec.h"
 
+#define PRIORITY_MAX_DEFAULT 100
 #define PAYLOAD_MAX (16 * 1024)
 
 /* Returns "[a b]", the form in which Go prints a list. */
@@ -62,6 +63,15 @@ static int dispatch_check_meta(struct endpoint_call *call,
     return 0;
 }
 
+static int64_t dispatch_get_priority_max(const struct endpoint_call *call)
+{
+    const struct jobspec_admission *limits = server_get_options(call->server)->admission;
+
+    if (!limits || !limits->priority_max)
+        return PRIORITY_MAX_DEFAULT;
+    return limits->priority_max < 0 ? INT64_MAX : limits->priority_max;
+}
+
 static int dispatch_validate(struct endpoint_call *call, const struct nm_job *parent,
                              struct nm_error *error)
 {
@@ -94,8 +104,9 @@ static int dispatch_validate(struct endpoint_call *call, const struct nm_job *pa
     if (in->payload.n > PAYLOAD_MAX)
         return nm_fail(error, NM_EVALIDATION, "Payload exceeds maximum size; %u > %d",
                        in->payload.n, PAYLOAD_MAX);
-    if (in->priority && (in->priority < 1 || in->priority > 100))
-        return nm_fail(error, NM_EVALIDATION, "job priority must be between [1, 100]");
+    if (in->priority < 0 || in->priority > dispatch_get_priority_max(call))
+        return nm_fail(error, NM_EVALIDATION, "job priority must be between [1, %lld]",
+                       (long long)dispatch_get_priority_max(call));
     /* Tasks use the job ID in paths and commands, and the caller is not their author. */
     if (!nm_empty(in->id_prefix_template) &&
         !jobspec_name_is_valid(in->id_prefix_template, "-_."))

@@ -1125,6 +1125,22 @@ static void repeated_failure_creates_one_evaluation(void **state)
     }
 }
 
+static void dispatch_follows_the_highest_priority(void **state)
+{
+    struct world *world = *state;
+    struct nm_job_register_request *job =
+        job_request_new(world, "parent", &world->toy[0], "'Count':1");
+    const void *dispatch = request_from_json(world, RPC_job_dispatch, MANAGEMENT_TOKEN,
+                                             "{'JobID':'parent','Priority':150}");
+
+    job->job->parameterized_job = NM_NEW(nm_arena_of(job), nm_parameterized_job_config);
+    world_call(world, RPC_job_register, job);
+    world->admission.priority_max = 149;
+    call_is_refused(world, RPC_job_dispatch, dispatch, "between [1, 149]");
+    world->admission.priority_max = 150;
+    world_call(world, RPC_job_dispatch, dispatch);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -1164,6 +1180,7 @@ int main(void)
         HOSTILE_TEST(stored_policy_never_loses_its_denials),
         HOSTILE_TEST(long_reports_are_shortened),
         HOSTILE_TEST(repeated_failure_creates_one_evaluation),
+        HOSTILE_TEST(dispatch_follows_the_highest_priority),
     };
 
     nm_log_set_level(NM_LOG_ERROR);
