@@ -22,6 +22,8 @@
 #define COMPARISON_BYTES 256
 /* Each entry of a list or map adds this to the size of a request, besides its texts. */
 #define ENTRY_BYTES 32
+/* Allowance for the names of members in an encoded request. */
+#define ENCODING_BYTES (2u << 20)
 #define WRITE_BYTES_MAX (1u << 20)
 #define SHORTENED_ENTRIES_MAX 16u
 
@@ -250,6 +252,18 @@ static int node_request_check(const struct rpc_method *method, const void *reque
                             " bytes. Use shorter texts or fewer entries",
                             method->name, cost.node_limit->bytes);
     return 0;
+}
+
+int list_budget_check_encoded(const struct rpc_method *method, size_t bytes,
+                              struct nm_error *reterr)
+{
+    uint64_t limit = NM_MAX(node_limits[method->id].bytes, node_limit_default.bytes);
+
+    if (bytes <= ENCODING_BYTES || bytes - ENCODING_BYTES <= limit)
+        return 0;
+    return nm_fail_http(reterr, 400,
+                        "the request is too large: %s accepts %" PRIu64 " bytes",
+                        method->name, limit);
 }
 
 int list_budget_check(const struct rpc_method *method, const void *request,

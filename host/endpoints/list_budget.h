@@ -8,6 +8,9 @@
 /* Fails if a tenant or a node can call the method, and the request is too large. */
 int list_budget_check(const struct rpc_method *method, const void *request,
                       struct nm_error *reterr);
+/* Fails if the encoded request of a node is too long to pass list_budget_check(). */
+int list_budget_check_encoded(const struct rpc_method *method, size_t bytes,
+                              struct nm_error *reterr);
 /* Returns the size of an object, as the limits for the requests of nodes count it. */
 uint64_t list_budget_measure(const struct nomad_schema *schema, const void *object);
 /* Fails if a tenant's request and its log entry are both too large. Use it for calls that

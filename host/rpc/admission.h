@@ -11,6 +11,7 @@ struct rpc_envelope {
     const struct rpc_method *method;
     struct rpc_peer peer;
     const char *region, *token; /* "" if the request has none */
+    size_t bytes;               /* of the encoded request */
 };
 
 /* Admits or refuses a request of more than NM_DECODE_LOOP_MAX bytes before it is decoded.

@@ -97,6 +97,7 @@ struct wire_large *wire_large_start(struct wire_session *session,
                                .peer = peer,
                                .region = large_copy_text(large, scan->region),
                                .token = large_copy_text(large, scan->token) };
+    large->envelope.bytes = body.n;
     large->envelope.peer.address = nm_arena_str(arena, peer.address);
     large->envelope.peer.region = nm_arena_str(arena, peer.region);
     server->decoding++;

@@ -12,6 +12,7 @@
 #include "acl/acl.h"
 #include "base/request_limits.h"
 #include "endpoints/internal.h"
+#include "endpoints/list_budget.h"
 #include "rpc/rpc.h"
 
 struct admission_state {
@@ -53,7 +54,9 @@ static bool sender_is_server(const struct rpc_envelope *env)
 
 static int admission_check_method(const struct rpc_envelope *env, struct nm_error *error)
 {
-    if (sender_is_server(env) || env->method->audience == RPC_NODE ||
+    if (!sender_is_server(env) && env->method->audience == RPC_NODE)
+        return list_budget_check_encoded(env->method, env->bytes, error);
+    if (sender_is_server(env) ||
         acl_need_find(env->method->capability)->kind != ACL_NEED_ANYONE)
         return 0;
     return nm_fail_http(error, 400, "the request is too large: %s accepts %u bytes",

@@ -15,7 +15,7 @@ import urllib.parse
 import pytest
 
 from lib import ROOT, Agent, Failure, check_contains, check_equal, cluster_start, fail_unless
-from lib.wire_node import Node, Session
+from lib.wire_node import Node, Session, TlsSocket, msgpack_encode
 
 BUDGET_NS = 10_000_000
 MEASUREMENTS = 5  # The agent also works for itself, so the smallest of several measurements is the cost of a request.
@@ -334,3 +334,10 @@ def test_repeated_ids_set_the_health_once():
         'DeploymentID': alloc['DeploymentID'], 'HealthyAllocationIDs': [alloc['ID']] * 2000, 'UnhealthyAllocationIDs': [alloc['ID']] * 2000})
     assert peak_mib() - before < 40
     check_equal(agent.get(f'/v1/allocation/{alloc["ID"]}')['DeploymentStatus']['Healthy'], False)
+
+
+def test_huge_registration_is_not_decoded():
+    connection = TlsSocket(Agent().start(node=False), 60)
+    connection.sendall(b'\x01' + msgpack_encode({'ServiceMethod': 'Node.Register', 'Seq': 1}) +
+                       msgpack_encode({'Region': 'global', 'Node': 'x' * (11 << 20)}))  # The decoder would report the type.
+    assert b'Node.Register accepts 8388608 bytes' in connection.recv(4096)
