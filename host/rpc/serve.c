@@ -37,6 +37,9 @@ struct rpc_connection {
     struct rpc_stream_call *stream;
     struct wire_large *large; /* a request that is not decoded yet */
     struct nm_list reader;    /* linked while the call waits for a long_answer */
+    struct nm_list paced;     /* in server->paced_readers */
+    size_t paced_bytes;       /* share of server->paced_bytes */
+    int64_t paced_until_ns;   /* monotonic time at which this share ends */
     enum {
         AT_KIND,
         AT_HEADER,
@@ -63,10 +66,19 @@ static bool serve_count_input(struct rpc_connection *connection)
     return now <= SHORT_MAX || server->undecoded <= UNDECODED_MAX;
 }
 
+static void serve_release_paced(struct rpc_connection *connection)
+{
+    if (connection->paced_bytes)
+        connection->session->server->paced_bytes -= connection->paced_bytes;
+    connection->paced_bytes = 0;
+    nm_list_del(&connection->paced);
+}
+
 static void serve_free_if_done(struct rpc_connection *connection)
 {
     if (!connection->ended || connection->busy)
         return;
+    serve_release_paced(connection);
     nm_buf_done(&connection->in);
     connection->consumed = 0;
     serve_count_input(connection);
@@ -117,9 +129,19 @@ static void serve_send_answer(struct rpc_connection *connection,
 #define LONG_ALLOCS 4
 #define SEND_BATCH_BYTES (2u << 20) /* approximate limit for one loop iteration */
 
+/* One change answers the templates of all nodes at once. Their large answers are paced:
+ * they wait unencoded while earlier ones are unsent. An answer counts only for a limited
+ * time, so that a caller that does not read cannot stop the others. */
+#define PACED_BYTES_MIN (16u << 10)
+#define PACED_UNSENT_MAX (32u << 20)
+#define PACED_COUNTS_NS (2 * NM_SECOND)
+/* Interval for checking the readers. A short backlog causes no event when it is sent. */
+#define PACED_CHECK_NS (2 * NM_MILLISECOND)
+
 struct long_answer {
     struct nm_work work;
     struct nm_timer next_batch;
+    struct nm_list paced; /* in server->paced_answers */
     struct rpc_server *server;
     struct nm_list readers; /* struct rpc_connection */
     char *key;              /* in server->long_answers, or NULL */
@@ -127,6 +149,63 @@ struct long_answer {
     const void *resp; /* holds a reference, so the addresses in `key` stay unique */
     struct nm_buf out;
 };
+
+static bool method_is_paced(const struct rpc_method *method)
+{
+    return method->id == RPC_service_get || method->id == RPC_service_list ||
+           method->id == RPC_variables_list;
+}
+
+static bool serve_has_unsent(const struct rpc_connection *connection)
+{
+    return !connection->ended &&
+           (net_backlog(connection->session->conn) ||
+            (connection->ch.stream && yamux_stream_is_blocked(connection->ch.stream)));
+}
+
+static bool paced_answers_must_wait(struct rpc_server *server)
+{
+    int64_t now_ns = env_mono(server->env);
+
+    if (server->paced_bytes < PACED_UNSENT_MAX)
+        return false;
+    NM_LIST_EACH_SAFE (item, &server->paced_readers) {
+        struct rpc_connection *reader = NM_CONTAINER(item, struct rpc_connection, paced);
+
+        if (now_ns >= reader->paced_until_ns || !serve_has_unsent(reader))
+            serve_release_paced(reader);
+    }
+    return server->paced_bytes >= PACED_UNSENT_MAX;
+}
+
+static void serve_count_paced(struct rpc_connection *connection, size_t bytes)
+{
+    struct rpc_server *server = connection->session->server;
+
+    serve_release_paced(connection);
+    connection->paced_bytes = bytes;
+    connection->paced_until_ns = env_mono(server->env) + PACED_COUNTS_NS;
+    server->paced_bytes += bytes;
+    nm_list_add(&server->paced_readers, &connection->paced);
+}
+
+/* Returns true if the encoded rows of an answer have at least PACED_BYTES_MIN bytes. */
+static bool answer_has_large_rows(const struct nomad_schema *schema, const void *resp)
+{
+    _cleanup_(nm_buf_done) struct nm_buf encoded = { 0 };
+
+    for (uint32_t i = 0; i < schema->n; i++) {
+        const struct nomad_field *field = &schema->fields[i];
+        const nm_list *rows;
+
+        if (field->kind != NM_K_LIST)
+            continue;
+        rows = (const nm_list *)((const char *)resp + field->offset);
+        for (uint32_t k = 0; k < rows->n && encoded.n < PACED_BYTES_MIN; k++)
+            nm_msgpack_encode(field->sub, rows->v[k], &encoded);
+    }
+    return encoded.n >= PACED_BYTES_MIN;
+}
 
 static bool answer_is_long(const struct rpc_method *method, const void *resp)
 {
@@ -143,6 +222,8 @@ static bool answer_is_long(const struct rpc_method *method, const void *resp)
         for (uint32_t i = 0; i < response->routes.n; i++)
             rows += NM_AT(nm_ingress_route, response->routes, i)->endpoints.n;
     }
+    if (method_is_paced(method) && rows < LONG_ROWS)
+        return answer_has_large_rows(method->resp, resp);
     return rows >= (method->id == RPC_alloc_get_allocs ? LONG_ALLOCS : LONG_ROWS);
 }
 
@@ -165,9 +246,21 @@ static void long_answer_send_to(const struct long_answer *answer,
         wire_header_write(&head, &header, true);
         chan_write(&connection->ch, head.p, head.n);
         chan_write(&connection->ch, answer->out.p, answer->out.n);
+        if (method_is_paced(answer->method))
+            serve_count_paced(connection, answer->out.n);
     }
     connection->state = AT_HEADER;
     serve_process_input(connection);
+}
+
+static void paced_answers_encode_first(struct rpc_server *server)
+{
+    struct long_answer *first;
+
+    if (nm_list_empty(&server->paced_answers))
+        return;
+    first = NM_CONTAINER(server->paced_answers.next, struct long_answer, paced);
+    server->env->work(server->env, &first->work);
 }
 
 static void long_answer_send(void *arg)
@@ -175,6 +268,11 @@ static void long_answer_send(void *arg)
     struct long_answer *answer = arg;
 
     for (size_t sent = 0; !nm_list_empty(&answer->readers); sent += answer->out.n) {
+        if (method_is_paced(answer->method) && paced_answers_must_wait(answer->server)) {
+            env_timer(answer->server->env, &answer->next_batch, PACED_CHECK_NS,
+                      long_answer_send, answer);
+            return;
+        }
         if (sent >= SEND_BATCH_BYTES) {
             env_timer(answer->server->env, &answer->next_batch, 0, long_answer_send,
                       answer);
@@ -183,6 +281,9 @@ static void long_answer_send(void *arg)
         long_answer_send_to(
             answer, NM_CONTAINER(answer->readers.next, struct rpc_connection, reader));
     }
+    nm_list_del(&answer->paced);
+    if (method_is_paced(answer->method))
+        paced_answers_encode_first(answer->server);
     answer->server->encoding--;
     if (answer->key)
         nm_map_del(answer->server->long_answers, answer->key);
@@ -263,7 +364,10 @@ static void long_answer_start(struct rpc_connection *connection, const void *res
                                      .done = long_answer_send,
                                      .arg = answer };
     server->encoding++;
-    server->env->work(server->env, &answer->work);
+    if (method_is_paced(answer->method))
+        nm_list_add(&server->paced_answers, &answer->paced);
+    if (!method_is_paced(answer->method) || server->paced_answers.next == &answer->paced)
+        server->env->work(server->env, &answer->work);
 }
 
 static void serve_on_answer(const struct nm_error *error, void *resp, void *arg)

@@ -43,13 +43,21 @@ service_get_namespace_stub(struct endpoint_call *call,
 }
 
 static void tags_add_missing(struct endpoint_call *call, nomad_strings *to,
-                             struct nm_places *seen, const nomad_strings *from)
+                             struct nm_places *seen,
+                             const struct nm_service_registration *row)
 {
+    const nomad_strings *from = &row->tags;
+
     if (!to->v)
         to->v = NM_GET_N(call->arena, 1, const char *);
-    for (uint32_t i = 0; i < from->n; i++)
-        if (nm_places_insert(seen, from->v[i]))
-            nm_strings_push(call->arena, to, from->v[i]);
+    for (uint32_t i = 0; i < from->n; i++) {
+        if (!nm_places_insert(seen, from->v[i]))
+            continue;
+        /* Share the text with the state, because many answers can wait at once. */
+        endpoint_keep(call, row);
+        nm_strings_push(call->arena, to, NULL);
+        to->v[to->n - 1] = from->v[i];
+    }
 }
 
 /* Lists the services. The rows are ordered by namespace and name, so registrations of one
@@ -81,7 +89,7 @@ static int service_run_list(struct endpoint_call *call, struct nm_error *error)
             nm_list_push(call->arena, &st->services, last);
             nm_places_done(&last_tags);
         }
-        tags_add_missing(call, &last->tags, &last_tags, &row->tags);
+        tags_add_missing(call, &last->tags, &last_tags, row);
     }
     nm_places_done(&last_tags);
     endpoint_set_index_from_one(call, STORE_SERVICES);
@@ -200,7 +208,7 @@ static int services_choose_by_key(struct endpoint_page *page, struct nm_error *e
     struct nm_service_registration_by_name_response *response = call->resp;
     const char *how = in->choose, *bar = strchr(how, '|'), *key;
     nm_list *rows = &response->services;
-    struct chosen_instance *v;
+    _cleanup_free_ struct chosen_instance *v = NULL;
     uint64_t seed = 0;
     int64_t n;
 
@@ -214,10 +222,10 @@ static int services_choose_by_key(struct endpoint_page *page, struct nm_error *e
         seed = nm_hash64(key, strlen(key), 0);
         key = "";
     }
-    v = NM_GET_N(call->arena, rows->n + 1, struct chosen_instance);
+    v = nm_alloc((rows->n + 1) * sizeof *v);
     for (uint32_t i = 0; i < rows->n; i++) {
         const struct nm_service_registration *registration = rows->v[i];
-        char *text = nm_arena_printf(call->arena, "%s%s", key, registration->alloc_id);
+        _cleanup_free_ char *text = nm_asprintf("%s%s", key, registration->alloc_id);
 
         v[i].weight = nm_hash64(text, strlen(text), seed);
         v[i].row = rows->v[i];

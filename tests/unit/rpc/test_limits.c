@@ -294,6 +294,41 @@ static void unread_output_ends_a_stream(void **state)
     assert_non_null(strstr(flood.error.what, "1 GiB of output is unread"));
 }
 
+static void service_answer_large(struct rpc_call *call, void *address)
+{
+    struct nm_service_registration_by_name_response *response = call->resp;
+    struct nm_service_registration *row = NM_NEW(call->arena, nm_service_registration);
+
+    row->address = address;
+    nm_list_push(call->arena, &response->services, row);
+    rpc_reply(call);
+}
+
+/* An unread answer delays the answer on another connection, but not forever. */
+static void large_answers_are_paced(void **state)
+{
+    static const char call[] = "\x01\x81\xadServiceMethod\xbe"
+                               "ServiceRegistration.GetService\x80";
+    _cleanup_free_ char *address = nm_alloc((32u << 20) + 1);
+    struct world *world = *state;
+    struct nm_env *env = net_loop_env(world->loop);
+    int64_t began_ns = env_mono(env);
+    int fds[2];
+    char byte;
+
+    memset(address, 'x', 32u << 20);
+    rpc_handle(world->server, RPC_service_get, service_answer_large, address);
+    for (size_t i = 0; i < NM_COUNT(fds); i++) {
+        fds[i] = client_connect(world);
+        assert_int_equal(send(fds[i], call, strlen(call), 0), strlen(call));
+        while (recv(fds[i], &byte, 1, MSG_DONTWAIT) < 0)
+            server_poll(world);
+    }
+    for (size_t i = 0; i < NM_COUNT(fds); i++)
+        close(fds[i]);
+    assert_true(env_mono(env) - began_ns >= 2 * NM_SECOND);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -306,6 +341,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(slow_reader_gets_all_answers, limits_set_up,
                                         limits_tear_down),
         cmocka_unit_test_setup_teardown(unread_output_ends_a_stream, limits_set_up,
+                                        limits_tear_down),
+        cmocka_unit_test_setup_teardown(large_answers_are_paced, limits_set_up,
                                         limits_tear_down),
     };
 
