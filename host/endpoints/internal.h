@@ -302,6 +302,8 @@ struct nm_eval *endpoint_new_eval(struct endpoint_call *call, const char *ns,
 /* Checks that the caller may use the method. Methods for nodes require the identity of a
  * node. */
 int endpoint_authorize(struct endpoint_call *call, struct nm_error *error);
+/* Repeats the checks for the objects of the request, with the resolved caller. */
+int endpoint_authorize_objects(const struct endpoint_call *call, struct nm_error *error);
 /* Finds the identity behind a token; "" is the anonymous token. *ret is valid as long as
  * `arena`. Returns -NM_EDENIED if the token is unknown, -ESTALE if its workload has
  * terminated, and other errors if it has expired or is malformed. */

@@ -442,6 +442,11 @@ static void query_run(void *arg)
         endpoint_fail(call, &error);
         return;
     }
+    /* An ID that was unknown can name a foreign object by now. IDs are predictable. */
+    if (call->rpc->method->names->kind && endpoint_authorize_objects(call, &error) < 0) {
+        endpoint_fail(call, &error);
+        return;
+    }
     call->is_outdated = false;
     if (query_join_answer(call, arena))
         return;

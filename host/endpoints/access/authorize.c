@@ -440,8 +440,20 @@ static bool node_owns_alloc(const struct authorize_owner *owner, const char *id,
     return false;
 }
 
+/* Returns true, and the allocation's ID, if the ID has the form that clients use. */
+static bool service_id_get_alloc(const char *id, char alloc_id[NM_UUID_LEN + 1])
+{
+    static const char prefix[] = "_nomad-task-";
+
+    if (!nm_has_prefix(id, prefix))
+        return false;
+    snprintf(alloc_id, NM_UUID_LEN + 1, "%.*s", NM_UUID_LEN, id + strlen(prefix));
+    return nm_is_uuid(alloc_id);
+}
+
 static bool node_owns_named(const char *id, void *arg)
 {
+    char alloc_id[NM_UUID_LEN + 1];
     const struct authorize_owner *owner = arg;
     const struct nm_service_registration *registration;
 
@@ -455,7 +467,11 @@ static bool node_owns_named(const char *id, void *arg)
     case RPC_OWN_SERVICE:
         registration =
             store_service(endpoint_store(owner->call), endpoint_ns(owner->call), id);
-        return !registration || nm_streq(registration->node_id, owner->node->id);
+        if (registration)
+            return nm_streq(registration->node_id, owner->node->id);
+        /* The registration can be in the log already. */
+        return !service_id_get_alloc(id, alloc_id) ||
+               node_owns_alloc(owner, alloc_id, false);
     default:
         return false;
     }
@@ -465,14 +481,10 @@ static bool node_owns_named(const char *id, void *arg)
  * A node could otherwise take an ID before its owner registers it. */
 static bool service_id_fits_alloc(const struct nm_service_registration *service)
 {
-    static const char prefix[] = "_nomad-task-";
     char alloc_id[NM_UUID_LEN + 1];
 
-    if (!nm_has_prefix(service->id, prefix))
-        return true;
-    snprintf(alloc_id, sizeof alloc_id, "%.*s", NM_UUID_LEN,
-             service->id + strlen(prefix));
-    return !nm_is_uuid(alloc_id) || nm_streq(alloc_id, service->alloc_id);
+    return !service_id_get_alloc(service->id, alloc_id) ||
+           nm_streq(alloc_id, service->alloc_id);
 }
 
 /* Returns whether each service belongs to an allocation that the node runs, with the job
@@ -564,6 +576,13 @@ int endpoint_authorize(struct endpoint_call *call, struct nm_error *error)
         return endpoint_resolve_token(call->server, "", call->arena, &call->caller,
                                       error);
     }
+    return endpoint_authorize_objects(call, error);
+}
+
+int endpoint_authorize_objects(const struct endpoint_call *call, struct nm_error *error)
+{
+    const struct rpc_method *method = call->rpc->method;
+
     if (call->caller.node && method->whose.thing)
         return node_authorize_request(call, call->caller.node, error);
     if (acl_is_management(call->caller.acl) || call_is_allowed(call))

@@ -523,7 +523,8 @@ static void update_call_add_report(struct endpoint_call *call,
     struct update_call *update = call->state;
     size_t bytes;
 
-    if (!stored) {
+    /* An ID that was unknown at the authorization can belong to another node by now. */
+    if (!stored || !nm_streq(stored->node_id, call->caller.node->id)) {
         update_batch_add_call(batch, call);
         return;
     }

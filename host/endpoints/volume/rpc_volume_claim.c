@@ -69,6 +69,13 @@ static void volume_claim_on_deleted(struct endpoint_call *call, uint64_t index,
 
 static void volume_claim_delete(struct endpoint_call *call)
 {
+    const struct nm_volume_claim_delete_request *request = call->req;
+
+    /* An entry that is not applied yet can give an unknown ID to another namespace. */
+    if (!store_volume_claim(endpoint_store(call), request->claim_id)) {
+        endpoint_fail_http(call, 0, "task group volume claim does not exist");
+        return;
+    }
     endpoint_propose(call, FSM_volume_claim_delete, call->req, volume_claim_on_deleted);
 }
 

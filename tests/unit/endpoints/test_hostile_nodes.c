@@ -1141,6 +1141,56 @@ static void dispatch_follows_the_highest_priority(void **state)
     world_call(world, RPC_job_dispatch, dispatch);
 }
 
+/* Creates a copy of a foreign allocation, as a plan would. */
+static void foreign_alloc_add(struct world *world, const char *id)
+{
+    struct nm_alloc *alloc = world_keep(world, NM_COPY(NULL, nm_alloc, tokens.other));
+    struct nm_apply_plan_results_request *plan =
+        REQ(world, nm_apply_plan_results_request);
+
+    alloc->id = id;
+    alloc->namespace = "other";
+    alloc->client_status = "running";
+    nm_list_push(nm_arena_of(plan), &plan->allocs_updated, alloc);
+    server_propose(world->server, FSM_apply_plan_results,
+                   &nm_apply_plan_results_request_schema, plan, NULL, NULL);
+}
+
+static void waiting_for_an_id_grants_no_right(void **state)
+{
+    struct world *world = *state;
+    const char *callers[] = { tokens.text[TOKEN_CLIENT], world->toy[0].secret };
+
+    for (size_t i = 0; i < NM_COUNT(callers); i++) {
+        struct nm_alloc_specific_request *request =
+            request_from_json(world, RPC_alloc_get_alloc, callers[i],
+                              "{'AllocID':'00000000-0000-4000-8000-%012zu'}", i);
+
+        request->opt.min_query_index = store_latest_index(world->server->store);
+        world_send(world, RPC_alloc_get_alloc, request);
+        world_advance(world, NM_SECOND);
+        assert_false(world->answered);
+        foreign_alloc_add(world, request->alloc_id);
+        world_await(world);
+        assert_non_null(store_alloc(world->server->store, request->alloc_id));
+        assert_null(world->resp);
+    }
+}
+
+static void deletion_of_an_unknown_id_stays_out_of_the_log(void **state)
+{
+    struct world *world = *state;
+    uint64_t index = store_latest_index(world->server->store);
+
+    DENIED(world, RPC_service_delete_by_id, world->toy[0].secret,
+           "{'ID':'_nomad-task-%s-later'}", tokens.other->id);
+    call_is_refused(world, RPC_volume_claim_delete,
+                    request_from_json(world, RPC_volume_claim_delete, MANAGEMENT_TOKEN,
+                                      "{'ClaimID':'later'}"),
+                    "does not exist");
+    assert_int_equal(store_latest_index(world->server->store), index);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -1181,6 +1231,8 @@ int main(void)
         HOSTILE_TEST(long_reports_are_shortened),
         HOSTILE_TEST(repeated_failure_creates_one_evaluation),
         HOSTILE_TEST(dispatch_follows_the_highest_priority),
+        HOSTILE_TEST(waiting_for_an_id_grants_no_right),
+        HOSTILE_TEST(deletion_of_an_unknown_id_stays_out_of_the_log),
     };
 
     nm_log_set_level(NM_LOG_ERROR);
