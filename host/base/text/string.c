@@ -26,7 +26,12 @@ int nm_strcmp(const char *left, const char *right)
 
 bool nm_has_prefix(const char *text, const char *prefix)
 {
-    return strncmp(text, prefix, strlen(prefix)) == 0;
+    /* No strlen(): lists compare each row with a prefix of any length. */
+    while (*prefix && *prefix == *text) {
+        prefix++;
+        text++;
+    }
+    return !*prefix;
 }
 
 bool nm_has_suffix(const char *text, const char *suffix)

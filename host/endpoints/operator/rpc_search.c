@@ -356,17 +356,14 @@ static struct search_hits *fuzzy_get_hits(struct search_fuzzy *fuzzy, const char
 /* Returns the position of the text in the name, ignoring case, or -1. */
 static int64_t name_find_text(const char *name, const char *text)
 {
-    size_t n = strlen(text);
+    size_t length = strlen(name);
+    const char *found;
 
-    for (const char *p = name; *p; p++) {
-        size_t i = 0;
-
-        while (i < n && p[i] && tolower((unsigned char)p[i]) == (unsigned char)text[i])
-            i++;
-        if (i == n)
-            return p - name;
-    }
-    return -1;
+    /* The cost must depend only on the name: a caller chooses both lengths. */
+    if (strnlen(text, length + 1) > length)
+        return -1;
+    found = strcasestr(name, text);
+    return found ? found - name : -1;
 }
 
 /* Adds a hit if the name matches. `scope` has up to four parents of the object. */
@@ -506,7 +503,7 @@ static void fuzzy_search_context(struct search_fuzzy *fuzzy,
              !endpoint_ns_is_listed(
                  call, ((const struct nm_variable_encrypted *)row)->namespace)))
             continue;
-        if (context->table == STORE_VARIABLES && !strcasestr(id, fuzzy->text))
+        if (context->table == STORE_VARIABLES && name_find_text(id, fuzzy->text) < 0)
             continue; /* only matching variables count toward the limit */
         if (looked++ == server_get_options(call->server)->search.max_objects)
             break;

@@ -405,6 +405,14 @@ static int path_follow(struct filter_match_evaluation *evaluation,
     return 0;
 }
 
+/* [M4] Appends a part and charges for it, because the key of a map can be long. */
+static void path_push(struct filter_match_evaluation *evaluation, nomad_strings *path,
+                      const char *part)
+{
+    evaluation->budget -= (int64_t)strlen(part) / 32;
+    nm_strings_push(evaluation->arena, path, part);
+}
+
 static int selector_find(struct filter_match_evaluation *evaluation,
                          const struct filter_selector *sel, struct filter_match_ref *ret,
                          bool *ret_found)
@@ -426,9 +434,9 @@ static int selector_find(struct filter_match_evaluation *evaluation,
                        path_format(evaluation, &sel->path));
     }
     for (uint32_t i = 0; i < bound->path->n; i++)
-        nm_strings_push(evaluation->arena, &path, bound->path->v[i]);
+        path_push(evaluation, &path, bound->path->v[i]);
     for (uint32_t i = 1; i < sel->path.n; i++)
-        nm_strings_push(evaluation->arena, &path, sel->path.v[i]);
+        path_push(evaluation, &path, sel->path.v[i]);
     return path_follow(evaluation, &path, ret, ret_found);
 }
 
@@ -696,8 +704,8 @@ static const nomad_strings *path_append(struct filter_match_evaluation *evaluati
     nomad_strings *path = NM_GET(evaluation->arena, nomad_strings);
 
     for (uint32_t i = 0; i < base->n; i++)
-        nm_strings_push(evaluation->arena, path, base->v[i]);
-    nm_strings_push(evaluation->arena, path, last);
+        path_push(evaluation, path, base->v[i]);
+    path_push(evaluation, path, last);
     return path;
 }
 
@@ -714,9 +722,9 @@ selector_resolve_path(struct filter_match_evaluation *evaluation,
            !(bound->is_path && sel->path.n && nm_streq(bound->name, sel->path.v[0])))
         bound = bound->up;
     for (uint32_t i = 0; bound && i < bound->path->n; i++)
-        nm_strings_push(evaluation->arena, path, bound->path->v[i]);
+        path_push(evaluation, path, bound->path->v[i]);
     for (uint32_t i = bound ? 1 : 0; i < sel->path.n; i++)
-        nm_strings_push(evaluation->arena, path, sel->path.v[i]);
+        path_push(evaluation, path, sel->path.v[i]);
     return path;
 }
 

@@ -10,6 +10,7 @@ import os
 import pathlib
 import re
 import socket
+import time
 import urllib.parse
 
 import pytest
@@ -341,3 +342,26 @@ def test_huge_registration_is_not_decoded():
     connection.sendall(b'\x01' + msgpack_encode({'ServiceMethod': 'Node.Register', 'Seq': 1}) +
                        msgpack_encode({'Region': 'global', 'Node': 'x' * (11 << 20)}))  # The decoder would report the type.
     assert b'Node.Register accepts 8388608 bytes' in connection.recv(4096)
+
+
+def long_job_put(agent, config):
+    agent.put('/v1/jobs', {'Job': {'ID': 'long', 'TaskGroups': [{'Name': 'g', 'Count': 0, 'Tasks': [
+        {'Name': 't', 'Driver': 'exec', 'Config': config}]}]}})
+
+
+def test_search_is_not_quadratic():
+    agent = Agent().start(node=False)
+    long_job_put(agent, {'command': 'a' * 600_000 + 'B'})
+    began = time.monotonic()
+    assert agent.put('/v1/search/fuzzy', {'Context': 'jobs', 'Text': 'a' * 300_000 + 'b'})['Matches']['commands']
+    assert time.monotonic() - began < 15
+
+
+def test_filter_pays_for_long_keys():
+    agent = Agent().start(node=False)
+    long_job_put(agent, {'command': 'a'})
+    agent.put('/v1/recommendation', {'JobID': 'long', 'Group': 'g', 'Task': 't', 'Resource': 'CPU', 'Value': 9,
+                                     'Meta': {letter * 300_000: '' for letter in 'ab'}})
+    with pytest.raises(RuntimeError, match='too many steps'):
+        Session(agent, None).call('Recommendation.ListRecommendations', {
+            'Region': 'global', 'AuthToken': agent.token, 'Filter': 'any Meta as k, v { ' * 9 + 'v == x' + ' }' * 9})
