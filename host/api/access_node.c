@@ -20,6 +20,9 @@ struct node_access_request {
     struct api *api;
     struct nm_arena *arena;
     const char *need, *ns, *token;
+    const char *unknown_alloc_id; /* "" if the node had the allocation */
+    const struct rpc_method *method;
+    const void *req; /* valid until `go` is called */
     rpc_guard_cb *go;
     void *arg;
 };
@@ -29,6 +32,14 @@ static void node_access_finish(struct node_access_request *request,
 {
     struct nm_error inner = { 0 };
 
+    /* The decision was not about the namespace of an allocation that has just arrived. */
+    if (!error && request->api->client &&
+        client_alloc_namespace(request->api->client, request->unknown_alloc_id)) {
+        api_guard_node(request->method, request->req, request->go, request->arg,
+                       request->api);
+        nm_arena_unref(request->arena);
+        return;
+    }
     if (error && nm_error_http(error) != 403) {
         nm_fail_http(&inner, nm_error_http(error), "rpc error: %.2000s", error->what);
         inner.code = error->code; /* the code shows whether the servers answered at all */
@@ -72,8 +83,12 @@ static void node_access_on_rules(const struct nm_error *error, void *resp, void 
         const struct nm_acl_policy *policy = response->policies.v[i];
         struct acl_policy *read;
 
-        if (acl_policy_parse(policy->rules, false, request->arena, &read, NM_UNREAD) == 0)
-            v[n++] = read;
+        if (acl_policy_parse(policy->rules, false, request->arena, &read, NM_UNREAD) <
+            0) {
+            node_access_refuse(request); /* the policy could deny anything */
+            return;
+        }
+        v[n++] = read;
     }
     if (acl_meets_need(acl_new(v, n, request->arena), acl_need_find(request->need),
                        request->ns))
@@ -202,6 +217,8 @@ static void node_access_check(const struct rpc_method *method, const void *req,
         (struct node_access_request){ .api = api,
                                       .arena = arena,
                                       .need = request_get_need(api, method, req),
+                                      .method = method,
+                                      .req = req,
                                       .go = go,
                                       .arg = go_arg };
     access_request->ns = nm_arena_str(arena, own ? own : ns);
@@ -212,6 +229,7 @@ static void node_access_check(const struct rpc_method *method, const void *req,
     node_access_set_options(access_request, &request->opt);
     request->need = access_request->need;
     request->alloc_id = own ? "" : nm_arena_str(arena, request_get_alloc_id(method, req));
+    access_request->unknown_alloc_id = request->alloc_id;
     if (method->id == RPC_allocations_exec)
         request->task =
             nm_arena_str(arena, nm_s(((const struct nm_alloc_exec_request *)req)->task));
