@@ -11,6 +11,8 @@
 #include <strings.h>
 #include <unistd.h>
 
+#define ENGINE_STOP_TIMEOUT_NS INT64_C(10000000000) /* the default of the engine */
+
 static bool create_list_contains(const nomad_strings *strings, const char *text)
 {
     for (uint32_t i = 0; i < strings->n; i++)
@@ -670,6 +672,10 @@ static void body_set_process(struct nomad_task *task, const struct config *confi
     json_put_text(body, "User", task->user);
     json_put_text(body, "WorkingDir", config->work_dir);
     json_put_text(body, "StopSignal", task->kill_signal);
+    /* When the engine shuts down, it stops the container without this driver. */
+    if (task->kill_timeout.ns > ENGINE_STOP_TIMEOUT_NS)
+        json_object_set_new(body, "StopTimeout",
+                            json_integer((task->kill_timeout.ns - 1) / 1000000000 + 1));
     json_object_set_new(body, "Tty", json_boolean(config->tty));
     json_object_set_new(body, "OpenStdin", json_boolean(config->interactive));
     if (config->healthchecks && config->healthchecks->disable)

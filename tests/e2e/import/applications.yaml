@@ -281,7 +281,9 @@ slow-stop:
         command: sh -c 'trap "sleep 7; echo saved >> /data/log; exit" USR1; echo $RELEASE >> /data/log; sleep 9999 & wait'
         volumes: [data:/data]
     volumes: {data: }
-  answers: [[db, cat /data/log, "1", 1 saved 2]]
+  answers:
+    - [db, cat /data/log, "1", 1 saved 2]
+    - [node, "docker inspect -f '{{json .Config.StopTimeout}}' $(docker ps -qf name=db-)", "25"]
 
 kubernetes-shop:
   risky: empty-dir-shared
