@@ -205,6 +205,7 @@ static void service_convert_image(struct compose_service *service)
 {
     struct input *node = service->node, *builder = service_find_builder(node);
     const char *image = input_text(node, "image");
+    bool is_forced = !builder && input_accept(node, "pull_policy", "always");
 
     if (builder) {
         image = builder_convert(service->compose, builder);
@@ -218,10 +219,10 @@ static void service_convert_image(struct compose_service *service)
         input_reject(node, "Give the service an image.");
     }
     output_text(service->task->config, "image", image);
-    if (!builder && input_accept(node, "pull_policy", "always"))
+    if (is_forced)
         output_flag(service->task->config, "force_pull", true);
-    else if (image_is_latest(image))
-        input_report(node, DIFFERENCE_LATEST);
+    if (is_forced || image_is_latest(image)) /* Compose pulls only in `up` */
+        task_record_pull(service->task);
 }
 
 /* Converts "term" or "15" to "SIGTERM", the only form that nodes offer. */

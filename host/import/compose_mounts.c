@@ -51,6 +51,17 @@ static const struct image_folder implied_folders[] = {
     { "mongo", "/data/configdb" },
 };
 
+/* Popular data stores without a VOLUME, which require_mounts therefore cannot protect. */
+static const struct image_folder undeclared_folders[] = {
+    { "elasticsearch", "/usr/share/elasticsearch/data" },
+    { "opensearch", "/usr/share/opensearch/data" },
+    { "grafana", "/var/lib/grafana" },
+    { "grafana-oss", "/var/lib/grafana" },
+    { "grafana-enterprise", "/var/lib/grafana" },
+    { "mssql/server", "/var/opt/mssql/data" },
+    { "azure-sql-edge", "/var/opt/mssql/data" },
+};
+
 /* ---- reading ----------------------------------------------------------------------- */
 static struct compose_mount *service_add_mount(struct compose_service *service,
                                                struct input *origin)
@@ -627,18 +638,54 @@ static void service_add_image_volume(struct compose_service *service, const char
     service_add_mount(service, input_get(service->node, "image"))->target = target;
 }
 
+static bool service_can_write_to_mount(struct compose_service *service, const char *path)
+{
+    IMPORT_EACH (struct compose_mount, mount, service->compose->mounts) {
+        const char *target;
+
+        if (mount->service != service || mount->is_read_only)
+            continue;
+        target = input_resolve_path(service->import, mount->target);
+        if (nm_streq(path, target) || input_path_strip_folder(path, target))
+            return true;
+    }
+    return false;
+}
+
+/* Reports a data store that writes into its container. `repository` has no tag. */
+static void service_check_undeclared_data(struct compose_service *service,
+                                          const char *repository)
+{
+    struct import *import = service->import;
+
+    if (strstr(repository, "bitnami")) /* these images use other folders */
+        return;
+    for (size_t i = 0; i < NM_COUNT(undeclared_folders); i++) {
+        const struct image_folder *row = &undeclared_folders[i];
+        const char *names[] = { row->image,
+                                nm_arena_printf(import->arena, "*/%s", row->image),
+                                NULL };
+
+        if (input_text_matches(repository, names) &&
+            !service_can_write_to_mount(service, row->folder))
+            import_report(import, service->node, DIFFERENCE_CONTAINER_DATA, row->folder);
+    }
+}
+
 /* Protects the data in each VOLUME of the image. Only the node knows all of them. */
 static void service_check_data(struct compose_service *service)
 {
     char *image =
              nm_arena_str(service->import->arena, input_peek(service->node, "image")),
          *slash = strrchr(image, '/');
+    const char *repository = image;
     bool is_usual = !strstr(image, "linuxserver/"); /* these images use /config */
 
     if (service->is_batch && service->has_dependents)
         return; /* a migration often uses the image of its database as a client */
     image = slash ? slash + 1 : image;
     image[strcspn(image, ":@")] = '\0';
+    service_check_undeclared_data(service, repository);
     for (size_t i = 0; is_usual && i < NM_COUNT(data_folders); i++)
         if (nm_streq(image, data_folders[i].image) &&
             !service_has_storage(service, data_folders[i].folder)) {

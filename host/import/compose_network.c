@@ -206,6 +206,23 @@ static void service_convert_hosts(struct compose_service *service)
     }
 }
 
+/* Gives each instance a host name that a restart keeps, as it does in Compose. Programs
+ * such as RabbitMQ find their data by this name. Docker resolves host names in the whole
+ * network, so the name must differ from those that people choose. */
+static void service_keep_hostname(struct compose_service *service)
+{
+    struct import *import = service->import;
+    struct input *node = service->node;
+    const char *name = nm_arena_printf(import->arena, "%s/%s", import->name, node->key);
+
+    if (service->owner != service || service->task->group->has_host_network ||
+        *input_peek(node, "hostname") || *input_peek(node, "uts"))
+        return;
+    output_text(service->task->config, "hostname",
+                nm_arena_printf(import->arena, "c%08x-" REFERENCE("NOMAD_ALLOC_INDEX"),
+                                nm_crc32c(0, name, strlen(name))));
+}
+
 /* ---- ports ------------------------------------------------------------------------- */
 /* Parses "80" or "8000-8005". Returns the number of ports, or 0 if the text is invalid.
  */
@@ -286,6 +303,7 @@ void compose_convert_network(struct compose_service *service)
     }
     input_report(name, DIFFERENCE_OTHER_CONTAINER);
     input_consume(name);
+    service_keep_hostname(service);
     service_convert_hosts(service);
     INPUT_EACH (item, input_get(node, "ports"))
         service_convert_port(service, item);

@@ -14,6 +14,7 @@
 /* clang-format off */
 #define NO_EFFECT "These fields have no effect on the containers."
 #define PULLED "The node could pull a foreign image with this name. Use a registry of your own, and remove the field."
+#define UPGRADED "The node pulls these images before each start, so a crash or reboot can upgrade their programs. Write the tag of a version, without pull_policy: always."
 #define NEW_FOLDER "The job would use a new folder of the node, without the data, encryption or replication of this storage. Remove the field, and change the file of the volume."
 #define FOLDER "A volume is a folder of the node, without a size limit or replication."
 #define USE_COMPOSE_CONFIG "Run 'docker compose config --format json | nomad job import -', without --no-interpolate."
@@ -35,7 +36,7 @@ FOUND(UNKNOWN_FIELDS, UNKNOWN, "These fields are not converted. Check their spel
 /* both formats */
 FOUND(ONE_NODE, CHANGED, "All groups, except for a DaemonSet without claims, run on the one node that has the networks and volumes of the project. Choose it with -host; now it is")
 FOUND(CONTAINERS, CHANGED, "Containers lack the capability NET_RAW. The node limits their processes and logs, and sets NVIDIA_VISIBLE_DEVICES. They get the writable folders /alloc, /local and /secrets, and variables that begin with NOMAD_. Users of the node can enter these folders.")
-FOUND(NODE_DEFAULTS, CHANGED, "Containers do not swap, have the seccomp profile of Docker, and restart with other delays. The node can block the metadata service of its cloud, and uses its own credentials for registries. An uncommon registry can need allow_registries in its plugin \"docker\". A namespace other than default can need allow_networks and overcommit_namespaces there.")
+FOUND(NODE_DEFAULTS, CHANGED, "Containers do not swap, have another CPU weight and the seccomp profile of Docker, and restart with other delays. The node can block the metadata service of its cloud, and uses its own credentials for registries. An uncommon registry can need allow_registries in its plugin \"docker\". A namespace other than default can need allow_networks and overcommit_namespaces there.")
 FOUND(IMAGE_REMOVAL, CHANGED, "A node deletes an image three minutes after its last task. Without hardened in its plugin \"docker\", this includes images that exist only on the node. To keep them, set gc { image = false } there.")
 FOUND(NODE_RETURN, CHANGED, "If a node reboots or loses its servers, its containers are replaced. Unfinished work can then start again, whatever its restart policy is.")
 FOUND(NO_MEMORY_LIMIT, CHANGED, "These containers had no memory limit. They are now killed above 512 MiB, or above twice their reservation if that is more. Set a limit.")
@@ -57,7 +58,8 @@ FOUND(NODE_PATH, SETUP, "These paths or Docker volumes must exist on the node, a
 FOUND(SHARED_DATA, DATA, "The job and the original containers could write to this data at the same time. Mount it read-only, or copy it to a volume of the project. To use it in place, remove the original containers first.")
 FOUND(ENGINE_SOCKET, CHANGED, "These containers can control the containers of all jobs on the node. Docker does not know the results of checks. If a program such as Watchtower stops a container, its task fails.")
 FOUND(TMPFS, CHANGED, "A tmpfs has the options noexec, nosuid, nodev and relatime, and is empty after a restart. An old runc gives it the mode of the image's folder. If programs must run from it, or cannot write to it, use a volume.")
-FOUND(LATEST, CHANGED, "The node pulls an image with the tag latest before each start, so a restart can upgrade these programs. Write the tag of a version.")
+FOUND(STATELESS_UPGRADE, CHANGED, UPGRADED)
+FOUND(IMAGE_UPGRADE, DATA, UPGRADED " A new version can convert or reject the data of the project.")
 FOUND(VALUES_MOUNTED, ACCESS, "The container could read or serve the files that end with .nv.hcl, with the secrets of all services. Mount only the subfolders that it needs.")
 FOUND(VALUES_MISSING, DATA, "The values of the earlier import would be deleted, although its job needs them for a restart or a revert. Restore the file")
 FOUND(VALUES_INVALID, INVALID, "The values of the earlier import are unreadable. Write them as items { NAME = \"VALUE\" } in the file")
@@ -90,6 +92,7 @@ FOUND(LOGGING, CHANGED, "The plugin \"docker\" of the node needs allow_log_drive
 FOUND(PORT_RANGE, CHANGED, "These containers always get the first port of the range, and do not start if it is in use.")
 FOUND(SECCOMP_FILE, SETUP, "The node reads these profiles at each start. Its plugin \"docker\" must be able to read the file")
 FOUND(NO_DATA_VOLUME, DATA, "This image stores its data in a volume that Compose keeps, and that an update of the job would empty. Add a volume for its VOLUME, which is in")
+FOUND(CONTAINER_DATA, DATA, "This image stores its data in the container. Compose keeps the data at a restart, but the job would delete it. Add a volume for")
 FOUND(OVERRIDE, ACCESS, "Compose merges a further file into this one. " USE_COMPOSE_CONFIG " This includes")
 FOUND(DOCUMENTS, INVALID, "Documents are not merged. " USE_COMPOSE_CONFIG)
 FOUND(PIPED, CHANGED, "The job file shows names, images and paths. If Compose has replaced their variables, the import cannot recognize a secret in them. Compose also doubles each $ in the name of a variable or label. If you gave it options such as -f, repeat them for each build.")
@@ -288,6 +291,7 @@ UNREAD_RISK(HOOKS, "container.lifecycle", NULL, DATA, "These hooks would not run
 
 #undef NO_EFFECT
 #undef PULLED
+#undef UPGRADED
 #undef NEW_FOLDER
 #undef FOLDER
 #undef USE_COMPOSE_CONFIG

@@ -54,6 +54,7 @@ struct import {
     /* State of the conversion. */
     nm_list differences, jobs, volumes;
     nm_list static_ports;  /* struct import_port */
+    nm_list pulls;         /* struct input: containers of task_record_pull() */
     nomad_strings storage; /* places with data, such as "volume shop_db" */
     nomad_map supplied;    /* items that the operator supplies, and their sources */
     size_t input_bytes;

@@ -196,7 +196,7 @@ static struct import_task *pod_add_container(struct kubernetes_pod *pod,
     output_text(config, "image", input_text(node, "image"));
     if (input_accept(node, "imagePullPolicy", "IfNotPresent") &&
         image_is_latest(input_text(node, "image")))
-        input_report(node, DIFFERENCE_LATEST);
+        task_record_pull(task);
     if (input_accept(node, "imagePullPolicy", "Always"))
         output_flag(config, "force_pull", true);
     INPUT_EACH (word, input_get(node, "command"))

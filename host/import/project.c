@@ -350,6 +350,15 @@ static void project_complete_storage(struct import *import)
         project_use_storage(import, "node", import->host);
 }
 
+/* Reports the images that a restart can upgrade. The storage of the whole project counts,
+ * because a program without a volume can migrate the database of another container. */
+static void project_check_pulls(struct import *import)
+{
+    IMPORT_EACH (struct input, container, import->pulls)
+        input_report(container, import->storage.n ? DIFFERENCE_IMAGE_UPGRADE
+                                                  : DIFFERENCE_STATELESS_UPGRADE);
+}
+
 static bool project_is_refused(const struct import *import)
 {
     return import->severity == IMPORT_INVALID || import->open_risks.n;
@@ -374,6 +383,7 @@ bool import_convert(struct import *import, const char *text)
         return false;
     input_report_unread(documents);
     project_complete_storage(import);
+    project_check_pulls(import);
     project_check_earlier_jobs(import);
     if (!import->jobs.n)
         import_report(import, NULL, DIFFERENCE_INVALID, "The file starts no containers.");

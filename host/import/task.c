@@ -37,6 +37,14 @@ bool image_is_latest(const char *image)
     return !tag || strchr(tag, '/') || nm_streq(tag, ":latest");
 }
 
+void task_record_pull(struct import_task *task)
+{
+    struct input *image = input_get(task->origin, "image");
+
+    if (image && !strchr(input_peek(image, ""), '@')) /* a digest cannot change */
+        nm_list_push(task->import->arena, &task->import->pulls, task->origin);
+}
+
 void task_set_lifecycle(struct import_task *task, const char *hook, bool is_sidecar)
 {
     struct output *lifecycle = output_block(task->block, "lifecycle", NULL);

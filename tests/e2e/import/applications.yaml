@@ -271,6 +271,16 @@ restarts:
     volumes: {data: }
   answers: [[flaky, cat /data/flaky /data/once, 1 1 1 1, 1 1 1 2 1 2]]
 
+host-name:
+  compose: |
+    services:
+      queue:
+        <<: *idle
+        command: sh -c 'busybox hostname >> /data/$RELEASE; test $$(wc -l < /data/$RELEASE) -gt 1 && exec sleep 9999'
+        volumes: [data:/data]
+    volumes: {data: }
+  answers: [[queue, "echo $PAGE; grep -cx $(hostname) /data/$PAGE", "@ 2"]]
+
 slow-stop:
   compose: |
     services:

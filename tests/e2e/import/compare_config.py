@@ -78,6 +78,8 @@ class Service:
         take, config = self.take, self.config
         self.fields['security_opt'] = [re.sub(r'^seccomp[=:](?!unconfined$)(.*)', lambda found: f'seccomp={os.path.normpath(self.project["folder"] / found[1])}', option)
                                        for option in take('security_opt', [])]
+        if not self.fields.get('hostname') and re.fullmatch(r'c[0-9a-f]{8}-\$\{NOMAD_ALLOC_INDEX\}', config.get('hostname', '')):
+            del config['hostname']  # replaces the random name of Docker
         for field, option in OPTIONS.items():
             if not (option.endswith('_mode') and ':' in self.fields.get(field, '')):  # names a container, and must be reported
                 yield field, take(field) or None, config.get(option)

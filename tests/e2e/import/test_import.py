@@ -308,7 +308,7 @@ def test_second_import_leaves_no_data_behind(name, options, change, place):
 
 def test_risks_are_accepted_by_name():
     checkout = Checkout('same-port', None)
-    checkout.file.write_text('services: {a: {image: a, volumes: [/srv:/srv], pull_policy: never}}')
+    checkout.file.write_text('services: {a: {image: a:1, volumes: [/srv:/srv], pull_policy: never}}')
     check_contains(checkout.run('! nomad job import -accept-risks=shared-data compose.yaml'), '-accept-risks: foreign-image\n')
     check_contains(checkout.run('! nomad job import -accept-risks=all compose.yaml'), '"all" is not a risk')
     check_equal(checkout.run('ls'), 'compose.yaml\n')
@@ -396,7 +396,7 @@ def test_copies_give_no_user_more_access():
 @pytest.mark.parametrize('target, other', [('disk', ', ./disk/db:/b:ro'), ('/unmounted', '')])
 def test_folder_behind_a_link_is_not_replaced(target, other):
     checkout = Checkout('same-port', None)
-    checkout.file.write_text('services: {a: {image: a, volumes: [./link/db:/a%s]}}' % other)
+    checkout.file.write_text('services: {a: {image: a:1, volumes: [./link/db:/a%s]}}' % other)
     check_contains(checkout.run(f'mkdir disk && ln -s {target} link && ! nomad job import compose.yaml'), '[shared-data]')
 
 

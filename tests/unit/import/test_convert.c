@@ -8,10 +8,10 @@
 
 #include "import/import.h"
 
-#define SERVICE(fields) "services: {a: {image: a, " fields "}}\n"
+#define SERVICE(fields) "services: {a: {image: a:1, " fields "}}\n"
 #define PREPARED(image, target)                                                          \
-    "{services: {work: {image: a, volumes: ['d:/d']}, app: {image: " image               \
-    ", volumes: ['d:" target "'], depends_on: {work: {condition: "                       \
+    "{services: {work: {image: a:1, volumes: ['d:/d']}, app: {image: " image             \
+    ":1, volumes: ['d:" target "'], depends_on: {work: {condition: "                     \
     "service_completed_successfully}}}}, volumes: {d: }}"
 #define POD(spec, container)                                                             \
     "apiVersion: v1\nkind: Pod\nmetadata: {name: p}\nspec: {containers: [{name: c, "     \
@@ -54,7 +54,7 @@
     "{apiVersion: v1, kind: Pod, metadata: {name: p, annotations: {" annotations         \
     "}}, spec: {containers: [{name: c, image: c}]}}"
 #define BACKUP(source, volumes)                                                          \
-    "{services: {a: {image: a, volumes: ['d:/d']}, b: {image: b, volumes: ['" source     \
+    "{services: {a: {image: a:1, volumes: ['d:/d']}, b: {image: b:1, volumes: ['" source \
     ":/d:ro']}}, volumes: {d: , " volumes "}}"
 #define OBJECT(kind, metadata)                                                           \
     POD("", "") "---\n{kind: " kind ", metadata: {name: o, " metadata "}}"
@@ -67,6 +67,7 @@
         "volumeMounts: [{name: v, mountPath: /v}]")                                      \
     "---\n{kind: PersistentVolumeClaim, metadata: {name: c}, "                           \
     "spec: {storageClassName: " class "}}"
+#define BESIDE_DATA(fields) SERVICE("volumes: [/d]}, b: {" fields)
 #define REMAPPED "ports: [{port: 1, targetPort: 2}]"
 #define UPDATED(strategy) WORKLOAD("StatefulSet", "", "updateStrategy: " strategy, "")
 
@@ -75,6 +76,28 @@ static const struct {
     enum import_severity severity;
     const char *parts[5]; /* of the result; a part that begins with '!' must be missing */
 } cases[] = {
+    { SERVICE(""), IMPORT_CHANGED, { "hostname = \"c", "-${NOMAD_ALLOC_INDEX}" } },
+    { SERVICE("network_mode: host"), IMPORT_CHANGED, { "!hostname =" } },
+    { SERVICE("uts: host"), IMPORT_SETUP, { "!hostname =" } },
+    { BESIDE_DATA("image: b"), IMPORT_DATA, { "[image-upgrade]" } },
+    { BESIDE_DATA("image: 'b:stable', pull_policy: always"),
+      IMPORT_DATA,
+      { "[image-upgrade]", "force_pull" } },
+    { BESIDE_DATA("image: 'b:latest@sha256:0', pull_policy: always"),
+      IMPORT_CHANGED,
+      { "!can upgrade" } },
+    { SERVICE("pull_policy: always"), IMPORT_CHANGED, { "can upgrade" } },
+    { CLAIM("standard") "\n---\n{kind: Pod, metadata: {name: q}, spec: {containers: "
+                        "[{name: c, image: c, imagePullPolicy: IfNotPresent}]}}",
+      IMPORT_DATA,
+      { "[image-upgrade]" } },
+    { BESIDE_DATA("image: 'elasticsearch:7'"), IMPORT_DATA, { "[container-data]" } },
+    { BESIDE_DATA("image: 'grafana/grafana:9', volumes: [/var/lib/grafana/plugins]"),
+      IMPORT_DATA,
+      { "[container-data]", "require_mounts" } },
+    { BESIDE_DATA("image: 'a.test/mssql/server:1', volumes: [/var/opt/mssql/]"),
+      IMPORT_CHANGED,
+      { "shop_b-var-opt-mssql" } },
     { POD("dnsConfig: {nameservers: [10.0.0.1]}", ""),
       IMPORT_ACCESS,
       { "[name-servers]" } },
@@ -188,7 +211,7 @@ static const struct {
                                                 "{o: bind, device: ./d}}}",
       IMPORT_DATA,
       { "shop/d:/d:rw" } },
-    { SERVICE("volumes: ['d:/d']}, b: {image: b, "
+    { SERVICE("volumes: ['d:/d']}, b: {image: b:1, "
               "volumes: ['e:/d']") "volumes: {d: , e: {name: shop_d}}",
       IMPORT_CHANGED,
       { "still empty" } },
@@ -362,7 +385,7 @@ static const struct {
     { "services: {a: {image: 'postgres:16', restart: on-failure}}",
       IMPORT_DATA,
       { "!require_mounts" } },
-    { "services: {a: {image: valkey/valkey}, b: {image: redis, tmpfs: /data/}}",
+    { "services: {a: {image: valkey/valkey:8}, b: {image: redis:7, tmpfs: /data/}}",
       IMPORT_CHANGED,
       { "shop_a-data", "!shop_b-data", "require_mounts = true" } },
     { SERVICE("volumes: ['/srv:/d']"), IMPORT_DATA, { "at the same time" } },
@@ -411,7 +434,7 @@ static const struct {
     { SERVICE("tmpfs: '/t:uid=5'"), IMPORT_SETUP, { "belongs to root" } },
     { SERVICE("tmpfs: '/t:nr_inodes=5'"), IMPORT_ACCESS, { "nr_inodes" } },
     { SERVICE("volumes: ['./d:/d:mode=700']"), IMPORT_ACCESS, { "mode=700" } },
-    { SERVICE("build: ."),
+    { "services: {a: {image: a, build: .}}",
       IMPORT_ACCESS,
       { "docker tag a shop-a:1", "image = \"shop-a:1\"", "!can upgrade" } },
     { "services: {w: {image: 'x/y:latest'}, A: {image: x/y, build: a, profiles: [p]}}",
@@ -667,7 +690,7 @@ static const struct {
     { PREPARED("b", "/d"), IMPORT_ACCESS, { "[prepared-volume]" } },
     { PREPARED("a", "/e"), IMPORT_ACCESS, { "[prepared-volume]" } },
     { PREPARED("b", "/e:nocopy"), IMPORT_CHANGED, { "![\"/e\"]" } },
-    { SERVICE("volumes: ['d:/d']}, b: {image: b, volumes: ['d:/d']") "volumes: {d: }",
+    { SERVICE("volumes: ['d:/d']}, b: {image: b:1, volumes: ['d:/d']") "volumes: {d: }",
       IMPORT_CHANGED,
       { "still empty" } },
     { SERVICE("configs: [{source: c, mode: 0555}]") "configs: {c: {content: hunter}}",
