@@ -93,6 +93,7 @@ struct health_tally {
     bool has_present, has_outdated; /* allocations; outdated: of an older job version */
     bool has_working, has_live, has_pending_eval;
     bool has_completed;         /* the sysbatch work of one group */
+    const char *early_fault;    /* a failing check of a new task, or NULL */
     struct group_tally *groups; /* sorted by name */
     nomad_strings absent_node_ids;
 };
@@ -331,6 +332,17 @@ static bool alloc_start_is_decided(const struct nm_alloc *alloc)
            NM_HAS(nm_alloc_deployment_status, alloc->deployment_status, healthy);
 }
 
+/* Returns true if an allocation of the group has ever failed or was lost. */
+static bool group_had_failure(const struct health_tally *tally, const char *name)
+{
+    const struct nm_job_summary *summary =
+        store_summary(tally->store, tally->job->namespace, tally->job->id);
+    const struct nm_task_group_summary *counts =
+        summary ? nm_dict_get(&summary->summary, name) : NULL;
+
+    return counts && (counts->failed || counts->lost);
+}
+
 /* Returns true if the allocation replaces one that has not ended in order. The verdict
  * must not depend on details that can vanish, such as the status of a lost node. */
 static bool alloc_continues_outage(const struct health_tally *tally,
@@ -342,7 +354,7 @@ static bool alloc_continues_outage(const struct health_tally *tally,
         return false;
     previous = store_alloc(tally->store, alloc->previous_allocation);
     if (!previous || !previous->job)
-        return job_had_fault(tally);
+        return job_had_fault(tally) && group_had_failure(tally, alloc->task_group);
     if (!sched_alloc_has_failed(previous) &&
         !nm_state_is(previous->client_status, NM_ALLOC_LOST))
         return false;
@@ -350,25 +362,6 @@ static bool alloc_continues_outage(const struct health_tally *tally,
     return previous->job->version == tally->job->version || job_had_fault(tally) ||
            jobspec_group_has_same_work(previous->job, tally->job,
                                        sched_group(tally->job, alloc->task_group));
-}
-
-/* Judges an allocation that does not work yet. If it replaces one that has failed or is
- * lost, the outage continues until its first start has succeeded. */
-static struct health_verdict alloc_judge_start(struct health_tally *tally,
-                                               const struct nm_alloc *alloc)
-{
-    const struct nm_alloc *previous = alloc_find_previous(tally, alloc);
-    const char *fault = NULL;
-
-    if (alloc_start_is_decided(alloc) && !alloc->deployment_status->healthy)
-        return VERDICT(tally, DOWN, LATE_FORMAT, alloc->task_group);
-    if (previous && !alloc_start_is_decided(alloc))
-        fault = alloc_describe_end(tally, previous);
-    if (fault)
-        return (struct health_verdict){ DOWN, fault };
-    if (alloc_continues_outage(tally, alloc))
-        return VERDICT(tally, DOWN, STARTING_FORMAT " after a fault", alloc->task_group);
-    return VERDICT(tally, PROGRESSING, STARTING_FORMAT, alloc->task_group);
 }
 
 /* Returns the failure of the predecessor until the tasks have run as long as restarted
@@ -399,9 +392,28 @@ static bool alloc_has_new_task(struct health_tally *tally, const struct nm_alloc
     return false;
 }
 
+/* Returns true if the node has decided about the start, and has considered the checks. */
+static bool alloc_checks_are_decided(const struct nm_alloc *alloc)
+{
+    const struct nm_task_group *group = sched_group(alloc->job, alloc->task_group);
+    const char *mode = "";
+
+    if (group && group->update && !nm_empty(alloc->deployment_id))
+        mode = group->update->health_check;
+    else if (group && group->migrate)
+        mode = group->migrate->health_check;
+    for (uint32_t i = 0; i < alloc->task_states.n; i++) {
+        const struct nm_task_state *task = alloc->task_states.v[i];
+
+        if (task && task->restarts) /* Restarts must not prolong the grace. */
+            mode = "";
+    }
+    return alloc_start_is_decided(alloc) && !nm_streq(mode, "task_states");
+}
+
 static bool alloc_is_in_grace(struct health_tally *tally, const struct nm_alloc *alloc)
 {
-    return !alloc_start_is_decided(alloc) && alloc_has_new_task(tally, alloc) &&
+    return !alloc_checks_are_decided(alloc) && alloc_has_new_task(tally, alloc) &&
            !alloc_describe_recent_failure(tally, alloc);
 }
 
@@ -420,7 +432,28 @@ static bool group_services_name_task(const struct nm_task_group *group, const ch
     return false;
 }
 
-/* Returns true if the allocation serves although tasks fail: these tasks only accompany
+/* Returns true if the task should run beside the main tasks, but waits for its start. */
+static bool task_is_missing(const struct nm_task *task, const struct nm_task_state *state)
+{
+    return state && nm_state_is(state->state, NM_TASK_PENDING) &&
+           !task_is_paused(state) &&
+           !(task->lifecycle && nm_streq(task->lifecycle->hook, "poststop"));
+}
+
+static bool alloc_has_missing_task(const struct nm_alloc *alloc)
+{
+    const struct nm_task_group *group = sched_group(alloc->job, alloc->task_group);
+
+    for (uint32_t i = 0; group && i < group->tasks.n; i++) {
+        const struct nm_task *task = group->tasks.v[i];
+
+        if (task_is_missing(task, nm_dict_get(&alloc->task_states, task->name)))
+            return true;
+    }
+    return false;
+}
+
+/* Returns true if the allocation serves although tasks fail or wait: they only accompany
  * the main tasks, will be restarted, and are neither a proxy nor part of a service. */
 static bool alloc_lacks_only_helpers(struct health_tally *tally,
                                      const struct nm_alloc *alloc)
@@ -434,7 +467,8 @@ static bool alloc_lacks_only_helpers(struct health_tally *tally,
         if (!state || state->failed ||
             (!task->lifecycle && !nm_state_is(state->state, NM_TASK_RUNNING)))
             return false;
-        if (task_judge(tally, alloc, task->name, state).state != HEALTHY &&
+        if ((task_is_missing(task, state) ||
+             task_judge(tally, alloc, task->name, state).state != HEALTHY) &&
             (!task->lifecycle || !nm_empty(task->kind) || task->services.n ||
              group_services_name_task(group, task->name)))
             return false;
@@ -495,6 +529,39 @@ static bool alloc_awaits_check(struct health_tally *tally, const struct nm_alloc
             return false;
     }
     return instance && !group->has_ignored_check;
+}
+
+/* Judges an unfinished start that is a fault. `reason` is NULL for a missed deadline. */
+static struct health_verdict alloc_judge_delay(struct health_tally *tally,
+                                               const struct nm_alloc *alloc,
+                                               const char *reason)
+{
+    bool serves = alloc_has_missing_task(alloc) && !alloc_has_waiting_task(alloc) &&
+                  alloc_lacks_only_helpers(tally, alloc) &&
+                  !alloc_awaits_check(tally, alloc);
+
+    if (!reason)
+        reason = nm_arena_printf(tally->arena, LATE_FORMAT, alloc->task_group);
+    return (struct health_verdict){ serves ? DEGRADED : DOWN, reason };
+}
+
+/* Judges an allocation that does not work yet. If it replaces one that has failed or is
+ * lost, the outage continues until its first start has succeeded. */
+static struct health_verdict alloc_judge_start(struct health_tally *tally,
+                                               const struct nm_alloc *alloc)
+{
+    const struct nm_alloc *previous = alloc_find_previous(tally, alloc);
+    const char *fault = NULL;
+
+    if (alloc_start_is_decided(alloc) && !alloc->deployment_status->healthy)
+        return alloc_judge_delay(tally, alloc, NULL);
+    if (previous && !alloc_start_is_decided(alloc))
+        fault = alloc_describe_end(tally, previous);
+    if (fault)
+        return alloc_judge_delay(tally, alloc, fault);
+    if (alloc_continues_outage(tally, alloc))
+        return VERDICT(tally, DOWN, STARTING_FORMAT " after a fault", alloc->task_group);
+    return VERDICT(tally, PROGRESSING, STARTING_FORMAT, alloc->task_group);
 }
 
 /* Judges an allocation that has not ended. */
@@ -562,7 +629,7 @@ static bool alloc_is_late(struct health_tally *tally, const struct nm_alloc *all
 
     if (tally->is_batch || !group ||
         (nm_state_is(alloc->client_status, NM_ALLOC_RUNNING) &&
-         !alloc_has_waiting_task(alloc)))
+         !alloc_has_waiting_task(alloc) && !alloc_has_missing_task(alloc)))
         return false;
     if (jobspec_alloc_has_started(alloc) || alloc_start_is_decided(alloc))
         since_ns = alloc->modify_time;
@@ -921,7 +988,7 @@ void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *a
                       ? VERDICT(tally, DOWN, NODE_LOST_FORMAT, nm_s(alloc->node_name))
                       : alloc_judge(tally, alloc);
         if (verdict.state == PROGRESSING && alloc_is_late(tally, alloc))
-            verdict = VERDICT(tally, DOWN, LATE_FORMAT, alloc->task_group);
+            verdict = alloc_judge_delay(tally, alloc, NULL);
         if (group->has_ignored_check && (!verdict.reason || verdict.state == DEGRADED))
             group_add_instances(tally, group, alloc);
         tally->has_outdated |= alloc->job->version != tally->job->version;
@@ -960,10 +1027,8 @@ void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *a
     group->surplus += is_surplus;
     group->working += alloc_works(alloc, verdict);
     tally->has_working |= group->working > 0;
-    /* A failing check says more than the start of another allocation. */
-    if (verdict.state == PROGRESSING && group->worst.state == PROGRESSING &&
-        !nm_empty(alloc->service_fault))
-        group->worst = verdict;
+    if (verdict.state == PROGRESSING && !nm_empty(alloc->service_fault))
+        tally->early_fault = verdict.reason;
     verdict_merge(&group->worst, verdict);
 }
 
@@ -1035,7 +1100,8 @@ static const char *group_describe_placement(struct health_tally *tally,
 
 static bool group_is_held(const struct group_tally *group)
 {
-    return group->order && !nm_state_is(group->order->state, NM_ORDER_RELEASED);
+    return group->order && !nm_state_is(group->order->state, NM_ORDER_RELEASED) &&
+           (group->group->count || group->live);
 }
 
 static bool group_is_closed(const struct group_tally *group)
@@ -1146,6 +1212,25 @@ static int64_t group_count_established(const struct health_tally *tally,
     return 0;
 }
 
+/* Returns the active deployment if the group lacks only instances that it has not placed
+ * yet, for example before a promotion. Otherwise, returns NULL. */
+static const struct nm_deployment *group_find_rollout(const struct health_tally *tally,
+                                                      const struct group_tally *group)
+{
+    const struct nm_job *job = tally->job;
+    const struct nm_deployment *deployment =
+        store_latest_deployment(tally->store, job->namespace, job->id);
+    const struct nm_deployment_state *state =
+        deployment ? nm_dict_get(&deployment->task_groups, group->group->name) : NULL;
+
+    if (!state || !sched_deployment_active(deployment) ||
+        deployment->job_version != job->version ||
+        group->present < state->placed_allocs ||
+        group->present - group->canaries < group_count_established(tally, group))
+        return NULL;
+    return deployment;
+}
+
 /* Judges the allocations that a group lacks. Each fault is DOWN. */
 static struct health_verdict group_judge_missing(struct health_tally *tally,
                                                  const struct group_tally *group)
@@ -1153,6 +1238,7 @@ static struct health_verdict group_judge_missing(struct health_tally *tally,
     const struct nm_alloc_metric *metric = group->placement;
     const char *cause = group->failure ? group->failure : group->loss;
     bool is_short = group_is_short(tally, group);
+    const struct nm_deployment *rollout;
 
     if (is_short && cause && group->queued && metric)
         return VERDICT(tally, DOWN, "%s. %s", cause,
@@ -1184,6 +1270,8 @@ static struct health_verdict group_judge_missing(struct health_tally *tally,
     if (tally->has_ended)
         return VERDICT(tally, DOWN, "The allocations of group \"%s\" have ended",
                        group->group->name);
+    if (!tally->has_pending_eval && (rollout = group_find_rollout(tally, group)))
+        return VERDICT(tally, PROGRESSING, "%s", nm_s(rollout->status_description));
     if (!tally->has_pending_eval && job_had_fault(tally))
         return VERDICT(tally, DOWN, SHORT_FORMAT, group->group->name);
     return VERDICT(tally, PROGRESSING, STARTING_FORMAT, group->group->name);
@@ -1353,6 +1441,9 @@ static struct health_verdict job_judge(struct health_tally *tally,
                       (struct health_verdict){ routes->has_working ? DEGRADED : DOWN,
                                                routes->fault });
     job_judge_deployment(tally, &verdict);
+    /* A failing check says more than any start or wait. */
+    if (verdict.state == PROGRESSING && tally->early_fault)
+        verdict.reason = tally->early_fault;
     return verdict;
 }
 
