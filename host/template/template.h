@@ -277,4 +277,12 @@ int template_json_parse(struct nm_arena *arena, const char *text, size_t length,
 int template_json_write(struct nm_buf *out, const struct template_value *value,
                         const char *indent, bool html, struct nm_error *reterr);
 
+/* Parses lines "KEY=value" and "export KEY=value". A value is plain text, or text in
+ * '...', or text in "..." with escapes. "#" starts a comment. An indented line without
+ * "=" continues the value before it. Appends the variables to the map in arena `arena`.
+ * The caller calls nm_map_normalize() once after its last file, to merge repeated keys.
+ * Returns 0, or -EINVAL and the line of the error. */
+int envfile_parse(const char *text, size_t length, struct nm_arena *arena, nomad_map *ret,
+                  struct nm_error *reterr);
+
 #endif

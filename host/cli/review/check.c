@@ -7,6 +7,7 @@
 
 #include "base/signal_names.h"
 #include "base/text/strings.h"
+#include "template/template.h"
 
 /* ---- kinds of fields --------------------------------------------------------------- */
 static void duration_check(struct job_review *review, const struct job_setting *setting)
@@ -125,6 +126,29 @@ static void template_check(struct job_review *review, const struct job_setting *
                            "program, set left_delimiter and right_delimiter.");
 }
 
+/* Reports an env template without actions that the node cannot parse, and returns true.
+ */
+static bool template_check_variables(struct job_review *review,
+                                     const struct job_setting *data)
+{
+    const struct nm_template *template = data->parent->object;
+    const char *left = nm_empty(template->left_delim) ? "{{" : template->left_delim;
+    struct nm_error error = { 0 };
+    nomad_map variables = { 0 };
+
+    if (!template->envvars || !nm_empty(template->source_path) ||
+        strstr(data->text, left) ||
+        envfile_parse(data->text, strlen(data->text), review->cli->arena, &variables,
+                      &error) == 0)
+        return false;
+    review_report(review, HCL_ERROR, data,
+                  "The variables are invalid, so the task will fail: %s\n  A template "
+                  "with env = true is not YAML or a script. Write lines of the form "
+                  "NAME=value, and close each quote in its line.",
+                  error.what);
+    return true;
+}
+
 /* Returns the setting in a block that a message of the driver names, or the block. */
 static const struct job_setting *config_find_culprit(struct nm_arena *arena,
                                                      const struct job_setting *block,
@@ -238,6 +262,9 @@ void review_check_job(struct job_review *review, const struct nm_job *job)
         if (setting->task && setting->object == setting->task)
             config_check(review, setting);
         review_check_combinations(review, setting);
+        if (setting->text && setting->field && setting_is(setting, "template.data") &&
+            template_check_variables(review, setting))
+            continue;
         if (setting->text || setting->field)
             value_check(review, setting);
         if (!setting->text || !setting->field)

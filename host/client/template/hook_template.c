@@ -13,9 +13,9 @@
 #include "base/crypto/entropy.h"
 #include "base/ip.h"
 #include "client/services/services.h"
-#include "client/task/envfile.h"
 #include "client/task/task_run.h"
 #include "client/template/template_hook.h"
+#include "template/template.h"
 
 #define SOURCE_MAX (4u << 20)
 /* The steps for opening a file. The agent can wait for the launcher, and the limit of CPU

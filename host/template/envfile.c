@@ -12,7 +12,7 @@
  * Spaces at both ends of a value are removed, unless they are in quotes. */
 #include <ctype.h>
 
-#include "client/task/envfile.h"
+#include "template/template.h"
 
 #define KEY_MAX 1024
 

@@ -6,7 +6,7 @@
 #include <stddef.h>
 #include <cmocka.h>
 
-#include "client/task/envfile.h"
+#include "template/template.h"
 
 static const struct {
     const char *text, *key, *value;
