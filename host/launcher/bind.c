@@ -64,16 +64,42 @@ static int bind_link(const struct launcher_state *launcher,
     return fixed >= 0 && symlinkat(path, folder, name) == 0 ? 0 : -ENOTSUP;
 }
 
-/* Returns a descriptor of the folder of a mount point, which has no entry *ret_name. */
-static int bind_prepare_target(const struct launcher_state *launcher, const char *target,
-                               const char **ret_name)
+/* Creates the top folder of a mount point, with the protection of the source. This must
+ * precede its subfolders: a user who has opened one of them would keep the access. */
+static int bind_protect_target(const struct launcher_state *launcher,
+                               const struct op_request *request)
 {
+    const char *target = request->v[BIND_TARGET];
+    const char *top = nm_arena_strn(request->arena, target, strcspn(target, "/"));
+    _cleanup_close_ int from = folder_open_allocation(launcher, request->v[BIND_FOLDER]);
+    _cleanup_close_ int to = beneath_mkdir(launcher->alloc_dir, top, 0);
+    struct stat status;
+
+    if (from < 0 || to < 0)
+        return NM_MIN(from, to);
+    if (fstat(from, &status) < 0)
+        return -errno;
+    if (status.st_mode & S_IXOTH)
+        return 0;
+    if (launcher->policy &&
+        fchownat(to, "", (uid_t)-1, launcher->owner_group, AT_EMPTY_PATH) < 0)
+        return -errno;
+    return beneath_chmod(to, launcher->policy ? 0750 : 0700);
+}
+
+/* Returns a descriptor of the folder of a mount point, which has no entry *ret_name. */
+static int bind_prepare_target(const struct launcher_state *launcher,
+                               const struct op_request *request, const char **ret_name)
+{
+    const char *target = request->v[BIND_TARGET];
     int folder = beneath_parent(launcher->alloc_dir, target, false, ret_name);
     int code;
 
     if (folder == -ENOENT) { /* This is the first mount point of a container. */
         mounts_remove_strays(launcher);
-        folder = beneath_parent(launcher->alloc_dir, target, true, ret_name);
+        folder = bind_protect_target(launcher, request);
+        if (folder == 0)
+            folder = beneath_parent(launcher->alloc_dir, target, true, ret_name);
     }
     if (folder == -ENOTDIR) /* strays.c has replaced the folder. */
         return -ENAMETOOLONG;
@@ -84,26 +110,6 @@ static int bind_prepare_target(const struct launcher_state *launcher, const char
     return code < 0 ? code : folder;
 }
 
-/* A mount point is a second path to its source, so it gets the same protection. */
-static int bind_protect_target(const struct launcher_state *launcher,
-                               const struct op_request *request)
-{
-    _cleanup_close_ int from = folder_open_allocation(launcher, request->v[BIND_FOLDER]);
-    _cleanup_close_ int to = folder_open_allocation(launcher, request->v[BIND_TARGET]);
-    struct stat status;
-
-    if (from < 0 || to < 0)
-        return NM_MIN(from, to);
-    if (fstat(from, &status) < 0)
-        return -errno;
-    if (status.st_mode & S_IXOTH)
-        return 0;
-    if (fchmod(to, launcher->policy ? 0750 : 0700) < 0 ||
-        (launcher->policy && fchown(to, (uid_t)-1, launcher->owner_group) < 0))
-        return -errno;
-    return 0;
-}
-
 static int bind_create(const struct launcher_state *launcher,
                        const struct op_request *request)
 {
@@ -111,7 +117,6 @@ static int bind_create(const struct launcher_state *launcher,
     char source_path[PATH_MAX];
     struct stat status;
     const char *name;
-    int code;
 
     top = beneath_mkdir(launcher->alloc_dir, request->v[BIND_FOLDER], 0);
     source = top < 0 ? top : bind_open_source(top, request->v[BIND_PATH]);
@@ -122,10 +127,9 @@ static int bind_create(const struct launcher_state *launcher,
     host_path_read_current(source, source_path);
     if (!*source_path || mount_path_is_long(source_path))
         return -ENAMETOOLONG;
-    folder = bind_prepare_target(launcher, request->v[BIND_TARGET], &name);
-    code = folder < 0 ? folder : bind_protect_target(launcher, request);
-    if (code < 0)
-        return code;
+    folder = bind_prepare_target(launcher, request, &name);
+    if (folder < 0)
+        return folder;
     /* The removal of a peer would also unmount the mounts below its source. */
     tree = mount_clone(source, MS_SLAVE, AT_RECURSIVE);
     if (tree == -EPERM || tree == -EACCES || tree == -ENOSYS)

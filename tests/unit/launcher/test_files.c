@@ -2,6 +2,7 @@
 /* Files of allocations, confined programs and workers, with the real launcher. */
 #include <pthread.h>
 #include <sys/file.h>
+#include <sys/inotify.h>
 #include <sys/mount.h>
 
 #include "fixture.h"
@@ -90,6 +91,24 @@ static void mount_points_keep_their_source(void **state)
         REQUEST_OK(fixture, unbind, "points/t");
     assert_int_equal(alloc_file_mode(fixture, "points/t"), 0);
     assert_string_equal(alloc_file_text(fixture, "a1/web/local/old/file"), "own");
+}
+
+/* A descriptor of a subfolder would stay usable after its parent is closed. */
+static void folder_of_mount_points_is_closed_first(void **state)
+{
+    struct fixture *fixture = *state;
+    _cleanup_free_ char *path = nm_asprintf("%s/points", fixture->alloc);
+    _cleanup_close_ int events = inotify_init1(IN_NONBLOCK | IN_CLOEXEC);
+    _cleanup_free_ struct inotify_event *first = nm_alloc(PATH_MAX);
+
+    REQUEST_OK(fixture, mkdir, "a1", 0700, "");
+    REQUEST_OK(fixture, mkdir, "points", 0755, "");
+    assert_return_code(inotify_add_watch(events, path, IN_ATTRIB | IN_CREATE), errno);
+    assert_int_equal(bind_request(fixture, "secrets", "points/t/0", true), 0);
+    REQUEST_OK(fixture, unbind, "points/t");
+    assert_true(read(events, first, PATH_MAX) > 0);
+    assert_int_equal(first->mask, IN_ATTRIB | IN_ISDIR);
+    assert_int_equal(alloc_file_mode(fixture, "points"), S_IFDIR | 0700);
 }
 
 static void folders_are_merged(void **state)
@@ -591,6 +610,7 @@ int main(int argc, char **argv)
 #define FIXTURE_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
         FIXTURE_TEST(files_are_written_and_moved),
         FIXTURE_TEST(mount_points_keep_their_source),
+        FIXTURE_TEST(folder_of_mount_points_is_closed_first),
         FIXTURE_TEST(folders_are_merged),
         FIXTURE_TEST(one_request_creates_all_folders),
         FIXTURE_TEST(paths_outside_are_rejected),
