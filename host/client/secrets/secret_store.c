@@ -509,8 +509,25 @@ static void store_send_request(void *arg)
     watch->call = plugin_secret_ask(plugin, &session, &question, store_on_answer, watch);
 }
 
+/* Returns the name of the share of a read. A namespace has one for each store, so that a
+ * store that does not answer delays no other. */
+static const char *store_format_share(const struct store_watch *watch,
+                                      struct nm_arena *arena)
+{
+    const char *namespace = watch->task->alloc->alloc->namespace, *path;
+    char *rest;
+    struct plugin *plugin = store_watch_plugin(watch, arena, &path, &rest, NM_UNREAD);
+    struct secret_session session;
+
+    if (!plugin || store_session(watch->task, plugin, &session, NM_UNREAD) < 0)
+        return namespace;
+    return nm_arena_printf(arena, "%s (%s %s)", nm_s(namespace), plugin_name(plugin),
+                           nm_s(session.cluster));
+}
+
 static void store_request_value(void *arg)
 {
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     struct store_watch *watch = arg;
     struct alloc_runner *alloc = watch->task->alloc;
 
@@ -518,7 +535,7 @@ static void store_request_value(void *arg)
                                            .bytes = strlen(watch->key),
                                            .on_granted = store_send_request,
                                            .arg = watch };
-    if (share_acquire(alloc->client, alloc->alloc->namespace, &watch->ticket))
+    if (share_acquire(alloc->client, store_format_share(watch, arena), &watch->ticket))
         store_send_request(watch);
 }
 

@@ -5,6 +5,7 @@ import http.server
 import json
 import pathlib
 import re
+import signal
 import subprocess
 import threading
 import time
@@ -97,9 +98,9 @@ def test_large_answers_of_consul():
     assert peak_megabytes(agent) - before < GROWTH_MAX_MB
 
 
-def vault_agent_start():
+def vault_agent_start(config=''):
     vault = Vault().start()
-    agent = Agent(config=f'vault {{\n enabled = true\n address = "{vault.addr}"\n default_identity {{\n aud = ["vault.io"]\n ttl = "1h"\n}}\n}}').start()
+    agent = Agent(config=f'{config}\nvault {{\n enabled = true\n address = "{vault.addr}"\n default_identity {{\n aud = ["vault.io"]\n ttl = "1h"\n}}\n}}').start()
     vault.trust_agent(agent, 'path "*" { capabilities = ["read", "update"] }', '1h')
     return vault, agent
 
@@ -119,3 +120,16 @@ def test_saved_answers_are_limited():
     _, agent = vault_agent_start()
     reader_submit(agent, '{{ with secret "sys/tools/random/131072" "format=hex" (print "x=" (timestamp "15:04:05.000")) }}{{ end }}', 'vault {}')
     agent.until(lambda: 'too many secrets' in agent.log.read_text(), 'the refusal')
+
+
+def test_silent_store_delays_no_other():
+    vault, agent = vault_agent_start('plugin "file" {\n config {\n dir = "/srv"\n}\n}')
+    pathlib.Path('/srv/word').write_text('mark')
+    reader_submit(agent, '{{ if nomadVarExists "nomad/jobs" }}{{ range loop 1000 }}{{ with secret (print "secret/data/" .) }}{{ end }}{{ end }}{{ end }}', 'vault {}')
+    agent.wait_for_alloc('reader')
+    vault.proc.send_signal(signal.SIGSTOP)
+    agent.cli('var', 'put', 'nomad/jobs', 'a=b')
+    agent.until(lambda: 'secret reads of templates' in agent.log.read_text(), 'the waiting reads')
+    job_submit(agent, 'other', shell('cat local/a; sleep 3600'),
+               task='template {\n destination = "local/a"\n data = "{{ with secret `file:word` }}{{ .Data.value }}{{ end }}"\n}')
+    agent.wait_for_log(agent.wait_for_alloc('other')['ID'], 'mark')
