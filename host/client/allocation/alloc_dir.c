@@ -209,7 +209,12 @@ static void alloc_dir_request(struct alloc_runner *alloc, bool only_memory,
         done(alloc);
         return;
     }
+    /* If a restart of the machine has removed the top folder, the launcher would create
+     * it as a parent that is open to all users. */
+    if (only_memory && alloc_dir_is_closed(alloc))
+        folders.only_memory = !alloc_file_is_lost(alloc, "alloc", 0);
     folders_add_top(&folders, alloc);
+    folders.only_memory = only_memory;
     for (size_t i = 0; i < NM_COUNT(shared); i++)
         folders_add(&folders, 0777, shared_owner, 0, "/alloc%s", shared[i]);
     for (uint32_t i = 0; i < alloc->tg->tasks.n; i++)

@@ -6,6 +6,8 @@ import subprocess
 import pytest
 
 from lib import check_contains, check_equal, launcher_allow
+from lib.installed import machine_restart
+from lib.podman import Podman
 from test_hostile_paths import IMAGE, agent_create, engine_start, failure_read, job_submit, mounts_list, task_text
 
 SECRET = 'template {\n data = "word"\n destination = "secrets/password"\n}\n'
@@ -47,3 +49,17 @@ def test_mount_points_of_containers_are_closed(driver):
 def test_operator_opens_the_folders():
     paths = victim_start(agent_create(False, 'client {\n options = { "alloc_dir.open" = "true" }\n}').start(), ('exec', '', ''))
     check_equal(readable_list(paths, 4242), paths)
+
+
+def test_lost_folder_is_closed_again():
+    """A restart of the machine empties an alloc_dir in memory or on a temporary disk."""
+    podman = Podman().start()
+    podman.create_image('localhost/busybox:1')
+    agent = agent_create(False).start()
+    secrets = pathlib.Path(victim_start(agent, ('podman', '', IMAGE))[0])
+    agent.kill_processes()
+    podman.cut_power()
+    secrets.parents[1].rename(agent.data / 'alloc/lost')
+    machine_restart(agent)
+    agent.until((secrets / 'password').exists, 'the new secret')
+    check_equal(readable_list([secrets], 4242), [])
