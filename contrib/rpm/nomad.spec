@@ -30,6 +30,7 @@ set -- configure $upgraded
 
 %preun
 [ "$1" = 0 ] || exit 0
+systemctl disable nomad-join.service nomad.service || true # RPM has no purge.
 set -- remove
 %(sed 1,2d %{source}/contrib/debian/prerm)
 

@@ -42,3 +42,13 @@ def test_upgrade_grants_no_removed_group():
     subprocess.run(['gpasswd', '--delete', USER, 'docker'], check=True)
     script_run('postinst', 'configure', '0.0.1')
     assert USER not in grp.getgrnam('docker').gr_mem
+
+
+def test_only_purge_disables_services():
+    units = 'nomad.service', 'nomad-join.service'
+    subprocess.run(['systemctl', '--root=/', 'enable', *units], check=True)
+    os.makedirs('/run/systemd/system')
+    os.environ['SYSTEMD_OFFLINE'] = '1'
+    for script, action, enabled in ('prerm', 'remove', True), ('postrm', 'remove', True), ('postrm', 'purge', False):
+        script_run(script, action)
+        assert [os.path.islink(f'/etc/systemd/system/multi-user.target.wants/{unit}') for unit in units] == [enabled] * 2

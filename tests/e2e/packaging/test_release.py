@@ -206,7 +206,7 @@ def test_package_runs_shop(kind, system):
         jobs_stop(machine)
         if kind != 'archive':
             machine('apt-get purge -y nomad' if kind == 'deb' else 'rpm --erase nomad')
-            machine('test ! -e /usr/bin/nomad && test ! -e /usr/lib/nomad')
+            machine('test ! -e /usr/bin/nomad && test ! -e /usr/lib/nomad && test ! -L /etc/systemd/system/multi-user.target.wants/nomad.service')
             check_equal(machine('systemctl show -P MainPID nomad').strip(), '0')
 
 
