@@ -16,8 +16,22 @@ export class ApiError extends Error {
 function storeSessionValue(name, v) {
   if (v) sessionStorage.setItem(name, v);
   else sessionStorage.removeItem(name);
+}
+
+// A token is valid until the next logout in any tab. That is stored, because a tab that shows another site receives no message.
+const LAST_LOGOUT = 'nomad-logout';
+
+// Replaces the token. Each end of a login sends the event "logout".
+function storeToken(token) {
+  const old = session.token;
+  storeSessionValue('nomad-token', token);
+  storeSessionValue(LAST_LOGOUT, localStorage.getItem(LAST_LOGOUT));
   clearCache();
-  if (name === 'nomad-token' && !v) dispatchEvent(new Event('logout'));
+  if (old && old !== token) dispatchEvent(new Event('logout'));
+}
+
+function checkLogout() {
+  if (session.token && sessionStorage.getItem(LAST_LOGOUT) !== localStorage.getItem(LAST_LOGOUT)) storeToken('');
 }
 
 // The tabs of a browser share one log-in: a tab without a token asks the others when it opens.
@@ -25,10 +39,10 @@ function storeSessionValue(name, v) {
 const tabChannel = new BroadcastChannel('nomad-token');
 
 tabChannel.onmessage = ({ data }) => {
+  checkLogout();
   const { token } = session;
   if (data.wanted && token) tabChannel.postMessage({ token });
-  else if (data.token && data.token !== token && (!token || session.rejection)) storeSessionValue('nomad-token', data.token);
-  else if (data.dropped && data.dropped === token) storeSessionValue('nomad-token', '');
+  else if (data.token && data.token !== token && (!token || session.rejection)) storeToken(data.token);
 };
 
 export const session = {
@@ -36,15 +50,19 @@ export const session = {
     return sessionStorage.getItem('nomad-token') || '';
   },
   set token(v) {
-    tabChannel.postMessage(v ? { token: v } : { dropped: session.token });
-    storeSessionValue('nomad-token', v);
+    if (v) tabChannel.postMessage({ token: v });
+    else localStorage.setItem(LAST_LOGOUT, Date.now());
+    storeToken(v);
   },
   get region() {
     return sessionStorage.getItem('nomad-region') || '';
   },
   set region(v) {
-    if (v !== session.region) storeSessionValue('nomad-region', v);
+    if (v === session.region) return;
+    storeSessionValue('nomad-region', v);
+    clearCache();
   },
+  visit: 0, // increases when the user leaves a view, a region or a login
   down: false, // true while the agent does not answer
   rejection: '', // the message for a token that has expired or does not exist, or ''
 };
@@ -72,7 +90,7 @@ let tokenCheck = null;
 // missing right. If it is not, this function sets session.rejection and stops watching for changes.
 async function checkToken() {
   const { token, region } = session;
-  const res = await fetch(buildUrl('/v1/acl/token/self'), { headers: tokenHeaders() });
+  const res = await fetch(buildUrl('/v1/acl/token/self'), { headers: tokenHeaders(), cache: 'no-store' });
   const text = await res.text();
   if (res.ok || token !== session.token || region !== session.region) return;
   if (EXPIRED.test(text)) clearCache('Your token has expired.');
@@ -97,6 +115,7 @@ export async function send(method, path, body, options) {
     res = await fetch(buildUrl(path), {
       method,
       headers,
+      cache: 'no-store', // The browser would keep secrets on its disk, and return them without a token.
       body: body === undefined ? undefined : typeof body === 'string' ? body : JSON.stringify(body),
       ...options,
     });
@@ -114,15 +133,31 @@ const pendingCalls = new Map(); // the promise of the response for each request
 // Sends a request that changes objects, and returns its response. The page then reads its data again.
 // While an equal request waits, this function shares its response, so that another click repeats nothing.
 export async function call(method, path, body, headers) {
+  const { token } = session;
   const options = { headers: { ...tokenHeaders(), ...headers } };
   const key = JSON.stringify([method, buildUrl(path), body, options]);
   if (!pendingCalls.has(key)) pendingCalls.set(key, send(method, path, body, options).then((res) => res.text()).finally(() => pendingCalls.delete(key)));
   const text = await pendingCalls.get(key);
   invalidate('*');
+  if (token && token !== session.token) throw new Error('A request of the previous login has succeeded. Its answer is not shown.');
   return text ? JSON.parse(text) : null;
 }
 
-export const get = async (path) => (await send('GET', path)).json();
+export class VisitEnded extends Error {
+  message = 'The command is canceled, because you left its page.';
+}
+
+// Returns the answer to a step of a command that changes nothing. With a body, the method is POST. If the visit
+// ends meanwhile, this function throws, so that no later step runs in another view, region or login.
+export function get(path, body) {
+  const { visit } = session;
+  return send(body ? 'POST' : 'GET', path, body).then((res) => res.json()).finally(() => {
+    if (visit !== session.visit) throw new VisitEnded();
+  });
+}
+
+// Works like get(), but returns `fallback` if the request fails.
+export const getOptional = (path, fallback) => get(path).catch((error) => (error instanceof VisitEnded ? Promise.reject(error) : fallback));
 
 // Opens a WebSocket for a command in a task, and sends `firstFrame` after the token. The token is a
 // message, because a browser cannot set headers here, and addresses appear in logs.
@@ -136,11 +171,13 @@ export function openSocket(path, query, firstFrame) {
 
 const entries = new Map(); // the last response for each path
 const slots = new Map(); // the last entry with data for each slot
+const UNUSED_ENTRY_MS = 30000; // A view that returns within this time shows the old data until the new response arrives.
 let drawCount = 0;
 
 // Returns { data, error, more, receivedAt } for a path. Views call it while they draw. The page is drawn again
 // when the response arrives, and the path is read again after each event of one of the topics.
 // Until a new path has data, this function returns the data of the previous path of the same slot.
+// After an error, it returns the old data only if outageReason() marks them.
 export function read(path, topics = [], slot = '') {
   let e = entries.get(path);
   if (!e) {
@@ -148,6 +185,7 @@ export function read(path, topics = [], slot = '') {
     entries.set(path, e);
   }
   e.round = drawCount;
+  e.shownAt = Date.now();
   if (e.stale && !e.busy) e.request = refreshEntry(e);
   if (e.data === undefined && !e.error && slot && slots.has(slot)) return { ...slots.get(slot), busy: true };
   return e;
@@ -157,7 +195,6 @@ export function read(path, topics = [], slot = '') {
 export const shownRegion = () => session.region || read('/v1/agent/self').data?.config?.Region;
 
 // Works like read() for data without events: reads the path again `ms` milliseconds after each response.
-// After an error, it returns the old data only if outageReason() marks them.
 export function poll(path, ms, topics, slot) {
   const e = read(path, topics, slot);
   if (!e.poll && !e.busy)
@@ -165,21 +202,24 @@ export function poll(path, ms, topics, slot) {
       e.poll = 0;
       scheduleRefresh(e);
     }, ms);
-  return e.error?.status && !isOutdated(e) ? { ...e, data: undefined } : e;
+  return e;
 }
 
-// Marks the entries that the last drawing did not use as stale, and limits their number.
+// Marks the entries that the last drawing did not use as stale, and limits their number and age.
 export function finishDrawing() {
   drawCount++;
   const old = [...entries.values()].filter((e) => e.round < drawCount - 1);
   for (const e of old) {
-    e.stale = true; // A returning view shows the old data until the new response arrives.
-    if (entries.size > 40) entries.delete(e.path);
+    e.stale = true;
+    if (entries.size > 40 || Date.now() - e.shownAt > UNUSED_ENTRY_MS) entries.delete(e.path);
   }
+  const shownSlots = new Set([...entries.values()].filter(isShown).map((e) => e.slot));
+  for (const slot of slots.keys()) if (!shownSlots.has(slot)) slots.delete(slot);
 }
 
 const isShown = (e) => e.round >= drawCount - 1;
-const isOutdated = (e) => e.topics.length && e.data !== undefined && e.error?.status >= 500;
+const isTemporary = (error) => error?.status >= 500 || error?.status === 429;
+const isOutdated = (e) => e.topics.length && e.data !== undefined && isTemporary(e.error);
 
 const LEADER_POLL_MS = 10000; // The event stream of a server without a leader stays open and silent.
 
@@ -206,8 +246,8 @@ async function refreshEntry(e, query = '') {
     if (e.slot && entries.get(e.path) === e) slots.set(e.slot, e);
   } catch (error) {
     e.error = error;
-    if (error.status === 404) e.data = undefined;
-    if (!error.status || isOutdated(e)) setTimeout(() => scheduleRefresh(e), 2000);
+    if (error.status && !isOutdated(e)) e.data = undefined;
+    if (!error.status || (e.receivedAt && isTemporary(error))) setTimeout(() => scheduleRefresh(e), 2000);
   }
   e.took = performance.now() - began;
   e.at = performance.now();
@@ -335,7 +375,7 @@ async function watchChanges(signal) {
     wait = performance.now() - began > 5000 ? 500 : Math.min(15000, wait * 2);
     if (!TOPICS[level] && !failed) wait = 500;
     await sleep(wait, signal);
-    if (TOPICS[level] && !signal.aborted) invalidate('*'); // Events may have been missed.
+    if ((TOPICS[level] || failed) && !signal.aborted) invalidate('*'); // Events may have been missed.
   }
 }
 
@@ -348,6 +388,8 @@ function restartWatch() {
 }
 
 export function startWatch() {
+  for (const type of ['storage', 'pageshow']) addEventListener(type, checkLogout);
+  checkLogout();
   if (!session.token) tabChannel.postMessage({ wanted: true });
   document.addEventListener('visibilitychange', () => {
     restartWatch();

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 // The frame of the page: routing, menu and keys. A view is a function of its route and its state,
 // and returns { title, body }. The body is an array with a heading, or one placeholder without it.
+// The state ends when the user leaves the path. Only `route.draft` stays, until the login ends.
 import { addressRegion, drawNow, setDrawFunction, h, patch, redraw, withRegion } from './view.js';
-import { finishDrawing, outageReason, read, session, shownRegion, startWatch } from './api.js';
+import { VisitEnded, finishDrawing, outageReason, read, session, shownRegion, startWatch } from './api.js';
 import { link, showToast, toastView, errorNotice, rejectionNotice } from './components.js';
 
 const lazyView = (file, name) => () => import(`./views/${file}.js`).then((m) => m[name]);
@@ -41,7 +42,7 @@ const MENU = [
   ['clients', 'Nodes'], ['topology', 'Topology'], ['servers', 'Servers'], ['plugins', 'Plugins'], ['evaluations', 'Evaluations'], ['administration', 'Administration'],
 ];
 
-const viewStates = new Map(); // the state of each visited path in each region
+const drafts = new Map(); // the unfinished work of each path in each region
 let shownNodes = []; // the description of the last drawing
 let route = null;
 
@@ -73,17 +74,22 @@ function setQuery(change) {
 
 function resolveRoute() {
   for (const dialog of document.querySelectorAll('dialog')) dialog.dispatchEvent(new Event('cancel')); // Its object belongs to the previous view.
+  session.visit++;
   session.region = addressRegion();
   const path = location.pathname.replace(/^\/ui\/?/, '').replace(/\/$/, '');
   const found = ROUTES.map(([re, names, view, place]) => [re.exec(path), names, view, place]).find(([m]) => m);
   const [m, names, view, place] = found || [[], [], null, null];
   const params = Object.fromEntries(names.map((n, i) => [n, m[i + 1] === undefined ? undefined : decodePathPart(m[i + 1])]));
   if (names.includes('ns')) params.ns ||= 'default';
-  const stateKey = `${session.region}/${path}`;
-  const state = viewStates.get(stateKey) || {};
-  viewStates.set(stateKey, state);
-  if (viewStates.size > 50) viewStates.delete(viewStates.keys().next().value);
-  route = { path, params, query: Object.fromEntries(new URLSearchParams(location.search)), place, state, navigate, setQuery, view: null };
+  const draftKey = `${session.region}/${path}`;
+  const draft = drafts.get(draftKey) || {};
+  drafts.set(draftKey, draft);
+  const { href } = location;
+  route = {
+    href, path, params, query: Object.fromEntries(new URLSearchParams(location.search)), place, setQuery, view: null,
+    draft, state: route?.draft === draft ? route.state : {},
+    navigate: (to) => route.href === href && navigate(to), // A late answer must not end the next view.
+  };
   const mine = route;
   const showView = (fn) => ((mine.view = fn), drawNow()); // The first drawing sends the requests of the view.
   if (!view) route.view = () => ({ title: 'Not found', body: [h('div', { class: 'empty' }, h('h1', {}, 'This page does not exist'), link('/ui/jobs', 'All jobs'))] });
@@ -92,7 +98,7 @@ function resolveRoute() {
 }
 
 function renderView() {
-  // A view that is not drawn sends no requests. Its state keeps unsaved input for the return from the login.
+  // A view that is not drawn sends no requests.
   if (session.rejection && route.place !== 'settings/tokens') return { title: 'Log in again', body: rejectionNotice() };
   if (!route.view) return { title: 'Nomad', body: h('div', { class: 'loading' }) };
   try {
@@ -126,7 +132,7 @@ function renderFrame() {
       menuLink(['settings/tokens', (session.token && !session.rejection) || self?.config?.ACL?.Enabled === false ? 'Access' : 'Log in'])),
     h('main', { id: 'main', tabindex: '-1' },
       outage ? h('div', { class: 'notice wait', role: 'alert' }, h('strong', {}, `${outage} `), 'The data on this page can be out of date. The page retries every few seconds.') : null,
-      h('div', { key: session.region + route.path.split('/').slice(0, 2).join('/') + (route.params.tab || ''), class: 'view' },
+      h('div', { key: route.state, class: 'view' },
         Array.isArray(body) ? body : [h('header', { class: 'head' }, h('h1', {}, title)), body])),
     toastView(),
   ];
@@ -205,7 +211,8 @@ async function startPage() {
   document.body.textContent = '';
   setDrawFunction(drawPage);
   addEventListener('popstate', resolveRoute);
-  addEventListener('logout', () => (viewStates.clear(), resolveRoute())); // The states contain data that the token has read.
+  addEventListener('logout', () => (drafts.clear(), showToast(null), resolveRoute())); // They contain data that the token has read.
+  addEventListener('unhandledrejection', (e) => e.reason instanceof VisitEnded && e.preventDefault());
   for (const type of ['click', 'keydown']) addEventListener(type, ignoreRepetition, { capture: true });
   addEventListener('keydown', handleKey);
   addEventListener('click', handleClick);

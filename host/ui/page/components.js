@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Components that several views use.
 import { h, redraw, mount } from './view.js';
-import { ApiError, get, read, session } from './api.js';
+import { ApiError, getOptional, read, session } from './api.js';
 import * as format from './format.js';
 
 const CLOCK_SKEW_S = 30; // A time that is less far ahead counts as now.
@@ -220,8 +220,8 @@ export function isAllowed(need, ns, object) {
 // is `preferred` if possible. If no namespace is known to be usable, the servers decide about `preferred`.
 export async function namespaceOptions(need, preferred) {
   const wanted = preferred && preferred !== '*' ? preferred : 'default';
-  const allows = (name, ns) => get(`/v1/acl/allows?namespace=${encode(ns)}&need=${name}`).then((answer) => answer[name], () => false);
-  const all = (await get('/v1/namespaces').catch(() => [])).map((namespace) => namespace.Name);
+  const allows = (name, ns) => getOptional(`/v1/acl/allows?namespace=${encode(ns)}&need=${name}`, {}).then((answer) => answer[name]);
+  const all = (await getOptional('/v1/namespaces', [])).map((namespace) => namespace.Name);
   const needsNoCheck = all.length < 2 || read('/v1/agent/self').data?.config?.ACL?.Enabled === false || await allows('MANAGEMENT', wanted);
   const answers = await Promise.all(all.map((ns) => needsNoCheck || allows(need, ns)));
   const usable = all.filter((_, i) => answers[i]);
@@ -237,8 +237,9 @@ export function namespaceField(state, label, need, preferred, onchange) {
     Object.assign(state, { nsKey: key, ns: null, nsOptions: [] });
     namespaceOptions(need, preferred).then(({ value, options }) => {
       if (state.nsKey === key) Object.assign(state, { ns: value, nsOptions: options });
-      redraw();
-    });
+    }, () => {
+      if (state.nsKey === key) state.nsKey = null; // The next visit asks again.
+    }).then(redraw);
   }
   if (state.nsOptions.length < 2) return null;
   return h('label', { class: 'field' }, h('span', {}, label),

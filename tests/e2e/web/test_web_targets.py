@@ -1,11 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """The web page names each object without ambiguity, and changes only what its user has chosen."""
+import json
+
 import pytest
 
 from lib import Agent, cluster_start
 from lib.installed import regions_start
 from lib.servers import Cluster
-from web_lib import EDITOR, JOB, TICKS, browser_start, editor_set, expect_equal, page_navigate
+from web_lib import EDITOR, JOB, TICKS, browser_start, editor_set, expect_equal, page_navigate, requests_count, requests_hold, requests_release
 
 DIALOG = 'document.querySelector("dialog")'
 REGION = 'document.querySelector("select[aria-label=Region]")'
@@ -117,25 +119,6 @@ def test_overview_names_its_scope():
     browser.see('Nothing that your token can read needs attention')
 
 
-def requests_hold(browser, part):
-    """Delays the requests whose address contains `part`. In the page, release() sends the last one and waits until its answer is drawn."""
-    browser.js('''const [part, send] = [arguments[0], fetch];
-        window.fetch = (url, options) => (!url.includes(part) ? send(url, options) : new Promise((resolve) => {
-            window.release = async () => {
-                window.fetch = send;
-                const res = await send(url, options);
-                await res.clone().blob();
-                resolve(res);
-                for (let i = 0; i < 5; i++) await new Promise(requestAnimationFrame);
-            };
-        }))''', part)
-
-
-def requests_release(browser):
-    browser.until('!!window.release', 'the request')
-    browser.js('return release()')
-
-
 def alloc_open(tab):
     """Returns an agent, a browser that shows a tab of its allocation, and the folder of this allocation."""
     agent = Agent().start()
@@ -173,6 +156,11 @@ def test_preview_shows_named_file():
     (folder / 'alloc/first').write_text('grown\n' * 20000)
     browser.click('first')
     browser.see('download it for the rest')
+    browser.click('Logs')
+    browser.find('Timestamps')
+    browser.click('Files')
+    browser.find('alloc/')
+    assert 'grown' not in browser.js('return document.body.innerText')
 
 
 def test_dialog_ends_with_its_view():
@@ -196,6 +184,19 @@ def test_plan_belongs_to_shown_namespace():
     browser.js('const field = document.querySelector(".field select"); field.value = "team"; field.dispatchEvent(new Event("change"))')
     requests_release(browser)
     expect_equal(browser.until('document.querySelector(".actions .main:enabled")?.innerText', 'the button'), 'Plan', 'the next step')
+    browser.click('Plan')
+    browser.see('in the namespace team')
+    editor_set(browser, json.dumps(agent.put('/v1/jobs/parse', {'JobHCL': JOB}) | {'Stop': True}))
+    browser.click('Plan')
+    browser.see('The job will be stopped')
+
+
+def test_ineligible_node_offers_drain():
+    agent, browser, _ = alloc_open('')
+    page_navigate(browser, f'clients/{agent.get("/v1/nodes")[0]["ID"]}')
+    browser.click('Mark ineligible')
+    browser.find('Mark eligible')
+    browser.find('Drain')
 
 
 def test_action_runs_shown_command():
@@ -211,13 +212,6 @@ def test_action_runs_shown_command():
     browser.open(f'{agent.addr}/ui/jobs/clock/actions')
     browser.until('!!document.querySelector("td button")', 'the buttons')
     expect_equal(browser.js('return [...document.querySelectorAll("td button")].map((b) => b.ariaLabel)'), ['Run kept'], 'the offered actions')
-
-
-def requests_count(browser, part):
-    """Counts in `window.sent` the requests with a change whose address contains `part`."""
-    browser.js('''const [part, send] = [arguments[0], fetch];
-        window.sent = 0;
-        window.fetch = (url, options) => ((window.sent += url.includes(part) && options.method != "GET"), send(url, options))''', part)
 
 
 @pytest.mark.parametrize('gesture', ['click while waiting', 'double click', 'held key'])

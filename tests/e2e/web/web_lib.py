@@ -59,6 +59,32 @@ def editor_set(browser, text):
     browser.find('Plan', 'button:enabled')
 
 
+def requests_hold(browser, part):
+    """Delays the requests whose address matches `part`. In the page, release() sends the last one and waits until its answer is drawn."""
+    browser.js('''const [part, send] = [arguments[0], fetch];
+        window.fetch = (url, options) => (!url.match(part) ? send(url, options) : new Promise((resolve) => {
+            window.release = async () => {
+                Object.assign(window, { fetch: send, release: null });
+                const res = await send(url, options);
+                await res.clone().blob();
+                resolve(res);
+                for (let i = 0; i < 5; i++) await new Promise(requestAnimationFrame);
+            };
+        }))''', part)
+
+
+def requests_release(browser):
+    browser.until('!!window.release', 'the request')
+    browser.js('return release()')
+
+
+def requests_count(browser, part):
+    """Counts in `window.sent` the requests with a change whose address contains `part`."""
+    browser.js('''const [part, send] = [arguments[0], fetch];
+        window.sent = 0;
+        window.fetch = (url, options) => ((window.sent += url.includes(part) && options.method != "GET"), send(url, options))''', part)
+
+
 def expect_equal(got, want, what):
     if got != want:
         raise Failure(f'{what}: {got!r} instead of {want!r}')

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Runs the commands that the `action` blocks of a job define, and shows their output.
 import { h, redraw } from '../view.js';
-import { openSocket, read } from '../api.js';
+import { openSocket, read, session } from '../api.js';
 import * as format from '../format.js';
 import { button, deniedButton, emptyState, isAllowed, link, openDialog, paths, placeholder, statusMark, table } from '../components.js';
 import { decodeBase64 } from '../log_reader.js';
@@ -24,9 +24,9 @@ function finishRun(run, status, runs) {
 }
 
 function startRun(run, runs) {
-  const { job, action, alloc } = run;
+  const { job, action, alloc, region } = run;
   const decoders = { stdout: new TextDecoder(), stderr: new TextDecoder() };
-  const query = { namespace: job.Namespace, action: action.Name, allocID: alloc.ID, group: action.group, task: action.task, tty: false };
+  const query = { region, namespace: job.Namespace, action: action.Name, allocID: alloc.ID, group: action.group, task: action.task, tty: false };
   run.status = ['wait', 'running'];
   run.socket = openSocket(`/v1/job/${encodeURIComponent(job.ID)}/action`, query, { stdin: { close: true } });
   run.socket.onmessage = (event) => {
@@ -47,7 +47,7 @@ function startRun(run, runs) {
 
 function startQueuedRuns(runs) {
   const free = PARALLEL_RUNS - runs.filter((run) => run.status[1] === 'running').length;
-  runs.filter((run) => run.status[1] === 'queued').slice(0, Math.max(0, free)).forEach((run) => startRun(run, runs));
+  runs.filter((run) => run.status[1] === 'queued' && run.token === session.token).slice(0, Math.max(0, free)).forEach((run) => startRun(run, runs));
   redraw();
 }
 
@@ -71,7 +71,8 @@ async function runAction(job, action, allocs, runs) {
   });
   if (!values) return;
   const targets = allocs.filter((alloc) => [alloc.ID, 'all'].includes(values.target));
-  runs.unshift(...targets.map((alloc, i) => ({ id: runs.length + i, job, action, alloc, status: ['wait', 'queued'], output: '' })));
+  const { region, token } = session; // Queued runs outlive the visit, but not the login.
+  runs.unshift(...targets.map((alloc, i) => ({ id: runs.length + i, job, action, alloc, region, token, status: ['wait', 'queued'], output: '' })));
   startQueuedRuns(runs);
 }
 
@@ -82,12 +83,12 @@ const runSection = (run, runs) => h('section', { key: run.id, class: 'task' },
   run.truncated ? h('p', { class: 'soft' }, 'The beginning of the output was removed.') : null,
   run.output ? h('pre', { class: 'source', tabindex: '0' }, run.output.replace(ESCAPES, '')) : null);
 
-export function actionsTab(job, route, state) {
+export function actionsTab(job, route) {
   const actions = jobActions(job);
   if (!actions.length) return emptyState('No actions', 'An ', h('code', {}, 'action'), ' block of a task defines a command that you can run here.');
   const filter = encodeURIComponent(`JobID == ${format.filterText(job.ID)} and ClientStatus == "running"`);
   const res = read(`/v1/allocations?namespace=${encodeURIComponent(job.Namespace)}&filter=${filter}`, ['Allocation']);
-  const runs = (state.runs ||= []);
+  const runs = (route.draft.runs ||= []);
   const runButton = (action) => {
     const running = res.data.filter((alloc) => alloc.TaskGroup === action.group && alloc.TaskStates?.[action.task]?.State === 'running');
     const allocs = allocsWithAction(job, action, running);

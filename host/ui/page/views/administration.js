@@ -68,12 +68,12 @@ function parseLifetime(text) {
 // Creates a token, or edits the token of a row.
 async function editToken(row) {
   const [policies, roles, old] = await Promise.all([get('/v1/acl/policies'), get('/v1/acl/roles'), row && get(`/v1/acl/token/${row.AccessorID}`)]);
-  let saved;
+  let saving;
   const submit = async (values) => {
     const token = { ...old, Name: values.name.trim(), Type: values.type, Policies: values.policies, Roles: values.roles.map((ID) => ({ ID })) };
     if (token.Type === 'management') token.Policies = token.Roles = null; // The servers reject them.
     if (!old) Object.assign(token, { Global: values.global, ExpirationTTL: parseLifetime(values.ttl) });
-    saved = await saveObject('token', old, token);
+    await (saving = saveObject('token', old, token));
   };
   await openDialog({
     title: old ? `Edit ${tokenName(old)}` : 'New token', verb: 'Save', done: 'The token is saved', submit,
@@ -88,6 +88,7 @@ async function editToken(row) {
       }),
     },
   });
+  const saved = await saving?.catch(() => null); // A canceled dialog does not cancel its request.
   if (saved && !old) await showSecret(saved);
 }
 

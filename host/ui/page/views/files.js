@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 // Files of an allocation.
 import { h, redraw } from '../view.js';
-import { read, send } from '../api.js';
+import { poll, send } from '../api.js';
 import * as format from '../format.js';
 import { perform, button, deniedNotice, isAllowed, saveFile, table, time, errorNotice, placeholder } from '../components.js';
 
 const PREVIEW_BYTES = 65536;
+const FOLDER_MS = 10000;
 
 async function openFile(alloc, state, path) {
   const file = (state.file = { path, text: null, error: null });
@@ -39,7 +40,7 @@ function filePreview(alloc, state) {
 export function filesTab(alloc, route, state) {
   if (!isAllowed('READ_FS', alloc.Namespace)) return deniedNotice('read files', 'the capability read-fs');
   const path = route.query.path || '/';
-  const res = read(`/v1/client/fs/ls/${alloc.ID}?path=${encodeURIComponent(path)}`, []);
+  const res = poll(`/v1/client/fs/ls/${alloc.ID}?path=${encodeURIComponent(path)}`, FOLDER_MS);
   const steps = path.split('/').filter(Boolean);
   const enter = (to) => () => ((state.file = null), route.setQuery({ path: to }));
   const rows = [...(res.data || [])].sort((a, b) => b.IsDir - a.IsDir || (a.Name < b.Name ? -1 : 1));

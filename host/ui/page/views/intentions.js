@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The intentions of the cluster's own service mesh: which service can connect to which.
 import { h } from '../view.js';
-import { call, get, poll, invalidate, session } from '../api.js';
+import { call, get, poll, invalidate } from '../api.js';
 import { link, perform, allowedButton, openDialog, emptyState, statusMark, namespaceOptions, namespaceSelect, searchField, table, paths, placeholder } from '../components.js';
 
 const TOPIC = 'Intention'; // the event stream has no such topic, so the list is polled
@@ -20,11 +20,9 @@ async function saveIntention(values) {
   const [SourceNamespace, Source] = splitServiceName(values.source.trim(), values.ns);
   const [ns, Destination] = splitServiceName(values.destination.trim(), values.ns);
   const body = { SourceNamespace, Source, Destination, Action: values.action, Description: values.description };
-  const { region } = session;
   const others = values.replace ? [] : await get(`/v1/intentions?namespace=${encode(ns)}`);
   const old = others.find((x) => source(x) === source(body) && x.Destination === Destination);
   if (old) throw new Error(`An intention to ${old.Action} these connections exists already.`);
-  if (region !== session.region) throw new Error('The intention is not saved, because you left its region.');
   await call('PUT', `/v1/intention?namespace=${encode(ns)}`, body);
 }
 

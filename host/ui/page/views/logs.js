@@ -36,7 +36,7 @@ function describeLogs(logs, summary, route, state) {
   const { q, times } = route.query;
   const isWhole = state.wholeLogQuery === q;
   const sentences = [];
-  if (!logs.length) sentences.push('No task has started yet.');
+  if (!logs.length) sentences.push('No selected task has started yet.');
   else if (summary.loading) sentences.push('Reading …');
   else if (q) sentences.push(`${format.plural(summary.matchCount, 'line matches', 'lines match')}${isWhole ? ' in the whole log' : ''}.`);
   else if (!summary.lineCount && !summary.errors.length) sentences.push('The log is empty.');
@@ -59,7 +59,7 @@ function logPanel({ logs, selection, fileName, controls, labels }, route, state)
   viewer.update(logs, { query: q, times: !!times, labels });
   const summary = viewer.summary();
   const name = `${fileName}.log`.replace(/[^\w.-]/g, '_');
-  // The state of a page outlives its visit, and the lines must not.
+  // The lines must not outlive their element.
   const attach = (element) => {
     const detach = viewer.attach(element);
     return () => {

@@ -65,8 +65,9 @@ export function nodeView(route, state) {
     title: node.Name,
     body: [
       h('header', { class: 'head' }, h('h1', {}, node.Name), statusMark(format.nodeState({ ...node, Drain: !!node.DrainStrategy })),
-        h('div', { class: 'tools' }, open ? [allowedButton('NODE_WRITE', '', 'Drain', () => drainNode(node)), allowedButton('NODE_WRITE', '', 'Mark ineligible', () => markIneligible(node))]
-          : allowedButton('NODE_WRITE', '', node.DrainStrategy ? 'Cancel drain' : 'Mark eligible', () => markEligible(node), 'main'))),
+        h('div', { class: 'tools' }, node.DrainStrategy ? null : allowedButton('NODE_WRITE', '', 'Drain', () => drainNode(node)),
+          open ? allowedButton('NODE_WRITE', '', 'Mark ineligible', () => markIneligible(node))
+            : allowedButton('NODE_WRITE', '', node.DrainStrategy ? 'Cancel drain' : 'Mark eligible', () => markEligible(node), 'main'))),
       facts([['Address', hostLink(node.HTTPAddr, node.TLSEnabled ? 'https' : 'http', '/ui/')],
         ['Datacenter', node.Datacenter], ['Node pool', node.NodePool], ['Class', node.NodeClass],
         ['Nomad version', node.Attributes?.['nomad.version']], ['Revision', node.Attributes?.['nomad.revision']], ['System', [node.Attributes?.['os.name'], node.Attributes?.['os.version']].filter(Boolean).join(' ')], ['ID', h('code', {}, node.ID)]]),

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // Plans and registers a job from its file.
 import { h, redraw } from '../view.js';
-import { call, get, send, shownRegion } from '../api.js';
+import { VisitEnded, call, get, getOptional, session, shownRegion } from '../api.js';
 import * as format from '../format.js';
 import { perform, allowedButton, button, choice, namespaceField, paths, errorNotice } from '../components.js';
 import { editor, errorPlaces } from '../editor.js';
@@ -36,7 +36,7 @@ async function parseJob({ text, vars, ns }) {
     return { ...job, Namespace: job.Namespace || ns };
   }
   // The namespace of the file is not known yet. With "*", the right to parse in any namespace is enough.
-  const parse = async (Canonicalize) => (await send('POST', '/v1/jobs/parse?namespace=*', { JobHCL: text, Canonicalize, Variables: vars || '' })).json();
+  const parse = (Canonicalize) => get('/v1/jobs/parse?namespace=*', { JobHCL: text, Canonicalize, Variables: vars || '' });
   const job = await parse(true);
   // A canonical job has the namespace "default" also if its file names none.
   if (job.Namespace === 'default' && ns !== 'default') job.Namespace = (await parse(false)).Namespace || ns;
@@ -59,7 +59,7 @@ const outdatedNotice = (state) => [
 async function requestPlan(job) {
   const region = shownRegion();
   if (region && job.Region && ![region, 'global'].includes(job.Region)) throw new Error(`The file names the region ${job.Region}, but this page shows ${region}.`);
-  return (await send('POST', `/v1/job/${encodeURIComponent(job.ID)}/plan?namespace=${encodeURIComponent(job.Namespace)}`, { Job: job, Diff: true })).json();
+  return get(`/v1/job/${encodeURIComponent(job.ID)}/plan?namespace=${encodeURIComponent(job.Namespace)}`, { Job: job, Diff: true });
 }
 
 async function planJob(state) {
@@ -79,15 +79,15 @@ async function planJob(state) {
 }
 
 async function registerJob(state, route) {
-  const ns = state.job.Namespace;
+  const { subject, job: { ID, Namespace: ns } } = state;
   const body = {
     // The explicit member shows that this client knows the extensions, so that the job can lose them.
     Job: { AllOrNothing: false, ...state.job }, EnforceIndex: true, JobModifyIndex: state.plan.JobModifyIndex,
     Submission: { Source: state.text, Format: isJson(state.text) ? 'json' : 'hcl2', Variables: state.vars || '' },
   };
-  if (!await perform(`${state.job.ID} is submitted`, () => call('POST', `/v1/jobs?namespace=${encodeURIComponent(ns)}`, body))) return;
-  state.subject = null; // The next visit must not show this plan.
-  route.navigate(paths.job(state.job.ID, ns));
+  if (!await perform(`${ID} is submitted`, () => call('POST', `/v1/jobs?namespace=${encodeURIComponent(ns)}`, body))) return;
+  if (state.subject === subject) state.subject = null; // The next visit must not show this plan.
+  route.navigate(paths.job(ID, ns));
 }
 
 // Describes the later steps of a rolling or canary update, whose allocations the plan counts as ignored.
@@ -108,7 +108,8 @@ function planSection(state) {
     return h('li', { key: group }, h('b', {}, group), ': ', parts.join(', ') || 'nothing to do', rest);
   });
   return h('section', { 'aria-label': 'Plan' },
-    h('h2', {}, 'Planned changes'),
+    h('h2', {}, `Planned changes in the namespace ${state.job.Namespace}`),
+    state.job.Stop ? h('div', { class: 'notice wait' }, 'The job will be stopped, because its JSON has "Stop": true.') : null,
     p.Warnings ? h('div', { class: 'notice wait' }, p.Warnings) : null,
     Object.entries(p.FailedTGAllocs || {}).map(([group, m]) =>
       h('div', { key: group, class: 'notice wait' }, h('strong', {}, `${group} will wait. `), format.placementFailures(m).join('; '), '.')),
@@ -127,7 +128,7 @@ async function loadJobFile(state, id, ns) {
   try {
     const q = `namespace=${encodeURIComponent(ns)}`;
     const job = await get(`/v1/job/${encodeURIComponent(id)}?${q}`);
-    const sub = await get(`/v1/job/${encodeURIComponent(id)}/submission?${q}&version=${job.Version}`).catch(() => ({}));
+    const sub = await getOptional(`/v1/job/${encodeURIComponent(id)}/submission?${q}&version=${job.Version}`, {});
     const flags = Object.entries(sub.VariableFlags || {}).map(([k, v]) => `${k} = ${JSON.stringify(v)}`);
     const vars = [sub.Variables, ...flags].filter(Boolean).join('\n');
     const drafts = { file: sub.Source, json: jobToJson(job) };
@@ -138,10 +139,11 @@ async function loadJobFile(state, id, ns) {
       else if ((await requestPlan({ ...parsed, Stop: job.Stop })).Diff.Type !== 'None') throw new Error('The file differs from the job.');
     };
     const fileError = sub.Source && await parseJob({ text: sub.Source, vars, ns }).then(checkFile).catch((error) => error.status !== 403 && error);
+    if (fileError instanceof VisitEnded) throw fileError;
     const draft = drafts.file && !fileError ? 'file' : 'json';
     if (state.subject === subject) Object.assign(state, { original: job, drafts, draft, fileError, vars, text: drafts[draft] });
   } catch (e) {
-    if (state.subject === subject) state.error = e;
+    if (state.subject === subject) Object.assign(state, e instanceof VisitEnded ? { subject: null } : { error: e });
   }
   redraw();
 }
@@ -167,9 +169,11 @@ function planError(error) {
   return errorNotice(new Error(`The file has ${lines.length > 1 ? 'errors in the lines' : 'an error in line'} ${lines.join(', ')}.${remedy}`));
 }
 
-export function runJobView(route, state) {
+export function runJobView(route) {
+  const state = route.draft;
   const { job, ns = 'default' } = route.query;
   const subject = job ? `${ns}/${job}` : ''; // All jobs share the state of this path.
+  if (state.visit !== session.visit) Object.assign(state, { visit: session.visit, plan: null }); // The cluster can have changed.
   if (state.subject !== subject) {
     Object.assign(state, { subject, text: '', vars: '', original: null, drafts: null, plan: null, error: null, ns, nsKey: null });
     if (job) loadJobFile(state, job, ns);

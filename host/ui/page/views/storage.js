@@ -2,7 +2,7 @@
 // Host volumes, CSI volumes and CSI plugins: their lists, the page of a volume, and the dialogs that
 // create and delete volumes.
 import { h } from '../view.js';
-import { call, get, poll, session } from '../api.js';
+import { call, getOptional, poll, session } from '../api.js';
 import * as format from '../format.js';
 import {
   allowedButton, emptyState, errorNotice, facts, link, namespaceOptions, namespaceSelect, openDialog, paths, placeholder, searchField, statusMark, table, time,
@@ -45,8 +45,6 @@ function parsePairs(text, label) {
   }));
 }
 
-// Returns a list for a dialog, or an empty one if the token cannot read it.
-const getOptional = (path) => get(path).catch(() => []);
 const toOptions = (values) => values.map((value) => [value, value]);
 
 // Returns the fields that both kinds of volumes have, around the fields of one kind.
@@ -69,7 +67,7 @@ const commonMembers = (values) => ({
 });
 
 async function createHostVolume(route, ns) {
-  const nodes = (await getOptional('/v1/nodes')).filter((node) => node.Status === 'ready');
+  const nodes = (await getOptional('/v1/nodes', [])).filter((node) => node.Status === 'ready');
   const fields = await volumeFields('HOST_VOLUME_CREATE', ns, HOST_ACCESS_MODES, {
     plugin: { label: 'Plugin', value: 'mkdir', required: true, hint: 'mkdir creates a folder on the node.' },
     node: { label: 'Node', value: '', options: [['', 'Any node'], ...nodes.map((node) => [node.ID, node.Name])] },
@@ -96,7 +94,7 @@ async function createCsiVolume(route, ns, plugins) {
       RequestedCapacityMin: parseSize(values.min, 'Minimum capacity'), RequestedCapacityMax: parseSize(values.max, 'Maximum capacity'),
     };
     // The same request would change an existing volume.
-    const others = await getOptional(`/v1/volumes?type=csi&namespace=${encodeURIComponent(values.ns)}`);
+    const others = await getOptional(`/v1/volumes?type=csi&namespace=${encodeURIComponent(values.ns)}`, []);
     if (others.some((other) => other.ID === volume.ID)) throw new Error('A volume with this name exists already.');
     await call('PUT', volumeUrl('csi', volume.ID, values.ns, '/create'), { Volumes: [volume] });
     route.navigate(volumePath('csi', volume));

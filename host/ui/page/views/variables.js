@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 // The pages of variables. Writes use check-and-set, so that they never overwrite the change of another client.
 import { h, redraw } from '../view.js';
-import { ApiError, call, poll, read, invalidate } from '../api.js';
+import { ApiError, call, poll, invalidate } from '../api.js';
 import * as format from '../format.js';
 import { link, allowedLink, deniedButton, isAllowed, openDialog, button, emptyState, facts, formPath, moreButton, namespaceField, namespaceSelect, showToast, searchField, table, time, paths, errorNotice, placeholder } from '../components.js';
 
 const PAGE_SIZE = 200;
+const POLL_MS = 5000; // Events of variables need a management token.
 const variableUrl = (path, ns, rest = '') => `/v1/var/${path.split('/').map(encodeURIComponent).join('/')}?namespace=${encodeURIComponent(ns)}${rest}`;
 
 // Returns a button that is disabled if the token lacks a right to the variable at this path.
@@ -14,7 +15,7 @@ const variableButton = (need, ns, path, text, ...rest) => (isAllowed(need, ns, {
 export function variablesView(route, state) {
   const { q = '', ns = '*' } = route.query;
   const filter = q ? `&filter=${encodeURIComponent(`Path contains ${format.filterText(q)}`)}` : '';
-  const res = poll(`/v1/vars?namespace=${encodeURIComponent(ns)}&per_page=${(state.pages || 1) * PAGE_SIZE}${filter}`, 5000, ['Variable'], 'vars'); // Events of variables need a management token.
+  const res = poll(`/v1/vars?namespace=${encodeURIComponent(ns)}&per_page=${(state.pages || 1) * PAGE_SIZE}${filter}`, POLL_MS, ['Variable'], 'vars');
   return {
     title: 'Variables',
     body: [
@@ -38,13 +39,14 @@ function startEditing(state, v) {
 }
 
 async function saveVariable(state, route, path, ns, index) {
-  const rows = state.rows.filter((x) => x.k || x.v);
+  const edited = state.rows;
+  const rows = edited.filter((x) => x.k || x.v);
   const Items = Object.fromEntries(rows.filter((x) => x.k).map((x) => [x.k, x.v]));
   state.error = null;
   try {
     if (Object.keys(Items).length < rows.length) throw new Error('Each value needs its own key.');
     await call('PUT', variableUrl(path, ns, `&cas=${index}`), { Path: path, Namespace: ns, Items });
-    state.rows = null;
+    if (state.rows === edited) state.rows = null;
     showToast(`${path} is saved`);
     route.navigate(paths.variable(path, ns));
   } catch (e) {
@@ -76,18 +78,19 @@ async function deleteVariable(route, v) {
   }
 }
 
-export function variableView(route, state) {
+export function variableView(route, visit) {
+  const state = route.draft;
   const { path, ns } = route.params;
-  const res = read(variableUrl(path, ns), []);
+  const res = poll(variableUrl(path, ns), POLL_MS, ['Variable']);
   const wait = placeholder(res, `variable ${path}`);
   if (wait) return { title: path, body: wait };
   const v = res.data;
-  const secret = (x) => (state.open ? x : '•'.repeat(8));
+  const secret = (x) => (visit.open ? x : '•'.repeat(8));
   return {
     title: path,
     body: [
       h('header', { class: 'head' }, h('h1', {}, path), state.rows ? null : h('div', { class: 'tools' },
-        button(state.open ? 'Hide values' : 'Show values', () => ((state.open = !state.open), redraw())),
+        button(visit.open ? 'Hide values' : 'Show values', () => ((visit.open = !visit.open), redraw())),
         variableButton('WRITE_VARIABLE', ns, path, 'Edit', () => (startEditing(state, v), (state.index = v.ModifyIndex), redraw())),
         variableButton('DESTROY_VARIABLE', ns, path, 'Delete', () => deleteVariable(route, v)))),
       facts([['Namespace', v.Namespace], ['Changed', time(v.ModifyTime)], ['Created', time(v.CreateTime)]]),
@@ -98,7 +101,8 @@ export function variableView(route, state) {
   };
 }
 
-export function newVariableView(route, state) {
+export function newVariableView(route) {
+  const state = route.draft;
   const { path } = route.query; // The page of a waiting job links here with the path.
   if (!state.rows || state.linkedPath !== path) startEditing(Object.assign(state, { path, linkedPath: path }));
   const nsField = namespaceField(state, 'Namespace', 'WRITE_VARIABLE', route.query.ns);
