@@ -82,6 +82,7 @@ void task_runner_save(struct task_runner *task)
     nm_msgpack_encode(&nm_task_state_schema, task_runner_view(task, nm_arena_of(saved)),
                       &state);
     PLAIN_MEMBERS(SAVE)
+    saved->is_unsignaled = !task->run->may_be_signaled;
     saved->name = task->task->name;
     saved->state = (nm_bytes){ (uint32_t)state.n, state.p };
     saved->driver_id = nm_s(task->run->driver_id);
@@ -183,6 +184,9 @@ void task_runner_restore(struct task_runner *task)
     if (!saved || !task_load_state(task, saved->state))
         return;
     PLAIN_MEMBERS(LOAD)
+    /* Earlier versions have saved only the request. */
+    task->run->may_be_signaled =
+        !saved->is_unsignaled && (saved->killing || saved->restarting || saved->pausing);
     if (NM_HAS(nm_saved_task, saved, attempts_since_ns))
         task->run->tracker.since_ns = saved->attempts_since_ns;
     task_load_driver(task, saved);

@@ -49,7 +49,6 @@ void task_resume(struct task_runner *task)
         return;
     }
     task->st = TASK_RECOVERING;
-    task->run->may_be_signaled = task->killing || task->restarting || task->run->pausing;
 }
 
 void task_runner_recover(struct task_runner *task)

@@ -473,6 +473,7 @@ void task_action_cancel_start(struct task_runner *task)
     if (!task->handle)
         return; /* task_on_start_saved checks `killing` */
     task->run->may_be_signaled = true;
+    task_runner_save(task);
     alloc_runner_ref(task->alloc);
     driver_task_stop(task->handle, timeout, task->task->kill_signal,
                      task_on_start_canceled, task->alloc);

@@ -225,6 +225,20 @@ static void work_can_finish_during_its_shutdown_delay(void **state)
     world_expect_end(world, "complete", 0);
 }
 
+static void unsent_stop_of_an_earlier_agent_interrupts_nothing(void **state)
+{
+    struct world *world = *state;
+
+    world_run_batch(world, ",\"ShutdownDelay\":600000000000");
+    world_set_desired_status(world, ALLOC_1, "stop");
+    UNTIL(world, strstr(task_event_types(world, ALLOC_1, "t"), "Killing"));
+    world_stop_client(world, false);
+    world_start_client(world);
+    UNTIL(world, fake_recovered == 1);
+    fake_task_end(fake_task_find("t"), 0, 0);
+    world_expect_end(world, "complete", 0);
+}
+
 static void stop_of_an_earlier_agent_still_interrupts(void **state)
 {
     struct world *world = *state;
@@ -258,6 +272,7 @@ int main(void)
         WORLD_TEST(stop_does_not_overtake_a_recovered_result),
         WORLD_TEST(restart_does_not_overtake_a_recovered_result),
         WORLD_TEST(work_can_finish_during_its_shutdown_delay),
+        WORLD_TEST(unsent_stop_of_an_earlier_agent_interrupts_nothing),
         WORLD_TEST(stop_of_an_earlier_agent_still_interrupts),
     };
 
