@@ -298,9 +298,9 @@ static struct nm_value *value_add_defaults(const struct nomad_schema *schema,
     return out;
 }
 
-/* Removes strings that contain ${...} from members whose type is not string, because
- * their value is known only when the task runs. `value` is a map with defaults, or a list
- * of them. */
+/* Resets members that contain ${...} and whose type is not string to their defaults,
+ * because their value is known only when the task starts. `value` is a map with defaults,
+ * or a list of them. */
 static void value_remove_interpolations(const struct nomad_schema *schema,
                                         struct nm_value *value, struct nm_arena *arena)
 {
@@ -312,7 +312,9 @@ static void value_remove_interpolations(const struct nomad_schema *schema,
 
         if (have && have->type == NM_STRING && field->kind <= NOMAD_DURATION &&
             strstr(have->s, "${"))
-            nm_value_put(arena, value, field->name, nm_value_null(arena));
+            nm_value_put(arena, value, field->name,
+                         field->dflt ? value_parse_default(arena, field->dflt)
+                                     : nm_value_null(arena));
         else if (have && field->sub)
             value_remove_interpolations(field->sub, have, arena);
     }
@@ -350,6 +352,13 @@ int pw_config_decode(const struct nomad_schema *schema, const struct nm_value *v
                      struct nm_arena *arena, void **ret, struct nm_error *reterr)
 {
     return config_decode(schema, value, false, arena, ret, reterr);
+}
+
+int pw_config_decode_unresolved(const struct nomad_schema *schema,
+                                const struct nm_value *value, struct nm_arena *arena,
+                                void **ret, struct nm_error *reterr)
+{
+    return config_decode(schema, value, true, arena, ret, reterr);
 }
 
 /* ---- configuration of tasks -------------------------------------------------------- */

@@ -187,5 +187,9 @@ int pw_schema_unpack(struct nm_arena *arena, const struct pw_schema *schema,
  * defaults. */
 int pw_config_decode(const struct nomad_schema *schema, const struct nm_value *value,
                      struct nm_arena *arena, void **ret, struct nm_error *reterr);
+/* Also accepts ${...} for a number, Boolean or duration, which then has its default. */
+int pw_config_decode_unresolved(const struct nomad_schema *schema,
+                                const struct nm_value *value, struct nm_arena *arena,
+                                void **ret, struct nm_error *reterr);
 
 #endif

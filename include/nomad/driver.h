@@ -17,9 +17,11 @@
  * cannot read the state that an earlier version has saved. The driver then looks for the
  * task by its id. It fails with -ENOENT if there is no such task, and with -EAGAIN if it
  * cannot find out yet; the host then retries recover. If recover finally fails, the host
- * can call start for a new task. For processes that exec_start has started, the host does
- * this search: exec_attach of a zeroed struct nomad_exec finds the process. After -EIDRM
- * (the task may have finished, but was removed), the host does not repeat batch work.
+ * can call start for a new task, but for batch work only after an interrupted start and
+ * -ENOENT. Fail with -EIDRM if the task may have run and was removed. To repeat work that
+ * a reboot has ended, succeed and report an exit with `interrupted`. exec_attach of a
+ * zeroed struct nomad_exec finds a process that exec_start has started. The configuration
+ * can lack the values of templates and secrets.
  *
  * stop returns when the task has terminated, or -errno if it could not be terminated.
  * destroy frees what is left of the task (a container, a directory); the task does not

@@ -167,6 +167,6 @@ Go__Network *network_read(const char *alloc_id);
 
 /* Returns the message that describes a task to the driver, or NULL after nomad_fail. The
  * caller frees it with grpc_free(). */
-Go__Task *describe_task(struct nomad_task *task);
+Go__Task *describe_task(struct nomad_task *task, bool needs_config);
 
 #endif

@@ -222,7 +222,7 @@ int task_start(struct nomad_task *task, struct nomad_network *ret_network)
         r = output_start(task);
     if (r < 0)
         return r;
-    m.task = describe_task(task);
+    m.task = describe_task(task, true);
     if (!m.task)
         return -EINVAL;
     r = task_protect_mounts(task, m.task);
@@ -282,10 +282,11 @@ static int task_attach(struct nomad_task *task)
     h.driver_state.data = (uint8_t *)text_unbase64(st->driver_state, &h.driver_state.len);
     h.version = (int32_t)st->version;
     h.state = RUNNING;
-    h.config = describe_task(task);
+    /* Without the variables of templates, the configuration can be invalid. */
+    h.config = describe_task(task, false);
     m.task_id = (char *)(uintptr_t)task->id;
     m.handle = &h;
-    answer = h.config ? task_request(task, &call, &m, "find") : NULL;
+    answer = task_request(task, &call, &m, "find");
     grpc_free(h.config);
     free(h.driver_state.data);
     grpc_free(answer);

@@ -183,14 +183,15 @@ static void task_set_network(const struct nomad_task *task, Go__Task *m)
     }
 }
 
-Go__Task *describe_task(struct nomad_task *task)
+Go__Task *describe_task(struct nomad_task *task, bool needs_config)
 {
     const struct goplugin_whole *config = task->config;
     Go__Task *m = M(Go__Task, go__task);
     char reason[600];
 
     if (!config_encode(peer.task->spec, config->config.json, &m->msgpack_config, reason,
-                       sizeof reason)) {
+                       sizeof reason) &&
+        needs_config) {
         grpc_free(m);
         nomad_fail(task, -EINVAL, "%s", reason);
         return NULL;

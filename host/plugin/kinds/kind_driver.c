@@ -48,7 +48,7 @@ static int driver_run_start(struct worker_job *job, const struct nomad_driver *o
 {
     struct nomad_network network = { .size = sizeof network };
     struct worker_task *task = job->task;
-    int result = worker_task_decode(task, request, &job->error);
+    int result = worker_task_decode(task, request, false, &job->error);
 
     if (result >= 0 && ops->validate)
         result = ops->validate(&job->worker->instance, task->t.config);
@@ -64,7 +64,7 @@ static int driver_run_prefetch(struct worker_job *job, const struct nomad_driver
                                struct pw_task *request, struct plugin_nothing *response)
 {
     struct worker_task *task = job->task;
-    int result = worker_task_decode(task, request, &job->error);
+    int result = worker_task_decode(task, request, false, &job->error);
 
     (void)response;
     if (result >= 0 && ops->validate &&
@@ -89,7 +89,7 @@ static int driver_run_recover(struct worker_job *job, const struct nomad_driver 
                               struct pw_task *request, struct driver_started *response)
 {
     struct worker_task *task = job->task;
-    int result = worker_task_decode(task, request, &job->error);
+    int result = worker_task_decode(task, request, true, &job->error);
 
     if (result < 0)
         return result;

@@ -222,7 +222,7 @@ void job_fingerprint(struct worker_job *job,
                      int (*fn)(struct nomad_instance *in, struct nomad_fingerprint *out));
 /* Decodes a block of settings, after adding the defaults. Errors have the prefix
  * "config". */
-int job_config(const struct nomad_schema *schema, const nm_bytes *bytes,
+int job_config(const struct nomad_schema *schema, const nm_bytes *bytes, bool is_recovery,
                struct nm_arena *arena, void **ret, struct nm_error *reterr);
 void operations_add(struct nm_arena *arena, nomad_strings *strings, const char *name,
                     bool exists);
@@ -237,7 +237,7 @@ void worker_task_unref(struct worker_task *task);
 void worker_task_forget(struct worker_task *task);
 /* Decodes configuration and state of a new task with the driver's schemas. */
 int worker_task_decode(struct worker_task *task, const struct pw_task *message,
-                       struct nm_error *error);
+                       bool is_recovery, struct nm_error *error);
 void worker_task_encode_state(const struct worker_task *task, struct nm_buf *out);
 /* worker.c: begin() of the kinds that handle secrets */
 void worker_init_secrets(struct worker *worker);

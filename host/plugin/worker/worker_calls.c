@@ -62,14 +62,17 @@ static void job_run(struct strand_job *sj)
     free(job);
 }
 
-int job_config(const struct nomad_schema *schema, const nm_bytes *bytes,
+int job_config(const struct nomad_schema *schema, const nm_bytes *bytes, bool is_recovery,
                struct nm_arena *arena, void **ret, struct nm_error *reterr)
 {
     struct nm_value *value = NULL;
     int r =
         bytes->n ? nm_msgpack_value(bytes->p, bytes->n, arena, &value, NULL, reterr) : 0;
 
-    if (r == 0)
+    /* The variables of templates and secrets are unknown during a recovery. */
+    if (r == 0 && is_recovery)
+        r = pw_config_decode_unresolved(schema, value, arena, ret, reterr);
+    else if (r == 0)
         r = pw_config_decode(schema, value, arena, ret, reterr);
     return r < 0 ? nm_error_prepend(reterr, "config") : 0;
 }

@@ -214,13 +214,13 @@ static void task_decode_state(struct worker_task *task, const struct pw_task *m)
 }
 
 int worker_task_decode(struct worker_task *task, const struct pw_task *m,
-                       struct nm_error *error)
+                       bool is_recovery, struct nm_error *error)
 {
     const struct nomad_driver *driver = &task->worker->ops.driver;
     void *config = NULL;
-    int r = driver->task_config
-                ? job_config(driver->task_config, &m->config, task->arena, &config, error)
-                : 0;
+    int r = driver->task_config ? job_config(driver->task_config, &m->config, is_recovery,
+                                             task->arena, &config, error)
+                                : 0;
 
     if (r < 0)
         return r;

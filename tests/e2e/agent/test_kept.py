@@ -268,6 +268,20 @@ def test_power_cut():
     agent.close()
 
 
+def test_config_has_a_number_from_a_template():
+    """The variables of templates are unknown during a recovery."""
+    agent = Agent().start()
+    text = job_text('once', 'echo start; until [ -e $NOMAD_ALLOC_DIR/go ]; do sleep 0.1; done', kind='batch',
+                    task='template {\n data = "SCORE=5"\n destination = "local/env"\n env = true\n}')
+    agent.cli('job', 'run', '-detach', agent.job_file(text.replace('config {', 'config {\n oom_score_adj = "${SCORE}"')))
+    alloc = agent.wait_for_alloc('once')['ID']
+    agent.wait_for_log(alloc, 'start')
+    agent_kill_and_start(agent)
+    (agent.data / 'alloc' / alloc / 'alloc/go').touch()
+    agent.wait_for_alloc('once', 'complete')
+    assert task_output(agent, 'once').count('start') == 1
+
+
 def test_work_finishes_before_a_drain_without_agent():
     (server,), clients = cluster_start(server_config='server {\n  heartbeat_grace = "5m"\n}')
     job_submit(server, 'once', 'echo start; until [ -e $NOMAD_ALLOC_DIR/go ]; do sleep 0.1; done', kind='batch')

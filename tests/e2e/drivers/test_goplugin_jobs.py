@@ -166,7 +166,7 @@ def test_plugins_pass_conformance():
         if check.returncode:
             raise Failure(check.stdout + check.stderr)
     check_contains(subprocess.run([PROGRAM, 'plugin', 'inspect', driver], stdout=subprocess.PIPE, text=True, check=True).stdout,
-          'script (string, required), fail (string), set { name (string, required), value (string, required) }')
+          'script (string, required), level (number), fail (string), set { name (string, required), value (string, required) }')
 
 
 def test_task_gets_device():
@@ -307,3 +307,15 @@ def test_batch_work_ends_during_an_interrupted_start():
     agent.start()
     agent.until(lambda: agent.allocs('once', 'complete') or runs.read_text().count('run') > 1, 'the decision of the client')
     assert runs.read_text() == 'run\n'
+
+
+def test_recovered_config_has_a_number_from_a_template():
+    agent = agent_configure().start()
+    job_submit(agent, 'once', 'echo ready; until [ -e $NOMAD_ALLOC_DIR/end ]; do sleep 0.1; done', 'batch', more='level = "${LEVEL}"',
+               task='template {\n data = "LEVEL=5"\n destination = "local/env"\n env = true\n}')
+    alloc = agent.wait_for_alloc('once')['ID']
+    agent.stop()
+    agent.start()
+    (agent.data / 'alloc' / alloc / 'alloc/end').touch()
+    ended, = agent.until(lambda: agent.allocs('once', 'failed') + agent.allocs('once', 'complete'), 'the end of the task')
+    assert ended['ClientStatus'] == 'complete', task_events(agent, ended)

@@ -309,6 +309,7 @@ var settings = object{"spec": object{"object": object{"attributes": []object{
 
 var taskSpec = object{"spec": object{"object": object{"attributes": []object{
 	{"key": "script", "value": attr("string", true)},
+	{"key": "level", "value": attr("number", false)},
 	{"key": "fail", "value": attr("string", false)},
 	{"key": "set", "value": object{"blockList": object{"nested": object{"object": object{
 		"attributes": []object{{"key": "name", "value": attr("string", true)},
