@@ -238,8 +238,7 @@ struct rpc_server *rpc_server_new(struct nm_env *env)
     nm_list_init(&server->calls);
     nm_list_init(&server->streams);
     nm_list_init(&server->sessions);
-    nm_list_init(&server->paced_answers);
-    nm_list_init(&server->paced_readers);
+    nm_list_init(&server->paced_queues);
     server->nodes = nm_map_new();
     server->long_answers = nm_map_new();
     server->limit = net_limit_new(0);

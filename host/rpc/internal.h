@@ -28,9 +28,7 @@ struct rpc_server {
     size_t undecoded; /* bytes of requests that are still arriving or wait for a thread */
     struct nm_list calls, streams;
     struct nm_map *long_answers; /* those that more callers can join (serve.c) */
-    struct nm_list paced_answers; /* only the first one is encoded (serve.c) */
-    struct nm_list paced_readers; /* channels that can have such an answer unsent */
-    size_t paced_bytes;           /* the sum of these answers */
+    struct nm_list paced_queues; /* struct paced_queue (serve.c) */
     /* network */
     struct net_loop *loop;
     struct net_listener *listeners[4];

@@ -12,6 +12,7 @@
  * waits as in [I1]. [I4] The unsent responses of a session are limited to
  * YAMUX_UNSENT_MAX, unless the caller is a server. The output of exec has its own limit,
  * NM_STREAM_UNREAD_MAX. */
+#include "base/memory/hash.h"
 #include "base/request_limits.h"
 #include "rpc/wire.h"
 
@@ -20,6 +21,15 @@
 #define UNDECODED_MAX (512u << 20)
 /* bytes of input that a channel may buffer even if UNDECODED_MAX is exceeded */
 #define SHORT_MAX 4096u
+
+/* The paced answers of one namespace. The queue exists while one of its lists is used. */
+struct paced_queue {
+    struct nm_list item; /* in server->paced_queues */
+    uint64_t namespace_hash;
+    struct nm_list answers; /* only the first one is encoded */
+    struct nm_list readers; /* channels that can have such an answer unsent */
+    size_t bytes;           /* the sum of the unsent answers */
+};
 
 struct rpc_connection {
     struct nm_list item;
@@ -37,9 +47,12 @@ struct rpc_connection {
     struct rpc_stream_call *stream;
     struct wire_large *large; /* a request that is not decoded yet */
     struct nm_list reader;    /* linked while the call waits for a long_answer */
-    struct nm_list paced;     /* in server->paced_readers */
-    size_t paced_bytes;       /* share of server->paced_bytes */
+    struct nm_list paced;     /* in queue->readers */
+    size_t paced_bytes;       /* share of queue->bytes */
     int64_t paced_until_ns;   /* monotonic time at which this share ends */
+    uint64_t namespace_hash;  /* of the latest call of a paced method */
+    /* NULL while the channel has no share */
+    struct paced_queue *queue;
     enum {
         AT_KIND,
         AT_HEADER,
@@ -66,12 +79,38 @@ static bool serve_count_input(struct rpc_connection *connection)
     return now <= SHORT_MAX || server->undecoded <= UNDECODED_MAX;
 }
 
+static struct paced_queue *paced_queue_get(struct rpc_server *server, uint64_t hash)
+{
+    struct paced_queue *queue;
+
+    NM_LIST_EACH (item, &server->paced_queues) {
+        queue = NM_CONTAINER(item, struct paced_queue, item);
+        if (queue->namespace_hash == hash)
+            return queue;
+    }
+    queue = nm_alloc(sizeof *queue);
+    queue->namespace_hash = hash;
+    nm_list_init(&queue->answers);
+    nm_list_init(&queue->readers);
+    nm_list_add(&server->paced_queues, &queue->item);
+    return queue;
+}
+
+static void paced_queue_free_if_unused(struct paced_queue *queue)
+{
+    if (!nm_list_empty(&queue->answers) || !nm_list_empty(&queue->readers))
+        return;
+    nm_list_del(&queue->item);
+    free(queue);
+}
+
 static void serve_release_paced(struct rpc_connection *connection)
 {
-    if (connection->paced_bytes)
-        connection->session->server->paced_bytes -= connection->paced_bytes;
-    connection->paced_bytes = 0;
+    if (!connection->queue)
+        return;
+    connection->queue->bytes -= connection->paced_bytes;
     nm_list_del(&connection->paced);
+    paced_queue_free_if_unused(nm_take(&connection->queue));
 }
 
 static void serve_free_if_done(struct rpc_connection *connection)
@@ -141,7 +180,8 @@ static void serve_send_answer(struct rpc_connection *connection,
 struct long_answer {
     struct nm_work work;
     struct nm_timer next_batch;
-    struct nm_list paced; /* in server->paced_answers */
+    struct paced_queue *queue; /* NULL if the answer is not paced */
+    struct nm_list paced;      /* in queue->answers */
     struct rpc_server *server;
     struct nm_list readers; /* struct rpc_connection */
     char *key;              /* in server->long_answers, or NULL */
@@ -163,30 +203,33 @@ static bool serve_has_unsent(const struct rpc_connection *connection)
             (connection->ch.stream && yamux_stream_is_blocked(connection->ch.stream)));
 }
 
-static bool paced_answers_must_wait(struct rpc_server *server)
+static bool long_answer_must_wait(const struct long_answer *answer)
 {
-    int64_t now_ns = env_mono(server->env);
+    int64_t now_ns = env_mono(answer->server->env);
+    struct paced_queue *queue = answer->queue;
 
-    if (server->paced_bytes < PACED_UNSENT_MAX)
+    if (queue->bytes < PACED_UNSENT_MAX)
         return false;
-    NM_LIST_EACH_SAFE (item, &server->paced_readers) {
+    NM_LIST_EACH_SAFE (item, &queue->readers) {
         struct rpc_connection *reader = NM_CONTAINER(item, struct rpc_connection, paced);
 
         if (now_ns >= reader->paced_until_ns || !serve_has_unsent(reader))
             serve_release_paced(reader);
     }
-    return server->paced_bytes >= PACED_UNSENT_MAX;
+    return queue->bytes >= PACED_UNSENT_MAX;
 }
 
-static void serve_count_paced(struct rpc_connection *connection, size_t bytes)
+static void serve_count_paced(struct rpc_connection *connection,
+                              struct paced_queue *queue, size_t bytes)
 {
     struct rpc_server *server = connection->session->server;
 
     serve_release_paced(connection);
+    connection->queue = queue;
     connection->paced_bytes = bytes;
     connection->paced_until_ns = env_mono(server->env) + PACED_COUNTS_NS;
-    server->paced_bytes += bytes;
-    nm_list_add(&server->paced_readers, &connection->paced);
+    queue->bytes += bytes;
+    nm_list_add(&queue->readers, &connection->paced);
 }
 
 /* Returns true if the encoded rows of an answer have at least PACED_BYTES_MIN bytes. */
@@ -246,20 +289,22 @@ static void long_answer_send_to(const struct long_answer *answer,
         wire_header_write(&head, &header, true);
         chan_write(&connection->ch, head.p, head.n);
         chan_write(&connection->ch, answer->out.p, answer->out.n);
-        if (method_is_paced(answer->method))
-            serve_count_paced(connection, answer->out.n);
+        if (answer->queue)
+            serve_count_paced(connection, answer->queue, answer->out.n);
     }
     connection->state = AT_HEADER;
     serve_process_input(connection);
 }
 
-static void paced_answers_encode_first(struct rpc_server *server)
+static void paced_queue_continue(struct paced_queue *queue, struct rpc_server *server)
 {
     struct long_answer *first;
 
-    if (nm_list_empty(&server->paced_answers))
+    if (nm_list_empty(&queue->answers)) {
+        paced_queue_free_if_unused(queue);
         return;
-    first = NM_CONTAINER(server->paced_answers.next, struct long_answer, paced);
+    }
+    first = NM_CONTAINER(queue->answers.next, struct long_answer, paced);
     server->env->work(server->env, &first->work);
 }
 
@@ -268,7 +313,7 @@ static void long_answer_send(void *arg)
     struct long_answer *answer = arg;
 
     for (size_t sent = 0; !nm_list_empty(&answer->readers); sent += answer->out.n) {
-        if (method_is_paced(answer->method) && paced_answers_must_wait(answer->server)) {
+        if (answer->queue && long_answer_must_wait(answer)) {
             env_timer(answer->server->env, &answer->next_batch, PACED_CHECK_NS,
                       long_answer_send, answer);
             return;
@@ -282,8 +327,8 @@ static void long_answer_send(void *arg)
             answer, NM_CONTAINER(answer->readers.next, struct rpc_connection, reader));
     }
     nm_list_del(&answer->paced);
-    if (method_is_paced(answer->method))
-        paced_answers_encode_first(answer->server);
+    if (answer->queue)
+        paced_queue_continue(answer->queue, answer->server);
     answer->server->encoding--;
     if (answer->key)
         nm_map_del(answer->server->long_answers, answer->key);
@@ -364,9 +409,11 @@ static void long_answer_start(struct rpc_connection *connection, const void *res
                                      .done = long_answer_send,
                                      .arg = answer };
     server->encoding++;
-    if (method_is_paced(answer->method))
-        nm_list_add(&server->paced_answers, &answer->paced);
-    if (!method_is_paced(answer->method) || server->paced_answers.next == &answer->paced)
+    if (method_is_paced(answer->method)) {
+        answer->queue = paced_queue_get(server, connection->namespace_hash);
+        nm_list_add(&answer->queue->answers, &answer->paced);
+    }
+    if (!answer->queue || answer->queue->answers.next == &answer->paced)
         server->env->work(server->env, &answer->work);
 }
 
@@ -466,6 +513,13 @@ static void serve_start_call(struct rpc_connection *connection, const void *req)
     struct rpc_peer peer = wire_session_get_peer(connection->session);
     bool is_server = peer.server || *peer.region;
 
+    if (method_is_paced(connection->method)) {
+        const struct nm_query_options *options = rpc_request_get_options(
+            connection->method->req, req, &nm_query_options_schema);
+        const char *name = nm_s(options->namespace);
+
+        connection->namespace_hash = nm_hash64(name, strlen(name), 0);
+    }
     peer.origin = is_server && connection->origin ? connection->origin : peer.address;
     connection->busy = true;
     connection->call =

@@ -329,6 +329,33 @@ static void large_answers_are_paced(void **state)
     assert_true(env_mono(env) - began_ns >= 2 * NM_SECOND);
 }
 
+/* Each unread answer holds its queue for two seconds. */
+static void namespaces_are_paced_separately(void **state)
+{
+    char call[] = "\x01\x81\xadServiceMethod\xbe"
+                  "ServiceRegistration.GetService\x81\xa9Namespace\xa1x";
+    static char address[(32u << 20) + 1]; /* used until the server is closed */
+    struct world *world = *state;
+    int fds[10], last = NM_COUNT(fds) - 1;
+    bool has_overtaken;
+    char byte;
+
+    memset(address, 'x', 32u << 20);
+    rpc_handle(world->server, RPC_service_get, service_answer_large, address);
+    for (int i = 0; i <= last; i++) {
+        call[strlen(call) - 1] = i == last ? 'y' : 'x';
+        fds[i] = client_connect(world);
+        assert_int_equal(send(fds[i], call, strlen(call), 0), strlen(call));
+        server_poll(world);
+    }
+    while (recv(fds[last], &byte, 1, MSG_DONTWAIT) < 0)
+        server_poll(world);
+    has_overtaken = recv(fds[last - 1], &byte, 1, MSG_DONTWAIT) < 0;
+    for (int i = 0; i <= last; i++)
+        close(fds[i]);
+    assert_true(has_overtaken);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -341,6 +368,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(slow_reader_gets_all_answers, limits_set_up,
                                         limits_tear_down),
         cmocka_unit_test_setup_teardown(unread_output_ends_a_stream, limits_set_up,
+                                        limits_tear_down),
+        cmocka_unit_test_setup_teardown(namespaces_are_paced_separately, limits_set_up,
                                         limits_tear_down),
         cmocka_unit_test_setup_teardown(large_answers_are_paced, limits_set_up,
                                         limits_tear_down),
