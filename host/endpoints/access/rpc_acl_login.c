@@ -133,25 +133,31 @@ static char *login_expand_text(struct nm_arena *arena, const char *text,
 }
 
 /* ---- binding rules ----------------------------------------------------------------- */
-static bool binding_rule_matches(const struct nm_acl_binding_rule *rule,
-                                 const struct nm_acl_claims *claims,
-                                 struct nm_arena *arena)
+/* Fails if the result is unknown, because the rule could add a denial. Other errors, such
+ * as a missing claim, mean that the rule does not match. */
+static int binding_rule_match(const struct nm_acl_binding_rule *rule,
+                              const struct nm_acl_claims *claims, struct nm_arena *arena,
+                              bool *ret, struct nm_error *reterr)
 {
     struct nm_filter *filter;
-    bool match = false;
 
-    if (nm_empty(rule->selector))
-        return true;
-    return nm_filter_parse(rule->selector, arena, &filter, NM_UNREAD) == 0 &&
-           nm_filter_match(filter, &nm_acl_claims_schema, claims, &match, NM_UNREAD) ==
-               0 &&
-           match;
+    *ret = nm_empty(rule->selector);
+    if (*ret)
+        return 0;
+    if (nm_filter_parse(rule->selector, arena, &filter, NM_UNREAD) < 0 ||
+        nm_filter_match(filter, &nm_acl_claims_schema, claims, ret, NM_UNREAD) == -E2BIG)
+        return nm_fail_http(reterr, 500,
+                            "cannot evaluate the selector of binding rule %s: an "
+                            "operator must simplify it",
+                            rule->id);
+    return 0;
 }
 
-static void acl_token_apply_binding_rules(struct endpoint_call *call,
-                                          const struct nm_acl_auth_method *method,
-                                          const struct nm_acl_claims *claims,
-                                          struct nm_acl_token *token)
+static int acl_token_apply_binding_rules(struct endpoint_call *call,
+                                         const struct nm_acl_auth_method *method,
+                                         const struct nm_acl_claims *claims,
+                                         struct nm_acl_token *token,
+                                         struct nm_error *reterr)
 {
     struct store_iter it =
         store_scan(endpoint_store(call), STORE_BY_ACL_BINDING_RULES, 0, NULL, NULL, NULL);
@@ -159,9 +165,12 @@ static void acl_token_apply_binding_rules(struct endpoint_call *call,
 
     while ((rule = store_next(&it)) != NULL) {
         const char *name;
+        bool matches = false;
 
-        if (!nm_streq(rule->auth_method, method->name) ||
-            !binding_rule_matches(rule, claims, call->arena))
+        if (nm_streq(rule->auth_method, method->name) &&
+            binding_rule_match(rule, claims, call->arena, &matches, reterr) < 0)
+            return reterr->code;
+        if (!matches)
             continue;
         name = login_expand_text(call->arena, rule->bind_name, method, claims);
         if (nm_streq(rule->bind_type, "management")) {
@@ -178,6 +187,7 @@ static void acl_token_apply_binding_rules(struct endpoint_call *call,
             nm_list_push(call->arena, &token->roles, link);
         }
     }
+    return 0;
 }
 
 static void login_on_token_created(struct endpoint_call *call, uint64_t index,
@@ -238,7 +248,8 @@ static int login_make_token(struct endpoint_call *call,
         login_expand_text(call->arena, method->token_name_format, method, claims);
     token->global = nm_streq(method->token_locality, "global");
     token->expiration_ttl = method->max_token_ttl;
-    acl_token_apply_binding_rules(call, method, claims, token);
+    if (acl_token_apply_binding_rules(call, method, claims, token, error) < 0)
+        return error->code;
     if (nm_streq(token->type, "management")) {
         token->policies = (nomad_strings){ 0 };
         token->roles = (nm_list){ 0 };

@@ -845,7 +845,7 @@ int nm_filter_match(const struct nm_filter *filter, const struct nomad_schema *s
 
     nm_arena_unref(evaluation.arena);
     if (evaluation.budget < 0)
-        return nm_fail(reterr, -EINVAL,
+        return nm_fail(reterr, -E2BIG,
                        "the filter needs too many steps for one object: nest fewer "
                        "\"any\" and \"all\", or simplify its regular expressions");
     if (rc < 0)

@@ -140,6 +140,7 @@ static void method_store(struct world *world, const char *name, const char *type
     method->config = NM_NEW(nm_arena_of(request), nm_acl_auth_method_config);
     method->config->oidc_discovery_url = ISSUER;
     method->config->oidc_client_id = "nomad";
+    nm_map_set(nm_arena_of(request), &method->config->claim_mappings, "name", "name");
     nm_list_push(nm_arena_of(request), &request->auth_methods, method);
     server_propose(world->server, FSM_acl_auth_methods_upsert,
                    &nm_acl_auth_methods_upsert_request_schema, request, NULL, NULL);
@@ -393,6 +394,34 @@ static void faulty_or_missing_plugin_creates_no_token(void **state)
     assert_refusal(world, "no plugin for auth methods of the type MISSING");
 }
 
+/* A binding rule can add a policy that denies something. */
+static void unfinished_selector_creates_no_token(void **state)
+{
+    struct world *world = *state;
+    struct nm_acl_binding_rules_upsert_request *request =
+        REQ(world, nm_acl_binding_rules_upsert_request);
+    struct nm_arena *arena = nm_arena_of(request);
+    struct nm_acl_binding_rule *rule = NM_NEW(arena, nm_acl_binding_rule);
+    const char *claims = nm_arena_printf(arena, "{\"name\":\"%0900d\"}", 0);
+    const char *selectors[] = { "value.name matches `(.?){300}(.?){300}[!#]`", "(" };
+
+    method_store(world, "directory", "LDAP");
+    rule->id = "00000000-0000-4000-8000-000000000001";
+    rule->auth_method = "directory";
+    nm_list_push(arena, &request->acl_binding_rules, rule);
+    for (size_t i = 0; i < NM_COUNT(selectors); i++) {
+        rule->selector = selectors[i];
+        server_propose(world->server, FSM_acl_binding_rules_upsert,
+                       &nm_acl_binding_rules_upsert_request_schema, request, NULL, NULL);
+        world_advance(world, NM_SECOND);
+        password_send(world, "", on_answer);
+        auth_answer(nm_take(&open_calls.last),
+                    &(struct nomad_auth_result){ .outcome = NOMAD_AUTH_ACCEPT,
+                                                 .claims = { 1, &claims } });
+        assert_refusal(world, "cannot evaluate the selector");
+    }
+}
+
 #define LOGIN_TEST(test)                                                                 \
     cmocka_unit_test_setup_teardown(test, login_world_new, world_free)
 
@@ -408,6 +437,7 @@ int main(void)
         LOGIN_TEST(wrong_discovery_document_fails_waiting_logins),
         LOGIN_TEST(flood_leaves_calls_for_other_addresses_and_types),
         LOGIN_TEST(faulty_or_missing_plugin_creates_no_token),
+        LOGIN_TEST(unfinished_selector_creates_no_token),
     };
 
     nm_log_set_level(NM_LOG_ERROR);
