@@ -3,9 +3,18 @@
  * not chosen, in Nomad's wording. */
 #include "sched/ctx.h"
 
+/* A reason can quote the job, and each allocation stores its reasons. */
+#define REASON_BYTES_MAX 2048
+
 static void metric_count(struct sched_context *context, nm_int_map *m, const char *key,
                          int64_t n)
 {
+    size_t length = strnlen(key, REASON_BYTES_MAX);
+
+    while (length && (key[length] & 0xc0) == 0x80) /* inside of a UTF-8 character */
+        length--;
+    if (key[length])
+        key = nm_arena_strn(context->arena, key, length);
     nm_int_map_put(context->arena, m, key, nm_int_map_get(m, key) + n);
 }
 

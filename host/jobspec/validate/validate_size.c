@@ -216,6 +216,8 @@ static void size_add_identity(struct validate_size *size,
 static void size_add_object(struct validate_size *size, const struct nomad_schema *schema,
                             const void *object)
 {
+    uint64_t text_before = size->of[TEXT_BYTES];
+
     if (!object)
         return;
     for (size_t i = 0; i < MEASURE_COUNT; i++)
@@ -229,6 +231,8 @@ static void size_add_object(struct validate_size *size, const struct nomad_schem
         if (field->sub != &nm_task_group_schema)
             size_add_member(size, field, NM_CAT_OFFSET(object, field));
     }
+    if (schema == &nm_network_resource_schema) /* each allocation stores a copy */
+        size->of[NETWORK_BYTES] += size->of[TEXT_BYTES] - text_before;
 }
 
 int jobspec_check_size(const struct nm_job *job, struct nm_error *reterr)
@@ -257,6 +261,8 @@ int jobspec_check_size(const struct nm_job *job, struct nm_error *reterr)
                 reterr, 400,
                 "task group \"%.128s\": the duration %s is too long. Write at most %dh",
                 nm_s(group->name), size.long_duration, DURATION_MAX_HOURS);
+        size.of[LONGEST_NAME] = NM_MAX(strlen(nm_s(job->id)), strlen(nm_s(group->name)));
+        size.of[LONGEST_NAME] = NM_MAX(size.of[LONGEST_NAME], size.longest_task_name);
         size.shared_bytes += size.of[PORTS] * size.longest_task_name;
         size.of[VARIABLES] += size.of[TASKS] * size.shared_variables;
         size.of[VARIABLE_BYTES] += size.of[TASKS] * size.shared_bytes;

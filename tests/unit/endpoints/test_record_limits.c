@@ -104,9 +104,16 @@ static void scaling_events_are_limited(void **state)
 static void bytes_of_group_names_are_limited(void **state)
 {
     struct world *world = *state;
-    const size_t length = 3u << 20;
+    struct nm_job_summary *summary = REQ(world, nm_job_summary);
+    struct nm_arena *arena = nm_arena_of(summary);
+    const size_t length = 2000;
 
-    for (char letter = 'a'; letter <= 'e'; letter++)
+    summary->namespace = "default";
+    summary->job_id = "web";
+    nm_dict_put(arena, &summary->summary, text_new(world, 'a', (16u << 20) - 9000),
+                NM_NEW(arena, nm_task_group_summary));
+    row_put(world, STORE_JOB_SUMMARIES, summary);
+    for (char letter = 'b'; letter <= 'e'; letter++)
         world_call(world, RPC_job_register,
                    registration_new(world, "web", text_new(world, letter, length)));
     call_is_refused(world, RPC_job_register,
