@@ -33,6 +33,9 @@ const struct acl *const acl_management = &management, *const acl_nothing = &noth
 /* Separates the namespace from the path in a rule's name. Neither can contain this byte.
  */
 #define BETWEEN "\x01"
+/* Wildcards grant nothing for a longer name: a request can repeat its check many times.
+ */
+#define NAME_BYTES_MAX 1024
 
 /* ---- combining rules [A1] ---------------------------------------------------------- */
 static void rules_add(struct nm_arena *arena, struct acl_set *set, const char *name,
@@ -124,6 +127,8 @@ static acl_caps rule_find_caps(const struct acl_set *set, const char *name)
 
     if (best)
         return best->caps;
+    if (strnlen(name, NAME_BYTES_MAX + 1) > NAME_BYTES_MAX)
+        return 0;
     for (size_t i = 0; i < set->n; i++) {
         const struct acl_entry *entry = &set->v[i];
         long rest;
@@ -211,6 +216,8 @@ static bool variables_grant_any(const struct acl *acl, const char *ns, acl_caps 
 {
     if (acl->management)
         return true;
+    if (strnlen(nm_s(ns), NAME_BYTES_MAX + 1) > NAME_BYTES_MAX)
+        return false;
     for (size_t i = 0; i < acl->variables.n; i++) {
         const char *name = acl->variables.v[i].name;
         char rule[300];

@@ -47,7 +47,7 @@ static struct access_state *access_get_cache(struct server *server)
 }
 
 /* Returns the combined rights of the named policies. Policies that do not exist are
- * ignored. An unreadable policy could deny anything, so it leaves no rights. */
+ * ignored. An unreadable policy could deny anything, so the result is acl_nothing. */
 static const struct acl *access_get_acl(struct server *server, nomad_strings *names,
                                         struct nm_arena *arena)
 {
@@ -79,12 +79,13 @@ static const struct acl *access_get_acl(struct server *server, nomad_strings *na
                          "cannot read an ACL policy: its holders have no rights until "
                          "you correct it",
                          "name", policy->name, "reason", error.what, NULL);
-                n = 0;
+                acl = acl_nothing;
                 break;
             }
             v[n++] = read;
         }
-        acl = acl_new(v, n, access->arena);
+        if (!acl)
+            acl = acl_new(v, n, access->arena);
         nm_map_put(access->rights, nm_buf_cstr(&key), (void *)(uintptr_t)acl);
     }
     nm_buf_done(&key);

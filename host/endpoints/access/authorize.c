@@ -94,6 +94,8 @@ static bool workload_owns_variable(const struct endpoint_who *caller, const char
 bool endpoint_may_var(const struct endpoint_call *call, const char *ns, const char *path,
                       int cap)
 {
+    if (call->caller.acl == acl_nothing) /* an unreadable policy can deny own variables */
+        return false;
     return acl_allows_variable(call->caller.acl, ns, path, (enum acl_var)cap) ||
            (call->caller.claims && !acl_has_variable_rule(call->caller.acl, ns, path) &&
             workload_owns_variable(&call->caller, ns, path, cap));

@@ -72,17 +72,16 @@ static void acl_policy_list_own(struct endpoint_call *call)
         acl_policy_list(call);
 }
 
-static bool call_holds_policy(struct endpoint_call *call, const char *name)
+/* Returns the caller's policies by name. The caller frees the map. */
+static struct nm_map *call_map_policies(struct endpoint_call *call)
 {
+    struct nm_map *held = nm_map_new();
     nm_list mine = { 0 };
 
-    if (acl_is_management(call->caller.acl) || call->caller.node)
-        return true;
     endpoint_get_policies(call->server, &call->caller, call->arena, &mine);
     for (uint32_t i = 0; i < mine.n; i++)
-        if (nm_streq(NM_AT(nm_acl_policy, mine, i)->name, name))
-            return true;
-    return false;
+        nm_map_put(held, NM_AT(nm_acl_policy, mine, i)->name, mine.v[i]);
+    return held;
 }
 
 static struct nm_acl_policy *acl_policy_view(struct endpoint_call *call,
@@ -101,8 +100,9 @@ static int acl_policy_run_get(struct endpoint_call *call, struct nm_error *error
     const struct nm_acl_policy_specific_request *in = call->req;
     struct nm_single_acl_policy_response *response = call->resp;
     const struct nm_acl_policy *policy = store_acl_policy(endpoint_store(call), in->name);
+    _cleanup_(nm_map_freep) struct nm_map *held = call_map_policies(call);
 
-    if (!call_holds_policy(call, in->name))
+    if (!acl_is_management(call->caller.acl) && !nm_map_get(held, nm_s(in->name)))
         return endpoint_denied(error);
     response->policy = policy ? acl_policy_view(call, policy) : NULL;
     if (policy)
@@ -123,13 +123,14 @@ static int acl_policy_run_get_set(struct endpoint_call *call, struct nm_error *e
 {
     const struct nm_acl_policy_set_request *in = call->req;
     struct nm_acl_policy_set_response *response = call->resp;
+    _cleanup_(nm_map_freep) struct nm_map *held = call_map_policies(call);
 
     response->policies = (nm_dict){ 0 };
     for (uint32_t i = 0; i < in->names.n; i++) {
         const struct nm_acl_policy *policy =
             store_acl_policy(endpoint_store(call), in->names.v[i]);
 
-        if (policy && !call_holds_policy(call, in->names.v[i]))
+        if (policy && !nm_map_get(held, policy->name))
             return endpoint_denied(error);
         if (policy)
             nm_dict_put(call->arena, &response->policies, policy->name,

@@ -399,7 +399,10 @@ static bool services_fit_allocs(struct endpoint_call *call, const nm_list *servi
 static void service_upsert(struct endpoint_call *call)
 {
     const struct nm_service_registration_upsert_request *in = call->req;
+    struct nm_service_registration_upsert_request *entry =
+        NM_SHALLOW(call->arena, nm_service_registration_upsert_request, in);
 
+    entry->services = (nm_list){ 0 };
     for (uint32_t i = 0; i < in->services.n; i++) {
         const struct nm_service_registration *registration = in->services.v[i];
 
@@ -407,8 +410,12 @@ static void service_upsert(struct endpoint_call *call)
             endpoint_fail_http(call, 0, "invalid service registration");
             return;
         }
+        /* Nothing would remove a late registration. A refusal would cause retries. */
+        if (!endpoint_alloc_has_finished(
+                store_alloc(endpoint_store(call), registration->alloc_id)))
+            nm_list_push(call->arena, &entry->services, in->services.v[i]);
     }
-    if (!services_fit_allocs(call, &in->services)) {
+    if (!services_fit_allocs(call, &entry->services)) {
         endpoint_fail_http(
             call, 400,
             "the services of an allocation exceed %u MiB: use fewer services, "
@@ -416,7 +423,7 @@ static void service_upsert(struct endpoint_call *call)
             ALLOC_SERVICES_BYTES_MAX >> 20);
         return;
     }
-    endpoint_propose(call, FSM_services_upsert, in, service_on_upserted);
+    endpoint_propose(call, FSM_services_upsert, entry, service_on_upserted);
 }
 
 static void service_on_deleted(struct endpoint_call *call, uint64_t index,
