@@ -24,6 +24,7 @@
 #define ENTRY_BYTES 32
 /* Allowance for the names of members in an encoded request. */
 #define ENCODING_BYTES (2u << 20)
+#define MEMBER_BYTES 12 /* average of a member's name in an encoded job */
 #define WRITE_BYTES_MAX (1u << 20)
 #define SHORTENED_ENTRIES_MAX 16u
 
@@ -32,6 +33,7 @@ struct node_limit {
     uint64_t bytes;
 };
 
+static const struct node_limit unlimited = { UINT64_MAX, UINT64_MAX };
 static const struct node_limit node_limit_default = { 4096, 1u << 20 };
 
 /* The limits must allow the largest task group (jobspec/validate/validate_size.c). */
@@ -49,7 +51,7 @@ static const struct node_limit node_limits[RPC_METHODS_N] = {
 
 struct list_cost {
     const struct node_limit *node_limit; /* NULL for the request of a tenant */
-    uint64_t longest_count, bytes;
+    uint64_t longest_count, bytes, member_count;
     uint64_t total;
     /* the most expensive list */
     uint64_t largest;
@@ -208,6 +210,7 @@ static uint64_t cost_add_object(struct list_cost *cost, const struct nomad_schem
         const struct nomad_field *field = nm_row(schema, i);
         const void *member = NM_CAT_OFFSET(object, field);
 
+        cost->member_count++;
         if (field->kind == NM_K_STRING)
             bytes += cost_count_texts(cost, member, 1);
         else
@@ -218,11 +221,39 @@ static uint64_t cost_add_object(struct list_cost *cost, const struct nomad_schem
 
 uint64_t list_budget_measure(const struct nomad_schema *schema, const void *object)
 {
-    static const struct node_limit unlimited = { UINT64_MAX, UINT64_MAX };
     struct list_cost cost = { .node_limit = &unlimited };
 
     cost_add_object(&cost, schema, object);
     return cost.bytes;
+}
+
+uint64_t list_budget_measure_job(struct nm_map *known, const struct nm_job *job)
+{
+    struct list_cost cost = { .node_limit = &unlimited };
+    uintptr_t bytes;
+    char key[32];
+
+    snprintf(key, sizeof key, "%p", (const void *)job);
+    bytes = (uintptr_t)nm_map_get(known, key);
+    if (bytes || !job)
+        return bytes;
+    cost_add_object(&cost, &nm_job_schema, job);
+    bytes = cost.bytes + cost.member_count * MEMBER_BYTES;
+    nm_map_put(known, key, (void *)bytes);
+    return bytes;
+}
+
+uint32_t list_budget_count_allocs(const nm_list *allocs, uint64_t bytes_max)
+{
+    _cleanup_(nm_map_freep) struct nm_map *known = nm_map_new();
+    uint64_t bytes = 0;
+
+    for (uint32_t i = 0; allocs->n > 1 && i < allocs->n; i++) {
+        bytes += list_budget_measure_job(known, NM_AT(nm_alloc, *allocs, i)->job);
+        if (bytes > bytes_max)
+            return NM_MAX(i, 1u);
+    }
+    return allocs->n;
 }
 
 static bool method_needs_operator(const struct rpc_method *method)

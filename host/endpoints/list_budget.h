@@ -13,6 +13,11 @@ int list_budget_check_encoded(const struct rpc_method *method, size_t bytes,
                               struct nm_error *reterr);
 /* Returns the size of an object, as the limits for the requests of nodes count it. */
 uint64_t list_budget_measure(const struct nomad_schema *schema, const void *object);
+/* Returns the approximate encoded size of a job. `known` caches the results. */
+uint64_t list_budget_measure_job(struct nm_map *known, const struct nm_job *job);
+/* Returns how many leading allocations fit into an answer, each with a copy of its job.
+ * The first one always fits. */
+uint32_t list_budget_count_allocs(const nm_list *allocs, uint64_t bytes_max);
 /* Fails if a tenant's request and its log entry are both too large. Use it for calls that
  * admit no job or volume. */
 int list_budget_check_write(const struct rpc_method *method, const void *request,

@@ -247,6 +247,20 @@ static void watch_finish_round(struct client *client)
     watch_request_list(client);
 }
 
+/* Returns true if the answer has the next wanted allocations, without a gap. A server
+ * returns only the first ones if their jobs are large. */
+static bool watch_has_received_next(const struct alloc_watch *watch,
+                                    const nm_list *allocs)
+{
+    if (allocs->n >= watch->pulling)
+        return true;
+    for (uint32_t i = 0; i < allocs->n; i++)
+        if (!nm_streq(NM_AT(nm_alloc, *allocs, i)->id,
+                      watch->to_fetch.v[watch->pulled + i]))
+            return false;
+    return allocs->n > 0;
+}
+
 static void watch_on_allocs_fetched(const struct nm_error *error, void *resp, void *arg)
 {
     struct client *client = arg;
@@ -261,13 +275,13 @@ static void watch_on_allocs_fetched(const struct nm_error *error, void *resp, vo
     }
     for (uint32_t i = 0; i < response->allocs.n; i++)
         watch_apply_alloc(client, NM_AT(nm_alloc, response->allocs, i));
-    if (response->allocs.n <
-        client->watch->pulling) { /* the server that answered was behind */
+    if (!watch_has_received_next(client->watch, &response->allocs)) {
+        /* The server that answered was behind. */
         client->synced.index = 0;
         watch_schedule_retry(client, RETRY_BASE);
         return;
     }
-    client->watch->pulled += client->watch->pulling;
+    client->watch->pulled += NM_MIN(response->allocs.n, client->watch->pulling);
     if (client->watch->pulled < client->watch->to_fetch.n) {
         watch_fetch_allocs(client);
         return;

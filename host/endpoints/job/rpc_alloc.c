@@ -5,6 +5,9 @@
  * The identities of an allocation are signed by a worker thread when its node fetches it,
  * so that they do not delay the scheduler. */
 #include "endpoints/internal.h"
+#include "endpoints/list_budget.h"
+
+#define DELIVERY_BYTES_MAX (32u << 20) /* of the jobs in one answer of GetAllocs */
 
 /* ---- stubs ------------------------------------------------------------------------- */
 
@@ -458,9 +461,13 @@ static void delivery_sign_identities(struct endpoint_call *call)
     struct nm_allocs_get_response *response = call->resp;
     struct alloc_delivery *delivery = call->state =
         NM_GET(call->arena, struct alloc_delivery);
+    bool accepts_parts = sched_node_client(call->caller.node) == SCHED_CLIENT_OWN;
     size_t max;
 
     allocs_remove_duplicates(&response->allocs);
+    /* Other clients get all that one message can contain. */
+    response->allocs.n = list_budget_count_allocs(
+        &response->allocs, accepts_parts ? DELIVERY_BYTES_MAX : NM_RPC_BODY_MAX);
     max = allocs_count_tasks(&response->allocs);
     delivery->to = NM_GET_N(call->arena, max + 1, struct alloc_recipient);
     delivery->claims = NM_GET_N(call->arena, max + 1, struct keyring_claims);

@@ -3,7 +3,10 @@
  * them stable, and return their submitted source (docs/internals/servers.md,
  * "Deployments"). */
 #include "endpoints/job/rollout.h"
+#include "endpoints/list_budget.h"
 #include "jobspec/jobspec.h"
+
+#define VERSIONS_UNMEASURED_MAX 8
 
 /* ---- GetJobVersions ---------------------------------------------------------------- */
 
@@ -80,12 +83,31 @@ static void version_diffs_reply(void *arg)
     nm_arena_unref(arena);
 }
 
+/* Tags keep any number of versions, and each difference can repeat the whole base. */
+static bool versions_fit_answer(const nm_list *versions, const struct nm_job *base)
+{
+    _cleanup_(nm_map_freep) struct nm_map *known = nm_map_new();
+    uint64_t bytes = 0;
+
+    if (versions->n <= VERSIONS_UNMEASURED_MAX)
+        return true;
+    for (uint32_t i = 0; i < versions->n && bytes <= NM_RPC_BODY_MAX; i++)
+        bytes += list_budget_measure_job(known, versions->v[i]) +
+                 list_budget_measure_job(known, base);
+    return bytes <= NM_RPC_BODY_MAX;
+}
+
 static void version_diffs_start(struct endpoint_call *call)
 {
     const struct nm_job_versions_request *in = call->req;
     const struct nm_job_get_versions_response *response = call->resp;
     struct version_diffs *diffs;
 
+    if (!versions_fit_answer(&response->versions, call->state)) {
+        endpoint_fail_http(call, 400, "the versions exceed %u MiB: remove version tags",
+                           NM_RPC_BODY_MAX >> 20);
+        return;
+    }
     if (!in->diffs || !response->versions.n) {
         endpoint_reply(call);
         return;
@@ -110,6 +132,7 @@ static int job_versions_run(struct endpoint_call *call, struct nm_error *error)
         store_job_versions(endpoint_store(call), endpoint_ns(call), in->job_id);
     const struct nm_job *job, *base;
 
+    call->state = NULL; /* the base of an earlier run can be freed */
     response->versions = response->diffs = (nm_list){ 0 };
     while ((job = store_next(&it)) != NULL) {
         nm_list_push(call->arena, &response->versions, endpoint_keep(call, job));

@@ -21,6 +21,7 @@
 #define REPORT_PART_BYTES (64u << 10)
 #define REPORT_TEXT_BYTES 4096u /* the size of a task's result */
 #define REPORT_TEXT_BYTES_MIN 64u
+#define LISTED_JOBS_BYTES_MAX (64u << 20) /* in one answer of GetAllocs */
 /* Limits for the allocations that one node reports after a restore. */
 #define FORGOTTEN_MAX 2000u
 #define FORGOTTEN_BYTES_MAX 2048u
@@ -716,10 +717,38 @@ static int node_allocs_run(struct endpoint_call *call, struct nm_error *error)
     return 0;
 }
 
+static struct nm_job *job_make_outline(const struct nm_job *job, struct nm_arena *arena)
+{
+    struct nm_job *outline = NM_NEW(arena, nm_job);
+
+#define SAME(member) outline->member = job->member, NM_SET(nm_job, outline, member)
+    SAME(id), SAME(namespace), SAME(type), SAME(priority), SAME(version), SAME(status);
+#undef SAME
+    return outline;
+}
+
+/* Each allocation repeats its job. If the answer is too large, this function shortens the
+ * large jobs. A refusal would let one job hide all allocations of the node. */
+static void node_allocs_reply(struct endpoint_call *call)
+{
+    const nm_list *allocs = &((struct nm_node_allocs_response *)call->resp)->allocs;
+    bool fits = list_budget_count_allocs(allocs, LISTED_JOBS_BYTES_MAX) == allocs->n;
+    _cleanup_(nm_map_freep) struct nm_map *known = nm_map_new();
+
+    for (uint32_t i = 0; !fits && i < allocs->n; i++) {
+        struct nm_alloc *view = allocs->v[i];
+
+        if (list_budget_measure_job(known, view->job) > LISTED_JOBS_BYTES_MAX / allocs->n)
+            view->job = job_make_outline(view->job, call->arena);
+    }
+    endpoint_reply(call);
+}
+
 static void node_get_allocs(struct endpoint_call *call)
 {
     struct nm_node_allocs_response *response = call->resp;
 
+    call->finish_fn = node_allocs_reply;
     endpoint_read(call, &response->meta, client_allocs_watch, node_allocs_run);
 }
 

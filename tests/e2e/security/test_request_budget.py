@@ -365,3 +365,63 @@ def test_filter_pays_for_long_keys():
     with pytest.raises(RuntimeError, match='too many steps'):
         Session(agent, None).call('Recommendation.ListRecommendations', {
             'Region': 'global', 'AuthToken': agent.token, 'Filter': 'any Meta as k, v { ' * 9 + 'v == x' + ' }' * 9})
+
+
+def test_node_fetches_a_large_job_in_parts():
+    (server,), (client,) = cluster_start(clients=1)
+    node = client.get('/v1/agent/self')['stats']['client']['node_id']
+    task = {'Name': 't', 'Driver': 'raw_exec', 'Config': {'command': '/bin/true'}, 'Resources': {'CPU': 1, 'MemoryMB': 32},
+            'LogConfig': {'MaxFiles': 1, 'MaxFileSizeMB': 1}}
+    server.put('/v1/jobs', {'Job': {'ID': 'large', 'Type': 'batch', 'TaskGroups': [
+        {'Name': 'g', 'Count': 5, 'EphemeralDisk': {'SizeMB': 10}, 'Tasks': [task],
+         'Constraints': [{'LTarget': '${node.unique.id}', 'Operand': '=', 'RTarget': node}]},
+        {'Name': 'unused', 'Count': 0, 'Tasks': [task | {'Config': {'command': 'a' * (10 << 20)}}]}]}})
+    server.until(lambda: sum(alloc['ClientStatus'] == 'complete' for alloc in server.allocs('large')) == 5, 'the end of all tasks', 90)
+
+
+def test_allocations_of_a_node_do_not_multiply_a_job():
+    agent = Agent(jobs=False).start(node=False)
+    node = Node(agent)
+    for name, count, length in ('large', 24, 4 << 20), ('small', 1, 1):
+        agent.put('/v1/jobs', {'Job': {'ID': name, 'TaskGroups': [{'Name': 'g', 'Count': count, 'Tasks': [
+            {'Name': 't', 'Driver': 'exec', 'Config': {'command': 'a' * length}}]}]}})
+        agent.until(lambda: len(agent.allocs(name)) == count, 'the allocations')
+    jobs = [alloc['Job'] for alloc in agent.get(f'/v1/node/{node.id}/allocations')]
+    check_equal({(job['ID'], job['Type'], bool(job['TaskGroups'])) for job in jobs}, {('large', 'service', False), ('small', 'service', True)})
+    check_contains(agent.cli('node', 'status', node.id), agent.allocs('large')[0]['ID'][:8])
+
+
+def test_differences_do_not_multiply_a_version():
+    agent = Agent().start(node=False)
+    for version in range(36):
+        long_job_put(agent, {'command': f'c{version}'})
+        agent.put(f'/v1/job/long/versions/v{version}/tag', {'Version': version})
+    long_job_put(agent, {'command': 'a' * (8 << 20)})
+    with pytest.raises(Failure, match='remove version tags'):
+        agent.get('/v1/job/long/versions?diffs=true&diff_version=36')
+    check_equal(len(agent.get('/v1/job/long/versions?diffs=true')['Diffs']), 36)
+
+
+def test_long_namespace_is_not_matched_for_each_id():
+    agent = Agent().start(node=False)
+    agent.put('/v1/acl/policy/team', {'Name': 'team', 'Rules': 'namespace "team-*" { policy = "write" }'})
+    token = agent.put('/v1/acl/token', {'Type': 'client', 'Policies': ['team']})['SecretID']
+    with pytest.raises(RuntimeError, match='Permission denied'):
+        Session(agent, None).call('Recommendation.ApplyRecommendations', {
+            'Region': 'global', 'AuthToken': token, 'Namespace': 'team-' + 'a' * 200_000, 'Apply': ['a'] * 16_000})
+
+
+def test_allocations_copy_no_long_texts():
+    agent = Agent(jobs=False).start(node=False)
+    long = 'a' * 100_000
+
+    def job_put(name='web', task='t', **group):
+        agent.put('/v1/jobs', {'Job': {'ID': name, 'Name': 'web', 'TaskGroups': [{'Name': 'g', 'Tasks': [{'Name': task, 'Driver': 'exec'}]} | group]}})
+
+    Node(agent)
+    job_put(Constraints=[{'LTarget': '${node.class}', 'Operand': '=', 'RTarget': long}])
+    failed = agent.until(lambda: [each['FailedTGAllocs'] for each in agent.get('/v1/job/web/evaluations') if each.get('FailedTGAllocs')], 'a reason')
+    check_equal([len(reason) for reason in failed[0]['g']['ConstraintFiltered']], [2048])
+    for members in {'name': long}, {'task': long}, {'Name': long}, {'Networks': [{'DNS': {'Options': [long]}}]}:
+        with pytest.raises(Failure, match='the limit is'):
+            job_put(**members)

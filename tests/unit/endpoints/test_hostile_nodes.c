@@ -1191,6 +1191,72 @@ static void deletion_of_an_unknown_id_stays_out_of_the_log(void **state)
     assert_int_equal(store_latest_index(world->server->store), index);
 }
 
+static void unreadable_policy_still_denies_own_variables(void **state)
+{
+    struct world *world = *state;
+    const char *token = tokens.text[TOKEN_WORKLOAD];
+    struct nm_acl_policy_upsert_request *request = request_from_json(
+        world, RPC_acl_policy_upsert, "",
+        "{'Policies':[{'Name':'narrow','JobACL':{'Namespace':'default'}}]}");
+
+    SEND(world, RPC_variables_read, token, "{'Path':'nomad/jobs'}");
+    NM_AT(nm_acl_policy, request->policies, 0)->rules =
+        "namespace \"default\" { variables { path \"nomad/jobs\" { capabilities = "
+        "[\"deny\"] } } } operator { capabilities = [\"future\"] }";
+    server_propose(world->server, FSM_acl_policies_upsert,
+                   &nm_acl_policy_upsert_request_schema, request, NULL, NULL);
+    world_advance(world, NM_SECOND);
+    DENIED(world, RPC_variables_read, token, "{'Path':'nomad/jobs'}");
+}
+
+static void node_reads_no_policy(void **state)
+{
+    struct world *world = *state;
+    _cleanup_free_ char *token =
+        token_create_client(world, "wide", "node { policy = \"read\" }");
+
+    SEND(world, RPC_acl_policies_get, token, "{'Names':['wide','unknown']}");
+    DENIED(world, RPC_acl_policies_get, world->toy[0].secret, "{'Names':['wide']}");
+}
+
+static void finished_allocation_gets_no_service(void **state)
+{
+    struct world *world = *state;
+    const struct toy *toy = toy_new(world);
+    const char *id = job_place(world, "own", toy, "'Count':1");
+
+    SEND(world, RPC_node_update_alloc, toy->secret,
+         "{'Alloc':[{'ID':'%s','ClientStatus':'complete'}]}", id);
+    SEND(world, RPC_service_upsert, toy->secret, SERVICE, "late", "", toy->id, id);
+    assert_null(store_service(world->server->store, "default", "late"));
+}
+
+static void large_jobs_are_delivered_in_parts(void **state)
+{
+    struct world *world = *state;
+    const struct toy *toy = toy_new(world);
+    struct nm_node_register_request *node = registration_new(world, toy);
+    struct nm_job_register_request *job = job_request_new(world, "big", toy, "'Count':5");
+    struct nm_allocs_get_request *request =
+        request_from_json(world, RPC_alloc_get_allocs, toy->secret, "{}");
+    const struct nm_task_group *group = job->job->task_groups.v[0];
+    const struct nm_allocs_get_response *answer;
+    const struct nm_alloc *alloc;
+    struct store_iter allocs;
+
+    nm_map_set(nm_arena_of(node), &node->node->attributes, "nomad.revision", "0.1.0");
+    world_call(world, RPC_node_register, node);
+    NM_AT(nm_task, group->tasks, 0)->user = long_text_new(job, 7u << 20);
+    world_call(world, RPC_job_register, job);
+    world_advance(world, 2 * NM_SECOND);
+    allocs = store_allocs_by_job(world->server->store, "default", "big");
+    while ((alloc = store_next(&allocs)) != NULL)
+        nm_strings_push(nm_arena_of(request), &request->alloc_ids, alloc->id);
+    answer = world_call(world, RPC_alloc_get_allocs, request);
+    assert_int_equal(request->alloc_ids.n, 5);
+    assert_int_equal(answer->allocs.n, 4);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -1232,6 +1298,10 @@ int main(void)
         HOSTILE_TEST(repeated_failure_creates_one_evaluation),
         HOSTILE_TEST(dispatch_follows_the_highest_priority),
         HOSTILE_TEST(waiting_for_an_id_grants_no_right),
+        HOSTILE_TEST(unreadable_policy_still_denies_own_variables),
+        HOSTILE_TEST(node_reads_no_policy),
+        HOSTILE_TEST(large_jobs_are_delivered_in_parts),
+        HOSTILE_TEST(finished_allocation_gets_no_service),
         HOSTILE_TEST(deletion_of_an_unknown_id_stays_out_of_the_log),
     };
 
