@@ -156,8 +156,11 @@ export function get(path, body) {
   });
 }
 
-// Works like get(), but returns `fallback` if the request fails.
+// Works like get(), but returns `fallback` if the request fails. Use it only for choices that the user sees.
 export const getOptional = (path, fallback) => get(path).catch((error) => (error instanceof VisitEnded ? Promise.reject(error) : fallback));
+
+// Works like get(), but returns undefined if the object does not exist.
+export const getIfExists = (path) => get(path).catch((error) => (error.status === 404 ? undefined : Promise.reject(error)));
 
 // Opens a WebSocket for a command in a task, and sends `firstFrame` after the token. The token is a
 // message, because a browser cannot set headers here, and addresses appear in logs.
@@ -172,6 +175,8 @@ export function openSocket(path, query, firstFrame) {
 const entries = new Map(); // the last response for each path
 const slots = new Map(); // the last entry with data for each slot
 const UNUSED_ENTRY_MS = 30000; // A view that returns within this time shows the old data until the new response arrives.
+const REREAD_MS = 60000; // Events can be missing: a token can list jobs whose events it cannot read.
+const OVERDUE_MS = 15000; // A request to a machine that hangs does not fail.
 let drawCount = 0;
 
 // Returns { data, error, more, receivedAt } for a path. Views call it while they draw. The page is drawn again
@@ -186,6 +191,7 @@ export function read(path, topics = [], slot = '') {
   }
   e.round = drawCount;
   e.shownAt = Date.now();
+  if ((topics.length || isTemporary(e.error)) && !document.hidden && e.shownAt - e.sentAt > REREAD_MS) e.stale = true;
   if (e.stale && !e.busy) e.request = refreshEntry(e);
   if (e.data === undefined && !e.error && slot && slots.has(slot)) return { ...slots.get(slot), busy: true };
   return e;
@@ -220,6 +226,7 @@ export function finishDrawing() {
 const isShown = (e) => e.round >= drawCount - 1;
 const isTemporary = (error) => error?.status >= 500 || error?.status === 429;
 const isOutdated = (e) => e.topics.length && e.data !== undefined && isTemporary(e.error);
+const isOverdue = (e) => e.busy && e.data !== undefined && Date.now() - e.sentAt > OVERDUE_MS;
 
 const LEADER_POLL_MS = 10000; // The event stream of a server without a leader stays open and silent.
 
@@ -229,12 +236,15 @@ export function outageReason() {
   const leader = poll('/v1/status/leader', LEADER_POLL_MS);
   if (session.down) return 'The agent does not answer.';
   if (leader.data === '' || leader.error?.status >= 500) return 'The agent reaches no leader of the servers.';
-  return [...entries.values()].some((e) => isShown(e) && isOutdated(e)) ? 'The agent answers with errors.' : '';
+  const shown = [...entries.values()].filter(isShown);
+  if (shown.some(isOverdue)) return 'A request gets no answer.';
+  return shown.some(isOutdated) ? 'The agent answers with errors.' : '';
 }
 
 async function refreshEntry(e, query = '') {
   e.busy = true;
   e.stale = false;
+  e.sentAt = Date.now();
   const began = performance.now();
   try {
     const res = await send('GET', e.path + query);

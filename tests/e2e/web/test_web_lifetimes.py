@@ -1,10 +1,19 @@
 # SPDX-License-Identifier: Apache-2.0
 """The answers, commands and data of the web page end with their visit, their region and their login."""
+import signal
+
 from lib import BUILD, Agent
 from lib.plain import PlainAgent
 from web_lib import EDITOR, JOB, browser_start, editor_set, expect_equal, page_navigate, requests_count, requests_hold, requests_release
 
 SECRET = {'Items': {'password': 'swordfish'}}
+# Advances the clock of the page and draws it. Returns whether the page has a text.
+LATER_SHOWS = '''import(document.querySelector("script[type=module]").src.replace("app.js", "view.js")).then(({ drawNow }) => {
+    const later = Date.now() + 100000;
+    Date.now = () => later;
+    drawNow();
+    return document.body.innerText.includes(arguments[0]);
+})'''
 
 
 def page_open(path):
@@ -16,8 +25,8 @@ def page_open(path):
     return agent, browser
 
 
-def reader_log_in(agent, browser, path):
-    agent.put('/v1/acl/policy/reader', {'Name': 'reader', 'Rules': 'namespace "default" { policy = "read" }'})
+def reader_log_in(agent, browser, path, rules='namespace "default" { policy = "read" }'):
+    agent.put('/v1/acl/policy/reader', {'Name': 'reader', 'Rules': rules})
     token = agent.put('/v1/acl/token', {'Type': 'client', 'Policies': ['reader']})
     browser.js('sessionStorage.setItem("nomad-token", arguments[0])', token['SecretID'])
     browser.open(f'{agent.addr}/ui/{path}')
@@ -103,6 +112,42 @@ def test_status_ends_with_its_right():
     browser.see('Your token does not allow this')
 
 
+def test_status_changes_without_event():
+    agent, browser = page_open('jobs')
+    reader_log_in(agent, browser, 'jobs', 'namespace "default" { capabilities = ["list-jobs"] }\nnamespace "*" { policy = "read" }')
+    browser.see('clock')
+    for name in 'second', 'third', 'fourth':  # The page also reads its data again when the event stream opens.
+        agent.cli('job', 'run', '-detach', agent.job_file(JOB.replace('clock', name)))
+        browser.until(LATER_SHOWS, f'the job {name}', name)
+
+
+def test_hanging_agent_is_reported():
+    agent, browser = page_open('jobs')
+    browser.see('clock')
+    agent.proc.send_signal(signal.SIGSTOP)
+    browser.until(LATER_SHOWS, 'the warning', 'can be out of date')
+    agent.proc.send_signal(signal.SIGCONT)
+    browser.until('!document.body.innerText.includes("can be out of date")', 'the end of the warning')
+
+
+def test_logout_needs_no_answer():
+    _, browser = page_open('settings/tokens?region=unreachable')
+    browser.click('Log out')
+    browser.until('!sessionStorage.getItem("nomad-token")', 'the end of the login')
+
+
+def test_failed_check_changes_no_volume():
+    agent, browser = page_open('jobs')
+    reader_log_in(agent, browser, 'storage?ns=default', 'namespace "default" { capabilities = ["csi-write-volume"] }')
+    requests_count(browser, '/create')
+    browser.click('New CSI volume')
+    browser.type('Name', 'data')
+    browser.type('Plugin', 'disk')
+    browser.click('Create')
+    browser.until('document.querySelector("dialog [role=alert]").textContent', 'the error')
+    expect_equal(browser.js('return sent'), 0, 'the unchecked changes')
+
+
 def test_only_drafts_outlive_a_visit():
     agent, browser = page_open('jobs/run')
     editor_set(browser, JOB)
@@ -153,3 +198,21 @@ def test_queued_actions_keep_region_and_login():
     page_navigate(browser, 'settings/tokens')
     browser.click('Log out')
     expect_equal(browser.js('sockets[1].onclose({}); return sockets.length'), 9, 'the started runs')
+
+
+def test_start_keeps_job_file():
+    agent, browser = page_open('jobs/clock')
+    agent.cli('job', 'stop', '-detach', 'clock')
+    browser.js('''const send = fetch;
+        window.fetch = async (url, options) => (url.includes("/submission") ? new Response("busy", { status: 500 }) : send(url, options))''')
+    browser.click('Start')
+    browser.find('Dismiss')
+    assert agent.get('/v1/job/clock')['Stop']
+
+
+def test_draft_outlives_its_variable():
+    agent, browser = page_open('variables/var/db')
+    browser.click('Edit')
+    agent.cli('var', 'purge', 'db')
+    browser.until('!document.body.innerText.includes("Created")', 'the end of the variable')
+    assert 'swordfish' in browser.js('return [...document.querySelectorAll("input, textarea")].map((e) => e.value)')

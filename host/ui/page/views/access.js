@@ -70,13 +70,13 @@ export async function completeProviderLogin(query) {
   return asked;
 }
 
-function tokenSummary(t) {
-  return [
-    facts([['Name', t.Name || 'without a name'], ['Type', t.Type], ['Policies', (t.Policies || []).join(', ') || (t.Type === 'management' ? 'full access' : 'none')],
-      ['Roles', (t.Roles || []).map((x) => x.Name).join(', ')], t.ExpirationTime ? ['Expires', time(t.ExpirationTime)] : null, ['Accessor ID', h('code', {}, t.AccessorID)]]),
-    h('div', { class: 'actions' }, button('Log out', () => ((session.token = ''), showToast('Logged out')))),
-  ];
-}
+const tokenSummary = (t) =>
+  facts([['Name', t.Name || 'without a name'], ['Type', t.Type], ['Policies', (t.Policies || []).join(', ') || (t.Type === 'management' ? 'full access' : 'none')],
+    ['Roles', (t.Roles || []).map((x) => x.Name).join(', ')], t.ExpirationTime ? ['Expires', time(t.ExpirationTime)] : null, ['Accessor ID', h('code', {}, t.AccessorID)]]);
+
+// "Log out" needs no answer of the agent: a token that fails now can be valid later, or in another region.
+const accessHeader = (title) => h('header', { class: 'head' }, h('h1', {}, title),
+  session.token ? h('div', { class: 'tools' }, button('Log out', () => ((session.token = ''), showToast('Logged out')))) : null);
 
 export const aclDisabledView = () => ({
   title: 'Access',
@@ -86,7 +86,7 @@ export const aclDisabledView = () => ({
 
 export function accessView(route, state) {
   const agent = read('/v1/agent/self'); // This request fails without a token.
-  if (agent.data === undefined && !agent.error) return { title: 'Access', body: h('div', { class: 'loading' }) };
+  if (agent.data === undefined && !agent.error) return { title: 'Access', body: [accessHeader('Access'), h('div', { class: 'loading' })] };
   if (agent.data?.config?.ACL?.Enabled === false) return aclDisabledView();
   const self = session.token && !session.rejection ? read('/v1/acl/token/self') : null;
   const all = read('/v1/acl/auth-methods').data || [];
@@ -97,7 +97,7 @@ export function accessView(route, state) {
   return {
     title: 'Access',
     body: [
-      h('header', { class: 'head' }, h('h1', {}, self?.data ? 'You are logged in' : 'Log in')),
+      accessHeader(self?.data ? 'You are logged in' : 'Log in'),
       state.error ? errorNotice(state.error) : session.rejection ? h('p', { class: 'notice wait' }, session.rejection) : null,
       self?.data ? tokenSummary(self.data) : [
         providers.length ? h('div', { class: 'actions' }, providers.map((m) => button(`Log in with ${m.Name}`, () => startProviderLogin(state, route, m.Name), 'main', { disabled: state.busy }))) : null,

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 // The page of a job: its groups, allocations and deployments, and the reasons for failures.
 import { h, redraw } from '../view.js';
-import { call, get, getOptional, poll, read } from '../api.js';
+import { call, get, getIfExists, poll, read } from '../api.js';
 import * as format from '../format.js';
 import {
   addressLink, allocStrip, allocTally, allowedButton, allowedLink, choice, currentCounts, deploymentProgress, emptyState, externalLink, facts, isAllowed, link, moreButton,
@@ -31,7 +31,7 @@ async function stopJob(job) {
 async function startJob(job) {
   perform(`${job.ID} is started`, async () => {
     const current = await get(jobUrl(job.ID, job.Namespace));
-    const source = await getOptional(jobUrl(job.ID, job.Namespace, `/submission?version=${current.Version}`));
+    const source = await getIfExists(jobUrl(job.ID, job.Namespace, `/submission?version=${current.Version}`));
     await call('POST', `/v1/jobs?namespace=${encodeURIComponent(job.Namespace)}`,
       { Job: { ...current, Stop: false }, Submission: source, EnforceIndex: true, JobModifyIndex: current.JobModifyIndex });
   });

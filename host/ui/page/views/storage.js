@@ -2,7 +2,7 @@
 // Host volumes, CSI volumes and CSI plugins: their lists, the page of a volume, and the dialogs that
 // create and delete volumes.
 import { h } from '../view.js';
-import { call, getOptional, poll, session } from '../api.js';
+import { call, get, getOptional, poll, session } from '../api.js';
 import * as format from '../format.js';
 import {
   allowedButton, emptyState, errorNotice, facts, link, namespaceOptions, namespaceSelect, openDialog, paths, placeholder, searchField, statusMark, table, time,
@@ -94,7 +94,7 @@ async function createCsiVolume(route, ns, plugins) {
       RequestedCapacityMin: parseSize(values.min, 'Minimum capacity'), RequestedCapacityMax: parseSize(values.max, 'Maximum capacity'),
     };
     // The same request would change an existing volume.
-    const others = await getOptional(`/v1/volumes?type=csi&namespace=${encodeURIComponent(values.ns)}`, []);
+    const others = await get(`/v1/volumes?type=csi&namespace=${encodeURIComponent(values.ns)}`);
     if (others.some((other) => other.ID === volume.ID)) throw new Error('A volume with this name exists already.');
     await call('PUT', volumeUrl('csi', volume.ID, values.ns, '/create'), { Volumes: [volume] });
     route.navigate(volumePath('csi', volume));

@@ -83,7 +83,7 @@ export function variableView(route, visit) {
   const { path, ns } = route.params;
   const res = poll(variableUrl(path, ns), POLL_MS, ['Variable']);
   const wait = placeholder(res, `variable ${path}`);
-  if (wait) return { title: path, body: wait };
+  if (wait && !state.rows) return { title: path, body: wait };
   const v = res.data;
   const secret = (x) => (visit.open ? x : '•'.repeat(8));
   return {
@@ -93,7 +93,7 @@ export function variableView(route, visit) {
         button(visit.open ? 'Hide values' : 'Show values', () => ((visit.open = !visit.open), redraw())),
         variableButton('WRITE_VARIABLE', ns, path, 'Edit', () => (startEditing(state, v), (state.index = v.ModifyIndex), redraw())),
         variableButton('DESTROY_VARIABLE', ns, path, 'Delete', () => deleteVariable(route, v)))),
-      facts([['Namespace', v.Namespace], ['Changed', time(v.ModifyTime)], ['Created', time(v.CreateTime)]]),
+      wait || facts([['Namespace', v.Namespace], ['Changed', time(v.ModifyTime)], ['Created', time(v.CreateTime)]]),
       state.error ? errorNotice(state.error) : null,
       state.rows ? [itemEditor(state), h('div', { class: 'actions' }, button('Save', () => saveVariable(state, route, path, ns, state.index), 'main'), button('Discard', () => ((state.rows = state.error = null), invalidate('*'), redraw())))]
         : table('Values', [['Key', ([k]) => h('code', {}, k)], ['Value', ([, x]) => h('pre', { class: 'value' }, secret(x)), 'text']], Object.entries(v.Items || {}).sort(), ([k]) => k),
