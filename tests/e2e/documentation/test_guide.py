@@ -274,6 +274,8 @@ def test_figures_of_readme():
     assert measured, 'docs/performance.md has no results: run tests/bench/day as that page describes it'
     shown = re.findall(r'^\| (.*)', (ROOT / 'README.md').read_text(), re.M)[1:]
     assert shown == measured, 'copy these rows from docs/performance.md to README.md'
+    version = re.search(r'The other program is (Nomad \S+)\.', (ROOT / 'docs/performance.md').read_text())[1]
+    assert f'{version} |' in (ROOT / 'README.md').read_text()
 
 
 def test_job_examples():
