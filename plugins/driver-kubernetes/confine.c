@@ -29,6 +29,7 @@ struct kubernetes_field {
     /* The table for the value, or for each element of a list. NULL: any content. */
     const struct kubernetes_field *members;
     const char *refers_to; /* the value is the name of an object of this kind [C3] */
+    bool refers_indirectly; /* the driver cannot check the selected objects [C3] */
     /* The member gives this right on the node, unless it is empty or one of `values`. */
     const char *privilege, *values;
     bool is_token; /* the member gives the pod the token of its account [C2] */
@@ -86,7 +87,7 @@ TABLE(container,
       { "securityContext", .members = security_context });
 
 /* volumeName, selector and dataSourceRef can select the data of other namespaces. */
-TABLE(data_source, { .names = "apiGroup kind" },
+TABLE(data_source, { .names = "kind" }, { "apiGroup", .refers_indirectly = true },
       { "name", .refers_to = "PersistentVolumeClaim" });
 TABLE(claim_spec,
       { .names = "accessModes resources storageClassName volumeMode "
@@ -114,16 +115,30 @@ TABLE(pod_volume, { .names = "name emptyDir downwardAPI image" },
       { "ephemeral", .members = ephemeral_volume },
       { "hostPath", .privilege = "a path of its node (hostPath)" });
 
+/* The scheduler also applies a term to the pods that it selects. One pod could so keep
+ * the pods of all namespaces from all nodes. */
+TABLE(affinity_term,
+      { .names = "labelSelector matchLabelKeys mismatchLabelKeys topologyKey" },
+      { "namespaces namespaceSelector",
+        .privilege = "an affinity to pods of other namespaces" });
+TABLE(weighted_term, { .names = "weight" },
+      { "podAffinityTerm", .members = affinity_term });
+TABLE(pod_affinity,
+      { "requiredDuringSchedulingIgnoredDuringExecution", .members = affinity_term },
+      { "preferredDuringSchedulingIgnoredDuringExecution", .members = weighted_term });
+TABLE(affinity, { .names = "nodeAffinity" },
+      { "podAffinity podAntiAffinity", .members = pod_affinity });
+
 TABLE(pod_spec,
       { .names = "restartPolicy terminationGracePeriodSeconds activeDeadlineSeconds "
                  "dnsPolicy dnsConfig hostname subdomain hostAliases setHostnameAsFQDN "
-                 "nodeName nodeSelector affinity tolerations topologySpreadConstraints "
+                 "nodeName nodeSelector tolerations topologySpreadConstraints "
                  "schedulerName priorityClassName preemptionPolicy runtimeClassName os "
                  "readinessGates enableServiceLinks shareProcessNamespace hostUsers "
                  "resources resourceClaims serviceAccountName serviceAccount" },
       { "automountServiceAccountToken", .is_token = true },
       { "containers initContainers", .members = container },
-      { "volumes", .members = pod_volume },
+      { "volumes", .members = pod_volume }, { "affinity", .members = affinity },
       { "imagePullSecrets", .members = secret_reference },
       { "securityContext", .members = security_context },
       { "hostNetwork", .privilege = "hostNetwork" },
@@ -155,7 +170,8 @@ TABLE(workload_spec,
                  "completions completionMode backoffLimit podFailurePolicy suspend "
                  "activeDeadlineSeconds ttlSecondsAfterFinished" },
       { "template", .is_pod_template = true },
-      { "volumeClaimTemplates", .members = claim });
+      /* A StatefulSet uses each existing claim with the name TEMPLATE-SET-NUMBER. */
+      { "volumeClaimTemplates", .members = claim, .refers_indirectly = true });
 TABLE(workload, { .names = "apiVersion kind status" },
       { "metadata", .members = metadata }, { "spec", .members = workload_spec });
 
@@ -345,6 +361,12 @@ static int field_check(struct kubernetes_confinement *limits,
 {
     const char *text = json_is_string(value) ? json_string_value(value) : "";
 
+    if (field->refers_indirectly && *limits->own_account && !value_is_empty(value))
+        return nomad_fail(limits->task, -EPERM,
+                          "the %s cannot have %s, because the namespace '%s' contains "
+                          "the account of the driver: set namespace of the plugin to "
+                          "another one",
+                          limits->subject, field->names, limits->plan->namespace);
     if (field->members)
         return members_check(limits, field->members, value);
     if (field->is_annotations)

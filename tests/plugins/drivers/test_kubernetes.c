@@ -453,6 +453,9 @@ static void check_refusals(const struct refusal *cases, size_t count)
 #define SPEC(members) "{containers: [{}], " members "}"
 #define CONTAINER(members) "containers: [{" members "}]"
 #define VOLUME(members) SPEC("volumes: [{name: v, " members "}]")
+#define AVOID(when, term)                                                                \
+    SPEC("affinity: {nodeAffinity: {}, podAntiAffinity: {" when                          \
+         "DuringSchedulingIgnoredDuringExecution: [{" term "}]}}")
 #define OBJECT(kind, members)                                                            \
     "{apiVersion: v1, kind: " kind ", metadata: {name: x}, " members "}"
 
@@ -466,6 +469,12 @@ static void unlisted_fields_are_rejected(void **state)
           "", "more capabilities" },
         { SPEC("ephemeralContainers: [{}]"), "", "the field ephemeralContainers" },
         { SPEC("priorityClassName: system-node-critical"), "", "the priority class" },
+        { AVOID("required", "topologyKey: k, labelSelector: {}"), "", NULL },
+        { AVOID("required", "namespaceSelector: {}"), "", "other namespaces" },
+        { AVOID("required", "namespaces: [kube-system]"), "", "other namespaces" },
+        { AVOID("preferred", "weight: 1, podAffinityTerm: {namespaces: []}"), "", NULL },
+        { AVOID("preferred", "podAffinityTerm: {namespaces: [a]}"), "",
+          "other namespaces" },
         { VOLUME("nfs: {server: s, path: /}"), "", "the field nfs" },
         { VOLUME("ephemeral: {volumeClaimTemplate: {spec: {volumeName: other}}}"), "",
           "the field volumeName" },
@@ -608,6 +617,13 @@ static void pods_use_only_listed_accounts(void **state)
         { VOLUME("persistentVolumeClaim: {claimName: x}"), "", "Claim 'x'" },
         { CONTAINER("env: [{valueFrom: {secretKeyRef: {name: x}}}]"), "", "Secret 'x'" },
         { SPEC("imagePullSecrets: [{name: x}]"), "", "Secret 'x'" },
+        { "", OBJECT("PersistentVolumeClaim", "spec: {dataSource: {name: x}}"), NULL },
+        { "",
+          OBJECT("PersistentVolumeClaim", "spec: {dataSource: {apiGroup: g, name: x}}"),
+          "cannot have apiGroup" },
+        { "",
+          "{apiVersion: apps/v1, kind: StatefulSet, spec: {volumeClaimTemplates: [{}]}}",
+          "cannot have volumeClaimTemplates" },
     };
 
     (void)state;
