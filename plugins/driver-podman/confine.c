@@ -191,6 +191,8 @@ int request_confine_image(struct nomad_task *task, json_t *request)
     /* Podman keeps the whole output of a HEALTHCHECK in memory, outside of the limits of
      * the task. The driver does not use the result. */
     json_object_set_new(request, "healthconfig", json_pack("{s:[s]}", "Test", "NONE"));
+    /* The engine runs as root, so it must not edit the files of a job. */
+    json_object_set_new(request, "manage_password", json_false());
     if (code == 0)
         code = request_check_confinement(task, request);
     if (code == 0 && !kernel_protects_limits())

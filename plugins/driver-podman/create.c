@@ -8,6 +8,8 @@
 #include "common/task/unknown.h"
 #include "podman.h"
 
+#define USER_NAMESPACE_IDS 65536
+
 char *container_name(const struct nomad_task *t, const char *task)
 {
     char *name;
@@ -355,9 +357,13 @@ static int body_set_security(struct nomad_task *task, const struct config *confi
         }
     }
     json_object_set_new(body, "selinux_opts", labels);
-    /* The API of Podman 4 ignores the mode "auto" without these mappings. */
+    /* The API of Podman 4 ignores the mode "auto" without these mappings. Without a
+     * size, Podman opens /etc/passwd of the image and follows links to the node, while it
+     * holds the locks of its storage (CVE-2024-9676). */
     if (!strcmp(mode, "auto"))
-        json_object_set_new(body, "idmappings", json_pack("{s:b}", "AutoUserNs", true));
+        json_object_set_new(body, "idmappings",
+                            json_pack("{s:b,s:{s:i}}", "AutoUserNs", true,
+                                      "AutoUserNsOpts", "Size", USER_NAMESPACE_IDS));
     else if (!strncmp(mode, "auto:", strlen("auto:")))
         return nomad_fail(
             task, -ENOTSUP,

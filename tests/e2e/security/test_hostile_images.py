@@ -81,6 +81,20 @@ def test_image_does_not_reach_the_node(driver):
         check_contains(events, 'the annotation "run.oci.seccomp.plugins"' if is_copied else SUCCESS)
 
 
+def test_engine_adds_no_user():
+    image = Registry().add_image('user', {'User': '7788:7788'}, links={'etc/passwd': None, 'etc/group': None})
+    check_contains(Node('podman').run(image, shell('! busybox grep -q 7788 /etc/passwd /etc/group')), SUCCESS)
+
+
+def test_user_namespace_opens_no_file_of_the_node():
+    """Podman would wait for this pipe with the locks of its storage, which each start needs."""
+    for name in 'subuid', 'subgid':
+        pathlib.Path('/etc', name).write_text('containers:500000:100000\n')
+    os.mkfifo('/run/pipe')
+    image = Registry().add_image('pipe', links={'etc/passwd': '/run/pipe'})
+    check_contains(Node('podman').run(image, 'userns = "auto"\n' + shell('true')), SUCCESS)
+
+
 @pytest.mark.parametrize('driver', ENGINES)
 def test_private_image_needs_credentials(driver):
     registry, node = Registry(is_private=True), Node(driver)
