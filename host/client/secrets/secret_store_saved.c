@@ -3,22 +3,58 @@
  * values with a lease, because another request would return another password.
  *
  * The file is in the task's folder private/, which is in memory, so that no secret is
- * written to a disk. Containers do not see this folder. If the file exists and cannot be
- * used, the task gets an event with the reason, and the secrets are requested again. */
+ * written to a disk. Root in a task can change this folder, so the file begins with a
+ * signature. It stays plain JSON, because earlier versions read it after a downgrade. If
+ * the file exists and cannot be used, the task gets an event with the reason, and the
+ * secrets are requested again. */
 #include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/crypto/secret.h"
 #include "client/secrets/secret_store.h"
 #include "client/task/task.h"
 
 #define FILE_BYTES_MAX (4 << 20)
+#define SIGNATURE_KEY "Signature"
+#define SIGNATURE_BYTES 32
+#define HEADER_START "{\"" SIGNATURE_KEY "\":\""
+#define HEADER_BYTES (sizeof HEADER_START - 1 + 2 * SIGNATURE_BYTES)
 
 struct store_memory {
     struct nm_arena *arena;
     struct nm_value *all; /* key -> value                                            */
     bool writing, pending, was_full;
 };
+
+/* Computes the header, which signs the rest of the file with a key of this task. */
+static void store_memory_sign(const struct task_runner *task, const struct nm_buf *file,
+                              char ret[HEADER_BYTES + 1])
+{
+    const char *secret = task->alloc->client->node.secret;
+    _cleanup_free_ char *purpose =
+        nm_asprintf("saved secrets of %s/%s", task->alloc->id, task->task->name);
+    uint8_t key[SIGNATURE_BYTES], signature[SIGNATURE_BYTES];
+
+    nm_hmac_sha256(secret, strlen(secret), purpose, strlen(purpose), key);
+    nm_hmac_sha256(key, sizeof key, file->p + HEADER_BYTES, file->n - HEADER_BYTES,
+                   signature);
+    nm_wipe(key, sizeof key);
+    nm_hex(signature, sizeof signature, stpcpy(ret, HEADER_START));
+}
+
+static bool store_memory_is_trusted(const struct task_runner *task,
+                                    const struct nm_buf *file)
+{
+    char header[HEADER_BYTES + 1];
+
+    if (task->has_unsigned_secrets)
+        return true;
+    if (file->n < HEADER_BYTES)
+        return false;
+    store_memory_sign(task, file, header);
+    return nm_equal_secret(header, file->p, HEADER_BYTES);
+}
 
 /* Reads the file into `ret`, which stays empty if there is no file. */
 static int store_memory_read_file(struct task_runner *task, struct nm_buf *ret,
@@ -56,7 +92,8 @@ static struct nm_value *store_memory_read(struct task_runner *task,
 
     /* The parser's message could contain a part of a secret. */
     if (code == 0 && text.n &&
-        (nm_value_from_json(arena, (char *)text.p, text.n, &all, NM_UNREAD) < 0 ||
+        (!store_memory_is_trusted(task, &text) ||
+         nm_value_from_json(arena, (char *)text.p, text.n, &all, NM_UNREAD) < 0 ||
          all->type != NM_MAP))
         code = nm_fail(&error, -EINVAL, "the file private/stores is damaged");
     nm_wipe(text.p, text.n);
@@ -111,12 +148,18 @@ static void store_memory_write(struct task_runner *task)
     _cleanup_free_ char *rel =
         nm_asprintf("%s/%s/private/stores", task->alloc->id, task->task->name);
     struct nm_buf buffer = { 0 };
+    char header[HEADER_BYTES + 1] = { [HEADER_BYTES] = '"' };
 
     memory->pending = memory->writing;
     if (memory->writing)
         return;
     memory->writing = true;
+    nm_buf_put(&buffer, header, sizeof header);
     nm_value_to_json(memory->all, &buffer);
+    /* The header has already opened the object, so replace the second brace. */
+    buffer.p[sizeof header] = memory->all->n ? ',' : ' ';
+    store_memory_sign(task, &buffer, header);
+    memcpy(buffer.p, header, HEADER_BYTES);
     hook_write(task, rel, buffer.p, buffer.n, 0600, "0:0", store_memory_on_written);
     nm_wipe(buffer.p, buffer.n);
     nm_buf_done(&buffer);
@@ -131,7 +174,8 @@ void store_memory_set(struct task_runner *task, const char *key,
     struct nm_value *all = nm_value_map(arena);
 
     for (size_t i = 0; i < memory->all->n; i++)
-        if (strcmp(memory->all->k[i], key) != 0)
+        if (!nm_streq(memory->all->k[i], key) &&
+            !nm_streq(memory->all->k[i], SIGNATURE_KEY))
             nm_value_put(arena, all, memory->all->k[i],
                          nm_value_copy(arena, memory->all->v[i]));
     if (value)

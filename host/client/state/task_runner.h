@@ -57,6 +57,7 @@ struct task_runner {
     bool begun; /* the driver received a start request */
     /* saved secrets of its templates (secret_store_saved.c) */
     struct store_memory *store_memory;
+    bool has_unsigned_secrets; /* a version that does not sign them has run this task */
     char *templates_known; /* template versions last applied (template_versions.c) */
     /* the cost of its templates in their last round, also if that has failed */
     size_t template_cost[TEMPLATE_RESOURCE_COUNT];

@@ -83,6 +83,7 @@ void task_runner_save(struct task_runner *task)
                       &state);
     PLAIN_MEMBERS(SAVE)
     saved->is_unsignaled = !task->run->may_be_signaled;
+    saved->has_signed_secrets = !task->has_unsigned_secrets;
     saved->name = task->task->name;
     saved->state = (nm_bytes){ (uint32_t)state.n, state.p };
     saved->driver_id = nm_s(task->run->driver_id);
@@ -184,6 +185,7 @@ void task_runner_restore(struct task_runner *task)
     if (!saved || !task_load_state(task, saved->state))
         return;
     PLAIN_MEMBERS(LOAD)
+    task->has_unsigned_secrets = !saved->has_signed_secrets;
     /* Earlier versions have saved only the request. */
     task->run->may_be_signaled =
         !saved->is_unsignaled && (saved->killing || saved->restarting || saved->pausing);

@@ -190,7 +190,9 @@ def test_vault_token_survives_restart():
     assert (folder / 'secrets/vault_token').read_text() == token and processes_named('sleep') == tasks
 
     agent.stop()
-    (folder / 'private/stores').write_text('{')
+    saved = folder / 'private/stores'
+    assert json.loads(saved.read_text())['vault']['Token'] == token  # Earlier versions read this format.
+    saved.write_text(saved.read_text().replace(token, token[::-1]))  # Root in a task can do this.
     agent.start()
     agent.until(lambda: 'damaged' in dict(task_events(agent, alloc))['Secrets Not Restored'], 'the event about the saved secrets')
 
