@@ -286,5 +286,7 @@ static const struct nomad_field state_rows[] = {
     F(state, container_id, .doc = "ID of the container."),
     F(state, image_id, .doc = "ID of the image."),
     OUTPUT_FIELDS(struct state),
+    F(state, has_no_cpuset, .doc = "cpuset_cpus was empty at the start."),
+    F(state, has_no_network_mode, .doc = "network_mode was empty at the start."),
 };
 const struct nomad_schema state_schema = NOMAD_SCHEMA(struct state, state_rows);

@@ -284,8 +284,9 @@ struct docker_container *container_new(struct nomad_task *task, const char *id,
     if (!container)
         abort();
     box_init(&container->box, task, id, &st->output);
-    container->box.pinned = container->box.pinned || *cfg->cpuset_cpus;
-    container->box.tty = cfg->tty;
+    st->has_no_cpuset |= !*cfg->cpuset_cpus;
+    st->has_no_network_mode |= !*cfg->network_mode;
+    container->box.pinned = container->box.pinned || !st->has_no_cpuset;
     container->box.logs = !settings->disable_log_collection;
     snprintf(container->image_id, sizeof container->image_id, "%s", image_id);
     container->shim = -1;

@@ -123,6 +123,8 @@ struct config {
 struct state {
     const char *container_id, *image_id;
     struct output_place output;
+    /* After a recovery, an option that a template has left empty contains "${...}". */
+    bool has_no_cpuset, has_no_network_mode;
 };
 extern const struct nomad_schema settings_schema, config_schema, state_schema;
 

@@ -330,9 +330,10 @@ bool keeper_is_known(struct nomad_instance *in, const char *alloc_id)
 bool keeper_is_needed(const struct nomad_task *task)
 {
     const struct config *config = task->config;
+    const struct state *state = task->state;
 
     return task->network && task->network->netns && *task->network->netns &&
-           !*config->network_mode;
+           (!*config->network_mode || state->has_no_network_mode);
 }
 
 static struct network_holder *keeper_acquire(struct nomad_task *task)

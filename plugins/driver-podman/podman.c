@@ -268,7 +268,6 @@ static int container_watch(struct nomad_task *task, const char *id)
     if (!container)
         abort();
     box_init(container, task, id, &st->output);
-    container->tty = ((const struct config *)task->config)->tty;
     container->logs = !settings->disable_log_collection;
     st->container_id = container->id;
     task->user_data = container;

@@ -811,11 +811,12 @@ static int qemu_stop(struct nomad_task *task, nomad_duration timeout, const char
 
     /* Send SIGCONT, which QEMU ignores, instead of the stop signal, so that the guest has
      * time to shut down. The supervisor waits for the exit, and kills QEMU after the
-     * timeout. */
-    if (config->graceful_shutdown && timeout.ns > 0) {
+     * timeout. The monitor exists only with graceful_shutdown, whose value is unknown
+     * after a recovery if it comes from a template. */
+    if (timeout.ns > 0) {
         if (guest_power_down(task))
             signal = "SIGCONT";
-        else
+        else if (config->graceful_shutdown)
             task->host->driver->event(task,
                                       "The monitor of QEMU does not answer, so the guest "
                                       "is stopped without a shutdown");

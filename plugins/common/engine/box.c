@@ -150,6 +150,7 @@ void engine_remove(struct nomad_task *task, const char *id)
 /* ---- output ------------------------------------------------------------------------ */
 struct box_follower {
     struct engine_container *container;
+    enum { FORMAT_UNKNOWN, FORMAT_FRAMES, FORMAT_LINES } format; /* of this response */
     struct engine_frames frames;
     int stream;
     /* buffer for one frame, or one line if the container has a terminal; begins with a
@@ -255,7 +256,11 @@ static int follower_on_output(void *ref, const void *data, size_t size)
 
     if (box_is_closing(follower->container))
         return -1;
-    if (follower->container->tty)
+    /* A frame begins with the number of its stream, and a line of a terminal with its
+     * time stamp. After a recovery, the configuration can lack the value of `tty`. */
+    if (follower->format == FORMAT_UNKNOWN && size)
+        follower->format = *(const uint8_t *)data < '0' ? FORMAT_FRAMES : FORMAT_LINES;
+    if (follower->format == FORMAT_LINES)
         return follower_split_lines(follower, data, size);
     return frames_cut(&follower->frames, data, size, FRAME_MAX, follower_on_frame,
                       follower)
@@ -292,6 +297,7 @@ static void *box_follow_output(void *arg)
         struct nomad_http_response rs = { 0 };
         int r;
 
+        follower.format = FORMAT_UNKNOWN;
         follower.frames = (struct engine_frames){ .left = 0 };
         follower.line_n = 0;
         follower.second = follower.nth = 0;

@@ -165,7 +165,7 @@ struct engine_container {
     bool pinned; /* the container has reserved processors, or its job names them */
     struct output_place *output;
     char id[80];
-    bool tty, logs; /* logs: its output is forwarded */
+    bool logs; /* its output is forwarded */
     /* the machine was restarted since the container was started */
     bool machine_restarted;
     pthread_mutex_t lock;

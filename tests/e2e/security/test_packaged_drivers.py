@@ -4,16 +4,20 @@ import contextlib
 import functools
 import http.server
 import json
+import os
 import pathlib
 import shutil
 import socket
 import tarfile
 import threading
 
-from lib import BUILD, Agent, check_contains, fail_unless, launcher_allow
+import pytest
+
+from lib import BUILD, Agent, Unavailable, check_contains, fail_unless, launcher_allow
 from lib.engine import Engine
 from lib.installed import USER
 from lib.network import CLIENT_CONFIG, ethernet_create
+from test_hostile_paths import engine_start
 
 ONCE = 'restart {\n attempts = 0\n mode = "fail"\n}\nreschedule {\n attempts = 0\n unlimited = false\n}\n'
 IMAGE = 'image = "busybox:1"'
@@ -101,18 +105,61 @@ def monitor_answers(task_folder):
         return monitor.recv(1)
 
 
-def test_power_button_of_other_user():
+@pytest.mark.parametrize('is_recovered', [False, True])
+def test_power_button_of_other_user(is_recovered):
     """Only its own user can connect to the monitor of QEMU, so the launcher connects the driver for `graceful_shutdown`."""
     event = 'qemu_system_powerdown_request'
     launcher_allow(programs=shutil.which('qemu-system-x86_64'))
     agent = Agent(config='plugin "qemu" {\n config {\n args_allowlist = ["-S", "-trace"]\n}\n}').start()
     job_submit(agent, 'guest', 'task "t" {\n driver = "qemu"\n user = "nobody"\n kill_timeout = "1s"\n',
                'template {\n data = "disk"\n destination = "local/disk"\n perms = "666"\n}\n',
-               f'config {{\n image_path = "local/disk"\n graceful_shutdown = true\n args = ["-S", "-trace", "{event}"]\n}}\n}}\n')
+               'template {\n data = "ON=true"\n destination = "local/env"\n env = true\n}\n',
+               f'config {{\n image_path = "local/disk"\n graceful_shutdown = "${{ON}}"\n args = ["-S", "-trace", "{event}"]\n}}\n}}\n')
     alloc = agent.wait_for_alloc('guest')['ID']
     agent.until(lambda: monitor_answers(agent.data / 'alloc' / alloc / 't'), 'the monitor')
+    if is_recovered:
+        agent.stop()
+        agent.start()
     agent.cli('job', 'stop', '-detach', 'guest')
     agent.until(lambda: event in agent.cli('alloc', 'logs', '-stderr', alloc), 'the power button')
+
+
+@pytest.mark.parametrize('driver', ['docker', 'podman'])
+def test_recovered_terminal_has_logs(driver):
+    """The variables of templates are unknown during a recovery."""
+    engine_start(driver)
+    agent = Agent(config='plugin "podman" {\n config {\n allow_privileged = true\n}\n}').start()
+    job_submit(agent, 'shell', task_text('t', driver, 'echo first; until [ -e /alloc/go ]; do sleep 1; done; echo second; sleep 3600',
+                                         'image = "localhost/busybox:1"\n network_mode = "none"\n tty = "${ON}"',
+                                         'template {\n data = "ON=true"\n destination = "local/env"\n env = true\n}'))
+    alloc = agent.wait_for_alloc('shell')['ID']
+    agent.wait_for_log(alloc, 'first')
+    agent.stop()
+    agent.start()
+    (agent.data / 'alloc' / alloc / 'alloc/go').touch()
+    agent.wait_for_log(alloc, 'second')
+    assert agent.cli('alloc', 'logs', alloc).split() == ['first', 'second']
+
+
+@pytest.mark.exclusive('cores')
+@pytest.mark.parametrize('option', ['cpuset_cpus', 'network_mode'])
+def test_recovered_option_stays_empty(option):
+    """The driver continues to choose the processors of the container, and removes the container that holds its network."""
+    if os.cpu_count() < 2:
+        raise Unavailable('this machine has only one processor')
+    engine = Engine().start()
+    engine.create_image('busybox:1')
+    agent = Agent().start()
+    job_submit(agent, 'shell', 'network {\n mode = "bridge"\n}\n',
+               task_text('t', 'docker', 'sleep 3600', f'{IMAGE}\n {option} = "${{EMPTY}}"',
+                         'kill_timeout = "1s"\n template {\n data = "EMPTY="\n destination = "local/env"\n env = true\n}'))
+    container = 't-' + agent.wait_for_alloc('shell')['ID']
+    agent.stop()
+    engine.run_client('update', '--cpuset-cpus=0', container)
+    agent.start()
+    agent.until(lambda: engine.run_client('inspect', '-f', '{{.HostConfig.CpusetCpus}}', container) != '0', 'all processors')
+    agent.cli('job', 'stop', '-detach', 'shell')
+    agent.until(lambda: not engine.run_client('ps', '-q'), 'the end of both containers')
 
 
 def test_plugins_of_other_users_are_not_loaded():
