@@ -1,8 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Limits the memory of all processes that download or unpack for jobs, with one control
  * group. The group lies outside of the agent's service: in version 2, the children of a
- * group with processes cannot have memory limits. */
+ * group with processes cannot have memory limits. If the operator has restricted the
+ * service, the processes therefore stay in it. */
+#include <fcntl.h>
+#include <linux/bpf.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "base/confine.h"
@@ -20,8 +24,22 @@ static const struct memory_hierarchy {
     { CGROUP_MOUNT, "memory.max", "cgroup.procs", "0::" },
 };
 
-/* Returns the limit of this process's group, or -1. */
-static int64_t hierarchy_read_own_limit(const struct memory_hierarchy *hierarchy)
+/* Returns true if a BPF program sees the packets of the group, as for IPAddressDeny=. */
+static bool group_filters_packets(const char *group)
+{
+    _cleanup_close_ int folder = open(group, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    union bpf_attr request;
+
+    memset(&request, 0, sizeof request);
+    request.query.target_fd = (uint32_t)folder;
+    request.query.attach_type = BPF_CGROUP_INET_EGRESS;
+    return syscall(SYS_bpf, BPF_PROG_QUERY, &request, sizeof request) == 0 &&
+           request.query.prog_cnt > 0;
+}
+
+/* Returns true if this process would escape from a limit of its group or of a parent. */
+static bool hierarchy_restricts_process(const struct memory_hierarchy *hierarchy,
+                                        int64_t new_limit)
 {
     char text[CGROUP_TEXT];
     const char *path =
@@ -29,10 +47,18 @@ static int64_t hierarchy_read_own_limit(const struct memory_hierarchy *hierarchy
     _cleanup_free_ char *group = NULL;
 
     if (!path)
-        return -1;
+        return false;
     path += strlen(hierarchy->marker);
     group = nm_asprintf("%s%.*s", hierarchy->mount, (int)strcspn(path, "\n"), path);
-    return cgroup_read_value(group, hierarchy->limit_file, NULL);
+    for (char *slash; (slash = strrchr(group + strlen(hierarchy->mount), '/'));) {
+        int64_t limit = cgroup_read_value(group, hierarchy->limit_file, NULL);
+
+        if ((limit > 0 && limit <= new_limit) ||
+            cgroup_read_value(group, "cpu.max", NULL) > 0 || group_filters_packets(group))
+            return true;
+        *slash = '\0';
+    }
+    return false;
 }
 
 void download_group_enter(const struct launcher_state *launcher)
@@ -42,9 +68,8 @@ void download_group_enter(const struct launcher_state *launcher)
     _cleanup_free_ char *group = nm_asprintf("%s/" GROUP_NAME, hierarchy->mount);
     int64_t total = (int64_t)sysconf(_SC_PHYS_PAGES) * sysconf(_SC_PAGESIZE);
     int64_t limit = NM_MAX(total / NODE_MEMORY_DIVISOR, (int64_t)NM_CONFINED_MEMORY_MAX);
-    int64_t own_limit = hierarchy_read_own_limit(hierarchy);
 
-    if (geteuid() != 0 || (own_limit > 0 && own_limit <= limit))
+    if (geteuid() != 0 || hierarchy_restricts_process(hierarchy, limit))
         return;
     /* Finished files would fill the group for as long as they exist. */
     if (folder_is_in_memory(launcher->alloc_dir))

@@ -11,7 +11,8 @@ import tarfile
 
 import pytest
 
-from lib import Agent, Failure, check_equal
+from launcher_client import Launcher
+from lib import Agent, Failure, check_equal, launcher_allow, wait_until
 from lib.hostile import job_events, job_submit, shell
 
 
@@ -25,7 +26,8 @@ def check_shared_limit(process):
     is_unified = (root / 'cgroup.controllers').exists()
     group = re.search(rf':{"" if is_unified else "memory"}:/(.*?)(/nomad_fetch.*)?$', (process / 'cgroup').read_text(), re.M)[1]
     limit = root / group / 'memory.max' if is_unified else root / 'memory' / group / 'memory.limit_in_bytes'
-    assert int(limit.read_text()) <= max(4 << 30, os.sysconf('SC_PHYS_PAGES') * os.sysconf('SC_PAGESIZE') // 4)
+    texts = [(folder / limit.name).read_text() for folder in limit.parents if (folder / limit.name).exists()]
+    assert min(int(text) for text in texts if text != 'max\n') <= max(4 << 30, os.sysconf('SC_PHYS_PAGES') * os.sysconf('SC_PAGESIZE') // 4)
 
 
 def endless_archive_send(server):
@@ -54,6 +56,31 @@ def test_kernel_kills_downloads_before_tasks(as_root):
                 agent.until(lambda: (process / 'oom_score_adj').read_text() == '1000\n', f'the score of {name}')
                 check_equal(re.findall(r'Max (?:data size|address space) +\d+ +(\d+)', (process / 'limits').read_text()), [str(4 << 30)])
                 check_shared_limit(process)
+
+
+@pytest.mark.parametrize('limit', ['none', 'cpu.max', '../cpu.max', '../memory.max', 'addresses'])
+def test_downloads_keep_limits_of_service(limit):
+    """Ordinary files imitate the controllers of version 2, which the machine can lack."""
+    root, real, folder = pathlib.Path('/sys/fs/cgroup'), pathlib.Path('/run/groups'), pathlib.Path('/var/lib/downloads')
+    real.mkdir()
+    folder.mkdir()
+    subprocess.run(['mount', '--bind', root if (root / 'cgroup.controllers').exists() else root / 'unified', real], check=True)
+    launcher_allow(data_dirs=str(folder))
+    launcher = Launcher(folder)
+    # The start of a fetch plugin creates a group with a packet filter, which plays the service.
+    groups = pathlib.Path(f'/proc/{launcher.call("WORKER", "/bin/sleep", 300, v=(1, 0), argv=2)[2]}/cgroup')
+    service = wait_until(lambda: re.search('0::/(.*nomad_fetch.*)', groups.read_text()), 'the group')[1] + '/no_metadata'
+    (real / service / 'cgroup.procs').write_text(str(launcher.process.pid))
+    subprocess.run(['mount', '-t', 'tmpfs', 'none', root], check=True)
+    for name in 'cgroup.controllers', 'nomad_downloads/memory.max', 'nomad_downloads/cgroup.procs', f'{service}/cpu.max':
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_text('max' if name.endswith('.max') else '')
+    if limit == 'addresses':
+        subprocess.run(['mount', '--bind', real / service, root / service], check=True)
+    else:
+        (root / service / limit).write_text('50000')
+    check_equal(launcher.call('RUN', 'a', '/bin/true', argv=1)[:2], (0, ''))
+    check_equal((root / 'nomad_downloads/cgroup.procs').read_text(), '0' if limit == 'none' else '')
 
 
 @pytest.mark.parametrize('as_root', [False, True], ids=['packaged', 'root'])
