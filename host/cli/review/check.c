@@ -119,7 +119,7 @@ static void template_check(struct job_review *review, const struct job_setting *
                               &error) == 0)
         return;
     remedy = review_find_remedy(error.what);
-    review_report(review, nm_empty(template->source_path) ? HCL_ERROR : HCL_WARNING, data,
+    review_report(review, HCL_ERROR, data,
                   "The template is invalid, so the task will fail: %s\n  %s", error.what,
                   remedy ? remedy
                          : "Correct this line. If its braces are meant for another "
@@ -136,8 +136,7 @@ static bool template_check_variables(struct job_review *review,
     struct nm_error error = { 0 };
     nomad_map variables = { 0 };
 
-    if (!template->envvars || !nm_empty(template->source_path) ||
-        strstr(data->text, left) ||
+    if (!template->envvars || strstr(data->text, left) ||
         envfile_parse(data->text, strlen(data->text), review->cli->arena, &variables,
                       &error) == 0)
         return false;
