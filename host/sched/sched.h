@@ -188,6 +188,8 @@ bool sched_alloc_awaits_replacement(const struct store *store,
  * its work was done: its node was lost or drained, or another job needed the
  * resources. */
 bool sched_alloc_was_interrupted(const struct nm_alloc *alloc);
+/* Returns true even if the node has returned, and has reported another status. */
+bool sched_alloc_was_lost(const struct nm_alloc *alloc);
 
 /* Evaluation triggers. ORDER: a condition that a group waits for has changed. REBALANCE:
  * groups with a rebalance block may move allocations. REBALANCE_ALL: a user requested

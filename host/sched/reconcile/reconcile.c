@@ -54,14 +54,19 @@ bool sched_stop_needs_replacement(const struct nm_alloc *stop)
     return false;
 }
 
+bool sched_alloc_was_lost(const struct nm_alloc *alloc)
+{
+    return nm_state_is(alloc->client_status, NM_ALLOC_LOST) ||
+           nm_streq(alloc->desired_description, WHY_LOST);
+}
+
 bool sched_alloc_was_interrupted(const struct nm_alloc *alloc)
 {
     if (sched_alloc_has_succeeded(alloc))
         return false;
-    return nm_state_is(alloc->client_status, NM_ALLOC_LOST) ||
+    return sched_alloc_was_lost(alloc) ||
            nm_state_is(alloc->desired_status, NM_DESIRED_EVICT) ||
-           nm_streq(alloc->desired_description, WHY_TAINTED) ||
-           nm_streq(alloc->desired_description, WHY_LOST);
+           nm_streq(alloc->desired_description, WHY_TAINTED);
 }
 
 bool sched_alloc_awaits_replacement(const struct store *store,

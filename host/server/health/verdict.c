@@ -34,7 +34,6 @@
 #define REASON_BYTES_MAX 400
 #define ABSENT_NODES_MAX 256 /* DNS keeps the instances on further nodes */
 #define WITNESSES_MAX 64     /* [V1]; the end of a smaller outage needs no full pass */
-#define UNSTARTED_SUCCESSORS_MAX 16
 #define RECENT_EVALS_MAX 256
 #define GROUP_SERVICES_MAX 64 /* names that are compared for each instance */
 #define NODE_LOST_FORMAT "Node \"%s\" is lost"
@@ -332,36 +331,46 @@ static bool alloc_start_is_decided(const struct nm_alloc *alloc)
            NM_HAS(nm_alloc_deployment_status, alloc->deployment_status, healthy);
 }
 
-/* Returns true if an allocation of the group has ever failed or was lost. */
-static bool group_had_failure(const struct health_tally *tally, const char *name)
+/* Returns true if the allocation had ended when a user started the stopped job again. An
+ * allocation outlives a stop if the start follows before the scheduler has run. */
+static bool alloc_predates_start(struct health_tally *tally, const struct nm_alloc *alloc)
 {
-    const struct nm_job_summary *summary =
-        store_summary(tally->store, tally->job->namespace, tally->job->id);
-    const struct nm_task_group_summary *counts =
-        summary ? nm_dict_get(&summary->summary, name) : NULL;
+    const struct nm_job *job = tally->job;
 
-    return counts && (counts->failed || counts->lost);
+    if (alloc->job->version == job->version)
+        return false;
+    if (tally->start_ns < 0) {
+        struct store_iter versions =
+            store_job_versions(tally->store, job->namespace, job->id);
+        int64_t start_ns = 0;
+
+        while ((job = store_next(&versions)) != NULL && !job->stop)
+            start_ns = job->submit_time;
+        tally->start_ns = job ? start_ns : 0;
+    }
+    return alloc->modify_time <= tally->start_ns;
 }
 
-/* Returns true if the allocation replaces one that has not ended in order. The verdict
- * must not depend on details that can vanish, such as the status of a lost node. */
-static bool alloc_continues_outage(const struct health_tally *tally,
-                                   const struct nm_alloc *alloc)
+/* Returns a reason if the allocation starts in place of a failed or lost one, else NULL.
+ * A new start of a stopped job, or a new release of batch work, continues no outage. */
+static const char *alloc_describe_outage(struct health_tally *tally,
+                                         const struct nm_alloc *alloc)
 {
-    const struct nm_alloc *previous;
+    const struct nm_alloc *ended = gc_alloc_find_outage(tally->store, alloc);
+    const char *reason;
 
-    if (nm_empty(alloc->previous_allocation) || jobspec_alloc_has_started(alloc))
-        return false;
-    previous = store_alloc(tally->store, alloc->previous_allocation);
-    if (!previous || !previous->job)
-        return job_had_fault(tally) && group_had_failure(tally, alloc->task_group);
-    if (!sched_alloc_has_failed(previous) &&
-        !nm_state_is(previous->client_status, NM_ALLOC_LOST))
-        return false;
-    /* The submission of other tasks is a new start. */
-    return previous->job->version == tally->job->version || job_had_fault(tally) ||
-           jobspec_group_has_same_work(previous->job, tally->job,
-                                       sched_group(tally->job, alloc->task_group));
+    if (!ended || !ended->job || ended->job->create_index != tally->job->create_index)
+        return NULL;
+    if (tally->is_batch ? ended->job->version < jobspec_release(alloc->job)
+                        : alloc_predates_start(tally, ended))
+        return NULL;
+    reason = alloc_describe_end(tally, ended);
+    /* The bare error of an older version would look like an error of the new one. */
+    if (reason && ended->job->version == alloc->job->version)
+        return reason;
+    return nm_arena_printf(tally->arena, STARTING_FORMAT " after a fault%s%s",
+                           alloc->task_group, reason ? " of an older version: " : "",
+                           nm_s(reason));
 }
 
 /* Returns the failure of the predecessor until the tasks have run as long as restarted
@@ -432,11 +441,21 @@ static bool group_services_name_task(const struct nm_task_group *group, const ch
     return false;
 }
 
-/* Returns true if the task should run beside the main tasks, but waits for its start. */
-static bool task_is_missing(const struct nm_task *task, const struct nm_task_state *state)
+/* Returns true if the task is pending, or is being stopped for a restart. */
+static bool task_awaits_start(const struct nm_alloc *alloc,
+                              const struct nm_task_state *task)
 {
-    return state && nm_state_is(state->state, NM_TASK_PENDING) &&
-           !task_is_paused(state) &&
+    if (nm_state_is(task->state, NM_TASK_RUNNING))
+        return alloc->unready && task_find_restart_request(task) >= 0;
+    return nm_state_is(task->state, NM_TASK_PENDING);
+}
+
+/* Returns true if the task should run beside the main tasks, but waits for its start. */
+static bool task_is_missing(const struct nm_alloc *alloc, const struct nm_task *task)
+{
+    const struct nm_task_state *state = nm_dict_get(&alloc->task_states, task->name);
+
+    return state && task_awaits_start(alloc, state) && !task_is_paused(state) &&
            !(task->lifecycle && nm_streq(task->lifecycle->hook, "poststop"));
 }
 
@@ -444,12 +463,9 @@ static bool alloc_has_missing_task(const struct nm_alloc *alloc)
 {
     const struct nm_task_group *group = sched_group(alloc->job, alloc->task_group);
 
-    for (uint32_t i = 0; group && i < group->tasks.n; i++) {
-        const struct nm_task *task = group->tasks.v[i];
-
-        if (task_is_missing(task, nm_dict_get(&alloc->task_states, task->name)))
+    for (uint32_t i = 0; group && i < group->tasks.n; i++)
+        if (task_is_missing(alloc, group->tasks.v[i]))
             return true;
-    }
     return false;
 }
 
@@ -467,22 +483,13 @@ static bool alloc_lacks_only_helpers(struct health_tally *tally,
         if (!state || state->failed ||
             (!task->lifecycle && !nm_state_is(state->state, NM_TASK_RUNNING)))
             return false;
-        if ((task_is_missing(task, state) ||
+        if ((task_is_missing(alloc, task) ||
              task_judge(tally, alloc, task->name, state).state != HEALTHY) &&
             (!task->lifecycle || !nm_empty(task->kind) || task->services.n ||
              group_services_name_task(group, task->name)))
             return false;
     }
     return group && nm_empty(alloc->service_fault);
-}
-
-/* Returns true if the task is pending, or is being stopped for a restart. */
-static bool task_awaits_start(const struct nm_alloc *alloc,
-                              const struct nm_task_state *task)
-{
-    if (nm_state_is(task->state, NM_TASK_RUNNING))
-        return alloc->unready && task_find_restart_request(task) >= 0;
-    return nm_state_is(task->state, NM_TASK_PENDING);
 }
 
 /* Returns true if a main task waits for its start, and a pause is not the cause. */
@@ -531,36 +538,38 @@ static bool alloc_awaits_check(struct health_tally *tally, const struct nm_alloc
     return instance && !group->has_ignored_check;
 }
 
+static bool alloc_serves_during_start(struct health_tally *tally,
+                                      const struct nm_alloc *alloc)
+{
+    return alloc_has_missing_task(alloc) && alloc_lacks_only_helpers(tally, alloc) &&
+           !alloc_awaits_check(tally, alloc);
+}
+
 /* Judges an unfinished start that is a fault. `reason` is NULL for a missed deadline. */
 static struct health_verdict alloc_judge_delay(struct health_tally *tally,
                                                const struct nm_alloc *alloc,
                                                const char *reason)
 {
-    bool serves = alloc_has_missing_task(alloc) && !alloc_has_waiting_task(alloc) &&
-                  alloc_lacks_only_helpers(tally, alloc) &&
-                  !alloc_awaits_check(tally, alloc);
+    bool serves = alloc_serves_during_start(tally, alloc);
 
     if (!reason)
         reason = nm_arena_printf(tally->arena, LATE_FORMAT, alloc->task_group);
     return (struct health_verdict){ serves ? DEGRADED : DOWN, reason };
 }
 
-/* Judges an allocation that does not work yet. If it replaces one that has failed or is
- * lost, the outage continues until its first start has succeeded. */
+/* Judges an allocation whose start or restart is unfinished. */
 static struct health_verdict alloc_judge_start(struct health_tally *tally,
                                                const struct nm_alloc *alloc)
 {
-    const struct nm_alloc *previous = alloc_find_previous(tally, alloc);
-    const char *fault = NULL;
+    const char *fault;
 
     if (alloc_start_is_decided(alloc) && !alloc->deployment_status->healthy)
         return alloc_judge_delay(tally, alloc, NULL);
-    if (previous && !alloc_start_is_decided(alloc))
-        fault = alloc_describe_end(tally, previous);
+    fault = alloc_describe_outage(tally, alloc);
+    if (!fault)
+        fault = alloc_describe_recent_failure(tally, alloc);
     if (fault)
         return alloc_judge_delay(tally, alloc, fault);
-    if (alloc_continues_outage(tally, alloc))
-        return VERDICT(tally, DOWN, STARTING_FORMAT " after a fault", alloc->task_group);
     return VERDICT(tally, PROGRESSING, STARTING_FORMAT, alloc->task_group);
 }
 
@@ -601,10 +610,13 @@ static struct health_verdict alloc_judge(struct health_tally *tally,
 }
 
 /* Returns true if a main task of an allocation with this verdict does its work. */
-static bool alloc_works(const struct nm_alloc *alloc, struct health_verdict verdict)
+static bool alloc_works(struct health_tally *tally, const struct nm_alloc *alloc,
+                        struct health_verdict verdict)
 {
     const struct nm_task_group *group;
 
+    if (verdict.state == PROGRESSING)
+        return alloc_serves_during_start(tally, alloc);
     if (verdict.state != HEALTHY || !verdict.reason)
         return verdict.state == HEALTHY || verdict.state == DEGRADED;
     group = sched_group(alloc->job, alloc->task_group); /* A task is paused. */
@@ -629,7 +641,7 @@ static bool alloc_is_late(struct health_tally *tally, const struct nm_alloc *all
 
     if (tally->is_batch || !group ||
         (nm_state_is(alloc->client_status, NM_ALLOC_RUNNING) &&
-         !alloc_has_waiting_task(alloc) && !alloc_has_missing_task(alloc)))
+         !alloc_has_missing_task(alloc)))
         return false;
     if (jobspec_alloc_has_started(alloc) || alloc_start_is_decided(alloc))
         since_ns = alloc->modify_time;
@@ -645,26 +657,6 @@ static bool alloc_is_late(struct health_tally *tally, const struct nm_alloc *all
     if (!tally->census->expiry_ns || at_ns < tally->census->expiry_ns)
         tally->census->expiry_ns = at_ns;
     return false;
-}
-
-/* Returns true if the allocation had ended when a user started the stopped job again. An
- * allocation outlives a stop if the start follows before the scheduler has run. */
-static bool alloc_predates_start(struct health_tally *tally, const struct nm_alloc *alloc)
-{
-    const struct nm_job *job = tally->job;
-
-    if (alloc->job->version == job->version)
-        return false;
-    if (tally->start_ns < 0) {
-        struct store_iter versions =
-            store_job_versions(tally->store, job->namespace, job->id);
-        int64_t start_ns = 0;
-
-        while ((job = store_next(&versions)) != NULL && !job->stop)
-            start_ns = job->submit_time;
-        tally->start_ns = job ? start_ns : 0;
-    }
-    return alloc->modify_time <= tally->start_ns;
 }
 
 /* Returns false if the job no longer needs the work of an ended allocation. */
@@ -694,29 +686,6 @@ static bool alloc_is_missed(const struct health_tally *tally,
              gc_alloc_marks_gap_in_update(tally->store, alloc, tally->job)));
 }
 
-/* Returns true if the allocation has failed or was lost after the placement of its
- * successor, and no successor has started since. */
-static bool alloc_has_ended_too_early(const struct health_tally *tally,
-                                      const struct nm_alloc *alloc)
-{
-    const struct nm_alloc *next;
-
-    if (!nm_state_is(alloc->client_status, NM_ALLOC_FAILED) &&
-        !nm_state_is(alloc->client_status, NM_ALLOC_LOST))
-        return false;
-    next = store_alloc(tally->store, nm_s(alloc->next_allocation));
-    if (!next || alloc->modify_time <= next->create_time)
-        return false;
-    for (int i = 0; next && i < UNSTARTED_SUCCESSORS_MAX; i++) {
-        if (jobspec_alloc_has_started(next))
-            return false;
-        if (!sched_alloc_terminal(next))
-            return true;
-        next = store_alloc(tally->store, nm_s(next->next_allocation));
-    }
-    return false;
-}
-
 /* Adds the work or the fault of a replaced allocation that its node keeps running because
  * the successor cannot start yet (client/allocation/alloc_prefetch.c). */
 static void group_add_predecessor(struct health_tally *tally, struct group_tally *group,
@@ -726,12 +695,6 @@ static void group_add_predecessor(struct health_tally *tally, struct group_tally
     const struct nm_node *node;
     struct health_verdict verdict;
 
-    if (alloc_has_ended_too_early(tally, alloc)) {
-        const char *fault = alloc_describe_end(tally, alloc);
-
-        if (fault)
-            verdict_merge(&group->worst, (struct health_verdict){ DOWN, fault });
-    }
     if (sched_alloc_client_terminal(alloc) || !jobspec_alloc_has_started(alloc))
         return;
     next = store_alloc(tally->store, alloc->next_allocation);
@@ -740,7 +703,7 @@ static void group_add_predecessor(struct health_tally *tally, struct group_tally
         !node || !nm_state_is(node->status, NM_NODE_READY))
         return;
     verdict = alloc_judge(tally, alloc);
-    group->working += alloc_works(alloc, verdict);
+    group->working += alloc_works(tally, alloc, verdict);
     tally->has_working |= group->working > 0;
     if (verdict.state >= DEGRADED && !jobspec_alloc_has_started(next))
         verdict_merge(&group->worst, verdict);
@@ -756,6 +719,11 @@ static bool alloc_delays_replacement(const struct health_tally *tally,
            nm_time_to_ns(eval->wait_until) > tally->now_ns;
 }
 
+static bool alloc_runs_as_canary(const struct nm_alloc *alloc)
+{
+    return alloc->deployment_status && alloc->deployment_status->canary;
+}
+
 /* Records why an allocation has ended without a successor. */
 static void group_add_cause(struct health_tally *tally, struct group_tally *group,
                             const struct nm_alloc *alloc)
@@ -764,7 +732,8 @@ static void group_add_cause(struct health_tally *tally, struct group_tally *grou
 
     if (!tally->is_batch && !is_delayed && alloc_predates_start(tally, alloc))
         return;
-    if (!group->loss &&
+    /* A canary runs in addition to the count, and gets no successor after a loss. */
+    if (!group->loss && !(alloc_runs_as_canary(alloc) && sched_alloc_was_lost(alloc)) &&
         (!tally->is_batch || alloc->job->version >= jobspec_release(tally->job)))
         group->loss = alloc_describe_loss(tally, alloc);
     if (!group->loss && is_delayed)
@@ -796,10 +765,11 @@ group_get_service(struct health_tally *tally, struct group_tally *group, const c
 }
 
 static void group_add_instances(struct health_tally *tally, struct group_tally *group,
-                                const struct nm_alloc *alloc)
+                                const struct nm_alloc *alloc, enum health_state state)
 {
     struct store_iter instances = store_services_by_alloc(tally->store, alloc->id);
-    enum health_state failing = alloc_has_new_task(tally, alloc) ? PROGRESSING : DOWN;
+    enum health_state failing =
+        state == HEALTHY && alloc_has_new_task(tally, alloc) ? PROGRESSING : DOWN;
     const struct nm_service_registration *instance;
 
     while ((instance = store_next(&instances)) != NULL) {
@@ -890,8 +860,7 @@ void health_tally_begin_census(struct health_tally *tally, struct census *census
 static bool alloc_is_irrelevant(const struct health_tally *tally,
                                 const struct nm_alloc *alloc)
 {
-    if (!sched_alloc_server_terminal(alloc) || !sched_alloc_client_terminal(alloc) ||
-        alloc_has_ended_too_early(tally, alloc))
+    if (!sched_alloc_server_terminal(alloc) || !sched_alloc_client_terminal(alloc))
         return false;
     if (tally->is_system && !tally->is_batch && tally->job->task_groups.n == 1)
         return true;
@@ -977,7 +946,7 @@ void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *a
     is_surplus = alloc_is_surplus(tally, group, alloc);
     if (!sched_alloc_terminal(alloc) &&
         !nm_state_is(alloc->client_status, NM_ALLOC_UNKNOWN)) {
-        bool is_canary = alloc->deployment_status && alloc->deployment_status->canary;
+        bool is_canary = alloc_runs_as_canary(alloc);
         bool can_settle;
 
         tally->has_live = true;
@@ -990,7 +959,7 @@ void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *a
         if (verdict.state == PROGRESSING && alloc_is_late(tally, alloc))
             verdict = alloc_judge_delay(tally, alloc, NULL);
         if (group->has_ignored_check && (!verdict.reason || verdict.state == DEGRADED))
-            group_add_instances(tally, group, alloc);
+            group_add_instances(tally, group, alloc, verdict.state);
         tally->has_outdated |= alloc->job->version != tally->job->version;
         can_settle = alloc_verdict_is_plain(alloc, verdict) &&
                      !group->has_ignored_check && !is_canary && !is_surplus;
@@ -1025,7 +994,7 @@ void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *a
     tally->has_present = true;
     group->present++;
     group->surplus += is_surplus;
-    group->working += alloc_works(alloc, verdict);
+    group->working += alloc_works(tally, alloc, verdict);
     tally->has_working |= group->working > 0;
     if (verdict.state == PROGRESSING && !nm_empty(alloc->service_fault))
         tally->early_fault = verdict.reason;
@@ -1225,7 +1194,9 @@ static const struct nm_deployment *group_find_rollout(const struct health_tally 
 
     if (!state || !sched_deployment_active(deployment) ||
         deployment->job_version != job->version ||
-        group->present < state->placed_allocs ||
+        group->present < (state->desired_canaries && !state->promoted
+                              ? state->desired_canaries
+                              : state->placed_allocs) ||
         group->present - group->canaries < group_count_established(tally, group))
         return NULL;
     return deployment;

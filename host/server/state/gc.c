@@ -47,6 +47,7 @@
  *
  * [G12] A system job keeps its last evaluation, and what `alloc stop` has ended since.
  * A failure without a successor stays while the update of its job is unfinished.
+ * A failed or lost allocation stays while its replacement starts.
  * The latest result of a periodic job stays as long as an older run. Otherwise the
  * collection would change the health of the job.
  */
@@ -337,6 +338,54 @@ bool gc_alloc_marks_gap_in_update(const struct store *store, const struct nm_all
     return deployment && fsm_deployment_is_active(deployment);
 }
 
+static bool alloc_is_broken(const struct nm_alloc *alloc)
+{
+    return sched_alloc_has_failed(alloc) || sched_alloc_was_lost(alloc) ||
+           nm_state_is(alloc->client_status, NM_ALLOC_UNKNOWN);
+}
+
+/* Returns true if all main tasks have started once, or the allocation was healthy. */
+static bool alloc_has_begun_work(const struct nm_alloc *alloc)
+{
+    const struct nm_task_group *group =
+        alloc->job ? sched_group(alloc->job, alloc->task_group) : NULL;
+
+    if (alloc->deployment_status && alloc->deployment_status->healthy)
+        return true;
+    for (uint32_t i = 0; group && i < group->tasks.n; i++) {
+        const struct nm_task *task = group->tasks.v[i];
+        const struct nm_task_state *state = nm_dict_get(&alloc->task_states, task->name);
+
+        if (!task->lifecycle && state && nm_time_is_zero(state->started_at))
+            return false;
+    }
+    return jobspec_alloc_has_started(alloc);
+}
+
+const struct nm_alloc *gc_alloc_find_outage(const struct store *store,
+                                            const struct nm_alloc *alloc)
+{
+    for (int i = 0; i < UNSTARTED_SUCCESSORS_MAX && !alloc_has_begun_work(alloc); i++) {
+        alloc = store_alloc(store, nm_s(alloc->previous_allocation));
+        if (!alloc || alloc_is_broken(alloc))
+            return alloc;
+    }
+    return NULL;
+}
+
+/* Returns true if gc_alloc_find_outage() needs the allocation for a live successor. */
+static bool alloc_marks_outage(const struct store *store, const struct nm_alloc *alloc)
+{
+    for (int i = 0; i < UNSTARTED_SUCCESSORS_MAX; i++) {
+        alloc = store_alloc(store, nm_s(alloc->next_allocation));
+        if (!alloc || alloc_is_broken(alloc) || alloc_has_begun_work(alloc))
+            return false;
+        if (!fsm_alloc_is_terminal(alloc))
+            return gc_alloc_find_outage(store, alloc) != NULL;
+    }
+    return false;
+}
+
 static bool alloc_is_collectable(const struct gc_run *run, const struct nm_alloc *alloc,
                                  const struct nm_job *job, int64_t cutoff)
 {
@@ -481,8 +530,9 @@ static bool eval_is_collectable(struct gc_run *run, const struct nm_eval *eval,
                       !alloc_prevents_rerun(run->store, alloc, job));
 
         if (!with_job && (alloc_has_volume_claim(run->store, alloc) ||
-                          alloc_disk_is_needed(run->store, alloc, job)))
-            all = false; /* [G10], [G11] */
+                          alloc_disk_is_needed(run->store, alloc, job) ||
+                          alloc_marks_outage(run->store, alloc)))
+            all = false; /* [G10], [G11], [G12] */
         else if (stays ? older && alloc->modify_time <= cutoff &&
                              !alloc_may_run_on_client(run, alloc)
                        : alloc_is_collectable(run, alloc, job, cutoff))

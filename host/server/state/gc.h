@@ -15,5 +15,9 @@ bool gc_alloc_marks_stopped_node(const struct store *store, const struct nm_allo
  * unfinished update has not replaced it. `job` can be NULL. */
 bool gc_alloc_marks_gap_in_update(const struct store *store, const struct nm_alloc *alloc,
                                   const struct nm_job *job);
+/* Returns the failed or lost predecessor of the allocation if none of its successors has
+ * started all main tasks, else NULL. */
+const struct nm_alloc *gc_alloc_find_outage(const struct store *store,
+                                            const struct nm_alloc *alloc);
 
 #endif

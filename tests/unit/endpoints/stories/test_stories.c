@@ -716,6 +716,7 @@ static const char *const pair_events[] = {
     "fails * Alloc.Stop AllocID=$live",
     "hold stops",
     "hold starts",
+    "hold starts;exit $live failed;wait 40s",
     "wait 40s",
     "cut 1",
     "cut 1;back 1",
