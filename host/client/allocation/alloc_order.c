@@ -19,9 +19,11 @@ struct task_order {
     bool leader_death_reported;    /* the tasks have the event "Leader Task Dead" */
     struct change_wait users_wait; /* a storage plugin delays its stop for its users */
     int64_t hold_until_ns;         /* monotonic deadline of users_wait */
+    int64_t report_by_ns;          /* monotonic; 0 until a task has failed */
 };
 
 #define STORAGE_TIMEOUT (20 * NM_SECOND)
+#define FAILURE_REPORT_NS (2 * NM_SECOND)
 
 enum role { MAIN, PRESTART, PRESTART_SIDECAR, POSTSTART, POSTSTART_SIDECAR, POSTSTOP };
 
@@ -197,13 +199,14 @@ static void alloc_order_end_siblings(struct alloc_runner *alloc,
     alloc->ending = true;
 }
 
-/* Returns true while the allocation is still in RUNNING, but is stopping its remaining
- * tasks. Status reports are delayed meanwhile, so that the servers receive the failure
- * of a task together with the final status of the allocation. */
-bool alloc_is_ending_siblings(const struct alloc_runner *alloc)
+/* Reports wait while the remaining tasks stop, so that the servers receive one report
+ * with the final status. But a slow stop must not hide a failure. */
+int64_t alloc_order_get_report_time(const struct alloc_runner *alloc)
 {
-    return alloc->ending && alloc->phase == ALLOC_RUNNING &&
-           task_summary_of(alloc).others_alive;
+    if (!alloc->ending || alloc->phase != ALLOC_RUNNING ||
+        !task_summary_of(alloc).others_alive)
+        return 0;
+    return alloc->order->report_by_ns ? alloc->order->report_by_ns : INT64_MAX;
 }
 
 static void alloc_order_on_timer(void *arg)
@@ -245,6 +248,8 @@ void alloc_order_apply(struct alloc_runner *alloc)
 {
     struct order_summary summary = task_summary_of(alloc);
 
+    if (summary.failed && !alloc->order->report_by_ns)
+        alloc->order->report_by_ns = env_mono(alloc->client->env) + FAILURE_REPORT_NS;
     if (alloc->phase == ALLOC_RUNNING && !alloc->ending)
         alloc_order_end_siblings(alloc, &summary);
     else if (alloc->ending && summary.leader_dead && !summary.failed)

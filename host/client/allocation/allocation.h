@@ -137,8 +137,8 @@ void alloc_order_init(struct alloc_runner *alloc);
 void alloc_order_free(struct alloc_runner *alloc);
 /* Starts the tasks that may run now, and kills those that must end. */
 void alloc_order_apply(struct alloc_runner *alloc);
-/* Returns true while tasks are still being stopped because another task has ended. */
-bool alloc_is_ending_siblings(const struct alloc_runner *alloc);
+/* Returns the monotonic time before which the allocation must not be reported. */
+int64_t alloc_order_get_report_time(const struct alloc_runner *alloc);
 
 /* ---- alloc_prefetch.c -------------------------------------------------------------- */
 /* Starts to download the images of an allocation whose predecessor still runs, if its

@@ -94,13 +94,14 @@ static bool report_is_urgent(const struct alloc_runner *alloc)
            alloc->has_health != alloc->health_reported || alloc->client->leaving;
 }
 
-/* Returns the monotonic time at which the allocation must be reported. Returns INT64_MAX
- * while the end of one task stops the other tasks. */
+/* Returns the monotonic time at which the allocation must be reported, or INT64_MAX. */
 static int64_t report_due_time(const struct alloc_runner *alloc)
 {
-    if (!alloc->dirty || alloc_is_ending_siblings(alloc))
-        return INT64_MAX;
-    return report_is_urgent(alloc) ? 0 : alloc->reported_ns + EVENTS_INTERVAL;
+    int64_t earliest_ns = alloc->dirty ? alloc_order_get_report_time(alloc) : INT64_MAX;
+
+    if (earliest_ns == INT64_MAX || report_is_urgent(alloc))
+        return earliest_ns;
+    return NM_MAX(earliest_ns, alloc->reported_ns + EVENTS_INTERVAL);
 }
 
 static int report_compare_age(const void *left_item, const void *right_item)

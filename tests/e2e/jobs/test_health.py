@@ -458,3 +458,14 @@ def test_batch_job_is_down_while_it_ends_after_its_time_limit():
     agent.cli('job', 'run', '-detach', '-', stdin=re.sub(r'update {[^}]*}', 'type = "batch"', text).replace('task "t" {', task))
     health_wait(agent, 'work', 'down', 'An allocation of group "g" has failed: allocation exceeded max_run_duration')
     agent.kill()
+
+
+def test_job_is_down_while_the_siblings_of_its_failed_task_end():
+    agent = Agent(config='client {\n max_kill_timeout = "5m"\n}').start()
+    text = JOB % dict(name='web', node=agent.name, service='', script='exec sleep 900')
+    sibling = 'task "slow" {\n driver = "raw_exec"\n kill_timeout = "5m"\n kill_signal = "SIGCONT"\n config {\n command = "/bin/sleep"\n args = ["900"]\n}\n}\n'
+    agent.cli('job', 'run', '-detach', '-', stdin=text.replace('attempts = 300', 'attempts = 0').replace('task "t" {', sibling + 'task "t" {'))
+    health_wait(agent, 'web', 'healthy')
+    agent.cli('alloc', 'signal', '-s', 'SIGKILL', agent.wait_for_alloc('web')['ID'], 't')
+    health_wait(agent, 'web', 'down', 'Task "t" fails: Terminated', timeout=60)
+    agent.kill()
