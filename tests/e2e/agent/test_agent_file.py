@@ -210,12 +210,13 @@ def test_introduction_tokens():
 
 
 def test_long_names_do_not_stop_metrics():
-    """The labels of these jobs would exceed the size of a message to the exporter."""
+    """Many metrics with such labels would exceed the size of a message to the exporter."""
     agent = Agent(jobs=False, config='telemetry {\n prometheus_metrics = true\n}').start(node=False)
-    for number, group in enumerate(['x' * 1000000] * 6 + ['short']):
+    for number, group in enumerate(['x' * 2000, 'short']):
         task = {'Name': 't', 'Driver': 'exec', 'Config': {'command': 'true'}}
         agent.put('/v1/jobs', {'Job': {'ID': f'j{number}', 'Type': 'batch', 'TaskGroups': [{'Name': group, 'Tasks': [task]}]}})
     agent.until(lambda: 'task_group="short"' in agent.cli('operator', 'metrics', '-format', 'prometheus'), 'metrics of the last job')
+    assert 'x' * 100 not in agent.cli('operator', 'metrics', '-format', 'prometheus')
 
 
 def test_labels_of_metrics():
