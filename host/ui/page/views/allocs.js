@@ -36,7 +36,8 @@ export function allocTable(state, ns, filter, without = {}) {
   const view = wait || (rows.length ? [table('Allocations', [
     ['Allocation', (alloc) => link(paths.alloc(alloc.ID), h('code', {}, format.shortId(alloc.ID)))],
     ['Status', (alloc) => statusMark(format.allocState(alloc))],
-    without.job ? ['Group', (alloc) => alloc.TaskGroup] : ['Job', (alloc) => link(paths.job(alloc.JobID, alloc.Namespace), alloc.JobID), 'name'],
+    ...(without.job ? [] : [['Job', (alloc) => link(paths.job(alloc.JobID, alloc.Namespace), alloc.JobID), 'name']]),
+    ['Group', (alloc) => alloc.TaskGroup, without.job ? '' : 'wide'],
     ['Index', (alloc) => alloc.Name.match(/\[(\d+)\]$/)?.[1] ?? '', 'wide'],
     ...(without.node ? [] : [['Node', (alloc) => link(paths.node(alloc.NodeID), alloc.NodeName || format.shortId(alloc.NodeID)), 'wide']]),
     ['Version', (alloc) => alloc.JobVersion, 'wide num'],

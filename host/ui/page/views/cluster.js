@@ -30,7 +30,7 @@ export function serversView() {
     body: [
       h('header', { class: 'head' }, h('h1', {}, 'Servers')),
       wait || [
-        health && h('p', { class: 'soft' }, describeTolerance(health.FailureTolerance)),
+        health && h('p', { class: 'soft note' }, describeTolerance(health.FailureTolerance)),
         table('Servers', [
           ['Name', (m) => m.Name, 'name'],
           ['Status', (m) => statusMark([format.tone(m.Status), m.Status])],

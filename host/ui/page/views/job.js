@@ -289,7 +289,7 @@ export const evalTable = (list, withJob) => table('Evaluations', [
   ['Result', (e) => {
     const failed = Object.entries(e.FailedTGAllocs || {});
     if (failed.length) return failed.map(([g, m]) => `${g}: ${format.placementFailures(m).join('; ')}`).join('. ');
-    return e.StatusDescription || (e.Status === 'complete' ? 'everything is placed' : '');
+    return e.StatusDescription || (e.Status === 'complete' ? 'no placement failed' : '');
   }, 'text'],
   ['Changed', (e) => time(e.ModifyTime), 'num wide'],
 ], list, (e) => e.ID);
