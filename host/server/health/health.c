@@ -459,6 +459,7 @@ static void health_on_change(int table, const void *old, const void *new_, uint6
     struct health_watcher *watcher = ((struct server *)arg)->health_watcher;
     const struct store_alloc *row = old ? old : new_;
     const struct nm_job *deleted = old;
+    const struct nm_job_order *order = new_;
     struct health_job *job;
 
     (void)index;
@@ -472,6 +473,8 @@ static void health_on_change(int table, const void *old, const void *new_, uint6
         job = health_find_job(watcher, deleted->namespace, deleted->id);
         if (job)
             health_job_set_due(job); /* this frees its census */
+    } else if (table == STORE_JOB_ORDERS && order) {
+        health_touch(watcher, order->namespace, order->job_id);
     }
 }
 

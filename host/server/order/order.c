@@ -33,6 +33,8 @@
 #define COALESCE_NS (50 * NM_MILLISECOND)
 #define RETRY_NS NM_SECOND       /* pause after an error, and after a move */
 #define CLOCK_CHECK_NS NM_MINUTE /* [W2] */
+/* least time between two entries that change only the reasons of a job */
+#define REASON_REST_NS (3 * NM_SECOND)
 /* number of log entries that the previous leader may not have checked */
 #define RECENT_ENTRIES 1024
 #define RECENT_EVALS                                                                     \
@@ -56,6 +58,7 @@ struct watched_job {
     uint64_t job_modify_index; /* index of the job version that `needs` describes */
     /* monotonic time of the job's last evaluation for rebalancing; 0: none */
     int64_t moved_at;
+    int64_t reason_rests_until; /* monotonic time; see REASON_REST_NS */
 };
 
 struct order_watcher {
@@ -272,6 +275,39 @@ static bool order_states_differ(const struct nm_job_order *stored,
     return false;
 }
 
+/* The health of a job shows why a group waits, unless another group has failed. Storing
+ * that failure again could override a retry. Both orders have the same groups. */
+static bool order_reasons_differ(const struct nm_job_order *stored,
+                                 const struct nm_job_order *now)
+{
+    bool differs = false;
+
+    for (uint32_t i = 0; i < now->groups.n; i++) {
+        const struct nm_group_order *a = stored->groups.v[i], *b = now->groups.v[i];
+
+        if (nm_state_is(b->state, NM_ORDER_FAILED))
+            return false;
+        differs |= nm_state_is(b->state, NM_ORDER_WAITING) &&
+                   !nm_streq(nm_s(a->reason), nm_s(b->reason));
+    }
+    return differs;
+}
+
+/* Returns true if new reasons may be stored now. Otherwise, checks the job later. */
+static bool watched_admit_reasons(struct watched_job *watched)
+{
+    struct nm_env *env = watched->watcher->server->env;
+    int64_t now = env_mono(env), until = watched->reason_rests_until;
+
+    if (now >= until) {
+        watched->reason_rests_until = now + REASON_REST_NS;
+        return true;
+    }
+    if (!watched->timer.armed || watched->timer.at_ns > until)
+        env_timer(env, &watched->timer, until - now, watched_set_due, watched);
+    return false;
+}
+
 /* Removes the members of a start order that are not stored, because they are computed
  * whenever they are needed. */
 static struct nm_job_order *order_strip(struct nm_job_order *order)
@@ -321,7 +357,9 @@ static struct nm_job_order_update_request *check_make_request(struct order_check
     const char *trigger = changed ? SCHED_TRIGGER_ORDER : check_find_trigger(check);
 
     req->opt.namespace = job->namespace;
-    if (changed || (stored && stored->pending != now->pending))
+    if (changed || (stored && stored->pending != now->pending) ||
+        (stored && order_reasons_differ(stored, now) &&
+         watched_admit_reasons(check->watched)))
         req->order = order_strip(now);
     if (trigger)
         nm_list_push(check->arena, &req->evals,
