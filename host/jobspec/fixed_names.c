@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "jobspec/fixed_names.h"
 
+#include <fnmatch.h>
+
 #include "base/text/strings.h"
 
 const char jobspec_isolated_driver[] = "exec";
@@ -31,4 +33,34 @@ const char *jobspec_task_get_search_text(const struct nm_task *task,
         }
     }
     return NULL;
+}
+
+const char *jobspec_expand_source(struct nm_arena *arena, const char *source)
+{
+    /* The pattern `start` ends with the first colon or slash of a source. */
+    static const struct {
+        const char *start, *getter, *scheme;
+    } forms[] = {
+        { "git@*[:/]", "git::", "ssh" },
+        { "github.com/", "git::", "https" },
+        { "gitlab.com/", "git::", "https" },
+        { "bitbucket.org/", "git::", "https" },
+        { "s3*.amazonaws.com/", "s3::", "https" },
+        { "*.s3*.amazonaws.com/", "s3::", "https" },
+    };
+
+    for (size_t i = 0; i < NM_COUNT(forms); i++) {
+        const char *getter = forms[i].getter, *host = source, *path;
+        size_t length;
+
+        if (nm_has_prefix(host, getter))
+            host += strlen(getter);
+        length = strcspn(host, ":/?#");
+        if (fnmatch(forms[i].start, nm_arena_strn(arena, host, length + 1), 0) != 0)
+            continue;
+        path = host + length + 1;
+        return nm_arena_printf(arena, "%s%s://%.*s/%s", getter, forms[i].scheme,
+                               (int)length, host, path + (*path == '/'));
+    }
+    return *source == '/' ? nm_arena_printf(arena, "file://%s", source) : source;
 }

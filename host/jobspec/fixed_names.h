@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Names of drivers and secret providers to which Nomad's job format gives a meaning.
+/* Names of drivers, providers and hosts to which Nomad's job format gives a meaning.
  *
  * These names are not facts of plugins, because servers use them without any plugin. */
 #ifndef JOBSPEC_FIXED_NAMES_H
@@ -17,5 +17,8 @@ bool jobspec_secret_provider_is_built_in(const char *provider);
  * /v1/search/fuzzy. Returns NULL if the API defines no context for the driver. */
 const char *jobspec_task_get_search_text(const struct nm_task *task,
                                          const char **ret_context);
+/* Converts a short source of an artifact, such as "git@host:repo", to "GETTER::URL".
+ * Returns any other source as it is. */
+const char *jobspec_expand_source(struct nm_arena *arena, const char *source);
 
 #endif

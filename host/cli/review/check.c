@@ -7,6 +7,7 @@
 
 #include "base/signal_names.h"
 #include "base/text/strings.h"
+#include "jobspec/fixed_names.h"
 #include "template/template.h"
 
 /* ---- kinds of fields --------------------------------------------------------------- */
@@ -229,6 +230,10 @@ static bool value_rule_names(const struct value_rule *rule,
 
 static void value_check(struct job_review *review, const struct job_setting *setting)
 {
+    const char *text = setting->text;
+
+    if (text && setting_is(setting, "artifact.source"))
+        text = jobspec_expand_source(review->cli->arena, text);
     for (size_t i = 0; i < NM_COUNT(value_rules); i++) {
         const struct value_rule *rule = &value_rules[i];
         const struct job_setting *sibling;
@@ -236,7 +241,7 @@ static void value_check(struct job_review *review, const struct job_setting *set
         if (!value_rule_names(rule, setting) ||
             !review_pattern_matches(rule->driver,
                                     setting->task ? setting->task->driver : "") ||
-            !review_pattern_matches(rule->value, setting->text))
+            !review_pattern_matches(rule->value, text))
             continue;
         if (nm_has_prefix(rule->sibling, "../"))
             sibling = setting_find_child(setting->parent->parent, rule->sibling + 3);

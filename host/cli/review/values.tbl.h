@@ -57,9 +57,9 @@ V(WARNING, "artifact.destination", CONTAINER, "^/(etc|usr|var|opt|app|srv)(/|$)"
   "The download does not reach this path of the container. Write it to local/, and mount it with volumes.")
 V(WARNING, "artifact.source", ANY, "^(git::)?(https?|ssh)://([^/]*@)?[\\w.-]+:[A-Za-z][^/@]*/[^@]*$", ALWAYS,
   "Only a port can follow the colon after the host. Write a slash there.")
-V(ERROR, "artifact.source", ANY, "!^$|://|\\$|^(/|git@|(github\\.com|gitlab\\.com|bitbucket\\.org)/)", ALWAYS,
+V(ERROR, "artifact.source", ANY, "!^$|://|\\$", ALWAYS,
   "The source has no scheme. Write a URL such as https://HOST/PATH. For a file beside the job file, use a template with data = file(\"NAME\").")
-V(WARNING, "artifact.source", ANY, "!^$|^[^:]*\\$|^((https?|git|ssh|s3|azure_blob|azblob):|git@|(github\\.com|gitlab\\.com|bitbucket\\.org)/)", ALWAYS,
+V(WARNING, "artifact.source", ANY, "!^$|^[^:]*\\$|^(https?|git|ssh|s3|azure_blob|azblob):", ALWAYS,
   "Nodes can download this source only if a further fetch plugin supports it. Write a URL for https, http, git, s3 or azblob.")
 V(ERROR, "*task.config.port_protocols", "^docker$", "!^(tcp|udp)$|\\$", ALWAYS,
   "The protocol is invalid. Write \"tcp\" or \"udp\"; for both, remove the entry.")

@@ -4,13 +4,14 @@
  *     [getter "::"] scheme "://" host path ["//" subfolder] ["?" options]
  *
  * The options archive, checksum and filename are removed from the query; the others stay
- * in the URL. Short forms (github.com/user/repo, git@host:repo) mean git. */
+ * in the URL. jobspec_expand_source() defines the short forms. */
 #include <ctype.h>
 
 #include "base/crypto/fips.h"
 #include "base/text/strings.h"
 #include "base/text/url.h"
 #include "client/hooks/artifact.h"
+#include "jobspec/fixed_names.h"
 
 static const char *const archives[] = { "tar.gz", "tgz",     "tar.bz2", "tbz2", "tar.xz",
                                         "txz",    "tar.zst", "tzst",    "tar",  "zip",
@@ -197,20 +198,6 @@ static void artifact_parse_query(const char *q, struct artifact_options *options
     }
 }
 
-static const char *artifact_expand_source(const char *text, struct nm_arena *arena)
-{
-    static const char *const hosts[] = { "github.com/", "gitlab.com/", "bitbucket.org/" };
-
-    for (size_t i = 0; i < NM_COUNT(hosts); i++)
-        if (nm_has_prefix(text, hosts[i]))
-            return nm_arena_printf(arena, "git::https://%s", text);
-    if (nm_has_prefix(text, "git@"))
-        return nm_arena_printf(arena, "git::ssh://%s", text);
-    if (text[0] == '/')
-        return nm_arena_printf(arena, "file://%s", text);
-    return text;
-}
-
 static void artifact_split_subdir(char *url, size_t after_scheme,
                                   struct artifact_source *ret)
 {
@@ -238,7 +225,7 @@ static const char *url_last_part(const char *url)
 int artifact_parse(const char *text, const nomad_map *options, struct nm_arena *arena,
                    struct artifact_source *ret, struct nm_error *reterr)
 {
-    const char *s = artifact_expand_source(text, arena), *forced = strstr(s, "::");
+    const char *s = jobspec_expand_source(arena, text), *forced = strstr(s, "::");
     _cleanup_(nm_buf_done) struct nm_buf rest = { 0 };
     struct artifact_options artifact_options = { 0 };
     const char *scheme, *location;

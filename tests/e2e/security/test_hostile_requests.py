@@ -219,16 +219,18 @@ def test_git_verifies_ssh_servers():
     keys.mkdir()
     for name in 'server', 'other', 'user':
         subprocess.run(['ssh-keygen', '-q', '-t', 'ed25519', '-N', '', '-f', keys / name], check=True)
-    (keys / 'known').write_text(f'[{NODE_IP}]:2201 {(keys / "server.pub").read_text()}[{NODE_IP}]:2202 {(keys / "other.pub").read_text()}')
+    (keys / 'known').write_text(f'git.test,[{NODE_IP}]:2201 {(keys / "server.pub").read_text()}[{NODE_IP}]:2202 {(keys / "other.pub").read_text()}')
     agent.config.write_text(agent.config.read_text() +
                             f'plugin "fetch-git" {{\n  config {{\n    known_hosts_file = "{keys}/known"\n    namespaces = ["default"]\n  }}\n}}\n')
     (agent.data / '.ssh').mkdir()
     shutil.chown(shutil.copy(keys / 'user', agent.data / '.ssh/id_ed25519'), 'nomad')
+    with open('/etc/hosts', 'a') as hosts:
+        hosts.write(f'{NODE_IP} git.test\n')
     repository_create(agent.dir / 'app')
     subprocess.run('id sshd || useradd --system sshd; useradd --password x git', shell=True, check=True, capture_output=True)
     subprocess.run(['chown', '-R', 'git', agent.dir / 'app'], check=True)
     pathlib.Path('/var/empty').mkdir(exist_ok=True)
-    (keys / 'config').write_text(f'Port 2201\nPort 2202\nPort 2203\nHostKey {keys}/server\nAuthorizedKeysFile {keys}/user.pub\nStrictModes no\n'
+    (keys / 'config').write_text(f'Port 22\nPort 2201\nPort 2202\nPort 2203\nHostKey {keys}/server\nAuthorizedKeysFile {keys}/user.pub\nStrictModes no\n'
                                  'PidFile none\nPerSourcePenalties no\nPasswordAuthentication no\nKbdInteractiveAuthentication no\n')
     subprocess.Popen([sshd, '-D', '-e', '-f', keys / 'config'])
     subprocess.Popen(['git', 'daemon', '--export-all', '--user=git', f'--listen={NODE_IP}'], env={'PATH': '/usr/bin', 'HOME': '/'})
@@ -242,7 +244,7 @@ def test_git_verifies_ssh_servers():
 
     tasks_check(agent, 'unlisted', [(clone(2201, **own_key), None), (clone(2202, **own_key), 'known_hosts_file'), (clone(2203, **own_key), 'known_hosts_file'),
                                     (clone(2201), 'namespaces'), (download(f'git::git://{NODE_IP}{agent.dir}/app'), None)], namespace='other')
-    tasks_check(agent, 'listed', [(clone(2201), None)])
+    tasks_check(agent, 'listed', [(clone(2201), None), (download(f'git@git.test:{agent.dir.relative_to("/")}/app'), None)])
 
 
 def test_ports_of_agent_are_not_forwarded():
