@@ -73,12 +73,15 @@ static void config_check_targets(struct job_review *review,
     for (uint32_t i = 0; i < config->children.n; i++) {
         struct job_setting *entry = config->children.v[i];
         const char *colon = strchr(nm_s(entry->text), ':'), *target;
+        bool is_certain;
 
         if (!nm_streq(entry->name, "volumes") || !colon || colon[1] != '/')
             continue;
         target = nm_arena_strn(review->cli->arena, colon + 1, strcspn(colon + 1, ":"));
+        /* On Windows, the first colon can follow the letter of a drive. */
+        is_certain = nm_streq(config->task->driver, "docker") && colon > entry->text + 1;
         if (nm_map_put(targets, target, entry))
-            review_report(review, HCL_WARNING, entry,
+            review_report(review, is_certain ? HCL_ERROR : HCL_WARNING, entry,
                           "Two entries have the target %s. Give each entry its own path "
                           "in the container.",
                           target);
@@ -141,6 +144,26 @@ static void address_mode_check(struct job_review *review, const struct job_setti
                       "In the network of the node, an allocation has no address of its "
                       "own. Write mode = \"bridge\" in the network block, or remove "
                       "address_mode.");
+}
+
+/* The engine rejects an entry without an address. The network of a group ignores it. */
+static void config_check_hosts(struct job_review *review,
+                               const struct job_setting *config)
+{
+    static const char valid[] = "[:=]([\\d.]+|\\[?[\\da-fA-F]*:.*|host-gateway)$|\\$";
+    bool is_docker = nm_streq(config->task->driver, "docker");
+    bool is_certain = is_docker && group_uses_host_network(config->group);
+
+    if (!is_docker && !nm_streq(config->task->driver, "podman"))
+        return;
+    for (uint32_t i = 0; i < config->children.n; i++) {
+        const struct job_setting *entry = config->children.v[i];
+
+        if (nm_streq(entry->name, "extra_hosts") && entry->text &&
+            !review_pattern_matches(valid, entry->text))
+            review_report(review, is_certain ? HCL_ERROR : HCL_WARNING, entry,
+                          "The entry has no IP address. Write \"name:10.0.0.1\".");
+    }
 }
 
 static void config_check_network(struct job_review *review,
@@ -388,6 +411,7 @@ void review_check_combinations(struct job_review *review,
         group_check_tasks(review, setting);
     } else if (nm_streq(setting->path, "group.task.config")) {
         config_check_targets(review, setting);
+        config_check_hosts(review, setting);
         config_check_shell(review, setting);
         config_check_network(review, setting);
         config_check_class(review, setting);

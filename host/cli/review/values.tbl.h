@@ -65,12 +65,12 @@ V(ERROR, "*task.config.port_protocols", "^docker$", "!^(tcp|udp)$|\\$", ALWAYS,
   "The protocol is invalid. Write \"tcp\" or \"udp\"; for both, remove the entry.")
 V(ERROR, "*task.config.port_map", "^docker$", "!^\\s*\\+?0*([1-5]?\\d{0,4}|6[0-4]\\d{3}|65[0-4]\\d\\d|655[0-2]\\d|6553[0-5])$|\\$", ALWAYS,
   "This is not a port. Write the port inside of the container, as a number up to 65535.")
+V(ERROR, "task.config.volumes", "^docker$", "^[^:$]{2,}:[^/$:\\\\][^:]", ALWAYS,
+  "The target in the container must be absolute. Begin it with /.")
 V(WARNING, "task.config.volumes", CONTAINER, "^:", ALWAYS,
   "The source is empty. Write a path before the colon, or give its variable a value.")
 V(WARNING, "task.config.volumes", CONTAINER, "^\\$\\{NOMAD_(TASK|SECRETS|ALLOC)_DIR\\}[^:]*:", ALWAYS,
   "This variable is a path inside of the container. Begin the source with local, secrets or ../alloc.")
-V(WARNING, "task.config.extra_hosts", CONTAINER, "![:=]([\\d.]+|\\[?[\\da-fA-F]*:.*|host-gateway)$|\\$", ALWAYS,
-  "The entry has no IP address. Write \"name:10.0.0.1\".")
 V(WARNING, "task.config.dns_servers", "^docker$", "!^[\\d.]+$|[:$]", ALWAYS,
   "A name server cannot be given by name. Write one IP address in each item.")
 V(WARNING, "check.command", ANY, "^[^ $\\\\]+ ", "type", "^(script|command)$",
