@@ -736,6 +736,7 @@ static struct config config_select_known(const struct config *config)
 
 int image_prefetch(struct nomad_task *task)
 {
+    const struct settings *settings = task->instance->config;
     const struct config *config = task->config;
     struct config known = config_select_known(config);
     json_t *request = container_json(task, &known, config->image);
@@ -745,6 +746,9 @@ int image_prefetch(struct nomad_task *task)
     if (!request)
         return -EINVAL;
     json_decref(request);
+    if (*config->load && !option_is_unknown(config->load) &&
+        rights_check_archive(task, settings->hardened, &settings->archive_namespaces) < 0)
+        return -EINVAL;
     if (option_is_unknown(config->image))
         return 0;
     /* skip an image that is loaded from an archive: the archive is not downloaded yet */

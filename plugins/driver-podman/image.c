@@ -248,6 +248,7 @@ int image_get(struct nomad_task *task, char **ret)
 
 int image_prefetch(struct nomad_task *task)
 {
+    const struct settings *settings = task->instance->config;
     const struct config *config = task->config;
     json_t *request = container_json(task, config->image);
     char *name = NULL;
@@ -261,8 +262,10 @@ int image_prefetch(struct nomad_task *task)
     if (option_is_unknown(config->image))
         return 0;
     if (text_skip_prefix(config->image, "docker-archive:") ||
-        text_skip_prefix(config->image, "oci-archive:"))
-        return 0; /* the archive is not downloaded yet */
+        text_skip_prefix(config->image, "oci-archive:")) {
+        r = rights_check_archive(task, settings->hardened, &settings->archive_namespaces);
+        return r < 0 ? -EINVAL : 0; /* the archive is not downloaded yet */
+    }
     r = image_get(task, &name);
     free(name);
     return r;

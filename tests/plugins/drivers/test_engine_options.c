@@ -61,6 +61,9 @@ static const struct attack {
     { "image", "168.63.129.16:32526/missing:1", "allow_registries", NULL },
     { "image", "[fd00:ec2::254]:80/missing:1", "allow_registries", NULL },
     { "load", "image.tar", "archive_namespaces", NULL },
+#ifndef DRIVER_docker
+    { "image", "oci-archive:local/image.tar", "archive_namespaces", NULL },
+#endif
     { "devices", "/dev/sda", "allow_devices", NULL },
     { "devices", "nvidia.com/gpu=all", "allow_devices", NULL },
     { "devices.host_path", "/dev/sda", "allow_devices", NULL },
@@ -275,6 +278,8 @@ static void attack_check(const struct attack *attack, const char *name)
         fail_msg("%s = %s is accepted", name, attack->value);
     if (attack->reason && !strstr(nomad_mock_reason(world.mock), attack->reason))
         fail_msg("%s = %s: %s", name, attack->value, nomad_mock_reason(world.mock));
+    if (attack->reason && image_prefetch(world.task) == 0)
+        fail_msg("%s = %s would stop the previous task", name, attack->value);
     assert_int_equal(world.pull_count, 0);
     hardened_task_done();
 }
