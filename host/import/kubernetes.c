@@ -66,6 +66,7 @@ static void pod_convert_job(struct kubernetes_pod *pod, struct input *spec)
         output_number(group->block, "max_running", parallelism);
     if (deadline_s)
         output_duration(group->block, "max_run_duration", deadline_s * NM_SECOND);
+    input_report(input_get(spec, "activeDeadlineSeconds"), DIFFERENCE_JOB_DEADLINE);
     if (group->count > 1)
         input_report(spec, DIFFERENCE_JOB_LIMITS);
     if (group->restart_count && input_accept(pod->spec, "restartPolicy", "Never"))

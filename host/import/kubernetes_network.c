@@ -93,6 +93,7 @@ static void pod_join_network(struct kubernetes_pod *pod)
     } else if (pod->kubernetes->pods.n > 1) {
         input_report(pod->workload, DIFFERENCE_NO_NAMES);
     }
+    input_report(input_get(pod->workload, "spec.serviceName"), DIFFERENCE_POD_DOMAIN);
     if (*service)
         pod_add_name(pod,
                      nm_arena_printf(import->arena, "%s.%s", pod->hostname, service));

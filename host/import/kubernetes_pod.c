@@ -251,8 +251,9 @@ void kubernetes_convert_pod(struct kubernetes_pod *pod)
         task_set_lifecycle(task, is_sidecar ? "poststart" : "prestart", is_sidecar);
     }
     IMPORT_EACH (struct import_task, task, pod->group->tasks) {
+        /* With hostNetwork, Kubernetes reserves each containerPort on the node. */
         INPUT_EACH (port, input_get(task->origin, "ports"))
-            if (input_number(port, "hostPort", 0))
+            if (input_number(port, "hostPort", 0) || pod->group->has_host_network)
                 task_publish(pod->owner, port, input_text(port, "hostIP"),
                              input_number(port, "hostPort", 0),
                              input_number(port, "containerPort", 0),

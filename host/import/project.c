@@ -192,7 +192,7 @@ struct import_volume *project_get_volume(struct input *origin, const char *name,
         return other;
     }
     volume = NM_GET(import->arena, struct import_volume);
-    *volume = (struct import_volume){ .name = name, .source = source };
+    *volume = (struct import_volume){ .name = name, .source = source, .shared_gid = -1 };
     nm_list_push(import->arena, &import->volumes, volume);
     import->needs_one_node = true;
     return volume;
@@ -228,14 +228,14 @@ static void volume_write(struct import *import, const struct import_volume *volu
         file_name = nm_arena_printf(import->arena, "%s.%d", name, index);
         name = nm_arena_printf(import->arena, "%s[%d]", name, index);
     }
-    if (volume->shared_gid)
+    if (volume->shared_gid >= 0)
         group = nm_arena_printf(import->arena, "%lld", (long long)volume->shared_gid);
     output_text(file, "name", name);
     output_text(file, "type", "host");
     output_text(file, "plugin_id", "mkdir");
     output_text(capability, "access_mode", "single-node-multi-writer");
     output_text(capability, "attachment_mode", "file-system");
-    output_text(parameters, "mode", volume->shared_gid ? "0775" : "0755");
+    output_text(parameters, "mode", volume->shared_gid >= 0 ? "0775" : "0755");
     if (nm_parse_i64(user, &id) == 0 && id > 0)
         output_text(parameters, "uid", user);
     if (group && nm_parse_i64(group, &id) == 0 && id > 0)

@@ -27,7 +27,7 @@ struct import_volume {
     const char *name;
     const char *source; /* identifies the storage in the input */
     const char *user;   /* "UID" or "UID:GID" of the owner, or NULL */
-    int64_t shared_gid; /* group that can write, or 0 */
+    int64_t shared_gid; /* group that can write, or -1 */
     int64_t copy_count; /* above 0: each instance has a volume of its own */
 };
 

@@ -77,6 +77,21 @@ static const struct {
     const char *parts[5]; /* of the result; a part that begins with '!' must be missing */
 } cases[] = {
     { SERVICE(""), IMPORT_CHANGED, { "hostname = \"c", "-${NOMAD_ALLOC_INDEX}" } },
+    { SERVICE(""), IMPORT_CHANGED, { "not the ID of the container" } },
+    { WORKLOAD("Job", "", "activeDeadlineSeconds: 9", ""),
+      IMPORT_CHANGED,
+      { "status complete", "spec.activeDeadlineSeconds" } },
+    { WORKLOAD("StatefulSet", "", "serviceName: s", ""),
+      IMPORT_CHANGED,
+      { "have no domain", "spec.serviceName" } },
+    { POD("hostNetwork: true", "ports: [containerPort: 53]"),
+      IMPORT_CHANGED,
+      { "static = 53" } },
+    { POD("securityContext: {fsGroup: 0}, volumes: [{name: v, persistentVolumeClaim: "
+          "{claimName: c}}]",
+          "volumeMounts: [{name: v, mountPath: /v}]"),
+      IMPORT_DATA,
+      { "0775" } },
     { SERVICE("network_mode: host"), IMPORT_CHANGED, { "!hostname =" } },
     { SERVICE("uts: host"), IMPORT_SETUP, { "!hostname =" } },
     { BESIDE_DATA("image: b"), IMPORT_DATA, { "[image-upgrade]" } },
