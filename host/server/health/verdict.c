@@ -24,7 +24,7 @@
 #define START_GRACE_NS (30 * NM_SECOND)
 /* The healthy_deadline of a group without the block `migrate`. */
 #define START_DEADLINE_NS (5 * NM_MINUTE)
-/* A task that has failed repeatedly counts as working when it has run for this time. */
+/* A task in a crash loop counts as working when it has run for this time. */
 #define RESTART_WORKING_NS (10 * NM_SECOND)
 /* A failure is forgotten when the task has run for this time. */
 #define RESTART_STABLE_NS NM_MINUTE
@@ -222,15 +222,15 @@ static bool task_is_paused(const struct nm_task_state *task)
     return nm_has_suffix(nm_s(task->paused), "_pause");
 }
 
-/* Returns the position of a request for a restart after the last start, or -1. */
-static int task_find_restart_request(const struct nm_task_state *task)
+/* Returns the position of an event of this type after the last start, or -1. */
+static int task_find_event(const struct nm_task_state *task, const char *type)
 {
     for (int i = (int)task->events.n - 1; i >= 0; i--) {
         const struct nm_task_event *event = task->events.v[i];
 
         if (!event || nm_streq(event->type, "Started"))
             break;
-        if (nm_streq(event->type, "Restart Signaled"))
+        if (nm_streq(event->type, type))
             return i;
     }
     return -1;
@@ -240,9 +240,28 @@ static int task_find_restart_request(const struct nm_task_state *task)
  * start. A hung task still runs for its kill_timeout, but its checks no longer count. */
 static bool task_is_stopped_by_check(const struct nm_task_state *task)
 {
-    int position = task_find_restart_request(task);
+    int position = task_find_event(task, "Restart Signaled");
 
     return position >= 0 && position == jobspec_task_events_find_reason(&task->events);
+}
+
+/* Returns true if the task has restarted repeatedly, and its failed run was short. */
+static bool task_is_in_crash_loop(const struct nm_task_state *task)
+{
+    int end = jobspec_task_events_find_reason(&task->events);
+    int64_t run_ns;
+
+    if (task->restarts <= 1)
+        return false;
+    for (int i = end - 1; i >= 0; i--) {
+        const struct nm_task_event *event = task->events.v[i];
+        const struct nm_task_event *failure = task->events.v[end];
+
+        if (event && nm_streq(event->type, "Started"))
+            return __builtin_sub_overflow(failure->time, event->time, &run_ns) ||
+                   run_ns < RESTART_WORKING_NS;
+    }
+    return true;
 }
 
 static struct health_verdict task_judge(struct health_tally *tally,
@@ -263,8 +282,8 @@ static struct health_verdict task_judge(struct health_tally *tally,
     failure = task_describe_failure(tally, name, task);
     if (!failure)
         return (struct health_verdict){ HEALTHY, NULL };
-    if (is_running &&
-        !(task->restarts > 1 && task_is_younger(tally, alloc, task, RESTART_WORKING_NS)))
+    if (is_running && !(task_is_in_crash_loop(task) &&
+                        task_is_younger(tally, alloc, task, RESTART_WORKING_NS)))
         return (struct health_verdict){ DEGRADED, failure };
     return (struct health_verdict){ DOWN, failure };
 }
@@ -446,7 +465,7 @@ static bool task_awaits_start(const struct nm_alloc *alloc,
                               const struct nm_task_state *task)
 {
     if (nm_state_is(task->state, NM_TASK_RUNNING))
-        return alloc->unready && task_find_restart_request(task) >= 0;
+        return alloc->unready && task_find_event(task, "Restart Signaled") >= 0;
     return nm_state_is(task->state, NM_TASK_PENDING);
 }
 
@@ -467,29 +486,6 @@ static bool alloc_has_missing_task(const struct nm_alloc *alloc)
         if (task_is_missing(alloc, group->tasks.v[i]))
             return true;
     return false;
-}
-
-/* Returns true if the allocation serves although tasks fail or wait: they only accompany
- * the main tasks, will be restarted, and are neither a proxy nor part of a service. */
-static bool alloc_lacks_only_helpers(struct health_tally *tally,
-                                     const struct nm_alloc *alloc)
-{
-    const struct nm_task_group *group = sched_group(alloc->job, alloc->task_group);
-
-    for (uint32_t i = 0; group && i < group->tasks.n; i++) {
-        const struct nm_task *task = group->tasks.v[i];
-        const struct nm_task_state *state = nm_dict_get(&alloc->task_states, task->name);
-
-        if (!state || state->failed ||
-            (!task->lifecycle && !nm_state_is(state->state, NM_TASK_RUNNING)))
-            return false;
-        if ((task_is_missing(alloc, task) ||
-             task_judge(tally, alloc, task->name, state).state != HEALTHY) &&
-            (!task->lifecycle || !nm_empty(task->kind) || task->services.n ||
-             group_services_name_task(group, task->name)))
-            return false;
-    }
-    return group && nm_empty(alloc->service_fault);
 }
 
 /* Returns true if a main task waits for its start, and a pause is not the cause. */
@@ -530,27 +526,65 @@ static bool alloc_awaits_check(struct health_tally *tally, const struct nm_alloc
         const struct nm_task *task = group->group->tasks.v[i];
         const struct nm_task_state *state = nm_dict_get(&alloc->task_states, task->name);
 
-        /* DNS also omits the instance of a task that has done its work. */
-        if (state && nm_state_is(state->state, NM_TASK_DEAD) &&
+        /* DNS also omits the instance of a task that has finished or is paused. */
+        if (state && (nm_state_is(state->state, NM_TASK_DEAD) || task_is_paused(state)) &&
             (!task->lifecycle || group_services_name_task(group->group, task->name)))
             return false;
     }
     return instance && !group->has_ignored_check;
 }
 
-static bool alloc_serves_during_start(struct health_tally *tally,
-                                      const struct nm_alloc *alloc)
+/* Returns true if the task is neither a main task, nor a proxy, nor in a service. */
+static bool task_is_helper(const struct nm_task_group *group, const struct nm_task *task)
 {
-    return alloc_has_missing_task(alloc) && alloc_lacks_only_helpers(tally, alloc) &&
-           !alloc_awaits_check(tally, alloc);
+    return task->lifecycle && nm_empty(task->kind) && !task->services.n &&
+           !group_services_name_task(group, task->name);
 }
 
-/* Judges an unfinished start that is a fault. `reason` is NULL for a missed deadline. */
-static struct health_verdict alloc_judge_delay(struct health_tally *tally,
+/* Returns true if the process is being stopped, or its driver cleans up after it. */
+static bool task_is_ending(const struct nm_alloc *alloc, const struct nm_task_state *task)
+{
+    return alloc->unready && nm_state_is(task->state, NM_TASK_RUNNING) &&
+           (task_find_event(task, "Killing") >= 0 ||
+            task_find_event(task, "Pausing") >= 0 ||
+            task_find_event(task, "Terminated") >= 0);
+}
+
+/* Returns true if the allocation does its work now, with or without a fault: its checks
+ * pass, a main task runs or is done, and only helpers and paused tasks are missing. */
+static bool alloc_serves(struct health_tally *tally, const struct nm_alloc *alloc)
+{
+    const struct nm_task_group *group = sched_group(alloc->job, alloc->task_group);
+    bool has_main = false, lacks_task = false;
+
+    for (uint32_t i = 0; group && i < group->tasks.n; i++) {
+        const struct nm_task *task = group->tasks.v[i];
+        const struct nm_task_state *state = nm_dict_get(&alloc->task_states, task->name);
+
+        if (!state || state->failed)
+            return false;
+        if (task_is_paused(state)) {
+            lacks_task = true;
+        } else if (task_is_missing(alloc, task) || task_is_ending(alloc, state) ||
+                   task_judge(tally, alloc, task->name, state).state == DOWN) {
+            if (!task_is_helper(group, task))
+                return false;
+            lacks_task = true;
+        } else if (!task->lifecycle) {
+            has_main |= tally->is_batch || nm_state_is(state->state, NM_TASK_RUNNING);
+        }
+    }
+    /* If no task explains `unready`, a check has no result yet. */
+    return has_main && (!alloc->unready || lacks_task || tally->is_batch) &&
+           nm_empty(alloc->service_fault) && !alloc_awaits_check(tally, alloc);
+}
+
+/* Judges an allocation that has a fault. `reason` is NULL for a missed deadline. */
+static struct health_verdict alloc_judge_fault(struct health_tally *tally,
                                                const struct nm_alloc *alloc,
                                                const char *reason)
 {
-    bool serves = alloc_serves_during_start(tally, alloc);
+    bool serves = alloc_serves(tally, alloc);
 
     if (!reason)
         reason = nm_arena_printf(tally->arena, LATE_FORMAT, alloc->task_group);
@@ -564,12 +598,12 @@ static struct health_verdict alloc_judge_start(struct health_tally *tally,
     const char *fault;
 
     if (alloc_start_is_decided(alloc) && !alloc->deployment_status->healthy)
-        return alloc_judge_delay(tally, alloc, NULL);
+        return alloc_judge_fault(tally, alloc, NULL);
     fault = alloc_describe_outage(tally, alloc);
     if (!fault)
         fault = alloc_describe_recent_failure(tally, alloc);
     if (fault)
-        return alloc_judge_delay(tally, alloc, fault);
+        return alloc_judge_fault(tally, alloc, fault);
     return VERDICT(tally, PROGRESSING, STARTING_FORMAT, alloc->task_group);
 }
 
@@ -585,19 +619,15 @@ static struct health_verdict alloc_judge(struct health_tally *tally,
         if (alloc->task_states.v[i])
             verdict_merge(&tasks, task_judge(tally, alloc, alloc->task_states.k[i],
                                              alloc->task_states.v[i]));
-    if (tasks.state != HEALTHY && alloc_lacks_only_helpers(tally, alloc))
-        return (struct health_verdict){ DEGRADED, tasks.reason };
-    if (tasks.state == DOWN)
-        return tasks;
+    if (tasks.state == DOWN || (tasks.state != HEALTHY && nm_empty(alloc->service_fault)))
+        return alloc_judge_fault(tally, alloc, tasks.reason);
     if (!nm_empty(alloc->service_fault))
         return VERDICT(tally,
                        tasks.state == HEALTHY && alloc_is_in_grace(tally, alloc)
                            ? PROGRESSING
                            : DOWN,
                        "%.*s", REASON_BYTES_MAX, alloc->service_fault);
-    if (tasks.state == DEGRADED && alloc->unready)
-        tasks.state = DOWN;
-    if (tasks.state == HEALTHY && alloc_has_waiting_task(alloc))
+    if (alloc_has_waiting_task(alloc))
         return alloc_judge_start(tally, alloc);
     if (tasks.reason)
         return tasks;
@@ -613,22 +643,9 @@ static struct health_verdict alloc_judge(struct health_tally *tally,
 static bool alloc_works(struct health_tally *tally, const struct nm_alloc *alloc,
                         struct health_verdict verdict)
 {
-    const struct nm_task_group *group;
-
-    if (verdict.state == PROGRESSING)
-        return alloc_serves_during_start(tally, alloc);
-    if (verdict.state != HEALTHY || !verdict.reason)
-        return verdict.state == HEALTHY || verdict.state == DEGRADED;
-    group = sched_group(alloc->job, alloc->task_group); /* A task is paused. */
-    for (uint32_t i = 0; group && i < group->tasks.n; i++) {
-        const struct nm_task *task = group->tasks.v[i];
-        const struct nm_task_state *state = nm_dict_get(&alloc->task_states, task->name);
-
-        if (!task->lifecycle && state && !task_is_paused(state) &&
-            !nm_state_is(state->state, NM_TASK_PENDING))
-            return true;
-    }
-    return false;
+    if (!verdict.reason || verdict.state >= DEGRADED)
+        return verdict.state != DOWN;
+    return alloc_serves(tally, alloc); /* A task starts or is paused. */
 }
 
 /* Returns true if a start has outlasted the healthy_deadline, and otherwise records that
@@ -686,6 +703,21 @@ static bool alloc_is_missed(const struct health_tally *tally,
              gc_alloc_marks_gap_in_update(tally->store, alloc, tally->job)));
 }
 
+/* Returns true if the node has begun to stop the tasks, and none of them has failed. */
+static bool alloc_stops_orderly(const struct nm_alloc *alloc)
+{
+    bool is_stopping = false;
+
+    for (uint32_t i = 0; i < alloc->task_states.n; i++) {
+        const struct nm_task_state *task = alloc->task_states.v[i];
+
+        if (task && task->failed)
+            return false;
+        is_stopping |= task && task_find_event(task, "Killing") >= 0;
+    }
+    return is_stopping;
+}
+
 /* Adds the work or the fault of a replaced allocation that its node keeps running because
  * the successor cannot start yet (client/allocation/alloc_prefetch.c). */
 static void group_add_predecessor(struct health_tally *tally, struct group_tally *group,
@@ -695,7 +727,8 @@ static void group_add_predecessor(struct health_tally *tally, struct group_tally
     const struct nm_node *node;
     struct health_verdict verdict;
 
-    if (sched_alloc_client_terminal(alloc) || !jobspec_alloc_has_started(alloc))
+    if (sched_alloc_client_terminal(alloc) || !jobspec_alloc_has_started(alloc) ||
+        alloc_stops_orderly(alloc))
         return;
     next = store_alloc(tally->store, alloc->next_allocation);
     node = store_node(tally->store, alloc->node_id);
@@ -764,12 +797,23 @@ group_get_service(struct health_tally *tally, struct group_tally *group, const c
     return service;
 }
 
+/* Returns true if DNS omits a service of the group because its task is paused. */
+static bool alloc_has_paused_service(const struct nm_task_group *group,
+                                     const struct nm_alloc *alloc)
+{
+    for (uint32_t i = 0; i < alloc->task_states.n; i++)
+        if (alloc->task_states.v[i] && task_is_paused(alloc->task_states.v[i]) &&
+            group_services_name_task(group, alloc->task_states.k[i]))
+            return true;
+    return false;
+}
+
 static void group_add_instances(struct health_tally *tally, struct group_tally *group,
                                 const struct nm_alloc *alloc, enum health_state state)
 {
     struct store_iter instances = store_services_by_alloc(tally->store, alloc->id);
     enum health_state failing =
-        state == HEALTHY && alloc_has_new_task(tally, alloc) ? PROGRESSING : DOWN;
+        state <= PROGRESSING && alloc_has_new_task(tally, alloc) ? PROGRESSING : DOWN;
     const struct nm_service_registration *instance;
 
     while ((instance = store_next(&instances)) != NULL) {
@@ -957,8 +1001,9 @@ void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *a
                       ? VERDICT(tally, DOWN, NODE_LOST_FORMAT, nm_s(alloc->node_name))
                       : alloc_judge(tally, alloc);
         if (verdict.state == PROGRESSING && alloc_is_late(tally, alloc))
-            verdict = alloc_judge_delay(tally, alloc, NULL);
-        if (group->has_ignored_check && (!verdict.reason || verdict.state == DEGRADED))
+            verdict = alloc_judge_fault(tally, alloc, NULL);
+        if (group->has_ignored_check && alloc_works(tally, alloc, verdict) &&
+            !alloc_has_paused_service(group->group, alloc))
             group_add_instances(tally, group, alloc, verdict.state);
         tally->has_outdated |= alloc->job->version != tally->job->version;
         can_settle = alloc_verdict_is_plain(alloc, verdict) &&
