@@ -11,6 +11,7 @@
  * The launcher creates and removes namespaces. It records them in the data directory, so
  * that the next start removes those that a killed agent has left. */
 #include <dirent.h>
+#include <unistd.h>
 
 #include "client/allocation/allocation.h"
 #include "client/network/providers.h"
@@ -463,6 +464,31 @@ static void alloc_network_on_created(const struct launcher_answer *answer, void 
         alloc_request_end(alloc, answer->code, answer->error);
 }
 
+/* Checks the arguments that a job passes to the programs of a network, which run as root.
+ * If the agent is not root, the launcher does this with the line cni_args of its policy.
+ */
+static int alloc_network_check_arguments(struct alloc_runner *alloc,
+                                         struct nm_error *reterr)
+{
+    const struct nm_network_resource *config = alloc_network_config(alloc);
+    const char *allowed = client_option(alloc->client, "network.args", NULL, "");
+
+    if (geteuid() != 0 || !client_is_hardened(alloc->client) || !config || !config->cni ||
+        !network_mode_has_plugin(config->mode) || option_list_has(allowed, "*", 1))
+        return 0;
+    for (uint32_t i = 0; i < config->cni->args.n; i++) {
+        const char *name = config->cni->args.k[i];
+
+        if (!nm_has_prefix(name, "NOMAD_") &&
+            !option_list_has(allowed, name, strlen(name)))
+            return nm_fail(reterr, -EPERM,
+                           "the network argument '%.100s' is not allowed: add it to the "
+                           "client's option \"network.args\"",
+                           name);
+    }
+    return 0;
+}
+
 void alloc_network_create(struct alloc_runner *alloc,
                           void (*done)(struct alloc_runner *alloc))
 {
@@ -477,6 +503,7 @@ void alloc_network_create(struct alloc_runner *alloc,
     }
     alloc->pending_done = done;
     if (alloc_network_check_ports(alloc, &error) < 0 ||
+        alloc_network_check_arguments(alloc, &error) < 0 ||
         transparent_check(alloc, &error) < 0) {
         alloc_request_begin(alloc);
         alloc_request_end(alloc, error.code, error.what);

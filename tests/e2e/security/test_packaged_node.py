@@ -19,6 +19,7 @@ import pytest
 
 from launcher_client import Launcher, encode_spec
 from lib import ROOT, Agent, Unavailable, check_contains, cluster_start, launcher_allow, wait_until
+from lib.hostile import agent_create
 from lib.installed import LAUNCHER_CONF, STATE_DIR, USER, images_list, machine_restart
 from lib.sandbox import mount
 
@@ -174,6 +175,16 @@ def test_cni_arguments_need_permission():
     check_contains(job_wait_for_failure(agent, 'refused'), "'IP' is not allowed by 'cni_args'")
     launcher_allow(cni_args='IP')
     web_submit(agent, 'allowed', fixed_address)
+    assert web_wait(agent, 'allowed')['NetworkStatus']['Address'] == '10.90.0.77'
+
+
+def test_cni_arguments_need_permission_of_root_agent():
+    cni_install()
+    agent = agent_create(True, 'client {\n options = { "network.args" = "MAC, IP" }\n}').start()
+    web_submit(agent, 'refused', 'cni {\nargs = { IP = "10.90.0.76", GATEWAY = "10.90.0.9" }\n}')
+    check_contains(job_wait_for_failure(agent, 'refused'), "'GATEWAY' is not allowed")
+    assert not leases_list()
+    web_submit(agent, 'allowed', 'cni {\nargs = { IP = "10.90.0.77", NOMAD_TEAM = "a" }\n}')
     assert web_wait(agent, 'allowed')['NetworkStatus']['Address'] == '10.90.0.77'
 
 
