@@ -3,9 +3,10 @@
  * receives the BPF program and installs it.
  *
  * In addition to the calls in filter.tbl.h, the filter blocks new namespaces through
- * clone, creating device nodes (the default capabilities include mknod, for FIFOs), and
- * simulated terminal input (TIOCSTI). clone3 reports ENOSYS, because a filter cannot
- * inspect its flags; libraries then use clone. */
+ * clone, creating device nodes (the default capabilities include mknod, for FIFOs),
+ * simulated terminal input (TIOCSTI), and choosing the numbers of inotify watches, which
+ * only checkpoint tools need. clone3 reports ENOSYS, because a filter cannot inspect its
+ * flags; libraries then use clone. */
 #include <fcntl.h>
 #include <sched.h>
 #include <seccomp.h>
@@ -19,6 +20,8 @@
 /* This system call number is the same on all architectures. Some versions of libseccomp
  * lack it. */
 #define FCHMODAT2 452
+/* <linux/inotify.h> conflicts with <fcntl.h>. */
+#define INOTIFY_SET_NEXT_WATCH _IOW('I', 0, int32_t)
 #define NAMESPACES                                                                       \
     (CLONE_NEWNS | CLONE_NEWUTS | CLONE_NEWIPC | CLONE_NEWUSER | CLONE_NEWPID |          \
      CLONE_NEWNET | CLONE_NEWCGROUP)
@@ -31,6 +34,7 @@ static int filter_add_rules(scmp_filter_ctx f)
 #undef D
     };
     static const unsigned nodes[] = { S_IFBLK, S_IFCHR };
+    static const unsigned requests[] = { TIOCSTI, INOTIFY_SET_NEXT_WATCH };
     int code = 0;
 
     for (size_t i = 0; i < NM_COUNT(denied); i++) {
@@ -51,8 +55,9 @@ static int filter_add_rules(scmp_filter_ctx f)
         code |= seccomp_rule_add(f, SCMP_ACT_ERRNO(EPERM), SCMP_SYS(mknodat), 1,
                                  SCMP_A2(SCMP_CMP_MASKED_EQ, S_IFMT, nodes[i]));
     }
-    code |= seccomp_rule_add(f, SCMP_ACT_ERRNO(EPERM), SCMP_SYS(ioctl), 1,
-                             SCMP_A1(SCMP_CMP_MASKED_EQ, 0xffffffffu, TIOCSTI));
+    for (size_t i = 0; i < NM_COUNT(requests); i++)
+        code |= seccomp_rule_add(f, SCMP_ACT_ERRNO(EPERM), SCMP_SYS(ioctl), 1,
+                                 SCMP_A1(SCMP_CMP_MASKED_EQ, 0xffffffffu, requests[i]));
     code |= seccomp_rule_add(f, SCMP_ACT_ERRNO(ENOSYS), SCMP_SYS(clone3), 0);
     return code;
 }

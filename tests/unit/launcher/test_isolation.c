@@ -230,6 +230,18 @@ static void host_files_are_read_only(void **state)
         "fifo\n");
 }
 
+/* Without the filter, INOTIFY_IOC_SETNEXTWD fails with ENOTTY for this descriptor. */
+static void task_cannot_choose_numbers_of_watches(void **state)
+{
+    const char *script = "perl -e 'ioctl(STDOUT, 0x40044900, 1); print $! + 0'";
+    struct fixture *fixture = *state;
+    struct case_ case_;
+
+    NEED_ROOT;
+    assert_string_equal(task_run(fixture, isolated_spec(fixture, &case_, script), 0),
+                        "1"); /* EPERM */
+}
+
 /* A task gets neither open descriptors nor message queues of the node: either would be a
  * way out. */
 static void task_gets_no_descriptors_of_the_node(void **state)
@@ -837,6 +849,7 @@ int main(void)
         FIXTURE_TEST(program_in_volume_keeps_its_mode),
         FIXTURE_TEST(links_cannot_unprotect_proc),
         FIXTURE_TEST(host_files_are_read_only),
+        FIXTURE_TEST(task_cannot_choose_numbers_of_watches),
         FIXTURE_TEST(task_gets_no_descriptors_of_the_node),
         FIXTURE_TEST(changed_host_files_stay_in_the_task),
         FIXTURE_TEST(mounts_of_a_hardened_task_have_nosuid_and_nodev),
