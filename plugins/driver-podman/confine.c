@@ -27,7 +27,7 @@ static int image_refuse(struct nomad_task *task, const char *setting, const char
         setting, name);
 }
 
-/* Refuses "NAME" and "*", for which Podman copies the variables of its own process. */
+/* Refuses variables without a value, such as "NAME" and "*". */
 static int image_check_variables(struct nomad_task *task, const json_t *variables)
 {
     for (size_t i = 0; i < json_array_size(variables); i++) {
@@ -39,19 +39,17 @@ static int image_check_variables(struct nomad_task *task, const json_t *variable
     return 0;
 }
 
-/* Unlike Docker, Podman keeps a link at /dev of an image. The job then chooses the file
- * that runc mounts writable as /dev/console, also below /proc/sys (CVE-2025-52565). */
+/* Refuses a terminal, because the runtime can lack the repair for CVE-2025-52565. */
 static int request_check_terminal(struct nomad_task *task, const json_t *request)
 {
     if (!json_is_true(json_object_get(request, "terminal")))
         return 0;
     return nomad_fail(task, -EPERM,
-                      "tty can give an image access to the kernel's settings: remove it, "
+                      "tty is not allowed: remove it, "
                       "or set allow_privileged of the agent's plugin \"podman\"");
 }
 
-/* Podman opens the files passwd and group of such a mount on the node, and follows links.
- */
+/* Refuses a bind mount at /etc: the users of a container must come from its image. */
 static int request_check_mounts(struct nomad_task *task, const json_t *request)
 {
     const json_t *mount;
@@ -68,7 +66,7 @@ static int request_check_mounts(struct nomad_task *task, const json_t *request)
         free(target);
         if (is_etc && !strcmp(json_text(mount, "type"), "bind"))
             return nomad_fail(task, -EPERM,
-                              "a mount at /etc can make Podman read files of the node: "
+                              "a mount at /etc is not allowed: "
                               "mount single files, or set "
                               "allow_privileged of the agent's plugin \"podman\"");
     }
@@ -136,8 +134,7 @@ static void profile_deny_call(json_t *profile, const char *call)
         rules, json_pack("{s:[s],s:s}", "names", call, "action", "SCMP_ACT_ERRNO"));
 }
 
-/* Keeps a container from getting a writable mount of its control group. Unlike Docker,
- * Podman lets each container create a user namespace, and mount file systems there. */
+/* Keeps a container from getting a writable mount of its control group. */
 static int request_protect_limits(struct nomad_task *task, json_t *request)
 {
     const struct config *config = task->config;
@@ -184,12 +181,10 @@ int request_confine_image(struct nomad_task *task, json_t *request)
         code = image_check_variables(task, json_object_get(config, "Env"));
     /* Another pull can give the name to an image that was not checked. */
     json_put_text(request, "image", json_text(image.json, "Id"));
-    /* Podman creates the working directory only if it comes from the image, and then
-     * follows the image's links to folders of the node. */
+    /* With this member, Podman creates no working directory. */
     if (!*json_text(request, "work_dir"))
         json_put_text(request, "work_dir", json_text(config, "WorkingDir"));
-    /* Podman keeps the whole output of a HEALTHCHECK in memory, outside of the limits of
-     * the task. The driver does not use the result. */
+    /* The driver does not use the result of a HEALTHCHECK. */
     json_object_set_new(request, "healthconfig", json_pack("{s:[s]}", "Test", "NONE"));
     /* The engine runs as root, so it must not edit the files of a job. */
     json_object_set_new(request, "manage_password", json_false());

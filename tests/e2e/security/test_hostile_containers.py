@@ -64,7 +64,7 @@ def test_podman_reads_texts_as_the_driver_does():
                   for device in ('dev:/x:rwm:=', 'root:/x:rwm:=', 'dev/a.b=c', '/dev/null:/x:rwm:=', '/dev/null:x')},
                web + 'volumes = ["local:/x:O,upperdir=/etc,workdir=/tmp"]': 'cannot use the mount options',
                web + 'memory_swap = "9000000000000g"': 'not a valid size',
-               web + 'tty = true': "access to the kernel's settings",
+               web + 'tty = true': 'tty is not allowed',
                web + 'volumes = ["local:/x:U"]': 'cannot use the mount options',
                web + f'volumes = {json.dumps([f"local:/{number}" for number in range(300)])}': 'mounts more than 256',
                'image = "localhost/other:1"': 'cannot be pulled', 'image = "docker://docker://localhost/other:1"': 'transport',

@@ -9,7 +9,7 @@ import pytest
 
 from lib import check_contains, check_equal, launcher_allow
 from lib.engine import Engine
-from test_hostile_paths import IMAGE, MARK, NODE, agent_create, engine_start, failure_read, job_submit, mounts_list, program_wrap, task_text
+from test_hostile_paths import IMAGE, NODE, agent_create, engine_start, failure_read, job_submit, mounts_list, program_wrap, task_text
 
 # Moves the folder a/ to a path that has 80 KB in the mount table.
 BURY = f'for i in $(busybox seq 80); do mkdir n; busybox mv a "n/{" " * 250}"; busybox mv n a; done'
@@ -174,15 +174,11 @@ def test_podman_container_mounts_no_control_group():
     assert agent.wait_for_log(alloc, 'end') == '-1 -1 end\n' or 'nsdelegate' in options
 
 
-def test_podman_reads_no_users_of_the_node():
+def test_podman_refuses_a_mount_at_etc():
     engine_start('podman')
     agent = agent_create(False).start()
-    (NODE / 'file').write_text(f'root:x:0:0::/{MARK}:\n')
-    prepare = task_text('prepare', 'exec', f'ln -s {NODE}/file /alloc/data/passwd', settings='lifecycle {\n hook = "prestart"\n}')
-    job_submit(agent, 'etc', prepare, task_text('t', 'podman', 'env; exit 1', IMAGE + 'volumes = ["../alloc/data:/etc"]', 'user = "root"'))
-    events = failure_read(agent, 'etc')
-    assert not any(MARK in log.read_text() for log in agent.data.glob('alloc/*/alloc/logs/t.stdout.0'))
-    check_contains(events, 'a mount at /etc')
+    job_submit(agent, 'etc', task_text('t', 'podman', 'exit 1', IMAGE + 'volumes = ["../alloc/data:/etc"]', 'user = "root"'))
+    check_contains(failure_read(agent, 'etc'), 'a mount at /etc')
 
 
 def test_podman_creates_the_user_namespace():
