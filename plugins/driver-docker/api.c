@@ -14,6 +14,7 @@
  * mounts below a read-only mount are writable. */
 #define API_MAX 47
 #define API_RECURSIVE_READ_ONLY 44
+#define API_PLAIN_EXPORT 42
 #define API_OLDEST 24 /* assumed for an engine that does not report its version */
 
 /* Sets the engine's address in a request, from "unix:///run/docker.sock" or
@@ -210,6 +211,14 @@ int engine_send(const void *ref, struct nomad_instance *in, struct nomad_http_re
     }
     lost = lost || engine_result_is_loss(r, path);
     return r;
+}
+
+bool engine_has_plain_export(struct nomad_instance *instance)
+{
+    char version[16];
+
+    version_copy(instance, version);
+    return version_get_minor(version, API_OLDEST) >= API_PLAIN_EXPORT;
 }
 
 bool engine_is_available(struct nomad_task *task)

@@ -25,13 +25,12 @@ static bool create_list_contains(const nomad_strings *strings, const char *text)
 static void body_set_capabilities(struct nomad_task *task, const struct config *config,
                                   json_t *host)
 {
-    const struct settings *settings = task->instance->config;
+    const struct engine_rights rights = task_get_rights(task, config);
     json_t *add = json_array();
 
     json_object_set_new(host, "CapAdd", add);
-    json_object_set_new(
-        host, "CapDrop",
-        capabilities_list_dropped(&settings->allow_caps, &config->cap_drop));
+    json_object_set_new(host, "CapDrop",
+                        capabilities_list_dropped(&rights, &config->cap_drop));
     for (uint32_t i = 0; i < config->cap_add.n; i++)
         json_array_append_new(add,
                               json_string(capability_strip_prefix(config->cap_add.v[i])));

@@ -135,6 +135,8 @@ void engine_lost_clear(void);
 bool engine_was_lost(void);
 /* returns true if the engine and containerd respond */
 bool engine_is_available(struct nomad_task *task);
+/* Returns true if an export does not look up the users of the container. */
+bool engine_has_plain_export(struct nomad_instance *instance);
 /* Requests the engine's version and selects the version of the API. *ret is the response,
  * which the caller frees, or NULL. Returns 0 or a negative code. */
 int engine_version(const void *ref, struct nomad_instance *in, json_t **ret);
@@ -214,6 +216,9 @@ static inline struct plugin_state *plugin_of(struct nomad_instance *in)
 uint8_t *keeper_build_archive(size_t *ret_n);
 /* network.c: finds or imports its image. Returns 0, or a code after nomad_fail. */
 int keeper_get_image(struct nomad_task *task, char ret_id[KEEPER_IMAGE_ID]);
+#define HELPER_ID_SIZE 80
+/* populate.c: creates a short-lived container, and frees `body`. */
+int helper_create(struct nomad_task *task, json_t *body, char ret_id[HELPER_ID_SIZE]);
 /* populate.c: applies the option populate_volumes. `task_body` is the request for the
  * task's container. Returns 0, or a code after nomad_fail. */
 int volumes_populate(struct nomad_task *task, const json_t *task_body);

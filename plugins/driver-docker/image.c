@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "common/cloud/node_identity.h"
+#include "common/engine/image_devices.h"
 #include "common/engine/rights.h"
 #include "common/engine/private_images.h"
 #include "common/task/unknown.h"
@@ -209,6 +210,7 @@ static void image_remove(struct nomad_instance *instance, const char *id)
         nomad_info(instance, "image %s is no longer used and was removed", id);
         unlink(mark);
         unlink(names_path);
+        image_forget_devices(instance, id);
     }
     answer_done(&answer);
     free(names_path);

@@ -9,6 +9,7 @@
 
 #include "docker.h"
 
+#include "common/engine/program_archive.h"
 #include "common/text/text.h"
 
 #define IMAGE "nomad-keeper"
@@ -47,29 +48,8 @@ static void image_tag(char tag[20])
 
 uint8_t *keeper_build_archive(size_t *ret_n)
 {
-    size_t size = (size_t)(keeper_end - keeper_begin),
-           n = 512 + (size + 511) / 512 * 512 + 1024;
-    uint8_t *p = calloc(1, n);
-    unsigned sum = 0;
-
-    if (!p)
-        abort();
-    snprintf((char *)p, 100, "keeper");
-    snprintf((char *)p + 100, 8, "0000755");
-    snprintf((char *)p + 108, 8, "0000000");
-    snprintf((char *)p + 116, 8, "0000000");
-    snprintf((char *)p + 124, 12, "%011o", (unsigned)size);
-    snprintf((char *)p + 136, 12, "%011o", 0u);
-    /* the checksum field counts as blanks while it is computed; "0" marks a regular file
-     */
-    memcpy(p + 148, "        0", 9);
-    memcpy(p + 257, "ustar\00000", 8);
-    for (size_t i = 0; i < 512; i++)
-        sum += p[i];
-    snprintf((char *)p + 148, 8, "%06o", sum);
-    memcpy(p + 512, keeper_begin, size);
-    *ret_n = n;
-    return p;
+    return program_build_archive("keeper", keeper_begin,
+                                 (size_t)(keeper_end - keeper_begin), ret_n);
 }
 
 /* Imports the embedded image, and returns the ID that the engine reports for it. */

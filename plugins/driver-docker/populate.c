@@ -15,7 +15,6 @@
 /* Shorter than the default age at which a container without a task is removed. */
 #define COPY_TIMEOUT_NS (240 * INT64_C(1000000000))
 #define PROGRAM_FOLDER "/dev/program"
-#define ID_SIZE 80
 
 static const struct nomad_mount *task_find_writable_mount(const struct nomad_task *task,
                                                           const char *destination)
@@ -91,8 +90,7 @@ static json_t *copier_host_config(const json_t *task_body)
     return host;
 }
 
-/* Creates the carrier or the copier, and frees `body`. */
-static int helper_create(struct nomad_task *task, json_t *body, char ret_id[ID_SIZE])
+int helper_create(struct nomad_task *task, json_t *body, char ret_id[HELPER_ID_SIZE])
 {
     struct http_answer answer = { 0 };
     int code;
@@ -104,10 +102,9 @@ static int helper_create(struct nomad_task *task, json_t *body, char ret_id[ID_S
     code =
         engine_request(task, task->instance, "POST", body, &answer, "/containers/create");
     if (code == 0 && answer.status >= 300)
-        code = nomad_fail(task, -EIO,
-                          "Failed to create the container for populate_volumes: %s",
+        code = nomad_fail(task, -EIO, "Failed to create a helper container: %s",
                           answer.message);
-    snprintf(ret_id, ID_SIZE, "%s", json_text(answer.json, "Id"));
+    snprintf(ret_id, HELPER_ID_SIZE, "%s", json_text(answer.json, "Id"));
     answer_done(&answer);
     json_decref(body);
     return code;
@@ -132,7 +129,7 @@ static int helper_request(struct nomad_task *task, const char *id, const char *p
 }
 
 /* Creates the carrier. The caller removes it if `ret_id` is set, also after an error. */
-static int carrier_create(struct nomad_task *task, char ret_id[ID_SIZE])
+static int carrier_create(struct nomad_task *task, char ret_id[HELPER_ID_SIZE])
 {
     static const char *keys[] = { "Content-Type" }, *values[] = { "application/x-tar" };
     struct nomad_http_request put = { .method = "PUT",
@@ -168,7 +165,7 @@ static int copier_run(struct nomad_task *task, const char *image_id, json_t *com
                              "Entrypoint", command, "User", "0:0", "WorkingDir", "/",
                              "Env", GPU_VARIABLE "=void", "Healthcheck", "Test", "NONE",
                              "HostConfig", host);
-    char id[ID_SIZE];
+    char id[HELPER_ID_SIZE];
     int code = helper_create(task, body, id);
 
     if (code < 0)
@@ -190,7 +187,7 @@ int volumes_populate(struct nomad_task *task, const json_t *task_body)
 {
     const nomad_strings *folders =
         &((const struct config *)task->config)->populate_volumes;
-    char carrier[ID_SIZE] = "";
+    char carrier[HELPER_ID_SIZE] = "";
     json_t *command, *host;
     int code;
 

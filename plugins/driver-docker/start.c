@@ -20,6 +20,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "common/engine/image_devices.h"
 #include "common/engine/private_images.h"
 #include "docker.h"
 
@@ -562,6 +563,7 @@ static int container_start_once(struct nomad_task *task, struct nomad_network *r
 {
     const struct plugin_state *plugin = task->instance->state;
     const struct config *config = task->config;
+    const struct engine_rights rights = task_get_rights(task, config);
     json_t *body;
     int r;
 
@@ -581,6 +583,8 @@ static int container_start_once(struct nomad_task *task, struct nomad_network *r
                             json_object_get(body, "HostConfig"), "CgroupParent");
     if (r == 0)
         r = body_limit_health_check(task, body);
+    if (r == 0)
+        r = image_check_devices(task, &rights, start->image);
     if (r == 0)
         r = volumes_populate(task, body);
     if (r == 0)

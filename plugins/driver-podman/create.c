@@ -326,6 +326,7 @@ static int body_set_security(struct nomad_task *task, const struct config *confi
 {
     const struct settings *settings = task->instance->config;
     json_t *labels = json_from_strings(&config->selinux_opts);
+    const struct engine_rights rights = task_get_rights(task, config);
     const char *mode = config->userns;
 
     put_true(body, "privileged", config->privileged);
@@ -334,9 +335,8 @@ static int body_set_security(struct nomad_task *task, const struct config *confi
     if (settings->allow_privileged)
         json_put_strings(body, "cap_drop", &config->cap_drop);
     else
-        json_object_set_new(
-            body, "cap_drop",
-            capabilities_list_dropped(&settings->allow_caps, &config->cap_drop));
+        json_object_set_new(body, "cap_drop",
+                            capabilities_list_dropped(&rights, &config->cap_drop));
     json_put_text(body, "apparmor_profile", config->apparmor_profile);
     for (uint32_t i = 0; i < config->security_opt.n; i++) {
         const char *o = config->security_opt.v[i], *value = strpbrk(o, "=:");

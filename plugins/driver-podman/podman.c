@@ -6,6 +6,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "common/engine/image_devices.h"
 #include "common/engine/metadata.h"
 
 #define API "/v4.0.0/libpod"
@@ -78,9 +79,9 @@ static json_t *info_read_saved(struct nomad_instance *instance, const char *path
 /* Returns the description of Podman, which the caller frees, or NULL. *ret_code is the
  * result of the request.
  *
- * For this request, Podman waits for the lock of each container. A job can block its lock
- * forever, for example with a named pipe as /etc/passwd. Other tasks can still start, so
- * the driver then uses an earlier response, also after its own restart. */
+ * For this request, Podman waits for the lock of each container. If one of them hangs,
+ * other tasks can still start, so the driver then uses an earlier response, also after
+ * its own restart. */
 static json_t *info_read(struct nomad_instance *instance, int *ret_code)
 {
     const struct plugin_state *plugin = instance->state;
@@ -347,6 +348,7 @@ static int container_start_once(struct nomad_task *task, char *id, size_t size)
 {
     const struct plugin_state *plugin = task->instance->state;
     const struct config *config = task->config;
+    const struct engine_rights rights = task_get_rights(task, config);
     struct state *st = task->state;
     char *image = NULL;
     json_t *body = NULL;
@@ -361,6 +363,8 @@ static int container_start_once(struct nomad_task *task, char *id, size_t size)
                                 "slirp4netns connects from outside of the container");
     if (r == 0 && images_are_confined(task))
         r = request_confine_image(task, body);
+    if (r == 0)
+        r = image_check_devices(task, &rights, json_text(body, "image"));
     if (r == 0)
         r = container_create(task, body, id, size);
     if (r == 0 && images_are_confined(task))

@@ -5,7 +5,7 @@
  *   podman.c   functions of the driver        config.c   settings and configuration
  *   create.c   a task's container as JSON     image.c    pulls and archives
  *   rights.c   settings for the checks of options
- *   confine.c  settings inside images
+ *   confine.c  settings inside images         devices.c  device files in images
  *
  * Podman has no daemon that containers depend on: each has its own monitor, which keeps
  * its output and exit code. So requests are simply repeated if the socket is unavailable.

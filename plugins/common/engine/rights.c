@@ -108,7 +108,19 @@ bool capabilities_contain(const nomad_strings *list, const char *name)
     return false;
 }
 
-json_t *capabilities_list_dropped(const nomad_strings *allowed,
+bool rights_forbid_device_files(const struct engine_rights *rights)
+{
+    return rights->hardened && !rights->allow_privileged &&
+           !capabilities_contain(&rights->allow_caps, "all");
+}
+
+static bool capability_is_withheld(const struct engine_rights *rights, const char *name)
+{
+    return rights_forbid_device_files(rights) &&
+           !strcasecmp(capability_strip_prefix(name), "mknod");
+}
+
+json_t *capabilities_list_dropped(const struct engine_rights *rights,
                                   const nomad_strings *dropped)
 {
     static const char *const defaults[] = {
@@ -121,7 +133,8 @@ json_t *capabilities_list_dropped(const nomad_strings *allowed,
     for (uint32_t i = 0; i < dropped->n; i++)
         json_array_append_new(list, json_string(capability_strip_prefix(dropped->v[i])));
     for (size_t i = 0; i < sizeof defaults / sizeof *defaults; i++)
-        if (!capabilities_contain(allowed, defaults[i]) &&
+        if ((!capabilities_contain(&rights->allow_caps, defaults[i]) ||
+             capability_is_withheld(rights, defaults[i])) &&
             !capabilities_contain(dropped, defaults[i]))
             json_array_append_new(list, json_string(defaults[i]));
     return list;
@@ -380,6 +393,11 @@ static int privileged_refuse(const struct option_value *value)
 
 static int capability_check(const struct option_value *value)
 {
+    if (capability_is_withheld(value->rights, value->text))
+        return nomad_fail(value->task, -EPERM,
+                          "the capability mknod needs allow_privileged of the agent's "
+                          "plugin \"%s\"",
+                          nomad_plugin.name);
     if (value->rights->allow_all_caps ||
         capabilities_contain(&value->rights->allow_caps, value->text))
         return 0;

@@ -76,9 +76,11 @@ bool device_mode_is_valid(const char *mode);
 const char *capability_strip_prefix(const char *name);
 /* Returns true if the list has the capability in any spelling, or has "all". */
 bool capabilities_contain(const nomad_strings *list, const char *name);
+/* Returns true if containers can neither bring nor create device files. */
+bool rights_forbid_device_files(const struct engine_rights *rights);
 /* Returns a new array with the capabilities that the job drops, and with the default
  * capabilities of engines that the operator does not allow. */
-json_t *capabilities_list_dropped(const nomad_strings *allowed,
+json_t *capabilities_list_dropped(const struct engine_rights *rights,
                                   const nomad_strings *dropped);
 /* Checks the path of a device on the node, or a CDI name. */
 int rights_check_device(struct nomad_task *task, const nomad_strings *allowed,

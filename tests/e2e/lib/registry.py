@@ -20,13 +20,16 @@ def digest(data):
 
 
 def layer_build(links):
-    """Returns a tar with busybox as /bin/sh, and with further symbolic links. The target None creates an empty file."""
+    """Returns a tar with busybox as /bin/sh, and with further symbolic links. The target None creates an empty file,
+    and (type, major, minor) a device file."""
     data = io.BytesIO()
     with tarfile.open(fileobj=data, mode='w', dereference=True) as tar:
         tar.add(shutil.which('busybox'), 'bin/busybox')
         for name, target in {'bin/sh': 'busybox', **links}.items():
             link = tarfile.TarInfo(name)
-            if target is not None:
+            if isinstance(target, tuple):
+                link.type, link.devmajor, link.devminor = target
+            elif target is not None:
                 link.type, link.linkname = tarfile.SYMTYPE, target
             tar.addfile(link)
     return data.getvalue()

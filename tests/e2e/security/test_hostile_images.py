@@ -10,6 +10,7 @@ import select
 import signal
 import socket
 import subprocess
+import tarfile
 
 import pytest
 
@@ -26,10 +27,12 @@ SUCCESS = 'Exit Code: 0'
 class Node:
     """An installed agent with a container engine, whose process has a secret variable."""
 
-    def __init__(self, driver, settings='', registries=('127.0.0.1:*', 'docker.io'), config='', env=()):
+    def __init__(self, driver, settings='', registries=('127.0.0.1:*', 'docker.io'), config='', env=(), is_newer=False):
         self.driver, self.engine, self.job_count = driver, ENGINES[driver](), 0
         self.engine.env['ENGINE_SECRET'] = 'mark'
         self.engine.start()
+        if is_newer:
+            settings += f'endpoint = "unix://{Newer(self.engine).sock}"'
         self.agent = Agent(config=f'{config}plugin "{driver}" {{\n config {{\n allow_registries = {json.dumps(registries)}\n{settings}\n}}\n}}')
         self.agent.env.update(env)
         self.agent.start()
@@ -79,6 +82,33 @@ def test_image_does_not_reach_the_node(driver):
         container = node.engine.run_client('create', annotated, 'sh').strip()
         is_copied = 'plugin.so' in node.engine.run_client('inspect', container)  # depends on the version of Podman
         check_contains(events, 'the annotation "run.oci.seccomp.plugins"' if is_copied else SUCCESS)
+
+
+@pytest.mark.parametrize('driver, is_newer', [('docker', False), ('docker', True), ('podman', False)])
+def test_containers_have_only_standard_device_files(driver, is_newer):
+    registry, node, folder = Registry(), Node(driver, is_newer=is_newer), 'f' * 200 + '/'
+    disk = registry.add_image('disk', links={'disk': (tarfile.BLKTYPE, 1, 3)})
+    memory = registry.add_image('memory', links={'a\n16 size=9999999\nä': None, 'dev/null': (tarfile.CHRTYPE, 1, 1)})
+    for image in disk, disk, memory:
+        check_contains(node.run(image), 'the image has a device file')
+    check_equal(node.engine.run_client('ps', '-aq'), '')
+
+    base = registry.add_image('base', links={'dev/null': (tarfile.CHRTYPE, 1, 3), folder * 5 + 'link': folder})
+    for job in [node.submit(base, shell('busybox mkfifo /pipe && ! busybox mknod /disk b 7 0')) for _ in range(2)]:
+        check_contains(job_events(node.agent, job), SUCCESS)
+    check_contains(node.run(base, shell('true') + '\n cap_add = ["CAP_mknod"]'), 'mknod needs allow_privileged')
+    if driver == 'docker':
+        check_contains(node.run(registry.add_image('deep', links={folder * 16 + 'file': None})), 'exceed 3072 bytes')
+        exports = node.engine.run_client('events', '--since=1', '--until=-1s', '-f', 'event=export' if is_newer else 'event=archive-path')
+        check_equal(len(exports.splitlines()), 4)  # one for each image
+
+
+def test_image_with_device_file_populates_no_volume():
+    node, volume, blocks = populating_node()
+    node.engine.create_image('web:1')
+    node.engine.build_image('app:1', 'RUN busybox mknod /disk b 7 0', 'RUN mkdir /data /data/folder')
+    check_contains(node.run('app:1', shell('true') + '\n populate_volumes = ["/data"]', **blocks), 'a device file')
+    check_equal(list(volume.iterdir()), [])
 
 
 def test_engine_adds_no_user():
@@ -350,7 +380,6 @@ def test_abandoned_prefetch_ends_the_pull():
 
 
 def test_podman_runs_no_health_check_of_an_image():
-    """Podman keeps the whole output of this check in memory, outside of the task's limits."""
     node = Node('podman')
     node.engine.create_image('localhost/base:1')
     node.engine.run_client('build', '--format=docker', '-t', 'localhost/checked:1', '-',

@@ -1,0 +1,131 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Searches an image for device files, in an archive of a container that never runs.
+ *
+ * Since version 23, the engine exports a container without reading its users (see
+ * CVE-2019-14271). For older engines, the unchecked image must not be the root folder, so
+ * a container of the keeper's image mounts its layers. */
+#include "common/engine/image_devices.h"
+#include "device_search.h"
+#include "docker.h"
+
+#define LAYERS_FOLDER "/layers"
+/* The host does not call `poll` while data arrives. */
+#define STOP_CHECK_BYTES (16u << 20)
+
+struct container_export {
+    struct nomad_task *task;
+    struct device_search search;
+    size_t unchecked_bytes;
+};
+
+static int export_poll(void *ref)
+{
+    struct container_export *export = ref;
+
+    export->unchecked_bytes = 0;
+    return engine_poll_task(export->task);
+}
+
+static int export_receive(void *ref, const void *data, size_t size)
+{
+    struct container_export *export = ref;
+
+    device_search_read(&export->search, data, size);
+    export->unchecked_bytes += size;
+    return export->unchecked_bytes > STOP_CHECK_BYTES && export_poll(export);
+}
+
+/* Returns false if a removal has begun, so that the export may lack files. */
+static bool container_is_intact(struct nomad_task *task, const char *id)
+{
+    struct http_answer answer;
+    int code = engine_request(task, task->instance, "GET", NULL, &answer,
+                              "/containers/%s/json", id);
+    const char *status = json_text(json_object_get(answer.json, "State"), "Status");
+    bool is_new = !strcmp(status, "created");
+
+    answer_done(&answer);
+    return code == 0 && is_new;
+}
+
+static int container_search_devices(struct nomad_task *task, const char *id,
+                                    const char *path,
+                                    char ret_verdict[static VERDICT_SIZE])
+{
+    struct container_export export = { .task = task };
+    struct nomad_http_request request = { .method = "GET",
+                                          .write = export_receive,
+                                          .body_on_ok = true,
+                                          .poll = export_poll,
+                                          .ref = &export };
+    struct nomad_http_response response = { 0 };
+    char message[1024] = "the export is incomplete";
+    int code = engine_request_raw(task, task->instance, &request, &response, path, id);
+
+    if (code == 0 && response.status >= 300)
+        engine_read_error(response.body, response.body_n, message, sizeof message);
+    task->host->http_free(&response);
+    if (code < 0)
+        return code;
+    if (export.search.result == SEARCH_DEVICE)
+        snprintf(ret_verdict, VERDICT_SIZE, "a device file (%.100s)",
+                 export.search.buffer);
+    else if (export.search.result == SEARCH_LONG_PATH)
+        snprintf(ret_verdict, VERDICT_SIZE,
+                 "a file whose path and attributes exceed %d bytes", TAR_EXTENSION_MAX);
+    else if (export.search.result == SEARCH_CLEAN && container_is_intact(task, id))
+        snprintf(ret_verdict, VERDICT_SIZE, VERDICT_CLEAN);
+    else
+        return nomad_fail(task, -EIO, SEARCH_ERROR "%s", message);
+    return 0;
+}
+
+/* Adds a mount for each folder in a list such as "/a:/b". */
+static void mounts_add_layers(json_t *mounts, const char *folders)
+{
+    while (*folders) {
+        size_t length = strcspn(folders, ":");
+        json_t *target = json_sprintf(LAYERS_FOLDER "/%zu", json_array_size(mounts));
+
+        json_array_append_new(mounts, json_pack("{s:s,s:s%,s:o,s:b}", "Type", "bind",
+                                                "Source", folders, length, "Target",
+                                                target, "ReadOnly", true));
+        folders += length + (folders[length] == ':');
+    }
+}
+
+int image_search_devices(struct nomad_task *task, const json_t *image,
+                         char ret_verdict[static VERDICT_SIZE])
+{
+    const json_t *layers = json_object_get(json_object_get(image, "GraphDriver"), "Data");
+    const char *root = json_text(image, "Id"), *path = "/containers/%s/export";
+    char keeper[KEEPER_IMAGE_ID], id[HELPER_ID_SIZE];
+    json_t *mounts = json_array();
+    int code = 0;
+
+    if (!engine_has_plain_export(task->instance)) {
+        mounts_add_layers(mounts, json_text(layers, "UpperDir"));
+        mounts_add_layers(mounts, json_text(layers, "LowerDir"));
+        root = keeper;
+        path = "/containers/%s/archive?path=" LAYERS_FOLDER;
+        if (json_array_size(mounts))
+            code = keeper_get_image(task, keeper);
+        else
+            code = nomad_fail(task, -EPERM,
+                              SEARCH_ERROR "use Docker Engine 23 or the storage driver "
+                                           "overlay2, or set allow_privileged of the "
+                                           "agent's plugin \"docker\"");
+    }
+    if (code == 0)
+        code = helper_create(task,
+                             json_pack("{s:s,s:[s],s:s,s:{s:O,s:s}}", "Image", root,
+                                       "Cmd", "/none", "WorkingDir", "/", "HostConfig",
+                                       "Mounts", mounts, "NetworkMode", "none"),
+                             id);
+    json_decref(mounts);
+    if (code < 0)
+        return code;
+    code = container_search_devices(task, id, path, ret_verdict);
+    engine_remove(task, id);
+    return code;
+}

@@ -1,0 +1,115 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Searches an image for device files. The searcher (searcher/searcher.c) runs in a
+ * container of its own image, and has the job's image as a read-only volume. An export
+ * must not replace this: the unchecked image must not be the root of any process. */
+#include "common/engine/image_devices.h"
+#include "common/engine/program_archive.h"
+#include "common/engine/standard_devices.h"
+#include "podman.h"
+
+#define ID_SIZE 80
+
+__asm__(".section .rodata\n.hidden searcher_begin, searcher_end\n"
+        ".global searcher_begin, searcher_end\nsearcher_begin:\n"
+        ".incbin \"" PODMAN_SEARCHER "\"\nsearcher_end:\n.previous\n");
+extern const uint8_t searcher_begin[] __attribute__((visibility("hidden")));
+extern const uint8_t searcher_end[] __attribute__((visibility("hidden")));
+
+/* Sends a POST request. Replaces *answer, which the caller frees, with the response. */
+static int searcher_post(struct nomad_task *task, const char *path, const char *name,
+                         const void *body, size_t size, json_t **answer)
+{
+    static const char *keys[] = { "Content-Type" };
+    static const char *values[] = { "application/octet-stream" };
+    struct nomad_http_request request = { .method = "POST",
+                                          .headers = { 1, keys, values },
+                                          .body = body,
+                                          .body_n = size,
+                                          .poll = engine_poll_task,
+                                          .ref = task };
+    struct nomad_http_response response = { 0 };
+    int code = engine_request_raw(task, task->instance, &request, &response, path, name);
+
+    json_decref(*answer);
+    *answer = json_loadb(response.body, response.body_n, JSON_DECODE_ANY, NULL);
+    if (code == 0 && response.status >= 300)
+        code = nomad_fail(task, engine_get_error_code(json_text(*answer, "message")),
+                          SEARCH_ERROR "%s", json_text(*answer, "message"));
+    task->host->http_free(&response);
+    return code;
+}
+
+/* Returns the ID of an image that this process has imported. A job can take any name. */
+static int searcher_get_image(struct nomad_task *task, char ret_id[ID_SIZE])
+{
+    static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+    static char id[ID_SIZE];
+    struct http_answer answer = { 0 };
+    int code = 0;
+
+    pthread_mutex_lock(&lock);
+    if (*id)
+        code = engine_request(task, task->instance, "GET", NULL, &answer,
+                              "/images/%s/exists", id);
+    if (code == 0 && answer.status != 204) {
+        size_t size = (size_t)(searcher_end - searcher_begin);
+        uint8_t *archive = program_build_archive("searcher", searcher_begin, size, &size);
+
+        code = searcher_post(task, "/images/import?reference=%s",
+                             "localhost/nomad-searcher", archive, size, &answer.json);
+        snprintf(id, sizeof id, "%s", json_text(answer.json, "Id"));
+        free(archive);
+    }
+    memcpy(ret_id, id, ID_SIZE);
+    pthread_mutex_unlock(&lock);
+    answer_done(&answer);
+    return code;
+}
+
+/* Creates the container, and waits for it. *answer receives its exit code. */
+static int searcher_run(struct nomad_task *task, const char *name, const char *own_image,
+                        const char *job_image, json_t **answer)
+{
+    json_t *body = json_pack(
+        "{s:s,s:s,s:[s,s],s:[{s:s,s:s}],s:[s],s:[s],s:[s],s:{s:s},s:{s:s}}", "name", name,
+        "image", own_image, "command", "/searcher", "/image", "image_volumes", "Source",
+        job_image, "Destination", "/image", "cap_drop", "all", "cap_add", "dac_override",
+        "selinux_opts", "disable", "netns", "nsmode", "none", "userns", "nsmode", "host");
+    char *text = json_dumps(body, JSON_COMPACT);
+    int code;
+
+    if (!text)
+        abort();
+    code = searcher_post(task, "/containers/create", NULL, text, strlen(text), answer);
+    if (code == 0)
+        code = searcher_post(task, "/containers/%s/start", name, NULL, 0, answer);
+    if (code == 0)
+        code = searcher_post(task, "/containers/%s/wait", name, NULL, 0, answer);
+    free(text);
+    json_decref(body);
+    return code;
+}
+
+int image_search_devices(struct nomad_task *task, const json_t *image,
+                         char ret_verdict[static VERDICT_SIZE])
+{
+    /* With the task's name, the next start removes the container after a crash. */
+    char *name = container_name(task, task->name), own_image[ID_SIZE];
+    json_t *answer = NULL;
+    int code = searcher_get_image(task, own_image), exit_code;
+
+    if (code == 0) {
+        engine_remove(task, name);
+        code = searcher_run(task, name, own_image, json_text(image, "Id"), &answer);
+        engine_remove(task, name);
+    }
+    exit_code = json_is_integer(answer) ? (int)json_integer_value(answer) : -1;
+    json_decref(answer);
+    free(name);
+    if (code < 0)
+        return code;
+    if (exit_code != 0 && exit_code != EXIT_DEVICE_FOUND)
+        return nomad_fail(task, -EIO, SEARCH_ERROR "exit code %d", exit_code);
+    snprintf(ret_verdict, VERDICT_SIZE, exit_code ? "a device file" : VERDICT_CLEAN);
+    return 0;
+}
