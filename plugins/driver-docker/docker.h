@@ -150,7 +150,6 @@ void images_free(struct docker_images *im);
 /* Makes the task's image available, pulling it if necessary. *ret_id is its ID, which the
  * caller frees. The image is in use until image_release(). */
 int image_get(struct nomad_task *task, const struct config *config, char **ret_id);
-int image_prefetch(struct nomad_task *task);
 void image_use(struct nomad_instance *in, const char *id);
 void image_release(struct nomad_instance *in, const char *id);
 /* removes images that were unused for long enough */
@@ -220,7 +219,7 @@ int keeper_get_image(struct nomad_task *task, char ret_id[KEEPER_IMAGE_ID]);
 /* populate.c: creates a short-lived container, and frees `body`. */
 int helper_create(struct nomad_task *task, json_t *body, char ret_id[HELPER_ID_SIZE]);
 /* populate.c: applies the option populate_volumes. `task_body` is the request for the
- * task's container. Returns 0, or a code after nomad_fail. */
+ * task's container. A dry run only checks. Returns 0, or a code after nomad_fail. */
 int volumes_populate(struct nomad_task *task, const json_t *task_body);
 
 /* create.c: returns the body of POST /containers/create, or NULL after nomad_fail. */
@@ -237,9 +236,14 @@ int docker_validate_ports(struct nomad_instance *instance, const struct config *
 struct docker_container *container_new(struct nomad_task *task, const char *id,
                                        const char *image_id);
 
+/* prefetch.c */
+int image_prefetch(struct nomad_task *task);
+
 /* start.c */
 int docker_start(struct nomad_task *task, struct nomad_network *ret);
 int docker_recover(struct nomad_task *task);
+/* Reports a VOLUME of the image that violates require_mounts, and returns -EINVAL. */
+int volume_fail_unmounted(struct nomad_task *task, const char *path);
 
 /* network.c: connects containers to the group's network, which the launcher has created.
  * A keeper container represents this network in the engine. Each container of a task

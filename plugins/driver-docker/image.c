@@ -16,7 +16,6 @@
 #include "common/engine/image_devices.h"
 #include "common/engine/rights.h"
 #include "common/engine/private_images.h"
-#include "common/task/unknown.h"
 #include "docker.h"
 
 #define ID_MAX 96
@@ -717,46 +716,5 @@ int image_get(struct nomad_task *task, const struct config *config, char **ret_i
         image_record_name(task, *ret_id, name);
     if (r == 0)
         image_use(task->instance, *ret_id);
-    return r;
-}
-
-/* Returns a copy without the options whose checks depend on an unknown value. */
-static struct config config_select_known(const struct config *config)
-{
-    struct config known = *config;
-    bool lacks_network = option_is_unknown(config->network_mode);
-
-    for (uint32_t i = 0; i < config->ports.n; i++)
-        lacks_network |= option_is_unknown(config->ports.v[i]);
-    if (lacks_network) {
-        known.network_mode = "none";
-        known.ipv4_address = known.ipv6_address = known.mac_address = "";
-        known.network_aliases.n = 0;
-    }
-    return known;
-}
-
-int image_prefetch(struct nomad_task *task)
-{
-    const struct settings *settings = task->instance->config;
-    const struct config *config = task->config;
-    struct config known = config_select_known(config);
-    json_t *request = container_json(task, &known, config->image);
-    char *id = NULL;
-    int r;
-
-    if (!request)
-        return -EINVAL;
-    json_decref(request);
-    if (*config->load && !option_is_unknown(config->load) &&
-        rights_check_archive(task, settings->hardened, &settings->archive_namespaces) < 0)
-        return -EINVAL;
-    if (option_is_unknown(config->image))
-        return 0;
-    /* skip an image that is loaded from an archive: the archive is not downloaded yet */
-    r = *config->load ? 0 : image_get(task, config, &id);
-    if (r == 0 && id)
-        image_release(task->instance, id);
-    free(id);
     return r;
 }

@@ -199,9 +199,9 @@ int volumes_populate(struct nomad_task *task, const json_t *task_body)
     for (uint32_t i = 0; code == 0 && i < folders->n; i++)
         code = copier_add_volume(task, folders->v[i], command,
                                  json_object_get(host, "Mounts"));
-    if (code == 0)
+    if (code == 0 && !engine_is_dry_run(task))
         code = carrier_create(task, carrier);
-    if (code == 0) {
+    if (code == 0 && !engine_is_dry_run(task)) {
         json_object_set_new(host, "VolumesFrom", json_pack("[s+]", carrier, ":ro"));
         code = copier_run(task, json_text(task_body, "Image"), command, host);
     }

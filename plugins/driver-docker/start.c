@@ -309,6 +309,15 @@ static bool host_config_has_volume(const json_t *host, const char *name)
     return false;
 }
 
+int volume_fail_unmounted(struct nomad_task *task, const char *path)
+{
+    return nomad_fail(task, -EINVAL,
+                      "require_mounts: a restart would delete the data in the image's "
+                      "VOLUME %s. Mount a volume or a tmpfs there. In a Compose file, "
+                      "add this path to the volumes of the service",
+                      path);
+}
+
 /* Fails if the engine has added a volume, which it would delete with the container. */
 static int container_check_mounts(struct nomad_task *task, const json_t *host,
                                   const char *id)
@@ -325,11 +334,7 @@ static int container_check_mounts(struct nomad_task *task, const json_t *host,
     json_array_foreach (json_object_get(answer.json, "Mounts"), i, mount)
         if (code == 0 && !strcmp(json_text(mount, "Type"), "volume") &&
             !host_config_has_volume(host, json_text(mount, "Name")))
-            code = nomad_fail(task, -EINVAL,
-                              "require_mounts: a restart would delete the data in the "
-                              "image's VOLUME %s. Mount a volume or a tmpfs there. In a "
-                              "Compose file, add this path to the volumes of the service",
-                              json_text(mount, "Destination"));
+            code = volume_fail_unmounted(task, json_text(mount, "Destination"));
     answer_done(&answer);
     return code;
 }

@@ -3,6 +3,7 @@
  * pulls the image. */
 #include "common/engine/private_images.h"
 #include "common/engine/rights.h"
+#include "common/engine/targets.h"
 #include "common/task/unknown.h"
 #include "podman.h"
 
@@ -246,13 +247,35 @@ int image_get(struct nomad_task *task, char **ret)
     return r;
 }
 
+/* Fails if Podman would reject the request for the container. */
+static int body_validate(struct nomad_task *task, const json_t *request)
+{
+    json_t *targets = json_object(), *item;
+    int code = 0;
+    size_t i;
+
+    json_array_foreach (json_object_get(request, "mounts"), i, item) {
+        const char *target = json_text(item, "destination");
+
+        if (code == 0)
+            code = targets_add(task, targets, target, strlen(target));
+    }
+    json_array_foreach (json_object_get(request, "hostadd"), i, item)
+        if (code == 0 && !strchr(json_string_value(item), ':'))
+            code = nomad_fail(task, -EINVAL,
+                              "extra_hosts: \"%s\" is invalid; write \"name:10.0.0.1\"",
+                              json_string_value(item));
+    json_decref(targets);
+    return code;
+}
+
 int image_prefetch(struct nomad_task *task)
 {
     const struct settings *settings = task->instance->config;
     const struct config *config = task->config;
     json_t *request = container_json(task, config->image);
     char *name = NULL;
-    int r = request ? 0 : -EINVAL;
+    int r = request ? body_validate(task, request) : -EINVAL;
 
     if (r == 0 && images_are_confined(task))
         r = request_check_confinement(task, request);

@@ -132,16 +132,37 @@ static bool task_value_is_known(struct task_runner *task, const struct nm_value 
     return value_is_known(task, task_runner_env(task, arena), arena, value);
 }
 
-/* Returns the user with which the task will start, or UNKNOWN_VALUE. */
-static const char *task_predict_user(struct task_runner *task, struct nm_arena *arena)
+/* Returns the value that a text will have at the start of the task, or UNKNOWN_VALUE. */
+static const char *task_predict_text(struct task_runner *task, const char *text,
+                                     struct nm_arena *arena)
 {
-    const char *user = nm_s(task->task->user);
-
-    if (!strstr(user, "${"))
-        return user;
-    if (!task_value_is_known(task, nm_value_str(arena, user)))
+    if (!strstr(nm_s(text), "${"))
+        return nm_s(text);
+    if (!task_value_is_known(task, nm_value_str(arena, text)))
         return UNKNOWN_VALUE;
-    return task_env_replace(task_runner_env(task, arena), arena, user);
+    return task_env_replace(task_runner_env(task, arena), arena, text);
+}
+
+/* Returns the mounts of volumes, without their sources. The target UNKNOWN_VALUE also
+ * represents the mounts that hooks or unknown options can add. */
+static nm_list task_predict_mounts(struct task_runner *task, struct nm_arena *arena)
+{
+    struct nomad_mount mount = { .size = sizeof mount, .task_path = UNKNOWN_VALUE };
+    const struct nm_task *spec = task->task;
+    nm_list mounts = { 0 };
+
+    mount.host_path = mount.propagation = mount.selinux_label = "";
+    if (!task_value_is_known(task, spec->config) || spec->csi_plugin_config ||
+        (spec->resources && spec->resources->devices.n))
+        nm_list_push(arena, &mounts, nm_arena_mem(arena, &mount, sizeof mount));
+    for (uint32_t i = 0; i < spec->volume_mounts.n; i++) {
+        const struct nm_volume_mount *wanted = spec->volume_mounts.v[i];
+
+        mount.task_path = task_predict_text(task, wanted->destination, arena);
+        mount.readonly = wanted->read_only;
+        nm_list_push(arena, &mounts, nm_arena_mem(arena, &mount, sizeof mount));
+    }
+    return mounts;
 }
 
 /* Returns true if no hook of the task can change its image or the credentials for it. */
@@ -465,7 +486,8 @@ static void download_call_driver(struct alloc_prefetch_download *download,
     if (!plugin_driver_prefetches(task->plugin))
         return;
     if (can_be_partial)
-        options.user = task_predict_user(task, arena);
+        options.user = task_predict_text(task, task->task->user, arena);
+    options.mounts = task_predict_mounts(task, arena);
     download->handle = driver_task_new(task->plugin, &options, &ev);
     task->alloc->prefetch->running++;
     driver_task_prefetch(download->handle, download_on_image, download);
@@ -485,7 +507,7 @@ static void download_start_image(struct alloc_prefetch_download *download)
         prefetch_reject(task, &error);
         return;
     }
-    user = task_predict_user(task, arena);
+    user = task_predict_text(task, task->task->user, arena);
     if (!nm_streq(user, UNKNOWN_VALUE))
         download->user_check = hook_user_check(task, user, download_on_user, download);
     if (download->user_check)

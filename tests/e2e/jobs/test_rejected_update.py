@@ -1,5 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """An update whose configuration the driver rejects does not stop running processes."""
+import os
+import subprocess
+
 import pytest
 
 from lib import Agent, check_contains, check_equal, cluster_start
@@ -60,13 +63,18 @@ def test_old_processes_survive():
 
 LATE = {'Templates': [TEMPLATE | {'EmbeddedTmpl': 'folder=/tmp\nshell=/bin/sh\ntag=1\nnet=none\nmode=private\nuser=nobody\nmount=local:/c'}],
         'Env': {'mode': 'replaced by the template', 'user': 'root'}}
+MOUNTED = {'VolumeMounts': [{'Volume': 'v', 'Destination': '/data'}]}
 # Each row has members of the new config, members of its task, and the reason of the rejection.
 CONTAINER_UPDATES = [({'privileged': True}, {}, 'privileged'), ({'volumes': ['/srv:/srv']}, {}, 'volumes are not enabled'),
                      ({'volumes': ['../../a:/a']}, {}, 'volumes are not enabled'), ({'volumes': ['/a']}, {}, 'source:target'),
                      ({'volumes': ['${mount}', '/srv:/srv']}, LATE, '"/srv"'),
+                     ({'volumes': ['local:a']}, {}, 'absolute path'), ({'volumes': ['local:/local']}, {}, 'two mounts'),
+                     ({'volumes': ['local:/data/']}, MOUNTED, 'two mounts'), ({'extra_hosts': ['db=10.0.0.1']}, {}, 'extra_hosts'),
                      ({'image': 'localhost/web:${tag}', 'network_mode': '${net}', 'privileged': True}, LATE, 'privileged')]
 DRIVER_UPDATES = {
-    'docker': CONTAINER_UPDATES,
+    'docker': CONTAINER_UPDATES + [({'work_dir': 'tmp'}, {}, 'work_dir'), ({'volumes': ['local:/a:ro,noexec']}, {}, '"noexec"'),
+                                   ({'cgroupns': 'own'}, {}, 'cgroupns'), ({'populate_volumes': ['/a']}, MOUNTED, 'populate_volumes'),
+                                   ({'image': 'localhost/data:1', 'require_mounts': True}, MOUNTED, 'VOLUME /c')],
     'podman': CONTAINER_UPDATES + [({'shm_size': 'big'}, {}, 'not a valid size'), ({'tty': True}, {}, 'tty'),
                                    ({'network_mode': 'bridge', 'ports': ['htp']}, {}, 'not found')],
     'exec': [({'cap_add': ['sys_admin']}, {}, 'does not allow'), ({}, {'User': 'root'}, 'user.denylist'),
@@ -81,16 +89,24 @@ def test_driver_checks_its_rules_before_the_stop(driver):
     config, valid = {'command': '/bin/sh', 'args': ['-c', 'echo up; sleep 600']}, {}
     late, missing = {'command': '${shell}', 'pid_mode': '${mode}'}, ({}, {'User': 'missing'})
     if driver != 'exec':
-        (Engine() if driver == 'docker' else Podman()).start().create_image('localhost/web:1')
+        engine = (Engine() if driver == 'docker' else Podman()).start()
+        engine.create_image('localhost/web:1')
         config |= {'image': 'localhost/web:1', 'network_mode': 'none'}
         valid = {'volumes': ['local:/a', '../alloc/data:/b']}
         late = {'image': 'localhost/web:${tag}', 'network_mode': '${net}', 'ports': ['ignored'], 'volumes': ['${mount}']}
         missing = {'image': 'localhost/missing:1', 'command': '${shell}'}, LATE
-    agent = Agent(config='plugin "exec" {\n config { denied_host_uids = "1" }\n}').start()
+    if driver == 'docker':
+        for command in (['create', '--name=base', 'localhost/web:1', 'true'], ['commit', '--change=VOLUME /data/ /c', 'base', 'localhost/data:1']):
+            subprocess.run(engine.client_command(*command), env=engine.env, check=True)
+        valid |= {'image': 'localhost/data:1', 'require_mounts': True, 'mount': [{'type': 'tmpfs', 'target': '/c'}], 'populate_volumes': ['/data'],
+                  'extra_hosts': ['four: 10.0.0.1', 'six:::1']}
+    os.makedirs('/srv/data', exist_ok=True)
+    agent = Agent(config='plugin "exec" {\n config { denied_host_uids = "1" }\n}\nclient {\n host_volume "v" { path = "/srv/data" }\n}').start()
 
     def submit(change, members):
         task = {'Name': 't', 'Driver': driver, 'Config': config | change, 'KillTimeout': 10**8} | members
         group = {'Name': 'g', 'Tasks': [task], 'Networks': [{'DynamicPorts': [{'Label': 'http'}]}], 'Update': {'MinHealthyTime': 10**8}}
+        group['Volumes'] = {'v': {'Name': 'v', 'Type': 'host', 'Source': 'v'}}
         agent.put('/v1/jobs', {'Job': {'ID': 'j', 'TaskGroups': [group]}})
         version = agent.get('/v1/job/j')['Version']
         return agent.until(lambda: next((a['ID'] for a in agent.allocs('j') if a['JobVersion'] == version), None), f'version {version}')
@@ -102,7 +118,9 @@ def test_driver_checks_its_rules_before_the_stop(driver):
         agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
     check_contains(wait_for_event(agent, submit(*missing), 'Prefetch Failed'), 'keeps running', 'missing')
     agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
-    agent.wait_for_log(submit(valid, {}), 'up')
+    agent.wait_for_log(submit(valid, {} if driver == 'exec' else MOUNTED), 'up')
+    if driver == 'docker':
+        agent.wait_for_log(submit(valid | {'mount': [], 'volumes': ['${mount}']}, LATE | MOUNTED), 'up')
     agent.wait_for_log(submit(late, LATE | ({'User': '${user}'} if driver == 'exec' else {})), 'up')
 
 

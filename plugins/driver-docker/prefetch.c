@@ -1,0 +1,147 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Pulls the image of an update, and finds the mistakes that would make its start fail,
+ * while the previous allocation still runs. */
+#include <arpa/inet.h>
+
+#include "common/engine/private_images.h"
+#include "common/engine/targets.h"
+#include "common/task/unknown.h"
+#include "docker.h"
+
+/* Checks an entry of "Binds", which has the form SOURCE:TARGET[:MODE,...]. */
+static int bind_check(struct nomad_task *task, const char *bind, json_t *targets)
+{
+    static const char modes[] = ",ro,rw,z,Z,nocopy,cached,delegated,consistent,private,"
+                                "rprivate,slave,rslave,shared,rshared,";
+    const char *target = strchr(bind, ':') + 1;
+    size_t length = strcspn(target, ":");
+    int code = targets_add(task, targets, target, length);
+
+    for (const char *mode = target + length; code == 0 && *mode; mode += length) {
+        char word[32];
+
+        length = strcspn(++mode, ",");
+        snprintf(word, sizeof word, ",%.*s,", (int)length, mode);
+        if (!strstr(modes, word))
+            code = nomad_fail(task, -EINVAL,
+                              "Docker does not know the mode \"%.*s\" of a mount; write "
+                              "ro or rw",
+                              (int)length, mode);
+    }
+    return code;
+}
+
+static bool host_entry_is_valid(const char *entry)
+{
+    struct in6_addr bytes;
+    char address[64];
+
+    return sscanf(entry, "%*[^:]: %63s", address) == 1 &&
+           (!strcmp(address, "host-gateway") ||
+            inet_pton(strchr(address, ':') ? AF_INET6 : AF_INET, address, &bytes) == 1);
+}
+
+/* Fails if the engine would reject the request. Collects the targets of its mounts. */
+static int body_validate(struct nomad_task *task, const json_t *request, json_t *targets)
+{
+    const json_t *host = json_object_get(request, "HostConfig"), *item;
+    const char *folder = json_text(request, "WorkingDir");
+    const char *cgroups = json_text(host, "CgroupnsMode");
+    size_t i;
+
+    if (*folder && *folder != '/')
+        return nomad_fail(task, -EINVAL, "work_dir must be absolute; begin it with /");
+    if (*cgroups && strcmp(cgroups, "host") && strcmp(cgroups, "private"))
+        return nomad_fail(task, -EINVAL, "cgroupns is invalid; write host or private");
+    json_array_foreach (json_object_get(host, "ExtraHosts"), i, item)
+        if (!host_entry_is_valid(json_string_value(item)))
+            return nomad_fail(task, -EINVAL,
+                              "extra_hosts: \"%s\" is invalid; write \"name:10.0.0.1\"",
+                              json_string_value(item));
+    json_array_foreach (json_object_get(host, "Binds"), i, item)
+        if (bind_check(task, json_string_value(item), targets) < 0)
+            return -EINVAL;
+    json_array_foreach (json_object_get(host, "Mounts"), i, item) {
+        const char *target = json_text(item, "Target");
+
+        if (targets_add(task, targets, target, strlen(target)) < 0)
+            return -EINVAL;
+    }
+    return 0;
+}
+
+static bool task_mounts_are_known(const struct nomad_task *task)
+{
+    for (uint32_t i = 0; i < task->mounts.n; i++)
+        if (option_is_unknown(((struct nomad_mount *)task->mounts.v[i])->task_path))
+            return false;
+    return true;
+}
+
+/* Fails if a VOLUME of the image is not among `targets`. */
+static int image_check_volumes(struct nomad_task *task, const char *id,
+                               const json_t *targets)
+{
+    struct http_answer image;
+    int code = image_describe(task, id, &image);
+    json_t *volumes = json_object_get(json_object_get(image.json, "Config"), "Volumes");
+    const char *volume;
+    json_t *unused;
+
+    json_object_foreach (volumes, volume, unused) {
+        char path[PATH_MAX];
+
+        snprintf(path, sizeof path, "/%s", volume);
+        engine_normalize_path(path);
+        if (code == 0 && !json_object_get(targets, path))
+            code = volume_fail_unmounted(task, path);
+    }
+    answer_done(&image);
+    return code;
+}
+
+/* Returns a copy without the options whose checks depend on an unknown value. */
+static struct config config_select_known(const struct config *config)
+{
+    struct config known = *config;
+    bool lacks_network = option_is_unknown(config->network_mode);
+
+    for (uint32_t i = 0; i < config->ports.n; i++)
+        lacks_network |= option_is_unknown(config->ports.v[i]);
+    if (lacks_network) {
+        known.network_mode = "none";
+        known.ipv4_address = known.ipv6_address = known.mac_address = "";
+        known.network_aliases.n = 0;
+    }
+    return known;
+}
+
+int image_prefetch(struct nomad_task *task)
+{
+    const struct settings *settings = task->instance->config;
+    const struct config *config = task->config;
+    struct config known = config_select_known(config);
+    json_t *request = container_json(task, &known, config->image);
+    json_t *targets = json_object();
+    int code = request ? body_validate(task, request, targets) : -EINVAL;
+    char *id = NULL;
+
+    if (code == 0 && task_mounts_are_known(task))
+        code = volumes_populate(task, request);
+    if (code == 0 && *config->load && !option_is_unknown(config->load))
+        code =
+            rights_check_archive(task, settings->hardened, &settings->archive_namespaces);
+    if (code < 0)
+        code = -EINVAL; /* The client repeats other failures as downloads. */
+    else if (!option_is_unknown(config->image) && !*config->load)
+        code = image_get(task, config, &id); /* An archive is not downloaded yet. */
+    if (code == 0 && id) {
+        if (config->require_mounts && task_mounts_are_known(task))
+            code = image_check_volumes(task, id, targets);
+        image_release(task->instance, id);
+    }
+    free(id);
+    json_decref(targets);
+    json_decref(request);
+    return code;
+}
