@@ -269,7 +269,7 @@ void review_check_job(struct job_review *review, const struct nm_job *job)
         if (setting->text && setting->field && setting_is(setting, "template.data") &&
             template_check_variables(review, setting))
             continue;
-        if (setting->text || setting->field)
+        if (setting->text || setting->field || nm_has_suffix(setting->name, "_options"))
             value_check(review, setting);
         if (!setting->text || !setting->field)
             continue;

@@ -65,26 +65,132 @@ static void group_check_tasks(struct job_review *review, const struct job_settin
                       "task that does the work.");
 }
 
-static void config_check_targets(struct job_review *review,
-                                 const struct job_setting *config)
+/* Returns a path without empty parts and ".", and with a slash before each part. */
+static const char *path_simplify(struct nm_arena *arena, const char *path)
+{
+    _cleanup_(nm_buf_done) struct nm_buf result = { 0 };
+    char *rest = nm_arena_str(arena, path);
+
+    for (const char *part; (part = strsep(&rest, "/"));)
+        if (*part && !nm_streq(part, "."))
+            nm_buf_printf(&result, "/%s", part);
+    return nm_arena_str(arena, nm_buf_cstr(&result));
+}
+
+/* Returns true if a template or an artifact can write a path, or a file below it. */
+static bool task_writes_path(struct nm_arena *arena, const struct job_setting *task,
+                             const char *path)
+{
+    path = nm_arena_printf(arena, "%s/", path_simplify(arena, path));
+    for (uint32_t i = 0; i < task->children.n; i++) {
+        const struct job_setting *block = task->children.v[i];
+        const char *written = block_get_text(block, "destination");
+
+        if (!*written ||
+            !(nm_streq(block->name, "template") || nm_streq(block->name, "artifact")))
+            continue;
+        written = nm_arena_printf(arena, "%s/", path_simplify(arena, written));
+        if (nm_has_prefix(written, path) || nm_has_prefix(path, written))
+            return true;
+    }
+    return false;
+}
+
+static void mount_check_source(struct job_review *review, const struct job_setting *task,
+                               const struct job_setting *setting, const char *source)
+{
+    static const char intended[] =
+        "^(\\./)?(local|secrets|tmp)(/|$)|^(/|~|\\.\\./|$)|^[^.].*[$:]|^[$\\\\]";
+
+    if (!review_pattern_matches(intended, source) &&
+        !task_writes_path(review->cli->arena, task, source))
+        review_report(review, HCL_WARNING, setting,
+                      "The source is a folder of the allocation, not a named volume or a "
+                      "folder beside the job file. Its data is lost with the next "
+                      "update.\n  To keep data, use a volume block in the group and a "
+                      "volume_mount block in the task. For temporary data, write the "
+                      "source \"local/NAME\".");
+}
+
+static void mount_check_target(struct job_review *review, struct nm_map *targets,
+                               const struct job_setting *setting, const char *target)
+{
+    const char *path = path_simplify(review->cli->arena, target);
+
+    if (review_pattern_matches("^([$\\\\]|\\w:)", target))
+        return; /* This is a variable, or a path of Windows. */
+    if (*target != '/')
+        review_report(review, HCL_ERROR, setting,
+                      "The target in the container must be absolute. Begin it with /.");
+    else if (review_pattern_matches("^(/alloc|/local|/secrets|)$", path))
+        review_report(review, HCL_ERROR, setting,
+                      "The driver mounts %s itself. Write another target.", target);
+    else if (nm_map_put(targets, path, targets))
+        review_report(review, HCL_ERROR, setting,
+                      "Two entries have the target %s. Give each entry its own path in "
+                      "the container.",
+                      path);
+}
+
+/* The node mounts the file of a template into the container, but not into a volume. */
+static void volume_check_templates(struct job_review *review,
+                                   const struct job_setting *task, const char *target)
+{
+    struct nm_arena *arena = review->cli->arena;
+    const char *folder = nm_arena_printf(arena, "%s/", path_simplify(arena, target));
+
+    for (uint32_t i = 0; i < task->children.n; i++) {
+        const struct job_setting *block = task->children.v[i];
+
+        if (nm_streq(block->name, "template") &&
+            !nm_streq(block_get_text(block, "env"), "true") &&
+            nm_has_prefix(block_get_text(block, "destination"), folder))
+            review_report(review, HCL_WARNING, setting_find_child(block, "destination"),
+                          "The file is written to the folder of the task, not into the "
+                          "volume. Write it to local/, and mount it with volumes = "
+                          "[\"local/FILE:%sFILE\"].",
+                          folder);
+    }
+}
+
+/* Checks all forms of a container's mounts, because they share the targets. */
+static void config_check_mounts(struct job_review *review,
+                                const struct job_setting *config)
 {
     _cleanup_(nm_map_freep) struct nm_map *targets = nm_map_new();
+    const struct job_setting *task = config->parent;
 
+    if (!review_pattern_matches("^(docker|podman)$", config->task->driver))
+        return;
+    for (uint32_t i = 0; i < task->children.n; i++) {
+        const struct job_setting *block = task->children.v[i];
+        const struct job_setting *target = setting_find_child(block, "destination");
+
+        if (nm_streq(block->name, "volume_mount") && target) {
+            mount_check_target(review, targets, target, target->text);
+            volume_check_templates(review, task, target->text);
+        }
+    }
     for (uint32_t i = 0; i < config->children.n; i++) {
-        struct job_setting *entry = config->children.v[i];
-        const char *colon = strchr(nm_s(entry->text), ':'), *target;
-        bool is_certain;
+        const struct job_setting *entry = config->children.v[i];
+        const struct job_setting *target = setting_find_child(entry, "target");
 
-        if (!nm_streq(entry->name, "volumes") || !colon || colon[1] != '/')
-            continue;
-        target = nm_arena_strn(review->cli->arena, colon + 1, strcspn(colon + 1, ":"));
-        /* On Windows, the first colon can follow the letter of a drive. */
-        is_certain = nm_streq(config->task->driver, "docker") && colon > entry->text + 1;
-        if (nm_map_put(targets, target, entry))
-            review_report(review, is_certain ? HCL_ERROR : HCL_WARNING, entry,
-                          "Two entries have the target %s. Give each entry its own path "
-                          "in the container.",
-                          target);
+        if (nm_streq(entry->name, "volumes") && strchr(nm_s(entry->text), ':')) {
+            char *rest = nm_arena_str(review->cli->arena, entry->text);
+            const char *source = strsep(&rest, ":");
+
+            if (!*block_get_text(config, "volume_driver"))
+                mount_check_source(review, task, entry, source);
+            /* A colon can also follow a drive of Windows, or be in an expression. */
+            if (!review_pattern_matches("(^|:)\\w:[/\\\\]|\\$\\{[^}]*:", entry->text))
+                mount_check_target(review, targets, entry, strsep(&rest, ":"));
+        } else if (nm_has_prefix(entry->name, "mount") && entry->children.n) {
+            if (nm_streq(block_get_text(entry, "type"), "bind"))
+                mount_check_source(review, task, setting_find_child(entry, "source"),
+                                   block_get_text(entry, "source"));
+            mount_check_target(review, targets, target ? target : entry,
+                               block_get_text(entry, "target"));
+        }
     }
 }
 
@@ -150,9 +256,11 @@ static void address_mode_check(struct job_review *review, const struct job_setti
 static void config_check_hosts(struct job_review *review,
                                const struct job_setting *config)
 {
-    static const char valid[] = "[:=]([\\d.]+|\\[?[\\da-fA-F]*:.*|host-gateway)$|\\$";
+    static const char valid[] =
+        "^[^:]+:\\s*([\\d.]+|[\\da-fA-F]*:.*|host-gateway)\\s*$|\\$";
     bool is_docker = nm_streq(config->task->driver, "docker");
-    bool is_certain = is_docker && group_uses_host_network(config->group);
+    bool is_certain = is_docker && (group_uses_host_network(config->group) ||
+                                    *block_get_text(config, "network_mode"));
 
     if (!is_docker && !nm_streq(config->task->driver, "podman"))
         return;
@@ -161,8 +269,13 @@ static void config_check_hosts(struct job_review *review,
 
         if (nm_streq(entry->name, "extra_hosts") && entry->text &&
             !review_pattern_matches(valid, entry->text))
-            review_report(review, is_certain ? HCL_ERROR : HCL_WARNING, entry,
-                          "The entry has no IP address. Write \"name:10.0.0.1\".");
+            review_report(review,
+                          is_certain || (!is_docker && !strchr(entry->text, ':'))
+                              ? HCL_ERROR
+                              : HCL_WARNING,
+                          entry,
+                          "The entry has no IP address after a colon. Write "
+                          "\"name:10.0.0.1\".");
     }
 }
 
@@ -410,7 +523,7 @@ void review_check_combinations(struct job_review *review,
     if (nm_streq(setting->path, "group") && setting->group) {
         group_check_tasks(review, setting);
     } else if (nm_streq(setting->path, "group.task.config")) {
-        config_check_targets(review, setting);
+        config_check_mounts(review, setting);
         config_check_hosts(review, setting);
         config_check_shell(review, setting);
         config_check_network(review, setting);

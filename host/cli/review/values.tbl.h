@@ -18,6 +18,9 @@
 #define MOUNT(severity, name, ...) \
     V(severity, "task.config.mount." name, "^docker$", __VA_ARGS__) \
     V(severity, "task.config.mounts." name, "^docker$", __VA_ARGS__)
+#define MOUNT_OPTIONS(pattern, type) \
+    MOUNT(WARNING, type "_options", ANY, "type", "!^" pattern "$|\\$", \
+          "These options have no effect. Remove them, or set type to " type ".")
 #define NEEDS(names, value, sibling, wanted) \
     V(WARNING, names, ANY, value, sibling, "!^" wanted "$|\\$", \
       "This setting has no effect. Remove it, or set " sibling " to " wanted ".")
@@ -65,8 +68,6 @@ V(ERROR, "*task.config.port_protocols", "^docker$", "!^(tcp|udp)$|\\$", ALWAYS,
   "The protocol is invalid. Write \"tcp\" or \"udp\"; for both, remove the entry.")
 V(ERROR, "*task.config.port_map", "^docker$", "!^\\s*\\+?0*([1-5]?\\d{0,4}|6[0-4]\\d{3}|65[0-4]\\d\\d|655[0-2]\\d|6553[0-5])$|\\$", ALWAYS,
   "This is not a port. Write the port inside of the container, as a number up to 65535.")
-V(ERROR, "task.config.volumes", "^docker$", "^[^:$]{2,}:[^/$:\\\\][^:]", ALWAYS,
-  "The target in the container must be absolute. Begin it with /.")
 V(WARNING, "task.config.volumes", CONTAINER, "^:", ALWAYS,
   "The source is empty. Write a path before the colon, or give its variable a value.")
 V(WARNING, "task.config.volumes", CONTAINER, "^\\$\\{NOMAD_(TASK|SECRETS|ALLOC)_DIR\\}[^:]*:", ALWAYS,
@@ -87,28 +88,24 @@ V(ERROR, "*task.config.ulimit", CONTAINER, "!^\\s*[-+]?\\d+(:(\\s*[-+]?\\d+)?)?$
   "The limit is not a number. Write \"soft\" or \"soft:hard\", and -1 for no limit.")
 MOUNT(ERROR, "type", "!^(bind|volume|tmpfs|)$|\\$", ALWAYS,
   "The mount has an invalid type. Write bind, volume or tmpfs.")
-MOUNT(ERROR, "target", "^[^/$\\\\][^:]*$", ALWAYS,
-  "The target in the container must be absolute. Begin it with /.")
 MOUNT(ERROR, "source", "^[^$]+$", "type", "^tmpfs$",
   "A tmpfs mount cannot have a source; remove it.")
 MOUNT(WARNING, "source", "^(~|\\$PWD|\\$HOME)", "type", "^bind$",
   "No shell expands this path. Write an absolute path of the node.")
 MOUNT(WARNING, "source", "^\\$\\{NOMAD_(TASK|SECRETS|ALLOC)_DIR\\}", "type", "^bind$",
   "This variable is a path inside of the container. Begin the source with local, secrets or ../alloc.")
-MOUNT(WARNING, "source", "!^(\\./)?(local|secrets|tmp)(/|$)|^[/$]|^\\.\\./|^[^.].*[/.$:]", "type", "^bind$",
-  "The source is a folder of the allocation, not a named volume or a folder beside the job file. Its data is lost with the next update.\n"
-  "  To keep data, use a volume block in the group and a volume_mount block in the task. For temporary data, write \"local/NAME\".")
-V(ERROR, "task.config.volumes", "^docker$", "^[^:]{2,}:/[^:]*:([^:]*,)?(read[_-]?(only|write)|RO|RW|r|w)(,|$)", ALWAYS,
+MOUNT_OPTIONS("bind", "bind")
+MOUNT_OPTIONS("tmpfs", "tmpfs")
+MOUNT_OPTIONS("(volume)?", "volume")
+V(ERROR, "task.config.volumes", "^docker$", "^[^:]{2,}:/[^:]*:([^:]*,)?(read[_-]?(only|write)|RO|RW|r|w|r?bind|(no)?(exec|suid|dev))(,|$)", ALWAYS,
   "Docker does not know this mode. Write ro for read-only, or rw.")
 V(ERROR, "task.config.volumes", CONTAINER, "^[^:$]*$", ALWAYS,
   "The entry has no source. Write \"source:target\".")
 V(WARNING, "task.config.volumes", CONTAINER, "^(~|\\$PWD|\\$HOME)", ALWAYS,
   "No shell expands this path. Write an absolute path of the node.")
-V(WARNING, "task.config.volumes", CONTAINER, "!^(\\./)?(local|secrets|tmp)[:/]|^[/$]|^\\.\\./|^[^.:][^:]*[/.$][^:]*:|^[^:]*$", "volume_driver", "^$",
-  "The source is a folder of the allocation, not a named volume or a folder beside the job file. Its data is lost with the next update.\n"
-  "  To keep data, use a volume block in the group and a volume_mount block in the task. For temporary data, write \"local/NAME:/target\".")
-V(WARNING, "task.config.volumes", CONTAINER, "^[^:]{2,}:[^/$:][^:]", ALWAYS,
-  "The target in the container must be absolute. Begin it with /.")
+V(WARNING, "task.config.logging.driver", "^podman$", "!^(nomad|journald|)$|\\$", ALWAYS,
+  "This log driver has no effect. Write \"journald\", or remove it.")
+IGNORED("task.config.ports", ".", "^(none|container:.*|task:.*)$", "network_mode")
 V(WARNING, "task.config.shm_size", "^docker$", "^[1-9]\\d{0,3}$", ALWAYS,
   "This size is in bytes. For 256 MiB, write 256 * 1024 * 1024.")
 V(WARNING, "resources.memory", ANY, "^\\d{8,}$", ALWAYS,
@@ -135,8 +132,6 @@ V(WARNING, "vault.change_signal", ANY, "!^(SIGHUP)?$", "change_mode", "!^signal$
   "The signal is never sent. Add change_mode = \"signal\".")
 V(WARNING, "template.data", ANY, "^(\\s*(\\w+=([^\"'\\n]*|\".*\")|\\{\\{.*\\}\\})\\n)*\\s*\\w+: ", "env", "true",
   "A template with env = true is not YAML. Write lines of the form NAME=value.")
-V(WARNING, "template.destination", CONTAINER, "^/(etc|usr|var|opt|app)/", "env", "!true",
-  "The file is written to the folder of the task, not into the container. Write it to local/, and mount it with volumes = [\"local/FILE:/etc/FILE\"].")
 V(WARNING, "check.path", ANY, ".", "type", "^(tcp|script)$",
   "This type of check ignores the path. Write type = \"http\", or remove the path.")
 V(WARNING, "check.command", ANY, ".", "type", "^(tcp|http|grpc)$",
@@ -185,6 +180,7 @@ POLICY_DURATION("query_window")
 POLICY_DURATION("query_window_offset")
 ONE_OF("pid_mode", "^(exec|java)$", "private|host")
 ONE_OF("ipc_mode", "^(exec|java)$", "private|host")
+ONE_OF("cgroupns", "^docker$", "private|host")
 ONE_OF("drive_interface", "^qemu$", "ide|scsi|sd|mtd|floppy|pflash|virtio|none")
 SIZE("shm_size")
 SIZE("memory_swap")
@@ -200,3 +196,4 @@ SIZE("memory_reservation")
 #undef CONTAINER
 #undef PROGRAM
 #undef MOUNT
+#undef MOUNT_OPTIONS
