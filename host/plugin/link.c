@@ -540,6 +540,21 @@ static bool driver_misses_hardening(const struct plugin *plugin, struct nm_arena
     return false;
 }
 
+static void plugin_warn_ignored_settings(const struct plugin *plugin,
+                                         struct nm_arena *arena)
+{
+    const struct nomad_schema *schema = plugin->config_schema;
+
+    for (uint32_t i = 0; schema && i < schema->n; i++) {
+        const struct nomad_field *field = &schema->fields[i];
+
+        if (nm_has_prefix(nm_s(field->doc), "Accepted and ignored") &&
+            plugin_setting(plugin, field->name, NULL, arena))
+            log_warn("plugin", "a setting has no effect; remove it", "name",
+                     plugin->name, "setting", field->name, NULL);
+    }
+}
+
 static void plugin_handle_hello(struct plugin *plugin, const uint8_t *body, size_t size)
 {
     struct nm_error error = { 0 };
@@ -562,6 +577,8 @@ static void plugin_handle_hello(struct plugin *plugin, const uint8_t *body, size
             "install a newer driver and remove its older copies, or set hardened in its "
             "plugin block");
     } else {
+        if (!is_known)
+            plugin_warn_ignored_settings(plugin, arena);
         plugin->state = PLUGIN_INIT;
         init.config = plugin_get_settings(plugin, arena);
         plugin_call(plugin, PW_INIT, &pw_init_schema, &init, plugin->all->call_ns,

@@ -6,7 +6,8 @@ from lib import Agent, check_contains
 
 
 def test_settings_without_effect():
-    agent = Agent().start()
+    agent = Agent(config='plugin "exec" {\n config { no_pivot_root = true }\n}').start()
+    agent.until(lambda: 'no effect; remove it: name=exec setting=no_pivot_root' in agent.log.read_text(), 'a warning')
     for name in 'ExpirationLeeway', 'NotBeforeLeeway', 'ClockSkewLeeway':
         config = json.dumps({'JWTValidationPubKeys': ['x'], 'BoundAudiences': ['a'], name: 120})
         check_contains(agent.cli('acl', 'auth-method', 'create', '-name', 'm', '-type', 'JWT', '-max-token-ttl', '1h', '-token-locality', 'local',
