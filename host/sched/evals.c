@@ -51,6 +51,7 @@ struct nm_eval *eval_new(struct sched_context *context, const char *status,
 
 static void eval_set_failed_groups(struct sched_context *context, struct nm_eval *eval)
 {
+    eval->failed_tg_allocs = (nm_dict){ 0 };
     for (uint32_t i = 0; i < context->failed.n; i++)
         nm_dict_put(context->arena, &eval->failed_tg_allocs, context->failed.k[i],
                     context->failed.v[i]);
@@ -139,7 +140,7 @@ struct nm_eval *eval_copy_updated(struct sched_context *context, const char *sta
     struct nm_eval *eval = NM_SHALLOW(context->arena, nm_eval, context->eval);
 
     eval->modify_time = context->in->now_ns;
-    /* a blocked evaluation only updates the classes that it waits for */
+    eval_set_failed_groups(context, eval);
     if (nm_state_is(status, NM_EVAL_BLOCKED)) {
         eval_set_classes(context, eval);
         return eval;
@@ -149,8 +150,6 @@ struct nm_eval *eval_copy_updated(struct sched_context *context, const char *sta
         eval->status_description = description;
     if (context->deployment)
         eval->deployment_id = nm_arena_str(context->arena, context->deployment->id);
-    memset(&eval->failed_tg_allocs, 0, sizeof eval->failed_tg_allocs);
-    eval_set_failed_groups(context, eval);
     if (context->blocked)
         eval->blocked_eval = context->blocked->id;
     eval_set_queued(context, &eval->queued_allocations);

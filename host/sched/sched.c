@@ -240,9 +240,47 @@ static void ctx_release_scratch(struct sched_context *context)
     sched->scratch = nm_take(&context->scratch);
 }
 
+static bool causes_still_apply(const nm_int_map *stored, const nm_int_map *now)
+{
+    for (uint32_t i = 0; i < stored->n; i++)
+        if (!nm_int_map_get(now, stored->k[i]))
+            return false;
+    return stored->n || !now->n;
+}
+
+/* Ignores the amounts, which follow the resource in parentheses. */
+static bool quota_still_applies(const nomad_strings *stored, const nomad_strings *now)
+{
+    for (uint32_t i = 0; stored->n && i < now->n; i++)
+        if (strncmp(stored->v[0], now->v[i], strcspn(stored->v[0], "(")) == 0)
+            return true;
+    return !stored->n && !now->n;
+}
+
+/* Returns true if the failures in the evaluation are still true. Counts and further
+ * causes of the same kind are ignored, so that most retries need no log entry. */
+static bool ctx_confirms_failures(const struct sched_context *context)
+{
+    const nm_dict *failures = &context->eval->failed_tg_allocs;
+
+    for (uint32_t i = 0; i < context->failed.n; i++) {
+        const struct nm_alloc_metric *now = context->failed.v[i];
+        const struct nm_alloc_metric *old = nm_dict_get(failures, context->failed.k[i]);
+
+        if (!old || !quota_still_applies(&old->quota_exhausted, &now->quota_exhausted) ||
+            !causes_still_apply(&old->dimension_exhausted, &now->dimension_exhausted) ||
+            !causes_still_apply(&old->constraint_filtered, &now->constraint_filtered))
+            return false;
+    }
+    return failures->n == context->failed.n;
+}
+
 static void ctx_write_output(struct sched_context *context, struct sched_output *ret)
 {
     bool was_blocked = nm_state_is(context->eval->status, NM_EVAL_BLOCKED);
+    bool stays_blocked = was_blocked && !context->system && context->failed.n;
+    const char *status =
+        nm_state_text(stays_blocked ? NM_EVAL_BLOCKED : NM_EVAL_COMPLETE);
     bool empty = plan_is_empty(context->plan);
 
     assert(!context->blocked);
@@ -256,10 +294,9 @@ static void ctx_write_output(struct sched_context *context, struct sched_output 
                               "created to place further allocations of a large job"));
     for (uint32_t i = 0; i < context->followups.n; i++)
         nm_list_push(context->arena, &context->evals, context->followups.v[i]);
-    ret->reblock = !context->system && context->failed.n && was_blocked;
-    ret->eval = ret->reblock
-                    ? eval_copy_blocked(context)
-                    : eval_copy_updated(context, nm_state_text(NM_EVAL_COMPLETE), "");
+    ret->reblock = stays_blocked && ctx_confirms_failures(context);
+    ret->eval = ret->reblock ? eval_copy_blocked(context)
+                             : eval_copy_updated(context, status, "");
     ret->plan = empty && !context->in->annotate ? NULL : context->plan;
     ret->evals = context->evals;
     ret->claims = context->claims;

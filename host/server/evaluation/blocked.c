@@ -293,6 +293,11 @@ static bool eval_may_fit_now(const struct blocked_evals *blocked,
 {
     if (eval_is_for_node(eval))
         return unblock_is_later(unblock_find(blocked, NODE, eval->node_id), than);
+    /* The node ID NULL means that some node has left or changed, so the failure can have
+     * another cause now. A retry of sysbatch work would give up that node for good. */
+    if (!nm_streq(eval->type, "sysbatch") &&
+        unblock_is_later(unblock_find(blocked, NODE, NULL), than))
+        return true;
     return (!nm_empty(eval->quota_limit_reached) &&
             unblock_is_later(unblock_find(blocked, QUOTA, eval->quota_limit_reached),
                              than)) ||

@@ -145,20 +145,20 @@ bool evals_nodes_are_equivalent(const struct nm_node *left, const struct nm_node
 }
 
 static void evals_on_node(struct server *server, uint64_t index,
-                          const struct fsm_fact *fact)
+                          const struct nm_node *old, const struct nm_node *node)
 {
-    const struct nm_node *node = fact->obj, *old = fact->old;
+    bool was_ready = old && sched_node_ready(old);
+    bool is_ready = node && sched_node_ready(node);
 
-    if (!sched_node_ready(node)) {
-        /* System jobs no longer wait for this node, and must correct their counts. */
-        if (old && sched_node_ready(old))
-            blocked_unblock_node(server->blocked, node->id, index);
+    if (was_ready == is_ready && (!is_ready || evals_nodes_are_equivalent(old, node)))
         return;
-    }
-    if (old && sched_node_ready(old) && evals_nodes_are_equivalent(old, node))
-        return;
-    blocked_unblock_class(server->blocked, node->computed_class, index);
-    blocked_unblock_node(server->blocked, node->id, index);
+    /* Jobs that waited for the node as it was must correct their counts and reasons. */
+    if (was_ready)
+        blocked_unblock_node(server->blocked, NULL, index);
+    if (is_ready)
+        blocked_unblock_class(server->blocked, node->computed_class, index);
+    if (node)
+        blocked_unblock_node(server->blocked, node->id, index);
 }
 
 /* Unblocks the evaluations that wait for the quota of this namespace, also those of other
@@ -304,7 +304,10 @@ static void evals_on_fact(struct server *server, uint64_t index,
         broker_forget(server->broker, ((const struct nm_eval *)fact->obj)->id);
         break;
     case FACT_NODE:
-        evals_on_node(server, index, fact);
+        evals_on_node(server, index, fact->old, fact->obj);
+        break;
+    case FACT_NODE_DELETED:
+        evals_on_node(server, index, fact->obj, NULL);
         break;
     case FACT_ALLOC:
     case FACT_ALLOC_CLIENT:

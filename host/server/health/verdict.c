@@ -1047,7 +1047,19 @@ void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *a
 }
 
 /* ---- groups ------------------------------------------------------------------------ */
-/* Adds the start order, the queued allocations and the last failed placement. */
+/* Returns true if the evaluation has a later result of the scheduler than `other`, which
+ * can be NULL. Of those in one log entry, only the complete one has all failures. */
+static bool eval_has_later_result(const struct nm_eval *eval, const struct nm_eval *other)
+{
+    uint64_t index = other ? other->modify_index : 0;
+
+    if (nm_state_is(eval->status, NM_EVAL_COMPLETE))
+        return eval->modify_index >= index &&
+               !nm_streq(eval->status_description, SCHED_ONLY_CHECKS_ORDER);
+    return nm_state_is(eval->status, NM_EVAL_BLOCKED) && eval->modify_index > index;
+}
+
+/* Adds the start order, the queued allocations and the placements that failed last. */
 static void tally_read_scheduling(struct health_tally *tally)
 {
     const struct nm_job *job = tally->job;
@@ -1056,8 +1068,9 @@ static void tally_read_scheduling(struct health_tally *tally)
     const struct nm_job_summary *summary =
         store_summary(tally->store, job->namespace, job->id);
     struct store_iter evals = store_evals_by_job(tally->store, job->namespace, job->id);
-    const struct nm_eval *eval = NULL;
+    const struct nm_eval *eval, *last = NULL;
     struct group_tally *group;
+    bool is_superseded = false;
 
     for (uint32_t i = 0; order && i < order->groups.n; i++)
         if ((group =
@@ -1078,16 +1091,18 @@ static void tally_read_scheduling(struct health_tally *tally)
     }
     store_iter_reverse(&evals);
     for (int i = 0; i < RECENT_EVALS_MAX && (eval = store_next(&evals)) != NULL; i++) {
-        tally->has_pending_eval |= nm_state_is(eval->status, NM_EVAL_PENDING) &&
+        tally->has_pending_eval |= !is_superseded &&
+                                   nm_state_is(eval->status, NM_EVAL_PENDING) &&
                                    nm_time_to_ns(eval->wait_until) <= tally->now_ns;
-        if (eval->failed_tg_allocs.n)
-            break;
+        is_superseded |= eval->failed_tg_allocs.n > 0;
+        if (eval_has_later_result(eval, last))
+            last = eval;
     }
-    if (!eval || eval->modify_index < job->job_modify_index)
+    if (!last || last->modify_index < job->job_modify_index)
         return;
-    for (uint32_t i = 0; i < eval->failed_tg_allocs.n; i++)
-        if ((group = tally_find_group(tally, eval->failed_tg_allocs.k[i])))
-            group->placement = eval->failed_tg_allocs.v[i];
+    for (uint32_t i = 0; i < last->failed_tg_allocs.n; i++)
+        if ((group = tally_find_group(tally, last->failed_tg_allocs.k[i])))
+            group->placement = last->failed_tg_allocs.v[i];
 }
 
 static const char *group_describe_placement(struct health_tally *tally,
@@ -1099,6 +1114,8 @@ static const char *group_describe_placement(struct health_tally *tally,
     if (metric && metric->quota_exhausted.n) {
         kind = ": quota: ";
         detail = metric->quota_exhausted.v[0];
+        /* Only the resource is kept up to date, not the amounts that follow it. */
+        detail = nm_arena_printf(tally->arena, "%.*s", (int)strcspn(detail, " "), detail);
     } else if (metric && metric->dimension_exhausted.n) {
         kind = ": exhausted: ";
         detail = metric->dimension_exhausted.k[0];
