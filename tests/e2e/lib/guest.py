@@ -73,18 +73,23 @@ def with_needed(modules, names):
 
 
 def make_boot(folder, init, names):
-    """Creates kernel and initrd in folder: the initial RAM disk has busybox, the named modules with those that they need
-    (/modules lists them in the order in which they are loaded), and the script init."""
+    """Creates kernel and initrd in folder."""
     for program in 'qemu-system-x86_64', 'qemu-img', 'busybox':
         if not shutil.which(program):
             raise Unavailable(f'{program} is missing: contrib/check --system installs it')
     with installation_folder('linux') as home:
         shutil.copy(kernel_install(home), folder / 'kernel')
+    initrd_create(folder, init, names, home, shutil.which('busybox'))
+
+
+def initrd_create(folder, init, names, home, busybox):
+    """Creates initrd in folder: it has busybox, the named modules of the kernel in home with those that they need
+    (/modules lists them in the order in which they are loaded), and the script init."""
     modules = {p.stem.replace('-', '_'): p for p in home.glob('lib/modules/*/kernel/**/*.ko')}
     root = folder / 'initrd.d'
     for d in 'lib', 'bin', 'dev', 'proc', 'sys', 'new':
         (root / d).mkdir(parents=True)
-    shutil.copy(shutil.which('busybox'), root / 'bin' / 'busybox')
+    shutil.copy(busybox, root / 'bin' / 'busybox')
     order = with_needed(modules, names)
     for name in order:
         shutil.copy(modules[name], root / 'lib' / f'{name}.ko')

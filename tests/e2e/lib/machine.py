@@ -25,6 +25,7 @@ OMITTED_FOLDERS = ('/etc/init.d/', '/usr/lib/systemd/system-generators/', '/lib/
                    '/usr/share/man/', '/usr/share/locale/', '/usr/share/info/', '/usr/share/zoneinfo/')
 
 # The initial RAM disk loads the drivers of the disk and the network card, and hands over to systemd.
+MODULES = 'virtio_pci', 'virtio_net', 'virtio_blk', 'ext4'
 INIT = '''#!/bin/busybox sh
 /bin/busybox --install -s /bin
 mount -t devtmpfs dev /dev; mount -t proc proc /proc; mount -t sysfs sys /sys
@@ -36,7 +37,7 @@ mount -t ext4 /dev/vda /new || poweroff -f
 umount /sys /proc; mount --move /dev /new/dev; exec switch_root /new /sbin/init
 '''
 
-# Machine.sh() connects to this socket.  It sends the length of a script, then the script.
+# shell_run() connects to this socket.  It sends the length of a script, then the script.
 SHELL_SOCKET = '''[Socket]
 ListenStream=2323
 Accept=yes
@@ -48,6 +49,15 @@ ExecStart=/bin/sh -c 'read -r n; script=$$(head -c "$$n"); sh -ec "$$script" </d
 StandardInput=socket
 Environment=HOME=/root
 '''
+
+FILES = {
+    'etc/systemd/system/shell.socket': SHELL_SOCKET,
+    'etc/systemd/system/shell@.service': SHELL,
+    'etc/hostname': 'machine\n',
+    'etc/hosts': '127.0.0.1 localhost machine\n',
+    'etc/resolv.conf': 'nameserver 10.0.2.3\n',
+    'etc/machine-id': 'a' * 32 + '\n',
+    'etc/docker/daemon.json': '{"iptables": false}'}
 
 # Installs or upgrades the package from the archive of pack_package().  dpkg does not know the other packages of the machine.
 INSTALL = f'''#!/bin/sh -e
@@ -175,7 +185,7 @@ def run_in_root(root, script):
 
 def build_base(folder, files):
     """Creates kernel, initrd and disk.img in folder: the machine with the packages, Java and files of this machine."""
-    guest.make_boot(folder, INIT, ('virtio_pci', 'virtio_net', 'virtio_blk', 'ext4'))
+    guest.make_boot(folder, INIT, MODULES)
     root = folder / 'root'
     (root / 'tmp').mkdir(parents=True)
     merge_usr(root)
@@ -188,16 +198,7 @@ def build_base(folder, files):
     for name in 'modules.order', 'modules.builtin', 'modules.builtin.modinfo':
         shutil.copy(kernel / name, modules)
     subprocess.run(['busybox', 'depmod', '-b', root, kernel.name], check=True, stderr=subprocess.DEVNULL)
-    write_files(root, {
-        'etc/systemd/system/shell.socket': SHELL_SOCKET,
-        'etc/systemd/system/shell@.service': SHELL,
-        'etc/systemd/system/login.service': LOGIN,
-        'usr/sbin/install-nomad': INSTALL,
-        'etc/hostname': 'machine\n',
-        'etc/hosts': '127.0.0.1 localhost machine\n',
-        'etc/resolv.conf': 'nameserver 10.0.2.3\n',
-        'etc/machine-id': 'a' * 32 + '\n',
-        'etc/docker/daemon.json': '{"iptables": false}'})
+    write_files(root, FILES | {'etc/systemd/system/login.service': LOGIN, 'usr/sbin/install-nomad': INSTALL})
     programs = ' '.join(f'{v}tables{x}' for v in ('ip', 'ip6') for x in ('', '-save', '-restore'))
     run_in_root(root, f'''
         cp /usr/share/base-passwd/passwd.master /etc/passwd; cp /usr/share/base-passwd/group.master /etc/group
@@ -241,6 +242,17 @@ def pack_package(packages, folder):
     shutil.copy(package, folder / 'nomad.deb')
     write_files(folder, {'etc/nomad/test.hcl': AGENT})
     subprocess.run(['tar', '-cf', 'package.tar', 'nomad.deb', 'etc/nomad/test.hcl'], cwd=folder, check=True)
+
+
+def shell_run(port, script, code, timeout):
+    text = script.encode()
+    with socket.create_connection(('127.0.0.1', port), timeout) as s:
+        s.sendall(b'%d\n%s' % (len(text), text))
+        out = s.makefile('rb').read().decode(errors='replace')
+    out, _, status = out.rpartition('\nexit ')
+    if code is not None and status != str(code):
+        raise Failure(f'{script}: exit {status or "missing"}, wanted {code}\n{out}')
+    return out.strip()
 
 
 class Machine(PlainAgent):
@@ -305,14 +317,7 @@ class Machine(PlainAgent):
 
     def sh(self, script, code=0, timeout=300):
         """Runs a shell script as root in the machine and returns its output."""
-        text = script.encode()
-        with socket.create_connection(('127.0.0.1', self.shell), timeout) as s:
-            s.sendall(b'%d\n%s' % (len(text), text))
-            out = s.makefile('rb').read().decode(errors='replace')
-        out, _, status = out.rpartition('\nexit ')
-        if code is not None and status != str(code):
-            raise Failure(f'{script}: exit {status or "missing"}, wanted {code}\n{out}')
-        return out.strip()
+        return shell_run(self.shell, script, code, timeout)
 
     def close(self):
         self.abandon()

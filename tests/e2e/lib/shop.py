@@ -10,6 +10,7 @@ PROGRAMS = {
     'redis': ['/usr/bin/redis-server'],
     'python': ['/usr/bin/python3', *map(str, pathlib.Path('/usr/lib').glob('python3.*'))],
 }
+TIMEOUT_S = 600  # An emulated machine is slow.
 REQUEST = 'busybox wget -qO- --header "Host: shop.localhost" http://127.0.0.1:8080/'
 # The wget of busybox would repeat the order after the redirection.
 ORDER = 'from urllib.request import *; urlopen(Request("http://127.0.0.1:8080/order", b"", {"Host": "shop.localhost"}))'
@@ -22,12 +23,12 @@ def create_images(engine):
 
 
 def wait_for_text(run, text):
-    wait_until(lambda: text in run(REQUEST), f'"{text}" on the page of the shop', timeout=180)
+    wait_until(lambda: text in run(REQUEST), f'"{text}" on the page of the shop', timeout=TIMEOUT_S)
 
 
 def start(run, prefix='/usr'):
     """Starts the shop from the installed examples, and orders a lamp at its public address."""
-    wait_until(lambda: 'true' in run('nomad node status -self -t "{{ .Drivers.docker.Healthy }}"'), 'a healthy driver docker', timeout=180)
+    wait_until(lambda: 'true' in run('nomad node status -self -t "{{ .Drivers.docker.Healthy }}"'), 'a healthy driver docker', timeout=TIMEOUT_S)
     for step in '## 2. ', '## 3. ':
         run(f'cd {prefix}/share/doc/nomad/examples\n' + Passage.read('tutorials/shop.md', step).block())
     wait_for_text(run, 'Orders: 0')

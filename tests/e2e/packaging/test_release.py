@@ -10,12 +10,13 @@ import json
 import os
 import pathlib
 import re
+import shlex
 import shutil
 import subprocess
 
 import pytest
 
-from lib import ROOT, Failure, Unavailable, check_contains, check_equal, fail_unless, installation_folder, shop, wait_until
+from lib import ROOT, Failure, Unavailable, arm64, check_contains, check_equal, fail_unless, installation_folder, shop, wait_until
 from lib.container import Machine, package_find, package_find_previous, package_with_version, run_command
 from lib.engine import Engine
 from lib.network import ethernet_create
@@ -138,9 +139,8 @@ def system_find(name):
 
 def rpm_register_system(machine):
     """Enters the programs that dpkg has installed into the empty database of rpm."""
-    (machine.root / 'root/system.spec').write_text('Name: system\nVersion: 1\nRelease: 1\nSummary: x\nLicense: x\n'
-                                                   'Provides: /bin/sh, /usr/sbin/useradd, ca-certificates\n%description\n%files\n')
-    machine('rpmbuild -bb system.spec && rpm --install rpmbuild/RPMS/*/system-*.rpm')
+    spec = 'Name: system\nVersion: 1\nRelease: 1\nSummary: x\nLicense: x\nProvides: /bin/sh, /usr/sbin/useradd, ca-certificates\n%description\n%files'
+    machine(f'echo "{spec}" >system.spec; rpmbuild -bb system.spec && rpm --install rpmbuild/RPMS/*/system-*.rpm')
 
 
 @contextlib.contextmanager
@@ -236,17 +236,21 @@ def test_upgrade_and_back(kind, pytestconfig):
         jobs_stop(machine)
 
 
+def container_read_script():
+    """Returns a script that starts the agent with the configuration and the command of docs/guide/cluster/container.md."""
+    page = (ROOT / 'docs/guide/cluster/container.md').read_text()
+    config, command = re.search(r'```hcl\n(.*?)```.*?\n(docker run .*?[^\\]\n)', page, re.S).groups()
+    return f'printf %s {shlex.quote(config)} >agent.hcl\n{command}'
+
+
 def test_image_runs_shop():
-    """The configuration and the command are those of docs/guide/cluster/container.md."""
-    page, image = (ROOT / 'docs/guide/cluster/container.md').read_text(), artifact_find('image')
+    image = artifact_find('image')
     ethernet_create()
     engine = Engine().start()
     engine.run_client('load', '-i', image)
     shop.create_images(engine)
-    (TOP / 'agent.hcl').write_text(re.search(r'```hcl\n(.*?)```', page, re.S)[1])
     os.chown('/var/lib/nomad', 0, 0)  # as on a machine without the package
-    command = re.search(r'^docker run .*?[^\\]\n', page, re.M | re.S)[0]
-    read_output('sh', '-c', command.replace('-v /var/run/docker.sock', f'-v {engine.sock}'), cwd=TOP, env=engine.env)
+    read_output('sh', '-c', container_read_script().replace('-v /var/run/docker.sock', f'-v {engine.sock}'), cwd=TOP, env=engine.env)
 
     def run(script):
         try:
@@ -257,33 +261,24 @@ def test_image_runs_shop():
     shop.check_report(run)
 
 
-# The driver exec cannot change its root folder on an initial RAM disk, so the files move to another file system first.
-ARM64_INIT = """#!/bin/sh -ex
-export PATH=/usr/bin:/bin
-if [ "$1" != moved ]; then
-  mkdir /new; mount -t tmpfs -o mode=755 root /new
-  cp -a /bin /dev /etc /init /proc /root /run /sys /tmp /usr /var /new
-  exec switch_root /new /init moved
-fi
-mount -t proc proc /proc; mount -t sysfs sys /sys; mount -t devtmpfs dev /dev; mount -t cgroup2 cgroup /sys/fs/cgroup
-ip link set lo up; hostname guest
-nomad agent -dev -log-level=INFO -config /etc/nomad/nomad.hcl &
-until nomad job run -detach /usr/share/doc/nomad/examples/hello.nomad.hcl; do sleep 5; done
-until wget -qO- "http://$(nomad alloc logs -job hello | sed -n 's/^serving on //p')"; do sleep 5; done
-poweroff -f
-"""
+@pytest.mark.exclusive('arm64')
+@pytest.mark.timeout(2400)
+@pytest.mark.parametrize('kind', FILES)
+def test_emulated_arm64_runs_shop(kind):
+    if NATIVE != 'amd64':
+        raise Unavailable('the emulated machine needs an amd64 machine')
+    files = artifact_find(kind, 'arm64'), DIST / 'install.sh', DIST / 'SHA256SUMS'
+    with arm64.Machine(arm64.system_find(SYSTEM_PACKAGES), files) as machine:
+        machine('systemctl start docker')
+        if kind == 'image':
+            machine(f'docker load -i dist/{files[0].name}\n{container_read_script()}')
 
-
-def test_arm64_runs_job():
-    """The files of the image run a job on an emulated machine with Debian's kernel. QEMU without a kernel supports no seccomp."""
-    root = artifact_unpack('image', 'arm64')
-    with installation_folder('linux-arm64') as home:
-        if not home.exists():
-            run_command('mmdebstrap', '--quiet', '--architectures=arm64', '--variant=extract', '--include=linux-image-cloud-arm64',
-                        'bookworm', TOP / 'linux')
-            run_command('install', '-D', *TOP.glob('linux/boot/vmlinuz-*'), home / 'kernel')
-    (root / 'init').write_text(ARM64_INIT)
-    read_output('sh', '-ec', 'chmod +x init; find . | busybox cpio -o -H newc >../initrd', cwd=root)
-    console = read_output('sh', '-c', 'timeout 900 qemu-system-aarch64 -M virt -cpu cortex-a72 -m 1024 -nographic -nic none -no-reboot '
-                          f'-kernel {home}/kernel -initrd {TOP}/initrd -append "quiet panic=-1" </dev/null 2>&1 | tee {TOP}/console')
-    fail_unless('hello from hello.web' in console, console)
+            def run(script):
+                return machine(f'docker exec nomad sh -ec {shlex.quote(script)}')
+            shop.start(run)
+            shop.check_report(run)
+        else:
+            if kind == 'rpm':
+                rpm_register_system(machine)
+            jobs_start(machine, release_install(machine, kind, 'dist'))
+            shop.check_report(machine)
