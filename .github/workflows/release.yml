@@ -12,7 +12,7 @@ permissions:
 jobs:
   build:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 240
     container: # as in check.yml
       image: debian:12
       options: --privileged --init --cgroupns=host
