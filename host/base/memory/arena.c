@@ -111,6 +111,7 @@ void *nm_realloc(void *data, size_t n, size_t size)
 /* ---- deferred freeing -------------------------------------------------------------- */
 #define PIECES 250u /* pieces that are freed in one loop iteration */
 #define MANY 500u   /* arenas with more pieces are queued and freed in parts */
+#define QUEUED_MAX 2u /* further arenas are freed at once, unless they keep many */
 
 /* Arenas of this thread that are no longer used but not freed yet. `settles` is set when
  * the thread has called nm_heap_settle(): it then frees large arenas in parts. */
@@ -313,7 +314,8 @@ void nm_arena_unref(struct nm_arena *arena)
     assert(was > 0);
     if (was != 1)
         return;
-    if (gone.settles && arena->pieces > MANY)
+    /* One iteration can fill more arenas than the next ones free. */
+    if (gone.settles && arena->pieces > MANY && (gone.n < QUEUED_MAX || arena->kept))
         arena_queue_free(arena);
     else
         arena_free_part(arena, &(size_t){ SIZE_MAX });

@@ -114,6 +114,26 @@ static void large_arena_is_freed_in_parts(void **state)
     assert_in_range(turns, 20, 30);
 }
 
+static void few_large_arenas_wait_to_be_freed(void **state)
+{
+    int alive = 4;
+
+    (void)state;
+    while (nm_heap_settle()) {
+    }
+    for (int i = 0; i < 4; i++) {
+        struct nm_arena *arena = nm_arena_new();
+
+        nm_arena_atexit(arena, counter_decrement, &alive);
+        nm_arena_get(arena, 33u << 20);
+        nm_arena_free(arena);
+    }
+    assert_int_equal(alive, 2);
+    while (nm_heap_settle()) {
+    }
+    assert_int_equal(alive, 0);
+}
+
 /* An arena that is kept several times uses the memory of one reference. */
 static void arena_holds_each_kept_arena_once(void **state)
 {
@@ -417,6 +437,7 @@ int main(void)
         cmocka_unit_test(arena_holds_each_kept_arena_once),
         cmocka_unit_test(cleared_arena_can_be_filled_again),
         cmocka_unit_test(large_arena_is_freed_in_parts),
+        cmocka_unit_test(few_large_arenas_wait_to_be_freed),
         cmocka_unit_test(buf_grows),
         cmocka_unit_test(map_keeps_order),
         cmocka_unit_test(map_grows_and_shrinks),
