@@ -23,6 +23,7 @@
 #include "plugin/internal.h"
 #include "plugin/kinds/driver.h"
 #include "plugin/kinds/request.h"
+#include "plugin/task_memory.h"
 
 /* A pending call of the client. */
 struct plugin_driver_call {
@@ -223,6 +224,11 @@ struct driver_task *driver_task_new(struct plugin *plugin,
     nm_list_init(&task->execs);
     nm_list_add(&plugin->tasks, &task->item);
     return task;
+}
+
+struct nm_arena *driver_task_get_arena(const struct driver_task *task)
+{
+    return task->arena;
 }
 
 /* Marks the task as unwanted in the worker. The request waits for the end of the

@@ -10,6 +10,7 @@
 #include "client/hooks/hooks.h"
 #include "client/ingress/ingress.h"
 #include "client/services/services.h"
+#include "client/state/alloc_memory.h"
 #include "client/task/log_sinks.h"
 #include "client/volumes/volumes.h"
 #include "jobspec/jobspec.h"
@@ -56,6 +57,7 @@ void alloc_runner_free(struct alloc_runner *alloc)
     nm_unref(alloc->network);
     alloc_identity_free(alloc);
     alloc_checks_free(alloc);
+    alloc_memory_done(alloc);
     free(alloc->description_owned);
     free(alloc->service_fault);
     free(alloc->id);

@@ -26,8 +26,10 @@
 #include "base/backoff.h"
 #include "client/allocation/allocation.h"
 #include "client/hooks/artifact_stage.h"
+#include "client/state/alloc_memory.h"
 #include "jobspec/jobspec.h"
 #include "plugin/facts.h"
+#include "plugin/task_memory.h"
 
 #define RETRY_MIN (2 * NM_SECOND)
 #define RETRY_MAX (30 * NM_SECOND)
@@ -489,6 +491,12 @@ static void download_call_driver(struct alloc_prefetch_download *download,
         options.user = task_predict_text(task, task->task->user, arena);
     options.mounts = task_predict_mounts(task, arena);
     download->handle = driver_task_new(task->plugin, &options, &ev);
+    if (alloc_memory_charge(task->alloc, driver_task_get_arena(download->handle), 0,
+                            &error) < 0) {
+        driver_task_free(nm_take(&download->handle));
+        download_fail(download, &error, false);
+        return;
+    }
     task->alloc->prefetch->running++;
     driver_task_prefetch(download->handle, download_on_image, download);
 }

@@ -41,11 +41,30 @@ static void proxy_set_user(struct nm_task *task, const struct nm_task *now,
                          : nm_arena_printf(arena, "%s:%s", uid, uid);
 }
 
+static struct nm_alloc *alloc_copy_without_other_groups(const struct nm_alloc *alloc)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    const struct nm_task_group *group = task_env_group(alloc);
+    struct nm_alloc *part = NM_SHALLOW(arena, nm_alloc, alloc);
+    struct nm_alloc *copy;
+
+    part->job = NULL; /* NM_COPY() would share it, and keep the whole answer. */
+    copy = NM_COPY(NULL, nm_alloc, part);
+    if (group) {
+        struct nm_job *job = NM_SHALLOW(arena, nm_job, alloc->job);
+
+        job->task_groups = (nm_list){ 0 };
+        nm_list_push(arena, &job->task_groups, (void *)group);
+        copy->job = NM_COPY(nm_arena_of(copy), nm_job, job);
+    }
+    return copy;
+}
+
 struct nm_alloc *alloc_new_adapted(const struct client *client,
                                    const struct nm_alloc *alloc,
                                    const struct nm_task_group *running)
 {
-    struct nm_alloc *copy = NM_COPY(NULL, nm_alloc, alloc);
+    struct nm_alloc *copy = alloc_copy_without_other_groups(alloc);
     const nomad_map *attrs = client->node.desc ? &client->node.desc->attributes : NULL;
     const char *driver = attrs ? nm_map_value(attrs, NM_PROXY_DRIVER) : NULL;
     const char *command = attrs ? nm_map_value(attrs, NM_PROXY_COMMAND) : NULL;

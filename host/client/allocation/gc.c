@@ -8,6 +8,7 @@
 #include <sys/statvfs.h>
 
 #include "client/allocation/allocation.h"
+#include "client/state/alloc_memory.h"
 
 static bool gc_disk_is_full(const struct client *client)
 {
@@ -105,6 +106,13 @@ static struct alloc_runner *gc_find_next(const struct client *client,
     return best;
 }
 
+static void gc_remove(struct alloc_runner *alloc, const char *reason)
+{
+    log_info(CLIENT_LOG, "deleting the data of an allocation", "alloc_id", alloc->id,
+             "reason", reason, NULL);
+    alloc_runner_destroy(alloc);
+}
+
 static void gc_run(struct client *client)
 {
     bool full = gc_disk_is_full(client);
@@ -122,12 +130,28 @@ static void gc_run(struct client *client)
             !(full || nm_map_count(client->allocs) - destroying >
                           (size_t)client->o.gc_max_allocs))
             return;
-        log_info(CLIENT_LOG,
-                 "deleting the data of an "
-                 "allocation",
-                 "alloc_id", alloc->id, "reason",
-                 full ? "the disk is full" : "too many allocations", NULL);
-        alloc_runner_destroy(alloc);
+        gc_remove(alloc, full ? "the disk is full" : "too many allocations");
+    }
+}
+
+/* Removes large ended allocations while their sum exceeds the share of one namespace,
+ * because they reserve nothing. */
+static void gc_limit_memory(struct client *client)
+{
+    size_t left = alloc_memory_get_pool(client) / 2;
+
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(client->allocs, &iter);) {
+        struct alloc_runner *alloc = iter.val;
+        size_t excess;
+
+        if (alloc->phase != ALLOC_DEAD || alloc->destroy)
+            continue;
+        excess = alloc_memory_get_excess(alloc);
+        if (excess <= left || alloc->dirty || alloc_retains_disk(alloc) ||
+            alloc_disk_is_awaited(alloc))
+            left -= NM_MIN(left, excess);
+        else
+            gc_remove(alloc, "ended allocations use too much memory");
     }
 }
 
@@ -135,6 +159,7 @@ static void gc_on_timer(void *arg)
 {
     struct client *client = arg;
 
+    gc_limit_memory(client);
     gc_run(client);
     env_timer(client->env, &client->gc_timer, client->o.gc_interval_ns, gc_on_timer,
               client);
@@ -153,7 +178,9 @@ void gc_stop(struct client *client)
 
 void gc_schedule(struct client *client)
 {
-    if (!client->stopping &&
-        nm_map_count(client->allocs) > (size_t)client->o.gc_max_allocs)
+    if (client->stopping)
+        return;
+    gc_limit_memory(client);
+    if (nm_map_count(client->allocs) > (size_t)client->o.gc_max_allocs)
         gc_run(client);
 }

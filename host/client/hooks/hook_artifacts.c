@@ -21,6 +21,7 @@
 #include "base/text/url.h"
 #include "client/hooks/artifact.h"
 #include "client/hooks/artifact_stage.h"
+#include "client/state/alloc_memory.h"
 #include "client/state/share.h"
 
 #define UNPACK_TIMEOUT (30 * NM_MINUTE)
@@ -477,6 +478,7 @@ static void artifact_stage(struct client_artifact *artifact)
     slot->folder = nm_arena_str(slot->arena, artifact->folder);
     slot->request = nm_arena_str(slot->arena, artifact->request);
     slot->archive = nm_arena_str(slot->arena, artifact->src.archive);
+    alloc_memory_record(artifact->task->alloc, slot->arena);
     slot->tree = artifact->tree;
     memcpy(slot->digest, artifact->digest, sizeof slot->digest);
     artifact_finish(artifact);
@@ -812,7 +814,8 @@ static void artifact_start(struct client_artifact *artifact)
                                         artifact->task->task->name, artifact->index + 1));
     if (artifact_parse(source, &artifact->interpolated->getter_options, artifact->arena,
                        &artifact->src, &error) < 0 ||
-        artifact_set_destination(artifact, &error) < 0)
+        artifact_set_destination(artifact, &error) < 0 ||
+        alloc_memory_charge(artifact->task->alloc, artifact->arena, 0, &error) < 0)
         artifact_fail(artifact, &error);
     else if (share_acquire(alloc->client, alloc->alloc->namespace, &artifact->ticket))
         artifact_on_granted(artifact);
@@ -941,6 +944,23 @@ bool hook_artifacts_are_due(const struct task_runner *task)
     return false;
 }
 
+/* Charges the interpolated blocks in advance. A failed download frees them only after an
+ * answer of the launcher, and many tasks can start meanwhile. */
+static int artifacts_charge_memory(struct artifacts_hook *all)
+{
+    enum { TEXT_COPIES = 4 }; /* block, request, parsed source and destination */
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    size_t references_left = *all->env->references_left;
+
+    for (uint32_t i = 0; i < all->specs.n; i++)
+        if (all->specs.v[i])
+            task_env_replace_fields(all->env, arena, &nm_task_artifact_schema,
+                                    all->specs.v[i]);
+    *all->env->references_left = references_left;
+    return alloc_memory_charge(all->task->alloc, all->arena,
+                               TEXT_COPIES * nm_arena_size(arena), &all->err);
+}
+
 void hook_artifacts_start(struct task_runner *task)
 {
     struct artifacts_hook *all;
@@ -954,7 +974,10 @@ void hook_artifacts_start(struct task_runner *task)
     for (uint32_t i = 0; i < all->specs.n; i++)
         if (artifact_is_due(task, i))
             artifacts_include(all, i);
-    artifacts_start_next(all);
+    if (artifacts_charge_memory(all) < 0)
+        artifacts_finish(all);
+    else
+        artifacts_start_next(all);
 }
 
 void hook_artifacts_cancel(struct task_runner *task)

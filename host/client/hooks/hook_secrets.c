@@ -23,6 +23,7 @@
 #include "client/hooks/hooks.h"
 #include "client/secrets/secret_store.h"
 #include "client/services/services.h"
+#include "client/state/alloc_memory.h"
 #include "client/template/template_hook.h"
 #include "jobspec/fixed_names.h"
 
@@ -415,17 +416,20 @@ static bool secrets_keep_values(struct secrets_hook *hook)
 
 static void secrets_fetch_next(struct secrets_hook *hook)
 {
+    struct nm_error error = { 0 };
     struct plugin *store;
     const char *path;
 
     while (hook->next < hook->specs.n && secrets_keep_values(hook))
         hook->next++;
-    if (hook->found.n > VALUES_MAX) {
-        _cleanup_free_ char *reason =
-            nm_asprintf("the secrets of the task have more than %d values", VALUES_MAX);
-
-        hook->next--; /* the error names the last secret that was read */
-        secrets_finish(hook, reason);
+    if (hook->found.n > VALUES_MAX)
+        nm_fail(&error, -E2BIG, "the secrets of the task have more than %d values",
+                VALUES_MAX);
+    if (error.code ||
+        alloc_memory_charge(hook->task->alloc, hook->arena, 0, &error) < 0) {
+        if (hook->next)
+            hook->next--; /* the error names the last secret that was read */
+        secrets_finish(hook, error.what);
         return;
     }
     if (hook->next == hook->specs.n) {
@@ -572,6 +576,7 @@ static void secret_watches_start(struct task_runner *task)
 void hook_secrets_running(struct task_runner *task)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = NULL;
+    struct nm_error error = { 0 };
     nm_list specs;
 
     if (!task->changes.secret_watches) /* the watches continue while the task restarts */
@@ -586,6 +591,13 @@ void hook_secrets_running(struct task_runner *task)
             continue;
         nm_unref(watch->spec);
         watch->spec = NM_COPY(NULL, nm_secret, specs.v[watch->index]);
+        if (alloc_memory_charge(task->alloc, nm_arena_of(watch->spec), 0, &error) < 0) {
+            task_runner_message(task, "Secret",
+                                nm_arena_printf(arena, "Secrets are not watched: %s",
+                                                error.what));
+            hook_secrets_stop(task);
+            return;
+        }
     }
 }
 

@@ -180,11 +180,19 @@ static void hook_user_on_checked(const struct nm_error *error, void *arg)
 
 void hook_user_start(struct task_runner *task)
 {
+    enum { USER_BYTES_MAX = 4096 };
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     const char *user = task->task->user;
 
     if (!nm_empty(user))
         user = task_env_replace(task_runner_env(task, arena), arena, user);
+    if (strlen(nm_s(user)) > USER_BYTES_MAX) {
+        struct nm_error error = { 0 };
+
+        nm_fail(&error, NM_EINVALID, "the user is longer than %d bytes", USER_BYTES_MAX);
+        task_runner_hook_end(task, &error);
+        return;
+    }
     free(task->user);
     task->user = nm_strdup(nm_s(user));
     if (!hook_user_check(task, task->user, hook_user_on_checked, task))

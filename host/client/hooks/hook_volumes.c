@@ -4,6 +4,7 @@
  * the machine, the hook waits until the plugin has mounted its volumes again. For a
  * driver that cannot mount (raw_exec), the hook fails. */
 #include "client/hooks/hooks.h"
+#include "client/state/alloc_memory.h"
 #include "client/volumes/host_volumes.h"
 #include "client/volumes/volumes.h"
 
@@ -103,13 +104,19 @@ int hook_volumes_check(const struct task_runner *task, struct nm_error *reterr)
 
 static void volumes_add_mounts(struct task_runner *task)
 {
-    const struct task_env *env = task_runner_env(task, task->mount_arena);
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    const struct task_env *env = task_runner_env(task, arena);
     struct nm_error error = { 0 };
 
     (void)hook_volumes_check(task, &error);
     for (uint32_t i = 0; !error.code && i < task->task->volume_mounts.n; i++)
         volume_add_mount(task, env, NM_AT(nm_volume_mount, task->task->volume_mounts, i),
                          &error);
+    if (error.code ||
+        alloc_memory_charge(task->alloc, task->mount_arena, 0, &error) < 0) {
+        nm_arena_free(nm_take(&task->mount_arena));
+        task->mounts = (nm_list){ 0 };
+    }
     task_runner_hook_end(task, error.code ? &error : NULL);
 }
 

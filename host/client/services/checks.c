@@ -7,6 +7,7 @@
  * not count. The grace period begins when the task starts, because a task that has not
  * started cannot answer. */
 #include "client/services/services.h"
+#include "client/state/alloc_memory.h"
 #include "client/task/task.h"
 #include "client/state/record.h"
 #include "model/model.h"
@@ -322,6 +323,9 @@ static void checks_resolve_commands(struct client_services *services,
             spec = task_env_replace_fields(env, arena, &nm_service_check_schema, spec);
             nm_unref(check->resolved);
             check->resolved = NM_COPY(NULL, nm_service_check, spec);
+            if (alloc_memory_charge(task->alloc, nm_arena_of(check->resolved), 0,
+                                    NM_UNREAD) < 0)
+                nm_unref(nm_take(&check->resolved));
             check->resolved_ns = now_ns;
         }
     }
@@ -334,9 +338,16 @@ static void check_run_command(struct services_check *check)
     int64_t now_ns = env_now(services->alloc->client->env);
 
     if (!services->task && task && task->st == TASK_RUNNING &&
-        (!check->resolved ||
-         check->resolved_ns < NM_MAX(task->started_ns, now_ns - RESOLVED_VALID_NS)))
+        check->resolved_ns < NM_MAX(task->started_ns, now_ns - RESOLVED_VALID_NS))
         checks_resolve_commands(services, task, now_ns);
+    if (check->resolved_ns && !check->resolved) {
+        struct probe_result result = {
+            .output = "the agent has no memory for the command: raise resources.memory"
+        };
+
+        check_set_result(&result, check);
+        return;
+    }
     script_start(check, task);
 }
 

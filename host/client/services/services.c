@@ -10,6 +10,7 @@
 #include "client/mesh/mesh.h"
 #include "client/node/node.h"
 #include "client/services/services.h"
+#include "client/state/alloc_memory.h"
 #include "client/task/task_run.h"
 #include "rpc/rpc.h"
 #include "jobspec/jobspec.h"
@@ -535,6 +536,30 @@ const char *alloc_service_missing(const struct alloc_runner *alloc, const char *
     return name;
 }
 
+/* Discards all services if the agent has no memory for them. */
+static void services_charge_memory(struct client_services *services)
+{
+    enum { CHECK_BYTES = 16384 }; /* its state, its request and its output */
+    _cleanup_free_ char *name = NULL;
+    struct nm_error error = { 0 };
+    size_t bytes = 0;
+
+    if (!services)
+        return;
+    for (size_t i = 0; i < services->n; i++)
+        bytes += (size_t)services->list[i].service->checks.n * CHECK_BYTES;
+    if (alloc_memory_charge(services->alloc, services->arena, bytes, &error) == 0)
+        return;
+    name = nm_strdup(services->n ? services->list->job_name : services->invalid_service);
+    nm_arena_free(services->arena);
+    services->arena = nm_arena_new();
+    services->list = NULL;
+    services->n = 0;
+    services->invalid_service = nm_arena_str(services->arena, name);
+    services->invalid_reason = nm_arena_str(services->arena, error.what);
+    service_report_invalid(services->alloc, services->task, name, error.what);
+}
+
 static struct client_services *services_new(struct alloc_runner *alloc,
                                             struct task_runner *task, const nm_list *from)
 {
@@ -628,6 +653,7 @@ void alloc_services_start(struct alloc_runner *alloc)
     if (alloc->services)
         return;
     alloc->services = services_new(alloc, NULL, &alloc->tg->services);
+    services_charge_memory(alloc->services);
     services_continue_moves(alloc->services);
     services_begin(alloc->services);
 }
@@ -669,6 +695,7 @@ services_replace(struct client_services *old, struct client_services *fresh, boo
         services_end(fresh, true);
         return old;
     }
+    services_charge_memory(fresh);
     for (size_t i = 0; old && i < old->n; i++) {
         const struct services_registration *now = services_find(fresh, old->list[i].id);
 
@@ -706,6 +733,7 @@ void task_update_services(struct task_runner *task)
     fresh = services_new(task->alloc, task, specs);
     if (is_first) {
         task->services = fresh;
+        services_charge_memory(fresh);
         services_continue_moves(fresh);
         services_begin(fresh);
     } else {

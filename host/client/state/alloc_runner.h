@@ -31,7 +31,7 @@ struct alloc_runner {
     char *id;
     /* newest version from the servers; frozen; own reference */
     const struct nm_alloc *alloc;
-    const struct nm_task_group *tg; /* in alloc->job */
+    const struct nm_task_group *tg; /* the only group of alloc->job */
     enum alloc_phase phase;
     struct task_runner **tasks;
     size_t tasks_n;
@@ -100,6 +100,8 @@ struct alloc_runner {
     struct alloc_identities *identities; /* alloc_identity.c */
     struct check_results *check_results; /* services/checks.c */
     struct task_order *order;            /* alloc_order.c */
+    struct memory_charge *charges;       /* alloc_memory.c */
+    size_t charged_bytes;                /* their sum */
 };
 
 #endif

@@ -16,9 +16,11 @@
  * (ended). So an agent that starts after a crash finds the one task that may exist, or
  * knows that there is none, and never repeats a task that has run. */
 #include "base/backoff.h"
+#include "client/state/alloc_memory.h"
 #include "client/task/log_sinks.h"
 #include "client/task/task_run.h"
 #include "client/task/task_run_state.h"
+#include "plugin/task_memory.h"
 
 #include <fcntl.h>
 #include <unistd.h>
@@ -241,6 +243,7 @@ int task_create_handle(struct task_runner *task)
     struct driver_task_events ev = { task_on_exit, task_driver_event,
                                      task_on_driver_state, task_on_lost, task };
     struct driver_task_options options = { 0 };
+    struct nm_error error = { 0 };
     int r;
 
     task->plugin = task_driver(task);
@@ -255,7 +258,12 @@ int task_create_handle(struct task_runner *task)
         return r;
     }
     task->handle = driver_task_new(task->plugin, &options, &ev);
-    return 0;
+    r = alloc_memory_charge(task->alloc, driver_task_get_arena(task->handle), 0, &error);
+    if (r == 0 || task->st == TASK_RECOVERING) /* A running task needs its handle. */
+        return 0;
+    driver_task_free(nm_take(&task->handle));
+    task->run->err = error;
+    return r;
 }
 
 static void task_store_network(struct task_runner *task,

@@ -13,6 +13,7 @@
 #include "base/crypto/entropy.h"
 #include "base/ip.h"
 #include "client/services/services.h"
+#include "client/state/alloc_memory.h"
 #include "client/task/task_run.h"
 #include "client/template/template_hook.h"
 #include "template/template.h"
@@ -131,9 +132,9 @@ static int template_load(struct task_templates *templates, struct template_file 
         file->text = nm_arena_str(templates->arena, nm_buf_cstr(&buffer));
     }
     nm_buf_done(&buffer);
-    return r < 0 ? r
-                 : template_budget_add(templates, TEMPLATE_SOURCE, strlen(file->text),
-                                       reterr);
+    if (r == 0)
+        r = template_budget_add(templates, TEMPLATE_SOURCE, strlen(file->text), reterr);
+    return r < 0 ? r : template_budget_charge(templates, NULL, reterr);
 }
 
 /* ---- data for the template language ------------------------------------------------ */
@@ -222,6 +223,13 @@ static int templates_load_env(struct task_templates *templates, struct nm_error 
         }
     }
     nm_map_normalize(&map, NOMAD_MAP);
+    if (task->template_arena &&
+        nm_arena_size(arena) <= nm_arena_size(task->template_arena)) {
+        alloc_memory_record(task->alloc, arena); /* only growth can fail */
+    } else if (alloc_memory_charge(task->alloc, arena, 0, reterr) < 0) {
+        nm_arena_free(arena);
+        return reterr->code;
+    }
     nm_arena_free(task->template_arena);
     task->template_arena = arena;
     task->template_env = map;
@@ -248,6 +256,8 @@ static void templates_recover_env(struct task_templates *templates)
             envfile_parse(nm_buf_cstr(&text), text.n, arena, &env, NM_UNREAD) < 0)
             return; /* the services wait for the rendering */
     }
+    if (alloc_memory_charge(task->alloc, arena, 0, NM_UNREAD) < 0)
+        return;
     nm_map_normalize(&env, NOMAD_MAP);
     task->template_arena = nm_take(&arena);
     task->template_env = env;
@@ -761,6 +771,10 @@ static void templates_render(struct task_templates *templates)
         missing |= m;
     }
     template_watch_end(templates);
+    if (templates->err.code) /* The watches stay until the task has stopped. */
+        (void)template_budget_charge(templates, NULL, NM_UNREAD);
+    else
+        (void)template_budget_charge(templates, out, &templates->err);
     for (uint32_t i = 0; i < templates->n && !templates->err.code; i++)
         if (!template_is_final(&templates->files[i]) &&
             (!missing || template_is_ready_early(templates, &templates->files[i]))) {

@@ -10,6 +10,7 @@
  * all allocations pause, so that they get at most a quarter of the event loop's time. */
 #include <time.h>
 
+#include "client/state/alloc_memory.h"
 #include "client/template/template_hook.h"
 #include "template/template.h"
 
@@ -17,6 +18,7 @@
 /* Earlier idle time shortens a pause by up to this time, so short rounds do not wait. */
 #define PAUSE_CREDIT_NS (300 * NM_MILLISECOND)
 #define WATCHED_ASSURED_MIB 16
+#define WATCH_BYTES 1024 /* state and request of a watch */
 #define NS_PER_US 1000
 #define US_PER_SECOND 1000000
 
@@ -96,13 +98,31 @@ int template_budget_add(struct task_templates *templates, enum template_resource
     return 0;
 }
 
+int template_budget_charge(struct task_templates *templates, const struct nm_buf *out,
+                           struct nm_error *reterr)
+{
+    struct task_runner *task = templates->task;
+    size_t bytes = task->template_cost[TEMPLATE_WATCHED_BYTES] +
+                   task->template_cost[TEMPLATE_WATCHES] * WATCH_BYTES;
+
+    for (uint32_t i = 0; i < templates->n; i++)
+        bytes += NM_MAX(templates->files[i].rendered_n, out ? out[i].n : 0);
+    if (template_budget_add(templates, TEMPLATE_WATCHED_BYTES, 0, reterr) == 0 &&
+        alloc_memory_charge(task->alloc, templates->arena, bytes, reterr) == 0)
+        return 0;
+    /* All other answers could arrive before the next round. */
+    templates->oversize = nm_arena_str(templates->arena, reterr->what);
+    template_watch_stop(templates);
+    return reterr->code;
+}
+
 static int template_budget_check(struct task_templates *templates,
                                  struct nm_error *reterr)
 {
     int code = 0;
 
-    if (templates->is_oversized)
-        return budget_fail(templates->task->alloc, TEMPLATE_WATCHED_BYTES, reterr);
+    if (templates->oversize)
+        return nm_fail(reterr, NM_EINVALID, "%s", templates->oversize);
     for (int resource = 0; code == 0 && resource < TEMPLATE_RESOURCE_COUNT; resource++)
         code = template_budget_add(templates, resource, 0, reterr);
     return code;

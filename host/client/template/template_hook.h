@@ -39,8 +39,8 @@ struct task_templates {
     bool is_partial;  /* the round writes some files, while others lack data */
     bool is_overdue;  /* a running task has lacked data for MISSING_REPORT_DELAY */
     bool is_canceled; /* the hook was canceled during the round */
-    /* an answer has exceeded TEMPLATE_WATCHED_BYTES; each further round fails */
-    bool is_oversized;
+    /* why the watches were stopped to free memory, or NULL; each further round fails */
+    const char *oversize;
     size_t writing;
     bool want_restart, want_scripts, want_signals;
     bool changed_during_start; /* files changed while the driver was starting the task */
@@ -102,6 +102,10 @@ int template_budget_add(struct task_templates *templates, enum template_resource
 int template_budget_add_output(struct task_templates *templates,
                                const struct template_file *file, const char *text,
                                size_t size, struct nm_error *reterr);
+/* Charges the memory that the templates keep (state/alloc_memory.h). `out` has the next
+ * text of each file, or is NULL. A failure stops all watches. */
+int template_budget_charge(struct task_templates *templates, const struct nm_buf *out,
+                           struct nm_error *reterr);
 /* Calls renderer_run(), and counts its work and its output. */
 int template_budget_render(struct task_templates *templates,
                            const struct template_file *file,

@@ -258,11 +258,8 @@ static void dep_set_value(struct template_dep *dep, struct nm_arena *arena,
     dep->arena = arena;
     dep->value = value;
     dep_set_error(dep, NULL);
-    if (template_budget_add(templates, TEMPLATE_WATCHED_BYTES, dep_get_value_bytes(dep),
-                            NM_UNREAD) < 0) {
-        /* All other answers could arrive before the next round. */
-        templates->is_oversized = true;
-        template_watch_stop(templates);
+    templates->task->template_cost[TEMPLATE_WATCHED_BYTES] += dep_get_value_bytes(dep);
+    if (template_budget_charge(templates, NULL, NM_UNREAD) < 0) {
         template_changed(templates);
     } else if (changed || !dep->known) {
         dep->templates->change_index = NM_MAX(

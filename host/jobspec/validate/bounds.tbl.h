@@ -332,7 +332,8 @@ OUTPUT("processes", BY("host/client/task/task_options.c", task_pids_limit))
 OUTPUT("other files", OPEN("require ephemeral_disk.enforce"))
 OUTPUT("images", OPEN("set allow_registries"))
 OUTPUT("CPU time for logs, commands and sockets", OPEN("separate teams by node pools"))
-OUTPUT("memory of the agent for all allocations", OPEN("require a minimum of memory"))
+OUTPUT("memory of the agent for all allocations",
+       BY("host/client/state/alloc_memory.c", alloc_memory_charge))
 
 #undef GROUP
 #undef LIST

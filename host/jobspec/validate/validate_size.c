@@ -4,6 +4,7 @@
  * too. bounds.tbl.h has the limits.
  *
  * The members of the job count toward each of its groups. */
+#include "jobspec/agent_memory.h"
 #include "jobspec/validate/validate.h"
 
 /* A duration can be added to the current time, or to another one, without an overflow. */
@@ -235,6 +236,23 @@ static void size_add_object(struct validate_size *size, const struct nomad_schem
         size->of[NETWORK_BYTES] += size->of[TEXT_BYTES] - text_before;
 }
 
+/* A client keeps the definition for each allocation, and cannot refuse it. */
+static int size_check_reservation(const struct validate_size *size,
+                                  const struct nm_task_group *group,
+                                  struct nm_error *reterr)
+{
+    enum { ENTRY_BYTES = 64 };
+    size_t bytes = size->of[TEXT_BYTES] + size->of[ENTRIES] * ENTRY_BYTES;
+
+    if (bytes <= jobspec_get_assured_bytes(group))
+        return 0;
+    return nm_fail_http(reterr, 400,
+                        "task group \"%.128s\" has a definition of %zu bytes. Raise "
+                        "resources.memory of its tasks to more than %zu MB in total, or "
+                        "move data to an artifact",
+                        nm_s(group->name), bytes, bytes / ASSURED_BYTES_PER_MB);
+}
+
 int jobspec_check_size(const struct nm_job *job, struct nm_error *reterr)
 {
     struct validate_size of_job = { .shortest_ttl_ns = INT64_MAX };
@@ -275,6 +293,8 @@ int jobspec_check_size(const struct nm_job *job, struct nm_error *reterr)
                                     "%llu. Split the group, or move data to an artifact",
                                     nm_s(group->name), (unsigned long long)size.of[k],
                                     limits[k].what, (unsigned long long)limits[k].max);
+        if (size_check_reservation(&size, group, reterr) < 0)
+            return reterr->code;
     }
     return 0;
 }

@@ -375,7 +375,7 @@ def test_node_fetches_a_large_job_in_parts():
     server.put('/v1/jobs', {'Job': {'ID': 'large', 'Type': 'batch', 'TaskGroups': [
         {'Name': 'g', 'Count': 5, 'EphemeralDisk': {'SizeMB': 10}, 'Tasks': [task],
          'Constraints': [{'LTarget': '${node.unique.id}', 'Operand': '=', 'RTarget': node}]},
-        {'Name': 'unused', 'Count': 0, 'Tasks': [task | {'Config': {'command': 'a' * (10 << 20)}}]}]}})
+        {'Name': 'unused', 'Count': 0, 'Tasks': [task | {'Config': {'command': 'a' * (10 << 20)}, 'Resources': {'MemoryMB': 300}}]}]}})
     server.until(lambda: sum(alloc['ClientStatus'] == 'complete' for alloc in server.allocs('large')) == 5, 'the end of all tasks', 90)
 
 

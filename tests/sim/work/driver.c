@@ -434,6 +434,14 @@ void REPLACED(driver_task_destroy)(struct driver_task *task, driver_cb *done, vo
     world_after(random_delay(3, 100), call_answer, call_new(task, 0, done, arg));
 }
 
+struct nm_arena *REPLACED(driver_task_get_arena)(const struct driver_task *task)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+
+    nm_arena_keep(world.arena, arena);
+    return arena;
+}
+
 void REPLACED(driver_task_free)(struct driver_task *task)
 {
     task->is_freed = true;

@@ -13,6 +13,7 @@
 #include "client/services/services.h"
 #include "plugin/facts.h"
 #include "plugin/kinds/device.h"
+#include "plugin/task_memory.h"
 #include "rpc/find_node.h"
 #include "server/server.h"
 

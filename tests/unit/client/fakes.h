@@ -25,6 +25,7 @@
 #include "plugin/kinds/node.h"
 #include "plugin/kinds/device.h"
 #include "plugin/kinds/logs.h"
+#include "plugin/task_memory.h"
 
 /* ---- plugins ----------------------------------------------------------------------- */
 struct plugin {
@@ -661,6 +662,11 @@ void driver_task_destroy(struct driver_task *task, driver_cb *cb, void *arg)
     task->call.done = cb;
     task->call.arg = arg;
     fake_task_defer(task, fake_task_destroy_now);
+}
+
+struct nm_arena *driver_task_get_arena(const struct driver_task *task)
+{
+    return task->arena;
 }
 
 void driver_task_free(struct driver_task *task)

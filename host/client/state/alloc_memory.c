@@ -1,0 +1,118 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Counts the memory that the agent keeps for each allocation. An amount that follows its
+ * reservation is assured, and the servers check that its definition fits into it. The
+ * excess comes from a pool, of which a namespace can use half of what the others leave.
+ * allocation/gc.c limits the excess of ended allocations. */
+#include "client/state/alloc_memory.h"
+
+#include "jobspec/agent_memory.h"
+
+#define POOL_DIVISOR 8 /* of the node's memory */
+#define POOL_MIN_MB 128
+/* Running tasks must survive a restart of the agent, although their charges then arrive
+ * in another order, and an earlier version may have had no limit. */
+#define RESTORED_POOL_FACTOR 4
+
+/* The charged arena owns this struct. */
+struct memory_charge {
+    struct memory_charge *next;
+    struct alloc_runner *alloc; /* NULL after the end of the charge */
+    const struct nm_arena *arena;
+    size_t bytes;
+};
+
+static void charge_end(void *arg)
+{
+    struct memory_charge *charge = arg, **link;
+    struct alloc_runner *alloc = nm_take(&charge->alloc);
+
+    if (!alloc)
+        return;
+    for (link = &alloc->charges; *link != charge;)
+        link = &(*link)->next;
+    *link = charge->next;
+    alloc->charged_bytes -= charge->bytes;
+}
+
+static struct memory_charge *charge_get(struct alloc_runner *alloc,
+                                        struct nm_arena *arena)
+{
+    struct memory_charge *charge;
+
+    for (charge = alloc->charges; charge; charge = charge->next)
+        if (charge->arena == arena)
+            return charge;
+    charge = NM_GET(arena, struct memory_charge);
+    *charge = (struct memory_charge){ alloc->charges, alloc, arena, 0 };
+    nm_arena_atexit(arena, charge_end, charge);
+    return alloc->charges = charge;
+}
+
+void alloc_memory_record(struct alloc_runner *alloc, struct nm_arena *arena)
+{
+    struct memory_charge *charge = charge_get(alloc, arena);
+
+    alloc->charged_bytes += nm_arena_size(arena) - charge->bytes;
+    charge->bytes = nm_arena_size(arena);
+}
+
+void alloc_memory_done(struct alloc_runner *alloc)
+{
+    while (alloc->charges)
+        charge_end(alloc->charges);
+}
+
+size_t alloc_memory_get_excess(const struct alloc_runner *alloc)
+{
+    size_t bytes = alloc->charged_bytes + nm_arena_size(nm_arena_of(alloc->alloc->job));
+    size_t assured = ASSURED_BYTES_MIN;
+
+    if (bytes > assured && alloc->phase < ALLOC_DEAD)
+        assured = jobspec_get_assured_bytes(alloc->tg);
+    return bytes - NM_MIN(bytes, assured);
+}
+
+size_t alloc_memory_get_pool(const struct client *client)
+{
+    const struct nm_node *node = client->node.desc;
+    int64_t total_mb = node ? node->node_resources->memory->memory_mb : 0;
+
+    return (size_t)NM_MAX(total_mb / POOL_DIVISOR, POOL_MIN_MB) << 20;
+}
+
+static bool namespace_exceeds_share(const struct alloc_runner *alloc)
+{
+    size_t weight = 0, pool = alloc_memory_get_pool(alloc->client);
+
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(alloc->client->allocs, &iter);) {
+        const struct alloc_runner *each = iter.val;
+        size_t excess = each->phase < ALLOC_DEAD ? alloc_memory_get_excess(each) : 0;
+
+        weight += excess;
+        if (excess && nm_streq(each->alloc->namespace, alloc->alloc->namespace))
+            weight += excess;
+    }
+    return weight > (alloc->restored ? RESTORED_POOL_FACTOR * pool : pool);
+}
+
+int alloc_memory_charge(struct alloc_runner *alloc, struct nm_arena *arena,
+                        size_t extra_bytes, struct nm_error *reterr)
+{
+    struct memory_charge *charge = charge_get(alloc, arena);
+    size_t bytes = nm_arena_size(arena) + extra_bytes, before = alloc->charged_bytes;
+    size_t excess, total;
+
+    alloc->charged_bytes = before - charge->bytes + bytes;
+    excess = alloc_memory_get_excess(alloc);
+    if (bytes <= charge->bytes || !excess || !namespace_exceeds_share(alloc)) {
+        charge->bytes = bytes;
+        return 0;
+    }
+    alloc->charged_bytes = before;
+    total = excess + jobspec_get_assured_bytes(alloc->tg);
+    return nm_fail(reterr, -E2BIG,
+                   "the namespace has used up its share of the agent's memory on this "
+                   "node: raise resources.memory of the group's tasks to more than %zu "
+                   "MB in total, or use smaller templates, secrets and variables",
+                   total / ASSURED_BYTES_PER_MB);
+}

@@ -1,0 +1,89 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Many small allocations do not multiply the memory that the agent keeps for one."""
+import pytest
+
+from lib import Agent, Failure, check_equal
+
+SMALL_NODE = 'client {\n memory_total_mb = 1024\n gc_interval = "1s"\n}'  # A namespace has 64 MiB.
+REFUSAL = 'used up its share'
+LARGE = '${X}' * 150  # 15 MB on the node
+
+
+def template(text):
+    return {'Templates': [{'DestPath': 'local/a', 'EmbeddedTmpl': text, 'ChangeMode': 'noop'}]}
+
+
+OUTPUT = template('{{ range 15 }}{{ printf "%1000000d" 1 }}{{ end }}{{ nomadVarExists "nomad/jobs" }}')
+
+
+def group(count, members, memory=10, name='g'):
+    task = {'Name': 't', 'Driver': 'exec', 'Config': {'command': '/bin/sleep', 'args': ['3600']}, 'Env': {'X': 'x' * 100000},
+            'Resources': {'CPU': 20, 'MemoryMB': memory}, 'LogConfig': {'MaxFiles': 1, 'MaxFileSizeMB': 1}, **members}
+    return {'Name': name, 'Count': count, 'Tasks': [task], 'EphemeralDisk': {'SizeMB': 20},
+            'RestartPolicy': {'Attempts': 0, 'Mode': 'fail'}, 'ReschedulePolicy': {'Attempts': 0, 'Unlimited': False}}
+
+
+def submit(agent, name, *groups, namespace='default'):
+    agent.put('/v1/jobs', {'Job': {'ID': name, 'Namespace': namespace, 'Type': 'batch', 'TaskGroups': groups}})
+
+
+def wait_for_refusals(agent, count):
+    agent.until(lambda: sum(REFUSAL in str(alloc) for alloc in agent.allocs('many')) >= count, 'the refusals')
+
+
+@pytest.mark.parametrize('members', [
+    template('{{ nomadVar "nomad/jobs" }}') | {'Env': {'X': 'x' * 100000, 'Y': '${X}' * 30}},
+    template('{{ range 50 }}{{ nomadVar (printf "%100000d" .) }}{{ end }}'),
+    {'Services': [{'Name': 's', 'Provider': 'nomad', 'Checks': [
+         {'Name': 'c', 'Type': 'command', 'Command': LARGE, 'Interval': 10**12, 'Timeout': 10**9}]}]},
+    {'Artifacts': [{'GetterSource': 'http://127.0.0.1:1/a', 'GetterHeaders': {'A': LARGE + '${X}' * 16}}], 'Meta': {'a': 'x' * 800000}},
+], ids=['references', 'watches', 'services', 'artifacts'])
+def test_sum_is_limited(members):
+    agent = Agent(config=SMALL_NODE).start()
+    submit(agent, 'many', group(8, members))
+    wait_for_refusals(agent, 1)
+
+
+def test_full_share_spares_other_work():
+    agent = Agent(config=SMALL_NODE).start()
+    agent.cli('namespace', 'apply', 'other')
+    submit(agent, 'many', group(6, OUTPUT))
+    wait_for_refusals(agent, 2)
+    agent.until(lambda: len(agent.allocs('many', 'running')) == 4, 'the tasks within the share')
+    submit(agent, 'reserved', group(1, OUTPUT, memory=300))
+    submit(agent, 'neighbor', group(1, OUTPUT), namespace='other')
+
+    def running():
+        return {alloc['ID'] for alloc in agent.get('/v1/allocations?namespace=*') if alloc['ClientStatus'] == 'running'}
+
+    agent.until(lambda: len(running()) == 6, 'the other jobs')
+    before = running()
+    agent.stop()  # With its neighbor, the first namespace is above its share now.
+    agent.start()
+    for namespace in 'default', 'other':
+        agent.cli('var', 'put', f'-namespace={namespace}', 'nomad/jobs', 'a=1')
+    for alloc in before:
+        agent.until(lambda: (agent.data / 'alloc' / alloc / 't/local/a').read_bytes().endswith(b'true'), 'the new file')
+    check_equal(running(), before)
+
+
+def test_definition_needs_a_reservation():
+    agent = Agent().start(node=False)
+    with pytest.raises(Failure, match='more than 32 MB in total'):
+        submit(agent, 'large', group(0, template('x' * 2_000_000)))
+    submit(agent, 'large', group(0, template('x' * 2_000_000), memory=33))
+
+
+def test_client_keeps_only_its_group():
+    agent = Agent().start()
+    submit(agent, 'two', group(1, {}), group(0, template('x' * 7_000_000), memory=300, name='unused'))
+    agent.wait_for_alloc('two')
+    assert 0 < sum(file.stat().st_size for file in (agent.data / 'client').rglob('*journal')) < 7_000_000
+
+
+@pytest.mark.full
+def test_large_ended_allocations_are_removed():
+    agent = Agent(config=SMALL_NODE).start()
+    submit(agent, 'ended', group(8, {'Config': {'command': '/bin/true'}, 'Actions': [{'Name': 'a', 'Command': 'x' * 10**7}]}, memory=160))
+    agent.until(lambda: len(agent.allocs('ended', 'complete')) == 8, 'the end of the tasks', 120)
+    agent.until(lambda: len(list((agent.data / 'alloc').glob('*-*'))) == 7, 'the removal of one folder')
