@@ -3,6 +3,7 @@
  * while the previous allocation still runs. */
 #include <arpa/inet.h>
 
+#include "common/engine/image_devices.h"
 #include "common/engine/private_images.h"
 #include "common/engine/targets.h"
 #include "common/task/unknown.h"
@@ -136,8 +137,14 @@ int image_prefetch(struct nomad_task *task)
     else if (!option_is_unknown(config->image) && !*config->load)
         code = image_get(task, config, &id); /* An archive is not downloaded yet. */
     if (code == 0 && id) {
+        const struct engine_rights rights = task_get_rights(task, &known);
+
         if (config->require_mounts && task_mounts_are_known(task))
             code = image_check_volumes(task, id, targets);
+        if (code == 0)
+            code = image_check_devices(task, &rights, id);
+        if (code == -EPERM)
+            code = -EINVAL;
         image_release(task->instance, id);
     }
     free(id);

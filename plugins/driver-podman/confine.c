@@ -190,7 +190,7 @@ int request_confine_image(struct nomad_task *task, json_t *request)
     json_object_set_new(request, "manage_password", json_false());
     if (code == 0)
         code = request_check_confinement(task, request);
-    if (code == 0 && !kernel_protects_limits())
+    if (code == 0 && !engine_is_dry_run(task) && !kernel_protects_limits())
         code = request_protect_limits(task, request);
     answer_done(&image);
     return code;

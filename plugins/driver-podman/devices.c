@@ -93,8 +93,10 @@ static int searcher_run(struct nomad_task *task, const char *name, const char *o
 int image_search_devices(struct nomad_task *task, const json_t *image,
                          char ret_verdict[static VERDICT_SIZE])
 {
-    /* With the task's name, the next start removes the container after a crash. */
-    char *name = container_name(task, task->name), own_image[ID_SIZE];
+    /* With the task's name, the next start removes the container after a crash. An
+     * abandoned prefetch can overlap with that start, so it needs another name. */
+    char *name = container_name(task, engine_is_dry_run(task) ? task->id : task->name);
+    char own_image[ID_SIZE];
     json_t *answer = NULL;
     int code = searcher_get_image(task, own_image), exit_code;
 

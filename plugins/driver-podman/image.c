@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Makes a task's image available in Podman: uses an existing image, loads an archive, or
  * pulls the image. */
+#include "common/engine/image_devices.h"
 #include "common/engine/private_images.h"
 #include "common/engine/rights.h"
 #include "common/engine/targets.h"
@@ -269,6 +270,16 @@ static int body_validate(struct nomad_task *task, const json_t *request)
     return code;
 }
 
+int request_check_image(struct nomad_task *task, json_t *request)
+{
+    const struct engine_rights rights = task_get_rights(task, task->config);
+    int code = images_are_confined(task) ? request_confine_image(task, request) : 0;
+
+    if (code < 0)
+        return code;
+    return image_check_devices(task, &rights, json_text(request, "image"));
+}
+
 int image_prefetch(struct nomad_task *task)
 {
     const struct settings *settings = task->instance->config;
@@ -290,6 +301,13 @@ int image_prefetch(struct nomad_task *task)
         return r < 0 ? -EINVAL : 0; /* the archive is not downloaded yet */
     }
     r = image_get(task, &name);
+    if (r == 0) {
+        request = json_pack("{s:s}", "image", name);
+        r = request_check_image(task, request);
+        if (r == -EPERM)
+            r = -EINVAL; /* The client repeats other failures as downloads. */
+        json_decref(request);
+    }
     free(name);
     return r;
 }

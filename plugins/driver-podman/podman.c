@@ -6,7 +6,6 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "common/engine/image_devices.h"
 #include "common/engine/metadata.h"
 
 #define API "/v4.0.0/libpod"
@@ -348,7 +347,6 @@ static int container_start_once(struct nomad_task *task, char *id, size_t size)
 {
     const struct plugin_state *plugin = task->instance->state;
     const struct config *config = task->config;
-    const struct engine_rights rights = task_get_rights(task, config);
     struct state *st = task->state;
     char *image = NULL;
     json_t *body = NULL;
@@ -361,10 +359,8 @@ static int container_start_once(struct nomad_task *task, char *id, size_t size)
     if (r == 0 && strstr(config->network_mode, "slirp4netns") == config->network_mode)
         r = metadata_report_gap(task,
                                 "slirp4netns connects from outside of the container");
-    if (r == 0 && images_are_confined(task))
-        r = request_confine_image(task, body);
     if (r == 0)
-        r = image_check_devices(task, &rights, json_text(body, "image"));
+        r = request_check_image(task, body);
     if (r == 0)
         r = container_create(task, body, id, size);
     if (r == 0 && images_are_confined(task))

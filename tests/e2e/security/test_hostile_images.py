@@ -32,7 +32,8 @@ class Node:
         self.engine.env['ENGINE_SECRET'] = 'mark'
         self.engine.start()
         if is_newer:
-            settings += f'endpoint = "unix://{Newer(self.engine).sock}"'
+            self.newer = Newer(self.engine)
+            settings += f'endpoint = "unix://{self.newer.sock}"'
         self.agent = Agent(config=f'{config}plugin "{driver}" {{\n config {{\n allow_registries = {json.dumps(registries)}\n{settings}\n}}\n}}')
         self.agent.env.update(env)
         self.agent.start()
@@ -101,6 +102,27 @@ def test_containers_have_only_standard_device_files(driver, is_newer):
         check_contains(node.run(registry.add_image('deep', links={folder * 16 + 'file': None})), 'exceed 3072 bytes')
         exports = node.engine.run_client('events', '--since=1', '--until=-1s', '-f', 'event=export' if is_newer else 'event=archive-path')
         check_equal(len(exports.splitlines()), 4)  # one for each image
+
+
+@pytest.mark.parametrize('driver', ENGINES)
+def test_update_to_refused_image_keeps_the_container(driver):
+    def submit(image):
+        login = 'auth { tls_verify = false }' if driver == 'podman' else ''
+        job_submit(node.agent, 'web', f'image = "{image}"\n network_mode = "none"\n{login}\n' + shell('exec busybox sleep 3600'),
+                   driver=driver, kind='service', task='kill_timeout = "1s"')
+
+    registry, node = Registry(), Node(driver)
+    refused = {'the image has a device file': registry.add_image('disk', links={'disk': (tarfile.BLKTYPE, 7, 0)})}
+    if driver == 'podman':
+        refused['variable without a value'] = registry.add_image('variable', {'Env': ['NAME']})
+    submit(registry.add_image('old'))
+    node.agent.wait_for_alloc('web', 'running')
+    container = node.engine.run_client('ps', '-q')
+    for reason, image in refused.items():
+        submit(image)
+        node.agent.until(lambda: reason in str(node.agent.get('/v1/job/web/allocations')), 'the refusal')
+        node.agent.until(lambda: node.agent.get('/v1/job/web/deployment')['TaskGroups']['g']['UnhealthyAllocs'], 'the verdict')
+        check_contains(node.engine.run_client('ps', '-q'), container)
 
 
 def test_image_with_device_file_populates_no_volume():
