@@ -94,6 +94,37 @@ static void mounts_add_layers(json_t *mounts, const char *folders)
     }
 }
 
+/* Returns a value for "Tmpfs" that keeps the engine from creating and filling a volume
+ * for each VOLUME of the image. An export ignores mounts. */
+static json_t *image_cover_volumes(const json_t *image)
+{
+    json_t *volumes = json_object_get(json_object_get(image, "Config"), "Volumes");
+    json_t *covers = json_object(), *unused;
+    const char *volume;
+
+    json_object_foreach (volumes, volume, unused) {
+        char path[PATH_MAX];
+
+        snprintf(path, sizeof path, "/%s", volume);
+        engine_normalize_path(path);
+        if (strlen(path) > 1)
+            json_object_set_new(covers, path, json_string(""));
+    }
+    return covers;
+}
+
+bool engine_lacks_search(struct nomad_instance *instance, const json_t *info)
+{
+    const struct settings *settings = instance->config;
+    const struct engine_rights rights = { .hardened = settings->hardened,
+                                          .allow_privileged = settings->allow_privileged,
+                                          .allow_caps = settings->allow_caps };
+    const char *storage = json_text(info, "Driver");
+
+    return rights_forbid_device_files(&rights) && !engine_has_plain_export(instance) &&
+           *storage && !strstr(storage, "overlay");
+}
+
 int image_search_devices(struct nomad_task *task, const json_t *image,
                          char ret_verdict[static VERDICT_SIZE])
 {
@@ -101,9 +132,12 @@ int image_search_devices(struct nomad_task *task, const json_t *image,
     const char *root = json_text(image, "Id"), *path = "/containers/%s/export";
     char keeper[KEEPER_IMAGE_ID], id[HELPER_ID_SIZE];
     json_t *mounts = json_array();
+    json_t *host = json_pack("{s:o,s:s}", "Mounts", mounts, "NetworkMode", "none");
     int code = 0;
 
-    if (!engine_has_plain_export(task->instance)) {
+    if (engine_has_plain_export(task->instance)) {
+        json_object_set_new(host, "Tmpfs", image_cover_volumes(image));
+    } else {
         mounts_add_layers(mounts, json_text(layers, "UpperDir"));
         mounts_add_layers(mounts, json_text(layers, "LowerDir"));
         root = keeper;
@@ -111,21 +145,19 @@ int image_search_devices(struct nomad_task *task, const json_t *image,
         if (json_array_size(mounts))
             code = keeper_get_image(task, keeper);
         else
-            code = nomad_fail(task, -EPERM,
-                              SEARCH_ERROR "use Docker Engine 23 or the storage driver "
-                                           "overlay2, or set allow_privileged of the "
-                                           "agent's plugin \"docker\"");
+            code = nomad_fail(task, -EPERM, NO_SEARCH_ERROR);
     }
+    plugin_of(task->instance)->search_count++;
     if (code == 0)
         code = helper_create(task,
-                             json_pack("{s:s,s:[s],s:s,s:{s:O,s:s}}", "Image", root,
-                                       "Cmd", "/none", "WorkingDir", "/", "HostConfig",
-                                       "Mounts", mounts, "NetworkMode", "none"),
+                             json_pack("{s:s,s:[s],s:s,s:O}", "Image", root, "Cmd",
+                                       "/none", "WorkingDir", "/", "HostConfig", host),
                              id);
-    json_decref(mounts);
-    if (code < 0)
-        return code;
-    code = container_search_devices(task, id, path, ret_verdict);
-    engine_remove(task, id);
+    if (code == 0) {
+        code = container_search_devices(task, id, path, ret_verdict);
+        engine_remove(task, id);
+    }
+    plugin_of(task->instance)->search_count--;
+    json_decref(host);
     return code;
 }

@@ -18,8 +18,9 @@ static bool strings_allow(const nomad_strings *strings, const char *text)
     return false;
 }
 
-static void engine_report_attributes(struct nomad_instance *in,
-                                     struct nomad_fingerprint *out, const json_t *version)
+/* Reports the attributes and the health of an engine that responds. */
+static void engine_report(struct nomad_instance *in, struct nomad_fingerprint *out,
+                          const json_t *version)
 {
     const struct settings *settings = in->config;
     struct http_answer answer;
@@ -63,6 +64,10 @@ static void engine_report_attributes(struct nomad_instance *in,
         out->set(out->ref, "driver.docker.os_type", json_text(answer.json, "OSType"));
         out->set(out->ref, "driver.docker.runtimes", list);
     }
+    if (engine_lacks_search(in, answer.json))
+        out->health(out->ref, NOMAD_UNHEALTHY, NO_SEARCH_ERROR);
+    else
+        out->health(out->ref, NOMAD_HEALTHY, "Healthy");
     answer_done(&answer);
 }
 
@@ -76,8 +81,7 @@ static int docker_fingerprint(struct nomad_instance *in, struct nomad_fingerprin
 
     if (r == 0) {
         state->engine_responded = true;
-        engine_report_attributes(in, out, version);
-        out->health(out->ref, NOMAD_HEALTHY, "Healthy");
+        engine_report(in, out, version);
     } else if (r == -EACCES) {
         snprintf(
             text, sizeof text,
@@ -168,9 +172,12 @@ static void dangling_collect(struct nomad_instance *in)
             in->node_id) == 0 &&
         answer.status < 300) {
         json_array_foreach (answer.json, i, object) {
-            const char *alloc =
-                json_text(json_object_get(object, "Labels"), KEEPER_LABEL);
+            const json_t *labels = json_object_get(object, "Labels");
+            const char *alloc = json_text(labels, KEEPER_LABEL);
 
+            /* The helper container of a search can be older than creation_grace. */
+            if (state->search_count && !*alloc && !*json_text(labels, TASK_LABEL))
+                continue;
             if (!container_is_known(state, json_text(object, "Id")) &&
                 (!*alloc || !keeper_is_known(in, alloc)) &&
                 time(NULL) - json_int(object, "Created") >

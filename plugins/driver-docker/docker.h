@@ -192,6 +192,7 @@ struct plugin_state {
     struct docker_container *list;
     /* time of the last collection of unknown containers, monotonic */
     int64_t dangling_at_ns;
+    _Atomic unsigned search_count; /* running searches for device files */
     uint64_t collect_timer;
     /* the plugin is stopping, so no timer may be started; protected by lock */
     bool ending;
@@ -215,6 +216,11 @@ static inline struct plugin_state *plugin_of(struct nomad_instance *in)
 uint8_t *keeper_build_archive(size_t *ret_n);
 /* network.c: finds or imports its image. Returns 0, or a code after nomad_fail. */
 int keeper_get_image(struct nomad_task *task, char ret_id[KEEPER_IMAGE_ID]);
+/* devices.c: returns true if starts fail with NO_SEARCH_ERROR. `info` is from /info. */
+bool engine_lacks_search(struct nomad_instance *instance, const json_t *info);
+#define NO_SEARCH_ERROR                                                                  \
+    "cannot search images for device files: use Docker Engine 23 or the storage driver " \
+    "overlay2, or set allow_privileged of the agent's plugin \"docker\""
 #define HELPER_ID_SIZE 80
 /* populate.c: creates a short-lived container, and frees `body`. */
 int helper_create(struct nomad_task *task, json_t *body, char ret_id[HELPER_ID_SIZE]);

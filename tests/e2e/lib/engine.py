@@ -24,6 +24,7 @@ class Newer:
         self.sock = engine.dir / 'newer.sock'
         self.refused, self.versions = 0, set()
         self.info = None  # if set, the answer to /info
+        self.before_export = lambda: None
         self.listener = socket.socket(socket.AF_UNIX)
         self.listener.bind(str(self.sock))
         shutil.chown(self.sock, group='docker')
@@ -56,6 +57,8 @@ class Newer:
             text = json.dumps(self.info)
             c.sendall(f'HTTP/1.1 200 OK\r\nContent-Length: {len(text)}\r\nConnection: close\r\n\r\n{text}'.encode())
             return c.close()
+        if re.match(rb'GET \S*/export ', head):
+            self.before_export()
         if version:
             self.versions.add(int(version[1]))
             head = re.sub(rb' /v1\.\d+/', b' /v1.41/', head, count=1)

@@ -11,6 +11,7 @@ import signal
 import socket
 import subprocess
 import tarfile
+import threading
 
 import pytest
 
@@ -123,6 +124,41 @@ def test_update_to_refused_image_keeps_the_container(driver):
         node.agent.until(lambda: reason in str(node.agent.get('/v1/job/web/allocations')), 'the refusal')
         node.agent.until(lambda: node.agent.get('/v1/job/web/deployment')['TaskGroups']['g']['UnhealthyAllocs'], 'the verdict')
         check_contains(node.engine.run_client('ps', '-q'), container)
+
+
+def test_slow_search_outlasts_the_collection_of_containers():
+    node = Node('docker', 'gc {\n dangling_containers {\n period = "1s"\n creation_grace = "1s"\n}\n}\n', is_newer=True)
+    is_asked, is_open = threading.Event(), threading.Event()
+    node.newer.before_export = lambda: (is_asked.set(), is_open.wait())
+    image = Registry().add_image('disk', links={'disk': (tarfile.BLKTYPE, 7, 0)})
+    job = node.submit(image)
+    node.agent.until(is_asked.is_set, 'the search')
+    label = 'nomad.node_id=' + node.agent.get('/v1/nodes')[0]['ID']
+    for _ in range(2):  # The second removal shows that the first collection has ended.
+        node.engine.run_client('create', '--name=dangling', '--label', label, '--label=nomad.task_id=gone', image, '/none')
+        node.agent.until(lambda: not node.engine.run_client('ps', '-aqf', 'name=dangling'), 'the collection')
+    is_open.set()
+    check_contains(job_events(node.agent, job), 'the image has a device file')
+
+
+def test_search_creates_no_volume_of_the_image():
+    node = Node('docker', is_newer=True)
+    image = Registry().add_image('file', {'Volumes': {'/app.conf': {}}}, links={'app.conf': None})
+    check_contains(node.run(image, shell('test -s /app.conf') + '\n volumes = ["local/app.conf:/app.conf"]',
+                            task='template {\n data = "text"\n destination = "local/app.conf"\n}'), SUCCESS)
+    image = Registry().add_image('disk', {'Volumes': {'/data/': {}}}, links={'data/disk': (tarfile.BLKTYPE, 7, 0)})
+    check_contains(node.run(image), 'the image has a device file')
+    check_equal(node.engine.run_client('events', '--since=1', '--until=-1s', '-f', 'type=volume'), '')
+
+
+def test_engine_without_search_is_unhealthy():
+    engine = Engine()
+    (engine.dir / 'daemon.json').write_text('{"storage-driver": "vfs"}')
+    is_old = engine.start().run_client('version', '-f', '{{.Server.APIVersion}}') < '1.42'
+    agent = Agent().start()
+    agent.until(lambda: agent.get('/v1/nodes')[0]['Drivers'].get('docker', {}).get('Detected'), 'the driver')
+    driver = agent.get('/v1/nodes')[0]['Drivers']['docker']
+    check_equal((driver['Healthy'], 'overlay2' in driver['HealthDescription']), (not is_old, is_old))
 
 
 def test_image_with_device_file_populates_no_volume():
