@@ -169,6 +169,14 @@ def test_image_with_device_file_populates_no_volume():
     check_equal(list(volume.iterdir()), [])
 
 
+@pytest.mark.parametrize('driver', ENGINES)
+def test_volumes_of_an_image_end_with_the_container(driver):
+    node = Node(driver)
+    node.engine.run_client('volume', 'create', 'named')
+    check_contains(node.run(Registry().add_image('data', {'Volumes': {'/data': {}}})), SUCCESS)
+    node.agent.until(lambda: node.engine.run_client('volume', 'ls', '-q').split() == ['named'], 'the removal of the volume')
+
+
 def test_engine_adds_no_user():
     image = Registry().add_image('user', {'User': '7788:7788'}, links={'etc/passwd': None, 'etc/group': None})
     check_contains(Node('podman').run(image, shell('! busybox grep -q 7788 /etc/passwd /etc/group')), SUCCESS)
