@@ -78,10 +78,17 @@ static size_t gc_count_removals(const struct client *client)
     return n;
 }
 
-/* Returns the next allocation to remove, or NULL. */
+static bool gc_is_candidate(const struct alloc_runner *alloc)
+{
+    return alloc->phase == ALLOC_DEAD && !alloc->destroy && !alloc->dirty &&
+           !alloc_retains_disk(alloc);
+}
+
+/* Returns the next allocation to remove, or NULL. If `namespace` is not NULL, returns
+ * only its large allocations. */
 static struct alloc_runner *gc_find_next(const struct client *client,
                                          const struct nm_map *failures,
-                                         size_t *ret_destroying)
+                                         const char *namespace, size_t *ret_destroying)
 {
     struct alloc_runner *best = NULL;
     bool best_kept = false;
@@ -92,8 +99,10 @@ static struct alloc_runner *gc_find_next(const struct client *client,
         bool kept;
 
         *ret_destroying += gc_is_removing(alloc);
-        if (alloc->phase != ALLOC_DEAD || alloc->destroy || alloc->dirty ||
-            alloc_retains_disk(alloc))
+        if (!gc_is_candidate(alloc))
+            continue;
+        if (namespace && !(nm_streq(alloc->alloc->namespace, namespace) &&
+                           alloc_memory_get_excess(alloc)))
             continue;
         kept = gc_is_last_failure(failures, alloc);
         if ((!best || kept < best_kept ||
@@ -124,7 +133,7 @@ static void gc_run(struct client *client)
         return;
     failures = gc_find_last_failures(client);
     for (;;) {
-        struct alloc_runner *alloc = gc_find_next(client, failures, &destroying);
+        struct alloc_runner *alloc = gc_find_next(client, failures, NULL, &destroying);
 
         if (!alloc || destroying >= (size_t)client->o.gc_parallel ||
             !(full || nm_map_count(client->allocs) - destroying >
@@ -134,24 +143,45 @@ static void gc_run(struct client *client)
     }
 }
 
-/* Removes large ended allocations while their sum exceeds the share of one namespace,
- * because they reserve nothing. */
-static void gc_limit_memory(struct client *client)
+/* Returns the namespace whose removable allocations keep the most memory, or NULL if
+ * those of all namespaces together fit into one share. */
+static const char *gc_find_largest_namespace(const struct client *client)
 {
-    size_t left = alloc_memory_get_pool(client) / 2;
+    _cleanup_(nm_map_freep) struct nm_map *sums = nm_map_new();
+    const char *largest = NULL;
+    size_t total = 0, largest_sum = 0;
 
     for (struct nm_map_iter iter = { 0 }; nm_map_next(client->allocs, &iter);) {
-        struct alloc_runner *alloc = iter.val;
-        size_t excess;
+        const struct alloc_runner *alloc = iter.val;
+        size_t sum, excess = gc_is_candidate(alloc) ? alloc_memory_get_excess(alloc) : 0;
 
-        if (alloc->phase != ALLOC_DEAD || alloc->destroy)
+        if (!excess || alloc_disk_is_awaited(alloc))
             continue;
-        excess = alloc_memory_get_excess(alloc);
-        if (excess <= left || alloc->dirty || alloc_retains_disk(alloc) ||
-            alloc_disk_is_awaited(alloc))
-            left -= NM_MIN(left, excess);
-        else
-            gc_remove(alloc, "ended allocations use too much memory");
+        total += excess;
+        sum = (uintptr_t)nm_map_get(sums, alloc->alloc->namespace) + excess;
+        nm_map_put(sums, alloc->alloc->namespace, (void *)(uintptr_t)sum);
+        if (sum > largest_sum) {
+            largest_sum = sum;
+            largest = alloc->alloc->namespace;
+        }
+    }
+    return total > alloc_memory_get_share(client) ? largest : NULL;
+}
+
+/* Removes large ended allocations, because they reserve nothing. */
+static void gc_limit_memory(struct client *client)
+{
+    const char *namespace;
+    size_t destroying;
+
+    while ((namespace = gc_find_largest_namespace(client)) != NULL) {
+        _cleanup_(nm_map_freep) struct nm_map *failures = gc_find_last_failures(client);
+        struct alloc_runner *next =
+            gc_find_next(client, failures, namespace, &destroying);
+
+        if (!next)
+            return;
+        gc_remove(next, "ended allocations use too much memory");
     }
 }
 

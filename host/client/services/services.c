@@ -695,6 +695,8 @@ services_replace(struct client_services *old, struct client_services *fresh, boo
         services_end(fresh, true);
         return old;
     }
+    if (old && fresh)
+        alloc_memory_move(old->alloc, old->arena, fresh->arena);
     services_charge_memory(fresh);
     for (size_t i = 0; old && i < old->n; i++) {
         const struct services_registration *now = services_find(fresh, old->list[i].id);

@@ -1,17 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Counts the memory that the agent keeps for each allocation. An amount that follows its
  * reservation is assured, and the servers check that its definition fits into it. The
- * excess comes from a pool, of which a namespace can use half of what the others leave.
+ * excess comes from a pool, of which a namespace can use a part of what the others leave.
  * allocation/gc.c limits the excess of ended allocations. */
 #include "client/state/alloc_memory.h"
 
 #include "jobspec/agent_memory.h"
 
-#define POOL_DIVISOR 8 /* of the node's memory */
-#define POOL_MIN_MB 128
+#define POOL_DIVISOR 4 /* of the node's memory */
+#define POOL_MIN_MB 256
+/* Parts of what the other namespaces leave. A refusal kills a running task, so it has
+ * room to grow, even after another namespace has taken all that it can. */
+#define NEW_SHARE_DIVISOR 4
+#define STARTED_SHARE_DIVISOR 2
 /* Running tasks must survive a restart of the agent, although their charges then arrive
  * in another order, and an earlier version may have had no limit. */
-#define RESTORED_POOL_FACTOR 4
+#define RESTORED_EXCESS_DIVISOR 2
 
 /* The charged arena owns this struct. */
 struct memory_charge {
@@ -56,6 +60,15 @@ void alloc_memory_record(struct alloc_runner *alloc, struct nm_arena *arena)
     charge->bytes = nm_arena_size(arena);
 }
 
+void alloc_memory_move(struct alloc_runner *alloc, struct nm_arena *from,
+                       struct nm_arena *to)
+{
+    struct memory_charge *old = charge_get(alloc, from);
+
+    charge_get(alloc, to)->bytes += old->bytes;
+    old->bytes = 0;
+}
+
 void alloc_memory_done(struct alloc_runner *alloc)
 {
     while (alloc->charges)
@@ -72,7 +85,7 @@ size_t alloc_memory_get_excess(const struct alloc_runner *alloc)
     return bytes - NM_MIN(bytes, assured);
 }
 
-size_t alloc_memory_get_pool(const struct client *client)
+static size_t pool_get_bytes(const struct client *client)
 {
     const struct nm_node *node = client->node.desc;
     int64_t total_mb = node ? node->node_resources->memory->memory_mb : 0;
@@ -80,19 +93,30 @@ size_t alloc_memory_get_pool(const struct client *client)
     return (size_t)NM_MAX(total_mb / POOL_DIVISOR, POOL_MIN_MB) << 20;
 }
 
+size_t alloc_memory_get_share(const struct client *client)
+{
+    return pool_get_bytes(client) / NEW_SHARE_DIVISOR;
+}
+
 static bool namespace_exceeds_share(const struct alloc_runner *alloc)
 {
-    size_t weight = 0, pool = alloc_memory_get_pool(alloc->client);
+    size_t own = 0, others = 0, divisor = NEW_SHARE_DIVISOR;
 
+    for (size_t i = 0; i < alloc->tasks_n; i++)
+        if (alloc->restored || alloc->tasks[i]->started_ns)
+            divisor = STARTED_SHARE_DIVISOR;
     for (struct nm_map_iter iter = { 0 }; nm_map_next(alloc->client->allocs, &iter);) {
         const struct alloc_runner *each = iter.val;
         size_t excess = each->phase < ALLOC_DEAD ? alloc_memory_get_excess(each) : 0;
 
-        weight += excess;
-        if (excess && nm_streq(each->alloc->namespace, alloc->alloc->namespace))
-            weight += excess;
+        if (each->restored)
+            excess /= RESTORED_EXCESS_DIVISOR;
+        if (nm_streq(each->alloc->namespace, alloc->alloc->namespace))
+            own += excess;
+        else
+            others += excess;
     }
-    return weight > (alloc->restored ? RESTORED_POOL_FACTOR * pool : pool);
+    return own * divisor + others > pool_get_bytes(alloc->client);
 }
 
 int alloc_memory_charge(struct alloc_runner *alloc, struct nm_arena *arena,

@@ -13,11 +13,14 @@ int alloc_memory_charge(struct alloc_runner *alloc, struct nm_arena *arena,
                         size_t extra_bytes, struct nm_error *reterr);
 /* Charges an arena without a check, because it replaces one that was as large. */
 void alloc_memory_record(struct alloc_runner *alloc, struct nm_arena *arena);
+/* Passes a charge to the arena that replaces `from`, so that only growth can fail. */
+void alloc_memory_move(struct alloc_runner *alloc, struct nm_arena *from,
+                       struct nm_arena *to);
 /* Ends all charges. Their arenas can outlive the allocation. */
 void alloc_memory_done(struct alloc_runner *alloc);
 /* Returns the bytes that the allocation uses beyond its assured memory. */
 size_t alloc_memory_get_excess(const struct alloc_runner *alloc);
-/* Returns the limit for the excess of all live allocations, in bytes. */
-size_t alloc_memory_get_pool(const struct client *client);
+/* Returns the bytes of excess with which a single namespace can start allocations. */
+size_t alloc_memory_get_share(const struct client *client);
 
 #endif

@@ -4,7 +4,7 @@ import pytest
 
 from lib import Agent, Failure, check_equal
 
-SMALL_NODE = 'client {\n memory_total_mb = 1024\n gc_interval = "1s"\n}'  # A namespace has 64 MiB.
+SMALL_NODE = 'client {\n memory_total_mb = 1024\n gc_interval = "1s"\n}'  # A namespace has 64 MiB, and 128 MiB after the start.
 REFUSAL = 'used up its share'
 LARGE = '${X}' * 150  # 15 MB on the node
 
@@ -14,6 +14,7 @@ def template(text):
 
 
 OUTPUT = template('{{ range 15 }}{{ printf "%1000000d" 1 }}{{ end }}{{ nomadVarExists "nomad/jobs" }}')
+RESIZABLE = template('{{ with nomadVar "nomad/jobs" }}{{ range parseInt .size.Value }}{{ printf "%1000000d" 1 }}{{ end }}{{ .suffix }}{{ end }}')
 
 
 def group(count, members, memory=10, name='g'):
@@ -34,10 +35,8 @@ def wait_for_refusals(agent, count):
 @pytest.mark.parametrize('members', [
     template('{{ nomadVar "nomad/jobs" }}') | {'Env': {'X': 'x' * 100000, 'Y': '${X}' * 30}},
     template('{{ range 50 }}{{ nomadVar (printf "%100000d" .) }}{{ end }}'),
-    {'Services': [{'Name': 's', 'Provider': 'nomad', 'Checks': [
-         {'Name': 'c', 'Type': 'command', 'Command': LARGE, 'Interval': 10**12, 'Timeout': 10**9}]}]},
     {'Artifacts': [{'GetterSource': 'http://127.0.0.1:1/a', 'GetterHeaders': {'A': LARGE + '${X}' * 16}}], 'Meta': {'a': 'x' * 800000}},
-], ids=['references', 'watches', 'services', 'artifacts'])
+], ids=['references', 'watches', 'artifacts'])
 def test_sum_is_limited(members):
     agent = Agent(config=SMALL_NODE).start()
     submit(agent, 'many', group(8, members))
@@ -67,6 +66,63 @@ def test_full_share_spares_other_work():
     check_equal(running(), before)
 
 
+def test_services_are_limited_and_survive_an_update():
+    agent = Agent(config=SMALL_NODE).start()
+    check = {'Name': 'c', 'Type': 'command', 'Command': LARGE, 'Interval': 10**12, 'Timeout': 10**9}
+
+    def submit_tag(tag):
+        submit(agent, 'many', group(10, {'Services': [{'Name': 's', 'Provider': 'nomad', 'Tags': [tag], 'Checks': [check]}]}))
+
+    def registered(tag):
+        return {service['AllocID'] for service in agent.get('/v1/service/s') if service['Tags'] == [tag]}
+
+    submit_tag('a')
+    wait_for_refusals(agent, 1)
+    agent.until(lambda: len(registered('a')) + sum(REFUSAL in str(alloc) for alloc in agent.allocs('many')) == 10, 'the services')
+    before = registered('a')
+    assert before
+    submit_tag('b')
+    agent.until(lambda: registered('b') >= before, 'the new tags')
+
+
+def resize_output(agent, megabytes, suffix=''):
+    """Sets the size of the files of RESIZABLE, and waits for them."""
+    agent.cli('var', 'put', '-force', 'nomad/jobs', f'size={megabytes}', f'suffix=.{suffix}')
+    for alloc in agent.allocs('many'):
+        file = agent.data / 'alloc' / alloc['ID'] / 't/local/a'
+        agent.until(lambda: file.stat().st_size == megabytes * 10**6 + 1 + len(suffix), 'the new file')
+
+
+def start_resizable(count, megabytes):
+    agent = Agent(config=SMALL_NODE).start()
+    agent.cli('namespace', 'apply', 'other')
+    resize_output(agent, megabytes)
+    submit(agent, 'many', group(count, RESIZABLE))
+    agent.until(lambda: len(agent.allocs('many', 'running')) == count, 'the tasks')
+    return agent
+
+
+def run_neighbor(agent, task_group, status):
+    submit(agent, 'neighbor', task_group, namespace='other')
+    return agent.until(lambda: [alloc['ID'] for alloc in agent.get('/v1/allocations?namespace=other')
+                                if alloc['ClientStatus'] == status], 'the neighbor')[0]
+
+
+def test_running_tasks_can_grow_beside_a_neighbor():
+    agent = start_resizable(4, 16)
+    run_neighbor(agent, group(1, OUTPUT), 'running')
+    resize_output(agent, 16, 'x' * 10000)
+
+
+@pytest.mark.full
+def test_restored_tasks_leave_a_share():
+    agent = start_resizable(14, 1)
+    agent.stop()
+    agent.start()
+    resize_output(agent, 16)
+    run_neighbor(agent, group(1, OUTPUT), 'running')
+
+
 def test_definition_needs_a_reservation():
     agent = Agent().start(node=False)
     with pytest.raises(Failure, match='more than 32 MB in total'):
@@ -87,3 +143,8 @@ def test_large_ended_allocations_are_removed():
     submit(agent, 'ended', group(8, {'Config': {'command': '/bin/true'}, 'Actions': [{'Name': 'a', 'Command': 'x' * 10**7}]}, memory=160))
     agent.until(lambda: len(agent.allocs('ended', 'complete')) == 8, 'the end of the tasks', 120)
     agent.until(lambda: len(list((agent.data / 'alloc').glob('*-*'))) == 7, 'the removal of one folder')
+    agent.cli('namespace', 'apply', 'other')
+    failing = {'Config': {'command': '/bin/false'}, 'Actions': [{'Name': 'a', 'Command': 'x' * 10**7}]}
+    neighbor = run_neighbor(agent, group(1, failing, memory=160), 'failed')
+    agent.until(lambda: len(list((agent.data / 'alloc').glob('*-*'))) == 7, 'the removal of another folder')
+    assert (agent.data / 'alloc' / neighbor / 'alloc/logs').is_dir()
