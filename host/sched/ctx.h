@@ -244,9 +244,6 @@ nm_list *plan_node_list(const nm_dict_list *d, const char *node_id);
 struct nm_eval *eval_new(struct sched_context *context, const char *status,
                          const char *trigger, const char *description);
 struct nm_eval *eval_new_blocked(struct sched_context *context);
-/* Returns a copy of the input evaluation, still blocked, with an updated list of the node
- * classes that it waits for. */
-struct nm_eval *eval_copy_blocked(struct sched_context *context);
 /* Returns a copy of the input evaluation with this status and the results. */
 struct nm_eval *eval_copy_updated(struct sched_context *context, const char *status,
                                   const char *description);

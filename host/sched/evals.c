@@ -109,14 +109,6 @@ struct nm_eval *eval_new_blocked(struct sched_context *context)
     return eval;
 }
 
-struct nm_eval *eval_copy_blocked(struct sched_context *context)
-{
-    struct nm_eval *eval = NM_SHALLOW(context->arena, nm_eval, context->eval);
-
-    eval_set_classes(context, eval);
-    return eval;
-}
-
 /* Writes the number of queued allocations of each group. Each group is in context->queued
  * only once, so no search is needed: there can be thousands. */
 static void eval_set_queued(struct sched_context *context, nm_int_map *to)

@@ -295,8 +295,7 @@ static void ctx_write_output(struct sched_context *context, struct sched_output 
     for (uint32_t i = 0; i < context->followups.n; i++)
         nm_list_push(context->arena, &context->evals, context->followups.v[i]);
     ret->reblock = stays_blocked && ctx_confirms_failures(context);
-    ret->eval = ret->reblock ? eval_copy_blocked(context)
-                             : eval_copy_updated(context, status, "");
+    ret->eval = eval_copy_updated(context, status, "");
     ret->plan = empty && !context->in->annotate ? NULL : context->plan;
     ret->evals = context->evals;
     ret->claims = context->claims;

@@ -121,9 +121,9 @@ sched_pool_rules(const struct store *store, const char *pool,
  *             if nothing was requested, or the job has no such group.
  *  claims     list of nm_task_group_host_volume_claim: the volumes to which this plan
  *             binds groups with sticky requests, new claims or claims with a new user.
- *  reblock    true if the input evaluation was blocked and stays blocked: return eval to
- *             the blocked evaluations instead of completing it.  The stored evaluation
- *             does not change; eval differs from it in the classes that it waits for.
+ *  reblock    true if the input evaluation stays blocked, and its stored causes still
+ *             apply: return eval to the blocked evaluations without storing it.  If a
+ *             cause has changed, eval is also blocked, but reblock is false.
  *  index      index of the state on which the plan is based.
  *  stale      the reason why the plan is not valid any more, because the state changed
  *             during a pause: the job has changed, or a node of the plan was deleted or

@@ -221,6 +221,8 @@ void health_watcher_init(struct server *server);
 void health_watcher_free(struct server *server);
 /* Returns true if an unfinished job depends on job `job`. */
 bool order_watcher_needs_job(const struct server *server, const struct nm_job *job);
+/* Returns true if other steps can wait for the work of this job. */
+bool order_job_delays_steps(const struct server *server, const struct nm_job *job);
 
 /* tombstones.c */
 void tombstones_init(struct server *server);

@@ -193,6 +193,14 @@ static void server_on_unblock(void *arg, const struct nm_eval *eval, const char 
     broker_enqueue(server->broker, eval, token);
 }
 
+static bool server_eval_delays_steps(void *arg, const struct nm_eval *eval)
+{
+    const struct server *server = arg;
+    const struct nm_job *job = store_job(server->store, eval->namespace, eval->job_id);
+
+    return job && order_job_delays_steps(server, job);
+}
+
 static void server_on_duplicate(void *arg)
 {
     evals_schedule_duplicates(((struct server *)arg)->evals);
@@ -384,6 +392,7 @@ static void server_new_parts(struct server *server)
                                  .arg = server };
     struct blocked_options ko = { .unblock = server_on_unblock,
                                   .on_duplicate = server_on_duplicate,
+                                  .delays_steps = server_eval_delays_steps,
                                   .arg = server };
 
     server->store = store_new();

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Stores evaluations that wait for capacity (blocked.h has the rules [K1] to [K6]).
+/* Stores evaluations that wait for capacity (blocked.h has the rules [K1] to [K8]).
  *
  * Each evaluation has one record, found by its ID and by its job. When capacity becomes
  * free, this event is only recorded in `unblocks`. A later sweep compares the recorded
@@ -24,6 +24,8 @@
  * one [K6]. */
 #define PER_WOKEN (NM_MILLISECOND * 2 / 5)
 #define SLICE 64u /* evaluations compared in one loop iteration */
+#define REFRESH_INTERVAL_NS (5 * NM_SECOND) /* [K8] */
+#define REFRESHES_MAX 64u
 
 struct blocked_item {
     const struct nm_eval *eval;  /* holds a reference */
@@ -31,6 +33,8 @@ struct blocked_item {
     uint64_t seen;       /* serial number of the last unblock that it was compared with */
     struct nm_list node; /* member of blocked.all */
     struct nm_list sibling; /* member of the list of its job */
+    uint64_t departures;    /* value of blocked.departures when it was blocked */
+    bool is_outdated;       /* [K8] */
 };
 
 struct blocked_unblock {
@@ -56,6 +60,11 @@ struct blocked_evals {
     struct nm_list recent[KINDS];
     uint64_t serial; /* serial number of the latest unblock */
     uint64_t failed; /* serial number of the latest blocked_unblock_failed() [K5] */
+    uint64_t departures, departure_index; /* their number, and the latest one [K7] */
+    struct {
+        struct nm_timer timer;    /* ends the interval */
+        unsigned stored, retries; /* entries so far, and remaining retries */
+    } refresh;                    /* [K8] */
     struct nm_timer sweep;
     struct nm_list *sweep_pos; /* where the sweep continues, or NULL */
     uint64_t swept;            /* serial number at the start of the sweep */
@@ -287,17 +296,44 @@ static bool blocked_has_later_unblock(const struct blocked_evals *blocked, enum 
     return false;
 }
 
+/* Returns true if the failure can have another cause after `count` nodes have left. */
+static bool failure_may_change(const struct nm_alloc_metric *metric, int64_t count)
+{
+    const nm_int_map *causes = metric->dimension_exhausted.n
+                                   ? &metric->dimension_exhausted
+                                   : &metric->constraint_filtered;
+
+    if (metric->quota_exhausted.n)
+        return metric->nodes_evaluated - metric->nodes_filtered <= count;
+    for (uint32_t i = 0; i < causes->n; i++)
+        if (causes->v[i] <= count)
+            return true;
+    return !causes->n && metric->nodes_evaluated;
+}
+
+/* Returns true if the departure of `count` nodes requires a retry [K7]. */
+static bool eval_may_have_lost_nodes(const struct blocked_evals *blocked,
+                                     const struct nm_eval *eval, uint64_t count,
+                                     struct unblock_position than)
+{
+    if (!count ||
+        (nm_streq(eval->type, "sysbatch") &&
+         blocked->o.delays_steps(blocked->o.arg, eval)))
+        return false;
+    if (!nm_empty(eval->node_id))
+        return unblock_is_later(unblock_find(blocked, NODE, eval->node_id), than);
+    for (uint32_t i = 0; i < eval->failed_tg_allocs.n; i++)
+        if (failure_may_change(eval->failed_tg_allocs.v[i], (int64_t)count))
+            return true;
+    return false;
+}
+
 /* Returns true if capacity became free that the evaluation may be waiting for [K3]. */
 static bool eval_may_fit_now(const struct blocked_evals *blocked,
                              const struct nm_eval *eval, struct unblock_position than)
 {
     if (eval_is_for_node(eval))
         return unblock_is_later(unblock_find(blocked, NODE, eval->node_id), than);
-    /* The node ID NULL means that some node has left or changed, so the failure can have
-     * another cause now. A retry of sysbatch work would give up that node for good. */
-    if (!nm_streq(eval->type, "sysbatch") &&
-        unblock_is_later(unblock_find(blocked, NODE, NULL), than))
-        return true;
     return (!nm_empty(eval->quota_limit_reached) &&
             unblock_is_later(unblock_find(blocked, QUOTA, eval->quota_limit_reached),
                              than)) ||
@@ -315,6 +351,7 @@ static void blocked_add_eval(struct blocked_evals *blocked, const struct nm_eval
                              const char *token)
 {
     _cleanup_free_ char *key = NULL;
+    const struct unblock_position snapshot = { .index = eval->snapshot_index };
     struct blocked_item *item, *old;
 
     nm_assert_loop();
@@ -330,14 +367,17 @@ static void blocked_add_eval(struct blocked_evals *blocked, const struct nm_eval
         blocked_add_duplicate(blocked, old->eval);
         item_remove(blocked, old);
     }
-    if (eval_may_fit_now(blocked, eval,
-                         (struct unblock_position){ .index = eval->snapshot_index })) {
+    /* The number of departures since the snapshot is unknown. */
+    if (eval_may_fit_now(blocked, eval, snapshot) ||
+        (blocked->departure_index > snapshot.index &&
+         eval_may_have_lost_nodes(blocked, eval, INT64_MAX, snapshot))) {
         blocked->o.unblock(blocked->o.arg, eval, token);
         return;
     }
     item = nm_alloc(sizeof *item);
     item->eval = nm_ref(eval);
     item->seen = blocked->serial;
+    item->departures = blocked->departures;
     if (token)
         snprintf(item->token, sizeof item->token, "%s", token);
     nm_map_put(blocked->items, eval->id, item);
@@ -367,15 +407,60 @@ void blocked_untrack(struct blocked_evals *blocked, const char *ns, const char *
         item_remove(blocked, NM_CONTAINER(of->next, struct blocked_item, sibling));
 }
 
+/* ---- outdated evaluations [K8] ----------------------------------------------------- */
+static void blocked_end_interval(void *arg)
+{
+    struct blocked_evals *blocked = arg;
+
+    blocked->refresh.stored = 0;
+    blocked->refresh.retries = REFRESHES_MAX;
+    blocked->serial++;
+    blocked_schedule_sweep(blocked);
+}
+
+static void blocked_start_interval(struct blocked_evals *blocked)
+{
+    if (blocked->refresh.timer.armed)
+        return;
+    env_timer(blocked->env, &blocked->refresh.timer, REFRESH_INTERVAL_NS,
+              blocked_end_interval, blocked);
+}
+
+bool blocked_take_refresh(struct blocked_evals *blocked)
+{
+    blocked_start_interval(blocked);
+    return blocked->refresh.stored++ < REFRESHES_MAX;
+}
+
+void blocked_mark_outdated(struct blocked_evals *blocked, const char *eval_id)
+{
+    struct blocked_item *item = nm_map_get(blocked->items, eval_id);
+
+    if (item)
+        item->is_outdated = true;
+}
+
+static bool blocked_take_retry(struct blocked_evals *blocked)
+{
+    blocked_start_interval(blocked);
+    if (!blocked->refresh.retries)
+        return false;
+    blocked->refresh.retries--;
+    return true;
+}
+
 /* ---- unblocking -------------------------------------------------------------------- */
 static bool item_can_unblock(const struct blocked_evals *blocked,
                              const struct blocked_item *item)
 {
+    const struct unblock_position seen = { .serial = item->seen };
+
     if (blocked->failed > item->seen &&
         nm_streq(item->eval->triggered_by, "max-plan-attempts")) /* [K5] */
         return true;
-    return eval_may_fit_now(blocked, item->eval,
-                            (struct unblock_position){ .serial = item->seen });
+    return eval_may_fit_now(blocked, item->eval, seen) ||
+           eval_may_have_lost_nodes(blocked, item->eval,
+                                    blocked->departures - item->departures, seen);
 }
 
 bool blocked_is_sweeping(const struct blocked_evals *blocked)
@@ -397,7 +482,8 @@ static void blocked_sweep(void *arg)
         struct blocked_item *item =
             NM_CONTAINER(blocked->sweep_pos, struct blocked_item, node);
 
-        if (item_can_unblock(blocked, item)) {
+        if (item_can_unblock(blocked, item) ||
+            (item->is_outdated && blocked_take_retry(blocked))) {
             item_unblock(blocked, item); /* also advances blocked->sweep_pos */
             blocked->woken++;
             continue;
@@ -436,6 +522,17 @@ void blocked_unblock_node(struct blocked_evals *blocked, const char *node_id,
     nm_assert_loop();
     if (blocked->enabled)
         blocked_note_unblock(blocked, NODE, node_id, index);
+}
+
+void blocked_note_departure(struct blocked_evals *blocked, uint64_t index)
+{
+    nm_assert_loop();
+    if (!blocked->enabled)
+        return;
+    blocked->departures++;
+    blocked->departure_index = index;
+    blocked->serial++;
+    blocked_schedule_sweep(blocked);
 }
 
 void blocked_unblock_volume(struct blocked_evals *blocked, const char *volume_id,
@@ -536,6 +633,9 @@ static void blocked_end_term(struct blocked_evals *blocked)
 
     env_timer_cancel(blocked->env, &blocked->prune);
     env_timer_cancel(blocked->env, &blocked->sweep);
+    env_timer_cancel(blocked->env, &blocked->refresh.timer);
+    blocked->refresh.stored = 0;
+    blocked->departure_index = 0;
     blocked->sweep_pos = NULL;
     *old = *blocked;
     list_move_head(&old->all, &blocked->all);

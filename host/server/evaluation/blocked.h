@@ -31,6 +31,12 @@
  * thousand tasks that end together unblock a waiting job once, and retries take at most a
  * quarter of the loop's time.
  *
+ * [K7] An evaluation is also retried when so many nodes have left that a cause of its
+ * failure can have ended. Sysbatch work is retried when its own node leaves.
+ *
+ * [K8] If evaluations only wait for another resource than before, a fixed number of them
+ * is stored in each interval. The others are outdated, and are retried in later ones.
+ *
  * All functions run on the loop; the time comes from `env`. */
 #ifndef NM_BLOCKED_H
 #define NM_BLOCKED_H
@@ -48,6 +54,9 @@ struct blocked_options {
     /* Reports that there are duplicates to cancel. */
     void (*on_duplicate)(void *arg);
     void *arg;
+    /* Returns true if other steps wait for this sysbatch work. A retry would release them
+     * while a node is only ineligible, so [K7] does not apply. */
+    bool (*delays_steps)(void *arg, const struct nm_eval *eval);
 };
 
 struct blocked_evals *blocked_new(struct nm_env *env,
@@ -61,6 +70,10 @@ void blocked_block(struct blocked_evals *blocked, const struct nm_eval *eval);
 /* Blocks an evaluation again, for a worker that still holds it under `token`. */
 void blocked_reblock(struct blocked_evals *blocked, const struct nm_eval *eval,
                      const char *token);
+/* Returns true if one more evaluation can be stored now [K8]. Otherwise, the caller
+ * blocks it again, and then marks it as outdated. */
+bool blocked_take_refresh(struct blocked_evals *blocked);
+void blocked_mark_outdated(struct blocked_evals *blocked, const char *eval_id);
 /* Removes the blocked evaluations of a job that was registered, changed or stopped. */
 void blocked_untrack(struct blocked_evals *blocked, const char *ns, const char *job_id);
 
@@ -70,6 +83,8 @@ void blocked_unblock_quota(struct blocked_evals *blocked, const char *quota,
                            uint64_t index);
 void blocked_unblock_node(struct blocked_evals *blocked, const char *node_id,
                           uint64_t index);
+/* Reports that a ready node has left or changed [K7]. */
+void blocked_note_departure(struct blocked_evals *blocked, uint64_t index);
 /* Reports that a storage volume can take another claim, is new, or has changed. NULL
  * means any volume, because a plugin is healthy again. */
 void blocked_unblock_volume(struct blocked_evals *blocked, const char *volume_id,

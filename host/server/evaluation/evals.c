@@ -154,11 +154,10 @@ static void evals_on_node(struct server *server, uint64_t index,
         return;
     /* Jobs that waited for the node as it was must correct their counts and reasons. */
     if (was_ready)
-        blocked_unblock_node(server->blocked, NULL, index);
+        blocked_note_departure(server->blocked, index);
     if (is_ready)
         blocked_unblock_class(server->blocked, node->computed_class, index);
-    if (node)
-        blocked_unblock_node(server->blocked, node->id, index);
+    blocked_unblock_node(server->blocked, node ? node->id : old->id, index);
 }
 
 /* Unblocks the evaluations that wait for the quota of this namespace, also those of other

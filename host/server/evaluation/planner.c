@@ -91,6 +91,7 @@ struct planner_work {
     struct nm_list link, next; /* members of planner.works and planner.marked */
     bool marked;               /* this work is planner.suspect, and it can start */
     bool is_counted;           /* the log has recorded this delivery [P7] */
+    bool is_outdated;          /* `reblock` has causes that are not stored yet */
     struct nm_arena *arena;    /* contains this struct */
     const char *eval_id;
     char token[NM_UUID_LEN + 1];
@@ -210,6 +211,8 @@ static void work_finish(void *arg, const struct nm_error *error, uint64_t index,
 
             if (work->reblock)
                 blocked_reblock(planner->server->blocked, work->reblock, work->token);
+            if (work->is_outdated)
+                blocked_mark_outdated(planner->server->blocked, work->eval_id);
             broker_ack(planner->server->broker, work->eval_id, work->token);
             env_measure_since(planner->server->env, NM_M_WORKER_ACK, NULL, NULL, began);
         }
@@ -298,22 +301,48 @@ static void eval_set_times(struct server *server, struct nm_eval *eval, uint64_t
     eval->snapshot_index = index;
 }
 
+static bool failure_lacks_capacity(const struct nm_alloc_metric *metric)
+{
+    return metric->nodes_exhausted || metric->quota_exhausted.n;
+}
+
+/* Returns true if the result has only other details of the same wait for capacity. */
+static bool work_only_refreshes(const struct planner_work *work)
+{
+    const struct sched_output *out = &work->d.out;
+    const nm_dict *stored = &work->d.eval->failed_tg_allocs;
+    const nm_dict *now = &out->eval->failed_tg_allocs;
+    bool lacks_capacity = false;
+
+    if (out->reblock || out->inflight || out->evals.n || work->is_counted ||
+        !nm_state_is(out->eval->status, NM_EVAL_BLOCKED) || stored->n != now->n)
+        return false;
+    for (uint32_t i = 0; i < now->n; i++) {
+        const struct nm_alloc_metric *old = nm_dict_get(stored, now->k[i]);
+
+        if (!old || failure_lacks_capacity(old) != failure_lacks_capacity(now->v[i]))
+            return false;
+        lacks_capacity |= failure_lacks_capacity(old);
+    }
+    return lacks_capacity;
+}
+
 static void work_propose_result(struct planner_work *work)
 {
     struct server *server = work->planner->server;
     struct sched_output *out = &work->d.out;
     nm_list evals = { 0 };
 
-    /* Skip an evaluation that stays blocked: it shares its metrics with the stored
-     * object. */
-    for (uint32_t i = 0; !out->reblock && i < out->eval->failed_tg_allocs.n; i++) {
+    for (uint32_t i = 0; i < out->eval->failed_tg_allocs.n; i++) {
         struct nm_alloc_metric *metric = out->eval->failed_tg_allocs.v[i];
 
         metric->allocation_time.ns = work->d.took / out->eval->failed_tg_allocs.n;
     }
     out->eval->deliveries = 0;
     eval_set_times(server, out->eval, out->index);
-    if (out->reblock && !work->is_counted)
+    work->is_outdated =
+        work_only_refreshes(work) && !blocked_take_refresh(server->blocked);
+    if (work->is_outdated || (out->reblock && !work->is_counted))
         work->reblock = NM_COPY(NULL, nm_eval, out->eval);
     else
         nm_list_push(work->arena, &evals, out->eval);

@@ -203,6 +203,12 @@ bool order_watcher_needs_job(const struct server *server, const struct nm_job *j
     return nm_map_get(watcher->dependents, key) != NULL;
 }
 
+bool order_job_delays_steps(const struct server *server, const struct nm_job *job)
+{
+    return store_job_order(server->store, job->namespace, job->id) ||
+           order_watcher_needs_job(server, job);
+}
+
 /* ---- checks ------------------------------------------------------------------------ */
 static void check_finish(struct order_check *check)
 {

@@ -306,12 +306,75 @@ static void job_runs_when_a_node_becomes_eligible(void **state)
         assert_int_equal(job_count_running(world, types[i], 0), 1);
 }
 
+/* ---- the cost of a long queue ------------------------------------------------------ */
+#define QUEUE_LENGTH 1000
+
+static void queue_fill(struct world *world)
+{
+    static const struct reason none = { "capacity", "", "", "", NULL };
+    char id[16];
+
+    for (int i = 0; i < QUEUE_LENGTH; i++) {
+        snprintf(id, sizeof id, "j%d", i);
+        job_submit_for(world, id, &none, "batch");
+    }
+    world_advance(world, 2 * NM_SECOND);
+}
+
+static void changing_resources_need_few_log_entries(void **state)
+{
+    struct world *world = *state;
+    const struct store *store = world->server->store;
+    struct toy *toy = toy_new_unregistered(world);
+    const struct nm_job *job;
+    struct store_iter jobs;
+    uint64_t index;
+
+    toy_node_register(world, toy, change_less_memory);
+    queue_fill(world);
+    index = store_latest_index(store);
+    for (int i = 0; i < 5; i++) {
+        toy_node_register(world, toy, i % 2 ? change_less_memory : change_less_cpu);
+        world_advance(world, NM_SECOND);
+    }
+    assert_in_range(store_latest_index(store) - index, 0, 150);
+    world_advance(world, 100 * NM_SECOND);
+    jobs = store_jobs(store, NULL, NULL);
+    while ((job = store_next(&jobs)) != NULL)
+        assert_string_equal(store_job_health(store, "default", job->id)->reason,
+                            "No node can run group \"g\": exhausted: cpu");
+}
+
+static void only_the_last_full_node_causes_retries(void **state)
+{
+    struct world *world = *state;
+    struct planner_stats before, after;
+
+    for (int i = 0; i < NODES_MAX; i++)
+        toy_node_register(world, toy_new_unregistered(world), change_less_memory);
+    queue_fill(world);
+    planner_get_stats(world->server, &before);
+    for (int i = 0; i < NODES_MAX; i++) {
+        struct nm_node_update_eligibility_request *req =
+            REQ(world, nm_node_update_eligibility_request);
+
+        req->node_id = world->toy[i].id;
+        req->eligibility = "ineligible";
+        world_call(world, RPC_node_update_eligibility, req);
+        world_advance(world, NM_SECOND);
+    }
+    planner_get_stats(world->server, &after);
+    assert_int_equal(after.taken - before.taken, QUEUE_LENGTH);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         WORLD_TEST(job_runs_when_its_reason_is_gone),
         WORLD_TEST(job_runs_on_the_only_fitting_node),
         WORLD_TEST(job_runs_when_a_node_becomes_eligible),
+        WORLD_TEST(changing_resources_need_few_log_entries),
+        WORLD_TEST(only_the_last_full_node_causes_retries),
     };
 
     nm_log_set_level(NM_LOG_ERROR);

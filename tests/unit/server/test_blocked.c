@@ -32,7 +32,7 @@ static void on_duplicate(void *arg)
 static int blocked_fixture_new(void **state)
 {
     struct fixture *fixture = nm_alloc(sizeof *fixture);
-    struct blocked_options options = { on_unblock, on_duplicate, fixture };
+    struct blocked_options options = { on_unblock, on_duplicate, fixture, NULL };
 
     fixture->sim = sim_new(1);
     fixture->node = sim_node_new(fixture->sim, 1);
