@@ -790,9 +790,58 @@ static bool placement_awaits_volume(struct system_eval *eval,
                                    node);
 }
 
+/* Returns the summary if its queued sysbatch work can be due on absent nodes, or NULL.
+ * A new version and `nomad job eval` give up these nodes, and a start order skips them.
+ */
+static const struct nm_job_summary *system_find_backlog(struct sched_context *context)
+{
+    const struct nm_job *job = context->job;
+    const struct nm_eval *eval = context->eval;
+    struct store_iter evals =
+        store_evals_by_job(context->st, eval->namespace, eval->job_id);
+
+    if (!is_sysbatch(context) || sched_job_stopped(job) || context->order ||
+        context->v->n_ready == nm_map_count(context->v->slots))
+        return NULL;
+    store_iter_reverse(&evals);
+    /* This evaluation can have superseded that of a registration. */
+    while (eval && !nm_state_is(eval->status, NM_EVAL_COMPLETE)) {
+        if (nm_streq(eval->triggered_by, "job-register"))
+            return NULL;
+        ctx_count_work(context, WORK_VISIT);
+        eval = store_next(&evals);
+    }
+    if (!eval || eval->snapshot_index < job->job_modify_index)
+        return NULL;
+    return store_summary(context->st, job->namespace, job->id);
+}
+
+/* Keeps the queued work that this evaluation has found on none of the earlier nodes. */
+static void system_keep_backlog(struct system_eval *eval, const bool *is_filtered)
+{
+    struct sched_context *context = eval->context;
+    const struct nm_job_summary *summary = system_find_backlog(context);
+
+    for (size_t i = 0; summary && i < eval->n_groups; i++) {
+        const char *name = eval->group[i].tg->name;
+        const struct nm_task_group_summary *counts = nm_dict_get(&summary->summary, name);
+        int64_t absent = counts ? counts->queued : 0;
+
+        for (size_t k = 0; absent > 0 && k < eval->n; k++) {
+            if (!is_filtered[k] && nm_streq(eval->place[k].tg->name, name) &&
+                eval->placement_nodes[k]->node->create_index < summary->modify_index)
+                absent -= 1 + eval->place[k].more;
+            ctx_count_work(context, 1);
+        }
+        if (absent > 0)
+            queued_set(context, name, queued_get(context, name) + absent);
+    }
+}
+
 static void system_place_all(struct system_eval *eval)
 {
     struct sched_context *context = eval->context;
+    bool *is_filtered = NM_GET_N(context->scratch, eval->n + 1, bool);
 
     for (size_t i = 0; i < eval->n; i++)
         queued_set(context, eval->place[i].tg->name,
@@ -829,12 +878,14 @@ static void system_place_all(struct system_eval *eval)
             metric_add_exhausted(context, ch.metric, eval->placement_nodes[i]->node,
                                  "volumes");
         }
-        if (ch.metric->nodes_filtered)
+        is_filtered[i] = ch.metric->nodes_filtered > 0;
+        if (is_filtered[i])
             placement_record_filtered(eval, placement, ch.metric);
         else
             placement_record_exhausted(eval, placement, eval->placement_nodes[i],
                                        ch.metric);
     }
+    system_keep_backlog(eval, is_filtered);
 }
 
 /* Returns the desired updates of the groups for which at least one node was checked: the

@@ -352,14 +352,18 @@ static bool group_awaits_promotion(const struct nm_job *job,
 }
 
 static int64_t group_count_unplaced(const struct sched_context *ctx,
-                                    const struct nm_job *job, const char *group)
+                                    const struct nm_job *job, const char *group,
+                                    bool awaits_eval)
 {
     const struct nm_job_summary *summary =
         store_summary(ctx->st, job->namespace, job->id);
     const struct nm_task_group_summary *counts =
         summary ? nm_dict_get(&summary->summary, group) : NULL;
+    struct store_iter blocked = store_job_evals_by_status(
+        ctx->st, job->namespace, job->id, nm_state_text(NM_EVAL_BLOCKED), NULL);
 
-    return counts ? counts->queued : 0;
+    /* Without an open evaluation, the queued work is that of absent nodes. */
+    return counts && (awaits_eval || store_next(&blocked)) ? counts->queued : 0;
 }
 
 static bool job_has_pending_eval(struct sched_context *ctx, const struct nm_job *job)
@@ -404,8 +408,8 @@ static struct job_progress *progress_new(struct sched_context *context,
             job == context->job &&
             group_awaits_promotion(job, group_progress->tg, deployment);
         if (progress->batch && progress->system)
-            group_progress->unplaced =
-                group_count_unplaced(context, job, group_progress->tg->name);
+            group_progress->unplaced = group_count_unplaced(
+                context, job, group_progress->tg->name, progress->awaits_eval);
         nm_map_put(progress->groups, group_progress->tg->name, group_progress);
         ctx_count_work(context, WORK_VISIT);
     }

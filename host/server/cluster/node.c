@@ -133,17 +133,19 @@ static bool alloc_is_affected_by_node(const struct store *store,
            sched_alloc_was_interrupted(store_alloc_open(alloc));
 }
 
-/* Returns true if other steps can wait for work of this sysbatch job that has found no
- * capacity. They must not wait for a node that is lost. */
-static bool job_delays_steps(const struct server *server, const struct nm_job *job)
+/* Returns true if a change of the node matters to queued work of this sysbatch job: the
+ * work can be due on a node that returns, and other steps must not wait for a lost one.
+ */
+static bool job_may_await_node(const struct server *server, const struct nm_job *job,
+                               const struct nm_node *node)
 {
     const struct nm_job_summary *summary =
         store_summary(server->store, job->namespace, job->id);
 
     for (uint32_t i = 0; !job->stop && summary && i < summary->summary.n; i++)
         if (NM_AT(nm_task_group_summary, summary->summary, i)->queued)
-            return store_job_order(server->store, job->namespace, job->id) ||
-                   order_watcher_needs_job(server, job);
+            return order_job_delays_steps(server, job) ||
+                   (sched_node_ready(node) && node->create_index < summary->modify_index);
     return false;
 }
 
@@ -160,7 +162,8 @@ static bool node_search_visit_next(struct node_search *search)
         return alloc != NULL;
     }
     job = store_next(&search->it);
-    if (job && search->phase == SYSBATCH && !job_delays_steps(search->server, job))
+    if (job && search->phase == SYSBATCH &&
+        !job_may_await_node(search->server, job, search->node))
         return true;
     if (job && node_dc_matches(&job->datacenters, search->node->datacenter) &&
         node_is_in_pool(search->node, job->node_pool))

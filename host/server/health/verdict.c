@@ -1293,6 +1293,8 @@ static struct health_verdict group_judge_missing(struct health_tally *tally,
     if (is_short && tally->has_ended && group->was_interrupted && !group->has_completed)
         return VERDICT(tally, DOWN, "Group \"%s\" was stopped before it had finished",
                        group->group->name);
+    /* Queued sysbatch work without a failure waits for an absent node. */
+    is_short |= tally->is_system && tally->is_batch && group->queued && !group->order;
     if (metric ? group->queued || (is_short && tally->is_system)
                : is_short && !tally->has_pending_eval &&
                      (group->queued ||
