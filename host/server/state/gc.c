@@ -518,7 +518,9 @@ static bool eval_is_collectable(struct gc_run *run, const struct nm_eval *eval,
         return false;
     job = store_job(run->store, eval->namespace, eval->job_id);
     last = job_find_last_eval(run->store, job);
-    if (last && nm_streq(last->id, eval->id))
+    /* A delayed evaluation can be older than `last`, and yet have a later result. */
+    if (last && nm_state_is(eval->status, NM_EVAL_COMPLETE) &&
+        eval->modify_index >= last->modify_index)
         all = false; /* [G12] */
     stays = eval_protects_batch_job(eval, job, with_job);
     it = records = store_allocs_by_eval(run->store, eval->id);
