@@ -157,6 +157,10 @@ static void volume_check_templates(struct job_review *review,
 static void config_check_mounts(struct job_review *review,
                                 const struct job_setting *config)
 {
+    /* The first colon can follow a drive of Windows, be in an expression, or stand
+     * between a variable that contains the target and the modes. */
+    static const char ambiguous[] =
+        "(^|:)\\w:[/\\\\]|\\$\\{[^}]*:|^[^:]*\\$\\{[^:]*:[^/:]*$";
     _cleanup_(nm_map_freep) struct nm_map *targets = nm_map_new();
     const struct job_setting *task = config->parent;
 
@@ -181,8 +185,7 @@ static void config_check_mounts(struct job_review *review,
 
             if (!*block_get_text(config, "volume_driver"))
                 mount_check_source(review, task, entry, source);
-            /* A colon can also follow a drive of Windows, or be in an expression. */
-            if (!review_pattern_matches("(^|:)\\w:[/\\\\]|\\$\\{[^}]*:", entry->text))
+            if (!review_pattern_matches(ambiguous, entry->text))
                 mount_check_target(review, targets, entry, strsep(&rest, ":"));
         } else if (nm_has_prefix(entry->name, "mount") && entry->children.n) {
             if (nm_streq(block_get_text(entry, "type"), "bind"))
