@@ -73,6 +73,10 @@ void launcher_free(struct launcher *launcher);
  * when the task runs or could not be started; its pid is that of the task. */
 void launcher_exec(struct launcher *launcher, const char *id, const void *spec,
                    size_t size, launcher_cb *cb, void *arg);
+/* Answers -EACCES if the policy forbids this user ("": not checked) or one of these
+ * mounts (struct nomad_mount) to an isolated task. Starts nothing. */
+void launcher_check_task(struct launcher *launcher, const char *user,
+                         void **mounts, uint32_t mount_count, launcher_cb *cb, void *arg);
 
 /* Cleans up after a dead supervisor: kills its task's remaining processes, and deletes
  * its control group and its folder. If the supervisor still runs, kills it and its task

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Encodes the agent's requests to the launcher (launcher.h) as frames. */
+#include "executor/executor.h"
 #include "launcher/request.h"
 
 static const bool again[OPS] = {
@@ -90,6 +91,18 @@ void launcher_exec(struct launcher *launcher, const char *id, const void *spec,
 
     request_add_string(&builder, id);
     request_send(launcher, &builder, spec, size, NULL, 0, cb, arg);
+}
+
+void launcher_check_task(struct launcher *launcher, const char *user,
+                         void **mounts, uint32_t mount_count, launcher_cb *cb, void *arg)
+{
+    struct request_builder builder = { .f = { .op = OP_CHECK } };
+    struct exec_spec spec = { .user = user, .mounts = { mount_count, mounts } };
+    _cleanup_(nm_buf_done) struct nm_buf bytes = { 0 };
+
+    spec.command = "unused"; /* The decoder requires a command. */
+    exec_spec_encode(&spec, &bytes);
+    request_send(launcher, &builder, bytes.p, bytes.n, NULL, 0, cb, arg);
 }
 
 void launcher_clean(struct launcher *launcher, const char *id, launcher_cb *cb, void *arg)

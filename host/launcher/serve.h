@@ -310,6 +310,8 @@ int folder_admit_user(const struct launcher_state *launcher, const char *path, u
 /* These operations send their answer themselves if they return 0. */
 int op_folders(struct launcher_state *launcher, const struct op_request *request,
                struct nm_error *error);
+int op_check(struct launcher_state *launcher, const struct op_request *request,
+             struct nm_error *error);
 int op_exec(struct launcher_state *launcher, const struct op_request *request,
             struct nm_error *error);
 int op_worker(struct launcher_state *launcher, const struct op_request *request,

@@ -127,6 +127,21 @@ static int spec_complete(struct launcher_state *launcher, struct exec_spec *spec
     return 0;
 }
 
+int op_check(struct launcher_state *launcher, const struct op_request *request,
+             struct nm_error *error)
+{
+    struct exec_spec spec;
+    int code = exec_spec_decode(request->bytes, request->f.bytes_n, request->arena, &spec,
+                                error);
+
+    if (code < 0 || !launcher->policy)
+        return code;
+    /* The task has no folder yet. */
+    spec.root = nm_arena_printf(request->arena, "%s/task", launcher->alloc_path);
+    spec.flags = NOMAD_NS_PID;
+    return spec_complete(launcher, &spec, request->arena, error);
+}
+
 static int executor_write_file(int dir, const char *name, const void *data, size_t size)
 {
     int fd =

@@ -41,9 +41,15 @@ struct alloc_prefetch_download {
     struct driver_task *handle;
     struct artifacts_hook *artifacts;
     struct user_check *user_check;
+    struct policy_request *policy_request;
     bool is_partial;         /* `handle` has only the known values of the config */
     bool needs_credentials;  /* decided before the first attempt has read any */
     bool awaits_credentials; /* counts as one running download */
+};
+
+/* A request to the launcher. Its answer frees it. */
+struct policy_request {
+    struct alloc_prefetch_download *download; /* NULL after a cancellation */
 };
 
 struct alloc_prefetch {
@@ -364,6 +370,44 @@ static void download_finish(struct alloc_prefetch_download *download)
     prefetch_continue(download->task->alloc);
 }
 
+static void download_on_policy(const struct launcher_answer *answer, void *arg)
+{
+    _cleanup_free_ struct policy_request *request = arg;
+    struct alloc_prefetch_download *download = request->download;
+    struct nm_error error = { 0 };
+
+    if (!download)
+        return;
+    download->policy_request = NULL;
+    if (answer->code == -EACCES) {
+        nm_fail(&error, answer->code, "%s", answer->error);
+        prefetch_reject(download->task, &error);
+    }
+    download_finish(download);
+}
+
+/* Lets the launcher check the task once the client and the driver have accepted it. */
+static void download_check_policy(struct alloc_prefetch_download *download)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct task_runner *task = download->task;
+    const char *user;
+    nm_list mounts;
+
+    if (download->user_check || download->handle || task->alloc->prefetch->must_repeat ||
+        !plugin_driver_prefetches(task->plugin) ||
+        plugin_driver_isolation(task->plugin) != NOMAD_FS_CHROOT)
+        return;
+    user = task_predict_text(task, task->task->user, arena);
+    mounts = hook_volumes_list_host_mounts(task, arena);
+    download->policy_request = nm_alloc(sizeof *download->policy_request);
+    download->policy_request->download = download;
+    task->alloc->prefetch->running++;
+    launcher_check_task(task->alloc->client->launcher,
+                        nm_streq(user, UNKNOWN_VALUE) ? "" : user, mounts.v, mounts.n,
+                        download_on_policy, download->policy_request);
+}
+
 static void download_on_user(const struct nm_error *error, void *arg)
 {
     struct alloc_prefetch_download *download = arg;
@@ -371,6 +415,7 @@ static void download_on_user(const struct nm_error *error, void *arg)
     download->user_check = NULL;
     if (error)
         prefetch_reject(download->task, error);
+    download_check_policy(download);
     download_finish(download);
 }
 
@@ -396,6 +441,7 @@ static void download_on_image(const struct nm_error *error, void *arg)
                !task_image_is_known(task)) {
         download_call_driver(download, false); /* The present name can be right. */
     }
+    download_check_policy(download);
     download_finish(download);
 }
 
@@ -615,6 +661,12 @@ static void prefetch_on_deadline(void *arg)
         }
         if (download->handle)
             download_on_image(&error, download);
+        if (download->policy_request) {
+            download->policy_request->download = NULL;
+            download->policy_request = NULL;
+            download_fail(download, &error, true);
+            download_finish(download);
+        }
         if (download->artifacts) {
             artifacts_abandon(download->artifacts);
             download_on_artifacts(&error, download);
@@ -694,6 +746,8 @@ void alloc_prefetch_cancel(struct alloc_runner *alloc)
     for (size_t i = 0; i < alloc->tasks_n; i++) {
         if (alloc->prefetch->v[i].user_check)
             hook_user_cancel_check(alloc->prefetch->v[i].user_check);
+        if (alloc->prefetch->v[i].policy_request)
+            alloc->prefetch->v[i].policy_request->download = NULL;
         if (alloc->prefetch->v[i].handle)
             driver_task_free(alloc->prefetch->v[i].handle);
         if (alloc->prefetch->v[i].artifacts)

@@ -14,7 +14,7 @@ static bool volume_is_csi(const struct nm_volume_request *request)
 }
 
 /* Returns the path of the volume on this node, or NULL and the error. */
-static const char *volume_find_path(struct task_runner *task,
+static const char *volume_find_path(struct task_runner *task, struct nm_arena *arena,
                                     const struct nm_volume_mount *mount,
                                     const struct nm_volume_request *request,
                                     bool *ret_read_only, struct nm_error *reterr)
@@ -23,16 +23,14 @@ static const char *volume_find_path(struct task_runner *task,
 
     *ret_read_only = false;
     if (volume_is_csi(request))
-        return nm_arena_str(task->mount_arena,
-                            alloc_volume_path(task->alloc, mount->volume));
+        return nm_arena_str(arena, alloc_volume_path(task->alloc, mount->volume));
     if (!nm_empty(request->type) && !nm_streq(request->type, "host")) {
         nm_fail(reterr, -ENOTSUP, "volume '%s': type '%s' is not supported by this node",
                 mount->volume, request->type);
         return NULL;
     }
     config = host_volumes_find(
-        task->alloc->client,
-        host_volume_source_name(task->alloc->alloc, request, task->mount_arena));
+        task->alloc->client, host_volume_source_name(task->alloc->alloc, request, arena));
     if (!config) {
         nm_fail(reterr, -ENOENT, "volume '%s': this node has no host volume '%s'",
                 mount->volume, request->source);
@@ -51,9 +49,9 @@ static const char *volume_find_path(struct task_runner *task,
 
 static int volume_add_mount(struct task_runner *task, const struct task_env *env,
                             const struct nm_volume_mount *volume_mount,
+                            struct nm_arena *arena, nm_list *mounts,
                             struct nm_error *reterr)
 {
-    struct nm_arena *arena = task->mount_arena;
     const struct nm_volume_request *request =
         NM_DICT_GET(nm_volume_request, task->alloc->tg->volumes, volume_mount->volume);
     struct nomad_mount *mount;
@@ -65,7 +63,7 @@ static int volume_add_mount(struct task_runner *task, const struct task_env *env
                        "the task group has no volume "
                        "'%s'",
                        volume_mount->volume);
-    path = volume_find_path(task, volume_mount, request, &read_only, reterr);
+    path = volume_find_path(task, arena, volume_mount, request, &read_only, reterr);
     if (!path)
         return reterr->code;
     mount = NM_GET(arena, struct nomad_mount);
@@ -85,8 +83,25 @@ static int volume_add_mount(struct task_runner *task, const struct task_env *env
                        "client's option \"propagation.namespaces\"",
                        volume_mount->volume);
     mount->selinux_label = nm_arena_str(arena, nm_s(volume_mount->se_linux_label));
-    nm_list_push(arena, &task->mounts, mount);
+    nm_list_push(arena, mounts, mount);
     return 0;
+}
+
+nm_list hook_volumes_list_host_mounts(struct task_runner *task, struct nm_arena *arena)
+{
+    const struct task_env *env = task_runner_env(task, arena);
+    nm_list mounts = { 0 };
+
+    for (uint32_t i = 0; i < task->task->volume_mounts.n; i++) {
+        struct nm_volume_mount wanted =
+            *NM_AT(nm_volume_mount, task->task->volume_mounts, i);
+
+        wanted.destination = "";
+        if (!volume_is_csi(
+                NM_DICT_GET(nm_volume_request, task->alloc->tg->volumes, wanted.volume)))
+            (void)volume_add_mount(task, env, &wanted, arena, &mounts, NM_UNREAD);
+    }
+    return mounts;
 }
 
 int hook_volumes_check(const struct task_runner *task, struct nm_error *reterr)
@@ -111,7 +126,7 @@ static void volumes_add_mounts(struct task_runner *task)
     (void)hook_volumes_check(task, &error);
     for (uint32_t i = 0; !error.code && i < task->task->volume_mounts.n; i++)
         volume_add_mount(task, env, NM_AT(nm_volume_mount, task->task->volume_mounts, i),
-                         &error);
+                         task->mount_arena, &task->mounts, &error);
     if (error.code ||
         alloc_memory_charge(task->alloc, task->mount_arena, 0, &error) < 0) {
         nm_arena_free(nm_take(&task->mount_arena));

@@ -37,6 +37,8 @@ void hook_mesh_stop(struct task_runner *task);
 void hook_mesh_env(const struct task_runner *task, struct nm_arena *arena,
                    nomad_map *ret);
 void hook_volumes_cancel(struct task_runner *task);
+/* Returns the mounts of the usable host volumes, without their targets. */
+nm_list hook_volumes_list_host_mounts(struct task_runner *task, struct nm_arena *arena);
 
 /* Checks whether the task can have this user. If the user needs no check, returns NULL
  * and does not call `done`. The result is valid until that call or its cancellation. */

@@ -7,6 +7,7 @@ import pytest
 
 from lib import Agent, check_contains, check_equal, cluster_start
 from lib.engine import Engine
+from lib.installed import launcher_allow
 from lib.kube import Kube
 from lib.podman import Podman
 from lib.script_jobs import NO_RESTART, QUICK_UPDATE, job_submit, wait_for_deployment, wait_for_event, wait_for_new_alloc
@@ -59,6 +60,29 @@ def test_old_processes_survive():
     for name in UPDATES:
         wait_for_success(name, 2)
         server.until(lambda: {a['JobVersion'] for a in server.allocs(name, 'running')} == {2}, f'the end of the old tasks of {name}')
+
+
+def test_launcher_checks_its_policy_before_the_stop():
+    os.makedirs('/srv/data', exist_ok=True)
+    launcher_allow(folders='/srv/data')
+    agent = Agent(config='client {\n host_volume "v" { path = "/srv/data" }\n}').start()
+
+    def submit(user='', **mount):
+        task = {'Name': 't', 'Driver': 'exec', 'User': user, 'Config': {'command': '/bin/sh', 'args': ['-c', 'echo up; sleep 600']},
+                'KillTimeout': 10**8, 'VolumeMounts': [{'Volume': 'v', 'Destination': '/data', 'ReadOnly': True} | mount]}
+        group = {'Name': 'g', 'Tasks': [task], 'Update': {'MinHealthyTime': 10**8}, 'Volumes': {'v': {'Name': 'v', 'Type': 'host', 'Source': 'v'}}}
+        agent.put('/v1/jobs', {'Job': {'ID': 'j', 'TaskGroups': [group]}})
+        version = agent.get('/v1/job/j')['Version']
+        return agent.until(lambda: next((a['ID'] for a in agent.allocs('j') if a['JobVersion'] == version), None), f'version {version}')
+
+    old = submit()
+    agent.wait_for_log(old, 'up')
+    for key, change in {'writable': {'ReadOnly': False}, 'propagation': {'PropagationMode': 'host-to-task'}, 'users': {'user': 'games'}}.items():
+        check_contains(wait_for_event(agent, submit(**change), 'Failed Validation'), f"not allowed by '{key}'")
+        agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+    agent.wait_for_log(submit(Destination='/other'), 'up')
+    launcher_allow(writable='/srv/data', users='games')
+    agent.wait_for_log(submit('games', ReadOnly=False), 'up')
 
 
 LATE = {'Templates': [TEMPLATE | {'EmbeddedTmpl': 'folder=/tmp\nshell=/bin/sh\ntag=1\nnet=none\nmode=private\nuser=nobody\nmount=local:/c'}],

@@ -146,6 +146,15 @@ void launcher_hold_port(struct launcher *launcher, const char *owner, int64_t po
     fake_answer(launcher, duration_ns ? -EPERM : 0, cb, arg);
 }
 
+void launcher_check_task(struct launcher *launcher, const char *user,
+                         void **mounts, uint32_t mount_count, launcher_cb *cb, void *arg)
+{
+    (void)user;
+    (void)mounts;
+    (void)mount_count;
+    fake_answer(launcher, 0, cb, arg);
+}
+
 void launcher_measure(struct launcher *launcher, const char *path, launcher_cb *cb,
                       void *arg)
 {
