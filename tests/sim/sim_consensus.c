@@ -888,8 +888,8 @@ int main(int argc, char **argv)
     nm_log_set_level(NM_LOG_ERROR + 1);
     verbose = sim_verbose();
     /* The same seed must have the same result. */
-    /* NOLINTNEXTLINE(misc-redundant-expression): the calls are compared on purpose */
     if (!verbose &&
+        /* NOLINTNEXTLINE(misc-redundant-expression): compared on purpose */
         consensus_run_seed(1, 3, 3, false) != consensus_run_seed(1, 3, 3, false)) {
         printf("VIOLATION seed 1: the result is not deterministic\n");
         return 1;

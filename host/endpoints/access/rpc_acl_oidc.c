@@ -60,7 +60,7 @@ static const char *state_new(struct endpoint_call *call,
 {
     const char *head = nm_arena_printf(
         call->arena, STATE_PREFIX "%016llx_%s",
-        (unsigned long long)(endpoint_now(call) + OPEN_FOR), endpoint_new_uuid(call));
+        (unsigned long long)endpoint_now(call) + OPEN_FOR, endpoint_new_uuid(call));
 
     return state_sign(call, request, head);
 }

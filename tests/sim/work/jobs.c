@@ -209,8 +209,8 @@ static void job_file_generate(struct job_file *file, struct job_file *previous)
         [JOB_BATCH] = "type='batch'",
         [JOB_SYSBATCH] = "type='sysbatch'",
         [JOB_PERIODIC] =
-            "type='batch';periodic {;crons=['*/20 * * * * * "
-            "*'];<prohibit_overlap=true|max_running=1>;catch_up='<none|last>';}",
+            ("type='batch';periodic {;crons=['*/20 * * * * * *'];"
+             "<prohibit_overlap=true|max_running=1>;catch_up='<none|last>';}"),
         [JOB_PARAMETERIZED] = "type='batch';parameterized {;max_running=<1|2>;}",
     };
     bool is_parent;

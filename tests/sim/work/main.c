@@ -202,6 +202,7 @@ static void seed_run_twice(uint64_t seed, void *arg)
 /* Names the seed if an assertion of the program fails. */
 static void seed_on_abort(int signal_number)
 {
+    /* NOLINTNEXTLINE(bugprone-signal-handler,cert-sig30-c): abort() is synchronous */
     printf("The seed was %llu.\n", (unsigned long long)world.seed);
 }
 

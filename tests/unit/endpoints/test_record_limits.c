@@ -113,7 +113,7 @@ static void bytes_of_group_names_are_limited(void **state)
     nm_dict_put(arena, &summary->summary, text_new(world, 'a', (16u << 20) - 9000),
                 NM_NEW(arena, nm_task_group_summary));
     row_put(world, STORE_JOB_SUMMARIES, summary);
-    for (char letter = 'b'; letter <= 'e'; letter++)
+    for (char letter = 'b'; letter != 'f'; letter++)
         world_call(world, RPC_job_register,
                    registration_new(world, "web", text_new(world, letter, length)));
     call_is_refused(world, RPC_job_register,

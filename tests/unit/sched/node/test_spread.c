@@ -80,7 +80,7 @@ static void rescheduling_keeps_racks_even(void **state)
     world_run_spread_job(&world, "${meta.rack}", 30);
     world_report_all(&world, "failed");
     world_evaluate_job(&world, "alloc-failure");
-    for (char rack = 'a'; rack <= 'c'; rack++)
+    for (char rack = 'a'; rack != 'd'; rack++)
         assert_int_equal(world_count_in_rack(&world, rack, 10, &most), 10);
     assert_in_range(most, 1, 3);
     world_done(&world);
