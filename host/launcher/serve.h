@@ -307,11 +307,12 @@ int folder_open_allocation(const struct launcher_state *launcher, const char *pa
 /* Lets a user enter that folder if it is closed to other users. */
 int folder_admit_user(const struct launcher_state *launcher, const char *path, uid_t user,
                       struct nm_error *reterr);
+/* Applies the checks of op_exec(), and starts nothing. */
+int op_check(struct launcher_state *launcher, const struct op_request *request,
+             struct nm_error *error);
 /* These operations send their answer themselves if they return 0. */
 int op_folders(struct launcher_state *launcher, const struct op_request *request,
                struct nm_error *error);
-int op_check(struct launcher_state *launcher, const struct op_request *request,
-             struct nm_error *error);
 int op_exec(struct launcher_state *launcher, const struct op_request *request,
             struct nm_error *error);
 int op_worker(struct launcher_state *launcher, const struct op_request *request,

@@ -165,12 +165,31 @@ static nm_list task_predict_mounts(struct task_runner *task, struct nm_arena *ar
         nm_list_push(arena, &mounts, nm_arena_mem(arena, &mount, sizeof mount));
     for (uint32_t i = 0; i < spec->volume_mounts.n; i++) {
         const struct nm_volume_mount *wanted = spec->volume_mounts.v[i];
+        const struct nomad_mount *resolved =
+            hook_volumes_predict_mount(task, i, arena, NM_UNREAD);
 
         mount.task_path = task_predict_text(task, wanted->destination, arena);
-        mount.readonly = wanted->read_only;
+        mount.readonly = resolved ? resolved->readonly : wanted->read_only;
         nm_list_push(arena, &mounts, nm_arena_mem(arena, &mount, sizeof mount));
     }
     return mounts;
+}
+
+/* Lists the mounts of the host volumes that exist. Fails if one of them is forbidden. */
+static int task_list_host_mounts(struct task_runner *task, struct nm_arena *arena,
+                                 nm_list *ret, struct nm_error *reterr)
+{
+    *ret = (nm_list){ 0 };
+    for (uint32_t i = 0; i < task->task->volume_mounts.n; i++) {
+        struct nm_error error = { 0 };
+        struct nomad_mount *mount = hook_volumes_predict_mount(task, i, arena, &error);
+
+        if (error.code == -EACCES)
+            return nm_fail(reterr, error.code, "%s", error.what);
+        if (mount)
+            nm_list_push(arena, ret, mount);
+    }
+    return 0;
 }
 
 /* Returns true if no hook of the task can change its image or the credentials for it. */
@@ -399,7 +418,7 @@ static void download_check_policy(struct alloc_prefetch_download *download)
         plugin_driver_isolation(task->plugin) != NOMAD_FS_CHROOT)
         return;
     user = task_predict_text(task, task->task->user, arena);
-    mounts = hook_volumes_list_host_mounts(task, arena);
+    (void)task_list_host_mounts(task, arena, &mounts, NM_UNREAD); /* checked before */
     download->policy_request = nm_alloc(sizeof *download->policy_request);
     download->policy_request->download = download;
     task->alloc->prefetch->running++;
@@ -553,11 +572,13 @@ static void download_start_image(struct alloc_prefetch_download *download)
     struct task_runner *task = download->task;
     struct nm_error error = { 0 };
     const char *user;
+    nm_list mounts;
 
     task->plugin = task_driver(task);
     if (!task->plugin)
         return;
-    if (hook_validate_check(task, &error) < 0 || hook_volumes_check(task, &error) < 0) {
+    if (hook_validate_check(task, &error) < 0 || hook_volumes_check(task, &error) < 0 ||
+        task_list_host_mounts(task, arena, &mounts, &error) < 0) {
         prefetch_reject(task, &error);
         return;
     }

@@ -22,8 +22,14 @@ static const char *volume_find_path(struct task_runner *task, struct nm_arena *a
     const struct nm_client_host_volume_config *config;
 
     *ret_read_only = false;
-    if (volume_is_csi(request))
-        return nm_arena_str(arena, alloc_volume_path(task->alloc, mount->volume));
+    if (volume_is_csi(request)) {
+        const char *path = alloc_volume_path(task->alloc, mount->volume);
+
+        if (!path)
+            nm_fail(reterr, -ENOENT, "volume '%s' is not mounted on this node",
+                    mount->volume);
+        return nm_arena_str(arena, path);
+    }
     if (!nm_empty(request->type) && !nm_streq(request->type, "host")) {
         nm_fail(reterr, -ENOTSUP, "volume '%s': type '%s' is not supported by this node",
                 mount->volume, request->type);
@@ -47,14 +53,14 @@ static const char *volume_find_path(struct task_runner *task, struct nm_arena *a
     return config->path;
 }
 
-static int volume_add_mount(struct task_runner *task, const struct task_env *env,
-                            const struct nm_volume_mount *volume_mount,
-                            struct nm_arena *arena, nm_list *mounts,
-                            struct nm_error *reterr)
+/* Fills in the mount, with an empty target. */
+static int volume_resolve_mount(struct task_runner *task,
+                                const struct nm_volume_mount *volume_mount,
+                                struct nm_arena *arena, struct nomad_mount *mount,
+                                struct nm_error *reterr)
 {
     const struct nm_volume_request *request =
         NM_DICT_GET(nm_volume_request, task->alloc->tg->volumes, volume_mount->volume);
-    struct nomad_mount *mount;
     const char *path;
     bool read_only;
 
@@ -66,10 +72,9 @@ static int volume_add_mount(struct task_runner *task, const struct task_env *env
     path = volume_find_path(task, arena, volume_mount, request, &read_only, reterr);
     if (!path)
         return reterr->code;
-    mount = NM_GET(arena, struct nomad_mount);
     mount->size = sizeof *mount;
     mount->host_path = path;
-    mount->task_path = task_env_replace(env, arena, volume_mount->destination);
+    mount->task_path = "";
     mount->readonly = read_only || request->read_only || volume_mount->read_only;
     mount->propagation = nm_arena_str(arena, nm_empty(volume_mount->propagation_mode)
                                                  ? "private"
@@ -83,25 +88,19 @@ static int volume_add_mount(struct task_runner *task, const struct task_env *env
                        "client's option \"propagation.namespaces\"",
                        volume_mount->volume);
     mount->selinux_label = nm_arena_str(arena, nm_s(volume_mount->se_linux_label));
-    nm_list_push(arena, mounts, mount);
     return 0;
 }
 
-nm_list hook_volumes_list_host_mounts(struct task_runner *task, struct nm_arena *arena)
+struct nomad_mount *hook_volumes_predict_mount(struct task_runner *task, uint32_t index,
+                                               struct nm_arena *arena,
+                                               struct nm_error *reterr)
 {
-    const struct task_env *env = task_runner_env(task, arena);
-    nm_list mounts = { 0 };
+    const struct nm_volume_mount *wanted = task->task->volume_mounts.v[index];
+    struct nomad_mount *mount = NM_GET(arena, struct nomad_mount);
 
-    for (uint32_t i = 0; i < task->task->volume_mounts.n; i++) {
-        struct nm_volume_mount wanted =
-            *NM_AT(nm_volume_mount, task->task->volume_mounts, i);
-
-        wanted.destination = "";
-        if (!volume_is_csi(
-                NM_DICT_GET(nm_volume_request, task->alloc->tg->volumes, wanted.volume)))
-            (void)volume_add_mount(task, env, &wanted, arena, &mounts, NM_UNREAD);
-    }
-    return mounts;
+    if (volume_is_csi(nm_dict_get(&task->alloc->tg->volumes, wanted->volume)))
+        return NULL;
+    return volume_resolve_mount(task, wanted, arena, mount, reterr) < 0 ? NULL : mount;
 }
 
 int hook_volumes_check(const struct task_runner *task, struct nm_error *reterr)
@@ -124,9 +123,15 @@ static void volumes_add_mounts(struct task_runner *task)
     struct nm_error error = { 0 };
 
     (void)hook_volumes_check(task, &error);
-    for (uint32_t i = 0; !error.code && i < task->task->volume_mounts.n; i++)
-        volume_add_mount(task, env, NM_AT(nm_volume_mount, task->task->volume_mounts, i),
-                         task->mount_arena, &task->mounts, &error);
+    for (uint32_t i = 0; !error.code && i < task->task->volume_mounts.n; i++) {
+        const struct nm_volume_mount *wanted = task->task->volume_mounts.v[i];
+        struct nomad_mount *mount = NM_GET(task->mount_arena, struct nomad_mount);
+
+        if (volume_resolve_mount(task, wanted, task->mount_arena, mount, &error) < 0)
+            break;
+        mount->task_path = task_env_replace(env, task->mount_arena, wanted->destination);
+        nm_list_push(task->mount_arena, &task->mounts, mount);
+    }
     if (error.code ||
         alloc_memory_charge(task->alloc, task->mount_arena, 0, &error) < 0) {
         nm_arena_free(nm_take(&task->mount_arena));

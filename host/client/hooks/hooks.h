@@ -37,8 +37,11 @@ void hook_mesh_stop(struct task_runner *task);
 void hook_mesh_env(const struct task_runner *task, struct nm_arena *arena,
                    nomad_map *ret);
 void hook_volumes_cancel(struct task_runner *task);
-/* Returns the mounts of the usable host volumes, without their targets. */
-nm_list hook_volumes_list_host_mounts(struct task_runner *task, struct nm_arena *arena);
+/* Returns a mount of the task without its target. Returns NULL after an error, and for a
+ * CSI volume. -EACCES means that the task must not use the volume in this way. */
+struct nomad_mount *hook_volumes_predict_mount(struct task_runner *task, uint32_t index,
+                                               struct nm_arena *arena,
+                                               struct nm_error *reterr);
 
 /* Checks whether the task can have this user. If the user needs no check, returns NULL
  * and does not call `done`. The result is valid until that call or its cancellation. */

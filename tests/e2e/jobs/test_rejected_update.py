@@ -88,6 +88,7 @@ def test_launcher_checks_its_policy_before_the_stop():
 LATE = {'Templates': [TEMPLATE | {'EmbeddedTmpl': 'folder=/tmp\nshell=/bin/sh\ntag=1\nnet=none\nmode=private\nuser=nobody\nmount=local:/c'}],
         'Env': {'mode': 'replaced by the template', 'user': 'root'}}
 MOUNTED = {'VolumeMounts': [{'Volume': 'v', 'Destination': '/data'}]}
+READ_ONLY_MOUNT = {'Volume': 'read-only', 'Destination': '/data'}
 # Each row has members of the new config, members of its task, and the reason of the rejection.
 CONTAINER_UPDATES = [({'privileged': True}, {}, 'privileged'), ({'volumes': ['/srv:/srv']}, {}, 'volumes are not enabled'),
                      ({'volumes': ['../../a:/a']}, {}, 'volumes are not enabled'), ({'volumes': ['/a']}, {}, 'source:target'),
@@ -98,12 +99,14 @@ CONTAINER_UPDATES = [({'privileged': True}, {}, 'privileged'), ({'volumes': ['/s
 DRIVER_UPDATES = {
     'docker': CONTAINER_UPDATES + [({'work_dir': 'tmp'}, {}, 'work_dir'), ({'volumes': ['local:/a:ro,noexec']}, {}, '"noexec"'),
                                    ({'cgroupns': 'own'}, {}, 'cgroupns'), ({'populate_volumes': ['/a']}, MOUNTED, 'populate_volumes'),
+                                   ({'populate_volumes': ['/data']}, {'VolumeMounts': [READ_ONLY_MOUNT]}, 'populate_volumes'),
                                    ({'image': 'localhost/data:1', 'require_mounts': True}, MOUNTED, 'VOLUME /c')],
     'podman': CONTAINER_UPDATES + [({'shm_size': 'big'}, {}, 'not a valid size'), ({'tty': True}, {}, 'tty'),
                                    ({'network_mode': 'bridge', 'ports': ['htp']}, {}, 'not found')],
     'exec': [({'cap_add': ['sys_admin']}, {}, 'does not allow'), ({}, {'User': 'root'}, 'user.denylist'),
              ({'work_dir': 'tmp', 'args': ['${NOMAD_PORT_http}']}, {'Templates': [TEMPLATE]}, 'work_dir must be absolute'),
              ({}, {'User': '0:0'}, 'user.denylist'), ({}, {'User': 'nomad'}, 'group of the agent'), ({}, {'User': 'daemon'}, 'denied_host_uids'),
+             ({}, {'VolumeMounts': [READ_ONLY_MOUNT | {'PropagationMode': 'host-to-task'}]}, 'propagation.namespaces'),
              ({'command': '${shell}', 'pid_mode': '${mode}', 'work_dir': 'tmp'}, LATE, 'work_dir must be absolute')],
 }
 
@@ -130,7 +133,7 @@ def test_driver_checks_its_rules_before_the_stop(driver):
     def submit(change, members):
         task = {'Name': 't', 'Driver': driver, 'Config': config | change, 'KillTimeout': 10**8} | members
         group = {'Name': 'g', 'Tasks': [task], 'Networks': [{'DynamicPorts': [{'Label': 'http'}]}], 'Update': {'MinHealthyTime': 10**8}}
-        group['Volumes'] = {'v': {'Name': 'v', 'Type': 'host', 'Source': 'v'}}
+        group['Volumes'] = {name: {'Name': name, 'Type': 'host', 'Source': 'v', 'ReadOnly': name != 'v'} for name in ('v', 'read-only')}
         agent.put('/v1/jobs', {'Job': {'ID': 'j', 'TaskGroups': [group]}})
         version = agent.get('/v1/job/j')['Version']
         return agent.until(lambda: next((a['ID'] for a in agent.allocs('j') if a['JobVersion'] == version), None), f'version {version}')
