@@ -790,10 +790,10 @@ static bool placement_awaits_volume(struct system_eval *eval,
                                    node);
 }
 
-/* Returns the summary if its queued sysbatch work can be due on absent nodes, or NULL.
+/* Returns the last evaluation if its sysbatch work can be due on absent nodes, or NULL.
  * A new version and `nomad job eval` give up these nodes, and a start order skips them.
  */
-static const struct nm_job_summary *system_find_backlog(struct sched_context *context)
+static const struct nm_eval *system_find_backlog(struct sched_context *context)
 {
     const struct nm_job *job = context->job;
     const struct nm_eval *eval = context->eval;
@@ -811,16 +811,38 @@ static const struct nm_job_summary *system_find_backlog(struct sched_context *co
         ctx_count_work(context, WORK_VISIT);
         eval = store_next(&evals);
     }
-    if (!eval || eval->snapshot_index < job->job_modify_index)
-        return NULL;
-    return store_summary(context->st, job->namespace, job->id);
+    return eval && eval->snapshot_index >= job->job_modify_index ? eval : NULL;
+}
+
+/* Returns true if the queued work of evaluation `last` can include that of the node. */
+static bool node_is_in_backlog(struct sched_context *context, const struct nm_node *node,
+                               const struct nm_eval *last)
+{
+    const struct nm_eval *eval;
+    struct store_iter evals =
+        store_evals_by_job(context->st, last->namespace, last->job_id);
+
+    if (node->modify_index <= last->snapshot_index)
+        return true;
+    store_iter_reverse(&evals);
+    while ((eval = store_next(&evals)) != NULL &&
+           eval->create_index > node->create_index) {
+        /* The wait for a quota names no node. */
+        if (nm_streq(eval->triggered_by, "queued-allocs") &&
+            (nm_empty(eval->node_id) || nm_streq(eval->node_id, node->id)))
+            return true;
+        ctx_count_work(context, WORK_VISIT);
+    }
+    return false;
 }
 
 /* Keeps the queued work that this evaluation has found on none of the earlier nodes. */
 static void system_keep_backlog(struct system_eval *eval, const bool *is_filtered)
 {
     struct sched_context *context = eval->context;
-    const struct nm_job_summary *summary = system_find_backlog(context);
+    const struct nm_eval *last = system_find_backlog(context);
+    const struct nm_job_summary *summary =
+        last ? store_summary(context->st, last->namespace, last->job_id) : NULL;
 
     for (size_t i = 0; summary && i < eval->n_groups; i++) {
         const char *name = eval->group[i].tg->name;
@@ -829,7 +851,7 @@ static void system_keep_backlog(struct system_eval *eval, const bool *is_filtere
 
         for (size_t k = 0; absent > 0 && k < eval->n; k++) {
             if (!is_filtered[k] && nm_streq(eval->place[k].tg->name, name) &&
-                eval->placement_nodes[k]->node->create_index < summary->modify_index)
+                node_is_in_backlog(context, eval->placement_nodes[k]->node, last))
                 absent -= 1 + eval->place[k].more;
             ctx_count_work(context, 1);
         }

@@ -197,7 +197,11 @@ static bool server_eval_delays_steps(void *arg, const struct nm_eval *eval)
 {
     const struct server *server = arg;
     const struct nm_job *job = store_job(server->store, eval->namespace, eval->job_id);
+    const struct nm_node *node = store_node(server->store, nm_s(eval->node_id));
 
+    /* The end of the job is also a step that waits while the node is only ineligible. */
+    if (node && nm_state_is(node->status, NM_NODE_READY) && !sched_node_ready(node))
+        return true;
     return job && order_job_delays_steps(server, job);
 }
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Creates evaluations for the jobs that a change of a node affects, and makes the node
  * status changes that the server decides by itself. */
+#include "server/evaluation/missed.h"
 #include "server/internal.h"
 #include "server/watchers.h"
 
@@ -129,23 +130,29 @@ static bool alloc_is_affected_by_node(const struct store *store,
         return true;
     if (!alloc->is_client_terminal && node_is_absent(store_node(store, alloc->node_id)))
         return true;
-    return nm_streq(alloc->job->type, "sysbatch") &&
-           sched_alloc_was_interrupted(store_alloc_open(alloc));
+    return missed_work_can_resume(store, alloc);
 }
 
 /* Returns true if a change of the node matters to queued work of this sysbatch job: the
  * work can be due on a node that returns, and other steps must not wait for a lost one.
- */
+ * After the end of the job, its dependents and later runs can have started. */
 static bool job_may_await_node(const struct server *server, const struct nm_job *job,
                                const struct nm_node *node)
 {
     const struct nm_job_summary *summary =
         store_summary(server->store, job->namespace, job->id);
+    /* Blocked evaluations notice only the loss of an eligible node. */
+    bool is_relevant =
+        nm_state_is(node->scheduling_eligibility, NM_SCHEDULING_INELIGIBLE)
+            ? node_is_absent(store_node(server->store, node->id))
+            : sched_node_ready(node);
 
-    for (uint32_t i = 0; !job->stop && summary && i < summary->summary.n; i++)
+    if (job->stop || nm_state_is(job->status, NM_JOB_DEAD))
+        return false;
+    for (uint32_t i = 0; summary && i < summary->summary.n; i++)
         if (NM_AT(nm_task_group_summary, summary->summary, i)->queued)
             return order_job_delays_steps(server, job) ||
-                   (sched_node_ready(node) && node->create_index < summary->modify_index);
+                   (is_relevant && node->create_index < summary->modify_index);
     return false;
 }
 

@@ -8,6 +8,8 @@
 #include "server/evaluation/missed.h"
 #include "server/internal.h"
 
+#include "jobspec/jobspec.h"
+
 #define ENTRY_EVALS_MAX 32
 
 /* Returns an index up to which the scheduler sees all changes for the job, or 0. Delayed
@@ -56,32 +58,54 @@ static void missed_search_check_job(struct missed_search *search,
         missed_search_propose(search);
 }
 
+/* Returns true if the job has ended, and its parent limits the concurrent children. */
+static bool child_has_lost_turn(const struct store *store, const struct nm_job *job)
+{
+    const struct nm_job *parent = store_job(store, job->namespace, nm_s(job->parent_id));
+
+    return parent && nm_state_is(job->status, NM_JOB_DEAD) &&
+           (jobspec_max_running(parent) ||
+            (parent->periodic && parent->periodic->prohibit_overlap));
+}
+
+bool missed_work_can_resume(const struct store *store, const struct store_alloc *record)
+{
+    const struct nm_alloc *alloc;
+    const struct nm_job *job;
+
+    if (!nm_streq(record->job->type, "sysbatch"))
+        return false;
+    job = store_job(store, record->job->namespace, record->job->id);
+    if (!job || child_has_lost_turn(store, job))
+        return false;
+    alloc = store_alloc_open(record);
+    return sched_alloc_was_interrupted(alloc) && nm_empty(alloc->next_allocation);
+}
+
 /* Returns true if the scheduler must act when the node of the allocation returns. */
-static bool alloc_awaits_return(const struct store_alloc *record)
+static bool alloc_awaits_return(const struct store *store,
+                                const struct store_alloc *record)
 {
     const struct nm_task_group *group = sched_group(record->job, record->task_group);
-    const struct nm_alloc *alloc;
 
     if (!record->is_terminal)
         return group &&
                (group->max_client_disconnect.ns ||
                 (group->disconnect && group->disconnect->lost_after.ns)) &&
                store_alloc_open(record)->alloc_states.n;
-    if (!nm_streq(record->job->type, "sysbatch"))
-        return false;
-    alloc = store_alloc_open(record);
-    return sched_alloc_was_interrupted(alloc) && nm_empty(alloc->next_allocation);
+    return missed_work_can_resume(store, record);
 }
 
 static void missed_search_check_allocs(struct missed_search *search, const char *node_id,
                                        bool is_ready, uint64_t node_index)
 {
-    struct store_iter allocs = store_allocs_by_node(search->server->store, node_id);
+    const struct store *store = search->server->store;
+    struct store_iter allocs = store_allocs_by_node(store, node_id);
     const struct store_alloc *alloc;
 
     while ((alloc = store_next_alloc(&allocs)) != NULL)
         if (alloc->job &&
-            (is_ready ? alloc_awaits_return(alloc) : !alloc->is_client_terminal))
+            (is_ready ? alloc_awaits_return(store, alloc) : !alloc->is_client_terminal))
             missed_search_check_job(search, alloc->job, node_index);
 }
 

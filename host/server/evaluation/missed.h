@@ -17,5 +17,8 @@ struct missed_search {
 void missed_search_start(struct missed_search *search, struct server *server);
 /* Stops the search if it runs, and frees its memory. */
 void missed_search_stop(struct missed_search *search);
+/* Returns true if this terminal allocation, which must have a job, is interrupted
+ * sysbatch work that starts again when its node returns. */
+bool missed_work_can_resume(const struct store *store, const struct store_alloc *record);
 
 #endif

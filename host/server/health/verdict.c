@@ -1293,8 +1293,12 @@ static struct health_verdict group_judge_missing(struct health_tally *tally,
     if (is_short && tally->has_ended && group->was_interrupted && !group->has_completed)
         return VERDICT(tally, DOWN, "Group \"%s\" was stopped before it had finished",
                        group->group->name);
-    /* Queued sysbatch work without a failure waits for an absent node. */
-    is_short |= tally->is_system && tally->is_batch && group->queued && !group->order;
+    /* Queued sysbatch work that waits for no capacity is that of an absent node. */
+    if (tally->is_system && tally->is_batch && group->queued && !group->order &&
+        !tally->has_pending_eval)
+        return VERDICT(tally, DOWN,
+                       "Group \"%s\" has not run on a node that became unavailable",
+                       group->group->name);
     if (metric ? group->queued || (is_short && tally->is_system)
                : is_short && !tally->has_pending_eval &&
                      (group->queued ||
