@@ -54,8 +54,8 @@ struct blocked_options {
     /* Reports that there are duplicates to cancel. */
     void (*on_duplicate)(void *arg);
     void *arg;
-    /* Returns true if other steps wait for this sysbatch work. A retry would release them
-     * while a node is only ineligible, so [K7] does not apply. */
+    /* Returns true if a retry could end this sysbatch job, or release steps that wait for
+     * it, while a node is only ineligible. Then [K7] does not apply. */
     bool (*delays_steps)(void *arg, const struct nm_eval *eval);
 };
 
