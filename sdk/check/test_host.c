@@ -5,6 +5,7 @@
 
 #include <dirent.h>
 #include <fcntl.h>
+#include <signal.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -193,6 +194,7 @@ bool world_start(struct world *world)
     struct nm_error error = { 0 };
     char name[64];
 
+    signal(SIGPIPE, SIG_IGN); /* as in the agent: a worker can end at any time */
     world->settled = false;
     world->plugin = NULL;
     /* The settings are selected by the name of the plugin, which is in the note that

@@ -9,6 +9,7 @@
 #include <cmocka.h>
 #include <dirent.h>
 #include <fcntl.h>
+#include <signal.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -165,6 +166,7 @@ static void world_start(struct world *world, const struct plugin_settings *setti
                                  .arg = world };
     struct nm_error error = { 0 };
 
+    signal(SIGPIPE, SIG_IGN); /* as in the agent: a worker can end at any time */
     if (world->worker)
         options.worker = world->worker;
     snprintf(again, sizeof again, "%s/.", world->plugins_dir);

@@ -360,7 +360,6 @@ static void starts_survive_killed_helper_processes(void **state)
     int killed = 0;
 
     (void)state;
-    signal(SIGPIPE, SIG_IGN); /* as in the agent */
     print_message("seed %llu\n", (unsigned long long)seed);
     nm_rng_seed(&rng, seed);
     world_init_drivers(&world, "{\"enabled\": true}", NULL, arena);
