@@ -10,7 +10,7 @@ PROGRAMS = {
     'redis': ['/usr/bin/redis-server'],
     'python': ['/usr/bin/python3', *map(str, pathlib.Path('/usr/lib').glob('python3.*'))],
 }
-TIMEOUT_S = 600  # An emulated machine is slow.
+TIMEOUT_S = 180
 REQUEST = 'busybox wget -qO- --header "Host: shop.localhost" http://127.0.0.1:8080/'
 # The wget of busybox would repeat the order after the redirection.
 ORDER = 'from urllib.request import *; urlopen(Request("http://127.0.0.1:8080/order", b"", {"Host": "shop.localhost"}))'

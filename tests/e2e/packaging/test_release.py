@@ -264,7 +264,8 @@ def test_image_runs_shop():
 @pytest.mark.exclusive('arm64')
 @pytest.mark.timeout(2400)
 @pytest.mark.parametrize('kind', FILES)
-def test_emulated_arm64_runs_shop(kind):
+def test_emulated_arm64_runs_shop(kind, monkeypatch):
+    monkeypatch.setattr(shop, 'TIMEOUT_S', 600)  # An emulated machine is slow.
     if NATIVE != 'amd64':
         raise Unavailable('the emulated machine needs an amd64 machine')
     files = artifact_find(kind, 'arm64'), DIST / 'install.sh', DIST / 'SHA256SUMS'
