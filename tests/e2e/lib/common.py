@@ -62,9 +62,9 @@ def free_ports(count):
     """Returns ports that no other test program gets while this one runs.
 
     An agent that is killed and restarted must find its ports free. Therefore they are neither ports that the kernel
-    gives to outgoing connections, nor TASK_PORTS."""
+    gives to outgoing connections, nor TASK_PORTS, nor the fixed ports of Kubernetes and of tests. Browsers refuse 10080."""
     low, high = map(int, pathlib.Path('/proc/sys/net/ipv4/ip_local_port_range').read_text().split())
-    candidates = range(10000, 20000)
+    candidates = range(10300, 14000)
     ports = [p for p in candidates if not low <= p <= high] or list(candidates)
     random.shuffle(ports)
     found = list(itertools.islice(filter(_reserve_port, ports), count))
