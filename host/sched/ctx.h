@@ -99,6 +99,9 @@ struct sched_context {
     nm_list placed;        /* new allocations of this plan */
     nm_dict failed;        /* group -> nm_alloc_metric */
     struct nm_map *queued; /* group -> count + 1 */
+    /* "VERSION GROUP" -> the metric in `failed`, if this version has found no node */
+    nm_dict failed_versions;
+    bool has_failed_older_version;
     /* the job's latest deployment, or a new one */
     const struct nm_deployment *deployment;
     nm_list followups; /* nm_eval */

@@ -84,9 +84,10 @@ static void eval_set_classes(struct sched_context *context, struct nm_eval *eval
     eval->quota_limit_reached =
         context->quota && context->quota->hit ? context->quota->spec->name : "";
     /* An attempt that withholds its allocations (all_or_nothing) has not examined the
-     * node classes. */
+     * node classes, and the classes are recorded only for the current version. */
     eval->escaped_computed_class = eligibility_is_escaped(&context->elig) ||
-                                   job_uses_csi(context->job) || context->withheld;
+                                   job_uses_csi(context->job) || context->withheld ||
+                                   context->has_failed_older_version;
     if (context->withheld && context->quota)
         eval->quota_limit_reached = context->quota->spec->name;
     eval_set_missing_volumes(context, eval);

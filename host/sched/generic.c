@@ -476,6 +476,39 @@ static bool group_has_instance_volumes(const struct nm_task_group *group)
     return false;
 }
 
+static const char *placement_get_version_key(struct sched_context *context,
+                                             const struct reconcile_placement *placement)
+{
+    const struct nm_job *job = placement->job ? placement->job : context->job;
+
+    return nm_arena_printf(context->scratch, "%llu %s", (unsigned long long)job->version,
+                           placement->tg->name);
+}
+
+/* Returns the group's metric if the same version has found no node, else NULL. Another
+ * version has other needs: a canary without a node must not block the working version. */
+static struct nm_alloc_metric *
+placement_find_failure(struct sched_context *context,
+                       const struct reconcile_placement *placement)
+{
+    if (!context->failed_versions.n)
+        return NULL;
+    return nm_dict_get(&context->failed_versions,
+                       placement_get_version_key(context, placement));
+}
+
+static void placement_record_failure(struct sched_context *context,
+                                     const struct reconcile_placement *placement,
+                                     struct nm_alloc_metric *metric)
+{
+    metric_add_failure(context, placement->tg, metric);
+    nm_dict_put(context->scratch, &context->failed_versions,
+                placement_get_version_key(context, placement),
+                nm_dict_get(&context->failed, placement->tg->name));
+    context->has_failed_older_version |=
+        placement->job && placement->job->version != context->job->version;
+}
+
 /* Returns true if the allocation was added to the plan. */
 static bool placement_try(struct sched_context *context,
                           const struct reconcile_placement *placement)
@@ -484,7 +517,7 @@ static bool placement_try(struct sched_context *context,
     const struct nm_job *other = placement->job;
     const char *deployment =
         sched_deployment_active(context->deployment) ? context->deployment->id : "";
-    struct nm_alloc_metric *failed = nm_dict_get(&context->failed, tg->name);
+    struct nm_alloc_metric *failed = placement_find_failure(context, placement);
     struct choice_options options = { .alloc_name = placement->name,
                                       .preempt = context->preempt };
     bool is_new = placement->adds || context->starts_again;
@@ -525,20 +558,20 @@ static bool placement_try(struct sched_context *context,
     }
     if (placement->stop && !plan_cancel_stop(context, placement->stop))
         assert(!"the stop that was put into the plan is not there");
-    metric_add_failure(context, placement->tg, ch.metric);
+    placement_record_failure(context, placement, ch.metric);
     placement_postpone(context, placement);
     return false;
 }
 
 /* Defers the additional placements that `placement` only counts (want_place.more). If a
- * placement of the group has failed, they wait for the blocked evaluation. Otherwise
+ * placement of its version has failed, they wait for the blocked evaluation. Otherwise
  * another evaluation places them. */
 static void placement_defer_rest(struct sched_context *context,
                                  const struct reconcile_placement *placement)
 {
     if (!placement->more || context->withheld)
         return;
-    if (nm_dict_get(&context->failed, placement->tg->name))
+    if (placement_find_failure(context, placement))
         metric_add_untried(context, placement->tg, placement->more);
     else
         context->unfinished = true;

@@ -284,8 +284,8 @@ static bool group_has_volume_per_alloc(const struct nm_task_group *group)
 }
 
 /* Returns the steps that are done after step `next`, or 0 if it cannot follow `done`.
- * After a placement without a node, the scheduler tries no other one of its group,
- * unless each has its own volume. */
+ * After a placement without a node, the scheduler tries no other one of its group and
+ * version, unless each has its own volume. */
 static uint32_t search_advance(const struct search *search, uint32_t done, uint32_t next)
 {
     const struct step *step = &search->steps[next];
@@ -299,6 +299,7 @@ static uint32_t search_advance(const struct search *search, uint32_t done, uint3
         if (other->p.is_update && !step->p.is_update)
             return 0;
         if (step->alloc || group_has_volume_per_alloc(step->p.group) ||
+            other->p.job->version != step->p.job->version ||
             !nm_streq(other->p.group->name, step->p.group->name))
             continue;
         if (other->alloc)
