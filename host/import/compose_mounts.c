@@ -198,9 +198,9 @@ static void service_convert_entry(struct compose_service *service, struct input 
     struct input *definition =
         compose_use_definition(compose, item, is_secret ? "secret" : "config", key);
     bool is_external;
+    const char *name = compose_read_name(compose, definition, key, &is_external);
     int64_t mode;
 
-    compose_read_name(compose, definition, key, &is_external);
     if (!*target)
         target = key;
     if (*target != '/')
@@ -223,7 +223,7 @@ static void service_convert_entry(struct compose_service *service, struct input 
     if (input_get(definition, "content"))
         text = input_value(definition, "content");
     if (!text)
-        text = output_missing_secret(item, item->parent->key, key);
+        text = output_missing_secret(item, item->parent->key, is_external ? name : key);
     mode = input_mode(item, "mode", 0444);
     is_secret |= !(mode & MODE_EXECUTE);
     if (!is_secret)
@@ -300,6 +300,21 @@ static bool path_is_in_project(struct import *import, const char *path)
 }
 
 /* ---- volumes ----------------------------------------------------------------------- */
+/* Records the device of a Docker volume if it is a path. A URL can have a password. */
+static void volume_record_device(struct input *option, const char *name, const char *path)
+{
+    struct import *import = option->import;
+    const char *line;
+
+    if (option->has_secret || !strspn(path, ":/") || strchr(path, '@'))
+        return;
+    input_text(option, ""); /* reports that the job file shows a variable */
+    line = nm_arena_printf(import->arena, "%s %s", import_quote_word(import, name),
+                           import_quote_word(import, path));
+    if (!nm_strings_has(&import->devices, line))
+        nm_strings_push(import->arena, &import->devices, line);
+}
+
 static void mount_convert_engine_volume(const struct compose_mount *mount,
                                         struct input *definition, const char *name)
 {
@@ -312,6 +327,7 @@ static void mount_convert_engine_volume(const struct compose_mount *mount,
         struct output *driver = output_block(output_block(block, "volume_options", NULL),
                                              "driver_config", NULL);
 
+        input_report(definition, DIFFERENCE_VOLUME_OPTIONS);
         output_text(driver, "name", "local");
         output_text(driver, "name", input_text(definition, "driver"));
         INPUT_EACH (option, input_get(definition, "driver_opts")) {
@@ -323,13 +339,16 @@ static void mount_convert_engine_volume(const struct compose_mount *mount,
             if (nm_streq(option->key, "device") && *value == '/' &&
                 input_path_has_project(mount->service->import, value))
                 input_report(mount->origin, DIFFERENCE_VALUES_MOUNTED);
+            if (nm_streq(option->key, "device"))
+                volume_record_device(option, name, value);
             output_value(output_map(driver, "options"), option->key, value);
         }
     }
     input_report(mount->origin, DIFFERENCE_NODE_PATH);
     if (!mount->is_read_only) {
         input_report(mount->origin, DIFFERENCE_SHARED_DATA);
-        project_use_storage(mount->service->import, "Docker volume", name);
+        project_use_storage(mount->service->import, "Docker volume", name,
+                            mount->service->task->group);
     }
 }
 

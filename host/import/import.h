@@ -56,6 +56,8 @@ struct import {
     nm_list static_ports;  /* struct import_port */
     nm_list pulls;         /* struct input: containers of task_record_pull() */
     nomad_strings storage; /* places with data, such as "volume shop_db" */
+    nomad_strings writers; /* "JOB/GROUP PLACE" for each group that writes to a place */
+    nomad_strings devices; /* "NAME DEVICE" for each Docker volume with a device */
     nomad_map supplied;    /* items that the operator supplies, and their sources */
     size_t input_bytes;
     bool needs_one_node, has_string_tags, omits_routes;

@@ -246,8 +246,11 @@ static void kubernetes_name_project(struct import *import, const char *namespace
     const char *name = import->name;
 
     if (nm_empty(name)) {
+        const char *extension = nm_s(strrchr(import->path, '.'));
+        size_t length = strlen(import->path) - strlen(extension);
+
         name = nm_arena_printf(import->arena, "%s-%.*s", strrchr(import->folder, '/') + 1,
-                               (int)strcspn(import->path, "."), import->path);
+                               (int)length, import->path);
         if (!nm_streq(namespace, "default"))
             name = nm_arena_printf(import->arena, "%s-%s", name, namespace);
         import_report(import, NULL, DIFFERENCE_PROJECT_NAME, NULL);

@@ -430,13 +430,9 @@ void output_write_job(struct output *file, const char *name)
     struct import_file *job;
 
     variable_init(&writer.variable, import, name);
-    nm_buf_printf(&writer.out, OUTPUT_JOB_HEAD "# The values of its variable are in %s.",
-                  import->name, writer.variable.file);
-    for (uint32_t i = 0; i < import->storage.n; i++)
-        nm_buf_printf(&writer.out, OUTPUT_STORAGE "%s", import->storage.v[i]);
-    for (uint32_t i = 0; i < import->node_commands.n; i++)
-        nm_buf_printf(&writer.out, OUTPUT_NETWORK "%s", import->node_commands.v[i]);
-    nm_buf_printf(&writer.out, "\n%s\n", import_format_report(import, "# "));
+    earlier_write_record(import, &writer.out);
+    nm_buf_printf(&writer.out, "\n# The values of the job's variable are in %s.\n%s\n",
+                  writer.variable.file, import_format_report(import, "# "));
     writer_put_children(&writer, file);
     job = writer_take_file(&writer, name, "nomad", "nomad job run ");
     job->is_job = true;

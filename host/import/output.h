@@ -17,14 +17,6 @@
 /* Begins the name of an item whose value the operator supplies. */
 #define ITEM_SUPPLIED "external_"
 
-/* The first line of a job file, with the name of the project. */
-#define OUTPUT_JOB_HEAD "# Written by 'nomad job import' for the project %s.\n"
-/* Begins each line of a job file that names a place with data, for the next import. */
-#define OUTPUT_STORAGE "\n# The project stores data using the "
-
-/* Begins each line of a job file with the command that creates a network. */
-#define OUTPUT_NETWORK "\n# The project needs: "
-
 struct output;
 
 /* ---- output.c ---------------------------------------------------------------------- */
@@ -57,6 +49,12 @@ const char *output_missing_secret(struct input *origin, const char *kind,
 /* These functions append to import->files. A job with secrets gets a second file. */
 void output_write_volume(struct output *file, const char *name);
 void output_write_job(struct output *file, const char *name);
+
+/* ---- earlier.c --------------------------------------------------------------------- */
+/* Appends the comments that the next import reads, without the last line break. */
+void earlier_write_record(struct import *import, struct nm_buf *out);
+/* Reports the dangers of an update from the job files in the folder of the project. */
+void earlier_check_folder(struct import *import);
 
 /* ---- secrets.c --------------------------------------------------------------------- */
 /* Returns true if the name of a variable shows that its value is a secret. Such a

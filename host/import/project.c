@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Runs a conversion, and creates the jobs, groups, volumes and networks of its project.
  */
-#include <dirent.h>
-
 #include "import/project.h"
 
 #define HEALTHY_DEADLINE_S 300 /* the default; it includes the download of the image */
@@ -163,13 +161,21 @@ void project_add_network(struct import *import, const char *name, const char *op
         nm_strings_push(import->arena, &import->node_commands, command);
 }
 
-void project_use_storage(struct import *import, const char *kind, const char *name)
+void project_use_storage(struct import *import, const char *kind, const char *name,
+                         const struct import_group *writer)
 {
     const char *place =
         nm_arena_printf(import->arena, "%s %s", kind, import_quote_word(import, name));
+    const char *line;
 
     if (!nm_strings_has(&import->storage, place))
         nm_strings_push(import->arena, &import->storage, place);
+    if (!writer || !writer->count)
+        return;
+    line = nm_arena_printf(import->arena, "%s/%s %s", writer->job->name, writer->name,
+                           place);
+    if (!nm_strings_has(&import->writers, line))
+        nm_strings_push(import->arena, &import->writers, line);
 }
 
 struct import_volume *project_get_volume(struct input *origin, const char *name,
@@ -263,93 +269,6 @@ static void project_write(struct import *import)
     }
 }
 
-/* Returns true if the new jobs replace an earlier job without running a group twice. */
-static bool project_replaces_job(struct import *import, const char *text)
-{
-    bool is_replaced = false;
-
-    IMPORT_EACH (struct import_job, job, import->jobs) {
-        bool is_same = strstr(text, nm_arena_printf(import->arena, "\njob \"%s\"",
-                                                    job->name)) != NULL;
-
-        is_replaced |= is_same;
-        for (uint32_t i = 0; !is_same && i < job->group_names.n; i++)
-            if (strstr(text, nm_arena_printf(import->arena, " group \"%s\"",
-                                             job->group_names.v[i])))
-                return false;
-    }
-    return is_replaced;
-}
-
-/* Reports the places with data that an earlier job file names, and the new jobs lack. */
-static void project_check_storage(struct import *import, const char *text)
-{
-    while ((text = strstr(text, OUTPUT_STORAGE))) {
-        const char *place;
-
-        text += strlen(OUTPUT_STORAGE);
-        place = nm_arena_strn(import->arena, text, strcspn(text, "\n"));
-        if (!nm_strings_has(&import->storage, place))
-            import_report(import, NULL, DIFFERENCE_EARLIER_STORAGE, place);
-    }
-}
-
-/* Reports the networks for which an earlier job file has other options. */
-static void project_check_networks(struct import *import, const char *text)
-{
-    while ((text = strstr(text, OUTPUT_NETWORK))) {
-        const char *earlier;
-
-        text += strlen(OUTPUT_NETWORK);
-        earlier = nm_arena_strn(import->arena, text, strcspn(text, "\n"));
-        if (nm_strings_has(&import->node_commands, earlier))
-            continue;
-        for (uint32_t i = 0; i < import->node_commands.n; i++) {
-            const char *command = import->node_commands.v[i];
-
-            if (nm_has_suffix(earlier, strrchr(command, ' '))) /* the name is last */
-                import_report(import, NULL, DIFFERENCE_EARLIER_NETWORK, command);
-        }
-    }
-}
-
-static void project_check_earlier_jobs(struct import *import)
-{
-    const char *head = nm_arena_printf(import->arena, OUTPUT_JOB_HEAD, import->name);
-    DIR *folder = opendir(import->folder);
-
-    if (!folder)
-        return;
-    for (const struct dirent *entry; (entry = readdir(folder));) {
-        const char *text = NULL;
-
-        if (nm_has_suffix(entry->d_name, ".nomad.hcl"))
-            text = input_read_file(
-                import,
-                nm_arena_printf(import->arena, "%s/%s", import->folder, entry->d_name),
-                INPUT_FILE_MAX);
-        if (!text || !nm_has_prefix(text, head))
-            continue;
-        project_check_storage(import, text);
-        project_check_networks(import, text);
-        if (!project_replaces_job(import, text))
-            import_report(import, NULL, DIFFERENCE_EARLIER_JOB, entry->d_name);
-    }
-    closedir(folder);
-}
-
-/* Records the volumes and their node. The copies of a volume are other places than a
- * single volume with the same name. Their number can change without a loss. */
-static void project_complete_storage(struct import *import)
-{
-    IMPORT_EACH (struct import_volume, volume, import->volumes)
-        project_use_storage(import, "volume",
-                            nm_arena_printf(import->arena, "%s%s", volume->name,
-                                            volume->copy_count ? ".0" : ""));
-    if (import->storage.n && import->needs_one_node)
-        project_use_storage(import, "node", import->host);
-}
-
 /* Reports the images that a restart can upgrade. The storage of the whole project counts,
  * because a program without a volume can migrate the database of another container. */
 static void project_check_pulls(struct import *import)
@@ -382,9 +301,10 @@ bool import_convert(struct import *import, const char *text)
     if (import->severity == IMPORT_INVALID)
         return false;
     input_report_unread(documents);
-    project_complete_storage(import);
+    if (import->storage.n && import->needs_one_node)
+        project_use_storage(import, "node", import->host, NULL);
     project_check_pulls(import);
-    project_check_earlier_jobs(import);
+    earlier_check_folder(import);
     if (!import->jobs.n)
         import_report(import, NULL, DIFFERENCE_INVALID, "The file starts no containers.");
     if (!project_is_refused(import))

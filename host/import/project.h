@@ -99,8 +99,10 @@ void restart_write_always(struct output *parent, int64_t delay_ns);
 void group_finish(struct import_group *group);
 struct import_volume *project_get_volume(struct input *origin, const char *name,
                                          const char *source);
-/* Records a place with data. A later import fails if it no longer uses this place. */
-void project_use_storage(struct import *import, const char *kind, const char *name);
+/* Records a place with data, and the group that writes to it, or NULL. A later import
+ * fails if it no longer uses this place, or passes it to another group. */
+void project_use_storage(struct import *import, const char *kind, const char *name,
+                         const struct import_group *writer);
 /* Gives each of `count` instances a volume of its own. */
 void volume_set_copies(struct import_volume *volume, struct input *origin, int64_t count);
 /* Adds the command that creates a network. `options` are quoted words that end with ' '.

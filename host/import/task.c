@@ -157,7 +157,12 @@ struct output *task_mount_volume(struct import_task *task, struct import_volume 
 {
     struct output *request = output_block(task->group->block, "volume", volume->name),
                   *mount = output_add_block(task->block, "volume_mount", NULL);
+    /* The copies of a volume are another place than a single volume with the same name.
+     * Their number can change without a loss. */
+    const char *place = nm_arena_printf(task->import->arena, "%s%s", volume->name,
+                                        volume->copy_count ? ".0" : "");
 
+    project_use_storage(task->import, "volume", place, is_read_only ? NULL : task->group);
     task_check_target(task, target);
     output_text(request, "type", "host");
     output_text(request, "source", volume->name);
@@ -219,7 +224,7 @@ static void task_use_node_path(struct import_task *task, struct input *origin,
     input_report(origin, DIFFERENCE_NODE_PATH);
     if (!is_read_only && path_can_store_data(path)) {
         input_report(origin, DIFFERENCE_SHARED_DATA);
-        project_use_storage(task->import, "path", path);
+        project_use_storage(task->import, "path", path, task->group);
         task->group->writes_to_node_path = true;
     }
     if (nm_has_suffix(path, "/docker.sock"))

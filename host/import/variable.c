@@ -144,7 +144,11 @@ static void variable_keep_used(struct import_variable *variable, const char *mar
         at += strlen(mark);
         name = nm_arena_strn(variable->import->arena, at, strspn(at, LETTERS DIGITS "_"));
         value = nm_map_value(&variable->earlier, name);
-        if (!value && !nm_has_prefix(name, ITEM_SUPPLIED))
+        if (!value && nm_has_prefix(name, ITEM_SUPPLIED))
+            import_report(variable->import, NULL, DIFFERENCE_SUPPLIED_VALUE,
+                          nm_arena_printf(variable->import->arena, "%s in %s.", name,
+                                          variable->file));
+        else if (!value)
             variable_report_missing(variable);
         if (value && !variable_keep(variable, name, value))
             import_report(variable->import, NULL, DIFFERENCE_VALUES_DISPLACED, NULL);

@@ -375,7 +375,7 @@ def test_container_does_not_start_without_its_storage():
     check_contains(checkout.run(f'! {conda_install("docker-compose=5")}/docker-compose up -d'), 'does not exist')
     for name, text in ('secret', secret), ('link', link):
         checkout.file.write_text(text)
-        checkout.run(f'nomad job import -name {name} compose.yaml && nomad var put @{name}-a.nv.hcl && nomad job run -detach {name}-a.nomad.hcl')
+        checkout.run(f'nomad job import -accept-risks=other-project -name {name} compose.yaml && nomad var put @{name}-a.nv.hcl && nomad job run -detach {name}-a.nomad.hcl')
     agent.until(lambda: sum(alloc['ClientStatus'] in ('complete', 'failed') for alloc in agent.get('/v1/allocations')) == 2, 'the end of both jobs')
     check_equal(list(agent.data.glob('alloc/*/alloc/ran')), [])
     check_contains(str(agent.allocs('secret-a')), 'does not exist')
