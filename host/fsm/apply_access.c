@@ -3,13 +3,26 @@
  * binding rules. The proposer has chosen hashes, IDs and times; these functions set the
  * indexes and replace existing objects.
  *
- * A role, method or rule with an unchanged hash keeps its indexes. Policies and tokens
+ * A role, method or rule with unchanged contents keeps its indexes. Policies and tokens
  * are always written again (as observed with Nomad 2.0.5). */
 #include "fsm/internal.h"
 
-static bool hash_is_equal(const nm_bytes *left, const nm_bytes *right)
+/* Compares two objects without their bookkeeping. An equal Hash proves nothing, because
+ * Nomad's formulas omit members and join texts without separators. */
+static bool contents_are_equal(const struct nomad_schema *schema, const void *left,
+                               const void *right)
 {
-    return left->n == right->n && left->n > 0 && !memcmp(left->p, right->p, left->n);
+    for (uint32_t i = 0; i < schema->n; i++) {
+        const struct nomad_field *field = nm_row(schema, i);
+
+        if (nm_streq(field->api, "CreateIndex") || nm_streq(field->api, "ModifyIndex") ||
+            nm_streq(field->api, "CreateTime") || nm_streq(field->api, "ModifyTime"))
+            continue;
+        if (!nm_field_equal(field, NM_CAT_OFFSET(left, field),
+                            NM_CAT_OFFSET(right, field)))
+            return false;
+    }
+    return true;
 }
 
 /* Stores every object of a list. O: type of the object, OLD: expression that returns the
@@ -19,7 +32,7 @@ static bool hash_is_equal(const nm_bytes *left, const nm_bytes *right)
         struct O *n = NM_COPY(NULL, O, (list).v[i]);                                     \
         const struct O *old = OLD;                                                       \
                                                                                          \
-        if (old && hash_is_equal(&old->hash, &n->hash)) {                                \
+        if (old && contents_are_equal(&O##_schema, old, n)) {                            \
             nm_unref(n);                                                                 \
             continue;                                                                    \
         }                                                                                \
@@ -72,7 +85,9 @@ static void acl_token_put(struct fsm_tx *tx, const struct nm_acl_token *token)
     struct nm_acl_token *acl_token = NM_COPY(NULL, nm_acl_token, token);
 
     assert(!old || nm_streq(old->accessor_id, token->accessor_id));
-    acl_token->create_index = old ? old->create_index : tx->index;
+    /* Replication delivers a deletion and an import as one change of the secret. */
+    acl_token->create_index =
+        old && nm_streq(old->secret_id, token->secret_id) ? old->create_index : tx->index;
     acl_token->modify_index = tx->index;
     tx_put_owned(tx, STORE_ACL_TOKENS, acl_token, FACT_ACL_TOKEN, old);
 }

@@ -60,7 +60,7 @@ static const struct acl *access_get_acl(struct server *server, nomad_strings *na
     if (names->n)
         qsort(names->v, names->n, sizeof *names->v, nm_text_compare);
     for (uint32_t i = 0; i < names->n; i++)
-        nm_buf_printf(&key, "%s\n", names->v[i]);
+        nm_buf_printf(&key, "%zu:%s", strlen(names->v[i]), names->v[i]);
     nm_arena_keep(arena, access->arena);
     acl = nm_map_get(access->rights, nm_buf_cstr(&key));
     if (!acl) {

@@ -526,8 +526,17 @@ static void one_time_token_on_created(struct endpoint_call *call, uint64_t index
 {
     const struct nm_one_time_token_upsert_request *req = call->state;
     struct nm_one_time_token_upsert_response *response = call->resp;
+    const struct nm_acl_token *token =
+        store_acl_token(endpoint_store(call), req->token->accessor_id);
+    struct nm_error error = { 0 };
 
     (void)res;
+    /* An earlier entry of the log can have replaced the caller's token meanwhile. */
+    if (token && !nm_streq(token->secret_id, call->caller.token->secret_id)) {
+        endpoint_denied(&error);
+        endpoint_fail(call, &error);
+        return;
+    }
     response->one_time_token = endpoint_keep(
         call, store_one_time_token(endpoint_store(call), req->token->one_time_secret_id));
     response->meta.index = index;
@@ -610,7 +619,9 @@ static void one_time_token_exchange(struct endpoint_call *call)
         endpoint_fail(call, &error);
         return;
     }
-    if (!token || nm_time_to_ns(once->expires_at) <= endpoint_now(call)) {
+    /* An imported token can have the accessor ID of a deleted one. */
+    if (!token || token->create_index > once->create_index ||
+        nm_time_to_ns(once->expires_at) <= endpoint_now(call)) {
         endpoint_denied(&error);
         endpoint_fail(call, &error);
         return;

@@ -4,7 +4,7 @@
  * regions copy them (replicated.tbl.h lists them).
  *
  *   Region.Differences, blocking -> equal checksums: wait for the next change
- *                                -> else: send the hashes of all rows of this region
+ *                                -> else: send the digests of all rows of this region
  *                                   -> changed and deleted rows -> log of this region
  *                                   -> repeat until nothing differs
  *
@@ -18,6 +18,10 @@
  *   [P5] Only the leader compares rows, because another server can lack the newest ones.
  *   [P6] Nothing is copied from servers that are empty, older or of another cluster. The
  *        rules are those of clients: [H1] to [H3] and [H5] in client/node/history.c.
+ *   [P7] Digests cover the contents, because different rows can have the same Hash.
+ *        Earlier versions know only the Hash, and neither send nor return a NextToken.
+ *   [P8] NextToken is the position at which a comparison continues. So it ends even if
+ *        rows stay different, because a region does not know one of their members.
  */
 #include "base/backoff.h"
 #include "endpoints/internal.h"
@@ -99,20 +103,45 @@ static struct store_iter kind_scan_rows(const struct store *store,
     return store_scan(store, kind->index, 0, NULL, NULL, NULL);
 }
 
-static const char *row_get_hash_text(struct nm_arena *arena,
-                                     const struct nomad_schema *schema, const void *row)
+/* Returns the bytes by which regions compare a row [P7]. They can be in `buffer`. */
+static nm_bytes row_get_digest(const struct nomad_schema *schema, const void *row,
+                               bool of_contents, uint8_t buffer[64])
 {
-    const nm_bytes *bytes = row_get_member(schema, row, "Hash");
-    char *text = nm_arena_get(arena, 2 * (size_t)bytes->n + 1);
+    _cleanup_(nm_buf_done) struct nm_buf encoded = { 0 };
+    _cleanup_unref_ void *copy = NULL;
 
-    for (uint32_t i = 0; i < bytes->n; i++)
-        snprintf(text + 2 * i, 3, "%02x", bytes->p[i]);
+    if (!of_contents)
+        return *(const nm_bytes *)row_get_member(schema, row, "Hash");
+    copy = nm_shallow_(schema, row, NULL);
+    for (uint32_t i = 0; i < schema->n; i++) {
+        const struct nomad_field *field = nm_row(schema, i);
+
+        if (nm_streq(field->api, "CreateIndex") || nm_streq(field->api, "ModifyIndex"))
+            *(uint64_t *)NM_AT_OFFSET(copy, field) = 0;
+        if (nm_streq(field->api, "CreateTime") || nm_streq(field->api, "ModifyTime"))
+            *(struct nm_time *)NM_AT_OFFSET(copy, field) = nm_time_from_ns(0);
+    }
+    nm_msgpack_encode(schema, copy, &encoded);
+    return (nm_bytes){ (uint32_t)nm_digest(NM_SHA256, encoded.p, encoded.n, buffer),
+                       buffer };
+}
+
+static const char *row_format_digest(struct nm_arena *arena,
+                                     const struct nomad_schema *schema, const void *row,
+                                     bool of_contents)
+{
+    uint8_t buffer[64];
+    nm_bytes digest = row_get_digest(schema, row, of_contents, buffer);
+    char *text = nm_arena_get(arena, 2 * (size_t)digest.n + 1);
+
+    for (uint32_t i = 0; i < digest.n; i++)
+        snprintf(text + 2 * i, 3, "%02x", digest.p[i]);
     return text;
 }
 
 /* Returns a checksum of all rows, independent of their order. */
 static uint64_t kind_get_checksum(const struct store *st,
-                                  const struct replicate_kind *kind)
+                                  const struct replicate_kind *kind, bool of_contents)
 {
     const struct nomad_schema *schema = kind_get_schema(kind);
     struct store_iter it = kind_scan_rows(st, kind);
@@ -121,9 +150,10 @@ static uint64_t kind_get_checksum(const struct store *st,
 
     while ((row = kind_next_row(kind, &it)) != NULL) {
         const char *key = row_get_key(kind, schema, row);
-        const nm_bytes *bytes = row_get_member(schema, row, "Hash");
+        uint8_t buffer[64];
+        nm_bytes digest = row_get_digest(schema, row, of_contents, buffer);
 
-        sum += nm_hash64(bytes->p ? bytes->p : (const uint8_t *)"", bytes->n,
+        sum += nm_hash64(digest.p ? digest.p : (const uint8_t *)"", digest.n,
                          nm_hash64(key, strlen(key), 1));
     }
     return sum;
@@ -153,22 +183,26 @@ static void differences_find(struct endpoint_call *call,
     _cleanup_(nm_map_freep) struct nm_map *have = nm_map_new();
     const struct nomad_schema *schema = kind_get_schema(kind);
     struct store_iter it = kind_scan_rows(endpoint_store(call), kind);
+    uint64_t first = 0;
+    bool of_contents = nm_parse_u64(nm_s(in->opt.next_token), &first) == 0;
     const void *row;
 
     for (uint32_t i = 0; i < in->have.n; i++)
         nm_map_put(have, in->have.k[i], (void *)(uintptr_t)in->have.v[i]);
-    while ((row = kind_next_row(kind, &it)) != NULL) {
+    for (size_t position = 0; (row = kind_next_row(kind, &it)) != NULL; position++) {
         const char *key = row_get_key(kind, schema, row), *theirs = nm_map_get(have, key);
-        bool same =
-            theirs && nm_streq(theirs, row_get_hash_text(call->arena, schema, row));
 
         nm_map_del(have, key);
-        if (same)
+        if (position < first || response->more ||
+            (theirs &&
+             nm_streq(theirs, row_format_digest(call->arena, schema, row, of_contents))))
             continue;
-        if (ret->n < SLICE)
+        if (ret->n < SLICE) {
             nm_list_push(call->arena, ret, endpoint_keep(call, row));
-        else
+        } else {
             response->more = true; /* [P2] */
+            response->meta.next_token = nm_arena_printf(call->arena, "%zu", position);
+        }
     }
     for (struct nm_map_iter iter = { 0 }; nm_map_next(have, &iter);)
         nm_strings_push(call->arena, &response->gone, iter.key);
@@ -199,7 +233,9 @@ static int differences_run(struct endpoint_call *call, struct nm_error *error)
     const struct replicate_kind *kind = kind_find(in->kind);
 
     (void)error;
-    response->sum = kind_get_checksum(endpoint_store(call), kind);
+    response->meta.next_token = "0";
+    response->sum =
+        kind_get_checksum(endpoint_store(call), kind, !nm_empty(in->opt.next_token));
     if (in->compare) {
         differences_find(call, kind, (nm_list *)((char *)response + kind->offset));
         response->history = history_describe(call);
@@ -231,6 +267,8 @@ struct replicate_copier {
     uint64_t index;
     int64_t pause;
     bool comparing, putting, more;
+    bool of_contents;  /* the last answer had a NextToken [P7] */
+    uint64_t position; /* its value [P8] */
     /* keys of rows to delete after the others are written; allocated in `arena` */
     nomad_strings deleted;
     struct nm_arena *arena;
@@ -329,6 +367,7 @@ static void copier_on_error(struct replicate_copier *copier, const struct nm_err
     struct replicate_replica *replica = copier->replica;
 
     copier->index = 0; /* The next servers can have another history. */
+    copier->position = 0;
     copier->comparing = true;
     copier->pause = nm_backoff_double(copier->pause, NM_SECOND, PAUSE_MAX);
     if (strncmp(replica->logged, error->what, sizeof replica->logged - 1))
@@ -440,6 +479,8 @@ static nm_list copier_select_ready(struct replicate_copier *copier, const nm_lis
             copier->more = true;
         else
             nm_list_push(copier->arena, &l, all->v[i]);
+    if (l.n < all->n)
+        copier->position = 0;
     return l;
 }
 
@@ -484,6 +525,8 @@ static void copier_on_response(const struct nm_error *error, void *resp, void *a
         return;
     }
     copier->pause = 0;
+    copier->of_contents =
+        nm_parse_u64(nm_s(response->meta.next_token), &copier->position) == 0;
     if (*copier->replica->logged && copier->comparing) {
         log_info("replication",
                  "the objects that all regions share are replicated "
@@ -498,8 +541,8 @@ static void copier_on_response(const struct nm_error *error, void *resp, void *a
     }
     copier->index = response->meta.index;
     copier->comparing =
-        response->sum !=
-        kind_get_checksum(server_store(copier->replica->server), copier->kind);
+        response->sum != kind_get_checksum(server_store(copier->replica->server),
+                                           copier->kind, copier->of_contents);
     copier_schedule(copier, copier->comparing ? 0 : PAUSE);
 }
 
@@ -516,7 +559,7 @@ static void copier_add_own_rows(struct replicate_copier *copier,
     while ((row = kind_next_row(copier->kind, &it)) != NULL)
         nm_map_add(arena, &req->have,
                    nm_arena_str(arena, row_get_key(copier->kind, schema, row)),
-                   row_get_hash_text(arena, schema, row));
+                   row_format_digest(arena, schema, row, copier->of_contents));
     nm_map_normalize(&req->have, NM_K_MAP);
 }
 
@@ -539,6 +582,9 @@ static void copier_send_request(void *arg)
     req->opt.region = server_get_options(server)->authoritative_region;
     req->opt.auth_token = server_replication_token(server);
     req->opt.allow_stale = !copier->comparing; /* [P5] */
+    if (copier->of_contents)
+        req->opt.next_token = nm_arena_printf(nm_arena_of(req), "%llu",
+                                              (unsigned long long)copier->position);
     if (copier->comparing)
         copier_add_own_rows(copier, req);
     else
@@ -559,7 +605,7 @@ static void replicate_start(struct server *server, void *arg)
     for (size_t i = 0; i < KINDS; i++) {
         struct replicate_copier *copier = &replica->all[i];
 
-        copier->index = 0;
+        copier->index = copier->position = 0;
         copier->pause = 0;
         copier->comparing = true; /* The answer contains the history. */
         if (!server_get_options(server)->acl_enabled &&

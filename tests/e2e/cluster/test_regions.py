@@ -236,6 +236,16 @@ def test_what_all_share_is_written_in_one(server_count):
             west.put(path, west.get(path) | {member: value})
             east.until(lambda: east.get(path)[member] == value, f'the new {member} of {path} in east')
 
+    # These changes keep the Hash.
+    for path, member, values in [
+            ('/v1/namespace/apps', 'Meta', [{'a': 'bc'}, {'ab': 'c'}]),
+            ('/v1/node/pool/gpu', 'Meta', [{'a': 'bc'}, {'ab': 'c'}]),
+            (f'/v1/acl/token/{far["AccessorID"]}', 'Policies', [['re', 'ads'], ['reads']])
+    ]:
+        for value in values:
+            west.put(path, west.get(path) | {member: value})
+            east.until(lambda: east.get(path)[member] == value, f'{value} in {path}')
+
     # A global token is valid in both regions. Objects that one region uses cannot be deleted in the other.
     job = {'ID': 'a', 'Namespace': 'apps', 'Region': 'east', 'Datacenters': ['*'], 'Type': 'batch',
            'TaskGroups': [{'Name': 'g', 'Tasks': [{'Name': 't', 'Driver': 'raw_exec',
