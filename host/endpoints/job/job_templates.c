@@ -8,6 +8,7 @@
  * report the same change; the first report creates the version. While an update
  * is held, the method fails, and the nodes repeat their reports. */
 #include "endpoints/job/job.h"
+#include "endpoints/node_load.h"
 
 void job_keep_template_versions(struct nm_job *job, const struct nm_job *old)
 {
@@ -114,6 +115,7 @@ static void templates_register_version(struct endpoint_call *call,
     req->job_modify_index = old->job_modify_index;
     req->eval = endpoint_new_eval(call, job->namespace, job->type, job->priority,
                                   "job-register", job->id, 0);
+    node_load_charge_evals(call, 1);
     admit_unchanged_job(call, job);
     endpoint_propose(call, FSM_job_register, req, templates_on_job_registered);
 }
@@ -136,6 +138,8 @@ void job_roll_out_templates(struct endpoint_call *call)
     if (!job || !alloc_needs_rollout(call, alloc, job) || report_is_late(call, alloc))
         endpoint_reply(call);
     else if (deploy_check_not_held(endpoint_store(call), job, true, &error) < 0)
+        endpoint_fail(call, &error);
+    else if (node_load_check_evals(call, &error) < 0)
         endpoint_fail(call, &error);
     else
         templates_register_version(call, job, alloc->task_group);

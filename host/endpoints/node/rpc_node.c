@@ -58,8 +58,7 @@ static void node_evaluate_jobs(struct endpoint_call *call)
     const struct nm_node *node = store_node(endpoint_store(call), st->id);
 
     if (st->evals && node)
-        node_make_evals(call->server, node, "node-update", st->index, node_on_evals_made,
-                        call);
+        node_load_make_evals(call, node, st->index, node_on_evals_made);
     else
         node_step_finish(call);
 }

@@ -10,6 +10,7 @@
 #include "base/text/strings.h"
 #include "endpoints/internal.h"
 #include "endpoints/list_budget.h"
+#include "endpoints/node_load.h"
 
 #define BATCH_WAIT (50 * NM_MILLISECOND)
 #define BATCH_MAX 12u /* reports in one log entry, so that applying it stays short */
@@ -522,11 +523,22 @@ static void update_call_add_report(struct endpoint_call *call,
     _cleanup_unref_ struct nm_alloc *report = NM_SHALLOW(NULL, nm_alloc, received);
     struct update_batch *batch = update_batch_get(call->server);
     struct update_call *update = call->state;
+    struct nm_error error = { 0 };
+    uint32_t eval_count;
     size_t bytes;
+    bool is_free;
 
     /* An ID that was unknown at the authorization can belong to another node by now. */
     if (!stored || !nm_streq(stored->node_id, call->caller.node->id)) {
         update_batch_add_call(batch, call);
+        return;
+    }
+    /* An allocation finishes only once, but concurrent calls can all report this. */
+    is_free = endpoint_alloc_has_finished(report) &&
+              !endpoint_alloc_has_finished(stored) && node_load_count_calls(call) == 1;
+    if (!is_free && node_load_check_evals(call, &error) < 0) {
+        if (!update->error)
+            update->error = nm_arena_mem(call->arena, &error, sizeof error);
         return;
     }
     bytes = report_limit_size(report, stored);
@@ -543,7 +555,10 @@ static void update_call_add_report(struct endpoint_call *call,
     }
     batch->bytes += bytes;
     update_batch_add_call(batch, call);
+    eval_count = batch->req->evals.n;
     update_batch_add(batch, report);
+    if (!is_free)
+        node_load_charge_evals(call, batch->req->evals.n - eval_count);
 }
 
 /* Adds up to TAKE_MAX reports of the request to the open batch. If reports remain,

@@ -2,6 +2,7 @@
 /* Methods Node.UpdateDrain and Node.UpdateEligibility (docs/internals/servers.md,
  * "Drains"). server/cluster/drain.c carries out the drain. */
 #include "endpoints/internal.h"
+#include "endpoints/node_load.h"
 
 struct node_drain_change {
     char *id;
@@ -45,8 +46,7 @@ static void node_change_evaluate(struct endpoint_call *call)
     const struct nm_node *node = store_node(endpoint_store(call), ch->id);
 
     if (ch->evals && node)
-        node_make_evals(call->server, node, "node-update", ch->index,
-                        node_change_on_evals_made, call);
+        node_load_make_evals(call, node, ch->index, node_change_on_evals_made);
     else
         endpoint_reply(call);
 }

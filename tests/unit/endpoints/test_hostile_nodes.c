@@ -967,6 +967,80 @@ static void rate_of_a_node_is_limited(void **state)
     world_call(world, RPC_node_update_status, heartbeat);
 }
 
+static void system_job_run(struct world *world, int number, const struct toy *toy)
+{
+    _cleanup_free_ char *id = nm_asprintf("system%d", number);
+    struct nm_job_register_request *job = job_request_new(world, id, toy, "'Count':1");
+
+    job->job->type = "system";
+    NM_AT(nm_task_group, job->job->task_groups, 0)->reschedule_policy = NULL;
+    world_call(world, RPC_job_register, job);
+    world_advance(world, NM_SECOND);
+}
+
+static const struct nm_node_update_response *
+toy_set_status(struct world *world, const struct toy *toy, const char *status)
+{
+    return SEND(world, RPC_node_update_status, toy->secret,
+                "{'NodeID':'%s','Status':'%s'}", toy->id, status);
+}
+
+static void evaluations_for_changes_of_a_node_are_limited(void **state)
+{
+    struct world *world = *state;
+    struct toy *attacker = toy_new(world), *victim = toy_new(world);
+
+    for (int i = 0; i < 20; i++)
+        system_job_run(world, i, attacker);
+    for (int i = 0; i < 150; i++) {
+        toy_set_status(world, attacker, "initializing");
+        if (i % 2)
+            toy_set_status(world, attacker, "ready");
+        else
+            toy_register(world, attacker);
+        world_advance(world, NM_SECOND / 10);
+    }
+    /* The scheduler adds blocked evaluations for the jobs that do not fit. */
+    assert_in_range(store_count(world->server->store, STORE_EVALS), 1000, 1800);
+    toy_set_status(world, victim, "initializing");
+    assert_int_equal(toy_set_status(world, victim, "ready")->eval_ids.n, 20);
+
+    /* The last change is evaluated later. */
+    world_advance(world, NM_SECOND);
+    assert_int_equal(toy_set_status(world, attacker, "down")->eval_ids.n, 0);
+    assert_int_equal(job_count_running(world, "system0", 0), 1);
+    world_advance(world, NM_MINUTE);
+    assert_int_equal(job_count_running(world, "system0", 0), 0);
+}
+
+static void evaluations_for_reports_are_limited(void **state)
+{
+    static const char *const statuses[] = { "failed", "complete" };
+    struct world *world = *state;
+    const struct toy *toy = toy_new(world);
+    const char *other = job_place(world, "own", toy, "'Count':1");
+    const void *reports[2];
+    unsigned refused = 0;
+
+    system_job_run(world, 0, toy);
+    for (int i = 0; i < 2; i++)
+        reports[i] = request_from_json(world, RPC_node_update_alloc, toy->secret,
+                                       "{'Alloc':[{'ID':'%s','ClientStatus':'%s'}]}",
+                                       job_first_alloc(world, "default", "system0")->id,
+                                       statuses[i]);
+    for (int round = 0; round < 8; round++) {
+        for (int i = 0; i < (round % 2 ? 1 : 2000); i++)
+            rpc_local(world->rpc, RPC_node_update_alloc, reports[round % 2],
+                      refusals_count, &refused);
+        world_advance(world, NM_SECOND / 2);
+    }
+    assert_in_range(store_count(world->server->store, STORE_EVALS), 1, 6100);
+    assert_true(refused > 0);
+    toy_set_status(world, toy, "ready");
+    SEND(world, RPC_node_update_alloc, toy->secret,
+         "{'Alloc':[{'ID':'%s','ClientStatus':'failed'}]}", other);
+}
+
 static void services_of_an_allocation_are_limited(void **state)
 {
     struct world *world = *state;
@@ -1281,6 +1355,8 @@ int main(void)
         HOSTILE_TEST(report_fails_if_any_of_its_batches_fails),
         HOSTILE_TEST(unanswered_calls_of_a_node_are_limited),
         HOSTILE_TEST(rate_of_a_node_is_limited),
+        HOSTILE_TEST(evaluations_for_changes_of_a_node_are_limited),
+        HOSTILE_TEST(evaluations_for_reports_are_limited),
         HOSTILE_TEST(services_of_an_allocation_are_limited),
         HOSTILE_TEST(deep_value_in_a_report_does_not_fail_the_batch),
         HOSTILE_TEST(ban_includes_the_certificate_from_before_a_purge),
