@@ -12,6 +12,8 @@
  * waits as in [I1]. [I4] The unsent responses of a session are limited to
  * YAMUX_UNSENT_MAX, unless the caller is a server. The output of exec has its own limit,
  * NM_STREAM_UNREAD_MAX. */
+#include <inttypes.h>
+
 #include "base/memory/hash.h"
 #include "base/request_limits.h"
 #include "rpc/wire.h"
@@ -22,11 +24,17 @@
 /* bytes of input that a channel may buffer even if UNDECODED_MAX is exceeded */
 #define SHORT_MAX 4096u
 
-/* The paced answers of one namespace. The queue exists while one of its lists is used. */
+/* The paced answers of one namespace. The queue exists while one of its lists is used.
+ * In each turn, the callers from one address get at most PACED_TURN_CALLS answers. */
 struct paced_queue {
     struct nm_list item; /* in server->paced_queues */
     uint64_t namespace_hash;
-    struct nm_list answers; /* only the first one is encoded */
+    uint64_t turn;
+    /* turn -> struct nm_list of its answers; the later turns have no gaps */
+    struct nm_map *later_turns;
+    /* address -> uint64_t, its next turn * PACED_TURN_CALLS + its calls in that turn */
+    struct nm_map *tickets;
+    struct nm_list answers; /* of the current turn; only the first one is encoded */
     struct nm_list readers; /* channels that can have such an answer unsent */
     size_t bytes;           /* the sum of the unsent answers */
 };
@@ -53,6 +61,7 @@ struct rpc_connection {
     uint64_t namespace_hash;  /* of the latest call of a paced method */
     /* NULL while the channel has no share */
     struct paced_queue *queue;
+    struct long_answer *answer; /* valid while `reader` is linked */
     enum {
         AT_KIND,
         AT_HEADER,
@@ -90,6 +99,8 @@ static struct paced_queue *paced_queue_get(struct rpc_server *server, uint64_t h
     }
     queue = nm_alloc(sizeof *queue);
     queue->namespace_hash = hash;
+    queue->later_turns = nm_map_new();
+    queue->tickets = nm_map_new();
     nm_list_init(&queue->answers);
     nm_list_init(&queue->readers);
     nm_list_add(&server->paced_queues, &queue->item);
@@ -100,6 +111,10 @@ static void paced_queue_free_if_unused(struct paced_queue *queue)
 {
     if (!nm_list_empty(&queue->answers) || !nm_list_empty(&queue->readers))
         return;
+    for (struct nm_map_iter ticket = { 0 }; nm_map_next(queue->tickets, &ticket);)
+        free(ticket.val);
+    nm_map_free(queue->tickets);
+    nm_map_free(queue->later_turns);
     nm_list_del(&queue->item);
     free(queue);
 }
@@ -173,6 +188,7 @@ static void serve_send_answer(struct rpc_connection *connection,
  * time, so that a caller that does not read cannot stop the others. */
 #define PACED_BYTES_MIN (16u << 10)
 #define PACED_UNSENT_MAX (32u << 20)
+#define PACED_TURN_CALLS 16
 #define PACED_COUNTS_NS (2 * NM_SECOND)
 /* Interval for checking the readers. A short backlog causes no event when it is sent. */
 #define PACED_CHECK_NS (2 * NM_MILLISECOND)
@@ -181,7 +197,7 @@ struct long_answer {
     struct nm_work work;
     struct nm_timer next_batch;
     struct paced_queue *queue; /* NULL if the answer is not paced */
-    struct nm_list paced;      /* in queue->answers */
+    struct nm_list paced;      /* in the list of its turn */
     struct rpc_server *server;
     struct nm_list readers; /* struct rpc_connection */
     char *key;              /* in server->long_answers, or NULL */
@@ -296,16 +312,76 @@ static void long_answer_send_to(const struct long_answer *answer,
     serve_process_input(connection);
 }
 
+/* Returns the turn in which the channel gets its answer. */
+static uint64_t paced_queue_take_turn(struct paced_queue *queue,
+                                      const struct rpc_connection *connection)
+{
+    const struct wire_session *session = connection->session;
+    bool is_forwarded = (session->server_id || *session->region) && connection->origin;
+    _cleanup_free_ char *key = nm_asprintf(
+        "%" PRIu64,
+        net_lane_tenant("", is_forwarded ? connection->origin : session->peer));
+    uint64_t *ticket = nm_map_get(queue->tickets, key);
+
+    if (!ticket) {
+        ticket = nm_alloc(sizeof *ticket);
+        nm_map_put(queue->tickets, key, ticket);
+    }
+    *ticket = NM_MAX(*ticket, queue->turn * PACED_TURN_CALLS);
+    return (*ticket)++ / PACED_TURN_CALLS;
+}
+
+static struct nm_list *paced_queue_get_answers(struct paced_queue *queue, uint64_t turn)
+{
+    _cleanup_free_ char *key = nm_asprintf("%" PRIu64, turn);
+    struct nm_list *answers =
+        turn == queue->turn ? &queue->answers : nm_map_get(queue->later_turns, key);
+
+    if (!answers) {
+        answers = nm_alloc(sizeof *answers);
+        nm_list_init(answers);
+        nm_map_put(queue->later_turns, key, answers);
+    }
+    return answers;
+}
+
+/* Starts the next turn. Returns false if no caller has taken it. */
+static bool paced_queue_advance(struct paced_queue *queue)
+{
+    _cleanup_free_ char *key = nm_asprintf("%" PRIu64, ++queue->turn);
+    _cleanup_free_ struct nm_list *answers = nm_map_get(queue->later_turns, key);
+
+    if (!answers)
+        return false;
+    nm_map_del(queue->later_turns, key);
+    nm_list_add(answers, &queue->answers); /* replaces the head of the list */
+    nm_list_del(answers);
+    return true;
+}
+
 static void paced_queue_continue(struct paced_queue *queue, struct rpc_server *server)
 {
     struct long_answer *first;
 
-    if (nm_list_empty(&queue->answers)) {
-        paced_queue_free_if_unused(queue);
-        return;
+    while (nm_list_empty(&queue->answers)) {
+        if (!paced_queue_advance(queue)) {
+            paced_queue_free_if_unused(queue);
+            return;
+        }
     }
     first = NM_CONTAINER(queue->answers.next, struct long_answer, paced);
     server->env->work(server->env, &first->work);
+}
+
+static void long_answer_free(struct long_answer *answer)
+{
+    answer->server->encoding--;
+    if (answer->key)
+        nm_map_del(answer->server->long_answers, answer->key);
+    nm_buf_done(&answer->out);
+    nm_unref(answer->resp);
+    free(answer->key);
+    free(answer);
 }
 
 static void long_answer_send(void *arg)
@@ -329,13 +405,20 @@ static void long_answer_send(void *arg)
     nm_list_del(&answer->paced);
     if (answer->queue)
         paced_queue_continue(answer->queue, answer->server);
-    answer->server->encoding--;
-    if (answer->key)
-        nm_map_del(answer->server->long_answers, answer->key);
-    nm_buf_done(&answer->out);
-    nm_unref(answer->resp);
-    free(answer->key);
-    free(answer);
+    long_answer_free(answer);
+}
+
+/* Ends the wait of a channel. Frees a waiting answer that has no other reader. */
+static void long_answer_remove_reader(struct rpc_connection *connection)
+{
+    struct long_answer *answer = connection->reader.next ? connection->answer : NULL;
+
+    nm_list_del(&connection->reader);
+    if (!answer || !answer->queue || !nm_list_empty(&answer->readers) ||
+        answer->queue->answers.next == &answer->paced)
+        return;
+    nm_list_del(&answer->paced);
+    long_answer_free(answer);
 }
 
 /* Appends the method and the addresses of the response's lists to `key`. */
@@ -387,15 +470,26 @@ static void long_answer_start(struct rpc_connection *connection, const void *res
     struct rpc_server *server = connection->session->server;
     _cleanup_(nm_buf_done) struct nm_buf key = { 0 };
     struct long_answer *answer, *earlier;
+    struct paced_queue *queue = NULL;
+    struct nm_list *answers = NULL;
 
     connection->busy = true;
+    if (method_is_paced(connection->method)) {
+        uint64_t turn;
+
+        queue = paced_queue_get(server, connection->namespace_hash);
+        turn = paced_queue_take_turn(queue, connection);
+        answers = paced_queue_get_answers(queue, turn);
+        nm_buf_printf(&key, "%p %" PRIu64 " ", (void *)queue, turn);
+    }
     answer_write_key(&key, connection->method, resp);
     earlier = nm_map_get(server->long_answers, nm_buf_cstr(&key));
     if (earlier && long_answer_matches(earlier, resp)) {
+        connection->answer = earlier;
         nm_list_add(&earlier->readers, &connection->reader);
         return;
     }
-    answer = nm_alloc(sizeof *answer);
+    answer = connection->answer = nm_alloc(sizeof *answer);
     answer->server = server;
     answer->method = connection->method;
     answer->resp = nm_ref_(resp);
@@ -409,10 +503,9 @@ static void long_answer_start(struct rpc_connection *connection, const void *res
                                      .done = long_answer_send,
                                      .arg = answer };
     server->encoding++;
-    if (method_is_paced(answer->method)) {
-        answer->queue = paced_queue_get(server, connection->namespace_hash);
-        nm_list_add(&answer->queue->answers, &answer->paced);
-    }
+    answer->queue = queue;
+    if (queue)
+        nm_list_add(answers, &answer->paced);
     if (!answer->queue || answer->queue->answers.next == &answer->paced)
         server->env->work(server->env, &answer->work);
 }
@@ -775,7 +868,7 @@ static void serve_abort(struct rpc_connection *connection)
     if (connection->stream)
         rpc_stream_cancel(connection->stream);
     wire_large_cancel(connection->large);
-    nm_list_del(&connection->reader);
+    long_answer_remove_reader(connection);
     connection->busy = false; /* canceled calls have no callback */
     connection->call = NULL;
     connection->stream = NULL;

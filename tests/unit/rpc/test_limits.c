@@ -44,15 +44,23 @@ static int limits_tear_down(void **state)
     return 0;
 }
 
-static int client_connect(const struct world *world)
+static int client_connect_from(const struct world *world, uint32_t address)
 {
+    struct sockaddr_in from = { .sin_family = AF_INET,
+                                .sin_addr.s_addr = htonl(address) };
     struct sockaddr_in to = { .sin_family = AF_INET,
                               .sin_port = htons((uint16_t)rpc_port(world->server)),
                               .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
 
+    assert_int_equal(bind(fd, (const struct sockaddr *)&from, sizeof from), 0);
     assert_int_equal(connect(fd, (const struct sockaddr *)&to, sizeof to), 0);
     return fd;
+}
+
+static int client_connect(const struct world *world)
+{
+    return client_connect_from(world, INADDR_LOOPBACK);
 }
 
 static void timer_wake_loop(void *arg)
@@ -356,6 +364,32 @@ static void namespaces_are_paced_separately(void **state)
     assert_true(has_overtaken);
 }
 
+static void addresses_take_turns(void **state)
+{
+    static const char call[] = "\x01\x81\xadServiceMethod\xbe"
+                               "ServiceRegistration.GetService\x80";
+    static char address[(8u << 20) + 1]; /* used until the server is closed */
+    struct world *world = *state;
+    int fds[40], last = NM_COUNT(fds) - 1, answered = 0;
+    char byte;
+
+    memset(address, 'x', 8u << 20);
+    rpc_handle(world->server, RPC_service_get, service_answer_large, address);
+    for (int i = 0; i <= last; i++) {
+        fds[i] = client_connect_from(world, INADDR_LOOPBACK + (i == last));
+        assert_int_equal(send(fds[i], call, strlen(call), 0), strlen(call));
+        server_poll(world);
+    }
+    while (recv(fds[last], &byte, 1, MSG_DONTWAIT) < 0) {
+        if (answered < last && recv(fds[answered], &byte, 1, MSG_DONTWAIT) > 0)
+            close(fds[answered++]);
+        server_poll(world);
+    }
+    for (int i = answered; i <= last; i++)
+        close(fds[i]);
+    assert_in_range(answered, 0, 32);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -370,6 +404,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(unread_output_ends_a_stream, limits_set_up,
                                         limits_tear_down),
         cmocka_unit_test_setup_teardown(namespaces_are_paced_separately, limits_set_up,
+                                        limits_tear_down),
+        cmocka_unit_test_setup_teardown(addresses_take_turns, limits_set_up,
                                         limits_tear_down),
         cmocka_unit_test_setup_teardown(large_answers_are_paced, limits_set_up,
                                         limits_tear_down),
