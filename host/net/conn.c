@@ -15,7 +15,10 @@
  *      keep reading. The side that has dialed does not stop reading for this reason, so
  *      the two sides cannot wait for each other.
  * [I6] The peer is named "unix" only if the socket is not a TCP socket. A TCP connection
- *      whose peer is unknown never reaches its owner. */
+ *      whose peer is unknown never reaches its owner.
+ * [I7] If the accepted connections together have more than UNSENT_TOTAL_MAX unsent bytes,
+ *      the address with the most loses connections. The largest backlog does not count,
+ *      so that a single answer can have any length. */
 #include "net/internal.h"
 
 #include <arpa/inet.h>
@@ -25,10 +28,16 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "base/logging/log.h"
+
 #define READ_CHUNK 65535u /* with a terminator: a buffer of 64 KiB */
 #define KEEPALIVE_S 30 /* seconds without data before TCP checks that the peer exists */
 #define HEAR_OUT (5 * NM_SECOND) /* see net_finish_discard() */
 #define OUTPUT_MAX (8u << 20)
+#define UNSENT_TOTAL_MAX (512u << 20)
+/* An address keeps this much in any case: one change can answer thousands of nodes. */
+#define UNSENT_ADDRESS_MIN (16u << 20)
+#define UNSENT_CHECK_BYTES (16u << 20) /* growth after which the total is checked */
 #define INPUT_MAX (96u << 20) /* above the longest message of any protocol */
 /* A finished connection must send PROGRESS_MIN_BYTES in each PROGRESS_INTERVAL_NS. */
 #define PROGRESS_INTERVAL_NS (2 * NM_MINUTE)
@@ -40,6 +49,8 @@ struct net_conn {
     const struct net_conn_ops *ops;
     void *arg;
     struct nm_buf in;
+    struct nm_list limited; /* in loop->limited_outputs */
+    size_t held;            /* from net_set_held_output() */
     size_t queued;
     size_t write_count; /* number of pending writes, which contain the queued bytes */
     int err;
@@ -107,6 +118,7 @@ void net_close(struct net_conn *conn)
     if (conn->closing)
         return;
     conn->closing = true;
+    nm_list_del(&conn->limited);
     env_timer_cancel(conn_get_env(conn), &conn->redeliver_timer);
     env_timer_cancel(conn_get_env(conn), &conn->progress_timer);
     uv_close(&conn->u.h, conn_on_closed);
@@ -118,6 +130,101 @@ static void conn_fail(struct net_conn *conn, int error)
     net_close(conn);
 }
 
+/* ---- the common limit for output ([I7]) -------------------------------------------- */
+struct address_output {
+    size_t bytes;
+    struct net_conn *largest;
+};
+
+static size_t conn_count_unsent(const struct net_conn *conn)
+{
+    return conn ? conn->queued + conn->held : 0;
+}
+
+/* Returns the output of the address that has the most, without the connection `spared`.
+ */
+static struct address_output output_find_heaviest(struct net_loop *loop,
+                                                  const struct net_conn *spared)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    _cleanup_(nm_map_freep) struct nm_map *addresses = nm_map_new();
+    struct address_output heaviest = { 0 };
+
+    NM_LIST_EACH (item, &loop->limited_outputs) {
+        struct net_conn *conn = NM_CONTAINER(item, struct net_conn, limited);
+        const char *port = strrchr(conn->peer, ':'), *address;
+        struct address_output *output;
+
+        if (conn == spared || !conn_count_unsent(conn))
+            continue;
+        address =
+            nm_arena_strn(arena, conn->peer, port ? (size_t)(port - conn->peer) : 0);
+        output = nm_map_get(addresses, address);
+        if (!output) {
+            output = NM_GET(arena, struct address_output);
+            nm_map_put(addresses, address, output);
+        }
+        output->bytes += conn_count_unsent(conn);
+        if (conn_count_unsent(conn) > conn_count_unsent(output->largest))
+            output->largest = conn;
+        if (output->bytes > heaviest.bytes)
+            heaviest = *output;
+    }
+    return heaviest;
+}
+
+static void output_enforce_limit(struct net_loop *loop)
+{
+    const struct net_conn *largest = NULL;
+    size_t total = 0;
+
+    NM_LIST_EACH (item, &loop->limited_outputs) {
+        const struct net_conn *conn = NM_CONTAINER(item, struct net_conn, limited);
+
+        total += conn_count_unsent(conn);
+        if (conn_count_unsent(conn) > conn_count_unsent(largest))
+            largest = conn;
+    }
+    while (total - conn_count_unsent(largest) > UNSENT_TOTAL_MAX) {
+        struct address_output heaviest = output_find_heaviest(loop, largest);
+
+        if (heaviest.bytes <= UNSENT_ADDRESS_MIN)
+            return;
+        log_warn("net", "closing a connection: too many answers are unread", "peer",
+                 heaviest.largest->peer, NULL);
+        total -= conn_count_unsent(heaviest.largest);
+        conn_fail(heaviest.largest, -ENOBUFS);
+    }
+}
+
+static void conn_on_output_grown(struct net_conn *conn, size_t bytes)
+{
+    struct net_loop *loop = conn->u.h.loop->data;
+
+    if (!conn->limited.next)
+        return;
+    loop->unchecked_output_bytes += bytes;
+    if (loop->unchecked_output_bytes < UNSENT_CHECK_BYTES)
+        return;
+    loop->unchecked_output_bytes = 0;
+    output_enforce_limit(loop);
+}
+
+void net_set_held_output(struct net_conn *conn, size_t bytes)
+{
+    size_t before = conn->held;
+
+    conn->held = bytes;
+    if (bytes > before)
+        conn_on_output_grown(conn, bytes - before);
+}
+
+void net_exempt_output(struct net_conn *conn)
+{
+    nm_list_del(&conn->limited);
+}
+
+/* ---- reading and writing ----------------------------------------------------------- */
 /* Shared buffer for encrypted input, which is decrypted before the next read. */
 static char cipher[READ_CHUNK];
 
@@ -378,6 +485,7 @@ void conn_write_raw(struct net_conn *conn, const void *data, size_t size)
     conn->above_high = conn->above_high || conn->queued >= NET_HIGH;
     conn->write_count++;
     conn_update_reading(conn);
+    conn_on_output_grown(conn, size);
 }
 
 struct conn_tls *conn_tls(const struct net_conn *conn)
@@ -521,6 +629,7 @@ static void listener_on_connection(uv_stream_t *s, int status)
         loop->task_connection_count++;
     }
     conn->accepted = true;
+    nm_list_add(&loop->limited_outputs, &conn->limited);
     li->accept(conn, li->arg);
 }
 

@@ -34,6 +34,8 @@ struct net_loop {
     struct net_files *files;
     size_t task_connection_count;   /* of all listeners of net_listen_fd() */
     struct nm_list tls_connections; /* of struct conn_tls */
+    struct nm_list limited_outputs; /* of struct net_conn: [I7] of conn.c */
+    size_t unchecked_output_bytes;  /* their growth since the last check */
     /* armed timers as a binary heap, the earliest first */
     struct nm_timer **heap;
     size_t heap_n, heap_cap;

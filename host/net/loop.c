@@ -296,6 +296,7 @@ struct net_loop *net_loop_new(void)
         abort();
     loop->uv.data = loop;
     nm_list_init(&loop->tls_connections);
+    nm_list_init(&loop->limited_outputs);
     uv_timer_init(&loop->uv, &loop->tick);
     loop->tick.data = loop;
     uv_idle_init(&loop->uv, &loop->idle);

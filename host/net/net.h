@@ -100,6 +100,12 @@ struct net_conn *net_open_fd(struct net_loop *loop, int fd);
 /* net_write() copies and queues bytes. Both functions return the backlog in bytes. */
 size_t net_write(struct net_conn *conn, const void *data, size_t size);
 size_t net_backlog(const struct net_conn *conn);
+/* The unsent output of all accepted connections has a common limit, so a write can close
+ * any of them. This function reports how many further bytes wait in the owner's queues.
+ */
+void net_set_held_output(struct net_conn *conn, size_t bytes);
+/* Exempts the connection of a trusted peer from that limit. */
+void net_exempt_output(struct net_conn *conn);
 /* Stops or resumes reading, to slow the sender down. */
 void net_pause(struct net_conn *conn, bool pause);
 /* Delivers the unprocessed input again in a later loop iteration. */

@@ -206,6 +206,7 @@ static void greet_accept_on_data(struct net_conn *conn, struct nm_buf *in, void 
     else
         snprintf(session->region, sizeof session->region, "%s", handshake->region);
     free(handshake);
+    net_exempt_output(conn);
     wire_session_reread(session, conn, in);
 }
 

@@ -37,6 +37,7 @@ struct yamux_stream {
     void *arg;
     struct nm_buf in, out;
     size_t sent; /* bytes at the front of `out` that were passed to the connection */
+    size_t held; /* share of yamux->held */
     uint32_t window_in, window_out, consumed;
     bool ack_due; /* opened by the other side: our first frame must carry ACK */
     bool local_ended, remote_ended; /* we have ended it; they have ended it */
@@ -53,6 +54,7 @@ struct yamux {
     const struct yamux_ops *ops;
     void *arg;
     struct yamux_stream *streams; /* by ID */
+    size_t held;                  /* bytes in the `out` of all streams */
     uint32_t next_id, ping_id;
     bool dialler, closing;
     struct nm_timer ping;
@@ -100,6 +102,13 @@ static void yamux_send_frame(struct yamux *yamux, int type, int flags, uint32_t 
 }
 
 /* ---- streams ----------------------------------------------------------------------- */
+static void yamux_stream_report_output(struct yamux_stream *stream)
+{
+    stream->yamux->held += stream->out.n - stream->held;
+    stream->held = stream->out.n;
+    net_set_held_output(stream->yamux->conn, stream->yamux->held);
+}
+
 static void yamux_stream_free_if_done(struct yamux_stream *stream)
 {
     if (stream->busy || !stream->local_ended || stream->fin_due ||
@@ -108,6 +117,7 @@ static void yamux_stream_free_if_done(struct yamux_stream *stream)
     HASH_DEL(stream->yamux->streams, stream);
     nm_buf_done(&stream->in);
     nm_buf_done(&stream->out);
+    yamux_stream_report_output(stream);
     free(stream);
 }
 
@@ -170,6 +180,7 @@ static void yamux_stream_flush(struct yamux_stream *stream)
     if (!stream->out
              .n) /* An idle stream must not keep the memory of its longest message. */
         nm_buf_done(&stream->out);
+    yamux_stream_report_output(stream);
     if (stream->fin_due && (!stream->out.n || stream->reset)) {
         stream->fin_due = false;
         if (!stream->reset)

@@ -90,16 +90,24 @@ static void echo_on_accept(struct net_conn *conn, void *arg)
     net_start(conn, &ops, world);
 }
 
-static int peer_connect(const struct world *world)
+static int peer_connect_from(const struct world *world, uint32_t address)
 {
+    struct sockaddr_in from = { .sin_family = AF_INET,
+                                .sin_addr.s_addr = htonl(address) };
     struct sockaddr_in to = { .sin_family = AF_INET,
                               .sin_port =
                                   htons((uint16_t)net_listener_port(world->listener)),
                               .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
 
+    assert_int_equal(bind(fd, (const struct sockaddr *)&from, sizeof from), 0);
     assert_int_equal(connect(fd, (const struct sockaddr *)&to, sizeof to), 0);
     return fd;
+}
+
+static int peer_connect(const struct world *world)
+{
+    return peer_connect_from(world, INADDR_LOOPBACK);
 }
 
 /* Sends up to `size` bytes, until the connection takes no more. Returns their number. */
@@ -241,12 +249,48 @@ static void connection_without_a_peer_is_not_accepted(void **state)
     assert_int_equal(world->input_max, 0);
 }
 
+static void address_with_most_unread_output_loses_a_connection(void **state)
+{
+    static const struct net_conn_ops ops = { echo_on_data, NULL, echo_on_closed };
+    static const struct {
+        uint32_t host, held_mb;
+    } peers[] = { { 1, 900 }, { 2, 900 }, { 3, 200 }, { 4, 100 }, { 4, 160 }, { 4, 50 } };
+    enum { TRUSTED = 0, CLOSED = 4, GROWING = 5 };
+    struct world *world = *state, ends[NM_COUNT(peers)] = { 0 };
+    struct net_conn *first = nm_take(&world->conn);
+
+    for (size_t i = 0; i < NM_COUNT(peers); i++) {
+        ends[i].peer = peer_connect_from(world, INADDR_LOOPBACK + peers[i].host);
+        while (!world->conn)
+            loop_poll(world);
+        ends[i].conn = nm_take(&world->conn);
+        net_set_ops(ends[i].conn, &ops, &ends[i]);
+        if (i == TRUSTED)
+            net_exempt_output(ends[i].conn);
+        net_set_held_output(ends[i].conn, peers[i].held_mb * MIB);
+    }
+    world->conn = first;
+    loop_poll(world);
+    assert_non_null(ends[CLOSED].conn);
+    for (size_t written = 0; written < 32 * MIB; written += sizeof chunk)
+        net_write(ends[GROWING].conn, chunk, sizeof chunk);
+    loop_poll(world);
+    for (size_t i = 0; i < NM_COUNT(peers); i++) {
+        assert_int_equal(ends[i].error, i == CLOSED ? -ENOBUFS : 0);
+        if (ends[i].conn)
+            net_close(ends[i].conn);
+        close(ends[i].peer);
+    }
+    loop_poll(world);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, world_set_up, world_tear_down)
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         TEST(reading_stops_until_the_peer_reads),
+        TEST(address_with_most_unread_output_loses_a_connection),
         TEST(unprocessed_input_is_limited),
         TEST(finished_connection_must_make_progress),
         TEST(authorized_peer_can_pause_for_a_day),
