@@ -69,6 +69,7 @@ struct group_tally {
     bool has_failed_item;        /* within the count of this version */
     bool had_alloc;              /* in any version; it can have been collected */
     bool has_record;             /* of ended sysbatch work that is not present */
+    bool has_unfinished;         /* sysbatch work that no drain or user has stopped */
     bool has_completed, was_interrupted; /* the sysbatch work that the job wants now */
     const struct nm_group_order *order;  /* can be NULL */
     bool has_ignored_check;              /* with on_update = "ignore" */
@@ -236,12 +237,14 @@ static int task_find_event(const struct nm_task_state *task, const char *type)
     return -1;
 }
 
-/* Returns true from the moment at which a failing check restarts the task, until its next
- * start. A hung task still runs for its kill_timeout, but its checks no longer count. */
-static bool task_is_stopped_by_check(const struct nm_task_state *task)
+/* Returns true from a crash, or from a restart by a failing check, until the next start.
+ * The state stays "running" for the kill_timeout, and while the driver cleans up. */
+static bool task_run_has_failed(const struct nm_task_state *task)
 {
     int position = task_find_event(task, "Restart Signaled");
 
+    if (position < 0 && task_find_event(task, "Killing") < 0)
+        position = task_find_event(task, "Terminated");
     return position >= 0 && position == jobspec_task_events_find_reason(&task->events);
 }
 
@@ -273,7 +276,7 @@ static struct health_verdict task_judge(struct health_tally *tally,
 
     if (task_is_paused(task))
         return VERDICT(tally, HEALTHY, "Task \"%s\" is paused", name);
-    if (task->failed || (alloc->unready && task_is_stopped_by_check(task)))
+    if (task->failed || (alloc->unready && task_run_has_failed(task)))
         is_running = false;
     if ((nm_state_is(task->state, NM_TASK_DEAD) && !task->failed) ||
         (is_running &&
@@ -331,18 +334,6 @@ static const char *alloc_describe_end(struct health_tally *tally,
     return failure ? failure : alloc_describe_loss(tally, alloc);
 }
 
-/* Returns the allocation that this one replaces without an update, or NULL. */
-static const struct nm_alloc *alloc_find_previous(const struct health_tally *tally,
-                                                  const struct nm_alloc *alloc)
-{
-    const struct nm_alloc *previous =
-        store_alloc(tally->store, nm_s(alloc->previous_allocation));
-
-    if (!previous || !previous->job || previous->job->version != alloc->job->version)
-        return NULL;
-    return previous;
-}
-
 /* Returns true if the node has decided whether the start of the allocation succeeded. */
 static bool alloc_start_is_decided(const struct nm_alloc *alloc)
 {
@@ -370,18 +361,25 @@ static bool alloc_predates_start(struct health_tally *tally, const struct nm_all
     return alloc->modify_time <= tally->start_ns;
 }
 
-/* Returns a reason if the allocation starts in place of a failed or lost one, else NULL.
- * A new start of a stopped job, or a new release of batch work, continues no outage. */
+/* Returns true if the allocation continues the work of `ended`, which can be NULL. A new
+ * start of a stopped job, or a new release of batch work, continues nothing. */
+static bool alloc_continues(struct health_tally *tally, const struct nm_alloc *alloc,
+                            const struct nm_alloc *ended)
+{
+    if (!ended || !ended->job || ended->job->create_index != tally->job->create_index)
+        return false;
+    return tally->is_batch ? ended->job->version >= jobspec_release(alloc->job)
+                           : !alloc_predates_start(tally, ended);
+}
+
+/* Returns a reason if the allocation starts in place of a failed or lost one, or NULL. */
 static const char *alloc_describe_outage(struct health_tally *tally,
                                          const struct nm_alloc *alloc)
 {
     const struct nm_alloc *ended = gc_alloc_find_outage(tally->store, alloc);
     const char *reason;
 
-    if (!ended || !ended->job || ended->job->create_index != tally->job->create_index)
-        return NULL;
-    if (tally->is_batch ? ended->job->version < jobspec_release(alloc->job)
-                        : alloc_predates_start(tally, ended))
+    if (!alloc_continues(tally, alloc, ended))
         return NULL;
     reason = alloc_describe_end(tally, ended);
     /* The bare error of an older version would look like an error of the new one. */
@@ -397,18 +395,27 @@ static const char *alloc_describe_outage(struct health_tally *tally,
 static const char *alloc_describe_recent_failure(struct health_tally *tally,
                                                  const struct nm_alloc *alloc)
 {
-    const struct nm_alloc *previous = alloc_find_previous(tally, alloc);
+    const struct nm_alloc *previous =
+        store_alloc(tally->store, nm_s(alloc->previous_allocation));
+    bool is_recent = false;
+    const char *field;
 
     if (!previous || !sched_alloc_has_failed(previous))
         return NULL;
-    for (uint32_t i = 0; i < alloc->task_states.n; i++) {
+    for (uint32_t i = 0; !is_recent && i < alloc->task_states.n; i++) {
         const struct nm_task_state *task = alloc->task_states.v[i];
 
-        if (task && !task->restarts &&
-            task_is_younger(tally, alloc, task, RESTART_STABLE_NS))
-            return alloc_describe_failure(tally, previous);
+        is_recent = task && !task->restarts &&
+                    task_is_younger(tally, alloc, task, RESTART_STABLE_NS);
     }
-    return NULL;
+    if (!is_recent || !alloc_continues(tally, alloc, previous))
+        return NULL;
+    /* Only an update that changes the tasks can have corrected them. */
+    if (previous->job->version != alloc->job->version &&
+        jobspec_group_is_destructive(previous->job, alloc->job, alloc->task_group,
+                                     &field))
+        return NULL;
+    return alloc_describe_failure(tally, previous);
 }
 
 static bool alloc_has_new_task(struct health_tally *tally, const struct nm_alloc *alloc)
@@ -478,37 +485,34 @@ static bool task_is_missing(const struct nm_alloc *alloc, const struct nm_task *
            !(task->lifecycle && nm_streq(task->lifecycle->hook, "poststop"));
 }
 
-static bool alloc_has_missing_task(const struct nm_alloc *alloc)
-{
-    const struct nm_task_group *group = sched_group(alloc->job, alloc->task_group);
+enum start_phase { BEFORE_MAIN, MAIN, AFTER_MAIN, NO_PHASE };
 
-    for (uint32_t i = 0; group && i < group->tasks.n; i++)
-        if (task_is_missing(alloc, group->tasks.v[i]))
-            return true;
-    return false;
+static enum start_phase task_get_phase(const struct nm_task *task)
+{
+    if (!task->lifecycle)
+        return MAIN;
+    return nm_streq(task->lifecycle->hook, "prestart") ? BEFORE_MAIN : AFTER_MAIN;
 }
 
-/* Returns true if a main task waits for its start, and a pause is not the cause. */
+/* Returns true if a task waits for its start, and no paused task must start before it. */
 static bool alloc_has_waiting_task(const struct nm_alloc *alloc)
 {
     const struct nm_task_group *group = sched_group(alloc->job, alloc->task_group);
-    bool has_waiting = false, is_held = false;
+    enum start_phase waiting = NO_PHASE, paused = NO_PHASE;
 
     for (uint32_t i = 0; group && i < group->tasks.n; i++) {
         const struct nm_task *task = group->tasks.v[i];
         const struct nm_task_state *state = nm_dict_get(&alloc->task_states, task->name);
 
-        if (!state || !task_awaits_start(alloc, state))
+        if (state && task_is_paused(state) && task_awaits_start(alloc, state))
+            paused = NM_MIN(paused, task_get_phase(task));
+        if (!state || !task_is_missing(alloc, task))
             continue;
-        if (!task->lifecycle && nm_state_is(state->state, NM_TASK_RUNNING) &&
-            !task_is_paused(state))
+        if (nm_state_is(state->state, NM_TASK_RUNNING))
             return true;
-        if (!task->lifecycle)
-            has_waiting |= !task_is_paused(state);
-        else if (task_is_paused(state) && nm_streq(task->lifecycle->hook, "prestart"))
-            is_held = true;
+        waiting = NM_MIN(waiting, task_get_phase(task));
     }
-    return has_waiting && !is_held;
+    return waiting != NO_PHASE && waiting <= paused;
 }
 
 /* Returns true if DNS omits an instance of the allocation, because a check has not passed
@@ -612,6 +616,7 @@ static struct health_verdict alloc_judge(struct health_tally *tally,
                                          const struct nm_alloc *alloc)
 {
     struct health_verdict tasks = { HEALTHY, NULL };
+    const char *failure;
 
     if (client_description_is_timeout(alloc->client_description))
         return (struct health_verdict){ DOWN, alloc_describe_failure(tally, alloc) };
@@ -629,14 +634,15 @@ static struct health_verdict alloc_judge(struct health_tally *tally,
                        "%.*s", REASON_BYTES_MAX, alloc->service_fault);
     if (alloc_has_waiting_task(alloc))
         return alloc_judge_start(tally, alloc);
-    if (tasks.reason)
-        return tasks;
-    /* A batch allocation is also unready when the first of its tasks has finished. */
-    if (!nm_state_is(alloc->client_status, NM_ALLOC_RUNNING) ||
-        (alloc->unready && !tally->is_batch) || alloc_awaits_check(tally, alloc))
+    /* A pause, or the end of the first batch task, also makes an allocation unready. */
+    if (!tasks.reason &&
+        (!nm_state_is(alloc->client_status, NM_ALLOC_RUNNING) ||
+         (alloc->unready && !tally->is_batch) || alloc_awaits_check(tally, alloc)))
         return alloc_judge_start(tally, alloc);
-    tasks.reason = alloc_describe_recent_failure(tally, alloc);
-    return (struct health_verdict){ tasks.reason ? DEGRADED : HEALTHY, tasks.reason };
+    failure = alloc_describe_recent_failure(tally, alloc);
+    if (failure && (!tasks.reason || alloc_serves(tally, alloc)))
+        return (struct health_verdict){ DEGRADED, failure };
+    return tasks;
 }
 
 /* Returns true if a main task of an allocation with this verdict does its work. */
@@ -658,7 +664,8 @@ static bool alloc_is_late(struct health_tally *tally, const struct nm_alloc *all
 
     if (tally->is_batch || !group ||
         (nm_state_is(alloc->client_status, NM_ALLOC_RUNNING) &&
-         !alloc_has_missing_task(alloc)))
+         !alloc_has_waiting_task(alloc) &&
+         !(alloc->unready && nm_empty(alloc->service_fault))))
         return false;
     if (jobspec_alloc_has_started(alloc) || alloc_start_is_decided(alloc))
         since_ns = alloc->modify_time;
@@ -748,13 +755,25 @@ static bool alloc_delays_replacement(const struct health_tally *tally,
 {
     const struct nm_eval *eval = store_eval(tally->store, nm_s(alloc->followup_eval_id));
 
-    return nm_state_is(alloc->client_status, NM_ALLOC_LOST) && eval &&
+    return sched_alloc_was_lost(alloc) && eval &&
            nm_time_to_ns(eval->wait_until) > tally->now_ns;
 }
 
 static bool alloc_runs_as_canary(const struct nm_alloc *alloc)
 {
     return alloc->deployment_status && alloc->deployment_status->canary;
+}
+
+/* Returns true if an allocation that has ended without success and without a successor
+ * leaves sysbatch work of this release unfinished. */
+static bool alloc_leaves_work(const struct health_tally *tally,
+                              const struct group_tally *group,
+                              const struct nm_alloc *alloc)
+{
+    return tally->is_system && tally->is_batch &&
+           alloc->job->version >= jobspec_release(tally->job) &&
+           sched_alloc_index(alloc->name) < group->group->count &&
+           !sched_alloc_find_late_success(tally->store, alloc);
 }
 
 /* Records why an allocation has ended without a successor. */
@@ -769,6 +788,12 @@ static void group_add_cause(struct health_tally *tally, struct group_tally *grou
     if (!group->loss && !(alloc_runs_as_canary(alloc) && sched_alloc_was_lost(alloc)) &&
         (!tally->is_batch || alloc->job->version >= jobspec_release(tally->job)))
         group->loss = alloc_describe_loss(tally, alloc);
+    /* A node can return without repeating the work, for example if it is ineligible. */
+    if (!group->loss && sched_alloc_was_lost(alloc) &&
+        alloc_leaves_work(tally, group, alloc))
+        group->loss =
+            nm_arena_printf(tally->arena, "Group \"%s\" has not finished on node \"%s\"",
+                            alloc->task_group, nm_s(alloc->node_name));
     if (!group->loss && is_delayed)
         group->loss = nm_arena_printf(tally->arena, SHORT_FORMAT, alloc->task_group);
     if (group->failure || !alloc_is_missed(tally, alloc))
@@ -908,8 +933,7 @@ static bool alloc_is_irrelevant(const struct health_tally *tally,
         return false;
     if (tally->is_system && !tally->is_batch && tally->job->task_groups.n == 1)
         return true;
-    return !nm_empty(alloc->next_allocation) ||
-           !nm_state_is(alloc->client_status, NM_ALLOC_LOST);
+    return !nm_empty(alloc->next_allocation) || !sched_alloc_was_lost(alloc);
 }
 
 /* Returns true if the item of a batch allocation is beyond a reduced count, or if its
@@ -931,7 +955,11 @@ static bool alloc_is_surplus(const struct health_tally *tally,
 static void group_add_past_work(const struct health_tally *tally,
                                 struct group_tally *group, const struct nm_alloc *alloc)
 {
+    bool is_canceled = alloc->desired_transition && alloc->desired_transition->migrate;
+
     group->has_record = true;
+    group->has_unfinished |= nm_empty(alloc->next_allocation) && !is_canceled &&
+                             alloc_leaves_work(tally, group, alloc);
     if (group->has_completed || !nm_empty(alloc->next_allocation))
         return;
     if (alloc->job->version >= jobspec_release(tally->job))
@@ -1151,8 +1179,9 @@ static struct health_verdict group_judge_order(struct health_tally *tally,
 
     if (nm_state_is(state, NM_ORDER_FAILED))
         return VERDICT(tally, DOWN, "Group \"%s\" cannot start: %s", name, reason);
-    if (nm_state_is(state, NM_ORDER_EXPIRED) && is_short &&
-        !(tally->is_system && group->has_completed))
+    if (nm_state_is(state, NM_ORDER_EXPIRED) &&
+        (group->has_unfinished ||
+         (is_short && !(tally->is_system && group->has_completed))))
         return VERDICT(tally, DOWN,
                        "The schedule of group \"%s\" ended before its work had finished",
                        name);
@@ -1182,6 +1211,19 @@ static bool group_start_is_halted(const struct health_tally *tally,
                             nm_state_is(deployment->status, NM_DEPLOYMENT_FAILED));
 }
 
+/* Returns true if an active deployment has placed canaries, and now lacks one. */
+static bool group_lacks_canary(const struct health_tally *tally,
+                               const struct group_tally *group)
+{
+    const struct nm_deployment *deployment =
+        store_latest_deployment(tally->store, tally->job->namespace, tally->job->id);
+    const struct nm_deployment_state *state =
+        deployment ? nm_dict_get(&deployment->task_groups, group->group->name) : NULL;
+
+    return state && sched_deployment_active(deployment) && !state->promoted &&
+           state->placed_canaries.n && group->canaries < state->desired_canaries;
+}
+
 /* Returns true if the group lacks an allocation. */
 static bool group_is_short(const struct health_tally *tally,
                            const struct group_tally *group)
@@ -1207,7 +1249,8 @@ static bool group_is_short(const struct health_tally *tally,
     if (tally->is_batch && (group->has_failed_item || group->queued))
         return group->present - group->surplus < count;
     if (group->failure || group->loss)
-        return group->present - group->canaries < count;
+        return group->present - group->canaries < count ||
+               group_lacks_canary(tally, group);
     return group->present < count;
 }
 
