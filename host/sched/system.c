@@ -790,6 +790,29 @@ static bool placement_awaits_volume(struct system_eval *eval,
                                    node);
 }
 
+/* Returns true if work of the job has waited for a node that is unavailable now. */
+static bool job_has_awaited_absent_node(struct sched_context *context)
+{
+    const struct nm_eval *eval;
+    struct store_iter evals =
+        store_evals_by_job(context->st, context->job->namespace, context->job->id);
+
+    while ((eval = store_next(&evals)) != NULL) {
+        const struct nm_node *node;
+
+        ctx_count_work(context, WORK_VISIT);
+        if (!nm_streq(eval->triggered_by, "queued-allocs"))
+            continue;
+        node = store_node(context->st, nm_s(eval->node_id));
+        /* The wait for a quota names no node. */
+        if (nm_empty(eval->node_id)
+                ? context->v->n_ready != nm_map_count(context->v->slots)
+                : !node || !sched_node_ready(node))
+            return true;
+    }
+    return false;
+}
+
 /* Returns the last evaluation if its sysbatch work can be due on absent nodes, or NULL.
  * A new version and `nomad job eval` give up these nodes, and a start order skips them.
  */
@@ -801,7 +824,7 @@ static const struct nm_eval *system_find_backlog(struct sched_context *context)
         store_evals_by_job(context->st, eval->namespace, eval->job_id);
 
     if (!is_sysbatch(context) || sched_job_stopped(job) || context->order ||
-        context->v->n_ready == nm_map_count(context->v->slots))
+        !job_has_awaited_absent_node(context))
         return NULL;
     store_iter_reverse(&evals);
     /* This evaluation can have superseded that of a registration. */
@@ -814,19 +837,20 @@ static const struct nm_eval *system_find_backlog(struct sched_context *context)
     return eval && eval->snapshot_index >= job->job_modify_index ? eval : NULL;
 }
 
-/* Returns true if the queued work of evaluation `last` can include that of the node. */
+/* Returns true if the queued work of evaluation `last` can include that of the node.
+ * `prev` is the allocation that this work repeats, or NULL. */
 static bool node_is_in_backlog(struct sched_context *context, const struct nm_node *node,
-                               const struct nm_eval *last)
+                               const struct nm_alloc *prev, const struct nm_eval *last)
 {
+    uint64_t since = prev ? prev->create_index : node->create_index;
     const struct nm_eval *eval;
     struct store_iter evals =
         store_evals_by_job(context->st, last->namespace, last->job_id);
 
-    if (node->modify_index <= last->snapshot_index)
+    if (NM_MAX(node->modify_index, prev ? prev->modify_index : 0) <= last->snapshot_index)
         return true;
     store_iter_reverse(&evals);
-    while ((eval = store_next(&evals)) != NULL &&
-           eval->create_index > node->create_index) {
+    while ((eval = store_next(&evals)) != NULL && eval->create_index > since) {
         /* The wait for a quota names no node. */
         if (nm_streq(eval->triggered_by, "queued-allocs") &&
             (nm_empty(eval->node_id) || nm_streq(eval->node_id, node->id)))
@@ -851,7 +875,8 @@ static void system_keep_backlog(struct system_eval *eval, const bool *is_filtere
 
         for (size_t k = 0; absent > 0 && k < eval->n; k++) {
             if (!is_filtered[k] && nm_streq(eval->place[k].tg->name, name) &&
-                node_is_in_backlog(context, eval->placement_nodes[k]->node, last))
+                node_is_in_backlog(context, eval->placement_nodes[k]->node,
+                                   eval->place[k].prev, last))
                 absent -= 1 + eval->place[k].more;
             ctx_count_work(context, 1);
         }
