@@ -12,6 +12,9 @@
 /* Maximum number of polls until Podman responds again, at two per second. Podman does not
  * announce that it has started. */
 #define ENGINE_POLLS_MAX 120
+/* Maximum number of polls until a container with a shared network runs, at five per
+ * second. */
+#define OWNER_POLLS_MAX 300
 #define INFO_TIMEOUT_NS 60000000000
 #define INFO_REFRESH_TIMEOUT_NS 15000000000 /* if INFO_FILE exists */
 
@@ -343,6 +346,55 @@ static void container_get_address(struct nomad_task *task, const char *id,
     ret->ip = ip;
 }
 
+/* Replaces the name in `network` with the ID of its container, if that is a running task.
+ * Returns 1 if the task is still starting. */
+static int network_resolve_owner(struct nomad_task *task, json_t *network, bool can_wait)
+{
+    const char *name = json_text(network, "value");
+    struct http_answer owner;
+    int code = engine_request(task, task->instance, "GET", NULL, &owner,
+                              "/containers/%s/json", name);
+    const json_t *config = json_object_get(owner.json, "Config");
+    const json_t *state = json_object_get(owner.json, "State");
+    /* The searcher of devices.c has the name of a task, but not this label. */
+    bool is_task = *json_text(json_object_get(config, "Labels"), TASK_LABEL);
+
+    if (is_task && !strcmp(json_text(state, "Status"), "running"))
+        json_put_text(network, "value", json_text(owner.json, "Id"));
+    else if (is_task && can_wait && !container_was_started(state))
+        code = 1;
+    else if (code == 0)
+        code = nomad_fail(task, -EIO,
+                          "network_mode: the task of the container \"%s\" is not "
+                          "running; start it first, as a prestart sidecar",
+                          name);
+    answer_done(&owner);
+    return code;
+}
+
+/* Lets a container join only the network of a running task. Podman starts the containers
+ * on which another one depends, and so would skip the checks after their creation. The
+ * request gets the ID, because a restart gives the name to a new container. */
+static int request_confine_network(struct nomad_task *task, json_t *request)
+{
+    const struct timespec pause = { 0, 200000000 };
+    json_t *network = json_object_get(request, "netns");
+    int code;
+
+    if (strcmp(json_text(network, "nsmode"), "container") != 0)
+        return 0;
+    code = network_resolve_owner(task, network, true);
+    if (code > 0)
+        task->host->driver->event(task, "Waiting for the task that network_mode names");
+    /* Poll, because the other start can also end with the removal of its container. */
+    for (int i = 1; code > 0; i++) {
+        nanosleep(&pause, NULL);
+        code = network_resolve_owner(
+            task, network, i < OWNER_POLLS_MAX && !task->host->driver->unwanted(task));
+    }
+    return code;
+}
+
 static int container_start_once(struct nomad_task *task, char *id, size_t size)
 {
     const struct plugin_state *plugin = task->instance->state;
@@ -361,6 +413,8 @@ static int container_start_once(struct nomad_task *task, char *id, size_t size)
                                 "slirp4netns connects from outside of the container");
     if (r == 0)
         r = request_check_image(task, body);
+    if (r == 0 && images_are_confined(task))
+        r = request_confine_network(task, body);
     if (r == 0)
         r = container_create(task, body, id, size);
     if (r == 0 && images_are_confined(task))

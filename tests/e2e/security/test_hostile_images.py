@@ -86,6 +86,30 @@ def test_image_does_not_reach_the_node(driver):
         check_contains(events, 'the annotation "run.oci.seccomp.plugins"' if is_copied else SUCCESS)
 
 
+def test_shared_network_starts_no_other_container():
+    """The test creates the other container, as the driver does before it checks or searches an image."""
+    node, image = Node('podman'), 'localhost/web:1'
+    node.engine.create_image(image)
+
+    def submit(name, mode, *options):
+        gate = f'template {{\n destination = "local/gate"\n data = "{{{{ nomadVar `nomad/jobs/{name}` }}}}"\n}}'
+        job_submit(node.agent, name, f'image = "{image}"\n network_mode = "{mode}"\n' + shell('true'), driver='podman', task=gate)
+        peer = 'peer-' + node.agent.wait_for_alloc(name, 'pending')['ID']
+        node.engine.run_client('create', '--network=none', f'--name={peer}', *options, image, 'sleep', '600')
+        node.agent.cli('var', 'put', f'nomad/jobs/{name}', 'open=1')
+        node.agent.until(lambda: any(text in str(node.agent.allocs(name)) for text in ('network_mode', SUCCESS)), 'the start')
+        check_equal(node.engine.run_client('inspect', '--format={{.State.Status}}', peer).strip(), 'created')
+        return peer
+
+    label = '--label=nomad.task_id=peer'
+    node.engine.run_client('rm', submit('refused', 'task:peer', label))
+    check_contains(job_events(node.agent, 'refused'), 'is not running')
+    submit('searcher', 'container:peer-${NOMAD_ALLOC_ID}')
+    check_contains(job_events(node.agent, 'searcher'), 'is not running')
+    node.engine.run_client('start', submit('accepted', 'task:peer', label))
+    check_contains(job_events(node.agent, 'accepted'), SUCCESS)
+
+
 @pytest.mark.parametrize('driver, is_newer', [('docker', False), ('docker', True), ('podman', False)])
 def test_containers_have_only_standard_device_files(driver, is_newer):
     registry, node, folder = Registry(), Node(driver, is_newer=is_newer), 'f' * 200 + '/'
