@@ -247,3 +247,17 @@ int image_find(struct nomad_task *task, const char *name, const nomad_strings *d
     }
     return nomad_fail(task, -ELOOP, "image '%s' has too many base images", path);
 }
+
+int image_check_early(struct nomad_task *task, const char *name,
+                      const nomad_strings *dirs)
+{
+    char path[QEMU_PATH_MAX];
+
+    if (*name != '/' || strstr(name, task->alloc_id) ||
+        image_find(task, name, dirs, path) == 0)
+        return 0;
+    if (realpath(name, path) && !strcmp(name, path) &&
+        !image_path_is_allowed(task, path, dirs))
+        return -EINVAL;
+    return -ENOENT; /* An earlier task can still write the file, or change a link. */
+}

@@ -651,6 +651,7 @@ static int qemu_check_task(struct nomad_task *task, char *program)
 
 static int qemu_prefetch(struct nomad_task *task)
 {
+    const struct qemu_settings *settings = task->instance->config;
     const struct qemu_config *config = task->config;
     struct qemu_line line = { 0 };
     char program[QEMU_PATH_MAX];
@@ -659,7 +660,9 @@ static int qemu_prefetch(struct nomad_task *task)
     if (r == 0 && task->ports.n)
         r = line_add_ports(task, &line);
     line_done(&line);
-    return r < 0 ? -EINVAL : 0;
+    if (r < 0)
+        return -EINVAL;
+    return image_check_early(task, config->image_path, &settings->image_paths);
 }
 
 static int qemu_start(struct nomad_task *task, struct nomad_network *ret_network)

@@ -18,6 +18,10 @@ struct qemu_settings {
  * the reason. */
 int image_find(struct nomad_task *task, const char *name, const nomad_strings *dirs,
                char path[QEMU_PATH_MAX]);
+/* image.c: runs these checks for the call `prefetch`, unless the image is in the folder
+ * of the allocation, which does not exist yet. */
+int image_check_early(struct nomad_task *task, const char *name,
+                      const nomad_strings *dirs);
 
 /* kvm.c: returns NULL if KVM works, or else the reason why it does not. */
 const char *kvm_missing(void);
