@@ -74,8 +74,9 @@ void launcher_free(struct launcher *launcher);
 void launcher_exec(struct launcher *launcher, const char *id, const void *spec,
                    size_t size, launcher_cb *cb, void *arg);
 /* Answers -EACCES if the policy forbids this user ("": not checked) or one of these
- * mounts (struct nomad_mount) to an isolated task. Starts nothing. */
-void launcher_check_task(struct launcher *launcher, const char *user,
+ * mounts (struct nomad_mount) to a task. `program` is the command of a task without
+ * isolation, and NULL for an isolated task. Starts nothing. */
+void launcher_check_task(struct launcher *launcher, const char *user, const char *program,
                          void **mounts, uint32_t mount_count, launcher_cb *cb, void *arg);
 
 /* Cleans up after a dead supervisor: kills its task's remaining processes, and deletes
@@ -256,6 +257,10 @@ struct launcher_network {
 void launcher_create_netns(struct launcher *launcher,
                            const struct launcher_network *network, launcher_cb *cb,
                            void *arg);
+/* Applies the checks of launcher_create_netns(), and creates nothing. */
+void launcher_check_netns(struct launcher *launcher,
+                          const struct launcher_network *network, launcher_cb *cb,
+                          void *arg);
 /* Connects a namespace of launcher_create_netns() to a CNI network, by running its
  * programs. An earlier connection of this name is undone first. The answer's data is
  * "<IPv4 address> <IPv6 address>", with "-" for a missing address. If both names are

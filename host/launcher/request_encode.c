@@ -93,14 +93,14 @@ void launcher_exec(struct launcher *launcher, const char *id, const void *spec,
     request_send(launcher, &builder, spec, size, NULL, 0, cb, arg);
 }
 
-void launcher_check_task(struct launcher *launcher, const char *user,
+void launcher_check_task(struct launcher *launcher, const char *user, const char *program,
                          void **mounts, uint32_t mount_count, launcher_cb *cb, void *arg)
 {
-    struct request_builder builder = { .f = { .op = OP_CHECK } };
+    struct request_builder builder = { .f = { .op = OP_CHECK, .v = { !!program } } };
     struct exec_spec spec = { .user = user, .mounts = { mount_count, mounts } };
     _cleanup_(nm_buf_done) struct nm_buf bytes = { 0 };
 
-    spec.command = "unused"; /* The decoder requires a command. */
+    spec.command = program ? program : "unused"; /* The decoder requires a command. */
     exec_spec_encode(&spec, &bytes);
     request_send(launcher, &builder, bytes.p, bytes.n, NULL, 0, cb, arg);
 }
@@ -278,11 +278,11 @@ void launcher_listen(struct launcher *launcher, const char *path, unsigned mode,
     request_send_paths(launcher, OP_LISTEN, path, NULL, mode, 0, cb, arg);
 }
 
-void launcher_create_netns(struct launcher *launcher,
-                           const struct launcher_network *network, launcher_cb *cb,
-                           void *arg)
+static void request_send_network(struct launcher *launcher, enum launcher_op op,
+                                 const struct launcher_network *network, launcher_cb *cb,
+                                 void *arg)
 {
-    struct request_builder builder = { .f = { .op = OP_NETNS,
+    struct request_builder builder = { .f = { .op = (uint16_t)op,
                                               .v = { network->only_unused_ports } } };
 
     request_add_string(&builder, network->name);
@@ -298,6 +298,20 @@ void launcher_create_netns(struct launcher *launcher,
      * the strings in a record, which later versions read. */
     request_send(launcher, &builder, nm_s(network->from), strlen(nm_s(network->from)),
                  NULL, 0, cb, arg);
+}
+
+void launcher_create_netns(struct launcher *launcher,
+                           const struct launcher_network *network, launcher_cb *cb,
+                           void *arg)
+{
+    request_send_network(launcher, OP_NETNS, network, cb, arg);
+}
+
+void launcher_check_netns(struct launcher *launcher,
+                          const struct launcher_network *network, launcher_cb *cb,
+                          void *arg)
+{
+    request_send_network(launcher, OP_NETNS_CHECK, network, cb, arg);
 }
 
 void launcher_delegate_netns(struct launcher *launcher,

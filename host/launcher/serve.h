@@ -288,6 +288,8 @@ int op_measure(struct launcher_state *launcher, const struct op_request *request
 bool network_is_recorded(const struct launcher_state *launcher, const char *name);
 int op_netns(struct launcher_state *launcher, const struct op_request *request,
              struct nm_error *error);
+int op_netns_check(struct launcher_state *launcher, const struct op_request *request,
+                   struct nm_error *error);
 int op_netns_remove(struct launcher_state *launcher, const struct op_request *request,
                     struct nm_error *error);
 int op_cores(struct launcher_state *launcher, const struct op_request *request,

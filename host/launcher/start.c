@@ -136,8 +136,8 @@ int op_check(struct launcher_state *launcher, const struct op_request *request,
 
     if (code < 0 || !launcher->policy)
         return code;
-    /* The task has no folder yet. */
-    spec.root = nm_arena_printf(request->arena, "%s/task", launcher->alloc_path);
+    if (!request->f.v[0]) /* The task is isolated, but has no folder yet. */
+        spec.root = nm_arena_printf(request->arena, "%s/task", launcher->alloc_path);
     spec.flags = NOMAD_NS_PID;
     return spec_complete(launcher, &spec, request->arena, error);
 }

@@ -280,6 +280,7 @@ static const struct nomad_driver driver = {
 NOMAD_FACT("settings_options", "enabled=driver.raw_exec.enable:bool");
 NOMAD_FACT("idle", "stop");
 NOMAD_FACT("isolation", "none");
+NOMAD_FACT("uses", "launcher");
 NOMAD_PLUGIN(DRIVER, "raw_exec", "1.0.0", &driver, .config = &settings_schema,
              .init = raw_exec_init);
 NOMAD_FACT("unknown_options", "command");

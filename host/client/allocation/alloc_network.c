@@ -234,10 +234,8 @@ static nomad_blocks alloc_network_list_forwards(const struct alloc_runner *alloc
     return (nomad_blocks){ ports.n, ports.v };
 }
 
-static const char *const *alloc_network_port_lines(const struct alloc_runner *alloc,
-                                                   struct nm_arena *arena)
+static const char *const *forwards_format(nomad_blocks ports, struct nm_arena *arena)
 {
-    nomad_blocks ports = alloc_network_list_forwards(alloc, arena);
     const char **lines = NM_GET_N(arena, ports.n + 1, const char *);
 
     for (uint32_t i = 0; i < ports.n; i++) {
@@ -283,22 +281,33 @@ static struct plugin *alloc_network_find_driver(const struct alloc_runner *alloc
     return NULL;
 }
 
-static void alloc_network_send_launcher(struct alloc_runner *alloc, const char *from,
-                                        launcher_cb *cb)
+static struct launcher_network alloc_network_describe(const struct alloc_runner *alloc,
+                                                      nomad_blocks forwards,
+                                                      struct nm_arena *arena)
 {
-    _cleanup_(nm_arena_freep) struct nm_arena *ar = nm_arena_new();
     const struct client_options *options = &alloc->client->o;
-    struct launcher_network network = { .name = alloc->id, .from = from };
+    struct launcher_network network = { .name = alloc->id };
 
     if (nm_streq(alloc_network_config(alloc)->mode, "bridge")) {
         network.bridge = options->bridge_name;
         network.net = options->bridge_net;
         network.net6 = options->bridge_net6;
         network.hairpin = options->bridge_hairpin;
-        network.ports = alloc_network_port_lines(alloc, ar);
+        network.ports = forwards_format(forwards, arena);
         network.only_unused_ports = client_is_hardened(alloc->client);
     }
-    network.redirects = transparent_make_rules(alloc, ar);
+    network.redirects = transparent_make_rules(alloc, arena);
+    return network;
+}
+
+static void alloc_network_send_launcher(struct alloc_runner *alloc, const char *from,
+                                        launcher_cb *cb)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct launcher_network network =
+        alloc_network_describe(alloc, alloc_network_list_forwards(alloc, arena), arena);
+
+    network.from = from;
     launcher_create_netns(alloc->client->launcher, &network, cb, alloc);
 }
 
@@ -372,7 +381,7 @@ static void alloc_network_delegate(struct alloc_runner *alloc,
         .config_dir = alloc->client->o.cni_config_dir,
         .path = alloc->client->o.cni_path,
         .args = arguments,
-        .ports = alloc_network_port_lines(alloc, arena),
+        .ports = forwards_format(alloc_network_list_forwards(alloc, arena), arena),
         .only_unused_ports = client_is_hardened(alloc->client),
     };
 
@@ -489,22 +498,90 @@ static int alloc_network_check_arguments(struct alloc_runner *alloc,
     return 0;
 }
 
+int alloc_network_check(struct alloc_runner *alloc, struct nm_error *reterr)
+{
+    int code = 0;
+
+    /* Container engines also forward ports in the node's network. */
+    if (alloc_has_own_network(alloc) || client_is_hardened(alloc->client))
+        code = alloc_network_check_ports(alloc, reterr);
+    if (code < 0 || !alloc_has_own_network(alloc))
+        return code;
+    code = alloc_network_check_arguments(alloc, reterr);
+    return code < 0 ? code : transparent_check(alloc, reterr);
+}
+
+/* Returns true if the launcher could mistake a task for a service of the machine. Only a
+ * launcher with a policy recognizes the users of the tasks that it has started. */
+static bool alloc_can_resemble_service(const struct alloc_runner *alloc)
+{
+    for (size_t i = 0; i < alloc->tasks_n; i++) {
+        const struct nm_value *config = alloc->tasks[i]->task->config;
+        const struct plugin *driver = task_driver(alloc->tasks[i]);
+        bool is_recognized = geteuid() != 0 && driver && plugin_is_described(driver) &&
+                             plugin_driver_isolation(driver) == NOMAD_FS_CHROOT;
+
+        if ((config && nm_value_get(config, "network_mode")) ||
+            (!alloc_has_own_network(alloc) && !is_recognized))
+            return true;
+    }
+    return false;
+}
+
+/* Returns the forwarded ports on which a present listener makes the update fail. These
+ * are the static ports that no other allocation can release. The tasks of the same job
+ * can also release ports that they have not declared. */
+static nomad_blocks alloc_network_list_new_forwards(const struct alloc_runner *alloc,
+                                                    struct nm_arena *arena)
+{
+    const nm_list *reserved = &alloc_network_config(alloc)->reserved_ports;
+    nomad_blocks forwards = alloc_network_list_forwards(alloc, arena);
+    bool *is_new = NM_GET_N(arena, UINT16_MAX + 1, bool);
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < reserved->n; i++)
+        is_new[(uint16_t)NM_AT(nm_port, *reserved, i)->value] = true;
+    for (struct nm_map_iter iter = { 0 };
+         reserved->n && nm_map_next(alloc->client->allocs, &iter);) {
+        const struct alloc_runner *other = iter.val;
+        nm_list held;
+
+        if (other->phase < ALLOC_RUNNING || other->phase >= ALLOC_DEAD)
+            continue;
+        if (nm_streq(other->alloc->job_id, alloc->alloc->job_id) &&
+            alloc_can_resemble_service(other))
+            return (nomad_blocks){ 0 };
+        held = alloc_list_ports(other, arena);
+        for (uint32_t i = 0; i < held.n; i++)
+            is_new[(uint16_t)((struct node_port *)held.v[i])->number] = false;
+    }
+    for (uint32_t i = 0; i < forwards.n; i++)
+        if (is_new[(uint16_t)((struct nomad_network_port *)forwards.v[i])->host_port])
+            forwards.v[count++] = forwards.v[i];
+    return (nomad_blocks){ count, forwards.v };
+}
+
+void alloc_network_check_policy(struct alloc_runner *alloc, launcher_cb *cb, void *arg)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct launcher_network network = alloc_network_describe(
+        alloc, alloc_network_list_new_forwards(alloc, arena), arena);
+
+    launcher_check_netns(alloc->client->launcher, &network, cb, arg);
+}
+
 void alloc_network_create(struct alloc_runner *alloc,
                           void (*done)(struct alloc_runner *alloc))
 {
     struct nm_error error = { 0 };
+    int code = alloc_network_check(alloc, &error);
 
-    /* Container engines also forward ports in the node's network. */
-    if (!alloc_has_own_network(alloc) &&
-        (!client_is_hardened(alloc->client) ||
-         alloc_network_check_ports(alloc, NM_UNREAD) == 0)) {
+    if (code == 0 && !alloc_has_own_network(alloc)) {
         done(alloc);
         return;
     }
     alloc->pending_done = done;
-    if (alloc_network_check_ports(alloc, &error) < 0 ||
-        alloc_network_check_arguments(alloc, &error) < 0 ||
-        transparent_check(alloc, &error) < 0) {
+    if (code < 0) {
         alloc_request_begin(alloc);
         alloc_request_end(alloc, error.code, error.what);
         return;

@@ -23,12 +23,17 @@
  *
  * Between two nodes, the servers pass the state on. The predecessor has awaits_successor
  * until the successor is stopped, or reports the end of is_prefetching. */
+#include <unistd.h>
+
 #include "base/backoff.h"
 #include "client/allocation/allocation.h"
 #include "client/hooks/artifact_stage.h"
+#include "client/network/network.h"
+#include "client/node/node.h"
 #include "client/state/alloc_memory.h"
 #include "jobspec/jobspec.h"
 #include "plugin/facts.h"
+#include "plugin/kinds/device.h"
 #include "plugin/task_memory.h"
 
 #define RETRY_MIN (2 * NM_SECOND)
@@ -42,6 +47,9 @@ struct alloc_prefetch_download {
     struct artifacts_hook *artifacts;
     struct user_check *user_check;
     struct policy_request *policy_request;
+    struct policy_request *network_request; /* only the first task has one */
+    struct plugin_request *device_request;
+    uint32_t next_device;    /* index of the group of devices to check next */
     bool is_partial;         /* `handle` has only the known values of the config */
     bool needs_credentials;  /* decided before the first attempt has read any */
     bool awaits_credentials; /* counts as one running download */
@@ -160,7 +168,10 @@ static nm_list task_predict_mounts(struct task_runner *task, struct nm_arena *ar
     nm_list mounts = { 0 };
 
     mount.host_path = mount.propagation = mount.selinux_label = "";
-    if (!task_value_is_known(task, spec->config) || spec->csi_plugin_config ||
+    hook_storage_add_mounts(task, arena, &mounts);
+    for (uint32_t i = 0; i < mounts.n; i++)
+        ((struct nomad_mount *)mounts.v[i])->host_path = "";
+    if (!task_value_is_known(task, spec->config) ||
         (spec->resources && spec->resources->devices.n))
         nm_list_push(arena, &mounts, nm_arena_mem(arena, &mount, sizeof mount));
     for (uint32_t i = 0; i < spec->volume_mounts.n; i++) {
@@ -188,6 +199,22 @@ static int task_list_host_mounts(struct task_runner *task, struct nm_arena *aren
             return nm_fail(reterr, error.code, "%s", error.what);
         if (mount)
             nm_list_push(arena, ret, mount);
+    }
+    return 0;
+}
+
+/* Checks the destinations of templates that have no variables. */
+static int task_check_templates(struct task_runner *task, struct nm_arena *arena,
+                                struct nm_error *reterr)
+{
+    const nm_list *templates = &task->task->templates;
+    const struct task_env *env = templates->n ? task_runner_env(task, arena) : NULL;
+
+    for (uint32_t i = 0; i < templates->n; i++) {
+        const char *path = nm_s(NM_AT(nm_template, *templates, i)->dest_path);
+
+        if (!strchr(path, '$') && !hook_path(task, env, arena, path, true, reterr))
+            return reterr->code;
     }
     return 0;
 }
@@ -389,6 +416,36 @@ static void download_finish(struct alloc_prefetch_download *download)
     prefetch_continue(download->task->alloc);
 }
 
+static struct policy_request *policy_request_new(struct alloc_prefetch_download *download)
+{
+    struct policy_request *request = nm_alloc(sizeof *request);
+
+    request->download = download;
+    download->task->alloc->prefetch->running++;
+    return request;
+}
+
+/* Cancels the requests to the launcher and to device plugins. Returns their number. */
+static size_t download_cancel_checks(struct alloc_prefetch_download *download)
+{
+    struct policy_request *requests[] = { download->policy_request,
+                                          download->network_request };
+    size_t count = download->device_request ? 1 : 0;
+
+    if (download->device_request)
+        plugin_request_cancel(nm_take(&download->device_request));
+    for (size_t i = 0; i < NM_COUNT(requests); i++) {
+        if (!requests[i])
+            continue;
+        requests[i]->download = NULL;
+        count++;
+    }
+    download->policy_request = download->network_request = NULL;
+    return count;
+}
+
+static void download_check_next_device(struct alloc_prefetch_download *download);
+
 static void download_on_policy(const struct launcher_answer *answer, void *arg)
 {
     _cleanup_free_ struct policy_request *request = arg;
@@ -397,12 +454,72 @@ static void download_on_policy(const struct launcher_answer *answer, void *arg)
 
     if (!download)
         return;
-    download->policy_request = NULL;
-    if (answer->code == -EACCES) {
+    if (answer->code == -EACCES || answer->code == -EADDRINUSE) {
         nm_fail(&error, answer->code, "%s", answer->error);
         prefetch_reject(download->task, &error);
     }
+    if (request == download->network_request) {
+        download->network_request = NULL;
+    } else {
+        download->policy_request = NULL;
+        download_check_next_device(download);
+    }
     download_finish(download);
+}
+
+/* Lets the launcher check the paths of devices. Its policy treats a device file like a
+ * writable mount. An error of the plugin can be temporary, so only the start reports it.
+ */
+static void download_on_device(const struct nm_error *error,
+                               const struct device_grant *grant, void *arg)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct alloc_prefetch_download *download = arg;
+    nm_list mounts = { 0 };
+
+    download->device_request = NULL;
+    for (uint32_t i = 0; !error && i < grant->mounts.n; i++)
+        nm_list_push(arena, &mounts, grant->mounts.v[i]);
+    for (uint32_t i = 0; !error && i < grant->files.n; i++) {
+        const struct nomad_device_file *file = grant->files.v[i];
+        struct nomad_mount mount = { .size = sizeof mount, .host_path = file->host_path };
+
+        nm_list_push(arena, &mounts, nm_arena_mem(arena, &mount, sizeof mount));
+    }
+    download->policy_request = policy_request_new(download);
+    launcher_check_task(download->task->alloc->client->launcher, "", NULL, mounts.v,
+                        mounts.n, download_on_policy, download->policy_request);
+    download_finish(download);
+}
+
+static void download_check_next_device(struct alloc_prefetch_download *download)
+{
+    struct task_runner *task = download->task;
+    const struct nm_allocated_device_resource *group =
+        hook_devices_get_unused(task, download->next_device++);
+    struct plugin *plugin = group ? devices_plugin(task->alloc->client, group) : NULL;
+
+    /* The launcher has no policy for root. */
+    if (!plugin || geteuid() == 0 || task->alloc->prefetch->must_repeat ||
+        plugin_driver_isolation(task->plugin) != NOMAD_FS_CHROOT)
+        return;
+    task->alloc->prefetch->running++;
+    download->device_request =
+        plugin_device_reserve(plugin, &(struct device_selection){ group->device_ids },
+                              download_on_device, download);
+}
+
+/* Returns the command that the launcher will run without isolation, or NULL. */
+static const char *task_predict_raw_program(struct task_runner *task,
+                                            struct nm_arena *arena)
+{
+    const char *program;
+
+    if (!plugin_has_fact(task->plugin, FACT_USES, "launcher") || !task->task->config)
+        return NULL;
+    program = nm_value_get_str(task->task->config, "command", "");
+    program = task_predict_text(task, program, arena);
+    return *program && !strchr(program, '{') ? program : NULL;
 }
 
 /* Lets the launcher check the task once the client and the driver have accepted it. */
@@ -410,21 +527,39 @@ static void download_check_policy(struct alloc_prefetch_download *download)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     struct task_runner *task = download->task;
-    const char *user;
+    const char *user, *program;
     nm_list mounts;
 
     if (download->user_check || download->handle || task->alloc->prefetch->must_repeat ||
-        !plugin_driver_prefetches(task->plugin) ||
-        plugin_driver_isolation(task->plugin) != NOMAD_FS_CHROOT)
+        !plugin_driver_prefetches(task->plugin))
+        return;
+    program = task_predict_raw_program(task, arena);
+    if (!program && plugin_driver_isolation(task->plugin) != NOMAD_FS_CHROOT)
         return;
     user = task_predict_text(task, task->task->user, arena);
     (void)task_list_host_mounts(task, arena, &mounts, NM_UNREAD); /* checked before */
-    download->policy_request = nm_alloc(sizeof *download->policy_request);
-    download->policy_request->download = download;
-    task->alloc->prefetch->running++;
+    hook_storage_add_mounts(task, arena, &mounts);
+    download->next_device = 0;
+    download->policy_request = policy_request_new(download);
     launcher_check_task(task->alloc->client->launcher,
-                        nm_streq(user, UNKNOWN_VALUE) ? "" : user, mounts.v, mounts.n,
-                        download_on_policy, download->policy_request);
+                        nm_streq(user, UNKNOWN_VALUE) ? "" : user, program, mounts.v,
+                        mounts.n, download_on_policy, download->policy_request);
+}
+
+/* Checks the network of the group. The first task reports a refusal. */
+static void prefetch_check_network(struct alloc_runner *alloc)
+{
+    struct alloc_prefetch_download *download = alloc->prefetch->v;
+    struct nm_error error = { 0 };
+
+    if (!alloc->tasks_n)
+        return;
+    if (alloc_network_check(alloc, &error) < 0) {
+        prefetch_reject(download->task, &error);
+    } else if (alloc_has_own_network(alloc)) {
+        download->network_request = policy_request_new(download);
+        alloc_network_check_policy(alloc, download_on_policy, download->network_request);
+    }
 }
 
 static void download_on_user(const struct nm_error *error, void *arg)
@@ -578,6 +713,8 @@ static void download_start_image(struct alloc_prefetch_download *download)
     if (!task->plugin)
         return;
     if (hook_validate_check(task, &error) < 0 || hook_volumes_check(task, &error) < 0 ||
+        hook_storage_check(task, &error) < 0 ||
+        task_check_templates(task, arena, &error) < 0 ||
         task_list_host_mounts(task, arena, &mounts, &error) < 0) {
         prefetch_reject(task, &error);
         return;
@@ -672,6 +809,7 @@ static void prefetch_on_deadline(void *arg)
     prefetch->running++; /* keeps the attempt from ending inside the loop */
     for (size_t i = 0; i < alloc->tasks_n; i++) {
         struct alloc_prefetch_download *download = &prefetch->v[i];
+        size_t check_count;
 
         if (download->awaits_credentials)
             download_on_credentials(&error, download);
@@ -682,12 +820,10 @@ static void prefetch_on_deadline(void *arg)
         }
         if (download->handle)
             download_on_image(&error, download);
-        if (download->policy_request) {
-            download->policy_request->download = NULL;
-            download->policy_request = NULL;
+        check_count = download_cancel_checks(download);
+        prefetch->running -= check_count;
+        if (check_count)
             download_fail(download, &error, true);
-            download_finish(download);
-        }
         if (download->artifacts) {
             artifacts_abandon(download->artifacts);
             download_on_artifacts(&error, download);
@@ -716,6 +852,7 @@ static void prefetch_attempt(struct alloc_runner *alloc)
         if (!prefetch->deadline.armed && deadline_ns > 0)
             env_timer(alloc->client->env, &prefetch->deadline, deadline_ns,
                       prefetch_on_deadline, alloc);
+        prefetch_check_network(alloc);
         prefetch_start_downloads(alloc);
     }
     prefetch_continue(alloc);
@@ -767,8 +904,7 @@ void alloc_prefetch_cancel(struct alloc_runner *alloc)
     for (size_t i = 0; i < alloc->tasks_n; i++) {
         if (alloc->prefetch->v[i].user_check)
             hook_user_cancel_check(alloc->prefetch->v[i].user_check);
-        if (alloc->prefetch->v[i].policy_request)
-            alloc->prefetch->v[i].policy_request->download = NULL;
+        (void)download_cancel_checks(&alloc->prefetch->v[i]);
         if (alloc->prefetch->v[i].handle)
             driver_task_free(alloc->prefetch->v[i].handle);
         if (alloc->prefetch->v[i].artifacts)

@@ -119,6 +119,11 @@ void alloc_migrate_report_failure(struct alloc_runner *alloc, const char *reason
 /* ---- alloc_network.c --------------------------------------------------------------- */
 void alloc_network_create(struct alloc_runner *alloc,
                           void (*done)(struct alloc_runner *alloc));
+/* Runs the client's own checks of alloc_network_create(), and changes nothing. */
+int alloc_network_check(struct alloc_runner *alloc, struct nm_error *reterr);
+/* Runs the launcher's checks of a group's own network, while the previous allocation
+ * still runs. */
+void alloc_network_check_policy(struct alloc_runner *alloc, launcher_cb *cb, void *arg);
 /* Sets the IPv4 or the IPv6 address. */
 void alloc_network_add_address(struct alloc_runner *alloc, const char *ip);
 /* Stores the name servers of the network, unless the job has a dns block. `json` is an

@@ -78,6 +78,15 @@ static const char *device_used_by_any(const struct task_runner *task,
     return NULL;
 }
 
+const struct nm_allocated_device_resource *
+hook_devices_get_unused(const struct task_runner *task, uint32_t index)
+{
+    const struct nm_allocated_device_resource *group = device_group_at(task, index);
+    const struct task_runner *user;
+
+    return group && !device_used_by_any(task, &user) ? group : NULL;
+}
+
 static void devices_finish(struct devices_reservation *reservation,
                            const struct nm_error *error)
 {

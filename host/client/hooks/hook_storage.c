@@ -153,33 +153,37 @@ static void storage_folders_on_removed(void *arg)
 }
 
 /* ---- before the start -------------------------------------------------------------- */
-static void storage_add_mount(struct task_runner *task, const char *from, const char *to,
-                              const char *spread)
+static void storage_add_mount(struct nm_arena *arena, nm_list *mounts, const char *from,
+                              const char *to, const char *spread)
 {
-    struct nomad_mount *mount = NM_GET(task->mount_arena, struct nomad_mount);
+    struct nomad_mount *mount = NM_GET(arena, struct nomad_mount);
 
     *mount = (struct nomad_mount){
         .size = sizeof *mount, .host_path = from, .task_path = to, .propagation = spread
     };
-    nm_list_push(task->mount_arena, &task->mounts, mount);
+    nm_list_push(arena, mounts, mount);
 }
 
-static int storage_prepare(struct task_runner *task, struct nm_error *error)
+int hook_storage_check(const struct task_runner *task, struct nm_error *reterr)
 {
-    struct nm_arena *arena = task->mount_arena;
-    const char *dir = storage_socket_dir(task, arena),
-               *root = storage_mount_root(task, arena);
     const struct nm_task_csi_plugin_config *config = storage_config(task);
 
-    if (strchr(config->id, '/') || config->id[0] == '.')
-        return nm_fail(error, NM_EINVALID, "'%s' is not a valid ID of a storage plugin",
+    if (config && (strchr(config->id, '/') || config->id[0] == '.'))
+        return nm_fail(reterr, NM_EINVALID, "'%s' is not a valid ID of a storage plugin",
                        config->id);
-    if (storage_task_sees_node(task))
-        return 0;
-    storage_add_mount(task, dir, config->mount_dir, "bidirectional");
-    storage_add_mount(task, root, storage_path_in_task(task, arena), "bidirectional");
-    storage_add_mount(task, "/dev", "/dev", "private");
     return 0;
+}
+
+void hook_storage_add_mounts(const struct task_runner *task, struct nm_arena *arena,
+                             nm_list *mounts)
+{
+    if (!storage_config(task) || storage_task_sees_node(task))
+        return;
+    storage_add_mount(arena, mounts, storage_socket_dir(task, arena),
+                      storage_config(task)->mount_dir, "bidirectional");
+    storage_add_mount(arena, mounts, storage_mount_root(task, arena),
+                      storage_path_in_task(task, arena), "bidirectional");
+    storage_add_mount(arena, mounts, "/dev", "/dev", "private");
 }
 
 void hook_storage_env(const struct task_runner *task, struct nm_arena *arena,
@@ -199,11 +203,11 @@ void hook_storage_start(struct task_runner *task)
 {
     struct nm_error error = { 0 };
 
-    if (storage_config(task)) {
+    if (storage_config(task) && hook_storage_check(task, &error) == 0) {
         /* created by the hook "volumes", which runs before this one */
         if (!task->mount_arena)
             task->mount_arena = nm_arena_new();
-        storage_prepare(task, &error);
+        hook_storage_add_mounts(task, task->mount_arena, &task->mounts);
     }
     if (!storage_config(task) || error.code)
         task_runner_hook_end(task, error.code ? &error : NULL);

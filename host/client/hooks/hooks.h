@@ -14,6 +14,10 @@ void hook_artifacts_running(struct task_runner *task); /* artifact_watch.c */
 void hook_artifacts_stop(struct task_runner *task);
 void hook_cleanup_cancel(struct task_runner *task);
 void hook_devices_cancel(struct task_runner *task);
+/* Returns a group of the task's devices, or NULL after the last one. Also returns NULL if
+ * another task uses one of the devices, because a reservation can reset them. */
+const struct nm_allocated_device_resource *
+hook_devices_get_unused(const struct task_runner *task, uint32_t index);
 void hook_secrets_cancel(struct task_runner *task);
 void hook_secrets_recovered(struct task_runner *task);
 void hook_secrets_running(struct task_runner *task);
@@ -26,6 +30,9 @@ void hook_api_stop(struct task_runner *task);
 /* Adds the environment variables of a task that is a storage plugin. */
 void hook_storage_env(const struct task_runner *task, struct nm_arena *arena,
                       nomad_map *ret);
+/* Appends the mounts of a task that is a storage plugin. */
+void hook_storage_add_mounts(const struct task_runner *task, struct nm_arena *arena,
+                             nm_list *mounts);
 void hook_storage_running(struct task_runner *task);
 void hook_storage_prekill(struct task_runner *task);
 void hook_storage_stop(struct task_runner *task);
@@ -52,6 +59,7 @@ void hook_user_cancel_check(struct user_check *check);
 
 /* Each function fails if its hook is certain to reject the task. It changes nothing. */
 int hook_validate_check(const struct task_runner *task, struct nm_error *reterr);
+int hook_storage_check(const struct task_runner *task, struct nm_error *reterr);
 int hook_volumes_check(const struct task_runner *task, struct nm_error *reterr);
 
 /* ---- hook_cleanup.c ---------------------------------------------------------------- */

@@ -768,6 +768,44 @@ static int network_check_policy(const struct launcher_state *launcher,
                : 0;
 }
 
+/* Parses and checks a request, and changes nothing. Returns 1 if the network exists, 0 if
+ * it can be created, or an error code. */
+static int network_check_request(struct launcher_state *launcher,
+                                 const struct op_request *request,
+                                 struct network_plan *plan, struct nm_error *error)
+{
+    int code = plan_parse(request->v, request->f.strings_n, request->arena, plan, error);
+
+    plan->from = nm_arena_strn(request->arena, request->bytes, request->f.bytes_n);
+    /* The path can name any namespace of the machine. Accept it only if the operator has
+     * already given root to a plugin. */
+    if (code == 0 && *plan->from && launcher->policy && !workers_include_root(launcher))
+        code = nm_fail(error, -EACCES,
+                       "a driver that creates networks must run as root; to allow it, "
+                       "add the driver to the line 'root_plugins = ...' in " POLICY_PATH);
+    if (code == 0)
+        code = policy_check_bridge(launcher->policy, nm_s(plan->bridge), error);
+    if (code == 0 && launcher->policy)
+        code = network_check_policy(launcher, request, plan, error);
+    if (code < 0)
+        return code;
+    if (network_is_complete(launcher, plan, request->arena))
+        return 1;
+    if (!launcher->policy && !request->f.v[0])
+        return 0;
+    return ports_check_unused(launcher, plan->ports, plan->ports_n[0] + plan->ports_n[1],
+                              error);
+}
+
+int op_netns_check(struct launcher_state *launcher, const struct op_request *request,
+                   struct nm_error *error)
+{
+    struct network_plan plan;
+    int code = network_check_request(launcher, request, &plan, error);
+
+    return NM_MIN(code, 0);
+}
+
 /* Creates a missing network. The answer has the addresses inside, "-" for none, and
  * whether the network existed already: "172.26.64.2 fd00::2 made". */
 static int network_provide(struct launcher_state *launcher,
@@ -775,25 +813,10 @@ static int network_provide(struct launcher_state *launcher,
 {
     char ip[2][NM_IP_TEXT] = { "-", "-" };
     struct network_plan plan;
-    int code = plan_parse(request->v, request->f.strings_n, request->arena, &plan, error);
-    bool exists;
+    int code = network_check_request(launcher, request, &plan, error);
+    bool exists = code > 0;
 
-    plan.from = nm_arena_strn(request->arena, request->bytes, request->f.bytes_n);
-    /* The path can name any namespace of the machine. Accept it only if the operator has
-     * already given root to a plugin. */
-    if (code == 0 && *plan.from && launcher->policy && !workers_include_root(launcher))
-        code = nm_fail(error, -EACCES,
-                       "a driver that creates networks must run as root; to allow it, "
-                       "add the driver to the line 'root_plugins = ...' in " POLICY_PATH);
     if (code == 0)
-        code = policy_check_bridge(launcher->policy, nm_s(plan.bridge), error);
-    if (code == 0 && launcher->policy)
-        code = network_check_policy(launcher, request, &plan, error);
-    exists = code == 0 && network_is_complete(launcher, &plan, request->arena);
-    if (code == 0 && (launcher->policy || request->f.v[0]) && !exists)
-        code = ports_check_unused(launcher, plan.ports, plan.ports_n[0] + plan.ports_n[1],
-                                  error);
-    if (code == 0 && !exists)
         code = network_recreate(launcher, &plan, request, error);
     if (code < 0)
         return code;

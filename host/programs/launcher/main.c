@@ -345,6 +345,7 @@ static void op_dispatch(struct launcher_state *launcher, const struct op_request
         [OP_UNBIND] = { op_unbind, 1, NOW },
         [OP_LISTEN] = { op_listen, 1, LATER },
         [OP_NETNS] = { op_netns, 1, CHILD },
+        [OP_NETNS_CHECK] = { op_netns_check, 1, CHILD },
         [OP_NETNS_REMOVE] = { op_netns_remove, 1, CHILD },
         [OP_DELEGATE] = { op_cni, 4, CHILD },
         [OP_CORES] = { op_cores, 1, NOW },

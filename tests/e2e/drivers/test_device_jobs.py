@@ -8,6 +8,7 @@ import subprocess
 
 from lib import ROOT, Agent, check_equal, launcher_allow
 from lib.engine import Engine
+from lib.hostile import job_submit as plain_job_submit
 
 AGENT = '''
 # The plugin is also known by its name in Nomad.
@@ -154,3 +155,17 @@ def test_container_with_device():
     check_equal([line for line in c['Config']['Env'] if line.startswith('NVIDIA_VISIBLE')], ['NVIDIA_VISIBLE_DEVICES=GPU-big'])
     check_equal([d['PathInContainer'] for d in c['HostConfig']['Devices']], ['/dev/nvidia1', '/dev/nvidiactl'])
     agent.close()
+
+
+def test_update_to_forbidden_device_keeps_the_task():
+    agent = agent_start()
+    launcher_allow(writable=f'!{agent.dir}/dev/nvidia1')
+    plain_job_submit(agent, 'j', SCRIPT, kind='service')
+    old = agent.wait_for_alloc('j')['ID']
+    job_submit(agent, 'j')
+    agent.until(lambda: "not allowed by 'writable'" in str(agent.allocs('j')), 'the refusal')
+    agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+    cards_set(agent, 'GPU-small 8192 ok Tiny\n')
+    agent.until(lambda: not node_devices(agent).get('GPU-big'), 'the loss of a GPU')
+    job_submit(agent, 'j', memory='1 GiB')
+    agent.until(lambda: [alloc['JobVersion'] for alloc in agent.allocs('j', 'running')] == [2], 'the allowed device')

@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """An update whose configuration the driver rejects does not stop running processes."""
 import os
+import pathlib
+import socket
 import subprocess
 
 import pytest
@@ -21,6 +23,7 @@ UPDATES = {
     'variable': ({}, {'Config': SLEEP | {'args': ['${folder}']}}, 'no variable named "folder"'),
     'template': ({}, {'Config': SLEEP | {'workdir': '${folder}'}, 'Templates': [TEMPLATE]}, "'workdir' is not known"),
     'spread': ({'Spreads': [{'Attribute': '${node.unique.id}', 'Weight': 100}]}, {'Config': SLEEP | {'args': '1'}}, 'expected a list'),
+    'path': ({}, {'Config': SLEEP, 'Templates': [TEMPLATE | {'DestPath': 'private/env'}]}, 'belongs to the agent'),
     'system': ({'Type': 'system'}, {'Config': {}}, 'is required'),
 }
 
@@ -85,6 +88,76 @@ def test_launcher_checks_its_policy_before_the_stop():
     agent.wait_for_log(submit('games', ReadOnly=False), 'up')
 
 
+def update_submit(agent, task, **group):
+    """Submits a version of the job j, and returns the ID of its allocation."""
+    task = {'Name': 't', 'Driver': 'exec', 'Config': {'command': '/bin/sleep', 'args': ['600']}, 'KillTimeout': 10**8} | task
+    agent.put('/v1/jobs', {'Job': {'ID': 'j', 'TaskGroups': [{'Name': 'g', 'Tasks': [task], 'Update': {'MinHealthyTime': 10**8}} | group]}})
+    version = agent.get('/v1/job/j')['Version']
+    return agent.until(lambda: next((a['ID'] for a in agent.allocs('j') if a['JobVersion'] == version), None), f'version {version}')
+
+
+def bridge_with_port(port):
+    return {'Networks': [{'Mode': 'bridge', 'ReservedPorts': [{'Label': 'own', 'Value': port}]}]}
+
+
+def test_node_checks_networks_and_programs_before_the_stop():
+    agent = Agent(config='client {\n bridge_network_name = "other"\n}').start()
+    old = update_submit(agent, {})
+    wait_for_event(agent, old, 'Started')
+
+    def check_refusal(reason, task, **group):
+        new = update_submit(agent, task | {'Env': {'CASE': reason}}, **group)
+        agent.until(lambda: reason in str(agent.get(f'/v1/allocation/{new}')['TaskStates']), reason)
+        agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+
+    check_refusal("the bridge 'other'", {}, **bridge_with_port(9201))
+    launcher_allow(networks='other')
+    with socket.create_server(('', 9200)):
+        check_refusal('a service of the machine', {}, **bridge_with_port(9200))
+    check_refusal('the agent of this node listens', {}, **bridge_with_port(agent.get('/v1/agent/self')['config']['Ports']['HTTP']))
+    check_refusal("not allowed by 'propagation'", {'CSIPluginConfig': CSI_PLUGIN})
+    check_refusal('not a valid ID', {'CSIPluginConfig': CSI_PLUGIN | {'ID': '.p'}})
+    check_refusal("not allowed by 'users'", {'Driver': 'raw_exec', 'User': 'games'})
+    launcher_allow(users='games')
+    check_refusal("not allowed by 'programs'", {'Driver': 'raw_exec', 'User': 'games'})
+    launcher_allow(programs='/bin/sleep')
+    for user in 'games', 'nomad':
+        wait_for_event(agent, update_submit(agent, {'Driver': 'raw_exec', 'User': user}, **bridge_with_port(9200)), 'Started')
+    launcher_allow(propagation='bidirectional', writable='/dev')
+    wait_for_event(agent, update_submit(agent, {'CSIPluginConfig': CSI_PLUGIN}), 'Task Setup')
+
+
+def test_listener_of_the_old_task_does_not_block_its_update():
+    Podman().start().create_image('localhost/web:1')
+    agent = Agent().start()
+    config = {'image': 'localhost/web:1', 'network_mode': 'host', 'command': 'sh', 'args': ['-c', 'httpd -p 9200 && echo up; sleep 600']}
+    agent.wait_for_log(update_submit(agent, {'Driver': 'podman', 'Config': config}), 'up')
+    wait_for_event(agent, update_submit(agent, {}, **bridge_with_port(9200)), 'Started')
+
+
+def test_qemu_checks_images_of_the_node_before_the_stop():
+    os.makedirs('/srv/images')
+    disk = pathlib.Path('/srv/images/disk')
+    disk.write_text('x' * 512)
+    disk.chmod(0o666)
+    launcher_allow(writable=disk.parent)
+    agent = Agent(config='plugin "qemu" {\n config { image_paths = ["/srv/images"] }\n}').start()
+
+    def submit(path):
+        return update_submit(agent, {'Driver': 'qemu', 'Config': {'image_path': path, 'args': ['-S']},
+                                     'Templates': [{'EmbeddedTmpl': 'x' * 512, 'DestPath': 'local/disk'}]})
+
+    old = submit('local/disk')
+    wait_for_event(agent, old, 'Started')
+    for path, reason in {'/etc/passwd': 'not in the allowed paths', '/srv/images/missing': 'No such file'}.items():
+        new = submit(path)
+        agent.until(lambda: reason in str(agent.get(f'/v1/allocation/{new}')['TaskStates']), reason)
+        check_equal([a['ID'] for a in agent.allocs('j', 'running')], [old])
+    for path in str(disk), '${NOMAD_TASK_DIR}/disk':
+        wait_for_event(agent, submit(path), 'Started')
+
+
+CSI_PLUGIN = {'ID': 'p', 'Type': 'node', 'MountDir': '/csi'}
 LATE = {'Templates': [TEMPLATE | {'EmbeddedTmpl': 'folder=/tmp\nshell=/bin/sh\ntag=1\nnet=none\nmode=private\nuser=nobody\nmount=local:/c'}],
         'Env': {'mode': 'replaced by the template', 'user': 'root'}}
 MOUNTED = {'VolumeMounts': [{'Volume': 'v', 'Destination': '/data'}]}
@@ -92,16 +165,19 @@ READ_ONLY_MOUNT = {'Volume': 'read-only', 'Destination': '/data'}
 # Each row has members of the new config, members of its task, and the reason of the rejection.
 CONTAINER_UPDATES = [({'privileged': True}, {}, 'privileged'), ({'volumes': ['/srv:/srv']}, {}, 'volumes are not enabled'),
                      ({'volumes': ['../../a:/a']}, {}, 'volumes are not enabled'), ({'volumes': ['/a']}, {}, 'source:target'),
+                     ({}, {'CSIPluginConfig': CSI_PLUGIN | {'MountDir': 'csi'}}, 'absolute path'),
                      ({'volumes': ['${mount}', '/srv:/srv']}, LATE, '"/srv"'),
                      ({'volumes': ['local:a']}, {}, 'absolute path'), ({'volumes': ['local:/local']}, {}, 'two mounts'),
                      ({'volumes': ['local:/data/']}, MOUNTED, 'two mounts'), ({'extra_hosts': ['db=10.0.0.1']}, {}, 'extra_hosts'),
                      ({'image': 'localhost/web:${tag}', 'network_mode': '${net}', 'privileged': True}, LATE, 'privileged')]
 DRIVER_UPDATES = {
     'docker': CONTAINER_UPDATES + [({'work_dir': 'tmp'}, {}, 'work_dir'), ({'volumes': ['local:/a:ro,noexec']}, {}, '"noexec"'),
+                                   ({'devices': [{'host_path': '/dev/mem'}]}, {}, 'allow_devices'),
                                    ({'cgroupns': 'own'}, {}, 'cgroupns'), ({'populate_volumes': ['/a']}, MOUNTED, 'populate_volumes'),
                                    ({'populate_volumes': ['/data']}, {'VolumeMounts': [READ_ONLY_MOUNT]}, 'populate_volumes'),
                                    ({'image': 'localhost/data:1', 'require_mounts': True}, MOUNTED, 'VOLUME /c')],
     'podman': CONTAINER_UPDATES + [({'shm_size': 'big'}, {}, 'not a valid size'), ({'tty': True}, {}, 'tty'),
+                                   ({'devices': ['/dev/mem']}, {}, 'allow_devices'),
                                    ({'network_mode': 'bridge', 'ports': ['htp']}, {}, 'not found')],
     'exec': [({'cap_add': ['sys_admin']}, {}, 'does not allow'), ({}, {'User': 'root'}, 'user.denylist'),
              ({'work_dir': 'tmp', 'args': ['${NOMAD_PORT_http}']}, {'Templates': [TEMPLATE]}, 'work_dir must be absolute'),

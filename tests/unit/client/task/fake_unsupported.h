@@ -146,10 +146,19 @@ void launcher_hold_port(struct launcher *launcher, const char *owner, int64_t po
     fake_answer(launcher, duration_ns ? -EPERM : 0, cb, arg);
 }
 
-void launcher_check_task(struct launcher *launcher, const char *user,
+void launcher_check_netns(struct launcher *launcher,
+                          const struct launcher_network *network, launcher_cb *cb,
+                          void *arg)
+{
+    (void)network;
+    fake_answer(launcher, 0, cb, arg);
+}
+
+void launcher_check_task(struct launcher *launcher, const char *user, const char *program,
                          void **mounts, uint32_t mount_count, launcher_cb *cb, void *arg)
 {
     (void)user;
+    (void)program;
     (void)mounts;
     (void)mount_count;
     fake_answer(launcher, 0, cb, arg);
