@@ -66,6 +66,7 @@ struct group_tally {
     int64_t working;  /* allocations that serve or are done */
     struct health_verdict worst; /* of the present allocations */
     const char *failure, *loss;  /* why allocations have ended without a successor */
+    const char *canary_loss;     /* counts only while the deployment lacks a canary */
     bool has_failed_item;        /* within the count of this version */
     bool had_alloc;              /* in any version; it can have been collected */
     bool has_record;             /* of ended sysbatch work that is not present */
@@ -781,13 +782,16 @@ static void group_add_cause(struct health_tally *tally, struct group_tally *grou
                             const struct nm_alloc *alloc)
 {
     bool is_delayed = alloc_delays_replacement(tally, alloc);
+    const char **loss = &group->loss;
 
     if (!tally->is_batch && !is_delayed && alloc_predates_start(tally, alloc))
         return;
     /* A canary runs in addition to the count, and gets no successor after a loss. */
-    if (!group->loss && !(alloc_runs_as_canary(alloc) && sched_alloc_was_lost(alloc)) &&
+    if (alloc_runs_as_canary(alloc) && sched_alloc_was_lost(alloc))
+        loss = &group->canary_loss;
+    if (!*loss &&
         (!tally->is_batch || alloc->job->version >= jobspec_release(tally->job)))
-        group->loss = alloc_describe_loss(tally, alloc);
+        *loss = alloc_describe_loss(tally, alloc);
     /* A node can return without repeating the work, for example if it is ineligible. */
     if (!group->loss && sched_alloc_was_lost(alloc) &&
         alloc_leaves_work(tally, group, alloc))
@@ -1316,6 +1320,11 @@ static struct health_verdict group_judge_missing(struct health_tally *tally,
     bool is_short = group_is_short(tally, group);
     const struct nm_deployment *rollout;
 
+    if (!cause && group->canary_loss && !tally->is_system &&
+        group_lacks_canary(tally, group)) {
+        cause = group->canary_loss;
+        is_short = true;
+    }
     if (is_short && cause && group->queued && metric)
         return VERDICT(tally, DOWN, "%s. %s", cause,
                        group_describe_placement(tally, group));
