@@ -9,13 +9,15 @@
 
 #define POOL_DIVISOR 4 /* of the node's memory */
 #define POOL_MIN_MB 256
-/* Parts of what the other namespaces leave. A refusal kills a running task, so it has
- * room to grow, even after another namespace has taken all that it can. */
+/* Parts of what the other namespaces leave. Running tasks have room to grow. */
 #define NEW_SHARE_DIVISOR 4
 #define STARTED_SHARE_DIVISOR 2
 /* Running tasks must survive a restart of the agent, although their charges then arrive
  * in another order, and an earlier version may have had no limit. */
 #define RESTORED_EXCESS_DIVISOR 2
+/* A restart of a task ends charges and repeats them. A started allocation therefore keeps
+ * its granted bytes, and can exceed them by this part, regardless of other jobs. */
+#define GRANT_MARGIN_DIVISOR 4
 
 /* The charged arena owns this struct. */
 struct memory_charge {
@@ -80,6 +82,8 @@ size_t alloc_memory_get_excess(const struct alloc_runner *alloc)
     size_t bytes = alloc->charged_bytes + nm_arena_size(nm_arena_of(alloc->alloc->job));
     size_t assured = ASSURED_BYTES_MIN;
 
+    if (alloc->phase < ALLOC_DEAD && alloc->granted_bytes > alloc->charged_bytes)
+        bytes += alloc->granted_bytes - alloc->charged_bytes;
     if (bytes > assured && alloc->phase < ALLOC_DEAD)
         assured = jobspec_get_assured_bytes(alloc->tg);
     return bytes - NM_MIN(bytes, assured);
@@ -98,13 +102,28 @@ size_t alloc_memory_get_share(const struct client *client)
     return pool_get_bytes(client) / NEW_SHARE_DIVISOR;
 }
 
+static bool alloc_counts_as_started(const struct alloc_runner *alloc)
+{
+    for (size_t i = 0; i < alloc->tasks_n; i++)
+        if (alloc->tasks[i]->started_ns)
+            return true;
+    return alloc->restored;
+}
+
+static bool alloc_fits_into_grant(const struct alloc_runner *alloc)
+{
+    size_t margin = alloc->granted_bytes / GRANT_MARGIN_DIVISOR;
+
+    return alloc_counts_as_started(alloc) &&
+           alloc->charged_bytes <= alloc->granted_bytes + margin;
+}
+
 static bool namespace_exceeds_share(const struct alloc_runner *alloc)
 {
     size_t own = 0, others = 0, divisor = NEW_SHARE_DIVISOR;
 
-    for (size_t i = 0; i < alloc->tasks_n; i++)
-        if (alloc->restored || alloc->tasks[i]->started_ns)
-            divisor = STARTED_SHARE_DIVISOR;
+    if (alloc_counts_as_started(alloc))
+        divisor = STARTED_SHARE_DIVISOR;
     for (struct nm_map_iter iter = { 0 }; nm_map_next(alloc->client->allocs, &iter);) {
         const struct alloc_runner *each = iter.val;
         size_t excess = each->phase < ALLOC_DEAD ? alloc_memory_get_excess(each) : 0;
@@ -125,10 +144,20 @@ int alloc_memory_charge(struct alloc_runner *alloc, struct nm_arena *arena,
     struct memory_charge *charge = charge_get(alloc, arena);
     size_t bytes = nm_arena_size(arena) + extra_bytes, before = alloc->charged_bytes;
     size_t excess, total;
+    bool grows = bytes > charge->bytes;
 
     alloc->charged_bytes = before - charge->bytes + bytes;
+    if (!alloc_counts_as_started(alloc))
+        alloc->granted_bytes = before;
+    if (!grows) /* Other jobs can use the memory of data that has become smaller. */
+        alloc->granted_bytes =
+            NM_MIN(alloc->granted_bytes,
+                   NM_MAX(alloc->granted_bytes, before) - (charge->bytes - bytes));
     excess = alloc_memory_get_excess(alloc);
-    if (bytes <= charge->bytes || !excess || !namespace_exceeds_share(alloc)) {
+    if (grows && (!excess || !namespace_exceeds_share(alloc)))
+        alloc->granted_bytes = NM_MAX(alloc->granted_bytes, alloc->charged_bytes);
+    if (!grows || alloc->charged_bytes <= alloc->granted_bytes ||
+        alloc_fits_into_grant(alloc)) {
         charge->bytes = bytes;
         return 0;
     }

@@ -102,6 +102,7 @@ struct alloc_runner {
     struct task_order *order;            /* alloc_order.c */
     struct memory_charge *charges;       /* alloc_memory.c */
     size_t charged_bytes;                /* their sum */
+    size_t granted_bytes;                /* a sum that has passed the check */
 };
 
 #endif

@@ -202,6 +202,7 @@ static int template_render(struct task_templates *templates, struct template_fil
 
 /* ---- variables of templates with env = true ---------------------------------------- */
 
+/* Returns -EAGAIN if a later round must load the variables. */
 static int templates_load_env(struct task_templates *templates, struct nm_error *reterr)
 {
     const char *dir = templates->task->alloc->client->o.alloc_dir;
@@ -223,12 +224,13 @@ static int templates_load_env(struct task_templates *templates, struct nm_error 
         }
     }
     nm_map_normalize(&map, NOMAD_MAP);
-    if (task->template_arena &&
-        nm_arena_size(arena) <= nm_arena_size(task->template_arena)) {
-        alloc_memory_record(task->alloc, arena); /* only growth can fail */
-    } else if (alloc_memory_charge(task->alloc, arena, 0, reterr) < 0) {
+    if (task->template_arena)
+        alloc_memory_move(task->alloc, task->template_arena, arena);
+    if (alloc_memory_charge(task->alloc, arena, 0, reterr) < 0) {
+        if (task->template_arena)
+            alloc_memory_move(task->alloc, arena, task->template_arena);
         nm_arena_free(arena);
-        return reterr->code;
+        return template_budget_postpone(templates, reterr) ? -EAGAIN : reterr->code;
     }
     nm_arena_free(task->template_arena);
     task->template_arena = arena;
@@ -510,11 +512,23 @@ static void templates_resume_wait(struct task_templates *templates)
         template_changed(templates);
 }
 
+/* Ends a round after template_budget_postpone(), and schedules the next one. */
+static void templates_await_memory(struct task_templates *templates)
+{
+    templates->err.code = 0;
+    templates->busy = false;
+    env_timer(templates->task->alloc->client->env, &templates->quiet,
+              template_budget_get_pause_ns(templates), templates_on_quiet, templates);
+    if (templates->task->killing) /* The stop can have arrived during a write. */
+        hook_template_cancel(templates->task);
+}
+
 static void templates_finish_round(struct task_templates *templates)
 {
     struct task_runner *task = templates->task;
     struct client *client = task->alloc->client;
     struct nm_error error = { 0 };
+    int code;
 
     templates->busy = false;
     if (templates->stopping) {
@@ -538,10 +552,17 @@ static void templates_finish_round(struct task_templates *templates)
             return;
         }
     }
-    if (templates_are_rendered(templates) && templates_load_env(templates, &error) < 0) {
+    code = templates_are_rendered(templates) ? templates_load_env(templates, &error) : 0;
+    if (code == -EAGAIN) {
+        templates_await_memory(templates);
+        return;
+    }
+    if (code < 0) {
         templates_fail(templates, &error);
         return;
     }
+    if (!template_budget_get_pause_ns(templates))
+        templates->retry_ns = 0;
     hook_services_resume(task);
     if (templates->first && templates->check_files) {
         templates_write_missing(templates);
@@ -740,9 +761,9 @@ static bool template_is_ready_early(struct task_templates *templates,
 static void templates_render(struct task_templates *templates)
 {
     struct client *client = templates->task->alloc->client;
-    int64_t pause_ns = template_budget_get_pause_ns(client);
+    int64_t pause_ns = template_budget_get_pause_ns(templates);
     struct nm_buf *out;
-    bool missing = false;
+    bool missing = false, is_postponed = false;
 
     if (pause_ns) {
         env_timer(client->env, &templates->quiet, pause_ns, templates_on_quiet,
@@ -774,7 +795,7 @@ static void templates_render(struct task_templates *templates)
     if (templates->err.code) /* The watches stay until the task has stopped. */
         (void)template_budget_charge(templates, NULL, NM_UNREAD);
     else
-        (void)template_budget_charge(templates, out, &templates->err);
+        is_postponed = template_budget_charge(templates, out, &templates->err) == -EAGAIN;
     for (uint32_t i = 0; i < templates->n && !templates->err.code; i++)
         if (!template_is_final(&templates->files[i]) &&
             (!missing || template_is_ready_early(templates, &templates->files[i]))) {
@@ -785,6 +806,8 @@ static void templates_render(struct task_templates *templates)
         templates->change_index = 0;
         templates->is_overdue = false;
         env_timer_cancel(client->env, &templates->missing_event);
+        if (!templates->first) /* The charge still includes texts that were longer. */
+            (void)template_budget_charge(templates, NULL, NM_UNREAD);
     }
     for (uint32_t i = 0; i < templates->n; i++)
         nm_buf_done(&out[i]);
@@ -792,7 +815,9 @@ static void templates_render(struct task_templates *templates)
     template_budget_end_round(templates);
     templates->writing--;
     templates->is_partial = missing && templates->writing;
-    if (missing && !templates->writing && !templates->err.code) {
+    if (is_postponed) {
+        templates_await_memory(templates);
+    } else if (missing && !templates->writing && !templates->err.code) {
         templates->busy = false; /* template_changed() follows when data arrives */
         template_schedule_missing_report(templates);
     } else if (templates->writing == 0) {

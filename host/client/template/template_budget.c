@@ -11,12 +11,15 @@
 #include <time.h>
 
 #include "client/state/alloc_memory.h"
+#include "client/task/task.h"
 #include "client/template/template_hook.h"
 #include "template/template.h"
 
 #define PAUSE_PER_CPU_TIME 3
 /* Earlier idle time shortens a pause by up to this time, so short rounds do not wait. */
 #define PAUSE_CREDIT_NS (300 * NM_MILLISECOND)
+/* Interval of the rounds that lack memory. Only a round shows how much it needs now. */
+#define MEMORY_RETRY_NS (10 * NM_SECOND)
 #define WATCHED_ASSURED_MIB 16
 #define WATCH_BYTES 1024 /* state and request of a watch */
 #define NS_PER_US 1000
@@ -98,6 +101,27 @@ int template_budget_add(struct task_templates *templates, enum template_resource
     return 0;
 }
 
+bool template_budget_postpone(struct task_templates *templates,
+                              const struct nm_error *refusal)
+{
+    struct task_runner *task = templates->task;
+
+    if (templates->first && !task->started_ns)
+        return false;
+    if (!templates->retry_ns) {
+        _cleanup_free_ char *text =
+            nm_asprintf("Changes of templates are postponed: %s", refusal->what);
+
+        log_warn(CLIENT_LOG, "changes of templates are postponed", "alloc_id",
+                 task->alloc->id, "reason", refusal->what, NULL);
+        task_runner_message(task, "Template", text);
+    }
+    if (templates->retry_ns <= env_mono(task->alloc->client->env))
+        templates->retry_ns = env_mono(task->alloc->client->env) + MEMORY_RETRY_NS;
+    template_watch_stop_unknown(templates);
+    return true;
+}
+
 int template_budget_charge(struct task_templates *templates, const struct nm_buf *out,
                            struct nm_error *reterr)
 {
@@ -107,9 +131,12 @@ int template_budget_charge(struct task_templates *templates, const struct nm_buf
 
     for (uint32_t i = 0; i < templates->n; i++)
         bytes += NM_MAX(templates->files[i].rendered_n, out ? out[i].n : 0);
-    if (template_budget_add(templates, TEMPLATE_WATCHED_BYTES, 0, reterr) == 0 &&
-        alloc_memory_charge(task->alloc, templates->arena, bytes, reterr) == 0)
-        return 0;
+    if (template_budget_add(templates, TEMPLATE_WATCHED_BYTES, 0, reterr) == 0) {
+        if (alloc_memory_charge(task->alloc, templates->arena, bytes, reterr) == 0)
+            return 0;
+        if (template_budget_postpone(templates, reterr))
+            return -EAGAIN;
+    }
     /* All other answers could arrive before the next round. */
     templates->oversize = nm_arena_str(templates->arena, reterr->what);
     template_watch_stop(templates);
@@ -195,7 +222,10 @@ void template_budget_end_round(struct task_templates *templates)
     client->templates_resume_ns = start_ns + used_ns * PAUSE_PER_CPU_TIME;
 }
 
-int64_t template_budget_get_pause_ns(struct client *client)
+int64_t template_budget_get_pause_ns(const struct task_templates *templates)
 {
-    return NM_MAX(client->templates_resume_ns - env_mono(client->env), 0);
+    const struct client *client = templates->task->alloc->client;
+    int64_t resume_ns = NM_MAX(client->templates_resume_ns, templates->retry_ns);
+
+    return NM_MAX(resume_ns - env_mono(client->env), 0);
 }

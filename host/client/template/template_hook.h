@@ -41,6 +41,8 @@ struct task_templates {
     bool is_canceled; /* the hook was canceled during the round */
     /* why the watches were stopped to free memory, or NULL; each further round fails */
     const char *oversize;
+    /* monotonic time of the next round after the node had no memory; 0: none */
+    int64_t retry_ns;
     size_t writing;
     bool want_restart, want_scripts, want_signals;
     bool changed_during_start; /* files changed while the driver was starting the task */
@@ -70,6 +72,8 @@ void template_changed(struct task_templates *templates);
 void template_watch_begin(struct task_templates *templates);
 void template_watch_end(struct task_templates *templates);
 void template_watch_stop(struct task_templates *templates);
+/* Stops the watches that have no accepted value. The next round starts them again. */
+void template_watch_stop_unknown(struct task_templates *templates);
 const struct nm_value *template_watch_get(struct task_templates *templates,
                                           enum renderer_source kind, const char *key);
 /* These functions compute digests of the data and the text of a rendering, and record
@@ -103,9 +107,14 @@ int template_budget_add_output(struct task_templates *templates,
                                const struct template_file *file, const char *text,
                                size_t size, struct nm_error *reterr);
 /* Charges the memory that the templates keep (state/alloc_memory.h). `out` has the next
- * text of each file, or is NULL. A failure stops all watches. */
+ * text of each file, or is NULL. Returns -EAGAIN if the next round is postponed. Each
+ * other failure stops all watches. */
 int template_budget_charge(struct task_templates *templates, const struct nm_buf *out,
                            struct nm_error *reterr);
+/* Handles a refusal of alloc_memory_charge(), which other jobs can cause. If the task has
+ * started, it must not fail: this function delays its next round, and returns true. */
+bool template_budget_postpone(struct task_templates *templates,
+                              const struct nm_error *refusal);
 /* Calls renderer_run(), and counts its work and its output. */
 int template_budget_render(struct task_templates *templates,
                            const struct template_file *file,
@@ -114,8 +123,8 @@ int template_budget_render(struct task_templates *templates,
                            struct nm_error *reterr);
 /* Pauses the templates of the client in proportion to the CPU time of this round. */
 void template_budget_end_round(struct task_templates *templates);
-/* Returns the time for which the next round of any task must wait, or 0. */
-int64_t template_budget_get_pause_ns(struct client *client);
+/* Returns the time for which the next round must wait, or 0. */
+int64_t template_budget_get_pause_ns(const struct task_templates *templates);
 
 /* Returns the mounts of the task, plus a mount for each template whose destination is
  * outside the task's own folders. (template_mounts.c) */

@@ -245,13 +245,30 @@ static size_t dep_get_value_bytes(const struct template_dep *dep)
     return dep && dep->arena ? nm_arena_size(dep->arena) : 0;
 }
 
+void template_watch_stop_unknown(struct task_templates *templates)
+{
+    size_t *cost = templates->task->template_cost;
+
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(templates->deps, &iter);) {
+        struct template_dep *dep = iter.val;
+
+        if (dep->known)
+            continue;
+        cost[TEMPLATE_WATCHES]--;
+        cost[TEMPLATE_WATCHED_BYTES] -=
+            KEY_COPIES * strlen(dep->key) + dep_get_value_bytes(dep);
+        nm_map_del(templates->deps, iter.key);
+        dep_free(dep);
+    }
+}
+
 /* Stores the value `value`, and takes ownership of its arena `arena`. `value` is NULL if
  * the object does not exist. May free `dep`. */
 static void dep_set_value(struct template_dep *dep, struct nm_arena *arena,
                           struct nm_value *value)
 {
     struct task_templates *templates = dep->templates;
-    bool changed = dep_value_differs(dep, value);
+    bool changed = dep_value_differs(dep, value), was_known = dep->known;
 
     templates->task->template_cost[TEMPLATE_WATCHED_BYTES] -= dep_get_value_bytes(dep);
     nm_arena_free(dep->arena);
@@ -259,13 +276,16 @@ static void dep_set_value(struct template_dep *dep, struct nm_arena *arena,
     dep->value = value;
     dep_set_error(dep, NULL);
     templates->task->template_cost[TEMPLATE_WATCHED_BYTES] += dep_get_value_bytes(dep);
+    dep->known = false; /* A refusal frees the value with its watch. */
     if (template_budget_charge(templates, NULL, NM_UNREAD) < 0) {
         template_changed(templates);
-    } else if (changed || !dep->known) {
+        return;
+    }
+    dep->known = true;
+    if (changed || !was_known) {
         dep->templates->change_index = NM_MAX(
             dep->templates->change_index,
-            dep->known && dep->kind == RENDERER_VAR ? dep->index : CHANGE_INDEX_UNKNOWN);
-        dep->known = true;
+            was_known && dep->kind == RENDERER_VAR ? dep->index : CHANGE_INDEX_UNKNOWN);
         template_changed(dep->templates);
     }
 }

@@ -114,6 +114,26 @@ def test_running_tasks_can_grow_beside_a_neighbor():
     resize_output(agent, 16, 'x' * 10000)
 
 
+def test_growth_of_another_job_ends_no_task():
+    agent = start_resizable(8, 1)
+    agent.cli('var', 'put', 'nomad/jobs/victim', 'size=6', 'suffix=')
+    own = template(RESIZABLE['Templates'][0]['EmbeddedTmpl'].replace('nomad/jobs', 'nomad/jobs/victim'))
+    submit(agent, 'victim', group(1, own))
+    victim = agent.wait_for_alloc('victim')['ID']
+    resize_output(agent, 16)
+    run_neighbor(agent, group(1, OUTPUT), 'running')  # The first namespace is above its share now.
+    agent.cli('alloc', 'restart', victim)
+    agent.until(lambda: str(agent.allocs('victim')).count("'Started'") == 2, 'the restart')
+    agent.cli('var', 'put', '-force', 'nomad/jobs/victim', 'size=12', 'suffix=')
+    agent.until(lambda: REFUSAL in str(agent.allocs('victim')), 'the event')
+    file = agent.data / 'alloc' / victim / 't/local/a'
+    check_equal(file.stat().st_size, 6 * 10**6)
+    agent.cli('var', 'put', '-force', 'nomad/jobs/victim', 'size=12', 'suffix=' + 'x' * 50000)
+    resize_output(agent, 1)
+    agent.until(lambda: file.stat().st_size == 12 * 10**6 + 50000, 'the postponed change')
+    check_equal(len(agent.allocs('victim', 'running')), 1)
+
+
 @pytest.mark.full
 def test_restored_tasks_leave_a_share():
     agent = start_resizable(14, 1)
