@@ -12,7 +12,8 @@
  *   6. The launcher moves alloc/data and the local folder of each task to their places.
  *
  * Tasks therefore never see a folder with a part of its data. If a step fails, they get
- * an event and start with an empty disk. */
+ * an event and start with an empty disk. After a network error, all steps are repeated
+ * a few times first. */
 #include <unistd.h>
 
 #include "client/allocation/allocation.h"
@@ -22,6 +23,8 @@
 
 #define BLOCK_TIME (1 * NM_MINUTE)
 #define SERVERS_RETRY_NS NM_SECOND
+#define DOWNLOAD_RETRY_NS NM_SECOND /* doubles with each retry */
+#define DOWNLOAD_RETRIES_MAX 6
 #define UNPACK_TIMEOUT_NS (2 * NM_HOUR)
 
 struct alloc_disk {
@@ -40,6 +43,8 @@ struct alloc_disk {
     size_t step;                           /* next row of disk_steps */
     size_t pending;                        /* unanswered requests of the current step */
     const char *failure;                   /* the first error, or NULL */
+    bool can_retry;                        /* `failure` is an error of the network */
+    unsigned retry_count;
     bool cancelled;
 };
 
@@ -65,6 +70,7 @@ static void disk_finish(struct alloc_disk *disk, const char *reason)
 
 /* ---- download and unpack ----------------------------------------------------------- */
 static void disk_start_step(struct alloc_disk *disk);
+static void disk_wait_for_predecessor(void *arg);
 
 /* Counts an answer of the current step. `failure` is NULL or the reason. */
 static void disk_end_request(struct alloc_disk *disk, const char *failure)
@@ -111,6 +117,7 @@ static void disk_on_downloaded(const struct nm_error *error, void *arg)
     const char *failure = NULL;
 
     disk->download = NULL;
+    disk->can_retry = error && (error->code == -EIO || error->code == -ETIMEDOUT);
     if (error && error->code == -EFBIG)
         failure = "the data is too large for the ephemeral disk";
     else if (error)
@@ -205,12 +212,28 @@ static void (*const disk_steps[])(struct alloc_disk *disk) = {
     disk_set_owners,     disk_move_folders,   disk_remove_folders,
 };
 
+/* Asks the servers again, because the other node can be down or have a new address. */
+static void disk_retry_download(struct alloc_disk *disk)
+{
+    log_warn(CLIENT_LOG, "the download of a disk is retried", "alloc_id", disk->alloc->id,
+             "reason", disk->failure, NULL);
+    disk->failure = NULL;
+    disk->can_retry = false;
+    disk->step = disk->index = 0;
+    env_timer(disk->alloc->client->env, &disk->retry,
+              DOWNLOAD_RETRY_NS << disk->retry_count++, disk_wait_for_predecessor, disk);
+}
+
 static void disk_start_step(struct alloc_disk *disk)
 {
     if (disk->cancelled && !disk->failure)
         disk->failure = "the allocation is being stopped";
     if (disk->step == NM_COUNT(disk_steps)) {
-        disk_finish(disk, disk->failure);
+        if (disk->can_retry && !disk->cancelled &&
+            disk->retry_count < DOWNLOAD_RETRIES_MAX)
+            disk_retry_download(disk);
+        else
+            disk_finish(disk, disk->failure);
         return;
     }
     if (disk->failure)
@@ -220,7 +243,6 @@ static void disk_start_step(struct alloc_disk *disk)
 }
 
 /* ---- find the predecessor's node --------------------------------------------------- */
-static void disk_wait_for_predecessor(void *arg);
 
 /* Returns true, and starts again later, if the servers have not answered. */
 static bool disk_schedule_retry(struct alloc_disk *disk, const struct nm_error *error)

@@ -154,8 +154,8 @@ static void download_on_response(const struct net_response *response, void *arg)
     else if (response->error)
         download_fail(download, -EIO, response->error->what);
     else if (response->status != 200)
-        nm_fail(&download->error, -EIO, "the response is %d: %s", response->status,
-                response->body);
+        nm_fail(&download->error, response->status == 429 ? -EIO : -EREMOTEIO,
+                "the response is %d: %s", response->status, response->body);
     download_continue(download);
 }
 

@@ -112,10 +112,11 @@ static void only_a_complete_body_is_accepted(void **state)
     assert_non_null(strstr(peer.request, "X-Nomad-Token: secret\r\n"));
     assert_int_equal(download_run(*state, COMPLETE, 1), -EFBIG);
     assert_int_equal(download_run(*state, CHUNKED "4\r\ndata\r\n", INT64_MAX), -EIO);
-    assert_int_equal(download_run(*state, refusal, INT64_MAX), -EIO);
+    assert_int_equal(download_run(*state, refusal, INT64_MAX), -EREMOTEIO);
     assert_non_null(strstr(peer.error.what, "403: denied"));
     assert_int_equal(
-        download_run(*state, "HTTP/1.1 302 X\r\nLocation: /x\r\n\r\n", INT64_MAX), -EIO);
+        download_run(*state, "HTTP/1.1 302 X\r\nLocation: /x\r\n\r\n", INT64_MAX),
+        -EREMOTEIO);
     assert_non_null(strstr(peer.request, "GET /disk "));
 }
 
@@ -249,12 +250,42 @@ static void token_is_sent_only_to_an_agent_of_the_region(void **state)
     net_tls_free(other);
 }
 
+static void on_node_get(struct rpc_call *call, void *arg)
+{
+    struct nm_single_node_response *response = call->resp;
+    int *attempt_count = arg;
+
+    peer.answer = ++*attempt_count < 3 ? CHUNKED "4\r\nda" : COMPLETE;
+    response->node = NM_NEW(call->arena, nm_node);
+    response->node->http_addr = peer.address;
+    rpc_reply(call);
+}
+
+static void migration_retries_a_broken_download(void **state)
+{
+    struct world *world = *state;
+    struct nm_alloc *alloc =
+        alloc_new("11111111-0000-4000-8000-000000000001", "service",
+                  "{\"Name\":\"g\",\"EphemeralDisk\":{\"Migrate\":true},\"Tasks\":["
+                  "{\"Name\":\"t\",\"Driver\":\"fake\",\"Config\":{}}]}");
+    int attempt_count = 0;
+
+    world_speed_up(world, 10);
+    world->remote_status = "complete";
+    rpc_handle(world->srv, RPC_node_get_node, on_node_get, &attempt_count);
+    alloc->previous_allocation = "11111111-0000-4000-8000-000000000002";
+    world_put_alloc(world, alloc);
+    UNTIL(world, alloc_has_status(world, alloc->id, "running"));
+    assert_int_equal(attempt_count, 3);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         DOWNLOAD_TEST(only_a_complete_body_is_accepted),
         DOWNLOAD_TEST(address_cannot_choose_the_path),
         DOWNLOAD_TEST(download_can_be_canceled),
+        DOWNLOAD_TEST(migration_retries_a_broken_download),
         DOWNLOAD_TEST(slow_disk_gets_each_byte_once),
         DOWNLOAD_TEST(token_is_sent_only_to_an_agent_of_the_region),
     };
