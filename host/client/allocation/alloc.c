@@ -430,6 +430,10 @@ static void alloc_start_prerun(struct alloc_runner *alloc)
         return;
     }
     alloc_prefetch_cancel(alloc);
+    if (alloc->prerun_step == 0 && gc_delay_alloc(alloc)) {
+        alloc->phase = ALLOC_AWAITS_PREVIOUS;
+        return;
+    }
     alloc_start_step(alloc, alloc->prerun_step);
 }
 

@@ -34,6 +34,9 @@ bool alloc_retains_disk(const struct alloc_runner *alloc)
 
     if (!jobspec_group_passes_disk(alloc->tg) || alloc->data_moved)
         return false;
+    if (!alloc->has_data && !alloc_has_started(alloc) &&
+        nm_empty(jobspec_alloc_disk_source(alloc->alloc)))
+        return false; /* It has ended before it had a disk. */
     /* A finished download proves nothing: the other node can fail to unpack it. */
     if (alloc_expects_successor(alloc))
         return true;
@@ -42,7 +45,7 @@ bool alloc_retains_disk(const struct alloc_runner *alloc)
             env_now(alloc->client->env) - alloc->dead_ns < disk->retain.ns);
 }
 
-static bool alloc_has_started(const struct alloc_runner *alloc)
+bool alloc_has_started(const struct alloc_runner *alloc)
 {
     for (size_t i = 0; i < alloc->tasks_n; i++)
         if (alloc->tasks[i]->started_ns)
@@ -64,17 +67,19 @@ static struct alloc_runner *alloc_find_data_source(struct alloc_runner *alloc)
     return runner;
 }
 
+const struct alloc_runner *alloc_find_awaited_disk(struct alloc_runner *alloc)
+{
+    if (!alloc_is_preparing(alloc) || alloc->has_data ||
+        !jobspec_group_passes_disk(alloc->tg) || !alloc_find_predecessor(alloc))
+        return NULL;
+    return alloc_find_data_source(alloc);
+}
+
 bool alloc_disk_is_awaited(const struct alloc_runner *alloc)
 {
-    for (struct nm_map_iter iter = { 0 }; nm_map_next(alloc->client->allocs, &iter);) {
-        struct alloc_runner *successor = iter.val;
-
-        if (alloc_is_preparing(successor) && !successor->has_data &&
-            jobspec_group_passes_disk(successor->tg) &&
-            alloc_find_predecessor(successor) &&
-            alloc_find_data_source(successor) == alloc)
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(alloc->client->allocs, &iter);)
+        if (alloc_find_awaited_disk(iter.val) == alloc)
             return true;
-    }
     return false;
 }
 

@@ -4,7 +4,7 @@
  * alloc_action_start(). Code compares states, so the order of the rows matters.
  *
  *   NEW               not started
- *   AWAITS_PREVIOUS   its predecessor has not ended (alloc_wait.c)
+ *   AWAITS_PREVIOUS   its predecessor has not ended (alloc_wait.c), or gc.c delays it
  *   AWAITS_RESOURCES  another allocation holds ports or resources that it needs
  *   PRERUN            a row of prerun_steps runs
  *   RUNNING           its tasks run, or end because one of them has ended

@@ -111,6 +111,9 @@ void alloc_mark_data_moved(struct alloc_runner *alloc);
 /* Returns true while ephemeral_disk.retain keeps the folder of a dead allocation, or a
  * successor can need it. In the second case, the servers decide when it is removed. */
 bool alloc_retains_disk(const struct alloc_runner *alloc);
+bool alloc_has_started(const struct alloc_runner *alloc);
+/* Returns the allocation of this node whose disk `alloc` has yet to get, or NULL. */
+const struct alloc_runner *alloc_find_awaited_disk(struct alloc_runner *alloc);
 /* Returns true if an allocation of this node has yet to get this one's sticky disk. */
 bool alloc_disk_is_awaited(const struct alloc_runner *alloc);
 /* Reports in a task event that the predecessor's data is missing, and why. */
@@ -180,6 +183,9 @@ void gc_start(struct client *client);
 void gc_stop(struct client *client);
 /* Schedules the garbage collection of allocations, because one has ended. */
 void gc_schedule(struct client *client);
+/* Returns true if the new allocation must wait because its namespace retains too many
+ * disks. Calls alloc_runner_changed() when the allocation can continue. */
+bool gc_delay_alloc(struct alloc_runner *alloc);
 
 /* ---- heartstop.c ------------------------------------------------------------------- */
 void heartstop_start(struct client *client);

@@ -4,11 +4,18 @@
  * The oldest allocation is removed first. The newest failed allocation of each task group
  * is removed last, because its logs show why the group does not run. The servers are not
  * involved: the allocations remain in their state. A retained disk, and a disk that a
- * successor may still need, are never removed here. */
+ * successor may still need, are never removed here. If a namespace has too many of them,
+ * its new allocations wait instead. */
 #include <sys/statvfs.h>
 
 #include "client/allocation/allocation.h"
 #include "client/state/alloc_memory.h"
+#include "client/task/task.h"
+#include "jobspec/jobspec.h"
+
+#define ALLOC_STATE_BYTES (64u << 10) /* an estimate for the state of an allocation */
+/* On a full disk, a namespace can retain this part of the space that is still free. */
+#define FREE_SPACE_DIVISOR 2
 
 static bool gc_disk_is_full(const struct client *client)
 {
@@ -185,12 +192,110 @@ static void gc_limit_memory(struct client *client)
     }
 }
 
+/* ---- retained disks ---------------------------------------------------------------- */
+
+struct retained_usage {
+    double disk_mb; /* requested, not measured */
+    size_t memory_bytes;
+};
+
+static int64_t alloc_get_disk_mb(const struct alloc_runner *alloc)
+{
+    return alloc->tg->ephemeral_disk ? alloc->tg->ephemeral_disk->size_mb : 0;
+}
+
+/* Sums the ended allocations that cannot be removed. A disk does not count if its
+ * successor has reserved the space, so that two successors do not wait for each other. */
+static struct retained_usage gc_sum_retained(const struct client *client,
+                                             const char *namespace)
+{
+    _cleanup_(nm_map_freep) struct nm_map *reserved = nm_map_new();
+    struct retained_usage usage = { 0 };
+
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(client->allocs, &iter);) {
+        const struct alloc_runner *source = alloc_find_awaited_disk(iter.val);
+
+        if (source && alloc_get_disk_mb(source) <= alloc_get_disk_mb(iter.val))
+            nm_map_put(reserved, source->id, iter.val);
+    }
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(client->allocs, &iter);) {
+        const struct alloc_runner *alloc = iter.val;
+
+        if (alloc->phase != ALLOC_DEAD || alloc->destroy ||
+            !nm_streq(alloc->alloc->namespace, namespace) || !alloc_retains_disk(alloc) ||
+            nm_map_get(reserved, alloc->id))
+            continue;
+        usage.disk_mb += (double)alloc_get_disk_mb(alloc);
+        usage.memory_bytes += ALLOC_STATE_BYTES + alloc->charged_bytes +
+                              nm_arena_size(nm_arena_of(alloc->alloc->job));
+    }
+    return usage;
+}
+
+/* Returns the name of the resource for which the allocation must wait, or NULL. */
+static const char *gc_find_exceeded_share(struct alloc_runner *alloc)
+{
+    const struct client *client = alloc->client;
+    const struct alloc_runner *source = alloc_find_awaited_disk(alloc);
+    struct retained_usage usage;
+    struct statvfs disk;
+    bool adds_disk;
+
+    /* A stopped allocation only passes the data on to its successor. */
+    if (!jobspec_group_passes_disk(alloc->tg) || alloc->has_data || alloc->ending)
+        return NULL;
+    adds_disk = !source || !alloc_has_started(source) || !alloc_retains_disk(source) ||
+                alloc_get_disk_mb(source) < alloc_get_disk_mb(alloc);
+    usage = gc_sum_retained(client, alloc->alloc->namespace);
+    /* A replacement needs a limit, too, because its definition can be larger. */
+    if (usage.memory_bytes > alloc_memory_get_share(client) * (adds_disk ? 1 : 2))
+        return "memory";
+    if (adds_disk && gc_disk_is_full(client) &&
+        statvfs(client->o.alloc_dir, &disk) == 0 &&
+        usage.disk_mb * FREE_SPACE_DIVISOR >
+            (double)(disk.f_bavail * disk.f_frsize >> 20))
+        return "disk space";
+    return NULL;
+}
+
+bool gc_delay_alloc(struct alloc_runner *alloc)
+{
+    const char *resource = gc_find_exceeded_share(alloc);
+
+    if (resource && !alloc->awaits_disk_share) {
+        _cleanup_free_ char *text = nm_asprintf(
+            "Ended allocations of this namespace with sticky or migrating disks use too "
+            "much %s on this node. Run \"nomad system gc\", or purge their jobs",
+            resource);
+
+        for (size_t i = 0; i < alloc->tasks_n; i++)
+            task_runner_message(alloc->tasks[i], "Waiting for resources", text);
+    }
+    alloc->awaits_disk_share = resource != NULL;
+    return alloc->awaits_disk_share;
+}
+
+/* Runs at intervals, because no event reports that the disk has space again. */
+static void gc_wake_delayed(struct client *client)
+{
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(client->allocs, &iter);) {
+        struct alloc_runner *alloc = iter.val;
+
+        if (alloc->awaits_disk_share && alloc->phase == ALLOC_AWAITS_PREVIOUS &&
+            !gc_find_exceeded_share(alloc))
+            alloc_runner_changed(alloc);
+    }
+}
+
+/* ---- schedule ---------------------------------------------------------------------- */
+
 static void gc_on_timer(void *arg)
 {
     struct client *client = arg;
 
     gc_limit_memory(client);
     gc_run(client);
+    gc_wake_delayed(client);
     env_timer(client->env, &client->gc_timer, client->o.gc_interval_ns, gc_on_timer,
               client);
 }

@@ -50,6 +50,7 @@ struct alloc_runner {
     bool ran;                         /* one of its tasks was started */
     bool detached;                    /* the agent stops: callbacks do nothing */
     bool lacks_resources;             /* waits for the end of any stopping allocation */
+    bool awaits_disk_share;           /* its namespace retains too many disks (gc.c) */
     bool timed_out;                   /* has exceeded max_run_duration */
     bool holds_ports;                 /* from PRERUN until its network is removed */
     size_t prerun_step;               /* current row of prerun_steps in alloc.c */

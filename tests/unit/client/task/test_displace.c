@@ -2,6 +2,8 @@
 /* Tests that no task starts beside an allocation that its own allocation displaces. */
 #include "world.h"
 
+#include "client/state/alloc_memory.h"
+
 #define WORLD_TEST(f) cmocka_unit_test_setup_teardown(f, world_new, world_free)
 #define OLD "11111111-0000-4000-8000-000000000001"
 #define NEW "11111111-0000-4000-8000-000000000002"
@@ -345,6 +347,63 @@ static void second_successor_reports_the_missing_disk(void **state)
     assert_non_null(strstr(task_event_types(world, THIRD, "t"), "Disk Not Migrated"));
 }
 
+/* Places an allocation with a sticky disk of 30 GB, whose task fails. Returns true if the
+ * allocation waits instead. */
+static bool sticky_failure_waits(struct world *world, const char *id,
+                                 const char *previous_id, const char *namespace)
+{
+    struct nm_alloc *alloc =
+        alloc_new(id, "service",
+                  "{\"Name\":\"g\",\"EphemeralDisk\":{\"Sticky\":true,\"SizeMB\":30000},"
+                  "\"Tasks\":[{\"Name\":\"t\",\"Driver\":\"fake\",\"Config\":"
+                  "{\"exit\":1},\"RestartPolicy\":{\"Mode\":\"fail\"}}]}");
+
+    alloc->previous_allocation = previous_id;
+    alloc->namespace = namespace;
+    world_put_alloc(world, alloc);
+    UNTIL(world, alloc_has_status(world, id, "failed") ||
+                     strstr(task_event_types(world, id, "t"), "Waiting for resources"));
+    return !alloc_has_status(world, id, "failed");
+}
+
+static void world_check_retained_share(struct world *world, bool lacks_memory)
+{
+    static const char successor[] = "11111111-0000-4000-8000-000000000005";
+    static const char stopped[] = "11111111-0000-4000-8000-000000000006";
+
+    world_speed_up(world, 30);
+    world_start_client(world);
+    assert_false(sticky_failure_waits(world, OLD, "", "default"));
+    assert_false(sticky_failure_waits(world, NEW, "", "default"));
+    if (lacks_memory)
+        client_alloc(world->client, OLD)->charged_bytes +=
+            alloc_memory_get_share(world->client);
+    else
+        fake_disk.f_bfree = fake_disk.f_bavail = 15;
+    assert_true(sticky_failure_waits(world, THIRD, "", "default"));
+    assert_true(sticky_failure_waits(world, stopped, "", "default"));
+    world_set_desired_status(world, stopped, "stop");
+    UNTIL(world, alloc_has_status(world, stopped, "complete"));
+    assert_false(sticky_failure_waits(world, BYSTANDER, "", "other"));
+    assert_false(sticky_failure_waits(world, successor, NEW, "default"));
+    assert_null(strstr(task_event_types(world, successor, "t"), "Disk Not Migrated"));
+    assert_false(client_alloc(world->client, OLD)->destroy);
+    assert_true(alloc_is_waiting(client_alloc(world->client, THIRD)));
+    world_remove_alloc(world, OLD);
+    world_remove_alloc(world, successor);
+    UNTIL(world, alloc_has_status(world, THIRD, "failed"));
+}
+
+static void retained_disks_on_a_full_node_delay_new_ones(void **state)
+{
+    world_check_retained_share(*state, false);
+}
+
+static void retained_memory_delays_new_disks(void **state)
+{
+    world_check_retained_share(*state, true);
+}
+
 static void world_check_eviction(struct world *world, enum conflict conflict)
 {
     struct nm_alloc *alloc =
@@ -399,6 +458,8 @@ int main(void)
         WORLD_TEST(restarted_agent_reports_the_stop_of_an_undone_purge),
         WORLD_TEST(restore_undoes_a_postponed_stop),
         WORLD_TEST(second_successor_reports_the_missing_disk),
+        WORLD_TEST(retained_disks_on_a_full_node_delay_new_ones),
+        WORLD_TEST(retained_memory_delays_new_disks),
         WORLD_TEST(task_waits_for_the_instance_of_a_purged_job),
         WORLD_TEST(victim_delays_its_preemptor_for_a_limited_time),
         WORLD_TEST(stopped_job_delays_a_higher_priority_for_a_limited_time),
