@@ -10,6 +10,8 @@
 #include "common/text/text.h"
 #include "consul.h"
 
+/* Suffices for the longest ID of a service if each of its bytes is escaped. */
+#define URL_BYTES_MAX 16384
 #define CLUSTER(m, d, text) NOMAD_FIELD(struct consul_cluster, m, .dflt = d, .doc = text)
 
 struct consul_settings {
@@ -148,19 +150,30 @@ static const char *error_get_advice(const struct consul_call *call, int code,
                      "CONSUL_HTTP_TOKEN";
 }
 
+/* The text can quote names that a job has chosen, so only its start counts. */
+static int response_get_code(int status, const char *text)
+{
+    size_t length = strcspn(text, "\"");
+
+    if (status == 404 ||
+        memmem(text, length, "Unknown service", strlen("Unknown service")))
+        return -ENOENT;
+    if (memmem(text, length, "ACL not found", strlen("ACL not found")))
+        return -EKEYEXPIRED;
+    if (status == 403 || status == 401)
+        return -EACCES;
+    return status >= 500 || status == 429 ? -EAGAIN : -EINVAL;
+}
+
 /* Reports an error response, which is one line of text. Consul returns status 500 if it
  * has no leader or if the agent's state is inconsistent. */
 static int consul_fail(struct nomad_instance *in, const struct consul_call *call,
                        const char *token, int status, const json_t *answer)
 {
     const char *text = json_string_value(answer) ? json_string_value(answer) : "";
-    int code = strstr(text, "ACL not found")                      ? -EKEYEXPIRED
-               : status == 404 || strstr(text, "Unknown service") ? -ENOENT
-               : status == 403 || status == 401                   ? -EACCES
-               : status >= 500 || status == 429                   ? -EAGAIN
-                                                                  : -EINVAL;
+    int code = response_get_code(status, text);
 
-    return nomad_fail(in, code, "Consul \"%s\" answered %s %s with %d: %.400s%s",
+    return nomad_fail(in, code, "Consul \"%s\" answered %s %.200s with %d: %.400s%s",
                       call->cluster->name, call->method, call->path, status, text,
                       error_get_advice(call, code, token));
 }
@@ -242,7 +255,7 @@ int consul_call(struct nomad_instance *in, const struct consul_call *call, json_
     };
     struct net_peer *shared = cluster_get_peer(in, call->cluster);
     struct net_peer copy = { shared->quiet_until_s };
-    char url[2048], who[100];
+    char url[URL_BYTES_MAX], who[100];
     int r = request_format_url(call, url, sizeof url, &rq.unix_socket), status = 0;
     json_t *answer = NULL;
 

@@ -90,34 +90,70 @@ int consul_logout(struct nomad_instance *in, const struct nomad_entry *entry)
                : -ENOENT;
 }
 
+/* Sets *ret_node to the name of the node that has the service in the catalog, or to NULL.
+ * The caller frees the name. */
+static int catalog_find_node(struct nomad_instance *in,
+                             const struct consul_cluster *cluster,
+                             const struct nomad_service *service, const char *token,
+                             char **ret_node)
+{
+    char *path = text_url_format("health/service/%s", service->name);
+    json_t *instances = NULL, *instance;
+    int code = consul_call(
+        in, &(struct consul_call){ cluster, "GET", path, service->ns, NULL, token },
+        &instances);
+    size_t i;
+
+    *ret_node = NULL;
+    json_array_foreach (instances, i, instance)
+        if (!*ret_node &&
+            !strcmp(json_text(json_object_get(instance, "Service"), "ID"), service->id))
+            *ret_node = strdup(json_text(json_object_get(instance, "Node"), "Node"));
+    json_decref(instances);
+    free(path);
+    return code;
+}
+
+/* Removes a service and its proxy from the catalog. Consul's agent cannot do this if the
+ * token of the registration is no longer valid. */
+static void catalog_deregister(struct nomad_instance *in,
+                               const struct consul_cluster *cluster,
+                               const struct nomad_service *service, const char *token,
+                               const char *node)
+{
+    static const char *const suffixes[] = { "", "-sidecar-proxy" };
+
+    for (size_t i = 0; i < sizeof suffixes / sizeof *suffixes; i++) {
+        json_t *body =
+            json_pack("{s:s,s:s+}", "Node", node, "ServiceID", service->id, suffixes[i]);
+
+        consul_call(in,
+                    &(struct consul_call){ cluster, "PUT", "catalog/deregister",
+                                           service->ns, body, token },
+                    NULL);
+    }
+}
+
 /* Consul's agent uses the service's token to update the catalog shortly after a
  * deregistration. If the token were revoked before that update, the service would stay in
  * the catalog. */
 void consul_ends(struct nomad_instance *in, const struct consul_cluster *cluster,
                  const struct nomad_service *service, const char *token, int64_t until_s)
 {
-    char *name = text_url(service->name), path[1024];
-    bool exists = true;
+    const char *valid_token = token;
+    char *node;
 
-    snprintf(path, sizeof path, "health/service/%s", name);
-    for (int i = 0; exists && (!i || time(NULL) < until_s); i++) {
-        json_t *all = NULL, *one;
-        size_t k;
-
-        if (i)
-            nanosleep(&(struct timespec){ 0, REMOVAL_POLL_NS }, NULL);
-        exists = false;
-        consul_call(
-            in, &(struct consul_call){ cluster, "GET", path, service->ns, NULL, token },
-            &all);
-        json_array_foreach (all, k, one) {
-            const char *id =
-                json_string_value(json_object_get(json_object_get(one, "Service"), "ID"));
-
-            exists |= id && !strcmp(id, service->id);
-        }
-        json_decref(all);
+    if (catalog_find_node(in, cluster, service, token, &node) == -EKEYEXPIRED) {
+        valid_token = NULL; /* the agent's token */
+        catalog_find_node(in, cluster, service, NULL, &node);
     }
-    free(name);
+    while (node && valid_token && time(NULL) < until_s) {
+        free(node);
+        nanosleep(&(struct timespec){ 0, REMOVAL_POLL_NS }, NULL);
+        catalog_find_node(in, cluster, service, token, &node);
+    }
+    if (node)
+        catalog_deregister(in, cluster, service, valid_token, node);
+    free(node);
     logout(in, cluster, service->ns, token);
 }

@@ -19,6 +19,7 @@
 #define TASK "_nomad-task-"
 #define ALLOC_AT (sizeof TASK - 1)
 #define ALLOC_LEN 36
+#define ORDINARY_ID_MAX 512 /* A proxy in front of Consul can refuse long URLs. */
 
 static const char *const words[] = { "", "passing", "warning", "critical" };
 
@@ -193,6 +194,52 @@ static int service_send_checks(struct nomad_instance *in,
     return r;
 }
 
+/* Returns false if Consul redirects a path that ends with this text. */
+static bool path_is_clean(const char *text)
+{
+    while (*text) {
+        size_t length = strcspn(text, "/");
+
+        if (length <= 2 && strspn(text, ".") == length)
+            return false;
+        text += length + (text[length] == '/');
+    }
+    return true;
+}
+
+static bool id_is_ordinary(const char *id)
+{
+    for (const char *at = id; *at; at++)
+        if (*at < ' ' || *at > '~')
+            return false;
+    return strlen(id) <= ORDINARY_ID_MAX;
+}
+
+/* Returns -EINVAL if Consul does not accept the ID in a URL. A registration has the ID in
+ * its body and would succeed, but no request could remove the service. Consul itself is
+ * asked about unusual IDs, because its version decides which characters are printable. */
+static int service_check_id(struct nomad_instance *in,
+                            const struct consul_cluster *cluster,
+                            const struct nomad_service *service, const char *token)
+{
+    int code = path_is_clean(service->id) ? 0 : -EINVAL;
+
+    if (code == 0 && !id_is_ordinary(service->id)) {
+        char *path = text_url_format("agent/service/%s", service->id);
+
+        code = consul_call(
+            in, &(struct consul_call){ cluster, "GET", path, service->ns, NULL, token },
+            NULL);
+        free(path);
+    }
+    if (code == -EINVAL || code == -ENAMETOOLONG)
+        return nomad_fail(in, -EINVAL,
+                          "Consul could not remove a service with this ID: remove "
+                          "slashes and invisible characters from the names of group, "
+                          "task, service and port");
+    return code == -EAGAIN ? code : 0;
+}
+
 static int service_register(struct nomad_instance *in,
                             const struct consul_cluster *cluster,
                             const struct nomad_service *service)
@@ -209,6 +256,14 @@ static int service_register(struct nomad_instance *in,
                           "identity, or add \"%s\" to the client's option "
                           "\"consul.token.namespaces\"",
                           service->owner->ns);
+    /* The leader finds the services of a lost node by their names. */
+    if (!path_is_clean(service->name))
+        return nomad_fail(in, -EINVAL,
+                          "Consul could not remove a service with this name: remove its "
+                          "slashes and dots");
+    r = service_check_id(in, cluster, service, token);
+    if (r < 0)
+        return r;
     body = service_to_json(service);
     if (!body)
         return nomad_fail(in, -EINVAL, "service \"%s\" is not valid UTF-8",
@@ -235,9 +290,12 @@ static int service_deregister(struct nomad_instance *in,
 {
     const char *token =
         service->identity ? in->host->reveal(service->identity, NULL) : NULL;
-    char *path = text_url_format("agent/service/deregister/%s", service->id);
+    char *path;
     int r;
 
+    if (service_check_id(in, cluster, service, token) == -EINVAL)
+        return 0; /* service_register() has refused it */
+    path = text_url_format("agent/service/deregister/%s", service->id);
     r = consul_call(
         in, &(struct consul_call){ cluster, "PUT", path, service->ns, NULL, token },
         NULL);

@@ -40,13 +40,21 @@
 
 static void catalog_run(void *arg);
 
+static void credential_free(char *credential)
+{
+    if (credential)
+        nm_wipe(credential, strlen(credential));
+    free(credential);
+}
+
 static void wish_free(struct catalog_desired_state *desired)
 {
     if (!desired)
         return;
-    if (desired->credential)
-        nm_wipe(desired->credential, strlen(desired->credential));
-    free(desired->credential);
+    if (desired->login_call)
+        catalog_call_cancel(desired->login_call);
+    credential_free(desired->credential);
+    credential_free(desired->identity);
     nm_arena_free(desired->arena);
 }
 
@@ -72,6 +80,7 @@ static struct catalog_desired_state *wish_new(struct service_catalog *catalog,
 
     *desired =
         (struct catalog_desired_state){ .arena = take,
+                                        .catalog = catalog,
                                         .service = service,
                                         .version = ++catalog->version,
                                         .bytes = catalog_service_size(service),
@@ -139,6 +148,37 @@ static void catalog_start_login(struct services_registration *registration)
         !nm_map_get(registration->outside->logins, registration->id))
         nm_map_put(registration->outside->logins, registration->id,
                    login_new(&to, catalog_on_login, registration->outside));
+}
+
+static void wish_on_removal_login(const struct nm_error *error,
+                                  const struct catalog_found *found, void *arg)
+{
+    struct catalog_desired_state *desired = arg;
+
+    desired->login_call = NULL;
+    if (error || !found->items.n)
+        return; /* The removal is retried after the next list. */
+    credential_free(nm_take(&desired->identity));
+    credential_free(desired->credential);
+    desired->credential = nm_strdup(found->items.v[0]);
+    desired->refused = false;
+    catalog_schedule_run(desired->catalog);
+}
+
+/* Gets a new credential for a refused removal. A task can revoke the credential of its
+ * service, and that of the agent may lack the right to remove it. */
+static void wish_start_removal_login(struct catalog_desired_state *desired)
+{
+    const struct nomad_entry entry = { .size = sizeof entry,
+                                       .cluster = desired->service->cluster,
+                                       .ns = desired->service->ns,
+                                       .service = true,
+                                       .owner = desired->service->owner };
+
+    if (desired->identity && !desired->login_call)
+        desired->login_call =
+            plugin_catalog_login(desired->catalog->plugin, &entry, desired->identity,
+                                 wish_on_removal_login, desired);
 }
 
 /* Returns false while the service waits for its credential. */
@@ -262,6 +302,8 @@ void catalog_remove(struct services_registration *registration)
     struct catalog_login *login =
         nm_map_del(registration->outside->logins, registration->id);
 
+    if (login && desired && login_get_identity(login))
+        desired->identity = nm_strdup(login_get_identity(login));
     if (login)
         login_end(login, desired ? &desired->credential : NULL);
     if (!desired)
@@ -443,6 +485,8 @@ static void catalog_on_applied(const struct nm_error *error, const int *codes,
             login_restart(nm_map_get(catalog->logins, catalog->ids.v[i]));
             continue;
         }
+        if (codes[i] == -EKEYEXPIRED || codes[i] == -EACCES)
+            wish_start_removal_login(desired);
         if (codes[i] < 0)
             wish_set_refused(catalog, desired, nm_s(reason[i]));
         else if (desired->remove)
@@ -918,6 +962,12 @@ void catalogs_stop(struct client *client)
         for (struct nm_map_iter l = { 0 }; nm_map_next(catalog->logins, &l);)
             login_free(l.val);
         nm_map_free(nm_take(&catalog->logins));
+        for (struct nm_map_iter wishes = { 0 }; nm_map_next(catalog->wishes, &wishes);) {
+            struct catalog_desired_state *desired = wishes.val;
+
+            if (desired->login_call)
+                catalog_call_cancel(nm_take(&desired->login_call));
+        }
     }
 }
 

@@ -23,6 +23,10 @@ struct catalog_desired_state {
     bool
         from_earlier_run; /* registered by an earlier run; unchanged until it has moved */
     char *credential;     /* credential of a removed service, for its logout */
+    /* If that credential is no longer valid, the removal logs in with this JWT, once. */
+    char *identity;
+    struct catalog_call *login_call;
+    struct service_catalog *catalog;
 };
 
 struct service_catalog {

@@ -145,8 +145,7 @@ static void login_on_answer(const struct nm_error *error,
 static void login_run(void *arg)
 {
     struct catalog_login *login = arg;
-    const char *jwt =
-        alloc_token(login->to.keeper->alloc, login->to.workload, login->to.identity);
+    const char *jwt = login_get_identity(login);
     struct nomad_owner owner;
     struct nomad_entry at = login_entry(login, &owner);
     struct nm_error error = { 0 };
@@ -199,6 +198,11 @@ struct catalog_login *login_new(const struct login_to *to, login_cb *cb, void *a
 bool login_is_fresh(const struct catalog_login *login)
 {
     return login->fresh;
+}
+
+const char *login_get_identity(const struct catalog_login *login)
+{
+    return alloc_token(login->to.keeper->alloc, login->to.workload, login->to.identity);
 }
 
 const char *login_key(const struct catalog_login *login)

@@ -27,6 +27,8 @@ struct catalog_login *login_new(const struct login_to *to, login_cb *cb, void *a
 /* Returns false if the credential was saved by an earlier run. */
 bool login_is_fresh(const struct catalog_login *login);
 const char *login_key(const struct catalog_login *login);
+/* Returns the JWT of the workload, or NULL. */
+const char *login_get_identity(const struct catalog_login *login);
 /* Returns the credential, or NULL if there is no valid credential. */
 const char *login_credential(const struct catalog_login *login);
 void login_restart(

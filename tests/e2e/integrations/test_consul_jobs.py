@@ -535,6 +535,42 @@ def test_identities_of_job():
     agent.close()
 
 
+@pytest.mark.parametrize('right', ['read', 'write'])
+def test_service_with_revoked_token_is_removed(right):
+    """A task in the mesh has the token of its service, and can log out. `right` is that of the agent's token."""
+    consul, agent, logins = start_with_workload_logins('service_identity {\n aud = ["consul.io"]\n ttl = "1h"\n}')
+    policy = next(policy for policy in consul.call('GET', 'acl/policies') if policy['Name'] == 'nomad')
+    consul.call('PUT', f'acl/policy/{policy["ID"]}', {'Name': 'nomad', 'Rules': AGENT + f'service "web" {{ policy = "{right}" }}'})
+    job_submit(agent, 'j', 'service {\n name = "web"\n}')
+    consul.until(lambda: consul.service_health('web'), 'the service')
+    for token in logins():
+        consul.call('DELETE', f'acl/token/{token["AccessorID"]}')
+    agent.cli('job', 'stop', '-detach', 'j')
+    consul.until(lambda: not consul.service_health('web') and not logins(), 'the removal')
+
+
+def test_each_registered_service_is_removed():
+    """The ID of a service contains the name of its group. Only the removal has the ID in its URL."""
+    consul = Consul().start()
+    agent = agent_start(consul)
+    accepted, refused = ['a/b ?#%2F', 'gr\u00fcn', 'x' * 500], ['a//b', 'a/../b', 'a/./b', 'a\tb', 'a\u200bb']
+    task = {'Name': 't', 'Driver': 'raw_exec', 'Config': {'command': '/bin/sleep', 'args': ['600']}, 'Resources': {'CPU': 1, 'MemoryMB': 16}}
+    agent.put('/v1/jobs', {'Job': {'ID': 'j', 'Meta': {'name': 's' + '+' * 600}, 'TaskGroups': [
+        {'Name': name, 'Tasks': [task], 'Services': [{'Name': '${NOMAD_META_name}' if len(name) > 100 else 'web'}]}
+        for name in accepted + refused]}})
+
+    def registered():
+        return [key for key in consul.call('GET', 'agent/services') if key.startswith('_nomad-task')]
+
+    def reported():
+        return {alloc['TaskGroup'] for alloc in agent.allocs('j') if 'could not remove' in str(alloc)}
+
+    agent.until(lambda: len(registered()) + len(reported()) == len(accepted + refused), 'the registrations')
+    assert reported() == set(refused)
+    agent.cli('job', 'stop', '-detach', 'j')
+    consul.until(lambda: not registered(), 'the removal')
+
+
 def test_lost_node():
     """The leader removes the registrations and the tokens of a lost machine, but not those of another node."""
     identities = 'service_identity {\n aud = ["consul.io"]\n ttl = "1h"\n}'
