@@ -61,6 +61,16 @@ static const char ssh_script[] =
     "export SSH_HOST SHELL=/bin/sh\n"
     "exec ssh \"${options[@]}\" \"$@\"\n";
 
+/* Downloads the submodules of the repository in the folder $1, which has the depth $2.
+ * The option --recursive has no limit, and keeps several processes for each level. */
+static const char modules_script[] =
+    "cd \"$1\" || exit\n"
+    "[ \"$2\" -le 8 ] ||\n"
+    "  { echo 'fatal: the submodules have more than 8 levels' >&2; exit 1; }\n"
+    "git submodule --quiet update --init || exit\n"
+    "[ ! -e .gitmodules ] || exec git submodule --quiet foreach \\\n"
+    "  'exec sh \"$HOME/modules\" . '$(($2 + 1))\n";
+
 struct git_settings {
     const char *user, *known_hosts_file;
     nomad_strings endpoints, namespaces;
@@ -432,6 +442,8 @@ static int git_prepare_ssh(struct git_work *work)
         r = script_create(work, "connect", connect_script);
     if (r == 0)
         r = script_create(work, "ssh", ssh_script);
+    if (r == 0)
+        r = script_create(work, "modules", modules_script);
     if (r == 0 && key) {
         snprintf(work->key, sizeof work->key, "%s/key", work->dir);
         r = private_file_create(work, work->key, key, key_n);
@@ -461,16 +473,14 @@ static int tree_remove_entry(const char *path, const struct stat *st, int type,
 static int tree_download(struct git_work *work)
 {
     bool shallow = work->depth && atoi(work->depth) > 0;
-    char depth[32];
+    char depth[32], script[80];
     /* chmod() has no effect here, so git would record that files have no modes. */
     const char *clone[12] = { "git", "clone", "--quiet", "--config=core.fileMode=true" };
     const char *const checkout[] = { "git",      "-C",
                                      work->tree, "checkout",
                                      "--quiet",  work->ref ? work->ref : "HEAD",
                                      "--",       NULL };
-    const char *const modules[] = { "git",       "-C",          work->tree,
-                                    "submodule", "--quiet",     "update",
-                                    "--init",    "--recursive", NULL };
+    const char *const modules[] = { "sh", script, work->tree, "0", NULL };
     size_t n = 4;
     int r;
 
@@ -487,7 +497,8 @@ static int tree_download(struct git_work *work)
     r = git_run_program(work, work->git, clone, -1);
     if (r == 0 && work->ref && !shallow)
         r = git_run_program(work, work->git, checkout, -1);
-    return r == 0 ? git_run_program(work, work->git, modules, -1) : r;
+    snprintf(script, sizeof script, "%s/modules", work->dir);
+    return r == 0 ? git_run_program(work, "/bin/sh", modules, -1) : r;
 }
 
 static int tree_pack(struct git_work *work, int64_t *ret_bytes)

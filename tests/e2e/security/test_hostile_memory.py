@@ -28,6 +28,9 @@ def check_shared_limit(process):
     limit = root / group / 'memory.max' if is_unified else root / 'memory' / group / 'memory.limit_in_bytes'
     texts = [(folder / limit.name).read_text() for folder in limit.parents if (folder / limit.name).exists()]
     assert min(int(text) for text in texts if text != 'max\n') <= max(4 << 30, os.sysconf('SC_PHYS_PAGES') * os.sysconf('SC_PAGESIZE') // 4)
+    assert f':{"" if is_unified else "pids"}:/nomad_downloads' in (process / 'cgroup').read_text()
+    pids_max = (root if is_unified else root / 'pids') / 'nomad_downloads/pids.max'
+    assert int(pids_max.read_text()) <= int(pathlib.Path('/proc/sys/kernel/pid_max').read_text()) // 4
 
 
 def endless_archive_send(server):

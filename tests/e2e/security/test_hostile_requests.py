@@ -83,7 +83,7 @@ def agent_create(config=''):
     return agent
 
 
-def repository_create(folder, submodule=None):
+def repository_create(folder, submodule=None, commit='1' * 40):
     """Creates a repository that a plain web server can serve, with the file `file`."""
     folder.mkdir(parents=True)
     (folder / 'file').write_text('content')
@@ -91,7 +91,7 @@ def repository_create(folder, submodule=None):
     commands = ['git init -q', 'git add file large']
     if submodule:
         (folder / '.gitmodules').write_text(f'[submodule "s"]\npath = s\nurl = {submodule}\n')
-        commands += ['git add .gitmodules', f'git update-index --add --cacheinfo 160000,{"1" * 40},s']
+        commands += ['git add .gitmodules', f'git update-index --add --cacheinfo 160000,{commit},s']
     commands += ['git -c user.name=t -c user.email=t@example.org commit -q -m first', 'git update-server-info']
     subprocess.run(' && '.join(commands), shell=True, check=True, cwd=folder)
 
@@ -156,6 +156,20 @@ def test_metadata_is_not_reached():
     for address in METADATA_ADDRESSES:
         socket.create_connection((address, TRAP_PORT)).recv(1)
     check_equal([address.removeprefix('::ffff:') for address in trap.reached], list(METADATA_ADDRESSES))  # only the connections of this test
+
+
+def test_depth_of_submodules_is_limited():
+    """Each level keeps several processes."""
+    agent = agent_create()
+    site = agent.dir / 'site'
+    repository_create(site / '0')
+    for depth in range(9):
+        commit = subprocess.check_output(['git', 'rev-parse', 'HEAD'], cwd=site / str(depth), text=True).strip()
+        repository_create(site / str(depth + 1), f'../../{depth}/.git', commit)
+    site_start(SITE, site)
+    agent.start()
+    tasks_check(agent, 'nested', [(download(f'git::http://{SITE}/8/.git/' + '/s' * 8), None),
+                                  (download(f'git::http://{SITE}/9/.git'), 'more than 8 levels')])
 
 
 def test_metadata_is_not_reached_through_proxy():
