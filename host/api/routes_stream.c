@@ -340,20 +340,25 @@ static void disk_send(void *arg)
 void alloc_snapshot(struct api *api, struct http_request *request)
 {
     struct stream_file *file = NM_GET(http_arena(request), struct stream_file);
+    const char *alloc_id = http_param(request, "AllocID");
 
     if (!api->client) {
         http_reply_text(request, 400, "node is not running a Nomad Client");
         return;
     }
     if (api->config->acl->enabled &&
-        !client_snapshot_allowed(api->client, http_param(request, "AllocID"),
-                                 route_token(request))) {
+        !client_snapshot_allowed(api->client, alloc_id, route_token(request))) {
         http_reply_text(request, 403, nm_code_text(NM_EDENIED));
         return;
     }
     file->env = api->env;
     file->request = request;
-    file->data = client_snapshot_new(api->client, http_param(request, "AllocID"));
+    file->data = client_snapshot_new(api->client, alloc_id);
+    if (!file->data && (client_awaits_alloc(api->client, alloc_id) ||
+                        client_alloc_namespace(api->client, alloc_id))) {
+        http_reply_text(request, 503, "the allocation is being restored");
+        return;
+    }
     if (!file->data) {
         http_reply_text(request, 500, "allocation not found");
         return;

@@ -147,6 +147,7 @@ static bool download_on_body(const void *bytes, size_t size, void *arg)
 static void download_on_response(const struct net_response *response, void *arg)
 {
     struct artifact_download *download = arg;
+    bool is_busy = response->status == 429 || response->status == 503;
 
     download->transfer = NULL;
     if (response->error && response->error->code == -ETIME)
@@ -154,8 +155,8 @@ static void download_on_response(const struct net_response *response, void *arg)
     else if (response->error)
         download_fail(download, -EIO, response->error->what);
     else if (response->status != 200)
-        nm_fail(&download->error, response->status == 429 ? -EIO : -EREMOTEIO,
-                "the response is %d: %s", response->status, response->body);
+        nm_fail(&download->error, is_busy ? -EIO : -EREMOTEIO, "the response is %d: %s",
+                response->status, response->body);
     download_continue(download);
 }
 

@@ -197,7 +197,8 @@ struct client_snapshot *client_snapshot_new(struct client *client, const char *a
     struct alloc_runner *alloc = client_alloc(client, alloc_id);
     struct client_snapshot *snapshot;
 
-    if (!alloc)
+    /* After a restart of the machine, the folder is empty until the mount exists. */
+    if (!alloc || (alloc->has_own_disk && alloc->is_mounting))
         return NULL;
     snapshot = nm_alloc(sizeof *snapshot);
     snapshot->client = client;

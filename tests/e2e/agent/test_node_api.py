@@ -9,11 +9,12 @@ import signal
 import socket
 import struct
 import tarfile
+import urllib.error
 import urllib.parse
 
 import pytest
 
-from lib import BUILD, Agent, Failure, PlainAgent, cluster_start, fail_unless
+from lib import BUILD, Agent, Failure, PlainAgent, cluster_start, fail_unless, wait_until
 
 JOB = '''
 job "api" {
@@ -174,6 +175,46 @@ def test_dev_agent():
     agent.stop()
     mounts = [m for m in pathlib.Path('/proc/self/mounts').read_text().splitlines() if str(agent.dir) in m]
     fail_unless(not mounts, f'these mounts remain: {mounts}')
+
+
+NO_ACL = '''
+server {
+  enabled          = true
+  bootstrap_expect = 1
+}
+advertise {
+  http = "127.0.0.1"
+  rpc  = "127.0.0.1"
+  serf = "127.0.0.1"
+}
+client {
+  enabled           = true
+  network_interface = "lo"
+}
+plugin "raw_exec" {
+  config { enabled = true }
+}
+'''
+
+
+@pytest.mark.quick
+def test_starting_agent_does_not_deny_a_disk():
+    """After any other error than 503, the next node would start with an empty disk."""
+    agent = PlainAgent(BUILD, dev=False, config=NO_ACL)
+    agent.args.append(f'-data-dir={agent.dir}/data')
+    alloc = job_start(agent.start())
+    agent.kill()
+    agent.spawn()
+
+    def disk_arrives():
+        try:
+            check_snapshot(agent, alloc)
+        except urllib.error.HTTPError as error:
+            assert error.code == 503
+            return False
+        return True
+
+    wait_until(disk_arrives, 'the disk', poll=0.005)
 
 
 LEAVES = '''

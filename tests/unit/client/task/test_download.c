@@ -256,6 +256,8 @@ static void on_node_get(struct rpc_call *call, void *arg)
     int *attempt_count = arg;
 
     peer.answer = ++*attempt_count < 3 ? CHUNKED "4\r\nda" : COMPLETE;
+    if (*attempt_count == 2) /* The other agent is starting. */
+        peer.answer = "HTTP/1.1 503 X\r\nContent-Length: 0\r\n\r\n";
     response->node = NM_NEW(call->arena, nm_node);
     response->node->http_addr = peer.address;
     rpc_reply(call);
