@@ -561,7 +561,8 @@ static void templates_finish_round(struct task_templates *templates)
         templates_fail(templates, &error);
         return;
     }
-    if (!template_budget_get_pause_ns(templates))
+    if (!template_budget_get_pause_ns(templates) &&
+        !template_watch_has_refusals(templates))
         templates->retry_ns = 0;
     hook_services_resume(task);
     if (templates->first && templates->check_files) {
@@ -941,8 +942,20 @@ void hook_template_recovered(struct task_runner *task)
     templates->ran_first = true;
     task->hook_data[HOOK_template] = templates;
     for (uint32_t i = 0; i < templates->n; i++) {
-        if (template_load(templates, &templates->files[i], &error) == 0)
+        struct template_file *file = &templates->files[i];
+        int code = template_load(templates, file, &error);
+        bool has_read_files = file->rendered || nm_empty(file->spec->embedded_tmpl);
+
+        /* The last run kept the same texts, unless the task has enlarged its files. */
+        if (code == 0 ||
+            (code == -EAGAIN &&
+             (!has_read_files || template_budget_texts_are_assured(task->alloc))))
             continue;
+        task_runner_message(task, "Template",
+                            nm_arena_printf(templates->arena,
+                                            "Templates are not updated until the task "
+                                            "restarts: %s",
+                                            error.what));
         log_warn(CLIENT_LOG,
                  "changes of a running task's templates are not "
                  "detected",

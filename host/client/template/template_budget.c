@@ -13,6 +13,7 @@
 #include "client/state/alloc_memory.h"
 #include "client/task/task.h"
 #include "client/template/template_hook.h"
+#include "jobspec/agent_memory.h"
 #include "template/template.h"
 
 #define PAUSE_PER_CPU_TIME 3
@@ -99,6 +100,14 @@ int template_budget_add(struct task_templates *templates, enum template_resource
         alloc_get_limit(alloc, resource) * limits[resource].unit)
         return budget_fail(alloc, resource, reterr);
     return 0;
+}
+
+bool template_budget_texts_are_assured(const struct alloc_runner *alloc)
+{
+    size_t bytes =
+        alloc_get_cost(alloc, TEMPLATE_SOURCE) + alloc_get_cost(alloc, TEMPLATE_OUTPUT);
+
+    return bytes <= jobspec_get_assured_bytes(alloc->tg);
 }
 
 bool template_budget_postpone(struct task_templates *templates,

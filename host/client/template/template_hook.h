@@ -74,6 +74,8 @@ void template_watch_end(struct task_templates *templates);
 void template_watch_stop(struct task_templates *templates);
 /* Stops the watches that have no accepted value. The next round starts them again. */
 void template_watch_stop_unknown(struct task_templates *templates);
+/* Returns true if a watch keeps an old value because the node has no memory. */
+bool template_watch_has_refusals(const struct task_templates *templates);
 const struct nm_value *template_watch_get(struct task_templates *templates,
                                           enum renderer_source kind, const char *key);
 /* These functions compute digests of the data and the text of a rendering, and record
@@ -106,6 +108,8 @@ int template_budget_add(struct task_templates *templates, enum template_resource
 int template_budget_add_output(struct task_templates *templates,
                                const struct template_file *file, const char *text,
                                size_t size, struct nm_error *reterr);
+/* Returns true if sources and output fit into the allocation's assured memory. */
+bool template_budget_texts_are_assured(const struct alloc_runner *alloc);
 /* Charges the memory that the templates keep (state/alloc_memory.h). `out` has the next
  * text of each file, or is NULL. Returns -EAGAIN if the next round is postponed. Each
  * other failure stops all watches. */

@@ -28,6 +28,8 @@ struct template_dep {
     bool used;   /* by the current round */
     bool wanted; /* a template needs the value, not only whether it exists */
     bool known;
+    bool is_refused; /* the node had no memory for the last answer */
+    bool is_stopped; /* the next round must request the value again */
     uint64_t index;
     struct nm_arena *arena; /* owns value */
     struct nm_value *value;
@@ -63,17 +65,25 @@ struct task_templates *template_new(struct task_runner *task)
     return templates;
 }
 
-static void dep_free(struct template_dep *dep)
+/* Ends the requests. Without `revoke`, the next request continues the saved lease. */
+static void dep_stop(struct template_dep *dep, bool revoke)
 {
     env_timer_cancel(dep->templates->task->alloc->client->env, &dep->retry);
     if (dep->call)
         rpc_call_cancel(nm_take(&dep->call));
     if (dep->subscriber)
-        service_subscriber_free(dep->subscriber);
+        service_subscriber_free(nm_take(&dep->subscriber));
     if (dep->lookup)
-        template_lookup_cancel(dep->lookup);
+        template_lookup_cancel(nm_take(&dep->lookup));
     if (dep->store)
-        store_watch_free(dep->store, !dep->templates->task->alloc->detached);
+        store_watch_free(nm_take(&dep->store), revoke);
+    dep->index = 0;
+    dep->is_stopped = true;
+}
+
+static void dep_free(struct template_dep *dep)
+{
+    dep_stop(dep, !dep->templates->task->alloc->detached);
     nm_arena_free(dep->arena);
     free(dep->why);
     free(dep->key);
@@ -258,30 +268,52 @@ void template_watch_stop_unknown(struct task_templates *templates)
         cost[TEMPLATE_WATCHED_BYTES] -=
             KEY_COPIES * strlen(dep->key) + dep_get_value_bytes(dep);
         nm_map_del(templates->deps, iter.key);
+        dep_stop(dep, false); /* A recovered task can be using the lease. */
         dep_free(dep);
     }
 }
 
+bool template_watch_has_refusals(const struct task_templates *templates)
+{
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(templates->deps, &iter);)
+        if (((struct template_dep *)iter.val)->is_refused)
+            return true;
+    return false;
+}
+
 /* Stores the value `value`, and takes ownership of its arena `arena`. `value` is NULL if
- * the object does not exist. May free `dep`. */
+ * the object does not exist. May free `dep`.
+ *
+ * If the node has no memory, the old value stays. Without it, a template would not reach
+ * its other secrets, and their leases would be revoked while the task uses them. */
 static void dep_set_value(struct template_dep *dep, struct nm_arena *arena,
                           struct nm_value *value)
 {
     struct task_templates *templates = dep->templates;
-    bool changed = dep_value_differs(dep, value), was_known = dep->known;
+    size_t *cost = &templates->task->template_cost[TEMPLATE_WATCHED_BYTES];
+    size_t old_bytes = dep_get_value_bytes(dep), bytes = arena ? nm_arena_size(arena) : 0;
+    bool changed = dep->is_refused || dep_value_differs(dep, value);
+    bool was_known = dep->known;
+    int code;
 
-    templates->task->template_cost[TEMPLATE_WATCHED_BYTES] -= dep_get_value_bytes(dep);
-    nm_arena_free(dep->arena);
-    dep->arena = arena;
-    dep->value = value;
     dep_set_error(dep, NULL);
-    templates->task->template_cost[TEMPLATE_WATCHED_BYTES] += dep_get_value_bytes(dep);
-    dep->known = false; /* A refusal frees the value with its watch. */
-    if (template_budget_charge(templates, NULL, NM_UNREAD) < 0) {
+    *cost = *cost - old_bytes + bytes;
+    code = template_budget_charge(templates, NULL, NM_UNREAD);
+    if (code < 0) {
+        *cost = *cost - bytes + old_bytes;
+        nm_arena_free(arena);
+        if (code == -EAGAIN && was_known) { /* Each other refusal has freed `dep`. */
+            dep->is_refused = true;
+            dep_stop(dep, false);
+        }
         template_changed(templates);
         return;
     }
+    nm_arena_free(dep->arena);
+    dep->arena = arena;
+    dep->value = value;
     dep->known = true;
+    dep->is_refused = false;
     if (changed || !was_known) {
         dep->templates->change_index = NM_MAX(
             dep->templates->change_index,
@@ -429,6 +461,7 @@ static void dep_request(void *arg)
     struct template_dep *dep = arg;
     struct rpc_caller *servers = dep->templates->task->alloc->client->servers;
 
+    dep->is_stopped = false;
     if (dep->kind == RENDERER_CATALOG) {
         dep_request_lookup(dep);
     } else if (dep->kind == RENDERER_SECRET) {
@@ -488,9 +521,14 @@ void template_repeat_secrets(struct task_runner *task)
     struct task_templates *templates = task->hook_data[HOOK_template];
 
     for (struct nm_map_iter iter = { 0 };
-         templates && nm_map_next(templates->deps, &iter);)
-        if (((struct template_dep *)iter.val)->store)
-            store_watch_restart(((struct template_dep *)iter.val)->store);
+         templates && nm_map_next(templates->deps, &iter);) {
+        struct template_dep *dep = iter.val;
+
+        if (dep->is_stopped)
+            dep_request(dep);
+        if (dep->store)
+            store_watch_restart(dep->store);
+    }
 }
 
 /* Returns the length of the part of a key that dep_request() sends. Equal requests must
@@ -528,6 +566,8 @@ const struct nm_value *template_watch_get(struct task_templates *templates,
         dep->kind = asked;
         dep->key = nm_strdup(key);
         nm_map_put(templates->deps, name, dep);
+        dep_request(dep);
+    } else if (dep->is_stopped) {
         dep_request(dep);
     }
     dep->used = true;

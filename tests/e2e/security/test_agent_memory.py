@@ -3,6 +3,7 @@
 import pytest
 
 from lib import Agent, Failure, check_equal
+from lib.vault import Vault
 
 SMALL_NODE = 'client {\n memory_total_mb = 1024\n gc_interval = "1s"\n}'  # A namespace has 64 MiB, and 128 MiB after the start.
 REFUSAL = 'used up its share'
@@ -93,8 +94,8 @@ def resize_output(agent, megabytes, suffix=''):
         agent.until(lambda: file.stat().st_size == megabytes * 10**6 + 1 + len(suffix), 'the new file')
 
 
-def start_resizable(count, megabytes):
-    agent = Agent(config=SMALL_NODE).start()
+def start_resizable(count, megabytes, config=''):
+    agent = Agent(config=SMALL_NODE + config).start()
     agent.cli('namespace', 'apply', 'other')
     resize_output(agent, megabytes)
     submit(agent, 'many', group(count, RESIZABLE))
@@ -132,6 +133,56 @@ def test_growth_of_another_job_ends_no_task():
     resize_output(agent, 1)
     agent.until(lambda: file.stat().st_size == 12 * 10**6 + 50000, 'the postponed change')
     check_equal(len(agent.allocs('victim', 'running')), 1)
+
+
+VAULT_CONFIG = '''
+client {
+  template { vault_default_lease_duration = "1s" }
+}
+vault {
+  enabled = true
+  address = "%s"
+  default_identity { aud = ["vault.io"] }
+}'''
+
+
+def test_postponed_change_keeps_leases():
+    vault = Vault().start()
+    agent = start_resizable(8, 1, VAULT_CONFIG % vault.addr)
+    vault.trust_agent(agent, 'path "*" { capabilities = ["read", "update"] }', '1h')
+    vault.call('PUT', 'sys/mounts/ssh', {'type': 'ssh'})
+    vault.call('PUT', 'ssh/roles/otp',
+               {'key_type': 'otp', 'default_user': 'app', 'cidr_list': '127.0.0.0/8'})
+    for name in 'large', 'small':
+        vault.call('PUT', f'secret/data/{name}', {'data': {'v': 'old'}})
+    own = template('{{ with secret "secret/data/large" }}{{ .Data.data.v }} '
+                   '{{ (secret "secret/data/small").Data.data.v }} '
+                   '{{ (secret "ssh/creds/otp" "ip=127.0.0.1").LeaseID }}{{ end }}')
+    submit(agent, 'victim', group(1, own | {'Vault': {'Role': 'nomad-workloads'}}))
+    file = agent.data / 'alloc' / agent.wait_for_alloc('victim')['ID'] / 't/local/a'
+    lease = file.read_text().split()[2]
+
+    def lease_exists():
+        try:
+            return vault.call('PUT', 'sys/leases/lookup', {'lease_id': lease})
+        except Failure:
+            return False
+
+    def wait_for_text(text):
+        agent.until(lambda: file.read_text() == f'{text} {lease}' or not lease_exists(),
+                    'the new file')
+        assert lease_exists()
+
+    resize_output(agent, 16)
+    run_neighbor(agent, group(1, OUTPUT), 'running')
+    vault.call('PUT', 'secret/data/large', {'data': {'v': 'new', 'a': 'x' * 950000}})
+    agent.until(lambda: REFUSAL in str(agent.allocs('victim')), 'the event')
+    vault.call('PUT', 'secret/data/small', {'data': {'v': 'new'}})
+    wait_for_text('old new')
+    resize_output(agent, 1)
+    wait_for_text('new new')
+    events = agent.allocs('victim')[0]['TaskStates']['t']['Events']
+    check_equal(sum(REFUSAL in str(event) for event in events), 1)
 
 
 @pytest.mark.full

@@ -139,6 +139,28 @@ static void query_outlives_the_task_whose_token_it_has(void **state)
     UNTIL(world, !held && !world->client->service_subscriptions);
 }
 
+static void recovered_task_waits_for_memory(void **state)
+{
+    const size_t excess = (size_t)1 << 50;
+    struct world *world = *state;
+    const char *id;
+
+    readers_start(world);
+    id = reader_get_alloc_id("1");
+    UNTIL(world, alloc_has_status(world, id, "running"));
+    world_stop_client(world, false);
+    UNTIL(world, !held);
+    version++;
+    world_speed_up(world, 20);
+    world_start_client(world);
+    UNTIL(world, client_alloc(world->client, id));
+    client_alloc(world->client, id)->charged_bytes += excess;
+    UNTIL(world, strstr(task_event_types(world, id, "t"), "Template"));
+    client_alloc(world->client, id)->charged_bytes -= excess;
+    UNTIL(world, reader_get_version(world, "1") == version);
+    assert_int_equal(fake_started, 2);
+}
+
 #define WORLD_TEST(f) cmocka_unit_test_setup_teardown(f, world_new, world_free)
 
 int main(void)
@@ -147,6 +169,7 @@ int main(void)
         WORLD_TEST(task_without_the_right_receives_nothing),
         WORLD_TEST(task_that_loses_the_right_is_excluded),
         WORLD_TEST(query_outlives_the_task_whose_token_it_has),
+        WORLD_TEST(recovered_task_waits_for_memory),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
