@@ -559,6 +559,10 @@ static void update_call_add_report(struct endpoint_call *call,
     update_batch_add(batch, report);
     if (!is_free)
         node_load_charge_evals(call, batch->req->evals.n - eval_count);
+    /* This report can undo the free end in a concurrent call, so it pays for that end. */
+    if (nm_state_is(report->client_status, NM_ALLOC_LOST) &&
+        node_load_count_calls(call) > 1)
+        node_load_charge_evals(call, 1);
 }
 
 /* Adds up to TAKE_MAX reports of the request to the open batch. If reports remain,

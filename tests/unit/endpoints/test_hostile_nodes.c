@@ -1041,6 +1041,32 @@ static void evaluations_for_reports_are_limited(void **state)
          "{'Alloc':[{'ID':'%s','ClientStatus':'failed'}]}", other);
 }
 
+/* The first end is free, and a concurrent report of "lost" undoes it. */
+static void undone_ends_are_limited(void **state)
+{
+    static const char *const statuses[] = { "failed", "lost" };
+    struct world *world = *state;
+    const struct toy *toy = toy_new(world);
+    const void *reports[2];
+    unsigned refused = 0;
+
+    system_job_run(world, 0, toy);
+    for (int i = 0; i < 2; i++)
+        reports[i] = request_from_json(world, RPC_node_update_alloc, toy->secret,
+                                       "{'Alloc':[{'ID':'%s','ClientStatus':'%s'}]}",
+                                       job_first_alloc(world, "default", "system0")->id,
+                                       statuses[i]);
+    world_call(world, RPC_node_update_alloc, reports[1]);
+    for (int round = 0; round < 4; round++) {
+        assert_int_equal(refused, 0);
+        for (int i = 0; i < 1600; i++)
+            rpc_local(world->rpc, RPC_node_update_alloc, reports[i > 0], refusals_count,
+                      &refused);
+        world_advance(world, NM_SECOND / 2);
+    }
+    assert_true(refused > 0);
+}
+
 static void services_of_an_allocation_are_limited(void **state)
 {
     struct world *world = *state;
@@ -1357,6 +1383,7 @@ int main(void)
         HOSTILE_TEST(rate_of_a_node_is_limited),
         HOSTILE_TEST(evaluations_for_changes_of_a_node_are_limited),
         HOSTILE_TEST(evaluations_for_reports_are_limited),
+        HOSTILE_TEST(undone_ends_are_limited),
         HOSTILE_TEST(services_of_an_allocation_are_limited),
         HOSTILE_TEST(deep_value_in_a_report_does_not_fail_the_batch),
         HOSTILE_TEST(ban_includes_the_certificate_from_before_a_purge),
