@@ -30,6 +30,7 @@ struct endpoints_methods {
     struct variables_locks *locks;  /* owned by rpc_variables.c */
     struct keyring_watch *keywatch; /* owned by rpc_keyring.c */
     struct store_watch bans;        /* owned by machine.c */
+    struct digest_cache *digests;   /* owned by replicate.c */
     struct nm_map *node_loads;      /* owned by node_load.c */
     int64_t node_load_period;       /* owned by node_load.c */
     struct node_losses *losses;     /* owned by rpc_external.c */
@@ -497,6 +498,7 @@ void endpoint_get_other_regions(struct endpoint_call *call, nomad_strings *ret);
 void events_init(struct server *server);
 void events_free(struct server *server);
 void replicate_init(struct server *server);
+void replicate_free(struct server *server);
 void rpc_periodic_init(struct server *server);
 void rpc_status_init(struct server *server);
 void rpc_node_init(struct server *server);

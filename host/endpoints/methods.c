@@ -681,6 +681,7 @@ static void methods_free(struct server *server)
     rpc_acl_oidc_free(server);
     machine_free(server);
     clocks_free(server);
+    replicate_free(server);
     access_free(server);
     rpc_keyring_free(server);
     service_journals_free(server);

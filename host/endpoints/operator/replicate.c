@@ -103,16 +103,49 @@ static struct store_iter kind_scan_rows(const struct store *store,
     return store_scan(store, kind->index, 0, NULL, NULL, NULL);
 }
 
-/* Returns the bytes by which regions compare a row [P7]. They can be in `buffer`. */
-static nm_bytes row_get_digest(const struct nomad_schema *schema, const void *row,
-                               bool of_contents, uint8_t buffer[64])
+/* The digests of one kind. Without them, each change would encode all rows again. */
+struct digest_cache {
+    struct nm_arena *arena;
+    struct nm_map *rows; /* key -> struct row_digest */
+    uint64_t generation; /* of the store */
+};
+
+struct row_digest {
+    uintptr_t address; /* with the index, identifies the version of the row */
+    uint64_t modify_index;
+    nm_bytes bytes;
+    uint8_t buffer[64];
+};
+
+static void digest_cache_done(struct digest_cache *cache)
+{
+    nm_map_free(cache->rows);
+    nm_arena_unref(cache->arena);
+}
+
+/* Returns the cache. Empties it after a restore, or if most of its rows were deleted. */
+static struct digest_cache *digest_cache_get(struct server *server,
+                                             const struct replicate_kind *kind)
+{
+    struct digest_cache *cache = &endpoint_methods(server)->digests[kind - kinds];
+    const struct store *store = server_store(server);
+
+    if (!cache->rows || cache->generation != store_generation(store) ||
+        nm_map_count(cache->rows) > 2 * store_count(store, kind->table)) {
+        digest_cache_done(cache);
+        cache->arena = nm_arena_new();
+        cache->rows = nm_map_new();
+        cache->generation = store_generation(store);
+    }
+    return cache;
+}
+
+static nm_bytes row_digest_contents(const struct nomad_schema *schema, const void *row,
+                                    uint8_t buffer[64])
 {
     _cleanup_(nm_buf_done) struct nm_buf encoded = { 0 };
-    _cleanup_unref_ void *copy = NULL;
+    _cleanup_unref_ void *copy = nm_shallow_(schema, row, NULL);
 
-    if (!of_contents)
-        return *(const nm_bytes *)row_get_member(schema, row, "Hash");
-    copy = nm_shallow_(schema, row, NULL);
     for (uint32_t i = 0; i < schema->n; i++) {
         const struct nomad_field *field = nm_row(schema, i);
 
@@ -126,12 +159,35 @@ static nm_bytes row_get_digest(const struct nomad_schema *schema, const void *ro
                        buffer };
 }
 
-static const char *row_format_digest(struct nm_arena *arena,
-                                     const struct nomad_schema *schema, const void *row,
+/* Returns the bytes by which regions compare a row [P7], valid until the next call. */
+static nm_bytes row_get_digest(struct server *server, const struct replicate_kind *kind,
+                               const void *row, bool of_contents)
+{
+    const struct nomad_schema *schema = kind_get_schema(kind);
+    const uint64_t *index = row_get_member(schema, row, "ModifyIndex");
+    struct digest_cache *cache = digest_cache_get(server, kind);
+    const char *key = row_get_key(kind, schema, row);
+    struct row_digest *digest = nm_map_get(cache->rows, key);
+
+    if (!of_contents)
+        return *(const nm_bytes *)row_get_member(schema, row, "Hash");
+    if (!digest) {
+        digest = NM_GET(cache->arena, struct row_digest);
+        nm_map_put(cache->rows, key, digest);
+    }
+    if (digest->address != (uintptr_t)row || digest->modify_index != *index) {
+        digest->address = (uintptr_t)row;
+        digest->modify_index = *index;
+        digest->bytes = row_digest_contents(schema, row, digest->buffer);
+    }
+    return digest->bytes;
+}
+
+static const char *row_format_digest(struct nm_arena *arena, struct server *server,
+                                     const struct replicate_kind *kind, const void *row,
                                      bool of_contents)
 {
-    uint8_t buffer[64];
-    nm_bytes digest = row_get_digest(schema, row, of_contents, buffer);
+    nm_bytes digest = row_get_digest(server, kind, row, of_contents);
     char *text = nm_arena_get(arena, 2 * (size_t)digest.n + 1);
 
     for (uint32_t i = 0; i < digest.n; i++)
@@ -140,18 +196,17 @@ static const char *row_format_digest(struct nm_arena *arena,
 }
 
 /* Returns a checksum of all rows, independent of their order. */
-static uint64_t kind_get_checksum(const struct store *st,
+static uint64_t kind_get_checksum(struct server *server,
                                   const struct replicate_kind *kind, bool of_contents)
 {
     const struct nomad_schema *schema = kind_get_schema(kind);
-    struct store_iter it = kind_scan_rows(st, kind);
+    struct store_iter it = kind_scan_rows(server_store(server), kind);
     uint64_t sum = 0;
     const void *row;
 
     while ((row = kind_next_row(kind, &it)) != NULL) {
         const char *key = row_get_key(kind, schema, row);
-        uint8_t buffer[64];
-        nm_bytes digest = row_get_digest(schema, row, of_contents, buffer);
+        nm_bytes digest = row_get_digest(server, kind, row, of_contents);
 
         sum += nm_hash64(digest.p ? digest.p : (const uint8_t *)"", digest.n,
                          nm_hash64(key, strlen(key), 1));
@@ -194,8 +249,8 @@ static void differences_find(struct endpoint_call *call,
 
         nm_map_del(have, key);
         if (position < first || response->more ||
-            (theirs &&
-             nm_streq(theirs, row_format_digest(call->arena, schema, row, of_contents))))
+            (theirs && nm_streq(theirs, row_format_digest(call->arena, call->server, kind,
+                                                          row, of_contents))))
             continue;
         if (ret->n < SLICE) {
             nm_list_push(call->arena, ret, endpoint_keep(call, row));
@@ -234,8 +289,7 @@ static int differences_run(struct endpoint_call *call, struct nm_error *error)
 
     (void)error;
     response->meta.next_token = "0";
-    response->sum =
-        kind_get_checksum(endpoint_store(call), kind, !nm_empty(in->opt.next_token));
+    response->sum = kind_get_checksum(call->server, kind, !nm_empty(in->opt.next_token));
     if (in->compare) {
         differences_find(call, kind, (nm_list *)((char *)response + kind->offset));
         response->history = history_describe(call);
@@ -541,8 +595,8 @@ static void copier_on_response(const struct nm_error *error, void *resp, void *a
     }
     copier->index = response->meta.index;
     copier->comparing =
-        response->sum != kind_get_checksum(server_store(copier->replica->server),
-                                           copier->kind, copier->of_contents);
+        response->sum !=
+        kind_get_checksum(copier->replica->server, copier->kind, copier->of_contents);
     copier_schedule(copier, copier->comparing ? 0 : PAUSE);
 }
 
@@ -559,7 +613,8 @@ static void copier_add_own_rows(struct replicate_copier *copier,
     while ((row = kind_next_row(copier->kind, &it)) != NULL)
         nm_map_add(arena, &req->have,
                    nm_arena_str(arena, row_get_key(copier->kind, schema, row)),
-                   row_format_digest(arena, schema, row, copier->of_contents));
+                   row_format_digest(arena, copier->replica->server, copier->kind, row,
+                                     copier->of_contents));
     nm_map_normalize(&req->have, NM_K_MAP);
 }
 
@@ -707,6 +762,8 @@ void replicate_init(struct server *server)
     struct replicate_replica *replica =
         nm_arena_get(server_arena(server), sizeof *replica);
 
+    endpoint_methods(server)->digests =
+        NM_GET_N(server_arena(server), KINDS, struct digest_cache);
     replica->server = server;
     for (size_t i = 0; i < KINDS; i++) {
         replica->all[i].replica = replica;
@@ -714,4 +771,10 @@ void replicate_init(struct server *server)
     }
     endpoint_register(server, methods, NM_COUNT(methods));
     server_leader_hook(server, "replication", replicate_start, replicate_stop, replica);
+}
+
+void replicate_free(struct server *server)
+{
+    for (size_t i = 0; i < KINDS; i++)
+        digest_cache_done(&endpoint_methods(server)->digests[i]);
 }
