@@ -314,13 +314,27 @@ void run_on_supervisor_end(struct plugin_process *pr)
     }
 }
 
+/* Queues input. The commands of a plugin share one limit; the one with the most ends. */
 static void run_write_input(struct exec_run *run, const void *data, size_t size)
 {
+    struct exec_run *largest = run;
+    size_t total = 0;
+
+    net_write(run->in, data, size);
+    NM_LIST_EACH (item, &run->plugin->runs) {
+        struct exec_run *other = NM_CONTAINER(item, struct exec_run, item);
+
+        if (!other->in || other->answered)
+            continue;
+        total += net_backlog(other->in);
+        if (net_backlog(other->in) > net_backlog(largest->in))
+            largest = other;
+    }
     /* The run must exist until run_on_started() is called. */
-    if (net_write(run->in, data, size) <= NM_STREAM_UNREAD_MAX || !run->started)
+    if (total <= NM_STREAM_UNREAD_MAX || !largest->started)
         return;
-    run_kill(run);
-    run_send_result(run, -ENOBUFS, NM_STREAM_UNREAD_TEXT("input"));
+    run_kill(largest);
+    run_send_result(largest, -ENOBUFS, NM_STREAM_UNREAD_TEXT("input"));
 }
 
 void supervise_stream(struct plugin *plugin, const struct pw_header *header,
@@ -346,7 +360,7 @@ void supervise_stream(struct plugin *plugin, const struct pw_header *header,
     else if (header->type == PW_INPUT && run->in && run->in != run->out[0])
         net_finish(run->in);
     else if (header->type == PW_INPUT && run->in)
-        net_write(run->in, "\4", 1); /* end of input on a terminal */
+        run_write_input(run, "\4", 1); /* end of input on a terminal */
     nm_arena_unref(arena);
 }
 

@@ -36,6 +36,7 @@ struct worker_stream {
     pthread_mutex_t lock;
     pthread_cond_t more;
     struct nm_buf in; /* bytes that were not read yet */
+    size_t consumed; /* bytes at the front of `in` that stream_read() has returned */
     bool eof, eof_taken, cancelled, resized;
     bool done; /* exec_run: the result has arrived */
     uint16_t rows, cols;

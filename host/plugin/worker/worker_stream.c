@@ -58,7 +58,7 @@ void stream_add_input(struct worker_stream *stream, const void *data, size_t siz
     pthread_mutex_lock(&stream->lock);
     if (!size)
         stream->eof = true;
-    else if (stream->in.n + size > BACKLOG_MAX)
+    else if (stream->in.n - stream->consumed + size > BACKLOG_MAX)
         stream->cancelled = true;
     else if (!stream->eof)
         nm_buf_put(&stream->in, data, size);
@@ -120,9 +120,14 @@ int64_t stream_read(void *ref, void *data, size_t size)
     if (stream->cancelled) {
         r = -ECANCELED;
     } else if (stream->in.n) {
-        r = (int64_t)NM_MIN(size, stream->in.n);
-        memcpy(data, stream->in.p, (size_t)r);
-        nm_buf_drop(&stream->in, (size_t)r);
+        r = (int64_t)NM_MIN(size, stream->in.n - stream->consumed);
+        memcpy(data, stream->in.p + stream->consumed, (size_t)r);
+        stream->consumed += (size_t)r;
+        /* Moving the rest after each read would make a reader that lags even slower. */
+        if (stream->consumed >= stream->in.n - stream->consumed) {
+            nm_buf_drop(&stream->in, stream->consumed);
+            stream->consumed = 0;
+        }
     } else {
         stream->eof_taken = true;
     }

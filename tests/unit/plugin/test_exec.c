@@ -208,6 +208,37 @@ static void commands_run_in_the_task(void **state)
     world_done(&world);
 }
 
+/* The worker receives this input faster than its driver reads it. */
+static void long_input_arrives_completely(void **state)
+{
+    const char *argv[] = { "/bin/sh", "-c",
+                           "test \"$(cksum)\" = \"$(seq 500000 | cksum)\"" };
+    _cleanup_(nm_buf_done) struct nm_buf input = { 0 };
+    nomad_strings command = { 3, argv };
+    struct task_record record;
+    struct driver_exec_events events = { on_output, on_end, &record };
+    struct driver_task *task;
+    struct driver_exec *exec;
+    struct world world;
+
+    (void)state;
+    for (int i = 1; i <= 500000; i++)
+        nm_buf_printf(&input, "%d\n", i);
+    world_init_hello(&world);
+    task =
+        task_start(&record, &world, "{\"command\": \"/bin/sleep\", \"args\": [\"60\"]}");
+    exec = driver_task_exec(task, &command, false, 0, &events);
+    driver_exec_input(exec, input.p, input.n);
+    driver_exec_input(exec, NULL, 0);
+    world_until(&world, &record.end);
+    assert_int_equal(record.e.code, 0);
+    assert_int_equal(record.exit.code, 0);
+    assert_int_equal(record.exit.signal, 0);
+    assert_string_equal(record.out, "");
+    task_destroy(&record, task);
+    world_done(&world);
+}
+
 /* After a restart of the agent, the same process is still supervised. */
 static void process_is_recovered_after_an_agent_restart(void **state)
 {
@@ -299,6 +330,7 @@ int main(void)
         cmocka_unit_test(process_can_be_stopped_measured_and_signaled),
         cmocka_unit_test(destroy_kills_a_running_process),
         cmocka_unit_test(commands_run_in_the_task),
+        cmocka_unit_test(long_input_arrives_completely),
         cmocka_unit_test(process_is_recovered_after_an_agent_restart),
         cmocka_unit_test(process_is_recovered_by_its_id),
     };
