@@ -10,6 +10,13 @@
 #include "base/request_limits.h"
 #include "rpc/wire.h"
 
+/* Limits for the messages of a node, which the server decodes on the loop. */
+#define NODE_ANSWER_MAX (32u << 20)
+#define NODE_FRAME_MAX (8u << 20)
+
+/* The limit is above that of a single stream, which ends with a clearer error. */
+struct yamux_budget wire_stream_budget = { .limit = NM_STREAM_UNREAD_MAX / 2 * 3 };
+
 struct rpc_pending {
     struct nm_env *env;
     struct yamux_stream *st;
@@ -19,7 +26,7 @@ struct rpc_pending {
     struct nm_arena *arena; /* contains the response */
     struct wire_scan scan;
     struct wire_header header;
-    bool have_header, cancelled, done;
+    bool have_header, cancelled, done, to_node;
     struct nm_error error;
     void *resp;
 };
@@ -87,6 +94,12 @@ static void call_on_data(struct yamux_stream *st, struct nm_buf *in, void *arg)
     struct rpc_pending *pending = arg;
 
     (void)st;
+    if (pending->to_node && in->n > NODE_ANSWER_MAX) {
+        nm_fail(&pending->error, -EMSGSIZE, "the answer of the node has more than %u MiB",
+                NODE_ANSWER_MAX >> 20);
+        yamux_stream_reset(nm_take(&pending->st));
+        call_finish(pending);
+    }
     while (in->n && !pending->done) {
         int r = wire_scan(&pending->scan, in->p, in->n);
 
@@ -125,6 +138,7 @@ struct rpc_pending *wire_call(struct wire_session *session, struct nm_env *env,
 
     pending->env = env;
     pending->method = rpc_method(id);
+    pending->to_node = !session->dialled;
     pending->cb = cb;
     pending->arg = arg;
     pending->arena = nm_arena_new();
@@ -171,7 +185,7 @@ struct call_stream {
     struct wire_scan scan;
     struct nm_error error;
     struct nm_buf request; /* sent after the other side has accepted the method */
-    bool acked, cancelled, over;
+    bool acked, cancelled, over, to_node;
 };
 
 static void stream_deliver_end(void *arg)
@@ -219,6 +233,7 @@ static void stream_on_ack(struct call_stream *stream, const struct nm_value *val
     const char *error = nm_value_get_str(value, "Error", "");
 
     stream->acked = true;
+    rpc_stream_release_early_input(stream->handle);
     if (*error) {
         nm_fail_http(&stream->error, 404, "%s", error);
         stream_finish(stream);
@@ -264,6 +279,11 @@ static void stream_on_data(struct yamux_stream *st, struct nm_buf *in, void *arg
     struct call_stream *stream = arg;
 
     (void)st;
+    if (stream->to_node && in->n > NODE_FRAME_MAX) {
+        nm_fail(&stream->error, -EMSGSIZE, "a frame of the node has more than %u MiB",
+                NODE_FRAME_MAX >> 20);
+        stream_abort(stream);
+    }
     while (in->n && !stream->over) {
         int r = wire_scan(&stream->scan, in->p, in->n);
 
@@ -295,17 +315,15 @@ static const struct yamux_stream_ops stream_ops = { .data = stream_on_data,
 static void stream_remote_input(void *impl, const void *data, size_t size)
 {
     struct call_stream *stream = impl;
-    size_t unsent;
 
     if (!stream->st)
         return;
-    if (stream->acked) {
-        unsent = yamux_stream_write(stream->st, data, size);
-    } else { /* queue the input, to be sent after the request */
-        nm_buf_put(&stream->request, data, size);
-        unsent = stream->request.n;
-    }
-    if (unsent > NM_STREAM_UNREAD_MAX) {
+    if (!stream->acked) { /* queue the input, to be sent after the request */
+        if (rpc_stream_count_early_input(stream->handle, size, &stream->error) < 0)
+            stream_abort(stream);
+        else
+            nm_buf_put(&stream->request, data, size);
+    } else if (yamux_stream_write(stream->st, data, size) > NM_STREAM_UNREAD_MAX) {
         nm_fail(&stream->error, -ENOBUFS, NM_STREAM_UNREAD_TEXT("input"));
         stream_abort(stream);
     }
@@ -339,6 +357,7 @@ struct rpc_stream_call *wire_stream(struct wire_session *session, struct nm_env 
 
     stream->env = env;
     stream->method = rpc_method(id);
+    stream->to_node = !session->dialled;
     stream->ev = *ev;
     stream->arg = arg;
     stream->handle = rpc_stream_remote(&remote_ops, stream);
@@ -349,6 +368,7 @@ struct rpc_stream_call *wire_stream(struct wire_session *session, struct nm_env 
         stream_finish(stream);
         return stream->handle;
     }
+    yamux_stream_set_budget(stream->st, &wire_stream_budget);
     nm_msgpack_encode(stream->method->req, req, &stream->request);
     if (session->modes)
         nm_buf_putc(&out, 5);

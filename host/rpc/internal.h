@@ -93,6 +93,11 @@ struct remote_ops {
 };
 struct rpc_stream_call *rpc_stream_remote(const struct remote_ops *ops, void *impl);
 void rpc_stream_remote_free(struct rpc_stream_call *call);
+/* Counts input that waits for the start of the stream. If this function fails, the
+ * stream must end ([I6] of stream.c). */
+int rpc_stream_count_early_input(struct rpc_stream_call *call, size_t size,
+                                 struct nm_error *reterr);
+void rpc_stream_release_early_input(struct rpc_stream_call *call);
 
 /* The identity for calls inside the process. */
 #define rpc_peer_local ((struct rpc_peer){ .address = "", .local = true, .region = "" })

@@ -11,7 +11,7 @@
  * call does not start while earlier responses wait for the caller to read them. Its input
  * waits as in [I1]. [I4] The unsent responses of a session are limited to
  * YAMUX_UNSENT_MAX, unless the caller is a server. The output of exec has its own limit,
- * NM_STREAM_UNREAD_MAX. */
+ * NM_STREAM_UNREAD_MAX, and all streams share wire_stream_budget. */
 #include <inttypes.h>
 
 #include "base/memory/hash.h"
@@ -667,6 +667,8 @@ static bool serve_stream_on_header(struct rpc_connection *connection)
     }
     if (connection->ch.stream && connection->method->id == RPC_allocations_exec)
         yamux_stream_set_limited(connection->ch.stream, false); /* [I4] */
+    if (connection->ch.stream)
+        yamux_stream_set_budget(connection->ch.stream, &wire_stream_budget);
     serve_stream_ack(connection, "");
     connection->state = AT_STREAM_BODY;
     return true;

@@ -18,13 +18,20 @@
  *      ends for both sides.
  * [I4] A sender that cannot pause, such as exec, can be at most NM_STREAM_UNREAD_MAX
  *      bytes ahead of the receiver. Beyond that, the stream ends for both sides.
- * [I5] No stream outlives its handler: the removal of a handler closes its streams. */
+ * [I5] No stream outlives its handler: the removal of a handler closes its streams.
+ * [I6] Any caller can send input before the stream is authorized or accepted. Such input
+ *      has one limit for the whole process. */
 #include "base/request_limits.h"
 #include "net/net.h"
 #include "rpc/internal.h"
 #include "rpc/remote_error.h"
 
 #define ASK_AGAIN (10 * NM_SECOND)
+#define EARLY_TOTAL_MAX (256u << 20)
+#define EARLY_SHORT_MAX 4096u /* bytes that a stream can keep even above that limit */
+#define FRAME_OVERHEAD 32u    /* approximate bytes of memory besides the payload */
+
+static size_t early_total_bytes; /* [I6] */
 
 struct stream_frame {
     struct stream_frame *next;
@@ -48,6 +55,7 @@ struct rpc_stream_call {
     size_t backlog; /* the caller's own backlog, as returned by its `data` callback */
     const struct remote_ops *remote; /* NULL: the handler is in this process */
     void *remote_impl;
+    size_t early_bytes; /* share of early_total_bytes */
     bool started, ended, failed, cancelled, scheduled, high;
     struct rpc_observed *observed; /* NULL: the observer has not seen the stream */
     /* guard_called: the guard was called; asking: its answer, or that of the observer, is
@@ -55,7 +63,7 @@ struct rpc_stream_call {
     bool guard_called, asking;
     bool
         is_handled; /* the handler of this process has the stream; it was not forwarded */
-    bool refused;   /* the stream ends because of [I3] or [I4] */
+    bool refused;   /* the stream ends because of [I3], [I4] or [I6] */
     struct nm_timer retry;
 };
 
@@ -90,8 +98,26 @@ static void queue_clear(struct stream_queue *queue)
         free(frame);
 }
 
+int rpc_stream_count_early_input(struct rpc_stream_call *call, size_t size,
+                                 struct nm_error *reterr)
+{
+    call->early_bytes += size + FRAME_OVERHEAD;
+    early_total_bytes += size + FRAME_OVERHEAD;
+    if (early_total_bytes <= EARLY_TOTAL_MAX || call->early_bytes <= EARLY_SHORT_MAX)
+        return 0;
+    return nm_fail(reterr, -ENOBUFS,
+                   "too much input waits for commands that have not started; try again");
+}
+
+void rpc_stream_release_early_input(struct rpc_stream_call *call)
+{
+    early_total_bytes -= call->early_bytes;
+    call->early_bytes = 0;
+}
+
 static void stream_free(struct rpc_stream_call *call)
 {
+    rpc_stream_release_early_input(call);
     rpc_observed_end(call->server, call->observed, call->failed ? &call->error : NULL);
     env_timer_cancel(call->server->env, &call->retry);
     queue_clear(&call->to_caller);
@@ -232,6 +258,8 @@ static void stream_process(void *arg)
     if (!call->started && !call->cancelled && !call->ended && !call->refused &&
         !call->asking)
         stream_start(call);
+    if (call->pub.on_input)
+        rpc_stream_release_early_input(call);
     while (!call->ended && !call->cancelled && !call->refused && call->pub.on_input &&
            (frame = queue_pop(&call->to_handler))) {
         call->pub.on_input(&call->pub, frame->p, frame->n, call->pub.arg);
@@ -318,6 +346,7 @@ struct rpc_stream_call *rpc_stream_remote(const struct remote_ops *ops, void *im
 void rpc_stream_remote_free(struct rpc_stream_call *call)
 {
     assert(call->remote);
+    rpc_stream_release_early_input(call);
     free(call);
 }
 
@@ -329,7 +358,10 @@ void rpc_stream_input(struct rpc_stream_call *call, const void *data, size_t siz
     }
     if (call->ended || call->refused)
         return;
-    queue_push(&call->to_handler, data, size);
+    if (!call->pub.on_input && rpc_stream_count_early_input(call, size, &call->error) < 0)
+        call->refused = call->failed = true;
+    else
+        queue_push(&call->to_handler, data, size);
     if (call->to_handler.bytes > NM_STREAM_UNREAD_MAX)
         stream_fail_unread(call, NM_STREAM_UNREAD_TEXT("input"));
     stream_schedule(call);

@@ -132,6 +132,8 @@ struct rpc_pending *wire_call(struct wire_session *session, struct nm_env *env,
                               enum rpc_method_id id, const void *req, const char *origin,
                               rpc_local_cb *cb, void *arg);
 void wire_call_cancel(struct rpc_pending *pending);
+/* The unsent input and output of all streaming calls of this process. */
+extern struct yamux_budget wire_stream_budget;
 struct rpc_stream_call *wire_stream(struct wire_session *session, struct nm_env *env,
                                     enum rpc_method_id id, const void *req,
                                     const struct rpc_stream_events *ev, void *arg);

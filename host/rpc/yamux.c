@@ -18,14 +18,18 @@
 
 #include <uthash.h>
 
+#include "base/logging/log.h"
+
 enum { T_DATA, T_WINDOW, T_PING, T_GOAWAY };
 enum { F_SYN = 1, F_ACK = 2, F_FIN = 4, F_RST = 8 };
 
 #define HEADER 12
 /* a body of up to this many bytes is sent in one write with its header */
 #define JOINED_MAX 4096
-/* unsent bytes that a stream may have even if YAMUX_UNSENT_MAX is exceeded */
+/* bytes that a stream can keep even above YAMUX_UNSENT_MAX or UNPROCESSED_MAX */
 #define SHORT_MAX (16u << 10)
+/* unprocessed input of an accepted session: the unfinished answers of a node */
+#define UNPROCESSED_MAX (128u << 20)
 /* Interval for pinging the peer: TCP does not report a peer that has disappeared. */
 #define PING_EVERY (30 * NM_SECOND)
 
@@ -38,6 +42,11 @@ struct yamux_stream {
     struct nm_buf in, out;
     size_t sent; /* bytes at the front of `out` that were passed to the connection */
     size_t held; /* share of yamux->held */
+    size_t unprocessed;          /* share of yamux->unprocessed */
+    struct yamux_budget *budget; /* can be NULL */
+    struct nm_list budget_item;
+    struct nm_timer budget_check;
+    size_t budget_bytes; /* share of budget->bytes */
     uint32_t window_in, window_out, consumed;
     bool ack_due; /* opened by the other side: our first frame must carry ACK */
     bool local_ended, remote_ended; /* we have ended it; they have ended it */
@@ -55,6 +64,7 @@ struct yamux {
     void *arg;
     struct yamux_stream *streams; /* by ID */
     size_t held;                  /* bytes in the `out` of all streams */
+    size_t unprocessed;           /* bytes in the `in` of all streams */
     uint32_t next_id, ping_id;
     bool dialler, closing;
     struct nm_timer ping;
@@ -102,11 +112,32 @@ static void yamux_send_frame(struct yamux *yamux, int type, int flags, uint32_t 
 }
 
 /* ---- streams ----------------------------------------------------------------------- */
-static void yamux_stream_report_output(struct yamux_stream *stream)
+static size_t yamux_stream_count_unsent(const struct yamux_stream *stream)
 {
-    stream->yamux->held += stream->out.n - stream->held;
+    return stream->out.n - stream->sent;
+}
+
+/* Updates the stream's share of each common limit. */
+static void yamux_stream_report_buffers(struct yamux_stream *stream)
+{
+    struct yamux *yamux = stream->yamux;
+
+    yamux->held += stream->out.n - stream->held;
     stream->held = stream->out.n;
-    net_set_held_output(stream->yamux->conn, stream->yamux->held);
+    yamux->unprocessed += stream->in.n - stream->unprocessed;
+    stream->unprocessed = stream->in.n;
+    net_set_held_output(yamux->conn, yamux->held + yamux->unprocessed);
+    if (stream->budget) {
+        stream->budget->bytes += yamux_stream_count_unsent(stream) - stream->budget_bytes;
+        stream->budget_bytes = yamux_stream_count_unsent(stream);
+    }
+}
+
+static void yamux_stream_drop_output(struct yamux_stream *stream)
+{
+    nm_buf_done(&stream->out);
+    stream->sent = 0;
+    yamux_stream_report_buffers(stream);
 }
 
 static void yamux_stream_free_if_done(struct yamux_stream *stream)
@@ -116,8 +147,9 @@ static void yamux_stream_free_if_done(struct yamux_stream *stream)
         return;
     HASH_DEL(stream->yamux->streams, stream);
     nm_buf_done(&stream->in);
-    nm_buf_done(&stream->out);
-    yamux_stream_report_output(stream);
+    yamux_stream_drop_output(stream);
+    nm_list_del(&stream->budget_item);
+    env_timer_cancel(net_loop_env(stream->yamux->loop), &stream->budget_check);
     free(stream);
 }
 
@@ -138,11 +170,6 @@ static int yamux_stream_take_ack_flag(struct yamux_stream *stream)
 
     stream->ack_due = false;
     return flags;
-}
-
-static size_t yamux_stream_count_unsent(const struct yamux_stream *stream)
-{
-    return stream->out.n - stream->sent;
 }
 
 bool yamux_stream_is_blocked(const struct yamux_stream *stream)
@@ -180,7 +207,7 @@ static void yamux_stream_flush(struct yamux_stream *stream)
     if (!stream->out
              .n) /* An idle stream must not keep the memory of its longest message. */
         nm_buf_done(&stream->out);
-    yamux_stream_report_output(stream);
+    yamux_stream_report_buffers(stream);
     if (stream->fin_due && (!stream->out.n || stream->reset)) {
         stream->fin_due = false;
         if (!stream->reset)
@@ -221,6 +248,39 @@ void yamux_stream_set_limited(struct yamux_stream *stream, bool limited)
     stream->limited = limited;
 }
 
+void yamux_stream_set_budget(struct yamux_stream *stream, struct yamux_budget *budget)
+{
+    if (!budget->streams.next)
+        nm_list_init(&budget->streams);
+    stream->budget = budget;
+    nm_list_add(&budget->streams, &stream->budget_item);
+}
+
+static void yamux_stream_on_flags(struct yamux_stream *stream, int flags);
+
+static void yamux_budget_enforce(void *arg)
+{
+    struct yamux_budget *budget = arg;
+
+    while (budget->bytes > budget->limit) {
+        struct yamux_stream *largest = NULL;
+
+        NM_LIST_EACH (item, &budget->streams) {
+            struct yamux_stream *stream =
+                NM_CONTAINER(item, struct yamux_stream, budget_item);
+
+            if (!largest || stream->budget_bytes > largest->budget_bytes)
+                largest = stream;
+        }
+        assert(largest);
+        log_warn("rpc", "ending a stream: too much data of all streams is unread", "peer",
+                 net_peer(largest->yamux->conn), NULL);
+        yamux_stream_drop_output(largest);
+        yamux_send_frame(largest->yamux, T_WINDOW, F_RST, largest->id, 0, NULL);
+        yamux_stream_on_flags(largest, F_RST);
+    }
+}
+
 /* Returns true if the session cannot store `size` more bytes for this stream. The stream
  * itself does not count, so that a single message can have any length. */
 static bool yamux_stream_exceeds_limit(const struct yamux_stream *stream, size_t size)
@@ -248,6 +308,10 @@ size_t yamux_stream_write(struct yamux_stream *stream, const void *data, size_t 
         return 0;
     nm_buf_put(&stream->out, data, size);
     yamux_stream_flush(stream);
+    if (stream->budget && stream->budget->bytes > stream->budget->limit &&
+        !stream->budget_check.armed)
+        env_timer(net_loop_env(stream->yamux->loop), &stream->budget_check, 0,
+                  yamux_budget_enforce, stream->budget);
     return yamux_stream_count_unsent(stream) + net_backlog(stream->yamux->conn);
 }
 
@@ -350,6 +414,9 @@ static void yamux_stream_on_data(struct yamux_stream *stream, const uint8_t *dat
     stream->ops->data(stream, &stream->in, stream->arg);
     stream->busy = false;
     if (stream->local_ended)
+        nm_buf_done(&stream->in);
+    yamux_stream_report_buffers(stream);
+    if (stream->local_ended)
         return;
     stream->consumed += (uint32_t)(before - stream->in.n);
     /* Free the buffer: the stream of a blocking query receives no input for minutes. */
@@ -414,6 +481,12 @@ static bool yamux_on_frame(struct yamux *yamux, const uint8_t *h, const uint8_t 
         if (length > stream->window_in)
             return false;
         yamux_stream_on_data(stream, body, length);
+        /* The session stays open, because a job can cause long answers of its node. */
+        if (!yamux->dialler && yamux->unprocessed > UNPROCESSED_MAX &&
+            stream->in.n > SHORT_MAX) {
+            yamux_send_frame(yamux, T_WINDOW, F_RST, id, 0, NULL);
+            flags |= F_RST;
+        }
     }
     yamux_stream_on_flags(stream, flags);
     return true;

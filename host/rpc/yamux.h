@@ -21,6 +21,12 @@
 struct yamux;
 struct yamux_stream;
 
+/* A common limit for the unsent bytes of streams. The owner sets only `limit`. */
+struct yamux_budget {
+    size_t limit, bytes;
+    struct nm_list streams;
+};
+
 struct yamux_ops {
     /* The other side has opened a stream. The callback must call yamux_stream_set_ops().
      */
@@ -68,6 +74,9 @@ size_t yamux_stream_write(struct yamux_stream *stream, const void *data, size_t 
 /* Sets whether the stream counts toward YAMUX_UNSENT_MAX. If the other limited streams
  * exceed that limit, a long write to this stream closes the session. */
 void yamux_stream_set_limited(struct yamux_stream *stream, bool limited);
+/* Counts the stream toward the budget, also after yamux_stream_end(). Above the limit, a
+ * later loop iteration resets the stream that has the most unsent bytes. */
+void yamux_stream_set_budget(struct yamux_stream *stream, struct yamux_budget *budget);
 /* Returns true if data waits for the other side. `drain` reports when this ends. */
 bool yamux_stream_is_blocked(const struct yamux_stream *stream);
 /* Stops or resumes extending the window of the other side, to slow it down. Data within

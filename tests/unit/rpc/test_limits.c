@@ -302,6 +302,57 @@ static void unread_output_ends_a_stream(void **state)
     assert_non_null(strstr(flood.error.what, "1 GiB of output is unread"));
 }
 
+struct slow_guard {
+    rpc_guard_cb *go;
+    void *go_args[3];
+    size_t count;
+};
+
+static void guard_wait(const struct rpc_method *method, const void *request,
+                       rpc_guard_cb *go, void *go_arg, void *arg)
+{
+    struct slow_guard *guard = arg;
+
+    (void)method;
+    (void)request;
+    guard->go = go;
+    guard->go_args[guard->count++] = go_arg;
+}
+
+static void input_before_the_authorization_is_limited(void **state)
+{
+    static const struct rpc_stream_events events = { flood_on_data, flood_on_end };
+    static const size_t sizes[] = { 130u << 20, 130u << 20, 100 };
+    _cleanup_unref_ struct nm_alloc_exec_request *request =
+        NM_MAKE(nm_alloc_exec_request);
+    _cleanup_free_ char *input = nm_alloc(sizes[0]);
+    const struct nm_error refusal = { .code = -EACCES };
+    struct world *world = *state;
+
+    rpc_handle_stream(world->server, RPC_allocations_exec, flood_on_open, NULL);
+    for (int round = 0; round < 2; round++) { /* Ended streams return their share. */
+        struct flood floods[NM_COUNT(sizes)] = { 0 };
+        struct slow_guard guard = { 0 };
+
+        rpc_set_guard(world->server, guard_wait, &guard);
+        for (size_t i = 0; i < NM_COUNT(sizes); i++) {
+            struct rpc_stream_call *call = rpc_stream_local(
+                world->server, RPC_allocations_exec, request, &events, &floods[i]);
+
+            while (guard.count == i)
+                server_poll(world);
+            rpc_stream_input(call, input, sizes[i]);
+        }
+        for (size_t i = 0; i < NM_COUNT(sizes); i++) {
+            guard.go(&refusal, guard.go_args[i]);
+            while (!floods[i].ended)
+                server_poll(world);
+        }
+        for (size_t i = 0; i < NM_COUNT(sizes); i++)
+            assert_int_equal(floods[i].error.code, i == 1 ? -ENOBUFS : -EACCES);
+    }
+}
+
 static void service_answer_large(struct rpc_call *call, void *address)
 {
     struct nm_service_registration_by_name_response *response = call->resp;
@@ -403,6 +454,8 @@ int main(void)
                                         limits_tear_down),
         cmocka_unit_test_setup_teardown(unread_output_ends_a_stream, limits_set_up,
                                         limits_tear_down),
+        cmocka_unit_test_setup_teardown(input_before_the_authorization_is_limited,
+                                        limits_set_up, limits_tear_down),
         cmocka_unit_test_setup_teardown(namespaces_are_paced_separately, limits_set_up,
                                         limits_tear_down),
         cmocka_unit_test_setup_teardown(addresses_take_turns, limits_set_up,

@@ -9,7 +9,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "rpc/yamux.h"
+#include "rpc/wire.h"
 
 #define STREAMS 8
 
@@ -285,6 +285,117 @@ static void unsent_data_of_a_session_is_limited(void **state)
     session_close(&session);
 }
 
+static void stream_end_at_reset(struct yamux_stream *stream, bool reset, void *arg)
+{
+    assert_true(reset);
+    *(struct yamux_stream **)arg = NULL;
+    yamux_stream_end(stream);
+}
+
+static void budget_resets_the_largest_streams(void **state)
+{
+    static const struct yamux_stream_ops ops = { stream_discard_data, NULL,
+                                                 stream_end_at_reset };
+    static char text[YAMUX_WINDOW + 900];
+    struct yamux_budget budget = { .limit = 1000 };
+    struct yamux_stream *streams[3];
+    struct session session;
+
+    (void)state;
+    session_open(&session);
+    for (size_t i = 0; i < NM_COUNT(streams); i++) {
+        streams[i] = yamux_stream_open(session.yamux, &ops, &streams[i]);
+        yamux_stream_set_budget(streams[i], &budget);
+        yamux_stream_write(streams[i], text, sizeof text - 100 * i);
+    }
+    yamux_stream_end(streams[0]); /* Its data still counts. */
+    while (streams[1])
+        net_loop_run_once(session.loop);
+    assert_non_null(streams[2]);
+    assert_int_equal(budget.bytes, 700);
+    session_close(&session);
+    assert_int_equal(budget.bytes, 0);
+}
+
+static void stream_store_code(const struct nm_error *error, void *arg)
+{
+    *(int *)arg = error->code;
+}
+
+static void call_store_code(const struct nm_error *error, void *response, void *arg)
+{
+    (void)response;
+    stream_store_code(error, arg);
+}
+
+static void huge_message_of_a_node_fails_only_its_call(void **state)
+{
+    static const struct rpc_stream_events events = { NULL, stream_store_code };
+    /* The body begins a text of 64 MiB. */
+    static uint8_t frame[12 + YAMUX_WINDOW] = { [9] = YAMUX_WINDOW >> 16,
+                                                [12] = 0xdb,
+                                                [13] = 4 };
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    _cleanup_(nm_buf_done) struct nm_buf in = { 0 };
+    struct wire_session node = { 0 };
+    struct session session;
+    int codes[2] = { 0 };
+
+    (void)state;
+    session_open(&session);
+    node.yamux = session.yamux;
+    wire_call(&node, net_loop_env(session.loop), RPC_status_ping,
+              NM_NEW(arena, nm_generic_request), NULL, call_store_code, &codes[0]);
+    wire_stream(&node, net_loop_env(session.loop), RPC_fs_logs,
+                NM_NEW(arena, nm_fs_logs_request), &events, &codes[1]);
+    for (int i = 0; i < 260; i++) {
+        frame[7] = i % 2 ? 3 : 1;
+        nm_buf_put(&in, frame, sizeof frame);
+        yamux_input(session.yamux, &in);
+    }
+    assert_non_null(yamux_stream_open(session.yamux, &silent_ops, NULL));
+    session_close(&session);
+    assert_int_equal(codes[0], -EMSGSIZE);
+    assert_int_equal(codes[1], -EMSGSIZE);
+}
+
+static void stream_keep_data(struct yamux_stream *stream, struct nm_buf *in, void *arg)
+{
+    (void)stream;
+    (void)in;
+    (void)arg;
+}
+
+/* A node answers two calls of a server with messages that never end. */
+static void unfinished_answers_of_a_node_are_limited(void **state)
+{
+    static const struct yamux_ops ops = { on_open, on_close };
+    static const struct yamux_stream_ops keeping_ops = { stream_keep_data, NULL,
+                                                         stream_end_at_reset };
+    static uint8_t frame[12 + YAMUX_WINDOW] = { [9] = YAMUX_WINDOW >> 16 };
+    _cleanup_(nm_buf_done) struct nm_buf in = { 0 };
+    struct session session = { .loop = net_loop_new() };
+    struct yamux_stream *streams[2];
+    size_t frame_count = 0;
+    int fds[2];
+
+    (void)state;
+    assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, fds), 0);
+    session.peer = fds[1];
+    session.yamux = yamux_new(session.loop, net_open_fd(session.loop, fds[0]), false,
+                              &ops, &session.world);
+    for (int i = 0; i < 2; i++)
+        streams[i] = yamux_stream_open(session.yamux, &keeping_ops, &streams[i]);
+    while (frame_count < 600 && streams[0]) {
+        frame[7] = frame_count++ % 2 ? 4 : 2;
+        nm_buf_put(&in, frame, sizeof frame);
+        yamux_input(session.yamux, &in);
+    }
+    assert_non_null(streams[1]);
+    session_close(&session);
+    assert_int_equal(frame_count, (128u << 20) / YAMUX_WINDOW + 1);
+}
+
 static void stream_without_an_answer_is_acknowledged(void **state)
 {
     static const struct yamux_ops ops = { reader_on_open, reader_on_close };
@@ -320,6 +431,9 @@ int main(void)
         cmocka_unit_test(reset_frees_an_ended_stream_with_unsent_data),
         cmocka_unit_test(ended_stream_extends_the_window),
         cmocka_unit_test(unsent_data_of_a_session_is_limited),
+        cmocka_unit_test(budget_resets_the_largest_streams),
+        cmocka_unit_test(huge_message_of_a_node_fails_only_its_call),
+        cmocka_unit_test(unfinished_answers_of_a_node_are_limited),
         cmocka_unit_test(stream_without_an_answer_is_acknowledged),
     };
 
