@@ -30,6 +30,9 @@ struct import_file {
     const char *name; /* without a folder */
     const char *text;
     const char *command; /* sends the file to the cluster if its path is appended */
+    /* Prints the cluster's version of the file. If this member is set, the folder had no
+     * earlier version to compare, so `command` fails instead of replacing an object. */
+    const char *fetch_command;
     bool is_job, is_secret;
 };
 

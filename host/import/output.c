@@ -374,6 +374,11 @@ static void writer_add_variable_file(struct output_writer *writer, const char *n
     nm_buf_puts(&writer->out, "}\n");
     file = writer_take_file(writer, name, "nv", "nomad var put -force -out=none @");
     file->is_secret = true;
+    if (variable->is_new) {
+        file->command = "nomad var put -out=none @";
+        file->fetch_command = nm_arena_printf(
+            writer->import->arena, "nomad var get -out=hcl %s", variable->path);
+    }
     nm_list_push(writer->import->arena, &writer->import->files, file);
 }
 
@@ -436,6 +441,11 @@ void output_write_job(struct output *file, const char *name)
     writer_put_children(&writer, file);
     job = writer_take_file(&writer, name, "nomad", "nomad job run ");
     job->is_job = true;
+    if (!*writer.variable.earlier_job) {
+        job->command = "nomad job run -check-index=0 ";
+        job->fetch_command =
+            nm_arena_printf(import->arena, "nomad job inspect -hcl %s", name);
+    }
     variable_finish(&writer.variable);
     if (import->severity != IMPORT_INVALID)
         job_file_validate(import, job);

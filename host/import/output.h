@@ -73,6 +73,7 @@ struct import_variable {
     const char *earlier_job; /* text of the previous job file, or "" */
     nomad_strings missing;   /* items that the operator must add */
     size_t size;             /* bytes of the names and values of `items` */
+    bool is_new;             /* no file in the folder shows that the variable exists */
 };
 
 /* Reads the file that an earlier import has written for this job, if there is one. */

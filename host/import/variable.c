@@ -69,6 +69,8 @@ void variable_init(struct import_variable *variable, struct import *import,
             import_report(import, NULL, DIFFERENCE_VALUES_INVALID, variable->file);
     } else if (strstr(variable->earlier_job, variable->path)) {
         variable_report_missing(variable);
+    } else {
+        variable->is_new = true;
     }
 }
 

@@ -46,6 +46,25 @@ static int file_write(const struct import_file *file, const char *path)
     return 0;
 }
 
+/* Prints how to get the earlier versions of the files that are new in the folder. */
+static void files_print_fetch_commands(struct import *import, nomad_strings paths)
+{
+    const char *head =
+        "\nIf a command finds an existing job or variable, stop. Do not force it.\n"
+        "For a separate project, choose another -name. For an update, get the existing\n"
+        "objects from the cluster, and then repeat the import with -force:\n";
+
+    for (uint32_t i = 0; i < paths.n; i++) {
+        const struct import_file *file = import->files.v[i];
+
+        if (!file->fetch_command)
+            continue;
+        printf("%s  # %s > %s\n", head, file->fetch_command,
+               import_quote_word(import, paths.v[i]));
+        head = "";
+    }
+}
+
 /* Writes the files, and prints the commands that run them. */
 static int files_write(struct import *import, const char *prefix, bool can_replace)
 {
@@ -71,11 +90,12 @@ static int files_write(struct import *import, const char *prefix, bool can_repla
         const struct import_file *file = import->files.v[i];
 
         if (is_setup && (file->is_job || file->is_secret)) {
-            puts("\nRun after each import:");
+            puts("\nRun after this import:");
             is_setup = false;
         }
         printf("  %s%s\n", file->command, import_quote_word(import, paths.v[i]));
     }
+    files_print_fetch_commands(import, paths);
     return 0;
 }
 

@@ -235,7 +235,7 @@ def file_compare(nomad, compose, path):
         if not volume.keys() & {'external', 'driver_opts'} and volume.get('driver', 'local') == 'local':
             volume['name'] = f'{project["name"]}_' + volume['name'].removeprefix(f'{project["name"]}_')
     reported, differences, tasks = re.findall(r'^ +\S+:\d+: (.*)', ours.stderr, re.M), [], {}
-    for name in re.findall(r'nomad job run (\S+)', ours.stdout):
+    for name in re.findall(r'nomad job run (?:-\S+ )?(\S+)', ours.stdout):
         parsed, secrets = run(nomad, 'job', 'run', '-output', name), path.with_name(name.replace('.nomad.', '.nv.'))
         if parsed.returncode:
             return 'different', [parsed.stderr]

@@ -52,7 +52,7 @@ class Checkout:
         output = self.run(f'nomad job import -force -accept-risks={risks} compose.yaml')
         for text in output, *(path.read_text() for path in self.dir.glob('*.nomad.hcl')):
             fail_unless('hunter' not in text, f'a secret is visible:\n{text}')
-        for command in re.findall(r'^  (\w.*)', output if is_first else output.partition('after each import')[2], re.M):
+        for command in re.findall(r'^  (\w.*)', output if is_first else output.partition('after this import')[2], re.M):
             self.run(command)
 
     def ask(self, container_filter, service, command):
@@ -331,6 +331,28 @@ def test_lost_values_are_restored_from_the_cluster():
     check_equal(sorted(agent.get('/v1/var/nomad/jobs/same-port')['Items'].values()), sorted(values))
     command, = re.findall(r"output of '(.*)'", checkout.run('! nomad job import -force compose.yaml'))
     checkout.run(f'{command} > same-port.nv.hcl && nomad job import -force compose.yaml && sha256sum -c sums')
+    agent.close()
+
+
+def test_import_in_a_new_folder_replaces_nothing():
+    agent = Agent()
+    agent.start()
+    first, second = (Checkout('same-port', os.environ | agent.cli_env) for _ in '12')
+    text = 'services: {%s: {image: a:1, command: x, volumes: [./d:/d]}}'
+    command, states = 'nomad job import -force -host absent compose.yaml', []
+    for checkout, service, prefix in (first, 'db', ''), (second, 'store', '! '):
+        checkout.file.write_text(text % service)
+        output = checkout.run(command)
+        for line in re.findall(r'^  (nomad (?:var|job) .*)', output, re.M):
+            checkout.run(prefix + line.replace('job run', 'job run -detach'))
+        states.append((agent.get('/v1/var/nomad/jobs/same-port')['Items'],
+                       agent.get('/v1/job/same-port')['Version']))
+    check_equal(*states)
+    second.run(' && '.join(re.findall(r'^  # (nomad .*)', output, re.M)))
+    check_contains(second.run(f'! {command}'), '-accept-risks: earlier-writer\n')
+    second.file.write_text(text % 'db')
+    check_contains(second.run(command), 'nomad job run same-port.nomad.hcl')
+    check_equal(second.run('cat *.hcl'), first.run('cat *.hcl'))
     agent.close()
 
 
