@@ -3,7 +3,7 @@
  *
  * The import does not contact the cluster. Comments at the head of each job file record
  * the storage, writers and networks of the whole project. If the folder shows an earlier
- * import whose record does not apply to this project, the conversion stops. */
+ * import without a record, or a similar project, the conversion stops. */
 #include <dirent.h>
 
 #include "import/project.h"
@@ -188,7 +188,19 @@ static bool earlier_shares_storage(const struct earlier_job *earlier)
     return false;
 }
 
-/* Checks a job file, and returns the name of its project, or NULL if it has no record. */
+/* Returns true if a job of another project can be this one with a former name. */
+static bool earlier_resembles_project(const struct earlier_job *earlier)
+{
+    nomad_strings groups = earlier_find_all(earlier, " group \"", "\"");
+
+    for (uint32_t i = 0; i < groups.n; i++)
+        if (project_has_group(earlier->import, groups.v[i]))
+            return true;
+    return earlier->storage.n && earlier->import->storage.n;
+}
+
+/* Checks a job file, and returns the name of its project. Returns NULL if the file has no
+ * record, or belongs to an unrelated project. */
 static const char *earlier_check_file(struct import *import, const char *file)
 {
     const char *path = nm_arena_printf(import->arena, "%s/%s", import->folder, file);
@@ -210,6 +222,8 @@ static const char *earlier_check_file(struct import *import, const char *file)
         earlier_check_groups(&earlier);
     } else if (earlier_find_successor(&earlier) || earlier_shares_storage(&earlier)) {
         import_report(import, NULL, DIFFERENCE_PROJECT_OVERLAP, projects.v[0]);
+    } else if (!earlier_resembles_project(&earlier)) {
+        return NULL;
     }
     return projects.v[0];
 }

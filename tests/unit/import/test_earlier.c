@@ -55,6 +55,10 @@ static const struct second_import {
     { DEPLOYMENT("a"), DEPLOYMENT("b"), .risks = "earlier-writer" },
 
     { SHOP(DB), PROJECT("store", DB), .risks = "other-project" },
+    { SHOP(DB), PROJECT("store", USER("b", "d:/d")), .risks = "other-project" },
+    { SHOP(IDLE("a")), PROJECT("store", IDLE("a")), .risks = "other-project" },
+    { SHOP(DB), PROJECT("tools", IDLE("a")), .risks = "" },
+    { SHOP(IDLE("a")), PROJECT("tools", DB), .risks = "" },
     { DEPLOYMENT("a"), .risks = "other-project", .path = "app.test.yaml" },
     { SHOP(USER("a", "/srv:/d")), PROJECT("store", USER("a", "/srv:/d")),
       .risks = "project-overlap,other-project" },
