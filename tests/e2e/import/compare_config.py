@@ -86,7 +86,7 @@ class Service:
         yield 'entrypoint', take('entrypoint'), config.get('entrypoint')
         image = take('image', '')
         builder = self.name if 'build' in self.fields else self.project['builders'].get(image.removesuffix(':latest'))
-        if builder and not re.search(r':(?!latest$)[^/]+$', image):
+        if builder and not re.search(r':(?!latest$)[^/]*$', image):
             image = f'{self.project["name"]}-{builder.replace(".", "-").lower()}:1'
         yield 'image', image, config['image']
         if builder and '/' not in image and self.fields.get('pull_policy') in ('build', 'never'):
@@ -158,7 +158,9 @@ class Service:
             yield 'missing names', set(), {self.name, container, *use.pop('aliases', [])} - set(config['network_aliases'])
             if command:
                 yield 'internal', network.get('internal', False), '--internal' in command[0]
-                yield 'subnets', [item['subnet'] for item in network.get('ipam', {}).get('config', [])], re.findall(r'--subnet=(\S+)', command[0])
+                pools = network.get('ipam', {}).get('config', [])
+                subnets = re.findall(r"--subnet='?([^\s']*)", command[0])
+                yield 'subnets', [item.get('subnet', '') for item in pools], subnets
             for field in ('ipv4_address', 'ipv6_address') * (network['name'] == config['network_mode']):
                 yield field, use.pop(field, None), config.get(field)
         yield 'extra_hosts', sorted(host.replace('=', ':') for host in take('extra_hosts', [])), sorted(config.get('extra_hosts', []))
