@@ -244,3 +244,41 @@ int container_check_annotations(struct nomad_task *task, const char *container_i
     answer_done(&container);
     return code;
 }
+
+static bool image_has_runtime_annotation(struct nomad_task *task, const char *image_id)
+{
+    struct http_answer image;
+    bool is_found = false;
+    const char *name;
+    json_t *value;
+
+    (void)image_describe(task, image_id, &image);
+    json_object_foreach (json_object_get(image.json, "Annotations"), name, value)
+        is_found |= annotation_controls_runtime(name);
+    answer_done(&image);
+    return is_found;
+}
+
+/* Only a container shows whether Podman copies annotations. This one never starts. */
+int request_check_annotations(struct nomad_task *task, json_t *request)
+{
+    struct http_answer created;
+    char *name;
+    int code;
+
+    if (!image_has_runtime_annotation(task, json_text(request, "image")))
+        return 0;
+    name = container_name(task, task->id);
+    json_put_text(request, "name", name);
+    json_object_set_new(request, "command", json_pack("[s]", "unused"));
+    json_object_set_new(request, "netns", json_pack("{s:s}", "nsmode", "none"));
+    engine_remove(task, name);
+    code = engine_request(task, task->instance, "POST", request, &created,
+                          "/containers/create");
+    if (code == 0 && created.status < 300)
+        code = container_check_annotations(task, name);
+    engine_remove(task, name);
+    answer_done(&created);
+    free(name);
+    return code;
+}

@@ -304,6 +304,8 @@ int image_prefetch(struct nomad_task *task)
     if (r == 0) {
         request = json_pack("{s:s}", "image", name);
         r = request_check_image(task, request);
+        if (r == 0 && images_are_confined(task))
+            r = request_check_annotations(task, request);
         if (r == -EPERM)
             r = -EINVAL; /* The client repeats other failures as downloads. */
         json_decref(request);

@@ -298,6 +298,12 @@ static int container_create(struct nomad_task *task, json_t *body, char *id, siz
 
     engine_remove(task, name);
     r = engine_request(task, task->instance, "POST", body, &answer, "/containers/create");
+    if (r == 0 && strstr(answer.message, "name is already in use"))
+        r = nomad_fail(task, -EIO,
+                       "cannot remove the previous container \"%s\". If another task "
+                       "joins it with network_mode, use network { mode = \"bridge\" } in "
+                       "the group instead",
+                       name);
     if (r == 0 && answer.status >= 300)
         r = nomad_fail(task, engine_get_error_code(answer.message),
                        "failed to start task, could not create container: %s%s",
@@ -310,11 +316,13 @@ static int container_create(struct nomad_task *task, json_t *body, char *id, siz
     return r;
 }
 
-static int container_run(struct nomad_task *task, const char *id)
+/* Starts a created container. The request "start" also starts the containers whose
+ * namespaces it joins, even if their tasks have ended. "restart" fails instead. */
+static int container_run(struct nomad_task *task, const char *id, bool joins_task)
 {
     struct http_answer answer;
     int r = engine_request(task, task->instance, "POST", NULL, &answer,
-                           "/containers/%s/start", id);
+                           "/containers/%s/%s", id, joins_task ? "restart" : "start");
     const char *hint = "";
 
     if (images_are_confined(task) && strstr(answer.message, "workdir"))
@@ -346,11 +354,12 @@ static void container_get_address(struct nomad_task *task, const char *id,
     ret->ip = ip;
 }
 
-/* Replaces the name in `network` with the ID of its container, if that is a running task.
- * Returns 1 if the task is still starting. */
-static int network_resolve_owner(struct nomad_task *task, json_t *network, bool can_wait)
+/* Replaces the name in `shared` with the ID of its container, if the task can join it.
+ * Returns 1 if that container is still starting. Sets *joins_task if it is a task. */
+static int namespace_find_owner(struct nomad_task *task, json_t *shared,
+                                const char *option, bool can_wait, bool *joins_task)
 {
-    const char *name = json_text(network, "value");
+    const char *name = json_text(shared, "value");
     struct http_answer owner;
     int code = engine_request(task, task->instance, "GET", NULL, &owner,
                               "/containers/%s/json", name);
@@ -358,39 +367,43 @@ static int network_resolve_owner(struct nomad_task *task, json_t *network, bool 
     const json_t *state = json_object_get(owner.json, "State");
     /* The searcher of devices.c has the name of a task, but not this label. */
     bool is_task = *json_text(json_object_get(config, "Labels"), TASK_LABEL);
+    bool is_running = !strcmp(json_text(state, "Status"), "running");
 
-    if (is_task && !strcmp(json_text(state, "Status"), "running"))
-        json_put_text(network, "value", json_text(owner.json, "Id"));
+    *joins_task |= is_task;
+    if (is_task ? is_running : state && !images_are_confined(task))
+        json_put_text(shared, "value", json_text(owner.json, "Id"));
     else if (is_task && can_wait && !container_was_started(state))
         code = 1;
     else if (code == 0)
         code = nomad_fail(task, -EIO,
-                          "network_mode: the task of the container \"%s\" is not "
+                          "%s: the task of the container \"%s\" is not "
                           "running; start it first, as a prestart sidecar",
-                          name);
+                          option, name);
     answer_done(&owner);
     return code;
 }
 
-/* Lets a container join only the network of a running task. Podman starts the containers
- * on which another one depends, and so would skip the checks after their creation. The
- * request gets the ID, because a restart gives the name to a new container. */
-static int request_confine_network(struct nomad_task *task, json_t *request)
+/* Waits until the task runs whose namespace the container joins. The request gets the ID,
+ * because a restart gives the name to a new container. */
+static int namespace_wait_for_owner(struct nomad_task *task, json_t *shared,
+                                    const char *option, bool *joins_task)
 {
     const struct timespec pause = { 0, 200000000 };
-    json_t *network = json_object_get(request, "netns");
+    char event[80];
     int code;
 
-    if (strcmp(json_text(network, "nsmode"), "container") != 0)
+    if (strcmp(json_text(shared, "nsmode"), "container") != 0)
         return 0;
-    code = network_resolve_owner(task, network, true);
+    code = namespace_find_owner(task, shared, option, true, joins_task);
+    snprintf(event, sizeof event, "Waiting for the task that %s names", option);
     if (code > 0)
-        task->host->driver->event(task, "Waiting for the task that network_mode names");
+        task->host->driver->event(task, event);
     /* Poll, because the other start can also end with the removal of its container. */
     for (int i = 1; code > 0; i++) {
+        bool can_wait = i < OWNER_POLLS_MAX && !task->host->driver->unwanted(task);
+
         nanosleep(&pause, NULL);
-        code = network_resolve_owner(
-            task, network, i < OWNER_POLLS_MAX && !task->host->driver->unwanted(task));
+        code = namespace_find_owner(task, shared, option, can_wait, joins_task);
     }
     return code;
 }
@@ -402,6 +415,7 @@ static int container_start_once(struct nomad_task *task, char *id, size_t size)
     struct state *st = task->state;
     char *image = NULL;
     json_t *body = NULL;
+    bool joins_task = false;
     int r = image_get(task, &image);
 
     if (r == 0 && !(body = container_json(task, image)))
@@ -413,8 +427,12 @@ static int container_start_once(struct nomad_task *task, char *id, size_t size)
                                 "slirp4netns connects from outside of the container");
     if (r == 0)
         r = request_check_image(task, body);
-    if (r == 0 && images_are_confined(task))
-        r = request_confine_network(task, body);
+    if (r == 0)
+        r = namespace_wait_for_owner(task, json_object_get(body, "netns"), "network_mode",
+                                     &joins_task);
+    if (r == 0)
+        r = namespace_wait_for_owner(task, json_object_get(body, "userns"), "userns",
+                                     &joins_task);
     if (r == 0)
         r = container_create(task, body, id, size);
     if (r == 0 && images_are_confined(task))
@@ -422,7 +440,7 @@ static int container_start_once(struct nomad_task *task, char *id, size_t size)
     st->output.out_mark = task->host->driver->output_mark(task, NOMAD_STDOUT);
     st->output.err_mark = task->host->driver->output_mark(task, NOMAD_STDERR);
     if (r == 0)
-        r = container_run(task, id);
+        r = container_run(task, id, joins_task);
     if (r < 0 && *id && !lost)
         engine_remove(task, id);
     json_decref(body);
@@ -452,8 +470,10 @@ static int start_find_container(struct nomad_task *task, char *id, size_t size)
         r = nomad_fail(task, -ENOENT, "no container was started for this task");
     else
         snprintf(id, size, "%s", json_text(answer.json, "Id"));
-    if (r == 0 && !strcmp(json_text(state, "Status"), "initialized"))
-        (void)container_run(task, id);
+    /* With a dependency, both requests of container_run() could repeat a task. */
+    if (r == 0 && !strcmp(json_text(state, "Status"), "initialized") &&
+        !json_array_size(json_object_get(answer.json, "Dependencies")))
+        (void)container_run(task, id, false);
     answer_done(&answer);
     free(name);
     return r;

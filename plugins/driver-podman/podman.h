@@ -93,5 +93,7 @@ int request_check_confinement(struct nomad_task *task, json_t *request);
 /* Checks the annotations that older versions of Podman copy from the image to a new
  * container. */
 int container_check_annotations(struct nomad_task *task, const char *container_id);
+/* Runs that check for a prefetch. `request` has passed request_check_image(). */
+int request_check_annotations(struct nomad_task *task, json_t *request);
 
 #endif

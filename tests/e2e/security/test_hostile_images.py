@@ -9,6 +9,7 @@ import pathlib
 import select
 import signal
 import socket
+import socketserver
 import subprocess
 import tarfile
 import threading
@@ -110,6 +111,38 @@ def test_shared_network_starts_no_other_container():
     check_contains(job_events(node.agent, 'accepted'), SUCCESS)
 
 
+@pytest.mark.parametrize('hardened', ['true', 'false'])
+def test_shared_network_repeats_no_task(hardened):
+    """A relay ends the other task after the driver has checked it."""
+    class Relay(socketserver.BaseRequestHandler):
+        def handle(self):
+            with socket.socket(socket.AF_UNIX) as podman:
+                podman.connect(str(engine.sock))
+                others = {podman: self.request, self.request: podman}
+                while data := (source := select.select(others, [], [])[0][0]).recv(65536):
+                    if b'"nsmode":"container"' in data and b'late-' in data:
+                        engine.run_client('stop', '--time=0', 'peer-' + agent.allocs('late')[0]['ID'])
+                    others[source].sendall(data)
+
+    engine, config = Podman().start(), 'image = "localhost/web:1"\n'
+    engine.create_image('localhost/web:1')
+    relay = socketserver.ThreadingUnixStreamServer('/run/podman/relay', Relay)
+    relay.daemon_threads = True
+    os.chmod(relay.server_address, 0o666)
+    threading.Thread(target=relay.serve_forever, daemon=True).start()
+    agent = Agent(config=f'plugin "podman" {{\n config {{\n hardened = {hardened}\n socket_path = "{relay.server_address}"\n}}\n}}').start()
+    for name in 'timely', 'late':
+        gate = f'template {{\n destination = "local/gate"\n data = "{{{{ nomadVar `nomad/jobs/{name}` }}}}"\n}}'
+        job_submit(agent, name, config + 'network_mode = "task:peer"\n' + shell(f'echo {name}-task'), driver='podman', task=gate)
+        peer = 'peer-' + agent.wait_for_alloc(name, 'pending')['ID']
+        engine.run_client('run', '-d', '--network=none', f'--name={peer}', '--label=nomad.task_id=peer', 'localhost/web:1', 'sleep', '600')
+        started = engine.run_client('inspect', '--format={{.State.StartedAt}}', peer)
+        agent.cli('var', 'put', f'nomad/jobs/{name}', 'open=1')
+        events = job_events(agent, name)
+        check_equal(engine.run_client('inspect', '--format={{.State.StartedAt}}', peer), started)
+        check_contains(events, SUCCESS if name == 'timely' else 'not started')
+
+
 @pytest.mark.parametrize('driver, is_newer', [('docker', False), ('docker', True), ('podman', False)])
 def test_containers_have_only_standard_device_files(driver, is_newer):
     registry, node, folder = Registry(), Node(driver, is_newer=is_newer), 'f' * 200 + '/'
@@ -140,6 +173,9 @@ def test_update_to_refused_image_keeps_the_container(driver):
     refused = {'the image has a device file': registry.add_image('disk', links={'disk': (tarfile.BLKTYPE, 7, 0)})}
     if driver == 'podman':
         refused['variable without a value'] = registry.add_image('variable', {'Env': ['NAME']})
+        annotated = registry.add_image('annotated', annotations={'run.oci.seccomp.plugins': '/plugin.so'})
+        if 'the annotation' in node.run(annotated):  # depends on the version of Podman
+            refused['the annotation'] = annotated
     submit(registry.add_image('old'))
     node.agent.wait_for_alloc('web', 'running')
     container = node.engine.run_client('ps', '-q')
