@@ -221,6 +221,49 @@ static void job_check_routes(struct endpoint_call *call, const struct nm_job *jo
                             INGRESS_NAMESPACE_ROUTES_MAX));
 }
 
+static bool nodes_have_ingress_plugin(struct endpoint_call *call, const char *type)
+{
+    _cleanup_free_ char *key = nm_asprintf(NM_INGRESS_PLUGIN_ATTRIBUTE "%.256s", type);
+    struct store_iter nodes = store_nodes(endpoint_store(call), NULL);
+
+    for (const struct nm_node *node; (node = store_next(&nodes)) != NULL;) {
+        /* A node of version 1 does not list its plugins. */
+        if (nm_streq(nm_map_value(&node->attributes, key), "true") ||
+            nm_streq(nm_map_value(&node->attributes, NM_INGRESS_ATTRIBUTE), "1"))
+            return true;
+    }
+    return false;
+}
+
+/* Refuses to update a system job to a plugin that no node has. The scheduler would stop
+ * all allocations, because their nodes no longer meet the constraints. */
+static void job_check_new_plugins(struct endpoint_call *call, const struct nm_job *job,
+                                  nomad_strings *errors)
+{
+    const struct nm_job *old =
+        store_job(endpoint_store(call), job->namespace, nm_s(job->id));
+    _cleanup_(nm_map_freep) struct nm_map *seen = nm_map_new();
+    const struct nm_ingress_plugin *proxy;
+
+    if (!old || old->stop || job->stop || !nm_streq(job->type, "system"))
+        return;
+    for (uint32_t i = 0; i < old->task_groups.n; i++)
+        if ((proxy = jobspec_group_find_ingress_plugin(old->task_groups.v[i])) != NULL)
+            nm_map_put(seen, nm_s(proxy->type), seen);
+    for (uint32_t i = 0; i < job->task_groups.n; i++) {
+        proxy = jobspec_group_find_ingress_plugin(job->task_groups.v[i]);
+        if (!proxy || nm_map_put(seen, nm_s(proxy->type), seen) ||
+            nodes_have_ingress_plugin(call, nm_s(proxy->type)))
+            continue;
+        nm_strings_push(call->arena, errors,
+                        nm_arena_printf(call->arena,
+                                        "ingress_plugin: no node has the plugin %s; "
+                                        "correct the type, or install the plugin first",
+                                        nm_quoted(call->arena, nm_s(proxy->type))));
+        return;
+    }
+}
+
 void job_check_ingress(struct endpoint_call *call, const struct nm_job *job,
                        nomad_strings *errors, nomad_strings *warnings)
 {
@@ -248,6 +291,8 @@ void job_check_ingress(struct endpoint_call *call, const struct nm_job *job,
     }
     if (is_used && errors->n == errors_before)
         job_check_routes(call, job, errors, warnings);
+    if (is_used)
+        job_check_new_plugins(call, job, errors);
     if (is_used && !server_all_speak(call->server, SERVER_SPEAKS_INGRESS))
         nm_strings_push(call->arena, errors,
                         "a server of this region does not support ingress and "

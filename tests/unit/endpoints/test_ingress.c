@@ -978,6 +978,32 @@ static void jobs_need_nodes_with_their_plugin_and_version(void **state)
     assert_true(job_is_placed(world, "db", TCP(22), ""));
 }
 
+static struct nm_job_register_request *system_request_new(struct world *world,
+                                                          const char *task)
+{
+    struct nm_job_register_request *request = request_new(world, PORTS, task);
+    struct nm_task_group *group = request->job->task_groups.v[0];
+
+    request->job->id = request->job->name = request->job->type = "system";
+    group->reschedule_policy = NULL;
+    group->migrate = NULL;
+    return request;
+}
+
+static void system_update_needs_a_node_with_its_plugin(void **state)
+{
+    static const char other[] = ",\"User\":\"u\",\"IngressPlugin\":{\"Type\":\"other\"}";
+    struct world *world = *state;
+
+    world_run_proxy(world);
+    node_set_attribute(world, "ingress.version", "2");
+    world_call(world, RPC_job_register, system_request_new(world, PLUGIN("proxy")));
+    call_fails_with(world, RPC_job_register, system_request_new(world, other),
+                    "no node has the plugin");
+    node_set_attribute(world, "ingress.plugin.other", "true");
+    world_call(world, RPC_job_register, system_request_new(world, other));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -1006,6 +1032,7 @@ int main(void)
         WORLD_TEST(own_certificate_has_only_own_names),
         WORLD_TEST(view_waits_for_an_older_root_key),
         WORLD_TEST(jobs_need_nodes_with_their_plugin_and_version),
+        WORLD_TEST(system_update_needs_a_node_with_its_plugin),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
