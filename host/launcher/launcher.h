@@ -74,10 +74,12 @@ void launcher_free(struct launcher *launcher);
 void launcher_exec(struct launcher *launcher, const char *id, const void *spec,
                    size_t size, launcher_cb *cb, void *arg);
 /* Answers -EACCES if the policy forbids this user ("": not checked) or one of these
- * mounts (struct nomad_mount) to a task. `program` is the command of a task without
- * isolation, and NULL for an isolated task. Starts nothing. */
-void launcher_check_task(struct launcher *launcher, const char *user, const char *program,
-                         void **mounts, uint32_t mount_count, launcher_cb *cb, void *arg);
+ * mounts (struct nomad_mount) to an isolated task. Starts nothing. */
+void launcher_check_task(struct launcher *launcher, const char *user, void **mounts,
+                         uint32_t mount_count, launcher_cb *cb, void *arg);
+/* Answers -EACCES if the policy forbids this launcher_exec(). Starts nothing. */
+void launcher_check_exec(struct launcher *launcher, const void *spec, size_t size,
+                         launcher_cb *cb, void *arg);
 
 /* Cleans up after a dead supervisor: kills its task's remaining processes, and deletes
  * its control group and its folder. If the supervisor still runs, kills it and its task
@@ -273,6 +275,7 @@ struct launcher_delegation {
     const char *const *args;     /* "NAME=value" without ";"; terminated by NULL */
     const char *const *ports;    /* as in struct launcher_network */
     bool only_unused_ports;      /* as in struct launcher_network */
+    bool is_dry_run;             /* only checks the request, and needs no namespace */
 };
 void launcher_delegate_netns(struct launcher *launcher,
                              const struct launcher_delegation *delegation,

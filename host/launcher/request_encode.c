@@ -93,16 +93,24 @@ void launcher_exec(struct launcher *launcher, const char *id, const void *spec,
     request_send(launcher, &builder, spec, size, NULL, 0, cb, arg);
 }
 
-void launcher_check_task(struct launcher *launcher, const char *user, const char *program,
-                         void **mounts, uint32_t mount_count, launcher_cb *cb, void *arg)
+void launcher_check_exec(struct launcher *launcher, const void *spec, size_t size,
+                         launcher_cb *cb, void *arg)
 {
-    struct request_builder builder = { .f = { .op = OP_CHECK, .v = { !!program } } };
+    struct request_builder builder = { .f = { .op = OP_CHECK } };
+
+    request_send(launcher, &builder, spec, size, NULL, 0, cb, arg);
+}
+
+void launcher_check_task(struct launcher *launcher, const char *user, void **mounts,
+                         uint32_t mount_count, launcher_cb *cb, void *arg)
+{
     struct exec_spec spec = { .user = user, .mounts = { mount_count, mounts } };
     _cleanup_(nm_buf_done) struct nm_buf bytes = { 0 };
 
-    spec.command = program ? program : "unused"; /* The decoder requires a command. */
+    spec.command = "unused"; /* The decoder requires a command. */
+    spec.root = "/";
     exec_spec_encode(&spec, &bytes);
-    request_send(launcher, &builder, bytes.p, bytes.n, NULL, 0, cb, arg);
+    launcher_check_exec(launcher, bytes.p, bytes.n, cb, arg);
 }
 
 void launcher_clean(struct launcher *launcher, const char *id, launcher_cb *cb, void *arg)
@@ -321,6 +329,7 @@ void launcher_delegate_netns(struct launcher *launcher,
     struct request_builder request = { .f = { .op = OP_DELEGATE,
                                               .v = { delegation->only_unused_ports } } };
 
+    request.f.v[1] = delegation->is_dry_run;
     request_add_string(&request, delegation->netns);
     request_add_string(&request, delegation->network);
     request_add_string(&request, delegation->config_dir);

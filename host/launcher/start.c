@@ -136,9 +136,10 @@ int op_check(struct launcher_state *launcher, const struct op_request *request,
 
     if (code < 0 || !launcher->policy)
         return code;
-    if (!request->f.v[0]) /* The task is isolated, but has no folder yet. */
+    if (!nm_empty(spec.root)) /* The task is isolated, but has no folder yet. */
         spec.root = nm_arena_printf(request->arena, "%s/task", launcher->alloc_path);
-    spec.flags = NOMAD_NS_PID;
+    spec.flags = NOMAD_NS_PID; /* The user or pid_mode can still be unknown. */
+    spec.netns = "";
     return spec_complete(launcher, &spec, request->arena, error);
 }
 

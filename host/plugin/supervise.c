@@ -14,6 +14,8 @@
 #include "plugin/internal.h"
 #include "plugin/supervise.h"
 
+#define UNKNOWN_VALUE "${unknown}" /* see unknown_options in docs/SDK.md */
+
 /* ---- responses to the worker ------------------------------------------------------- */
 void supervise_fail(struct plugin *plugin, uint64_t id, int code, const char *what)
 {
@@ -357,6 +359,8 @@ static void spec_set_filesystem(struct exec_spec *spec, const struct pw_spec *s,
     nm_list mounts = { 0 };
 
     spec->root = s->has_root ? s->root : "";
+    if (s->has_root && nm_empty(task->alloc_dir))
+        spec->root = "/"; /* A prefetch has no folder yet, and starts nothing. */
     spec->chroot = s->chroot;
     for (uint32_t i = 0; i < task->mounts.n; i++)
         nm_list_push(arena, &mounts, task->mounts.v[i]);
@@ -411,6 +415,38 @@ static void spec_set_rlimits(struct exec_spec *spec, const nomad_map *of_driver,
     }
 }
 
+static void proc_on_checked(const struct launcher_answer *answer, void *arg)
+{
+    struct proc_start *start = arg;
+    struct pw_proc none = { .task = start->task_id, .signal = "" };
+    bool is_awaited = start->plugin && start->plugin->link == start->link;
+
+    /* Other errors can be temporary, so only the start reports them. */
+    if (is_awaited && answer->code == -EACCES)
+        supervise_fail(start->plugin, start->request, -EINVAL, answer->error);
+    else if (is_awaited)
+        plugin_send_message(start->plugin, PW_REPLY, start->request, &pw_proc_schema,
+                            &none);
+    proc_start_free(start);
+}
+
+/* Lets the launcher check the known parts of a process during the call `prefetch`. */
+static void proc_start_check(struct proc_start *start, struct exec_spec *spec)
+{
+    uint32_t count = 0;
+
+    for (uint32_t i = 0; i < spec->mounts.n; i++)
+        if (!nm_empty(((const struct nomad_mount *)spec->mounts.v[i])->host_path))
+            spec->mounts.v[count++] = spec->mounts.v[i];
+    spec->mounts.n = count;
+    /* The default user of the launcher can run every program. */
+    if (nm_streq(spec->user, UNKNOWN_VALUE) || nm_streq(spec->command, UNKNOWN_VALUE))
+        spec->user = "";
+    exec_spec_encode(spec, &start->spec);
+    launcher_check_exec(start->plugin->all->launcher, start->spec.p, start->spec.n,
+                        proc_on_checked, start);
+}
+
 static void request_start_process(struct plugin *plugin, uint64_t id,
                                   struct driver_task *task, const struct pw_spec *spec,
                                   struct nm_arena *arena)
@@ -451,8 +487,13 @@ static void request_start_process(struct plugin *plugin, uint64_t id,
                                .link = plugin->link,
                                .task_id = nm_strdup(task->m.id),
                                .request = id };
-    exec_spec_encode(&exec_spec, &st->spec);
     st->arena = nm_arena_new();
+    nm_list_add(&plugin->all->starts, &st->item);
+    if (nm_empty(task->m.alloc_dir)) {
+        proc_start_check(st, &exec_spec);
+        return;
+    }
+    exec_spec_encode(&exec_spec, &st->spec);
     st->user = nm_arena_str(st->arena, nm_s(exec_spec.user));
     for (uint32_t i = 0; *st->user && i < spec->owned_paths.n; i++)
         nm_strings_push(st->arena, &st->owned_paths,
@@ -460,7 +501,6 @@ static void request_start_process(struct plugin *plugin, uint64_t id,
                                         spec->owned_paths.v[i]));
     st->id = proc_name(task, task->procs_made++);
     proc_new(task, st->id, 0, 0)->starting = true;
-    nm_list_add(&plugin->all->starts, &st->item);
     proc_start_continue(st);
 }
 

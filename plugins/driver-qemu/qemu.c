@@ -584,7 +584,7 @@ static int isolation_set_root(struct qemu_isolation *isolation, struct nomad_tas
         isolation_show_folder(isolation, settings->image_paths.v[i], spec);
     isolation_show_folder(isolation, task->task_dir, spec);
     isolation_show_folder(isolation, task->shared_dir, spec);
-    if (config->args.n)
+    if (config->args.n && *task->task_dir)
         task->host->driver->event(task, "QEMU sees only the folders of its task and "
                                         "image_paths, because the agent's plugin "
                                         "\"qemu\" has hardened = true");
@@ -649,12 +649,28 @@ static int qemu_check_task(struct nomad_task *task, char *program)
     return program ? emulator_find(task, program) : 0;
 }
 
+/* Lets the launcher check the user, the program and the folders during a prefetch. */
+static int qemu_check_process(struct nomad_task *task, const char *program)
+{
+    const struct qemu_settings *settings = task->instance->config;
+    struct nomad_exec_spec spec = { .size = sizeof spec, .command = program };
+    struct qemu_isolation isolation = { 0 };
+    int r = settings->hardened ? isolation_set_root(&isolation, task, &spec) : 0;
+
+    if (r == 0 && settings->hardened)
+        r = isolation_set_user(&isolation, task, "", &spec);
+    if (r == 0)
+        r = task->host->driver->exec_start(task, &spec, &(struct nomad_exec){ 0 });
+    isolation_done(&isolation);
+    return r;
+}
+
 static int qemu_prefetch(struct nomad_task *task)
 {
     const struct qemu_settings *settings = task->instance->config;
     const struct qemu_config *config = task->config;
     struct qemu_line line = { 0 };
-    char program[QEMU_PATH_MAX];
+    char program[QEMU_PATH_MAX] = "${unknown}";
     int r = qemu_check_task(task, option_is_unknown(config->emulator) ? NULL : program);
 
     if (r == 0 && task->ports.n)
@@ -662,6 +678,9 @@ static int qemu_prefetch(struct nomad_task *task)
     line_done(&line);
     if (r < 0)
         return -EINVAL;
+    r = qemu_check_process(task, program);
+    if (r < 0)
+        return r;
     return image_check_early(task, config->image_path, &settings->image_paths);
 }
 

@@ -184,11 +184,10 @@ static int cgroup_text(struct nomad_task *task, const nomad_map *map, char *buf,
 }
 
 /* ---- tasks ------------------------------------------------------------------------- */
-static int raw_exec_start(struct nomad_task *task, struct nomad_network *ret_network)
+/* Starts the process. During the call `prefetch`, the host only checks it. */
+static int raw_exec_request_process(struct nomad_task *task, struct nomad_exec *ret_exec)
 {
-    const struct raw_exec_settings *settings = task->instance->config;
     const struct raw_exec_config *config = task->config;
-    struct raw_exec_state *st = task->state;
     const char **env;
     char cgroup_v1[4096];
     struct nomad_exec_spec spec = {
@@ -199,16 +198,8 @@ static int raw_exec_start(struct nomad_task *task, struct nomad_network *ret_net
         .oom_score_adj = config->oom_score_adj,
         .cgroup_v2 = *config->cgroup_v2_override ? config->cgroup_v2_override : NULL,
     };
-    int r = settings->enabled ? raw_exec_validate(task->instance, config)
-                              : nomad_fail(task, -EACCES, DISABLED);
+    int r = cgroup_text(task, &config->cgroup_v1_override, cgroup_v1, sizeof cgroup_v1);
 
-    (void)ret_network;
-    if (r == 0)
-        r = ids_check(task, task->user, "root", settings->denied_host_uids,
-                      settings->denied_host_gids, NULL);
-    if (r < 0)
-        return r;
-    r = cgroup_text(task, &config->cgroup_v1_override, cgroup_v1, sizeof cgroup_v1);
     if (r < 0)
         return r;
     env = environment_filter(task);
@@ -216,9 +207,23 @@ static int raw_exec_start(struct nomad_task *task, struct nomad_network *ret_net
         return nomad_fail(task, -ENOMEM, "no memory");
     spec.env = (const char *const *)env;
     spec.cgroup_v1 = *cgroup_v1 ? cgroup_v1 : NULL;
-    r = task->host->driver->exec_start(task, &spec, &st->exec);
+    r = task->host->driver->exec_start(task, &spec, ret_exec);
     free(env);
     return r;
+}
+
+static int raw_exec_start(struct nomad_task *task, struct nomad_network *ret_network)
+{
+    const struct raw_exec_settings *settings = task->instance->config;
+    struct raw_exec_state *state = task->state;
+    int r = settings->enabled ? raw_exec_validate(task->instance, task->config)
+                              : nomad_fail(task, -EACCES, DISABLED);
+
+    (void)ret_network;
+    if (r == 0)
+        r = ids_check(task, task->user, "root", settings->denied_host_uids,
+                      settings->denied_host_gids, NULL);
+    return r < 0 ? r : raw_exec_request_process(task, &state->exec);
 }
 
 static int raw_exec_recover(struct nomad_task *task)
@@ -255,9 +260,10 @@ static int raw_exec_stats(struct nomad_task *task, struct nomad_stats *ret_stats
 static int raw_exec_prefetch(struct nomad_task *task)
 {
     const struct raw_exec_settings *settings = task->instance->config;
+    int r = ids_check_early(task, "root", settings->denied_host_uids,
+                            settings->denied_host_gids, NULL);
 
-    return ids_check_early(task, "root", settings->denied_host_uids,
-                           settings->denied_host_gids);
+    return r < 0 ? r : raw_exec_request_process(task, &(struct nomad_exec){ 0 });
 }
 
 static const struct nomad_driver driver = {
@@ -280,7 +286,6 @@ static const struct nomad_driver driver = {
 NOMAD_FACT("settings_options", "enabled=driver.raw_exec.enable:bool");
 NOMAD_FACT("idle", "stop");
 NOMAD_FACT("isolation", "none");
-NOMAD_FACT("uses", "launcher");
 NOMAD_PLUGIN(DRIVER, "raw_exec", "1.0.0", &driver, .config = &settings_schema,
              .init = raw_exec_init);
 NOMAD_FACT("unknown_options", "command");

@@ -158,5 +158,5 @@ static const struct nomad_network_provider provider = { .size = sizeof provider,
                                                         .list = cni_list,
                                                         .connect = cni_connect };
 NOMAD_PLUGIN(NETWORK, "cni", "1.0.0", &provider);
-NOMAD_FACT("uses", "launcher");
+NOMAD_FACT("uses", "launcher dry_run");
 NOMAD_FACT("idle", "stop");

@@ -18,6 +18,7 @@
 #include "client/network/network.h"
 #include "client/network/transparent.h"
 #include "client/task/task_run.h"
+#include "plugin/facts.h"
 
 /* Returns the plugin that the mode names, or NULL. */
 static struct plugin *alloc_network_find_plugin(const struct alloc_runner *alloc)
@@ -370,10 +371,11 @@ static void alloc_network_on_delegated(const struct launcher_answer *answer, voi
     alloc_request_end(alloc, answer->code, answer->error);
 }
 
-static void alloc_network_delegate(struct alloc_runner *alloc,
-                                   const struct network_connection *connection)
+static struct launcher_delegation
+alloc_network_describe_delegation(const struct alloc_runner *alloc,
+                                  const struct network_connection *connection,
+                                  nomad_blocks forwards, struct nm_arena *arena)
 {
-    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     const char **arguments = NM_GET_N(arena, connection->arguments.n + 1, const char *);
     const struct launcher_delegation request = {
         .netns = alloc->id,
@@ -381,12 +383,22 @@ static void alloc_network_delegate(struct alloc_runner *alloc,
         .config_dir = alloc->client->o.cni_config_dir,
         .path = alloc->client->o.cni_path,
         .args = arguments,
-        .ports = forwards_format(alloc_network_list_forwards(alloc, arena), arena),
+        .ports = forwards_format(forwards, arena),
         .only_unused_ports = client_is_hardened(alloc->client),
     };
 
     for (uint32_t i = 0; i < connection->arguments.n; i++)
         arguments[i] = connection->arguments.v[i];
+    return request;
+}
+
+static void alloc_network_delegate(struct alloc_runner *alloc,
+                                   const struct network_connection *connection)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct launcher_delegation request = alloc_network_describe_delegation(
+        alloc, connection, alloc_network_list_forwards(alloc, arena), arena);
+
     launcher_delegate_netns(alloc->client->launcher, &request, alloc_network_on_delegated,
                             alloc);
 }
@@ -435,7 +447,9 @@ static void alloc_network_on_connected(const struct nm_error *error,
     }
 }
 
-static void alloc_network_connect(struct alloc_runner *alloc)
+static struct plugin_request *alloc_network_call_plugin(struct alloc_runner *alloc,
+                                                        alloc_connection_cb *cb,
+                                                        void *arg)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     const struct nm_network_resource *config = alloc_network_config(alloc);
@@ -451,14 +465,20 @@ static void alloc_network_connect(struct alloc_runner *alloc)
         .args = config->cni ? config->cni->args : (nomad_map){ 0 },
         .ports = alloc_network_list_forwards(alloc, arena),
     };
+
+    return plugin_network_connect(plugin, &request, cb, arg);
+}
+
+static void alloc_network_connect(struct alloc_runner *alloc)
+{
     struct nm_error error = { 0 };
 
-    if (plugin) {
-        plugin_network_connect(plugin, &request, alloc_network_on_connected, alloc);
+    if (alloc_network_find_plugin(alloc)) {
+        alloc_network_call_plugin(alloc, alloc_network_on_connected, alloc);
         return;
     }
     nm_fail(&error, -ENOENT, "the network plugin for the mode '%s' is not installed",
-            config->mode);
+            alloc_network_config(alloc)->mode);
     alloc_network_on_connected(&error, NULL, alloc);
 }
 
@@ -568,6 +588,28 @@ void alloc_network_check_policy(struct alloc_runner *alloc, launcher_cb *cb, voi
         alloc, alloc_network_list_new_forwards(alloc, arena), arena);
 
     launcher_check_netns(alloc->client->launcher, &network, cb, arg);
+}
+
+struct plugin_request *alloc_network_predict(struct alloc_runner *alloc,
+                                             alloc_connection_cb *cb, void *arg)
+{
+    const struct plugin *plugin = alloc_network_find_plugin(alloc);
+
+    if (!plugin || !plugin_has_fact(plugin, FACT_USES, "dry_run"))
+        return NULL;
+    return alloc_network_call_plugin(alloc, cb, arg);
+}
+
+void alloc_network_check_delegation(struct alloc_runner *alloc,
+                                    const struct network_connection *connection,
+                                    launcher_cb *cb, void *arg)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct launcher_delegation request = alloc_network_describe_delegation(
+        alloc, connection, alloc_network_list_new_forwards(alloc, arena), arena);
+
+    request.is_dry_run = true;
+    launcher_delegate_netns(alloc->client->launcher, &request, cb, arg);
 }
 
 void alloc_network_create(struct alloc_runner *alloc,

@@ -29,6 +29,7 @@
 #include "client/allocation/allocation.h"
 #include "client/hooks/artifact_stage.h"
 #include "client/network/network.h"
+#include "client/network/providers.h"
 #include "client/node/node.h"
 #include "client/state/alloc_memory.h"
 #include "jobspec/jobspec.h"
@@ -48,6 +49,7 @@ struct alloc_prefetch_download {
     struct user_check *user_check;
     struct policy_request *policy_request;
     struct policy_request *network_request; /* only the first task has one */
+    struct plugin_request *connect_request; /* precedes network_request */
     struct plugin_request *device_request;
     uint32_t next_device;    /* index of the group of devices to check next */
     bool is_partial;         /* `handle` has only the known values of the config */
@@ -425,13 +427,17 @@ static struct policy_request *policy_request_new(struct alloc_prefetch_download 
     return request;
 }
 
-/* Cancels the requests to the launcher and to device plugins. Returns their number. */
+/* Cancels the requests to the launcher and to plugins. Returns their number. */
 static size_t download_cancel_checks(struct alloc_prefetch_download *download)
 {
     struct policy_request *requests[] = { download->policy_request,
                                           download->network_request };
     size_t count = download->device_request ? 1 : 0;
 
+    if (download->connect_request) {
+        plugin_request_cancel(nm_take(&download->connect_request));
+        count++;
+    }
     if (download->device_request)
         plugin_request_cancel(nm_take(&download->device_request));
     for (size_t i = 0; i < NM_COUNT(requests); i++) {
@@ -454,7 +460,9 @@ static void download_on_policy(const struct launcher_answer *answer, void *arg)
 
     if (!download)
         return;
-    if (answer->code == -EACCES || answer->code == -EADDRINUSE) {
+    if (answer->code == -EACCES || answer->code == -EADDRINUSE ||
+        (request == download->network_request &&
+         (answer->code == -EINVAL || answer->code == -EPERM || answer->code == -E2BIG))) {
         nm_fail(&error, answer->code, "%s", answer->error);
         prefetch_reject(download->task, &error);
     }
@@ -487,8 +495,8 @@ static void download_on_device(const struct nm_error *error,
         nm_list_push(arena, &mounts, nm_arena_mem(arena, &mount, sizeof mount));
     }
     download->policy_request = policy_request_new(download);
-    launcher_check_task(download->task->alloc->client->launcher, "", NULL, mounts.v,
-                        mounts.n, download_on_policy, download->policy_request);
+    launcher_check_task(download->task->alloc->client->launcher, "", mounts.v, mounts.n,
+                        download_on_policy, download->policy_request);
     download_finish(download);
 }
 
@@ -509,32 +517,17 @@ static void download_check_next_device(struct alloc_prefetch_download *download)
                               download_on_device, download);
 }
 
-/* Returns the command that the launcher will run without isolation, or NULL. */
-static const char *task_predict_raw_program(struct task_runner *task,
-                                            struct nm_arena *arena)
-{
-    const char *program;
-
-    if (!plugin_has_fact(task->plugin, FACT_USES, "launcher") || !task->task->config)
-        return NULL;
-    program = nm_value_get_str(task->task->config, "command", "");
-    program = task_predict_text(task, program, arena);
-    return *program && !strchr(program, '{') ? program : NULL;
-}
-
 /* Lets the launcher check the task once the client and the driver have accepted it. */
 static void download_check_policy(struct alloc_prefetch_download *download)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     struct task_runner *task = download->task;
-    const char *user, *program;
+    const char *user;
     nm_list mounts;
 
     if (download->user_check || download->handle || task->alloc->prefetch->must_repeat ||
-        !plugin_driver_prefetches(task->plugin))
-        return;
-    program = task_predict_raw_program(task, arena);
-    if (!program && plugin_driver_isolation(task->plugin) != NOMAD_FS_CHROOT)
+        !plugin_driver_prefetches(task->plugin) ||
+        plugin_driver_isolation(task->plugin) != NOMAD_FS_CHROOT)
         return;
     user = task_predict_text(task, task->task->user, arena);
     (void)task_list_host_mounts(task, arena, &mounts, NM_UNREAD); /* checked before */
@@ -542,8 +535,24 @@ static void download_check_policy(struct alloc_prefetch_download *download)
     download->next_device = 0;
     download->policy_request = policy_request_new(download);
     launcher_check_task(task->alloc->client->launcher,
-                        nm_streq(user, UNKNOWN_VALUE) ? "" : user, program, mounts.v,
-                        mounts.n, download_on_policy, download->policy_request);
+                        nm_streq(user, UNKNOWN_VALUE) ? "" : user, mounts.v, mounts.n,
+                        download_on_policy, download->policy_request);
+}
+
+static void download_on_connection(const struct nm_error *error,
+                                   const struct network_connection *connection, void *arg)
+{
+    struct alloc_prefetch_download *download = arg;
+
+    download->connect_request = NULL;
+    if (error && error->code == -EINVAL) {
+        prefetch_reject(download->task, error);
+    } else if (!error && !nm_empty(connection->delegate)) {
+        download->network_request = policy_request_new(download);
+        alloc_network_check_delegation(download->task->alloc, connection,
+                                       download_on_policy, download->network_request);
+    }
+    download_finish(download);
 }
 
 /* Checks the network of the group. The first task reports a refusal. */
@@ -557,24 +566,36 @@ static void prefetch_check_network(struct alloc_runner *alloc)
     if (alloc_network_check(alloc, &error) < 0) {
         prefetch_reject(download->task, &error);
     } else if (alloc_has_own_network(alloc)) {
+        download->connect_request =
+            alloc_network_predict(alloc, download_on_connection, download);
+        if (download->connect_request) {
+            alloc->prefetch->running++;
+            return;
+        }
         download->network_request = policy_request_new(download);
         alloc_network_check_policy(alloc, download_on_policy, download->network_request);
     }
 }
 
+static void download_call_driver(struct alloc_prefetch_download *download,
+                                 bool can_be_partial);
+
+/* Calls the driver only for an accepted user, so that a task has one reason to fail. */
 static void download_on_user(const struct nm_error *error, void *arg)
 {
     struct alloc_prefetch_download *download = arg;
+    struct task_runner *task = download->task;
 
     download->user_check = NULL;
-    if (error)
-        prefetch_reject(download->task, error);
-    download_check_policy(download);
+    task->plugin = task_driver(task);
+    if (error) {
+        prefetch_reject(task, error);
+    } else if (task->plugin) {
+        download_call_driver(download, *plugin_fact(task->plugin, FACT_UNKNOWN_OPTIONS));
+        download_check_policy(download);
+    }
     download_finish(download);
 }
-
-static void download_call_driver(struct alloc_prefetch_download *download,
-                                 bool can_be_partial);
 
 static void download_on_image(const struct nm_error *error, void *arg)
 {
@@ -724,7 +745,8 @@ static void download_start_image(struct alloc_prefetch_download *download)
         download->user_check = hook_user_check(task, user, download_on_user, download);
     if (download->user_check)
         task->alloc->prefetch->running++;
-    download_call_driver(download, *plugin_fact(task->plugin, FACT_UNKNOWN_OPTIONS));
+    else
+        download_call_driver(download, *plugin_fact(task->plugin, FACT_UNKNOWN_OPTIONS));
 }
 
 static void download_start(struct alloc_prefetch_download *download)
@@ -814,9 +836,9 @@ static void prefetch_on_deadline(void *arg)
         if (download->awaits_credentials)
             download_on_credentials(&error, download);
         if (download->user_check) {
-            hook_user_cancel_check(download->user_check);
+            hook_user_cancel_check(nm_take(&download->user_check));
             download_fail(download, &error, true);
-            download_on_user(NULL, download);
+            download_finish(download);
         }
         if (download->handle)
             download_on_image(&error, download);

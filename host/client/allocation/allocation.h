@@ -127,6 +127,17 @@ int alloc_network_check(struct alloc_runner *alloc, struct nm_error *reterr);
 /* Runs the launcher's checks of a group's own network, while the previous allocation
  * still runs. */
 void alloc_network_check_policy(struct alloc_runner *alloc, launcher_cb *cb, void *arg);
+struct network_connection;
+typedef void alloc_connection_cb(const struct nm_error *error,
+                                 const struct network_connection *connection, void *arg);
+/* Asks the network plugin for the connection that it will delegate. Returns NULL without
+ * a callback if there is no plugin, or if the call could have side effects. */
+struct plugin_request *alloc_network_predict(struct alloc_runner *alloc,
+                                             alloc_connection_cb *cb, void *arg);
+/* Runs the launcher's checks of this connection. */
+void alloc_network_check_delegation(struct alloc_runner *alloc,
+                                    const struct network_connection *connection,
+                                    launcher_cb *cb, void *arg);
 /* Sets the IPv4 or the IPv6 address. */
 void alloc_network_add_address(struct alloc_runner *alloc, const char *ip);
 /* Stores the name servers of the network, unless the job has a dns block. `json` is an

@@ -206,9 +206,6 @@ static int cni_parse_request(struct network_attachment *attachment,
     _cleanup_(nm_buf_done) struct nm_buf args = { 0 };
     int code;
 
-    if (!network_is_recorded(attachment->launcher, attachment->netns))
-        return nm_fail(reterr, -EACCES, "the network '%s' was not created for this agent",
-                       attachment->netns);
     attachment->checks_ports = attachment->launcher->policy || request->f.v[0];
     nm_buf_puts(&args, "IgnoreUnknown=true");
     attachment->ports = nm_value_list(attachment->arena);
@@ -625,8 +622,13 @@ int op_cni(struct launcher_state *launcher, const struct op_request *request,
     const struct nm_value *plugins;
     int code;
 
+    if (request->f.v[1]) /* a dry run */
+        return cni_parse_request(&attachment, request, reterr);
     if (!*attachment.netns && !*request->v[V_NETWORK])
         return cni_repair_all(launcher, request->arena, reterr);
+    if (!network_is_recorded(launcher, attachment.netns))
+        return nm_fail(reterr, -EACCES, "the network '%s' was not created for this agent",
+                       attachment.netns);
     code = cni_parse_request(&attachment, request, reterr);
     if (code < 0)
         return code;

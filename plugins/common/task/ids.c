@@ -130,13 +130,13 @@ int ids_check(struct nomad_task *task, const char *user, const char *own,
 }
 
 int ids_check_early(struct nomad_task *task, const char *own, const char *denied_uids,
-                    const char *denied_gids)
+                    const char *denied_gids, int64_t *ret_uid)
 {
     int code;
 
     if (option_is_unknown(task->user))
         return 0;
-    code = ids_check(task, task->user, own, denied_uids, denied_gids, NULL);
+    code = ids_check(task, task->user, own, denied_uids, denied_gids, ret_uid);
     /* A missing user is like a missing file: an earlier task can still create it. */
     return code == -EPERM ? -EINVAL : code;
 }

@@ -20,6 +20,6 @@ int ids_check(struct nomad_task *task, const char *user, const char *own,
               const char *denied_uids, const char *denied_gids, int64_t *ret_uid);
 /* Runs ids_check() for the user of a task during the call `prefetch`. */
 int ids_check_early(struct nomad_task *task, const char *own, const char *denied_uids,
-                    const char *denied_gids);
+                    const char *denied_gids, int64_t *ret_uid);
 
 #endif

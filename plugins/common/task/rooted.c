@@ -185,14 +185,6 @@ int rooted_validate(struct nomad_instance *in, const struct rooted_config *confi
 }
 
 /* ---- tasks ------------------------------------------------------------------------- */
-int rooted_prefetch(struct nomad_task *task)
-{
-    const struct rooted_settings *settings = task->instance->config;
-
-    return ids_check_early(task, "nobody", settings->denied_host_uids,
-                           settings->denied_host_gids);
-}
-
 static uint32_t rooted_exec_flags(const struct nomad_task *task)
 {
     const struct rooted_settings *settings = task->instance->config;
@@ -214,6 +206,25 @@ static uint32_t rooted_exec_flags(const struct nomad_task *task)
     if (settings->hardened && !caps_contain(&config->cap_add, "sys_admin"))
         f |= NOMAD_SECCOMP;
     return f;
+}
+
+int rooted_prefetch(struct nomad_task *task)
+{
+    const struct rooted_settings *settings = task->instance->config;
+    const char *caps[CAPS_MAX + DEFAULT_CAPS_N];
+    struct nomad_exec_spec spec = { .size = sizeof spec,
+                                    .command = "unused",
+                                    .user = *task->user ? NULL : "nobody",
+                                    .root = task->task_dir };
+    int64_t uid = 0; /* An unknown user can be root, for whom cap_add can be redundant. */
+    int code = ids_check_early(task, "nobody", settings->denied_host_uids,
+                               settings->denied_host_gids, &uid);
+
+    if (code < 0)
+        return code;
+    spec.capabilities =
+        (nomad_strings){ caps_select(settings, task->config, uid == 0, caps), caps };
+    return task->host->driver->exec_start(task, &spec, &(struct nomad_exec){ 0 });
 }
 
 int rooted_start(struct nomad_task *task, const char *command, const nomad_strings *args)

@@ -127,6 +127,25 @@ def test_node_checks_networks_and_programs_before_the_stop():
     wait_for_event(agent, update_submit(agent, {'CSIPluginConfig': CSI_PLUGIN}), 'Task Setup')
 
 
+def test_launcher_checks_the_process_before_the_stop():
+    agent = Agent(config='plugin "exec" {\n config { allow_caps = ["net_raw"] }\n}').start()
+    old = update_submit(agent, {})
+    wait_for_event(agent, old, 'Started')
+    sleep = {'command': '/bin/sleep', 'args': ['600']}
+    tasks = {'capabilities': {'Config': sleep | {'cap_add': ['net_raw']}},
+             'cgroups': {'Driver': 'raw_exec', 'Config': sleep | {'cgroup_v2_override': 'other'}},
+             'users': {'Driver': 'qemu', 'User': 'games', 'Config': {'image_path': 'local/disk', 'args': ['-S']},
+                       'Templates': [{'EmbeddedTmpl': 'x' * 512, 'DestPath': 'local/disk'}]}}
+    for key, task in tasks.items():
+        new = update_submit(agent, task)
+        agent.until(lambda: f"not allowed by '{key}'" in str(agent.get(f'/v1/allocation/{new}')['TaskStates']), key)
+        agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+    launcher_allow(capabilities='net_raw', users='games', programs='/bin/sh')
+    late = LATE | {'Driver': 'raw_exec', 'User': 'games', 'Config': {'command': '${shell}', 'args': ['-c', 'sleep 600']}}
+    for task in tasks['capabilities'], tasks['users'], late:
+        wait_for_event(agent, update_submit(agent, task), 'Started')
+
+
 def test_listener_of_the_old_task_does_not_block_its_update():
     Podman().start().create_image('localhost/web:1')
     agent = Agent().start()

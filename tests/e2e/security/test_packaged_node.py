@@ -178,6 +178,21 @@ def test_cni_arguments_need_permission():
     assert web_wait(agent, 'allowed')['NetworkStatus']['Address'] == '10.90.0.77'
 
 
+def test_update_to_refused_cni_argument_keeps_the_task():
+    cni_install()
+    agent = Agent().start()
+    web_submit(agent, 'web')
+    old = web_wait(agent, 'web')
+    for name, reason in {'IP': 'is not allowed by', 'NOMAD_JOB_ID': 'cannot set the CNI argument'}.items():
+        web_submit(agent, 'web', 'cni {\nargs = { %s = "10.90.0.76" }\n}' % name)
+        agent.until(lambda: reason in str(agent.allocs('web')), reason)
+        agent.cli('alloc', 'exec', '-i=false', old['ID'], '/bin/true')
+        assert leases_list() == [old['NetworkStatus']['Address']]
+    launcher_allow(cni_args='IP')
+    web_submit(agent, 'web', 'cni {\nargs = { IP = "10.90.0.77" }\n}')
+    job_wait_for_new_alloc(agent, 'web', old['ID'])
+
+
 def test_cni_arguments_need_permission_of_root_agent():
     cni_install()
     agent = agent_create(True, 'client {\n options = { "network.args" = "MAC, IP" }\n}').start()

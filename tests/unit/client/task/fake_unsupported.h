@@ -154,11 +154,10 @@ void launcher_check_netns(struct launcher *launcher,
     fake_answer(launcher, 0, cb, arg);
 }
 
-void launcher_check_task(struct launcher *launcher, const char *user, const char *program,
-                         void **mounts, uint32_t mount_count, launcher_cb *cb, void *arg)
+void launcher_check_task(struct launcher *launcher, const char *user, void **mounts,
+                         uint32_t mount_count, launcher_cb *cb, void *arg)
 {
     (void)user;
-    (void)program;
     (void)mounts;
     (void)mount_count;
     fake_answer(launcher, 0, cb, arg);
