@@ -860,19 +860,26 @@ static bool node_is_in_backlog(struct sched_context *context, const struct nm_no
     return false;
 }
 
-/* Keeps the queued work that this evaluation has found on none of the earlier nodes. */
+/* Keeps the queued sysbatch work that this evaluation has found on none of the earlier
+ * nodes, or has not searched for because the schedule of its group is closed. */
 static void system_keep_backlog(struct system_eval *eval, const bool *is_filtered)
 {
     struct sched_context *context = eval->context;
     const struct nm_eval *last = system_find_backlog(context);
     const struct nm_job_summary *summary =
-        last ? store_summary(context->st, last->namespace, last->job_id) : NULL;
+        is_sysbatch(context)
+            ? store_summary(context->st, context->eval->namespace, context->eval->job_id)
+            : NULL;
 
     for (size_t i = 0; summary && i < eval->n_groups; i++) {
         const char *name = eval->group[i].tg->name;
         const struct nm_task_group_summary *counts = nm_dict_get(&summary->summary, name);
         int64_t absent = counts ? counts->queued : 0;
 
+        if (group_order_is_closed(eval->group[i].order) && eval->group[i].tg->count)
+            queued_set(context, name, absent);
+        if (!last)
+            continue;
         for (size_t k = 0; absent > 0 && k < eval->n; k++) {
             if (!is_filtered[k] && nm_streq(eval->place[k].tg->name, name) &&
                 node_is_in_backlog(context, eval->placement_nodes[k]->node,

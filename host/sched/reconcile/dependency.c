@@ -353,7 +353,7 @@ static bool group_awaits_promotion(const struct nm_job *job,
 
 static int64_t group_count_unplaced(const struct sched_context *ctx,
                                     const struct nm_job *job, const char *group,
-                                    bool awaits_eval)
+                                    bool is_undecided)
 {
     const struct nm_job_summary *summary =
         store_summary(ctx->st, job->namespace, job->id);
@@ -362,8 +362,8 @@ static int64_t group_count_unplaced(const struct sched_context *ctx,
     struct store_iter blocked = store_job_evals_by_status(
         ctx->st, job->namespace, job->id, nm_state_text(NM_EVAL_BLOCKED), NULL);
 
-    /* Without an open evaluation, the queued work is that of absent nodes. */
-    return counts && (awaits_eval || store_next(&blocked)) ? counts->queued : 0;
+    /* If nothing delays the queued work, it is that of absent nodes. */
+    return counts && (is_undecided || store_next(&blocked)) ? counts->queued : 0;
 }
 
 static bool job_has_pending_eval(struct sched_context *ctx, const struct nm_job *job)
@@ -407,9 +407,6 @@ static struct job_progress *progress_new(struct sched_context *context,
         group_progress->awaits_promotion =
             job == context->job &&
             group_awaits_promotion(job, group_progress->tg, deployment);
-        if (progress->batch && progress->system)
-            group_progress->unplaced = group_count_unplaced(
-                context, job, group_progress->tg->name, progress->awaits_eval);
         nm_map_put(progress->groups, group_progress->tg->name, group_progress);
         ctx_count_work(context, WORK_VISIT);
     }
@@ -420,6 +417,13 @@ static struct job_progress *progress_new(struct sched_context *context,
     }
     nm_map_free(nm_take(&progress->succeeded));
     progress_read_order(context, progress);
+    for (struct nm_map_iter iter = { 0 };
+         progress->batch && progress->system && nm_map_next(progress->groups, &iter);) {
+        struct group_progress *group = iter.val;
+
+        group->unplaced = group_count_unplaced(context, job, group->tg->name,
+                                               progress->awaits_eval || group->is_closed);
+    }
     return progress;
 }
 

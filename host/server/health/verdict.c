@@ -41,6 +41,8 @@
 #define LATE_FORMAT "An allocation of group \"%s\" has not become healthy"
 #define SHORT_FORMAT "Group \"%s\" has fewer allocations than its count"
 #define ENDED_RUN_PREFIX "Latest run: "
+/* The end of the description of an allocation that its job no longer wants. */
+#define UNWANTED_SUFFIX "due to job update"
 
 enum health_state { HEALTHY, PROGRESSING, DEGRADED, DOWN };
 
@@ -959,7 +961,9 @@ static bool alloc_is_surplus(const struct health_tally *tally,
 static void group_add_past_work(const struct health_tally *tally,
                                 struct group_tally *group, const struct nm_alloc *alloc)
 {
-    bool is_canceled = alloc->desired_transition && alloc->desired_transition->migrate;
+    bool is_canceled =
+        (alloc->desired_transition && alloc->desired_transition->migrate) ||
+        nm_has_suffix(nm_s(alloc->desired_description), UNWANTED_SUFFIX);
 
     group->has_record = true;
     group->has_unfinished |= nm_empty(alloc->next_allocation) && !is_canceled &&
@@ -1185,6 +1189,7 @@ static struct health_verdict group_judge_order(struct health_tally *tally,
         return VERDICT(tally, DOWN, "Group \"%s\" cannot start: %s", name, reason);
     if (nm_state_is(state, NM_ORDER_EXPIRED) &&
         (group->has_unfinished ||
+         (tally->is_system && tally->is_batch && group->queued) ||
          (is_short && !(tally->is_system && group->has_completed))))
         return VERDICT(tally, DOWN,
                        "The schedule of group \"%s\" ended before its work had finished",
@@ -1225,7 +1230,8 @@ static bool group_lacks_canary(const struct health_tally *tally,
         deployment ? nm_dict_get(&deployment->task_groups, group->group->name) : NULL;
 
     return state && sched_deployment_active(deployment) && !state->promoted &&
-           state->placed_canaries.n && group->canaries < state->desired_canaries;
+           state->placed_canaries.n && group->canaries < state->desired_canaries &&
+           !group_is_closed(group);
 }
 
 /* Returns true if the group lacks an allocation. */
