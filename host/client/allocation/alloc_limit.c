@@ -51,6 +51,7 @@ static void alloc_limit_on_mounted(const struct launcher_answer *answer, void *a
      * start without its data. */
     if (answer->code == 0 || alloc->has_own_disk || alloc->detached) {
         alloc->has_own_disk |= answer->code == 0;
+        alloc->lacks_own_disk = answer->code != 0;
         alloc_request_end(alloc, answer->code, answer->error);
         return;
     }

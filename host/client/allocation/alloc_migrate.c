@@ -175,6 +175,14 @@ void alloc_migrate(struct alloc_runner *alloc, void (*done)(struct alloc_runner 
         return;
     }
     source = alloc_find_data_source(alloc);
+    if (source->lacks_own_disk) {
+        nm_fail(&alloc->failure, -EIO,
+                "the disk of allocation %.8s could not be mounted. Restart the agent to "
+                "try again, or purge the job to give up the data",
+                source->id);
+        done(alloc);
+        return;
+    }
     if (source->lacks_data && !alloc_has_started(source))
         alloc_migrate_report_failure(
             alloc, "that allocation has not received the data of its own predecessor");

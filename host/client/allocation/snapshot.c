@@ -204,6 +204,8 @@ struct client_snapshot *client_snapshot_new(struct client *client, const char *a
     snapshot->client = client;
     snapshot->alloc = alloc_runner_ref(alloc);
     snapshot->fd = -1;
+    if (alloc->lacks_own_disk)
+        nm_fail(&snapshot->err, -EIO, "the disk of the allocation could not be mounted");
     client_ref(client);
     return snapshot;
 }

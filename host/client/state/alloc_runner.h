@@ -81,6 +81,7 @@ struct alloc_runner {
     struct ingress_drain *drain; /* waits for proxies (ingress/drain.c), or NULL */
     bool has_own_disk;           /* its folder is a file system of the requested size */
     bool is_mounting;            /* its disk and its secrets are being mounted again */
+    bool lacks_own_disk;         /* that mount has failed, so its folder looks empty */
     bool is_releasing_memory;    /* its folders in memory are being removed */
     bool has_data;               /* it has taken the data of its predecessor */
     bool lacks_data;             /* the data of its predecessor has not arrived */

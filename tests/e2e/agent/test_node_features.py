@@ -18,6 +18,7 @@ import pytest
 
 from lib import Agent, check_contains, check_equal, cluster_start, fail_unless, process_is_alive, wait_until
 from lib.engine import Engine
+from lib.installed import machine_restart
 from lib.script_jobs import (NO_RESCHEDULE, NO_RESTART, QUICK_UPDATE, WEB_GROUP, Visitor, job_file, job_plan, job_stop,
                              job_submit, running_ids, secret_job_file, wait_for_deployment, wait_for_event, wait_for_new_alloc, wait_for_pages,
                              wait_for_revert, web_server)
@@ -166,6 +167,26 @@ def test_disk_size_is_a_limit():
     check_equal((second.data / 'alloc' / moved / 'alloc/data/big').stat().st_size, 12 << 20)
     job_stop(agent, 'limited')
     second.close()
+    agent.close()
+
+
+def test_unmounted_disk_is_not_taken_as_empty():
+    agent = Agent().start()
+    job_submit(agent, 'limited', COUNTS_STARTS, group=LIMITED + '\n' + NO_RESCHEDULE)
+    first = wait_for_new_alloc(agent, 'limited')
+    agent.wait_for_log(first, 'starts=xy.')
+    subprocess.run(['mount', '--bind', '/dev/null', '/dev/loop-control'], check=True)
+    machine_restart(agent)
+    agent.wait_for_alloc('limited', 'failed')
+    agent.cli('job', 'eval', '-detach', '-force-reschedule', 'limited')
+    second, = agent.until(lambda: [a for a in agent.allocs('limited') if a['ID'] != first and a['ClientStatus'] != 'pending'], 'the successor')
+    check_equal(second['ClientStatus'], 'failed')
+    check_contains(wait_for_event(agent, second['ID'], 'Setup Failure'), 'could not be mounted')
+
+    subprocess.run(['umount', '/dev/loop-control'], check=True)
+    agent_kill_and_start(agent)
+    agent.cli('job', 'eval', '-detach', '-force-reschedule', 'limited')
+    agent.wait_for_log(wait_for_new_alloc(agent, 'limited'), 'starts=xxyy.')
     agent.close()
 
 

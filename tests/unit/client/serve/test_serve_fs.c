@@ -3,6 +3,8 @@
  * access to a secret or to a file outside of the allocation. */
 #include "world.h"
 
+#include "client/state/state.h"
+
 #define ALLOC "11111111-0000-4000-8000-000000000001"
 #define PROHIBITED "Reading secret file prohibited: "
 
@@ -308,6 +310,22 @@ static void snapshot_returns_after_each_skipped_entry(void **state)
     assert_in_range(piece_count, PIPE_COUNT, 2 * PIPE_COUNT);
 }
 
+static void snapshot_reports_an_unmounted_disk(void **state)
+{
+    struct world *world = world_run_tasks_with_files(state);
+    struct client_snapshot *snapshot;
+    bool has_error = false;
+    const void *piece;
+    size_t size;
+
+    client_alloc(world->client, ALLOC)->lacks_own_disk = true;
+    snapshot = client_snapshot_new(world->client, ALLOC);
+    while ((piece = client_snapshot_next(snapshot, &size)) != NULL)
+        has_error |= memmem(piece, size, "be mounted", strlen("be mounted")) != NULL;
+    client_snapshot_free(snapshot);
+    assert_true(has_error);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -315,6 +333,8 @@ int main(void)
                                         world_free),
         cmocka_unit_test_setup_teardown(snapshot_returns_after_each_skipped_entry,
                                         world_new, world_free),
+        cmocka_unit_test_setup_teardown(snapshot_reports_an_unmounted_disk, world_new,
+                                        world_free),
         cmocka_unit_test_setup_teardown(secrets_cannot_be_read_by_any_path, world_new,
                                         world_free),
         cmocka_unit_test_setup_teardown(links_do_not_leave_the_allocation, world_new,
