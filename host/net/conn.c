@@ -29,6 +29,7 @@
 #include <unistd.h>
 
 #include "base/logging/log.h"
+#include "net/backlog.h"
 
 #define READ_CHUNK 65535u /* with a terminator: a buffer of 64 KiB */
 #define KEEPALIVE_S 30 /* seconds without data before TCP checks that the peer exists */
@@ -334,8 +335,7 @@ void net_redeliver(struct net_conn *conn)
 /* Starts or stops reading, as the owner and the unsent output require ([I5]). */
 static void conn_update_reading(struct net_conn *conn)
 {
-    /* A short write needs much more memory for its request than for its bytes. */
-    size_t output_size = conn->queued + conn->write_count * sizeof(struct conn_write);
+    size_t output_size = net_backlog_memory(conn);
     /* A finished connection answers no input, and its peer may write before it reads. */
     bool is_congested = conn->accepted && !conn->finishing && output_size >= OUTPUT_MAX;
     bool reading = conn->started && !conn->paused && !is_congested;
@@ -511,6 +511,11 @@ void conn_reread_as_tls(struct net_conn *conn, struct conn_tls *tls)
 size_t net_backlog(const struct net_conn *conn)
 {
     return conn->queued;
+}
+
+size_t net_backlog_memory(const struct net_conn *conn)
+{
+    return conn->queued + conn->write_count * sizeof(struct conn_write);
 }
 
 static void conn_check_progress(void *arg);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Lets the client run a command inside a task through the task's driver, and streams the
  * command's input and output. */
+#include "net/backlog.h"
 #include "plugin/internal.h"
 #include "plugin/kinds/driver.h"
 #include "plugin/kinds/request.h"
@@ -21,7 +22,7 @@ struct driver_exec {
     struct driver_exec_events ev;
     struct nm_error error; /* if set, it replaces the result of the command */
     size_t output_bytes;   /* counted only with has_timeout */
-    bool cancelled, has_timeout;
+    bool cancelled, has_timeout, input_ended;
 };
 
 static void exec_on_output(int stream, const void *data, size_t size, void *arg)
@@ -132,11 +133,47 @@ static bool exec_is_sent(struct driver_exec *exec)
     return exec->task && exec->request->call->sent;
 }
 
+/* Returns the bytes of memory that wait for the current worker, or for the next one. */
+static size_t plugin_count_unsent(const struct plugin *plugin)
+{
+    size_t bytes = 0;
+
+    if (plugin->link && plugin->link->conn)
+        bytes = net_backlog_memory(plugin->link->conn);
+    NM_LIST_EACH (item, &plugin->calls) {
+        const struct plugin_pending_call *call =
+            NM_CONTAINER(item, struct plugin_pending_call, item);
+
+        if (call->is_exec && !call->sent)
+            bytes += call->frame.n;
+    }
+    return bytes;
+}
+
+/* Cancels the command if the queue to its worker is full. */
+static void exec_check_queue(struct driver_exec *exec)
+{
+    const struct plugin *plugin = exec->task ? exec->task->plugin : NULL;
+
+    if (!plugin || exec->cancelled ||
+        plugin_count_unsent(plugin) <= plugin->all->input_max)
+        return;
+    nm_fail(&exec->error, -ENOBUFS, "too much input waits for plugin '%s'; try again",
+            plugin->name);
+    driver_exec_cancel(exec);
+}
+
 void driver_exec_input(struct driver_exec *exec, const void *data, size_t size)
 {
     const char *from = size ? data : ""; /* `size` == 0 marks the end of the input */
     size_t done = 0;
 
+    /* Checks send only the end of the input, and must not fail for other commands. */
+    if (size)
+        exec_check_queue(exec);
+    if (exec->cancelled || exec->input_ended)
+        return;
+    exec->input_ended = !size;
     if (exec_is_sent(exec)) {
         plugin_send_bytes(exec->task->plugin, PW_INPUT, exec->request->call->id, -1, data,
                           size);
@@ -155,6 +192,9 @@ void driver_exec_resize(struct driver_exec *exec, uint16_t rows, uint16_t cols)
 {
     struct pw_size size = { rows, cols };
 
+    exec_check_queue(exec);
+    if (exec->cancelled)
+        return;
     if (exec_is_sent(exec))
         plugin_send_message(exec->task->plugin, PW_RESIZE, exec->request->call->id,
                             &pw_size_schema, &size);

@@ -10,6 +10,7 @@
 #include <signal.h>
 
 #include "base/request_limits.h"
+#include "net/backlog.h"
 #include "plugin/supervise.h"
 
 #define LINGER_NS (2 * NM_SECOND)
@@ -30,6 +31,7 @@ struct exec_run {
     struct net_conn *in, *out[2]; /* a terminal is both `in` and out[0] */
     int master; /* descriptor of the terminal, used to resize it; -1: no terminal */
     bool started, ended, answered, timed_out, unwanted;
+    bool overflowed;   /* the command ends because too much input is unread */
     size_t late_bytes; /* output since the end of the command */
     int64_t timeout_ns;
     struct nomad_exit exit;
@@ -102,6 +104,16 @@ static void run_kill(struct exec_run *run)
         true; /* if the command is still starting, run_on_started() kills it */
     if (run->pr && run->pr->control && run->started && !run->ended)
         control_exec_kill(run->pr->control, run->seq, SIGKILL);
+}
+
+static void run_end_overflowed(struct exec_run *run)
+{
+    run->overflowed = true;
+    run_kill(run);
+    if (run->started)
+        run_send_result(run, -ENOBUFS, NM_STREAM_UNREAD_TEXT("input"));
+    else /* The run must exist until run_on_started() is called. */
+        net_close(run->in);
 }
 
 static void run_on_timeout(void *arg)
@@ -209,7 +221,9 @@ static void run_on_started(struct supervise_command *command,
     run->started = true;
     if (run->timeout_ns > 0)
         env_timer(run->all->env, &run->timer, run->timeout_ns, run_on_timeout, run);
-    if (run->unwanted)
+    if (run->overflowed)
+        run_end_overflowed(run);
+    else if (run->unwanted)
         run_kill(run);
 }
 
@@ -324,17 +338,14 @@ static void run_write_input(struct exec_run *run, const void *data, size_t size)
     NM_LIST_EACH (item, &run->plugin->runs) {
         struct exec_run *other = NM_CONTAINER(item, struct exec_run, item);
 
-        if (!other->in || other->answered)
+        if (!other->in || other->answered || other->overflowed)
             continue;
-        total += net_backlog(other->in);
-        if (net_backlog(other->in) > net_backlog(largest->in))
+        total += net_backlog_memory(other->in);
+        if (net_backlog_memory(other->in) > net_backlog_memory(largest->in))
             largest = other;
     }
-    /* The run must exist until run_on_started() is called. */
-    if (total <= NM_STREAM_UNREAD_MAX || !largest->started)
-        return;
-    run_kill(largest);
-    run_send_result(largest, -ENOBUFS, NM_STREAM_UNREAD_TEXT("input"));
+    if (total > run->all->input_max)
+        run_end_overflowed(largest);
 }
 
 void supervise_stream(struct plugin *plugin, const struct pw_header *header,
@@ -348,7 +359,7 @@ void supervise_stream(struct plugin *plugin, const struct pw_header *header,
         if (NM_CONTAINER(it, struct exec_run, item)->id == header->id &&
             NM_CONTAINER(it, struct exec_run, item)->plugin)
             run = NM_CONTAINER(it, struct exec_run, item);
-    if (!run || run->answered)
+    if (!run || run->answered || run->overflowed)
         ; /* the command has already ended */
     else if (header->type == PW_CANCEL)
         run_kill(run);

@@ -70,6 +70,7 @@ struct plugins {
     int64_t
         next_wake_ns;    /* monotonic time before which no idle plugin is fingerprinted */
     uint64_t memory_max; /* resident bytes above which a worker is restarted */
+    size_t input_max;    /* bytes of memory for each queue of a driver's exec input */
     struct plugins_events ev;
     struct nm_list all;
     bool settled, closing;

@@ -9,6 +9,7 @@
 #include "base/logging/log.h"
 #include "base/text/strings.h"
 #include "base/destination.h"
+#include "base/request_limits.h"
 #include "plugin/facts.h"
 #include "plugin/internal.h"
 #include "plugin/kind_properties.h"
@@ -530,6 +531,7 @@ int plugins_new(const struct plugins_options *options, const struct plugins_even
     plugins->idle_ns = options->idle_ns;
     plugins->fingerprint_ns = FINGERPRINT_NS;
     plugins->memory_max = WORKER_MEMORY_MAX;
+    plugins->input_max = NM_STREAM_UNREAD_MAX;
     plugins->ev = ev ? *ev : (struct plugins_events){ 0 };
     nm_list_init(&plugins->all);
     nm_list_init(&plugins->links);

@@ -193,7 +193,7 @@ static int driver_run_exec(struct worker_job *job, const struct nomad_driver *op
     if (!ops->exec || !(ops->flags & NOMAD_CAN_EXEC))
         return reason_set(-ENOTSUP, "the driver cannot run commands in tasks");
     *response = (struct nomad_exit){ .size = sizeof *response };
-    return ops->exec(&job->task->t, &io);
+    return stream_check_result(job->stream, ops->exec(&job->task->t, &io));
 }
 
 /* ---- the driver as a whole --------------------------------------------------------- */

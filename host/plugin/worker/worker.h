@@ -38,6 +38,7 @@ struct worker_stream {
     struct nm_buf in; /* bytes that were not read yet */
     size_t consumed; /* bytes at the front of `in` that stream_read() has returned */
     bool eof, eof_taken, cancelled, resized;
+    bool overflowed; /* streams_limit_input() has canceled the stream */
     bool done; /* exec_run: the result has arrived */
     uint16_t rows, cols;
     int event_fd;             /* readable while there is something to read */
@@ -281,6 +282,11 @@ const char *reason_get(void);
 struct worker_stream *stream_new(struct worker *worker, uint64_t id);
 void stream_free(struct worker_stream *stream);
 void stream_add_input(struct worker_stream *stream, const void *data, size_t size);
+/* Cancels the stream with the most unread input if the list has more than `max_bytes`.
+ * The caller holds the lock of the worker. */
+void streams_limit_input(struct worker_stream *list, size_t max_bytes);
+/* Returns the driver's result, or an error with a reason if input was discarded. */
+int stream_check_result(struct worker_stream *stream, int result);
 void stream_set_size(struct worker_stream *stream, uint16_t rows, uint16_t cols);
 void stream_cancel(struct worker_stream *stream);
 /* For an exec_run: adds output, and sets the result. */

@@ -3,6 +3,7 @@
  * The reader thread creates the job, the strand runs it, and the job sends exactly one
  * response. */
 #include "base/clock.h"
+#include "base/request_limits.h"
 #include "nomad/external.h"
 #include "plugin/worker/worker.h"
 
@@ -434,6 +435,8 @@ static void worker_handle_stream(struct worker *worker, const struct pw_header *
     else if (header->type == PW_RESIZE &&
              PW_DECODE(pw_size, body, header->length, arena, &size, NM_UNREAD) == 0)
         stream_set_size(stream, (uint16_t)size->rows, (uint16_t)size->cols);
+    if (header->type == PW_INPUT)
+        streams_limit_input(worker->streams, NM_STREAM_UNREAD_MAX);
     pthread_mutex_unlock(&worker->lock);
     nm_arena_unref(arena);
 }

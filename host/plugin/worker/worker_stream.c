@@ -7,8 +7,7 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
-/* limit of unread bytes; a stream that exceeds it is canceled */
-#define BACKLOG_MAX (64u << 20)
+#include "base/request_limits.h"
 
 struct worker_stream *stream_new(struct worker *worker, uint64_t id)
 {
@@ -58,12 +57,46 @@ void stream_add_input(struct worker_stream *stream, const void *data, size_t siz
     pthread_mutex_lock(&stream->lock);
     if (!size)
         stream->eof = true;
-    else if (stream->in.n - stream->consumed + size > BACKLOG_MAX)
-        stream->cancelled = true;
-    else if (!stream->eof)
+    else if (!stream->eof && !stream->cancelled)
         nm_buf_put(&stream->in, data, size);
     stream_update_event_fd(stream);
     pthread_mutex_unlock(&stream->lock);
+}
+
+void streams_limit_input(struct worker_stream *list, size_t max_bytes)
+{
+    struct worker_stream *largest = NULL;
+    size_t total = 0, largest_bytes = 0;
+
+    for (struct worker_stream *stream = list; stream; stream = stream->next) {
+        size_t bytes;
+
+        pthread_mutex_lock(&stream->lock);
+        bytes = stream->in.n - stream->consumed;
+        pthread_mutex_unlock(&stream->lock);
+        total += bytes;
+        if (bytes > largest_bytes) {
+            largest = stream;
+            largest_bytes = bytes;
+        }
+    }
+    if (!largest || total <= max_bytes)
+        return;
+    pthread_mutex_lock(&largest->lock);
+    largest->cancelled = largest->overflowed = true;
+    nm_buf_done(&largest->in);
+    largest->consumed = 0;
+    stream_update_event_fd(largest);
+    pthread_mutex_unlock(&largest->lock);
+}
+
+int stream_check_result(struct worker_stream *stream, int result)
+{
+    pthread_mutex_lock(&stream->lock);
+    if (stream->overflowed)
+        result = reason_set(-ENOBUFS, NM_STREAM_UNREAD_TEXT("input"));
+    pthread_mutex_unlock(&stream->lock);
+    return result;
 }
 
 void stream_set_size(struct worker_stream *stream, uint16_t rows, uint16_t cols)
@@ -127,6 +160,9 @@ int64_t stream_read(void *ref, void *data, size_t size)
         if (stream->consumed >= stream->in.n - stream->consumed) {
             nm_buf_drop(&stream->in, stream->consumed);
             stream->consumed = 0;
+            /* The limit counts only unread input, so the other memory must be freed. */
+            stream->in.cap = stream->in.n + 1;
+            stream->in.p = nm_realloc(stream->in.p, stream->in.cap, 1);
         }
     } else {
         stream->eof_taken = true;

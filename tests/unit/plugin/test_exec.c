@@ -3,6 +3,9 @@
  * nomad-executor take part. */
 #include <signal.h>
 
+#include "net/backlog.h"
+#include "plugin/internal.h"
+#include "plugin/worker/worker.h"
 #include "plugin_tasks.h"
 
 static void world_init_hello(struct world *world)
@@ -239,6 +242,147 @@ static void long_input_arrives_completely(void **state)
     world_done(&world);
 }
 
+/* ---- limits of unread input -------------------------------------------------------- */
+#define INPUT_MAX (8u << 20)
+
+static char zeros[INPUT_MAX];
+
+/* A task with two commands that do not read their input. */
+struct unread_input {
+    struct world world;
+    struct task_record task_record, records[2];
+    struct driver_task *task;
+    struct driver_exec *execs[2];
+};
+
+static void unread_init(struct unread_input *test)
+{
+    world_init_hello(&test->world);
+    test->world.plugins->input_max = INPUT_MAX;
+    test->task = task_start(&test->task_record, &test->world,
+                            "{\"command\": \"/bin/sleep\", \"args\": [\"600\"]}");
+}
+
+static void unread_start_commands(struct unread_input *test)
+{
+    nomad_strings command = { 2, (const char *[]){ "/bin/sleep", "600" } };
+
+    for (int i = 0; i < 2; i++) {
+        struct driver_exec_events events = { on_output, on_end, &test->records[i] };
+
+        test->execs[i] = driver_task_exec(test->task, &command, false, 0, &events);
+    }
+}
+
+/* Checks that only the first command ends with an error, and frees the test. */
+static void unread_done(struct unread_input *test, const char *reason)
+{
+    world_until(&test->world, &test->records[0].end);
+    assert_int_equal(test->records[0].e.code, -ENOBUFS);
+    assert_non_null(strstr(test->records[0].e.what, reason));
+    assert_false(test->records[1].end);
+    driver_exec_cancel(test->execs[1]);
+    world_until(&test->world, &test->records[1].end);
+    assert_int_not_equal(test->records[1].e.code, -ENOBUFS);
+    task_destroy(&test->task_record, test->task);
+    world_done(&test->world);
+}
+
+static void largest_unread_input_ends_its_command(void **state)
+{
+    struct unread_input test = { 0 };
+
+    (void)state;
+    unread_init(&test);
+    unread_start_commands(&test);
+    driver_exec_input(test.execs[0], zeros, INPUT_MAX / 8 * 7);
+    driver_exec_input(test.execs[1], zeros, INPUT_MAX / 16 * 7);
+    unread_done(&test, "input is unread");
+}
+
+static void short_inputs_count_with_their_overhead(void **state)
+{
+    struct unread_input test = { 0 };
+    struct pw_header header = { .type = PW_INPUT, .length = INPUT_MAX / 2 };
+    struct driver_exec_events events = { on_output, on_end, &test.records[0] };
+    nomad_strings command = { 2, (const char *[]){ "/bin/sleep", "600" } };
+
+    (void)state;
+    unread_init(&test);
+    driver_task_exec(test.task, &command, false, 0, &events);
+    while (nm_list_empty(&test.task->plugin->runs))
+        net_loop_run_once(test.world.loop);
+    /* The worker would join short inputs. Its first request has started the task. */
+    header.id = 2;
+    for (size_t i = 0; i < INPUT_MAX / 128; i++) {
+        supervise_stream(test.task->plugin, &header, (const uint8_t *)zeros);
+        header.length = 1;
+    }
+    events.arg = &test.records[1];
+    test.execs[1] = driver_task_exec(test.task, &command, false, 0, &events);
+    unread_done(&test, "input is unread");
+}
+
+static void queue_to_a_stalled_worker_is_limited(void **state)
+{
+    struct unread_input test = { 0 };
+    const struct plugin_link *link;
+    size_t bytes;
+
+    (void)state;
+    unread_init(&test);
+    unread_start_commands(&test);
+    link = test.task->plugin->link;
+    assert_int_equal(kill((pid_t)link->pid, SIGSTOP), 0);
+    for (size_t i = 0; i < INPUT_MAX / 128; i++) {
+        driver_exec_input(test.execs[0], zeros, 1);
+        driver_exec_resize(test.execs[0], 24, 80);
+        driver_exec_input(test.execs[1], NULL, 0);
+    }
+    bytes = net_backlog_memory(link->conn);
+    assert_int_equal(kill((pid_t)link->pid, SIGCONT), 0);
+    assert_in_range(bytes, INPUT_MAX, INPUT_MAX + 4096);
+    unread_done(&test, "waits for plugin 'hello'");
+}
+
+static void queue_to_the_next_worker_is_limited(void **state)
+{
+    struct unread_input test = { 0 };
+
+    (void)state;
+    unread_init(&test);
+    plugin_restart(test.task->plugin, "test");
+    unread_start_commands(&test);
+    driver_exec_input(test.execs[0], zeros, INPUT_MAX);
+    driver_exec_input(test.execs[0], zeros, 1);
+    unread_done(&test, "waits for plugin 'hello'");
+}
+
+static void streams_of_a_worker_share_a_limit(void **state)
+{
+    struct worker_stream *small = stream_new(NULL, 1), *large = stream_new(NULL, 2);
+    char data[100];
+
+    (void)state;
+    small->next = large;
+    stream_add_input(large, zeros, 70);
+    assert_int_equal(stream_read(large, data, 10), 10);
+    stream_add_input(small, zeros, 40);
+    streams_limit_input(small, 100);
+    assert_int_equal(stream_check_result(large, 0), 0);
+    stream_add_input(small, zeros, 1);
+    streams_limit_input(small, 100);
+    stream_add_input(large, zeros, 1);
+    assert_int_equal(large->in.cap, 0);
+    assert_int_equal(stream_read(large, data, sizeof data), -ECANCELED);
+    assert_int_equal(stream_check_result(large, 0), -ENOBUFS);
+    assert_int_equal(stream_read(small, data, sizeof data), 41);
+    assert_int_equal(stream_check_result(small, 0), 0);
+    assert_true(small->in.cap < 41);
+    stream_free(small);
+    stream_free(large);
+}
+
 /* After a restart of the agent, the same process is still supervised. */
 static void process_is_recovered_after_an_agent_restart(void **state)
 {
@@ -331,6 +475,11 @@ int main(void)
         cmocka_unit_test(destroy_kills_a_running_process),
         cmocka_unit_test(commands_run_in_the_task),
         cmocka_unit_test(long_input_arrives_completely),
+        cmocka_unit_test(largest_unread_input_ends_its_command),
+        cmocka_unit_test(short_inputs_count_with_their_overhead),
+        cmocka_unit_test(queue_to_a_stalled_worker_is_limited),
+        cmocka_unit_test(queue_to_the_next_worker_is_limited),
+        cmocka_unit_test(streams_of_a_worker_share_a_limit),
         cmocka_unit_test(process_is_recovered_after_an_agent_restart),
         cmocka_unit_test(process_is_recovered_by_its_id),
     };
