@@ -146,10 +146,11 @@ static const char *job_format_next_launch(struct cli *cli, const json_t *job)
             jobspec_cron_parse(nm_s(s), &cron, &cli->err) < 0
                 ? NM_CRON_NONE
                 : jobspec_cron_next(&cron, zone, NM_MAX(now, start - 1) / NM_SECOND);
-        if (at != NM_CRON_NONE && (next == NM_CRON_NONE || at < next))
+        if (next == NM_CRON_NONE || at < next) /* the rule of periodic_next() */
             next = at;
     }
-    if (next == NM_CRON_NONE || (stop && next * NM_SECOND >= stop))
+    if (next == NM_CRON_NONE || (stop && next * NM_SECOND >= stop) ||
+        !json_bool(periodic, "Enabled"))
         return "none";
     nm_duration_text((next - now / NM_SECOND) * NM_SECOND, text);
     at_zone = nm_time_from_ns(next * NM_SECOND);

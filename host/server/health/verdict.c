@@ -19,6 +19,7 @@
 #include "jobspec/jobspec.h"
 #include "sched/sched.h"
 #include "server/state/gc.h"
+#include "server/watchers.h"
 
 /* A new task has this time to pass its checks before their failure is a fault. */
 #define START_GRACE_NS (30 * NM_SECOND)
@@ -1514,15 +1515,36 @@ static struct health_verdict job_judge_runs(struct health_tally *tally)
     return (struct health_verdict){ HEALTHY, NULL };
 }
 
+/* Judges a job that creates children. A healthy one has a reason if none can follow. */
+static struct health_verdict job_judge_parent(struct health_tally *tally)
+{
+    const struct nm_job *job = tally->job;
+    struct health_verdict verdict = { HEALTHY, NULL };
+    int64_t stop_ns;
+
+    if (!fsm_job_is_parameterized(job)) {
+        verdict = job_judge_runs(tally);
+        if (!verdict.reason && nm_time_is_zero(periodic_next(job, tally->now_ns)))
+            verdict.reason = "The job has no further launch";
+        return verdict;
+    }
+    stop_ns = job->schedule ? jobspec_schedule_date_ns(job->schedule->stop_at) : 0;
+    if (stop_ns > tally->now_ns)
+        tally_limit_validity(tally, stop_ns - tally->now_ns);
+    else if (stop_ns)
+        verdict.reason = "The schedule of the job has ended";
+    return verdict;
+}
+
 static struct health_verdict job_judge(struct health_tally *tally,
                                        const struct health_routes *routes)
 {
     struct health_verdict verdict = { HEALTHY, NULL }, held = { HEALTHY, NULL };
 
-    if (tally->job->stop || fsm_job_is_parameterized(tally->job))
+    if (tally->job->stop)
         return verdict;
-    if (tally->job->periodic)
-        return job_judge_runs(tally);
+    if (tally->job->periodic || fsm_job_is_parameterized(tally->job))
+        return job_judge_parent(tally);
     if (store_job_is_queued(tally->store, tally->job))
         return VERDICT(tally, PROGRESSING, "The job waits in the queue of its parent");
     tally_read_scheduling(tally);

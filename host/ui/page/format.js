@@ -91,7 +91,7 @@ export const describeCounts = (all) =>
   Object.entries(all).map(([k, n]) => `${integer(n)} ${k}`).join(', ') || 'no allocations';
 
 // These predicates are false for child jobs, which keep the blocks of their parent.
-export const isPeriodic = (job) => !job.ParentID && !!(job.Periodic === true || job.Periodic?.Enabled);
+export const isPeriodic = (job) => !job.ParentID && !!job.Periodic;
 export const isParameterized = (job) => !job.ParentID && !!job.ParameterizedJob;
 export const isParentJob = (job) => isPeriodic(job) || isParameterized(job);
 
@@ -109,7 +109,9 @@ export function isTaskFailing({ State, Restarts, Events }) {
   if (!Restarts || State === 'dead') return false;
   const types = (Events || []).map((event) => event.Type);
   const restart = types.lastIndexOf('Restarting');
-  if (restart < 0 || types.lastIndexOf('Restart Signaled', restart) > types.lastIndexOf('Started', restart)) return false;
+  if (restart < 0) return false;
+  const signal = types.lastIndexOf('Restart Signaled', restart);
+  if (signal > types.lastIndexOf('Started', restart) && !Events[signal].DisplayMessage?.startsWith('healthcheck: ')) return false;
   const start = types.lastIndexOf('Started');
   return start < restart || Date.now() - Events[start].Time / 1e6 < STABLE_AFTER_MS;
 }
@@ -132,6 +134,7 @@ export function jobState(job) {
   const { State, Reason, Ended } = job.Health;
   if (State !== 'healthy') return [tone(State), Ended && isBatch(job) ? 'failed' : State, Reason];
   if (Ended) return ['off', isBatch(job) ? 'complete' : 'ended', Reason];
+  if (Reason && (isPeriodic(job) || isParameterized(job))) return ['off', 'inactive', Reason];
   if (isPeriodic(job)) return ['off', 'scheduled'];
   if (isParameterized(job)) return ['off', 'ready to dispatch'];
   return ['good', State, Reason];

@@ -399,6 +399,15 @@ def test_launch_times_in_zone_of_job(agent):
         check_contains(output, 'T03:00:00+09:00')
 
 
+def test_no_launch_time_without_a_launch(agent):
+    """As in Nomad, an expression without a further time cancels the expressions before it."""
+    for settings in 'crons = ["@daily"]\n enabled = false', 'crons = ["@daily", "0 0 1 1 * 2020"]':
+        file = agent.job_file(JOB % ('never', 'batch', f'periodic {{\n {settings}\n }}', NEVER_AGAIN, 'true'))
+        for output in agent.cli('job', 'plan', file, code=None), agent.cli('job', 'run', file):
+            assert 'from now' not in output
+        check_contains(agent.cli('job', 'status', 'never'), 'Next Periodic Launch = none')
+
+
 def test_job_named_with_dots(agent):
     """The job ID '..' does not change the path of requests."""
     file = agent.dir / 'dots.json'

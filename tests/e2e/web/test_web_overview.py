@@ -72,6 +72,10 @@ def test_page_shows_the_past():
     check_accessibility(browser, 'the overview')
     browser.click('backup')
     browser.until('document.querySelector(".facts time[datetime^=\'2099-01-01T00:00\']")', 'the next launch')
+    job = server.get('/v1/job/backup')
+    job['Periodic']['Enabled'] = False
+    server.put('/v1/jobs', {'Job': job})
+    browser.see('inactive')
     page_navigate(browser, 'jobs/clock')
     browser.until('document.querySelector(".addresses a")?.host == "clock.example"', 'the public address')
     page_navigate(browser, f'allocations/{alloc["ID"]}')

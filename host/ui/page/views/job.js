@@ -57,7 +57,7 @@ async function dispatchJob(job) {
 }
 
 const jobButtons = (job) => h('div', { class: 'tools' },
-  format.isPeriodic(job) && !job.Stop ? allowedButton('FORCE_PERIODIC', job.Namespace, 'Run now', () => perform(`${job.ID} runs`, () => call('POST', jobUrl(job.ID, job.Namespace, '/periodic/force')))) : null,
+  format.isPeriodic(job) && job.Periodic.Enabled && !job.Stop ? allowedButton('FORCE_PERIODIC', job.Namespace, 'Run now', () => perform(`${job.ID} runs`, () => call('POST', jobUrl(job.ID, job.Namespace, '/periodic/force')))) : null,
   format.isParameterized(job) && !job.Stop ? allowedButton('DISPATCH_JOB', job.Namespace, 'Dispatch', () => dispatchJob(job)) : null,
   allowedLink('REGISTER_JOB', job.Namespace, `/ui/jobs/run?job=${encodeURIComponent(job.ID)}&ns=${encodeURIComponent(job.Namespace)}`, 'Edit'),
   job.Stop ? allowedButton('REGISTER_JOB', job.Namespace, 'Start', () => startJob(job), 'main')
@@ -252,7 +252,7 @@ function childJobs(job, state) {
     ['Allocations', (c) => allocTally(format.allocCounts(c.JobSummary)), 'cells'],
     ['Submitted', (c) => time(c.SubmitTime), 'num wide'],
   ], format.attentionFirst(runs, (run) => format.jobState(run)), (c) => c.ID)
-    : emptyState('The job has not run yet', format.isPeriodic(job) ? 'The job runs at its next scheduled time. “Run now” starts a run at once.' : '“Dispatch” starts a run.')),
+    : emptyState('The job has not run yet', format.isPeriodic(job) ? 'Each launch appears here.' : '“Dispatch” starts a run.')),
   moreButton(res, () => ((state.runCount += RUNS_PER_STEP), redraw()))];
 }
 
