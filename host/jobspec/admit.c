@@ -305,7 +305,7 @@ static void needs_add_ingress(const struct nm_task_group *group,
         return;
     attribute = nm_arena_printf(needs->arena, "${attr." NM_INGRESS_PLUGIN_ATTRIBUTE "%s}",
                                 nm_s(proxy->type));
-    if (nm_streq(proxy->type, NM_INGRESS_VERSION_1_TYPE))
+    if (jobspec_ingress_version_1_has_plugin(proxy->type))
         needs_add(needs, attribute, "!=", "false");
     else
         needs_add(needs, attribute, "=", "true");

@@ -227,9 +227,10 @@ static bool nodes_have_ingress_plugin(struct endpoint_call *call, const char *ty
     struct store_iter nodes = store_nodes(endpoint_store(call), NULL);
 
     for (const struct nm_node *node; (node = store_next(&nodes)) != NULL;) {
-        /* A node of version 1 does not list its plugins. */
+        /* A node of version 1 has one plugin, and does not list it. */
         if (nm_streq(nm_map_value(&node->attributes, key), "true") ||
-            nm_streq(nm_map_value(&node->attributes, NM_INGRESS_ATTRIBUTE), "1"))
+            (jobspec_ingress_version_1_has_plugin(type) &&
+             nm_streq(nm_map_value(&node->attributes, NM_INGRESS_ATTRIBUTE), "1")))
             return true;
     }
     return false;

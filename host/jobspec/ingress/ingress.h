@@ -21,6 +21,12 @@
 /* The type of ingress_plugin that nodes of version 1 have built in. They do not set its
  * attribute, so newer nodes set the attribute to "false" if they lack this plugin. */
 #define NM_INGRESS_VERSION_1_TYPE "traefik"
+
+static inline bool jobspec_ingress_version_1_has_plugin(const char *type)
+{
+    return nm_streq(type, NM_INGRESS_VERSION_1_TYPE);
+}
+
 /* Followed by a public port number: the label of a proxy's port for a TCP route. */
 #define NM_INGRESS_TCP_LABEL "tcp_"
 /* The role of a service registration with ingress blocks. In contrast, the registration

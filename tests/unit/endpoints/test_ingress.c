@@ -1000,6 +1000,9 @@ static void system_update_needs_a_node_with_its_plugin(void **state)
     world_call(world, RPC_job_register, system_request_new(world, PLUGIN("proxy")));
     call_fails_with(world, RPC_job_register, system_request_new(world, other),
                     "no node has the plugin");
+    node_set_attribute(world, "ingress.version", "1");
+    call_fails_with(world, RPC_job_register, system_request_new(world, other),
+                    "no node has the plugin");
     node_set_attribute(world, "ingress.plugin.other", "true");
     world_call(world, RPC_job_register, system_request_new(world, other));
 }
