@@ -297,7 +297,8 @@ struct nomad_driver {
     /* Downloads the files that start needs, such as an image, while the previous
      * allocation still runs. The directories of the task do not exist yet. `task` is
      * valid only during the call, and destroy is not called for it. The host later calls
-     * start with another task object, even if prefetch has failed. NULL: the driver has
+     * start with another task object. -EINVAL rejects an update, and the previous
+     * allocation keeps running. The host can retry other failures. NULL: the driver has
      * nothing to download. This call has no deadline: return when unwanted() is true,
      * because the host then no longer waits for the result. */
     int (*prefetch)(struct nomad_task *task);
@@ -349,7 +350,9 @@ struct nomad_driver_host {
 
     /* Starts a process on this node under a supervisor that outlives the agent. The
      * supervisor captures output, enforces limits, and reports the exit to the host.
-     * *ret_exec identifies the process; keep it in task->state. */
+     * *ret_exec identifies the process; keep it in task->state. During prefetch, this
+     * function starts nothing: it returns -EINVAL if the launcher's policy forbids the
+     * process, and otherwise reports the pid 0. */
     int (*exec_start)(struct nomad_task *task, const struct nomad_exec_spec *spec,
                       struct nomad_exec *ret_exec);
     /* Connects to the supervisor of a running process again. Call it in recover. */
@@ -388,7 +391,10 @@ enum nomad_exec_flags {
     NOMAD_SECCOMP = 1 << 5, /* install the default system call filter */
     NOMAD_CGROUP = 1 << 6, /* enforce resource limits; without it only measure and kill */
     NOMAD_DEV = 1 << 7,    /* a minimal /dev, /proc and /sys inside `root` */
-    NOMAD_DEV_KVM = 1 << 8 /* with NOMAD_DEV: the process can also open /dev/kvm */
+    NOMAD_DEV_KVM = 1 << 8, /* with NOMAD_DEV: the process can also open /dev/kvm */
+    /* Hides the files of `root`, with which a job could replace those of the node. The
+     * process sees only its mounts and a small /tmp. */
+    NOMAD_EMPTY_ROOT = 1 << 9
 };
 
 /* Describes a process for exec_start. */

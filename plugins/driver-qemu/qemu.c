@@ -569,6 +569,9 @@ static int isolation_set_root(struct qemu_isolation *isolation, struct nomad_tas
     spec->root = task->task_dir;
     spec->flags = NOMAD_NS_MOUNT | NOMAD_NS_PID | NOMAD_NS_IPC | NOMAD_NO_NEW_PRIVS |
                   NOMAD_SECCOMP | NOMAD_DEV | NOMAD_CGROUP;
+    /* Files such as etc/qemu/qemu.conf and etc/ld.so.preload would bypass the list. */
+    if (settings->args_allowlist.n)
+        spec->flags |= NOMAD_EMPTY_ROOT;
     spec->memory_overhead_bytes =
         OVERHEAD_BYTES + task->resources->memory_bytes / OVERHEAD_DIVISOR;
     if (strcmp(config->accelerator, "kvm") != 0)

@@ -273,6 +273,10 @@ static int host_exec_start(struct nomad_task *task, const struct nomad_exec_spec
     struct mock_task *mock_task = mock_task_of(task);
     int out[2], err[2];
 
+    if (!*task->alloc_dir) { /* A prefetch has no folder, and starts nothing. */
+        *ret = (struct nomad_exec){ .size = sizeof *ret };
+        return 0;
+    }
     if (strchr(spec->command, '/') && access(spec->command, X_OK) < 0)
         return host_fail(task, -errno, "cannot run '%s': %s", spec->command,
                          strerror(errno));

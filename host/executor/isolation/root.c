@@ -797,9 +797,22 @@ static void root_pivot_and_lock(const struct executor_root *root)
                    nm_code_text(code));
 }
 
+/* Returns a detached file system that contains only the folder tmp, or -errno. */
+static int root_new_empty(const struct executor_root *root)
+{
+    static const char *const options[] = { "mode=0755", "size=65536k", NULL };
+    int tree = root_new_filesystem(root, "tmpfs", options, 0);
+
+    if (tree >= 0 && (mkdirat(tree, "tmp", 0) < 0 || fchmodat(tree, "tmp", 01777, 0) < 0))
+        child_fail(root->child, errno, "cannot create /tmp: %s", strerror(errno));
+    return tree;
+}
+
 static void root_mount(struct executor_root *root, const char *path)
 {
-    int tree = mount_clone_source(root->child, path), on, code;
+    bool is_empty = root->child->spec->flags & NOMAD_EMPTY_ROOT;
+    int tree = is_empty ? root_new_empty(root) : mount_clone_source(root->child, path);
+    int on, code;
 
     if (tree < 0)
         child_fail(root->child, tree, "cannot use '%s' as root: %s", path,

@@ -124,6 +124,22 @@ def test_power_button_of_other_user(is_recovered):
     agent.until(lambda: event in agent.cli('alloc', 'logs', '-stderr', alloc), 'the power button')
 
 
+@pytest.mark.parametrize('as_root', [False, True])
+def test_files_of_job_do_not_configure_qemu(as_root):
+    """The loader and QEMU read files in /etc, which would bypass `args_allowlist`."""
+    agent = Agent(config='plugin "qemu" {\n config {\n hardened = true\n args_allowlist = ["-S", "-snapshot", "-D"]\n}\n}')
+    agent.as_root = as_root
+    files = {'local/disk': 'disk', 'etc/ld.so.preload': '/local/own.so',
+             'etc/qemu/qemu.conf': '[chardev "own"]\nbackend = "file"\npath = "local/mark"\n'}
+    job_submit(agent.start(), 'guest', 'task "t" {\n driver = "qemu"\n kill_timeout = "1s"\n',
+               *(f'template {{\n data = {json.dumps(data)}\n destination = "{path}"\n}}\n' for path, data in files.items()),
+               'config {\n image_path = "local/disk"\n graceful_shutdown = true\n args = ["-S", "-snapshot", "-D", "/tmp/log"]\n}\n}\n')
+    alloc = agent.wait_for_alloc('guest')['ID']
+    folder = agent.data / 'alloc' / alloc / 't'
+    agent.until(lambda: monitor_answers(folder), 'the monitor')
+    assert ((folder / 'local/mark').exists(), 'own.so' in agent.cli('alloc', 'logs', '-stderr', alloc)) == (False, False)
+
+
 @pytest.mark.parametrize('driver', ['docker', 'podman'])
 def test_recovered_terminal_has_logs(driver):
     """The variables of templates are unknown during a recovery."""
