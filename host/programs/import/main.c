@@ -52,7 +52,8 @@ static void files_print_fetch_commands(struct import *import, nomad_strings path
     const char *head =
         "\nIf a command finds an existing job or variable, stop. Do not force it.\n"
         "For a separate project, choose another -name. For an update, get the existing\n"
-        "objects from the cluster, and then repeat the import with -force:\n";
+        "objects from the cluster, delete each file that stays empty, and then repeat\n"
+        "the import with -force:\n";
 
     for (uint32_t i = 0; i < paths.n; i++) {
         const struct import_file *file = import->files.v[i];
