@@ -32,7 +32,8 @@ void nomad_mock_free(struct nomad_mock *mock);
 struct nomad_instance *nomad_mock_instance(struct nomad_mock *mock);
 
 /* Creates a task with this decoded configuration, a zeroed state and its own directories.
- * The test can change the members before it starts the task. */
+ * The test can change the members before it starts the task. For a prefetch, set
+ * alloc_dir to "", so that exec_start starts nothing. */
 struct nomad_task *nomad_mock_task(struct nomad_mock *mock, const void *config);
 /* Returns the same task as a restarted host would see it: its state has been saved and
  * restored as task_state describes it (all other members are zero), and user_data is
