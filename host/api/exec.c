@@ -12,10 +12,14 @@
  * earlier are buffered. */
 #include "api/route.h"
 #include "base/request_limits.h"
+#include "http/flow.h"
+#include "rpc/flow.h"
 #include "store/store.h"
 
 #define HANDSHAKE_OVERHEAD_MAX 1024 /* bytes of a handshake besides its token */
 #define HANDSHAKE_WAIT_NS (10 * NM_SECOND)
+/* While the input pauses, no event reports that the client has disconnected. */
+#define PROBE_INTERVAL_NS NM_SECOND
 #define EARLY_MAX (1u << 20) /* limit of buffered early frames, in bytes */
 
 struct early_frame {
@@ -26,7 +30,7 @@ struct early_frame {
 
 struct exec_session {
     struct api *api;
-    struct nm_timer handshake_timer;
+    struct nm_timer handshake_timer, probe_timer;
     struct audit_record *record;            /* NULL if the session is not audited */
     struct early_frame *early, **early_end; /* early_end NULL: frames are not kept */
     size_t early_bytes;
@@ -68,6 +72,27 @@ static void session_on_stream_end(const struct nm_error *error, void *arg)
                           error ? error->what : "");
 }
 
+static void session_probe(void *arg)
+{
+    struct exec_session *session = arg;
+
+    http_socket_probe(session->socket);
+    env_timer(session->api->env, &session->probe_timer, PROBE_INTERVAL_NS, session_probe,
+              session);
+}
+
+static void session_pause_input(bool pause, void *arg)
+{
+    struct exec_session *session = arg;
+
+    http_socket_pause(session->socket, pause);
+    if (pause)
+        env_timer(session->api->env, &session->probe_timer, PROBE_INTERVAL_NS,
+                  session_probe, session);
+    else
+        env_timer_cancel(session->api->env, &session->probe_timer);
+}
+
 static void session_open_stream(struct exec_session *session)
 {
     static const struct rpc_stream_events events = { session_on_output,
@@ -77,8 +102,10 @@ static void session_open_stream(struct exec_session *session)
     session->call =
         rpc_stream(node_lookup_get_caller(session->api, session->req->alloc_id, NULL),
                    RPC_allocations_exec, session->req, &events, session);
-    if (session->call)
+    if (session->call) {
+        rpc_stream_on_input_pause(session->call, session_pause_input, session);
         return;
+    }
     nm_fail_http(&error, 500, "rpc error: failed to get conn: no server answers");
     session_on_stream_end(&error, session);
 }
@@ -246,6 +273,7 @@ static void session_on_closed(int code, void *arg)
 
     (void)code;
     session->socket = NULL;
+    env_timer_cancel(session->api->env, &session->probe_timer);
     env_timer_cancel(session->api->env, &session->handshake_timer);
     if (session->call)
         rpc_stream_cancel(session->call);

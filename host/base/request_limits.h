@@ -23,8 +23,8 @@ static inline size_t nm_decode_memory_max(size_t n)
     return (1u << 20) + 32 * n;
 }
 
-/* Bytes of a stream that can wait for their reader, in each direction. The commands of
- * `alloc exec` are not slowed down, so the limit must allow a large file. */
+/* Bytes of a stream that can wait for their reader, in each direction. Only a sender
+ * that ignores the flow control reaches this limit. */
 #define NM_STREAM_UNREAD_MAX (1u << 30)
 #define NM_STREAM_UNREAD_TEXT(direction)                                                 \
     "more than 1 GiB of " direction " is unread; read it faster, or send it in parts"

@@ -12,6 +12,9 @@
 #include <strings.h>
 #include <wslay/wslay.h>
 
+#include "http/flow.h"
+#include "net/backlog.h"
+
 #define MESSAGE_MAX (1u << 20)
 /* Pings that are answered while the client does not read. The pongs wait in memory, and a
  * client needs no token to open a websocket. */
@@ -184,6 +187,22 @@ size_t http_socket_text(struct http_socket *socket, const void *data, size_t siz
     if (wslay_event_queue_msg(socket->ws, &msg) == 0)
         wslay_event_send(socket->ws);
     return net_backlog(socket->conn->net);
+}
+
+void http_socket_pause(struct http_socket *socket, bool pause)
+{
+    if (!socket->closing)
+        net_throttle(socket->conn->net, pause);
+}
+
+void http_socket_probe(struct http_socket *socket)
+{
+    /* A pong needs no answer (RFC 6455, section 5.5.3). */
+    struct wslay_event_msg pong = { .opcode = WSLAY_PONG };
+
+    if (!socket->closing && !net_backlog(socket->conn->net) &&
+        wslay_event_queue_msg(socket->ws, &pong) == 0)
+        wslay_event_send(socket->ws);
 }
 
 void http_socket_close(struct http_socket *socket, int code, const char *reason)

@@ -65,6 +65,7 @@ struct net_conn {
     bool paused;     /* the owner has stopped reading: net_pause() */
     bool discarding; /* input is discarded: net_finish_discard() */
     bool may_pause;  /* net_allow_long_pause() was called */
+    bool throttled;  /* net_throttle() was called */
     char peer[64];
     struct net_listener *counted_by; /* the listener that limits it, or NULL */
 };
@@ -374,6 +375,12 @@ void net_pause(struct net_conn *conn, bool pause)
     conn_update_reading(conn);
 }
 
+void net_throttle(struct net_conn *conn, bool pause)
+{
+    conn->throttled = true;
+    net_pause(conn, pause);
+}
+
 uint64_t net_bytes_moved(const struct net_conn *conn)
 {
     return conn->moved - uv_stream_get_write_queue_size(&conn->u.s);
@@ -551,6 +558,10 @@ void net_finish(struct net_conn *conn)
         tls_finish(conn, conn->tls);
     if (conn->accepted && !conn->finishing && !conn->closing)
         conn_schedule_progress_check(conn);
+    if (conn->throttled) {
+        conn->discarding = true;
+        conn->paused = false;
+    }
     conn->finishing = true;
     conn_update_reading(conn);
     if (!conn->queued && !(conn->tls && tls_has_pending(conn->tls)))

@@ -2,6 +2,7 @@
 /* Lets the client run a command inside a task through the task's driver, and streams the
  * command's input and output. */
 #include "net/backlog.h"
+#include "plugin/flow.h"
 #include "plugin/internal.h"
 #include "plugin/kinds/driver.h"
 #include "plugin/kinds/request.h"
@@ -23,7 +24,72 @@ struct driver_exec {
     struct nm_error error; /* if set, it replaces the result of the command */
     size_t output_bytes;   /* counted only with has_timeout */
     bool cancelled, has_timeout, input_ended;
+    size_t unconfirmed_input_bytes, unconfirmed_output_bytes;
+    bool is_output_paused;
+    bool is_pipe_full; /* exec_run.c has a backlog of input */
+    void (*on_input_pause)(bool pause, void *arg); /* can be NULL */
 };
+
+static void exec_confirm_output(struct driver_exec *exec)
+{
+    while (!exec->is_output_paused && exec->unconfirmed_output_bytes >= PW_CHUNK) {
+        exec->unconfirmed_output_bytes -= PW_CHUNK;
+        plugin_send_message(exec->task->plugin, PW_OUTPUT_READ, exec->request->call->id,
+                            NULL, NULL);
+    }
+}
+
+void driver_exec_pause_output(struct driver_exec *exec, bool pause)
+{
+    exec->is_output_paused = pause;
+    exec_confirm_output(exec);
+}
+
+void driver_exec_on_input_pause(struct driver_exec *exec,
+                                void (*fn)(bool pause, void *arg))
+{
+    exec->on_input_pause = fn;
+}
+
+static void exec_update_input_pause(struct driver_exec *exec)
+{
+    bool is_full = exec->is_pipe_full || exec->unconfirmed_input_bytes >= PW_WINDOW;
+
+    if (exec->on_input_pause)
+        exec->on_input_pause(is_full && !exec->input_ended, exec->ev.arg);
+}
+
+static struct driver_exec *exec_find(struct plugin *plugin, uint64_t id)
+{
+    NM_LIST_EACH (item, &plugin->calls) {
+        const struct plugin_pending_call *call =
+            NM_CONTAINER(item, struct plugin_pending_call, item);
+
+        if (call->id == id && call->is_exec && !call->canceled)
+            return ((struct plugin_request *)call->arg)->arg;
+    }
+    return NULL;
+}
+
+void exec_confirm_input(struct plugin *plugin, uint64_t id)
+{
+    struct driver_exec *exec = exec_find(plugin, id);
+
+    if (!exec || exec->unconfirmed_input_bytes < PW_CHUNK)
+        return;
+    exec->unconfirmed_input_bytes -= PW_CHUNK;
+    exec_update_input_pause(exec);
+}
+
+void exec_set_pipe_full(struct plugin *plugin, uint64_t id, bool is_full)
+{
+    struct driver_exec *exec = exec_find(plugin, id);
+
+    if (!exec)
+        return;
+    exec->is_pipe_full = is_full;
+    exec_update_input_pause(exec);
+}
 
 static void exec_on_output(int stream, const void *data, size_t size, void *arg)
 {
@@ -38,6 +104,8 @@ static void exec_on_output(int stream, const void *data, size_t size, void *arg)
                 OUTPUT_MAX_MIB);
         driver_exec_cancel(exec);
     }
+    exec->unconfirmed_output_bytes += size;
+    exec_confirm_output(exec);
     if (exec->ev.output && size)
         exec->ev.output(stream == NOMAD_STDERR ? NOMAD_STDERR : NOMAD_STDOUT, data, size,
                         exec->ev.arg);
@@ -174,6 +242,8 @@ void driver_exec_input(struct driver_exec *exec, const void *data, size_t size)
     if (exec->cancelled || exec->input_ended)
         return;
     exec->input_ended = !size;
+    exec->unconfirmed_input_bytes += size;
+    exec_update_input_pause(exec);
     if (exec_is_sent(exec)) {
         plugin_send_bytes(exec->task->plugin, PW_INPUT, exec->request->call->id, -1, data,
                           size);

@@ -18,13 +18,16 @@
  */
 #define REST_MAX 1000
 /* The output that its pipes can contain when the command ends. It is read without a
- * pause, because LINGER_NS could pass meanwhile. */
-#define PIPED_BYTES_MAX (256u << 10)
+ * pause, because LINGER_NS could pass meanwhile. A command can enlarge a pipe to 1 MiB.
+ */
+#define PIPED_BYTES_MAX (2u << 20)
 
 struct exec_run {
     struct nm_list item;   /* member of p->runs */
     struct plugin *plugin; /* NULL: the worker that called has ended */
     uint64_t id;
+    uint64_t exec_id;         /* as in struct pw_run */
+    size_t unconfirmed_bytes; /* of the output */
     struct plugin_process *pr; /* NULL: the supervisor has ended */
     struct plugins *all;
     int64_t seq; /* sequence number that identifies the command to the supervisor */
@@ -132,18 +135,25 @@ static void run_resume_output(struct exec_run *run)
             net_pause(run->out[i], false);
 }
 
-void supervise_on_worker_drained(struct plugin *plugin)
-{
-    NM_LIST_EACH_SAFE (it, &plugin->runs)
-        run_resume_output(NM_CONTAINER(it, struct exec_run, item));
-}
-
 static bool run_must_pause(const struct exec_run *run)
 {
-    const struct plugin_link *link = run->plugin ? run->plugin->link : NULL;
-
-    return link && link->conn && net_backlog(link->conn) > NET_HIGH &&
+    return run->unconfirmed_bytes >= PW_WINDOW &&
            (!run->ended || run->late_bytes > PIPED_BYTES_MAX);
+}
+
+static void run_confirm_output(struct exec_run *run)
+{
+    run->unconfirmed_bytes -= NM_MIN(run->unconfirmed_bytes, PW_CHUNK);
+    if (!run_must_pause(run))
+        run_resume_output(run);
+}
+
+static void run_resume_input(struct net_conn *conn, void *arg)
+{
+    struct exec_run *run = arg;
+
+    if (conn == run->in && run->plugin)
+        exec_set_pipe_full(run->plugin, run->exec_id, false);
 }
 
 static void run_on_output(struct net_conn *conn, struct nm_buf *in, void *arg)
@@ -154,6 +164,7 @@ static void run_on_output(struct net_conn *conn, struct nm_buf *in, void *arg)
         plugin_send_bytes(run->plugin, PW_OUTPUT, run->id,
                           conn == run->out[1] ? NOMAD_STDERR : NOMAD_STDOUT, in->p,
                           in->n);
+    run->unconfirmed_bytes += in->n;
     if (run->ended)
         run->late_bytes += in->n;
     nm_buf_clear(in);
@@ -181,6 +192,7 @@ static void run_on_stream_closed(struct net_conn *conn, int err, void *arg)
     (void)err;
     if (conn == run->out[0] && run->master >= 0)
         run_read_terminal_rest(run);
+    run_resume_input(conn, run);
     if (conn == run->in)
         run->in = NULL;
     for (int i = 0; i < 2; i++)
@@ -192,7 +204,7 @@ static void run_on_stream_closed(struct net_conn *conn, int err, void *arg)
         run_send_result_if_ended(run);
 }
 
-static const struct net_conn_ops stream_ops = { run_on_output, NULL,
+static const struct net_conn_ops stream_ops = { run_on_output, run_resume_input,
                                                 run_on_stream_closed };
 
 static struct net_conn *run_open_stream(struct exec_run *run, int fd)
@@ -272,6 +284,7 @@ void run_start(struct plugin *plugin, uint64_t id, struct plugin_process *pr,
 
     *exec_run = (struct exec_run){ .plugin = plugin,
                                    .id = id,
+                                   .exec_id = run->exec_id,
                                    .pr = pr,
                                    .all = plugin->all,
                                    .master = -1,
@@ -334,7 +347,8 @@ static void run_write_input(struct exec_run *run, const void *data, size_t size)
     struct exec_run *largest = run;
     size_t total = 0;
 
-    net_write(run->in, data, size);
+    if (net_write(run->in, data, size) >= NET_HIGH)
+        exec_set_pipe_full(run->plugin, run->exec_id, true);
     NM_LIST_EACH (item, &run->plugin->runs) {
         struct exec_run *other = NM_CONTAINER(item, struct exec_run, item);
 
@@ -361,6 +375,8 @@ void supervise_stream(struct plugin *plugin, const struct pw_header *header,
             run = NM_CONTAINER(it, struct exec_run, item);
     if (!run || run->answered || run->overflowed)
         ; /* the command has already ended */
+    else if (header->type == PW_OUTPUT_READ)
+        run_confirm_output(run);
     else if (header->type == PW_CANCEL)
         run_kill(run);
     else if (header->type == PW_RESIZE && run->master >= 0 &&

@@ -259,8 +259,12 @@ struct device_inventory;
 void devices_report(struct plugin *plugin, const struct nm_error *error,
                     const struct device_inventory *inventory);
 
+/* exec.c; `id` is the ID of the command's request */
+void task_drop_execs(struct driver_task *task);
+void exec_confirm_input(struct plugin *plugin, uint64_t id);
+void exec_set_pipe_full(struct plugin *plugin, uint64_t id, bool is_full);
+
 /* task.c */
-void task_drop_execs(struct driver_task *task); /* exec.c */
 struct driver_task *task_find_by_id(struct plugin *plugin, const char *id);
 void tasks_recover(struct plugin *plugin);
 void tasks_handle_message(struct plugin *plugin, const struct pw_header *header,
@@ -324,8 +328,6 @@ void supervise_request(struct plugin *plugin, const struct pw_header *header,
                        const uint8_t *body);
 void supervise_stream(struct plugin *plugin, const struct pw_header *header,
                       const uint8_t *body);
-/* Resumes the output of commands, which pauses while the worker has a backlog. */
-void supervise_on_worker_drained(struct plugin *plugin);
 void supervise_on_worker_end(struct plugin *plugin);
 void supervise_drop_starts(struct plugins *all);
 /* mount_points.c */

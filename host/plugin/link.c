@@ -109,15 +109,6 @@ static void link_on_exit_status(const struct launcher_answer *answer, void *arg)
     link_free_if_idle(link);
 }
 
-static void link_on_drained(struct net_conn *conn, void *arg)
-{
-    struct plugin_link *link = arg;
-
-    (void)conn;
-    if (link->plugin)
-        supervise_on_worker_drained(link->plugin);
-}
-
 static void link_on_closed(struct net_conn *conn, int err, void *arg)
 {
     struct plugin_link *link = arg;
@@ -176,6 +167,10 @@ static void plugin_handle_message(struct plugin *plugin, const struct pw_header 
     case PW_CHANGED:
         plugin_fingerprint_soon(plugin);
         return;
+    case PW_INPUT_READ:
+        exec_confirm_input(plugin, header->id);
+        return;
+    case PW_OUTPUT_READ:
     case PW_INPUT:
     case PW_RESIZE:
     case PW_CANCEL:
@@ -355,8 +350,7 @@ static int link_start_inline(struct plugin *plugin, struct plugin_link *link)
 
 void plugin_start(struct plugin *plugin)
 {
-    static const struct net_conn_ops ops = { link_on_data, link_on_drained,
-                                             link_on_closed };
+    static const struct net_conn_ops ops = { link_on_data, NULL, link_on_closed };
     struct plugin_link *link = nm_alloc(sizeof *link);
     int pair[2];
 

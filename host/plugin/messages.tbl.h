@@ -5,7 +5,9 @@
  *
  * A request has an ID that its sender chooses. It is answered exactly once, by REPLY or
  * FAILED with the same ID. INPUT, RESIZE and CANCEL go from the caller to the callee, and
- * OUTPUT in the other direction, all with the request's ID. */
+ * OUTPUT in the other direction, all with the request's ID. A sender pauses while
+ * PW_WINDOW bytes of its INPUT or OUTPUT are not confirmed. The INPUT of X_RUN is not
+ * confirmed: the agent pauses its source instead. */
 
 /* responses and streams */
 M(REPLY,       1)  /* the result of the request, as its row says                     */
@@ -14,6 +16,8 @@ M(INPUT,       3)  /* bytes; an empty message marks the end */
 M(OUTPUT,      4)  /* a byte (enum nomad_stream), then bytes                         */
 M(RESIZE,      5)  /* pw_size                                                        */
 M(CANCEL,      6)  /* nothing                                                        */
+M(OUTPUT_READ, 7)  /* nothing; confirms PW_CHUNK bytes of OUTPUT                     */
+M(INPUT_READ,  8)  /* nothing; confirms PW_CHUNK bytes of INPUT                      */
 
 /* requests of the agent */
 M(INIT,       10)  /* pw_init -> nothing                                             */

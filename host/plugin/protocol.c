@@ -96,7 +96,7 @@ ROWS(pw_external, R(pw_external, node_ids), R(pw_external, alloc_ids),
      R(pw_external, keys), R(pw_external, namespaces), R(pw_external, job_ids),
      R(pw_external, for_jobs));
 ROWS(pw_run, R(pw_run, task), R(pw_run, pid), R(pw_run, started), R(pw_run, timeout_ns),
-     R(pw_run, command), R(pw_run, tty));
+     R(pw_run, exec_id), R(pw_run, command), R(pw_run, tty));
 ROWS(pw_spec, R(pw_spec, task), R(pw_spec, command), R(pw_spec, cwd), R(pw_spec, user),
      R(pw_spec, root), R(pw_spec, netns), R(pw_spec, cgroup_v1), R(pw_spec, cgroup_v2),
      R(pw_spec, flags), R(pw_spec, oom_score_adj), R(pw_spec, has_env),

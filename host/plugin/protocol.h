@@ -16,7 +16,8 @@
 
 #define PW_FRAME_MAX (32u << 20) /* bytes of one message */
 #define PW_CHUNK (64u << 10)     /* bytes of one INPUT or OUTPUT */
-#define PW_VERSION 4 /* protocol version: agent and worker must have the same */
+#define PW_WINDOW (4 * PW_CHUNK) /* see messages.tbl.h */
+#define PW_VERSION 5 /* protocol version: agent and worker must have the same */
 
 /* The setting of all plugins that the host applies, and that the plugin does not see. */
 #define PW_INHERIT_SETTING "inherit_environment"
@@ -146,6 +147,7 @@ struct pw_proc {
 struct pw_run {
     const char *task;
     int64_t pid, started, timeout_ns;
+    uint64_t exec_id; /* the request that supplies the input; 0: unknown */
     nomad_strings command;
     bool tty;
 };

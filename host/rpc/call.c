@@ -240,6 +240,7 @@ static void stream_on_ack(struct call_stream *stream, const struct nm_value *val
         return;
     }
     yamux_stream_write(stream->st, stream->request.p, stream->request.n);
+    rpc_stream_pause_caller(stream->handle, yamux_stream_is_blocked(stream->st));
     nm_buf_done(&stream->request);
 }
 
@@ -309,7 +310,17 @@ static void stream_on_ended(struct yamux_stream *st, bool reset, void *arg)
     stream_finish(stream);
 }
 
+static void stream_on_drain(struct yamux_stream *st, void *arg)
+{
+    struct call_stream *stream = arg;
+
+    (void)st;
+    if (stream->acked)
+        rpc_stream_pause_caller(stream->handle, false);
+}
+
 static const struct yamux_stream_ops stream_ops = { .data = stream_on_data,
+                                                    .drain = stream_on_drain,
                                                     .ended = stream_on_ended };
 
 static void stream_remote_input(void *impl, const void *data, size_t size)
@@ -327,6 +338,9 @@ static void stream_remote_input(void *impl, const void *data, size_t size)
         nm_fail(&stream->error, -ENOBUFS, NM_STREAM_UNREAD_TEXT("input"));
         stream_abort(stream);
     }
+    if (stream->st)
+        rpc_stream_pause_caller(stream->handle, yamux_stream_is_blocked(stream->st) ||
+                                                    stream->request.n >= RPC_STREAM_HIGH);
 }
 
 static void stream_remote_drained(void *impl)

@@ -9,6 +9,7 @@
  *
  * [I1] A request from a server to a node is handled there: nodes have no node_of.
  * [I2] A request that another server has forwarded to us is not forwarded again. */
+#include "rpc/flow.h"
 #include "rpc/wire.h"
 
 void rpc_set_node_lookup(struct rpc_server *server, rpc_node_of *fn, void *arg)
@@ -136,6 +137,11 @@ static void pipe_on_input(struct rpc_stream *st, const void *data, size_t size, 
     rpc_stream_input(((struct forward_pipe *)arg)->to, data, size);
 }
 
+static void pipe_pause_input(bool pause, void *arg)
+{
+    rpc_stream_pause_input(((struct forward_pipe *)arg)->from, pause);
+}
+
 static void pipe_on_drain(struct rpc_stream *st, void *arg)
 {
     (void)st;
@@ -165,6 +171,7 @@ static void pipe_start(struct forward_pipe *pipe)
     if (pipe->to) {
         pipe->from->on_input = pipe_on_input;
         pipe->from->on_drain = pipe_on_drain;
+        rpc_stream_on_input_pause(pipe->to, pipe_pause_input, pipe);
         rpc_stream_wake(pipe->from);
         return;
     }

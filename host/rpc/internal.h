@@ -93,6 +93,8 @@ struct remote_ops {
 };
 struct rpc_stream_call *rpc_stream_remote(const struct remote_ops *ops, void *impl);
 void rpc_stream_remote_free(struct rpc_stream_call *call);
+/* Reports a change to the function of rpc_stream_on_input_pause(). */
+void rpc_stream_pause_caller(struct rpc_stream_call *call, bool pause);
 /* Counts input that waits for the start of the stream. If this function fails, the
  * stream must end ([I6] of stream.c). */
 int rpc_stream_count_early_input(struct rpc_stream_call *call, size_t size,

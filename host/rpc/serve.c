@@ -16,6 +16,8 @@
 
 #include "base/memory/hash.h"
 #include "base/request_limits.h"
+#include "net/backlog.h"
+#include "rpc/flow.h"
 #include "rpc/wire.h"
 
 #define PIPELINED_MAX (4u << 20) /* bytes that may wait behind an active call */
@@ -730,6 +732,18 @@ static void serve_stream_on_end(const struct nm_error *error, void *arg)
 static const struct rpc_stream_events stream_events = { .data = serve_stream_on_data,
                                                         .end = serve_stream_on_end };
 
+static void serve_stream_pause_input(bool pause, void *arg)
+{
+    struct rpc_connection *connection = arg;
+
+    if (connection->ended)
+        return;
+    if (connection->ch.stream)
+        yamux_stream_pause(connection->ch.stream, pause);
+    else
+        net_throttle(connection->ch.conn, pause);
+}
+
 static void serve_start_stream(struct rpc_connection *connection, const void *req)
 {
     connection->busy = true;
@@ -737,6 +751,7 @@ static void serve_start_stream(struct rpc_connection *connection, const void *re
     connection->stream = rpc_dispatch_stream(
         connection->session->server, connection->method, req,
         wire_session_get_peer(connection->session), &stream_events, connection);
+    rpc_stream_on_input_pause(connection->stream, serve_stream_pause_input, connection);
 }
 
 static bool serve_stream_on_request(struct rpc_connection *connection,

@@ -16,13 +16,14 @@
  *      freed when both handles are invalid.
  * [I3] Authorization is repeated while a stream is open. If the guard refuses, the stream
  *      ends for both sides.
- * [I4] A sender that cannot pause, such as exec, can be at most NM_STREAM_UNREAD_MAX
- *      bytes ahead of the receiver. Beyond that, the stream ends for both sides.
+ * [I4] A sender that does not pause can be at most NM_STREAM_UNREAD_MAX bytes ahead of
+ *      the receiver. Beyond that, the stream ends for both sides.
  * [I5] No stream outlives its handler: the removal of a handler closes its streams.
  * [I6] Any caller can send input before the stream is authorized or accepted. Such input
  *      has one limit for the whole process. */
 #include "base/request_limits.h"
 #include "net/net.h"
+#include "rpc/flow.h"
 #include "rpc/internal.h"
 #include "rpc/remote_error.h"
 
@@ -64,6 +65,9 @@ struct rpc_stream_call {
     bool
         is_handled; /* the handler of this process has the stream; it was not forwarded */
     bool refused;   /* the stream ends because of [I3], [I4] or [I6] */
+    bool is_handler_full, is_caller_paused;
+    void (*on_input_pause)(bool pause, void *arg); /* can be NULL */
+    void *pause_arg;
     struct nm_timer retry;
 };
 
@@ -135,6 +139,35 @@ static void stream_fail_unread(struct rpc_stream_call *call, const char *text)
     nm_fail(&call->error, -ENOBUFS, "%s", text);
     queue_clear(&call->to_caller);
     queue_clear(&call->to_handler);
+}
+
+void rpc_stream_on_input_pause(struct rpc_stream_call *call,
+                               void (*fn)(bool pause, void *arg), void *arg)
+{
+    call->on_input_pause = fn;
+    call->pause_arg = arg;
+}
+
+void rpc_stream_pause_caller(struct rpc_stream_call *call, bool pause)
+{
+    if (!call->on_input_pause || call->cancelled || pause == call->is_caller_paused)
+        return;
+    call->is_caller_paused = pause;
+    call->on_input_pause(pause, call->pause_arg);
+}
+
+static void stream_update_pause(struct rpc_stream_call *call)
+{
+    rpc_stream_pause_caller(call, call->is_handler_full ||
+                                      call->to_handler.bytes >= RPC_STREAM_HIGH);
+}
+
+void rpc_stream_pause_input(struct rpc_stream *stream, bool pause)
+{
+    struct rpc_stream_call *call = stream->impl;
+
+    call->is_handler_full = pause;
+    stream_update_pause(call);
 }
 
 /* ---- authorization [I3] ------------------------------------------------------------ */
@@ -265,6 +298,7 @@ static void stream_process(void *arg)
         call->pub.on_input(&call->pub, frame->p, frame->n, call->pub.arg);
         free(frame);
     }
+    stream_update_pause(call);
     while (!call->cancelled && (frame = queue_pop(&call->to_caller))) {
         call->backlog = call->ev.data(frame->p, frame->n, call->arg);
         free(frame);
@@ -364,6 +398,7 @@ void rpc_stream_input(struct rpc_stream_call *call, const void *data, size_t siz
         queue_push(&call->to_handler, data, size);
     if (call->to_handler.bytes > NM_STREAM_UNREAD_MAX)
         stream_fail_unread(call, NM_STREAM_UNREAD_TEXT("input"));
+    stream_update_pause(call);
     stream_schedule(call);
 }
 

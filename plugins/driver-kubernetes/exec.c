@@ -15,6 +15,10 @@
 #include "kube.h"
 
 #define INPUT_MAX (64u << 20) /* bytes that the command has not read yet */
+/* Above INPUT_HIGH, the driver reads only one byte at each check. This slows down the
+ * caller, and still detects a cancellation, which has no event of its own. */
+#define INPUT_HIGH (256u << 10)
+#define CANCEL_CHECK_MS 200
 #define PING_INTERVAL_NS (10 * SECOND)
 #define UNANSWERED_PINGS_MAX 5
 enum channel { C_IN, C_OUT, C_ERR, C_STATUS, C_RESIZE, C_CLOSE = 255 };
@@ -27,8 +31,9 @@ struct kubernetes_session {
     size_t rest_n;
     wslay_event_context_ptr ws;
     bool can_close, input_ended, eof, done;
-    /* Monotonic times: the end of the timeout (0: none), and the next ping. */
-    int64_t deadline_ns, ping_ns;
+    bool has_written; /* in this loop iteration; endless output must not delay input */
+    /* Monotonic times: the end of the timeout (0: none), the next ping and check. */
+    int64_t deadline_ns, ping_ns, check_ns;
     int unanswered_pings;
     int r; /* result of the command */
 };
@@ -47,6 +52,10 @@ static ssize_t on_recv(wslay_event_context_ptr ws, uint8_t *buf, size_t size, in
         session->rest += size;
         session->rest_n -= size;
         return (ssize_t)size;
+    }
+    if (session->has_written) {
+        wslay_event_set_error(ws, WSLAY_ERR_WOULDBLOCK);
+        return -1;
     }
     k = recv(session->fd, buf, size, MSG_DONTWAIT);
     if (k > 0) {
@@ -118,6 +127,7 @@ static void on_message(wslay_event_context_ptr ws,
     }
     if (wslay_is_ctrl_frame(arg->opcode) || !arg->msg_length)
         return;
+    session->has_written = true;
     if (arg->msg[0] == C_STATUS)
         exec_read_status(session, p + 1, arg->msg_length - 1);
     else if (arg->msg_length > 1 && (arg->msg[0] == C_OUT || arg->msg[0] == C_ERR))
@@ -153,6 +163,11 @@ static void exec_resize_terminal(struct kubernetes_session *session)
     exec_send_frame(session, C_RESIZE, text, strlen(text));
 }
 
+static bool input_is_full(const struct kubernetes_session *session)
+{
+    return wslay_event_get_queued_msg_length(session->ws) >= INPUT_HIGH;
+}
+
 /* Reads the caller's input for the command, or detects that the caller has canceled it.
  */
 static void session_read_input(struct kubernetes_session *session)
@@ -164,7 +179,7 @@ static void session_read_input(struct kubernetes_session *session)
     exec_resize_terminal(session);
     if (!session->io->read || poll(&ready, 1, 0) <= 0)
         return; /* only the size of the terminal has changed */
-    n = session->io->read(session->io->ref, buf, sizeof buf);
+    n = session->io->read(session->io->ref, buf, input_is_full(session) ? 1 : sizeof buf);
     if (n == -ECANCELED) {
         session->done = true;
         session->r = -ECANCELED;
@@ -206,6 +221,15 @@ static int session_check_time(struct kubernetes_session *session)
     return (int)((next_ns - now_ns) / 1000000) + 1;
 }
 
+/* Returns true once in CANCEL_CHECK_MS, because each check can queue a message. */
+static bool session_take_cancel_check(struct kubernetes_session *session)
+{
+    if (!input_is_full(session) || watch_now_ns() < session->check_ns)
+        return false;
+    session->check_ns = watch_now_ns() + CANCEL_CHECK_MS * (SECOND / 1000);
+    return true;
+}
+
 static int exec_forward_input(struct kubernetes_session *session)
 {
     struct pollfd f[2] = { { session->fd, 0, 0 }, { session->io->event_fd, POLLIN, 0 } };
@@ -219,9 +243,13 @@ static int exec_forward_input(struct kubernetes_session *session)
             return wait_ms;
         f[0].events =
             (short)(POLLIN | (wslay_event_want_write(session->ws) ? POLLOUT : 0));
+        f[1].events = input_is_full(session) ? 0 : POLLIN;
+        if (input_is_full(session) && wait_ms > CANCEL_CHECK_MS)
+            wait_ms = CANCEL_CHECK_MS;
+        session->has_written = false;
         if (!session->rest_n && poll(f, 2, wait_ms) < 0 && errno != EINTR)
             return -errno;
-        if (f[1].revents)
+        if (f[1].revents || session_take_cancel_check(session))
             session_read_input(session);
         if ((f[0].revents & ~POLLOUT) || session->rest_n)
             if (wslay_event_recv(session->ws))

@@ -20,12 +20,15 @@
 #include <wslay/wslay.h>
 
 #define LOCAL_ERROR 1
+#define UNPOLLED_MAX (64u << 10) /* Endless output must not delay the input. */
+#define UNSENT_MAX (256u << 10) /* bytes of input above which stdin is not read */
 
 struct alloc_exec_session {
     struct cli *cli;
     curl_socket_t fd;
     wslay_event_context_ptr ws;
     bool tty, input, closed, exited;
+    size_t unpolled_bytes; /* received since the last check for input */
     int code;
     const char *escape;
     int escape_at; /* 1: after a line end, 2: after the escape character, 0: otherwise */
@@ -70,9 +73,12 @@ static ssize_t ws_recv(wslay_event_context_ptr ctx, uint8_t *buf, size_t size, i
 {
     struct alloc_exec_session *session = arg;
     size_t got = 0;
-    CURLcode r = curl_easy_recv(session->cli->curl, buf, size, &got);
+    CURLcode r = CURLE_AGAIN;
 
     (void)flags;
+    if (session->unpolled_bytes < UNPOLLED_MAX || session->closed)
+        r = curl_easy_recv(session->cli->curl, buf, size, &got);
+    session->unpolled_bytes += got;
     if (r == CURLE_OK && got)
         return (ssize_t)got;
     wslay_event_set_error(ctx, r == CURLE_AGAIN ? WSLAY_ERR_WOULDBLOCK
@@ -229,12 +235,17 @@ static void session_forward_input(struct alloc_exec_session *session)
 {
     while (!session->exited && !session->closed) {
         struct pollfd f[2] = { { session->fd, POLLIN, 0 }, { 0, POLLIN, 0 } };
+        /* poll() does not see the bytes that TLS has buffered. */
+        int timeout_ms = session->unpolled_bytes < UNPOLLED_MAX ? 1000 : 0;
 
+        session->unpolled_bytes = 0;
         if (session->tty && resized)
             send_size(session);
         if (wslay_event_want_write(session->ws))
             f[0].events |= POLLOUT;
-        if (poll(f, session->input ? 2 : 1, 1000) < 0 && errno != EINTR)
+        if (wslay_event_get_queued_msg_length(session->ws) >= UNSENT_MAX)
+            f[1].fd = -1;
+        if (poll(f, session->input ? 2 : 1, timeout_ms) < 0 && errno != EINTR)
             break;
         if (session->input && f[1].revents)
             read_input(session);
@@ -243,8 +254,8 @@ static void session_forward_input(struct alloc_exec_session *session)
         } else if (wslay_event_send(session->ws) < 0) {
             /* sending failed: read once more, because the peer may have sent the reason
              */
-            wslay_event_recv(session->ws);
             session->closed = true;
+            wslay_event_recv(session->ws);
         }
     }
 }

@@ -11,6 +11,8 @@
  * the input, or sends more of it (measured on Nomad 2.0.5). For commands in containers,
  * the stream does not wait for the input. */
 #include "client/serve/serve.h"
+#include "plugin/flow.h"
+#include "rpc/flow.h"
 
 struct client_exec {
     struct rpc_stream *st; /* NULL: the caller has disconnected */
@@ -25,8 +27,25 @@ struct client_exec {
 
 static void exec_send(struct client_exec *exec, const struct nm_buf *buffer)
 {
+    if (exec->st && rpc_stream_send(exec->st, buffer->p, buffer->n) >= RPC_STREAM_HIGH)
+        driver_exec_pause_output(exec->exec, true);
+}
+
+static void exec_on_drain(struct rpc_stream *st, void *arg)
+{
+    struct client_exec *exec = arg;
+
+    (void)st;
+    if (exec->exec)
+        driver_exec_pause_output(exec->exec, false);
+}
+
+static void exec_pause_input(bool pause, void *arg)
+{
+    struct client_exec *exec = arg;
+
     if (exec->st)
-        rpc_stream_send(exec->st, buffer->p, buffer->n);
+        rpc_stream_pause_input(exec->st, pause);
 }
 
 static void exec_on_output(int stream, const void *data, size_t size, void *arg)
@@ -79,6 +98,7 @@ static void exec_on_exit(const struct nm_error *error, const struct nomad_exit *
     struct nm_error mine = { 0 };
 
     exec->exec = NULL;
+    exec_pause_input(false, exec);
     if (error) {
         /* Use the text of Nomad's drivers for a command that could not be started. */
         nm_fail_http(&mine, error->http ? error->http : 500, "%s%s",
@@ -230,8 +250,10 @@ void serve_exec(struct rpc_stream *st, void *arg)
         !rq->tty && plugin_driver_isolation(task->plugin) != NOMAD_FS_IMAGE;
     client_ref(exec->client);
     st->on_input = exec_on_input;
+    st->on_drain = exec_on_drain;
     st->on_close = exec_on_close;
     st->arg = exec;
     ev.arg = exec;
     exec->exec = driver_task_exec(task->handle, &command, rq->tty, 0, &ev);
+    driver_exec_on_input_pause(exec->exec, exec_pause_input);
 }

@@ -164,15 +164,6 @@ static int driver_run_destroy(struct worker_job *job, const struct nomad_driver 
 }
 
 /* ---- commands inside tasks --------------------------------------------------------- */
-static void exec_write_output(void *ref, int stream, const void *data, size_t size)
-{
-    struct worker_stream *worker_stream = ref;
-
-    if (size)
-        worker_send_bytes(worker_stream->worker, PW_OUTPUT, worker_stream->id,
-                          stream == NOMAD_STDERR, data, size);
-}
-
 static int driver_run_exec(struct worker_job *job, const struct nomad_driver *ops,
                            struct driver_exec_request *request,
                            struct nomad_exit *response)
@@ -184,7 +175,7 @@ static int driver_run_exec(struct worker_job *job, const struct nomad_driver *op
         .timeout_ns = request->timeout_ns,
         .ref = job->stream,
         .read = stream_read,
-        .write = exec_write_output,
+        .write = stream_write,
         .resized = stream_resized,
         .event_fd = job->stream->event_fd,
         .exit = response,

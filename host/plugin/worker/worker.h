@@ -37,6 +37,7 @@ struct worker_stream {
     pthread_cond_t more;
     struct nm_buf in; /* bytes that were not read yet */
     size_t consumed; /* bytes at the front of `in` that stream_read() has returned */
+    size_t read_bytes, written_bytes; /* bytes that are not confirmed yet */
     bool eof, eof_taken, cancelled, resized;
     bool overflowed; /* streams_limit_input() has canceled the stream */
     bool done; /* exec_run: the result has arrived */
@@ -295,6 +296,9 @@ void stream_add_output(struct worker_stream *stream, int which, const void *data
 void stream_set_result(struct worker_stream *stream, int code, const char *what,
                        const void *data, size_t size);
 int64_t stream_read(void *ref, void *data, size_t size);
+/* Sends output of an exec. Blocks while the window is full, until a cancellation. */
+void stream_write(void *ref, int which, const void *data, size_t size);
+void stream_on_output_read(struct worker_stream *stream);
 bool stream_resized(void *ref, uint16_t *rows, uint16_t *cols);
 /* the caller holds w->lock */
 struct worker_stream *stream_find(struct worker_stream *list, uint64_t id);

@@ -430,6 +430,8 @@ static void worker_handle_stream(struct worker *worker, const struct pw_header *
         stream_add_output(stream, body[0], body + 1, header->length - 1);
     else if (header->type == PW_INPUT)
         stream_add_input(stream, body, header->length);
+    else if (header->type == PW_OUTPUT_READ)
+        stream_on_output_read(stream);
     else if (header->type == PW_CANCEL)
         stream_cancel(stream);
     else if (header->type == PW_RESIZE &&
@@ -446,7 +448,7 @@ void worker_dispatch(struct worker *worker, const struct pw_header *header,
 {
     if (header->type == PW_REPLY || header->type == PW_FAILED)
         worker_handle_response(worker, header, body);
-    else if (header->type >= PW_INPUT && header->type <= PW_CANCEL)
+    else if (header->type >= PW_INPUT && header->type <= PW_OUTPUT_READ)
         worker_handle_stream(worker, header, body);
     else
         worker_handle_request(worker, worker_find_route(worker, header->type), header,

@@ -142,6 +142,42 @@ void stream_set_result(struct worker_stream *stream, int code, const char *what,
     pthread_mutex_unlock(&stream->lock);
 }
 
+/* Lets the agent send `size` more bytes. */
+static void stream_confirm(struct worker_stream *stream, enum pw_type type, size_t size)
+{
+    size_t chunks;
+
+    pthread_mutex_lock(&stream->lock);
+    chunks = (stream->read_bytes + size) / PW_CHUNK;
+    stream->read_bytes = (stream->read_bytes + size) % PW_CHUNK;
+    pthread_mutex_unlock(&stream->lock);
+    for (size_t i = 0; i < chunks; i++)
+        worker_send(stream->worker, type, stream->id, NULL, NULL);
+}
+
+void stream_write(void *ref, int which, const void *data, size_t size)
+{
+    struct worker_stream *stream = ref;
+
+    if (!size)
+        return;
+    pthread_mutex_lock(&stream->lock);
+    while (stream->written_bytes >= PW_WINDOW && !stream->cancelled)
+        pthread_cond_wait(&stream->more, &stream->lock);
+    stream->written_bytes += size;
+    pthread_mutex_unlock(&stream->lock);
+    worker_send_bytes(stream->worker, PW_OUTPUT, stream->id, which == NOMAD_STDERR, data,
+                      size);
+}
+
+void stream_on_output_read(struct worker_stream *stream)
+{
+    pthread_mutex_lock(&stream->lock);
+    stream->written_bytes -= NM_MIN(stream->written_bytes, PW_CHUNK);
+    pthread_cond_broadcast(&stream->more);
+    pthread_mutex_unlock(&stream->lock);
+}
+
 int64_t stream_read(void *ref, void *data, size_t size)
 {
     struct worker_stream *stream = ref;
@@ -169,6 +205,8 @@ int64_t stream_read(void *ref, void *data, size_t size)
     }
     stream_update_event_fd(stream);
     pthread_mutex_unlock(&stream->lock);
+    if (r > 0)
+        stream_confirm(stream, PW_INPUT_READ, (size_t)r);
     return r;
 }
 
@@ -246,6 +284,7 @@ static bool exec_run_forward_output(struct worker_stream *stream)
         memcpy(&n, got.p + at + 1, 4);
         if (stream->io->write)
             stream->io->write(stream->io->ref, got.p[at], got.p + at + 5, n);
+        stream_confirm(stream, PW_OUTPUT_READ, n);
         at += 5 + (size_t)n;
     }
     nm_buf_done(&got);
@@ -295,6 +334,8 @@ int service_exec_run(struct nomad_task *task, const struct nomad_exec *exec,
     struct pollfd fds[2];
     int r;
 
+    if (io->read == stream_read)
+        run.exec_id = ((struct worker_stream *)io->ref)->id;
     pthread_mutex_lock(&worker->lock);
     stream = stream_new(worker, ++worker->next_id);
     stream->io = io;

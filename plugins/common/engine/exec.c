@@ -7,6 +7,7 @@
  * input, while the command does not read its input, and while it writes without pause. A
  * command is killed when its caller no longer waits for it. */
 #include <poll.h>
+#include <pthread.h>
 #include <signal.h>
 #include <sys/socket.h>
 #include <time.h>
@@ -17,8 +18,27 @@
 
 #define SECOND 1000000000LL
 #define INPUT_MAX (64u << 20) /* bytes that the command has not read yet */
+/* Above INPUT_HIGH, the driver reads only one byte at each check. This slows down the
+ * caller, and still detects a cancellation, which has no event of its own. */
+#define INPUT_HIGH (256u << 10)
+#define CANCEL_CHECK_MS 200
 /* time to wait for the exit code after the output has ended */
 #define EXIT_WAIT (10 * SECOND)
+#define TAIL_AFTER (64u << 10) /* bytes of output that the host accepts without a wait */
+#define TAIL_MAX (8u << 20)    /* bytes; more than the buffers of an engine */
+/* Interval of the check that the command exists; the connection does not report this. */
+#define TAIL_CHECK_MS 100
+
+/* Soon after the end of a command, Docker discards the output that it could not send.
+ * If the user reads slowly, a second thread therefore reads this last output. */
+struct output_tail {
+    pthread_t thread;
+    pthread_mutex_t lock; /* the session releases it only while it forwards output */
+    pid_t pid;            /* of the command; 0: it has ended */
+    uint8_t *data;        /* NULL: the thread was not started */
+    size_t size, forwarded;
+    size_t start_at; /* the value of output_bytes for the next attempt to start */
+};
 
 struct engine_exec_session {
     struct nomad_task *task;
@@ -27,6 +47,8 @@ struct engine_exec_session {
     int fd;
     int64_t deadline_ns; /* monotonic; 0: none */
     struct engine_frames frames;
+    struct output_tail tail;
+    size_t output_bytes;
     char *input; /* bytes from input_at to input_n are not yet sent to the command */
     size_t input_at, input_n, input_size;
     /* closed: the end of the input was sent to the engine */
@@ -123,6 +145,11 @@ static int input_add(struct engine_exec_session *session, const char *text, size
     return 0;
 }
 
+static bool input_is_full(const struct engine_exec_session *session)
+{
+    return session->input_n - session->input_at >= INPUT_HIGH;
+}
+
 /* Reads input from the caller. Returns -ECANCELED if the caller no longer waits for the
  * command. */
 static int input_read(struct engine_exec_session *session)
@@ -134,7 +161,7 @@ static int input_read(struct engine_exec_session *session)
     exec_resize_terminal(session);
     if (!session->io->read || poll(&ready, 1, 0) <= 0)
         return 0; /* only the size of the terminal has changed */
-    n = session->io->read(session->io->ref, buf, sizeof buf);
+    n = session->io->read(session->io->ref, buf, input_is_full(session) ? 1 : sizeof buf);
     if (n == -EAGAIN)
         return 0;
     if (n == -ECANCELED)
@@ -168,6 +195,81 @@ static void input_send(struct engine_exec_session *session)
     session->input_closed = session->input_ended;
 }
 
+/* ---- the last output --------------------------------------------------------------- */
+static void *tail_run(void *arg)
+{
+    struct engine_exec_session *session = arg;
+    struct output_tail *tail = &session->tail;
+    struct pollfd engine = { session->fd, 0, 0 };
+    ssize_t got = -1;
+
+    while (got && tail->size < TAIL_MAX && !(engine.revents & ~POLLIN)) {
+        if (!tail->pid || (kill(tail->pid, 0) < 0 && errno == ESRCH))
+            engine.events = POLLIN;
+        if (poll(&engine, 1, TAIL_CHECK_MS) <= 0)
+            continue;
+        pthread_mutex_lock(&tail->lock);
+        got = recv(session->fd, tail->data + tail->size, TAIL_MAX - tail->size,
+                   MSG_DONTWAIT);
+        if (got > 0)
+            tail->size += (size_t)got;
+        pthread_mutex_unlock(&tail->lock);
+    }
+    return NULL;
+}
+
+static void tail_start(struct engine_exec_session *session)
+{
+    struct output_tail *tail = &session->tail;
+    struct http_answer answer;
+
+    tail->start_at *= 2;
+    if (engine_request(session->task, session->task->instance, "GET", NULL, &answer,
+                       "/exec/%s/json", session->id) == 0 &&
+        answer.status < 300) {
+        tail->pid = (pid_t)json_int(answer.json, "Pid");
+        if (tail->pid || !json_is_true(json_object_get(answer.json, "Running")))
+            tail->data = malloc(TAIL_MAX);
+    }
+    answer_done(&answer);
+    if (tail->data && pthread_create(&tail->thread, NULL, tail_run, session)) {
+        free(tail->data);
+        tail->data = NULL;
+    }
+}
+
+static void tail_stop(struct engine_exec_session *session)
+{
+    if (!session->tail.data)
+        return;
+    shutdown(session->fd, SHUT_RDWR);
+    pthread_join(session->tail.thread, NULL);
+    free(session->tail.data);
+}
+
+/* Like exec_forward_output(), but also forwards the bytes that tail_run() reads. */
+static bool tail_forward_output(struct engine_exec_session *session, const uint8_t *data,
+                                size_t size)
+{
+    struct output_tail *tail = &session->tail;
+
+    session->output_bytes += size;
+    if (!tail->data && !session->deadline_ns && session->output_bytes >= tail->start_at)
+        tail_start(session);
+    for (;;) {
+        bool is_valid;
+
+        pthread_mutex_unlock(&tail->lock);
+        is_valid = exec_forward_output(session, data, size);
+        pthread_mutex_lock(&tail->lock);
+        if (!is_valid || tail->forwarded == tail->size)
+            return is_valid;
+        data = tail->data + tail->forwarded;
+        size = tail->size - tail->forwarded;
+        tail->forwarded = tail->size;
+    }
+}
+
 /* ---- session ----------------------------------------------------------------------- */
 /* Reads output once. Returns 1 at its end, 0 if more can follow, or a negative code. */
 static int output_read(struct engine_exec_session *session)
@@ -179,7 +281,7 @@ static int output_read(struct engine_exec_session *session)
         return 0;
     if (n <= 0)
         return 1; /* also after an error: the exit code shows what happened */
-    if (!exec_forward_output(session, buf, (size_t)n))
+    if (!tail_forward_output(session, buf, (size_t)n))
         return nomad_fail(
             session->task, -EIO,
             "the container engine sent the command's output in an invalid format");
@@ -213,12 +315,15 @@ static int session_relay_streams(struct engine_exec_session *session)
                               "the command did not finish in time");
         f[0].events =
             (short)(POLLIN | (session->input_at < session->input_n ? POLLOUT : 0));
+        f[1].events = input_is_full(session) ? 0 : POLLIN;
+        if (input_is_full(session) && (timeout < 0 || timeout > CANCEL_CHECK_MS))
+            timeout = CANCEL_CHECK_MS;
         if (poll(f, 2, timeout) < 0) {
             if (errno != EINTR)
                 return -errno;
             continue;
         }
-        if (f[1].revents)
+        if (f[1].revents || input_is_full(session))
             r = input_read(session);
         if (r == 0)
             input_send(session);
@@ -339,6 +444,7 @@ int engine_exec(struct nomad_task *task, const char *id, struct nomad_exec_io *i
         .task = task,
         .io = io,
         .fd = -1,
+        .tail = { .lock = PTHREAD_MUTEX_INITIALIZER, .start_at = TAIL_AFTER },
         .deadline_ns = io->timeout_ns ? exec_now_ns() + io->timeout_ns : 0
     };
     struct nomad_http_request rq = { .method = "POST",
@@ -367,9 +473,12 @@ int engine_exec(struct nomad_task *task, const char *id, struct nomad_exec_io *i
         session.fd = rs.fd;
         if (rs.body_n)
             exec_forward_output(&session, rs.body, rs.body_n);
+        pthread_mutex_lock(&session.tail.lock);
         r = session_relay_streams(&session);
+        pthread_mutex_unlock(&session.tail.lock);
         if (r < 0)
             command_kill(&session);
+        tail_stop(&session);
         close(session.fd);
         free(session.input);
     }

@@ -8,6 +8,7 @@
 
 #include <cmocka.h>
 
+#include <semaphore.h>
 #include <signal.h>
 #include <sys/eventfd.h>
 #include <sys/socket.h>
@@ -30,8 +31,9 @@ static struct session {
     size_t input;        /* number of bytes that the caller still sends */
     /* the caller has sent the end of its input, or a cancellation */
     bool ended, cancelled;
-    bool cancel_after; /* the caller cancels after its input */
+    bool cancel_after; /* the caller cancels when its input ends or stalls */
     size_t written;
+    sem_t *output_sent; /* if set, the caller stops reading until it is posted */
 } session;
 
 static int fake_engine_answer(void *arg, const struct nomad_http_request *rq,
@@ -75,7 +77,7 @@ static int64_t caller_read(void *ref, void *data, size_t size)
         size = size < session.input ? size : session.input;
         memset(data, 'x', size);
         session.input -= size;
-        session.cancelled = !session.input && session.cancel_after;
+        session.cancelled = (!session.input || size == 1) && session.cancel_after;
         return (int64_t)size;
     }
     session.ended = true;
@@ -89,6 +91,10 @@ static void caller_write(void *ref, int stream, const void *data, size_t size)
     (void)stream;
     (void)data;
     session.written += size;
+    if (session.output_sent && session.written > 200000) {
+        sem_wait(session.output_sent);
+        sem_post(session.output_sent);
+    }
 }
 
 static bool caller_resized(void *ref, uint16_t *rows, uint16_t *cols)
@@ -168,6 +174,16 @@ static void *engine_read_all_and_exit(void *arg)
     return arg;
 }
 
+static void *engine_write_last_output(void *arg)
+{
+    static char output[2000000];
+
+    assert_int_equal(send(session.pair[1], output, sizeof output, 0), sizeof output);
+    shutdown(session.pair[1], SHUT_RDWR);
+    sem_post(session.output_sent);
+    return arg;
+}
+
 /* ---- tests ------------------------------------------------------------------------- */
 static void caller_can_cancel_after_its_input(void **state)
 {
@@ -186,6 +202,7 @@ static void caller_can_cancel_while_the_command_does_not_read(void **state)
     (void)state;
     session = (struct session){ .input = 5000000, .cancel_after = true };
     assert_int_equal(command_run(0, engine_never_read, &exit), -ECANCELED);
+    assert_true(session.input > 3000000);
 }
 
 static void deadline_ends_a_command_that_writes(void **state)
@@ -207,6 +224,18 @@ static void all_input_arrives_and_the_exit_code_returns(void **state)
     assert_int_equal(command_run(20 * SECOND, engine_read_all_and_exit, &exit), 0);
     assert_int_equal(exit.code, 7);
     assert_int_equal(session.written, 4);
+}
+
+static void last_output_is_read_while_the_caller_blocks(void **state)
+{
+    struct nomad_exit exit;
+    static sem_t output_sent;
+
+    (void)state;
+    sem_init(&output_sent, 0, 0);
+    session = (struct session){ .output_sent = &output_sent };
+    assert_int_equal(command_run(0, engine_write_last_output, &exit), 0);
+    assert_int_equal(session.written, 2000000);
 }
 
 /* A command that exceeds its deadline must not keep running in the container. */
@@ -240,6 +269,7 @@ int main(void)
         cmocka_unit_test(caller_can_cancel_while_the_command_does_not_read),
         cmocka_unit_test(deadline_ends_a_command_that_writes),
         cmocka_unit_test(all_input_arrives_and_the_exit_code_returns),
+        cmocka_unit_test(last_output_is_read_while_the_caller_blocks),
         cmocka_unit_test(command_is_killed_at_its_deadline),
     };
 

@@ -21,6 +21,7 @@
 #include "base/logging/log.h"
 #include "client/state/state.h"
 #include "plugin/facts.h"
+#include "plugin/flow.h"
 #include "plugin/kinds/proxy.h"
 #include "plugin/kinds/node.h"
 #include "plugin/kinds/device.h"
@@ -713,6 +714,17 @@ void driver_exec_resize(struct driver_exec *exec, uint16_t rows, uint16_t cols)
     (void)exec;
     (void)rows;
     (void)cols;
+}
+
+void driver_exec_pause_output(struct driver_exec *exec, bool pause)
+{
+    (void)exec, (void)pause;
+}
+
+void driver_exec_on_input_pause(struct driver_exec *exec,
+                                void (*fn)(bool pause, void *arg))
+{
+    (void)exec, (void)fn;
 }
 
 void driver_exec_cancel(struct driver_exec *exec)

@@ -4,6 +4,7 @@
 #include <signal.h>
 
 #include "net/backlog.h"
+#include "plugin/flow.h"
 #include "plugin/internal.h"
 #include "plugin/worker/worker.h"
 #include "plugin_tasks.h"
@@ -383,6 +384,87 @@ static void streams_of_a_worker_share_a_limit(void **state)
     stream_free(large);
 }
 
+/* ---- flow control ------------------------------------------------------------------ */
+static struct flow {
+    size_t sent, received;
+    bool is_paused;
+} flow;
+
+static void flow_on_output(int stream, const void *data, size_t size, void *arg)
+{
+    (void)stream, (void)data, (void)arg;
+    flow.received += size;
+}
+
+static void flow_on_pause(bool pause, void *arg)
+{
+    (void)arg;
+    flow.is_paused = pause;
+}
+
+static void flow_send(struct driver_exec *exec)
+{
+    for (; !flow.is_paused && flow.sent < INPUT_MAX; flow.sent += 10000)
+        driver_exec_input(exec, zeros, 10000);
+}
+
+/* Starts a command whose output pauses. Sends input while the worker runs other commands,
+ * and checks that both directions have stopped. */
+static struct driver_exec *flow_start(struct unread_input *test, const char *script)
+{
+    nomad_strings command = { 3, (const char *[]){ "/bin/sh", "-c", script } };
+    nomad_strings other = { 1, (const char *[]){ "/bin/true" } };
+    struct driver_exec_events events = { flow_on_output, on_end, &test->records[0] };
+    struct driver_exec *exec;
+
+    flow = (struct flow){ 0 };
+    unread_init(test);
+    exec = driver_task_exec(test->task, &command, false, 0, &events);
+    driver_exec_on_input_pause(exec, flow_on_pause);
+    driver_exec_pause_output(exec, true);
+    events.arg = &test->records[1];
+    for (int i = 0; i < 20; i++) {
+        flow_send(exec);
+        test->records[1].end = false;
+        driver_task_exec(test->task, &other, false, 0, &events);
+        world_until(&test->world, &test->records[1].end);
+    }
+    assert_true(flow.sent < 3u << 20);
+    assert_true(flow.received <= PW_WINDOW + PW_CHUNK);
+    return exec;
+}
+
+static void paused_command_loses_no_data(void **state)
+{
+    struct unread_input test = { 0 };
+    struct driver_exec *exec = flow_start(&test, "cat");
+
+    (void)state;
+    driver_exec_pause_output(exec, false);
+    for (; flow.sent < INPUT_MAX; flow_send(exec))
+        net_loop_run_once(test.world.loop);
+    driver_exec_input(exec, NULL, 0);
+    world_until(&test.world, &test.records[0].end);
+    assert_int_equal(flow.received, flow.sent);
+    task_destroy(&test.task_record, test.task);
+    world_done(&test.world);
+}
+
+static void paused_command_does_not_delay_a_destroy(void **state)
+{
+    const char *scripts[] = { "yes", "sleep 600" };
+
+    (void)state;
+    for (size_t i = 0; i < NM_COUNT(scripts); i++) {
+        struct unread_input test = { 0 };
+
+        flow_start(&test, scripts[i]);
+        task_destroy(&test.task_record, test.task);
+        assert_true(test.records[0].end);
+        world_done(&test.world);
+    }
+}
+
 /* After a restart of the agent, the same process is still supervised. */
 static void process_is_recovered_after_an_agent_restart(void **state)
 {
@@ -480,6 +562,8 @@ int main(void)
         cmocka_unit_test(queue_to_a_stalled_worker_is_limited),
         cmocka_unit_test(queue_to_the_next_worker_is_limited),
         cmocka_unit_test(streams_of_a_worker_share_a_limit),
+        cmocka_unit_test(paused_command_loses_no_data),
+        cmocka_unit_test(paused_command_does_not_delay_a_destroy),
         cmocka_unit_test(process_is_recovered_after_an_agent_restart),
         cmocka_unit_test(process_is_recovered_by_its_id),
     };
