@@ -30,6 +30,7 @@ struct alloc_exec_session {
     bool tty, input, closed, exited;
     size_t unpolled_bytes; /* received since the last check for input */
     int code;
+    int write_errno; /* of the local output; 0: no error */
     const char *escape;
     int escape_at; /* 1: after a line end, 2: after the escape character, 0: otherwise */
     char close_reason[256];
@@ -120,13 +121,17 @@ static void send_text(struct alloc_exec_session *session, const char *text, size
     wslay_event_queue_msg(session->ws, &msg);
 }
 
-static void write_all(int fd, const uint8_t *data, size_t size)
+/* Writes output. If that fails, the session ends with an error. */
+static void session_write(struct alloc_exec_session *session, int fd, const uint8_t *data,
+                          size_t size)
 {
-    while (size) {
+    while (size && !session->write_errno) {
         ssize_t k = write(fd, data, size);
 
-        if (k < 0 && errno != EINTR)
-            return;
+        if (k < 0 && errno == EAGAIN)
+            poll(&(struct pollfd){ fd, POLLOUT, 0 }, 1, -1);
+        else if (k < 0 && errno != EINTR)
+            session->write_errno = errno;
         if (k > 0) {
             data += k;
             size -= (size_t)k;
@@ -134,14 +139,34 @@ static void write_all(int fd, const uint8_t *data, size_t size)
     }
 }
 
-static void frame_write_output(const json_t *object, const char *key, int fd)
+static void frame_write_output(struct alloc_exec_session *session, const json_t *object,
+                               const char *key, int fd)
 {
     const char *data = json_text(json_member(object, key), "data");
     struct nm_buf buffer = { 0 };
 
     if (*data && nm_unbase64(&buffer, data, strlen(data), false) == 0)
-        write_all(fd, buffer.p, buffer.n);
+        session_write(session, fd, buffer.p, buffer.n);
     nm_buf_done(&buffer);
+}
+
+/* Writes a frame that contains only data of stdout, without the slow parser of JSON.
+ * Returns false for any other frame. */
+static bool frame_write_plain(struct alloc_exec_session *session, const char *text,
+                              size_t length)
+{
+    static const char head[] = "{\"stdout\":{\"data\":\"", tail[] = "\"}}";
+    const size_t head_length = sizeof head - 1, tail_length = sizeof tail - 1;
+    _cleanup_(nm_buf_done) struct nm_buf data = { 0 };
+
+    if (length < head_length + tail_length || memcmp(text, head, head_length) ||
+        memcmp(text + length - tail_length, tail, tail_length))
+        return false;
+    length -= head_length + tail_length;
+    if (nm_unbase64(&data, text + head_length, length, false) < 0)
+        return false;
+    session_write(session, 1, data.p, data.n);
+    return true;
 }
 
 static void on_message(wslay_event_context_ptr ctx,
@@ -158,9 +183,12 @@ static void on_message(wslay_event_context_ptr ctx,
                      (int)recv_arg->msg_length - 2, (const char *)recv_arg->msg + 2);
         return;
     }
+    if (wslay_is_ctrl_frame(recv_arg->opcode) ||
+        frame_write_plain(session, (const char *)recv_arg->msg, recv_arg->msg_length))
+        return;
     object = json_loadb((const char *)recv_arg->msg, recv_arg->msg_length, 0, NULL);
-    frame_write_output(object, "stdout", 1);
-    frame_write_output(object, "stderr", 2);
+    frame_write_output(session, object, "stdout", 1);
+    frame_write_output(session, object, "stderr", 2);
     if (json_bool(object, "exited")) {
         session->exited = true;
         session->code = (int)json_int(json_member(object, "result"), "exit_code");
@@ -233,7 +261,7 @@ static void send_size(struct alloc_exec_session *session)
 
 static void session_forward_input(struct alloc_exec_session *session)
 {
-    while (!session->exited && !session->closed) {
+    while (!session->exited && !session->closed && !session->write_errno) {
         struct pollfd f[2] = { { session->fd, POLLIN, 0 }, { 0, POLLIN, 0 } };
         /* poll() does not see the bytes that TLS has buffered. */
         int timeout_ms = session->unpolled_bytes < UNPOLLED_MAX ? 1000 : 0;
@@ -365,6 +393,11 @@ static int session_run(struct alloc_exec_session *session, const char *path)
     session_forward_input(session);
     terminal_restore();
     wslay_event_context_free(session->ws);
+    if (session->write_errno == EPIPE)
+        return LOCAL_ERROR;
+    if (session->write_errno)
+        return cli_fail("cannot write the output: %s",
+                        nm_code_text(-session->write_errno));
     if (!session->exited)
         return cli_fail("failed to exec into task: %s",
                         *session->close_reason ? session->close_reason

@@ -50,3 +50,9 @@ def test_unread_data_stops_its_sender():
     server.until(
         lambda: server.cli('alloc', 'exec', '-i=false', alloc['ID'], 'sh', '-c', script),
         'the end of the abandoned command')
+
+    with open('/dev/full', 'w') as full:
+        result = subprocess.run(
+            [server.bin, 'alloc', 'exec', '-i=false', alloc['ID'], 'yes'], stdout=full,
+            stderr=subprocess.PIPE, env=os.environ | server.cli_env, timeout=60)
+    assert result.returncode == 1 and b'cannot write the output' in result.stderr
