@@ -614,3 +614,27 @@ void store_watch_free(struct store_watch *watch, bool revoke)
     free(watch->key);
     free(watch);
 }
+
+void store_revoke_saved(struct task_runner *task, const char *key)
+{
+    const struct nm_value *saved = store_memory_find(task, key);
+    struct store_watch *watch;
+
+    if (!saved)
+        return;
+    watch = nm_alloc(sizeof *watch);
+    *watch = (struct store_watch){ .task = task, .key = nm_strdup(key) };
+    string_replace(&watch->lease, nm_value_get_str(saved, "Lease", ""));
+    string_replace(&watch->old_lease, nm_value_get_str(saved, "Old", ""));
+    store_watch_free(watch, true);
+}
+
+void store_revoke_all_saved(struct task_runner *task)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    nomad_strings keys = store_memory_list(task, arena);
+
+    for (uint32_t i = 0; i < keys.n; i++)
+        if (keys.v[i][0] && keys.v[i][1] == '\n') /* The other keys are logins. */
+            store_revoke_saved(task, keys.v[i]);
+}

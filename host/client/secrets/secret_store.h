@@ -33,6 +33,9 @@ const char *store_find_replacement(const struct task_runner *task, const char *k
 /* Stops and frees the watch. If `revoke` is false, the lease stays valid for the next run
  * of the agent. */
 void store_watch_free(struct store_watch *watch, bool revoke);
+/* Revokes the saved leases of a key, or of all keys. The keys must have no watch. */
+void store_revoke_saved(struct task_runner *task, const char *key);
+void store_revoke_all_saved(struct task_runner *task);
 /* Requests the value again, because the task has new credentials. */
 void store_watch_restart(struct store_watch *watch);
 
@@ -42,6 +45,8 @@ void store_memory_set(struct task_runner *task, const char *key,
                       const struct nm_value *value);
 /* Returns the saved map, or NULL. It is valid until the next store_memory_set. */
 const struct nm_value *store_memory_find(struct task_runner *task, const char *key);
+/* Returns copies of the saved keys. */
+nomad_strings store_memory_list(struct task_runner *task, struct nm_arena *arena);
 void store_memory_free(struct task_runner *task);
 
 #endif

@@ -125,6 +125,16 @@ const struct nm_value *store_memory_find(struct task_runner *task, const char *k
     return value && value->type == NM_MAP ? value : NULL;
 }
 
+nomad_strings store_memory_list(struct task_runner *task, struct nm_arena *arena)
+{
+    const struct store_memory *memory = store_memory_get(task);
+    nomad_strings keys = { 0 };
+
+    for (size_t i = 0; i < memory->all->n; i++)
+        nm_strings_push(arena, &keys, nm_arena_str(arena, memory->all->k[i]));
+    return keys;
+}
+
 static void store_memory_write(struct task_runner *task);
 
 static void store_memory_on_written(struct task_runner *task,

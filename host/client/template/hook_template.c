@@ -12,6 +12,7 @@
 #include "base/text/strings.h"
 #include "base/crypto/entropy.h"
 #include "base/ip.h"
+#include "client/secrets/secret_store.h"
 #include "client/services/services.h"
 #include "client/state/alloc_memory.h"
 #include "client/task/task_run.h"
@@ -701,6 +702,7 @@ static void templates_render_from_scratch(struct task_templates *templates)
 {
     templates->from_scratch = templates->check_files = false;
     template_watch_stop(templates);
+    store_revoke_all_saved(templates->task);
     for (uint32_t i = 0; i < templates->n; i++) {
         free(templates->files[i].rendered);
         templates->files[i].rendered = NULL;
@@ -986,9 +988,13 @@ void hook_template_stop(struct task_runner *task)
 {
     struct task_templates *templates = task->hook_data[HOOK_template];
 
+    if (templates)
+        template_watch_stop(templates);
+    /* A refused value has a lease, but no watch. */
+    if (task->task->templates.n && task->started_ns && !task->alloc->detached)
+        store_revoke_all_saved(task);
     if (!templates)
         return;
-    template_watch_stop(templates);
     env_timer_cancel(task->alloc->client->env, &templates->quiet);
     env_timer_cancel(task->alloc->client->env, &templates->splay);
     if (templates->writing) {

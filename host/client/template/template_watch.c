@@ -83,7 +83,11 @@ static void dep_stop(struct template_dep *dep, bool revoke)
 
 static void dep_free(struct template_dep *dep)
 {
-    dep_stop(dep, !dep->templates->task->alloc->detached);
+    struct task_runner *task = dep->templates->task;
+
+    dep_stop(dep, !task->alloc->detached);
+    if (dep->kind == RENDERER_SECRET && dep->is_refused && !task->alloc->detached)
+        store_revoke_saved(task, dep->key);
     nm_arena_free(dep->arena);
     free(dep->why);
     free(dep->key);

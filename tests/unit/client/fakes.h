@@ -147,12 +147,22 @@ bool plugin_is_resting(const struct plugin *plugin)
     return true; /* templates use no other catalog than Consul */
 }
 
+/* A secret store whose answers the test gives, by calling `answer`. */
+static struct fake_store {
+    struct plugin plugin;
+    secret_cb *answer;
+    void *arg;
+    char revoked[64]; /* the leases, without separators */
+} fake_store = { .plugin.name = "store" };
+
 struct plugin *plugins_find(struct plugins *plugins, int kind, const char *name)
 {
     if (kind == NOMAD_DISCOVERY && nm_streq(name, "consul"))
         return &plugins->catalog;
     if (kind == NOMAD_NETWORK && nm_streq(name, fake_network_plugin.name))
         return &fake_network_plugin;
+    if (kind == NOMAD_SECRETS && nm_streq(name, fake_store.plugin.name))
+        return &fake_store.plugin;
     if (kind == NOMAD_DEVICE && nm_streq(name, fake_device.name))
         return &fake_device;
     if (kind == NOMAD_STORAGE && nm_streq(name, fake_storage.name))
@@ -281,7 +291,7 @@ int plugin_kind(const struct plugin *plugin)
     return plugin == &fake_plugins->catalog ? NOMAD_DISCOVERY : NOMAD_DRIVER;
 }
 
-/* No secret stores are configured, so these functions must not be called. */
+/* The fake store has no logins and no renewals. */
 struct secret_call *plugin_secret_login(struct plugin *plugin,
                                         const struct secret_session *at, const char *role,
                                         const char *identity, secret_cb *cb, void *arg)
@@ -295,8 +305,10 @@ struct secret_call *plugin_secret_ask(struct plugin *plugin,
                                       const struct secret_question *question,
                                       secret_cb *cb, void *arg)
 {
-    (void)plugin, (void)at, (void)question, (void)cb, (void)arg;
-    abort();
+    (void)plugin, (void)at, (void)question;
+    fake_store.answer = cb;
+    fake_store.arg = arg;
+    return NULL;
 }
 
 struct secret_call *plugin_secret_renew(struct plugin *plugin,
@@ -311,8 +323,10 @@ struct secret_call *plugin_secret_revoke(struct plugin *plugin,
                                          const struct secret_session *at,
                                          const char *lease, secret_cb *cb, void *arg)
 {
-    (void)plugin, (void)at, (void)lease, (void)cb, (void)arg;
-    abort();
+    (void)plugin, (void)at, (void)cb, (void)arg;
+    assert_true(strlen(fake_store.revoked) + strlen(lease) < sizeof fake_store.revoked);
+    strcat(fake_store.revoked, lease);
+    return NULL;
 }
 
 bool plugin_secret_has_fingerprint(const struct plugin *plugin)
