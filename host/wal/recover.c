@@ -16,6 +16,7 @@
 #define SCAN_WINDOW (64u << 10)
 
 struct found_files {
+    uint64_t clean_size; /* bytes of the batches, and of the rest if it has only zeros */
     uint64_t number;
     struct wal_segment_head head;
     bool head_ok;
@@ -329,6 +330,7 @@ static int segment_read(struct recover_scan *scan, struct found_files *files, bo
     }
     env->fs.close(env, fd);
     *ret_end = at;
+    files->clean_size = dirty > at ? at : NM_MAX(at, (uint64_t)size);
     return r;
 }
 
@@ -401,23 +403,24 @@ static int segments_remove_unused(struct recover_scan *scan)
 }
 
 /* Prepares the last segment for further batches: cuts off the incomplete end and reserves
- * its space again. */
+ * its space again. An unused end stays, because a full disk would not return it. */
 static int segment_continue(struct recover_scan *scan, uint64_t end)
 {
     struct wal_disk *disk = &scan->wal->disk;
     struct nm_env *env = scan->wal->env;
     _cleanup_free_ char *path = wal_segment_path(disk, scan->seg[scan->seg_n - 1].number);
-    uint64_t size = NM_MAX(disk->segment_bytes, end);
+    uint64_t clean_size = scan->seg[scan->seg_n - 1].clean_size;
+    uint64_t size = NM_MAX(disk->segment_bytes, end), kept = NM_MIN(clean_size, size);
     int fd = env->fs.open(env, path, O_RDWR | O_CLOEXEC, 0600);
     int r;
 
     if (fd < 0)
         return recover_fail_io(scan->error, fd, "cannot open", path);
-    r = env->fs.truncate(env, fd, end);
+    r = env->fs.truncate(env, fd, kept);
     if (r >= 0) {
         r = env->fs.allocate(env, fd, size);
         if (r == -ENOSPC || r == -EDQUOT)
-            size = end; /* the disk is full: the next write creates a new segment */
+            size = kept;
         r = env->fs.sync(env, fd);
     }
     if (r < 0) {

@@ -18,6 +18,10 @@
  * uses at most half of the free space. The other half is left for snapshots, which allow
  * old segments to be removed.
  *
+ * Tasks can fill the disk at any time, and stopping their job needs the log. The file
+ * "spare" therefore holds space, and becomes the next segment if no other one fits. It is
+ * renamed and not removed, because a task would take the freed blocks or the inode.
+ *
  * Writes are buffered, and fdatasync makes them durable in space that was reserved
  * before. The first write to reserved space changes the metadata of the file, which makes
  * its sync several times slower. So a small batch also writes zeros to the space of the
@@ -30,6 +34,8 @@
 #define SEGMENT_LEAST (1u << 20) /* smallest segment, on a disk that is nearly full */
 #define AHEAD_PAGE 4096u         /* most bytes of zeros in one write */
 #define AHEAD_MAX (256u << 10)   /* bytes of zeros that are written after a batch */
+#define SPARE_DIVISOR 4          /* of the size of a segment */
+#define SPARE_ATTEMPTS 64        /* to create a missing spare file, in each segment */
 
 int wal_disk_set_error(struct wal_disk *disk, int result, const char *what,
                        const char *path)
@@ -124,17 +130,83 @@ static int segment_reserve_space(struct nm_env *env, int fd, uint64_t least,
     return r;
 }
 
-/* Reserves space and writes the header of a new file. */
+static char *spare_path(const struct wal_disk *disk)
+{
+    return nm_asprintf("%s/spare", disk->dir);
+}
+
+/* Creates the spare file if it is missing, with at most half of the free space. */
+static int spare_create(struct wal_disk *disk)
+{
+    struct nm_env *env = disk->env;
+    _cleanup_free_ char *path = spare_path(disk);
+    uint64_t size = disk->segment_bytes / SPARE_DIVISOR;
+    int fd = env->fs.open(env, path, O_CREAT | O_RDWR | O_CLOEXEC, 0600);
+    int64_t found;
+    int r, truncated;
+
+    if (fd < 0)
+        return fd;
+    found = env->fs.size(env, fd);
+    r = found < (int64_t)size ? env->fs.allocate(env, fd, 2 * size) : 0;
+    truncated = env->fs.truncate(env, fd, r < 0 ? 0 : size);
+    env->fs.close(env, fd);
+    if (found < 0)
+        return (int)found;
+    return truncated < 0 ? truncated : r;
+}
+
+/* Renames the spare file to `path` if it has `least` bytes. Returns a descriptor. */
+static int spare_take(struct wal_disk *disk, const char *path, uint64_t least,
+                      uint64_t *ret_size)
+{
+    struct nm_env *env = disk->env;
+    _cleanup_free_ char *spare = spare_path(disk);
+    int fd = env->fs.open(env, spare, O_RDWR | O_CLOEXEC, 0600);
+    int64_t size;
+
+    if (fd < 0)
+        return -ENOSPC;
+    size = env->fs.size(env, fd);
+    if (size < (int64_t)least || env->fs.rename(env, spare, path) < 0) {
+        env->fs.close(env, fd);
+        return -ENOSPC;
+    }
+    disk->took_spare = true;
+    *ret_size = (uint64_t)size;
+    return fd;
+}
+
+/* Creates a file with reserved space for at least `least` bytes. Returns a descriptor. */
+static int segment_create_file(struct wal_disk *disk, const char *path, uint64_t least,
+                               uint64_t *ret_size)
+{
+    struct nm_env *env = disk->env;
+    /* If an earlier attempt failed on a full disk, its file can still exist and is
+     * reused. */
+    int fd = env->fs.open(env, path, O_CREAT | O_RDWR | O_TRUNC | O_CLOEXEC, 0600);
+    int r;
+
+    if (fd < 0)
+        return wal_disk_set_error(disk, fd, "cannot make", path);
+    *ret_size = NM_MAX(disk->segment_bytes, least);
+    r = segment_reserve_space(env, fd, NM_MIN(*ret_size, NM_MAX(SEGMENT_LEAST, least)),
+                              ret_size);
+    if (r >= 0 || r == -EOPNOTSUPP || r == -ENOSYS || r == -EINVAL)
+        return fd;
+    env->fs.close(env, fd);
+    if (error_is_disk_full(r))
+        env->fs.unlink(env, path);
+    return wal_disk_set_error(disk, r, "cannot reserve space for", path);
+}
+
 static int segment_write_head(struct wal_disk *disk, int fd, uint64_t number,
-                              uint64_t least, uint64_t *size, uint64_t reset,
-                              const char *path)
+                              uint64_t reset, const char *path)
 {
     struct nm_env *env = disk->env;
     uint8_t block[WAL_BLOCK];
-    int r = segment_reserve_space(env, fd, least, size);
+    int r;
 
-    if (r < 0 && r != -EOPNOTSUPP && r != -ENOSYS && r != -EINVAL)
-        return wal_disk_set_error(disk, r, "cannot reserve space for", path);
     wal_segment_head_write(block, &(struct wal_segment_head){ .number = number,
                                                               .wal_id = disk->wal_id,
                                                               .first_seq = disk->next_seq,
@@ -155,18 +227,16 @@ static int segment_write_head(struct wal_disk *disk, int fd, uint64_t number,
 static int segment_new(struct wal_disk *disk, uint64_t batch_bytes, uint64_t reset)
 {
     struct nm_env *env = disk->env;
-    uint64_t size = NM_MAX(disk->segment_bytes, WAL_BLOCK + batch_bytes);
+    uint64_t least = WAL_BLOCK + batch_bytes, size = 0;
     _cleanup_free_ char *path = wal_segment_path(disk, disk->next_number);
-    int fd, r;
+    int fd = segment_create_file(disk, path, least, &size);
+    int r;
 
-    /* If an earlier attempt failed on a full disk, its file can still exist and is
-     * reused. */
-    fd = env->fs.open(env, path, O_CREAT | O_RDWR | O_TRUNC | O_CLOEXEC, 0600);
+    if (error_is_disk_full(fd))
+        fd = spare_take(disk, path, least, &size);
     if (fd < 0)
-        return wal_disk_set_error(disk, fd, "cannot make", path);
-    r = segment_write_head(disk, fd, disk->next_number,
-                           NM_MIN(size, NM_MAX(SEGMENT_LEAST, WAL_BLOCK + batch_bytes)),
-                           &size, reset, path);
+        return fd;
+    r = segment_write_head(disk, fd, disk->next_number, reset, path);
     if (r < 0) {
         env->fs.close(env, fd);
         if (error_is_disk_full(r))
@@ -182,6 +252,7 @@ static int segment_new(struct wal_disk *disk, uint64_t batch_bytes, uint64_t res
     disk->fd = fd;
     disk->offset = disk->written = WAL_BLOCK;
     disk->size = size;
+    disk->spare_offset = 0;
     wal_disk_segment_add(disk, disk->next_number++);
     return 0;
 }
@@ -239,6 +310,14 @@ int wal_disk_write_batch(struct wal_disk *disk, struct wal_step *step)
         r = segment_new(disk, whole, 0);
         if (r < 0)
             return r;
+    }
+    if (disk->offset >= disk->spare_offset) {
+        disk->spare_offset = UINT64_MAX;
+        r = spare_create(disk);
+        if (r == -EIO)
+            return wal_disk_set_error(disk, r, "cannot reserve space in", disk->dir);
+        if (r < 0) /* The log also works without this file. */
+            disk->spare_offset = disk->offset + disk->segment_bytes / SPARE_ATTEMPTS;
     }
     seg = &disk->seg[disk->seg_n - 1];
     wal_batch_seal(step->buf.p, len, step->count, disk->next_seq, disk->wal_id,

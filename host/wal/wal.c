@@ -179,6 +179,12 @@ static void wal_count_step(struct wal *wal, const struct wal_step *step)
     if (wal->full)
         log_info("wal", "the disk has free space again; the log is written", NULL);
     wal->full = false;
+    if (wal->disk.took_spare)
+        log_error("wal",
+                  "the log uses its last reserved space: free disk space now, or stop "
+                  "the job that fills the disk",
+                  NULL);
+    wal->disk.took_spare = false;
     wal->stats.segments = wal->disk.seg_n;
     if (step->kind != STEP_BATCH)
         return;

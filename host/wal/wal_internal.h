@@ -27,6 +27,8 @@ struct wal_disk {
     int fd;                /* the last segment; -1: create one before the next batch */
     uint64_t offset, size; /* offset of the next batch; reserved size of the segment */
     uint64_t written;      /* end of the batches, or of the zeros after them */
+    uint64_t spare_offset; /* a batch from this offset on creates the spare file */
+    bool took_spare;       /* the spare file became a segment; the loop side resets it */
     uint64_t next_number, next_seq;
     struct wal_meta meta;
     char error[256]; /* description of the last error, for the error message */

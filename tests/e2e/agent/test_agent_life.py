@@ -191,7 +191,7 @@ def test_start_join():
 
 def test_full_disk():
     """While the disk of the server is full, writes return an error. The last change is applied when there is space again."""
-    agent = Agent(jobs=False)
+    agent = Agent(jobs=False, config='server {\n raft_logstore {\n wal {\n segment_size_mb = 4\n}\n}\n}\n')
     data = agent.data
     subprocess.run(f'cp -a {data} /tmp/data && mount -t tmpfs -o size=160m small {data} && cp -aT /tmp/data {data}', shell=True, check=True)
     agent.start(node=False)

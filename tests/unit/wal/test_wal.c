@@ -9,6 +9,7 @@
 
 #include "../../sim/simenv.c"
 #include "base/logging/log.h"
+#include "wal/format.h"
 #include "wal/wal.h"
 
 struct fixture {
@@ -509,6 +510,33 @@ static void writes_continue_when_the_disk_has_space(void **state)
     fixture_done(&fixture);
 }
 
+/* The disk becomes full at each position in a segment, and takes all freed space. */
+static void full_disk_leaves_space_for_some_entries(void **state)
+{
+    (void)state;
+    for (int before = 1; before <= 33; before++) {
+        struct fixture fixture;
+        int index = 0;
+
+        fixture_init(&fixture, 13);
+        fixture.segment_bytes = 32 * WAL_BLOCK;
+        assert_int_equal(fixture_open(&fixture), 0);
+        for (int round = 0; round < 2; round++) {
+            for (int i = 0; i < before + 7; i++) {
+                fixture.node->space = i < before ? 0 : 1;
+                if (i == before + 3)
+                    fixture_reopen(&fixture);
+                fixture_append(&fixture, (uint64_t)++index, 1, "stop", 0);
+                fixture_run(&fixture);
+                assert_int_equal(fixture.calls, index);
+            }
+        }
+        fixture_reopen(&fixture);
+        assert_int_equal(fixture.rec.n, index);
+        fixture_done(&fixture);
+    }
+}
+
 static void on_unexpected_call(void *arg, int result)
 {
     (void)arg;
@@ -746,6 +774,7 @@ int main(void)
         cmocka_unit_test(received_snapshot_replaces_the_log),
         cmocka_unit_test(damaged_snapshot_is_rejected),
         cmocka_unit_test(writes_continue_when_the_disk_has_space),
+        cmocka_unit_test(full_disk_leaves_space_for_some_entries),
         cmocka_unit_test(io_error_is_fatal),
         cmocka_unit_test(overwritten_log_is_not_a_new_one),
         cmocka_unit_test(acknowledged_writes_survive_crashes),
