@@ -301,6 +301,8 @@ json_t *engine_cpus(const char *cpus)
 }
 
 /* ---- limits ------------------------------------------------------------------------ */
+#define OVERCOMMIT_OOM_SCORE 900 /* downloads have 1000 */
+
 static void body_set_limits(struct nomad_task *task, const struct config *config,
                             json_t *host)
 {
@@ -309,6 +311,8 @@ static void body_set_limits(struct nomad_task *task, const struct config *config
     int64_t hard = config->memory_hard_limit > 0 ? config->memory_hard_limit << 20
                                                  : resources->memory_max_bytes;
     int64_t pids = config->pids_limit ? config->pids_limit : settings->pids_limit;
+    int64_t oom_score =
+        config->oom_score_adj ? config->oom_score_adj : settings->oom_score_adj;
 
     if (hard > resources->memory_bytes) {
         json_object_set_new(host, "Memory", json_integer(hard));
@@ -340,11 +344,14 @@ static void body_set_limits(struct nomad_task *task, const struct config *config
         pids = pids_get_limit(task, config->pids_limit);
     if (pids > 0)
         json_object_set_new(host, "PidsLimit", json_integer(pids));
-    if (config->oom_score_adj || settings->oom_score_adj)
-        json_object_set_new(host, "OomScoreAdj",
-                            json_integer(config->oom_score_adj
-                                             ? config->oom_score_adj
-                                             : settings->oom_score_adj));
+    /* If the node runs out of memory, the kernel must kill this container first. Its own
+     * choice would ignore the container's files in memory, and hit other processes. */
+    if (settings->hardened && hard > resources->memory_bytes &&
+        hard > resources->memory_max_bytes && oom_score >= 0 &&
+        oom_score < OVERCOMMIT_OOM_SCORE)
+        oom_score = OVERCOMMIT_OOM_SCORE;
+    if (oom_score)
+        json_object_set_new(host, "OomScoreAdj", json_integer(oom_score));
     if (config->shm_size)
         json_object_set_new(host, "ShmSize", json_integer(config->shm_size));
 }

@@ -368,6 +368,7 @@ static void only_listed_namespaces_exceed_their_resources(void **state)
     option_set(&config_schema, &world.config, "memory_reservation", "100m");
     option_set(&config_schema, &world.config, "ulimit", "memlock=-1");
     assert_true(request_contains("209715200"));
+    assert_false(request_contains("OomScoreAdj"));
     resources.memory_max_bytes = 0;
     assert_false(request_contains(""));
     world.settings.hardened = false;
@@ -375,6 +376,10 @@ static void only_listed_namespaces_exceed_their_resources(void **state)
     world.settings.hardened = true;
     world.task->ns = "default";
     assert_true(request_contains("209715200"));
+#ifdef DRIVER_docker
+    world.config.oom_score_adj = 1;
+    assert_true(request_contains("\"OomScoreAdj\":900"));
+#endif
     option_set(&settings_schema, &world.settings, "overcommit_namespaces", "shop");
     assert_false(request_contains(""));
     world.task->ns = "shop";
