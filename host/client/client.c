@@ -23,6 +23,7 @@
 #include "client/network/bridge.h"
 #include "client/network/providers.h"
 #include "client/secrets/secret_plugins.h"
+#include "client/task/pids.h"
 #include "client/task/log_sinks.h"
 #include "client/serve/serve.h"
 #include "client/task/sweep.h"
@@ -424,6 +425,12 @@ int client_start(struct client *client, struct nm_error *reterr)
     nm_assert_loop();
     assert(!client->started && !client->stopping);
     client->started = true;
+    if (client_is_hardened(client) && !client->o.task_pids_limit &&
+        client->o.node_pids_max < KERNEL_PIDS_MAX)
+        log_warn(CLIENT_LOG,
+                 "tasks can use up the processes of this node: raise kernel.pid_max and "
+                 "kernel.threads-max, and restart the agent",
+                 "needed", LOG_INT(KERNEL_PIDS_MAX), NULL);
     network_providers_start(client, node_schedule_register);
     node_plugins_update(client); /* before the first task, which needs client->cloud */
     if (client->node.started)

@@ -392,6 +392,7 @@ static const struct prerun_step {
     { alloc_dir_create, NULL },               /* folders (alloc_dir.c) */
     { alloc_migrate, alloc_mark_data_moved }, /* predecessor's data (alloc_migrate.c) */
     { alloc_acquire_resources, NULL },        /* ports, memory (alloc_wait.c) */
+    { alloc_dir_admit_memory, NULL },         /* size of secrets/ (alloc_dir.c) */
     { alloc_identity_sign, NULL },            /* identities (alloc_identity.c) */
     { alloc_network_create, NULL },           /* network (alloc_network.c) */
     { alloc_volumes_mount, NULL },            /* CSI volumes (alloc_volumes.c) */

@@ -25,6 +25,11 @@
 #define SECRETS_BYTES (INT64_C(1) << 20)
 #define NOBODY "65534:65534"
 #define FOLDERS_OF_TASK 5
+/* The folders in memory of an allocation can always have a part of its reserved memory,
+ * which suffices for the smallest task, and for an ingress proxy with 256 MB. Their
+ * excess comes from a pool of the node. */
+#define SECRETS_ASSURED_PERCENT 26
+#define SECRETS_POOL_DIVISOR 16
 
 void alloc_request_begin(struct alloc_runner *alloc)
 {
@@ -118,12 +123,16 @@ static const char *alloc_dir_shared_owner(const struct alloc_runner *alloc,
     return owner;
 }
 
+static int64_t task_get_secrets_bytes(const struct nm_task *task)
+{
+    if (task->ingress_plugin)
+        return ingress_get_secrets_size(task);
+    return NM_MAX(task->resources ? task->resources->secrets_mb << 20 : 0, SECRETS_BYTES);
+}
+
 static void folders_add_task(struct alloc_dir_folders *folders,
                              const struct alloc_runner *alloc, const struct nm_task *task)
 {
-    int64_t secrets = task->ingress_plugin ? ingress_get_secrets_size(task)
-                      : task->resources    ? task->resources->secrets_mb << 20
-                                           : 0;
     /* A proxy reloads its files when they change, so other users must not be able to
      * replace them. */
     unsigned mode = nm_has_prefix(task->kind, "connect-proxy:") &&
@@ -142,8 +151,8 @@ static void folders_add_task(struct alloc_dir_folders *folders,
     folders_add(folders, mode, top_owner, 0, "/%s", task->name);
     folders_add(folders, 0777, owner, 0, "/%s/local", task->name);
     folders_add(folders, 01777, owner, 0, "/%s/tmp", task->name);
-    folders_add(folders, mode, owner, secrets > 0 ? secrets : SECRETS_BYTES,
-                "/%s/secrets", task->name);
+    folders_add(folders, mode, owner, task_get_secrets_bytes(task), "/%s/secrets",
+                task->name);
     folders_add(folders, 0777, NULL, SECRETS_BYTES, "/%s/private", task->name);
 }
 
@@ -192,6 +201,53 @@ static int alloc_dir_check_names(const struct nm_task_group *group,
                            "the name of task \"%s\" cannot begin with a dot", name);
     }
     return 0;
+}
+
+/* Returns the MB by which secrets/ and private/ of all tasks exceed the assured size. */
+static int64_t group_get_secrets_excess(const struct nm_task_group *group)
+{
+    int64_t reserved_mb = res_of_group(group, false).memory, size_mb = 0;
+
+    for (uint32_t i = 0; i < group->tasks.n; i++)
+        size_mb += (task_get_secrets_bytes(group->tasks.v[i]) + SECRETS_BYTES) >> 20;
+    return NM_MAX(size_mb - reserved_mb * SECRETS_ASSURED_PERCENT / 100, 0);
+}
+
+/* Limits the sum of the folders in memory. Their files outlive the control group of a
+ * task, and the kernel cannot free them by killing a process. The inodes can need as much
+ * memory as the contents, so all folders can take two thirds of the node's memory. */
+static int alloc_dir_check_memory(const struct alloc_runner *alloc,
+                                  struct nm_error *reterr)
+{
+    const struct client *client = alloc->client;
+    int64_t sum_mb = group_get_secrets_excess(alloc->tg), pool_mb;
+
+    if (!sum_mb || alloc->ran || !client_is_hardened(client))
+        return 0;
+    if (nm_parse_i64(client_option(client, "secrets.pool_mb", NULL, ""), &pool_mb) < 0)
+        pool_mb =
+            client->node.desc->node_resources->memory->memory_mb / SECRETS_POOL_DIVISOR;
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(client->allocs, &iter);) {
+        const struct alloc_runner *other = iter.val;
+
+        if (other != alloc && other->phase >= ALLOC_PRERUN && other->phase < ALLOC_DEAD &&
+            (other->ran || !other->failure.code))
+            sum_mb += group_get_secrets_excess(other->tg);
+    }
+    if (sum_mb <= pool_mb)
+        return 0;
+    return nm_fail(reterr, -E2BIG,
+                   "the node lacks %lld MB for the folders secrets/ and private/: lower "
+                   "resources.secrets, or raise resources.memory or the client's option "
+                   "\"secrets.pool_mb\"",
+                   (long long)(sum_mb - NM_MAX(pool_mb, 0)));
+}
+
+void alloc_dir_admit_memory(struct alloc_runner *alloc,
+                            void (*done)(struct alloc_runner *alloc))
+{
+    (void)alloc_dir_check_memory(alloc, &alloc->failure);
+    done(alloc);
 }
 
 static void alloc_dir_request(struct alloc_runner *alloc, bool only_memory,

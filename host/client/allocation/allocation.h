@@ -49,6 +49,9 @@ void alloc_services_update(struct alloc_runner *alloc);
 /* ---- alloc_dir.c ------------------------------------------------------------------- */
 void alloc_dir_create(struct alloc_runner *alloc,
                       void (*done)(struct alloc_runner *alloc));
+/* Fails the allocation if its folders in memory exceed the limit of a hardened node. */
+void alloc_dir_admit_memory(struct alloc_runner *alloc,
+                            void (*done)(struct alloc_runner *alloc));
 /* Mounts those folders in memory that are not mounted. Changes no other folder. */
 void alloc_dir_mount_memory(struct alloc_runner *alloc,
                             void (*done)(struct alloc_runner *alloc));

@@ -5,6 +5,7 @@
 
 #include "client/network/network.h"
 #include "client/network/transparent.h"
+#include "client/task/pids.h"
 #include "client/task/task_run.h"
 #include "client/task/task_run_state.h"
 #include "plugin/facts.h"
@@ -22,8 +23,6 @@
     "LD_LIBRARY_PATH,SSL_CERT_FILE,SSL_CERT_DIR,OPENSSL_CONF,"                           \
     "OPENSSL_MODULES,NOMAD_FIPS,HTTP_PROXY,HTTPS_PROXY,NO_PROXY,http_proxy,"             \
     "https_proxy,no_proxy"
-
-#define DEFAULT_PIDS_LIMIT 4096
 
 /* Returns true if a driver declares that the variable is harmless. */
 static bool plugins_share_variable(struct plugins *plugins, const char *name,
@@ -172,18 +171,27 @@ static void task_fill_names(const struct task_runner *task,
     options->node_name = task->alloc->client->o.name;
 }
 
-/* Returns the limit for the processes and threads of a task, or 0 for none. By default,
- * large tasks share half of the kernel's limit, in proportion to their memory. */
+static int64_t client_count_live_tasks(const struct client *client)
+{
+    int64_t count = 0;
+
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(client->allocs, &iter);) {
+        const struct alloc_runner *alloc = iter.val;
+
+        for (size_t i = 0; i < alloc->tasks_n; i++)
+            count += !task_runner_is_dead(alloc->tasks[i]);
+    }
+    return count;
+}
+
+/* Returns the limit for the processes and threads of a task, or 0 for none. */
 static int64_t task_get_pids_limit(const struct client *client, int64_t memory_mb)
 {
-    int64_t node_memory_mb = client->node.desc->node_resources->memory->memory_mb;
-    int64_t share;
-
     if (client->o.task_pids_limit || !client_is_hardened(client))
         return NM_MAX(client->o.task_pids_limit, 0);
-    share = client->o.node_pids_max / 2 * NM_MIN(memory_mb, node_memory_mb) /
-            NM_MAX(node_memory_mb, 1);
-    return NM_MAX(share, DEFAULT_PIDS_LIMIT);
+    return pids_get_default_limit(client->o.node_pids_max,
+                                  client->node.desc->node_resources->memory->memory_mb,
+                                  memory_mb, client_count_live_tasks(client));
 }
 
 static void task_fill_resources(struct task_runner *task, struct nm_arena *arena,

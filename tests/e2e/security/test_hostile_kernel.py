@@ -68,15 +68,17 @@ def test_relay_lends_no_privileges():
     check_equal(relay_run(socket.socket(socket.AF_NETLINK, socket.SOCK_RAW), 0), 1)
 
 
-def test_service_lifts_only_the_limit_of_epoll():
+def test_service_lifts_only_the_limits_of_epoll_and_processes():
     """These limits belong to the whole machine, so the test replaces their folders."""
     limit = pathlib.Path('/proc/sys/fs/epoll/max_user_watches')
     assert limit.exists()
-    for folder in 'epoll', 'inotify':
-        subprocess.run(['mount', '-t', 'tmpfs', 'none', f'/proc/sys/fs/{folder}'], check=True)
+    for folder in 'fs/epoll', 'fs/inotify', 'kernel':
+        subprocess.run(['mount', '-t', 'tmpfs', 'none', f'/proc/sys/{folder}'], check=True)
     for command in re.findall(r'^ExecStartPre=-\+(.*)', UNIT.read_text(), re.M):
         subprocess.run(command, shell=True, check=True)
     assert int(limit.read_text()) > 10 ** 9
+    for name in 'pid_max', 'threads-max':
+        check_equal(int(pathlib.Path('/proc/sys/kernel', name).read_text()), 1 << 22)
     check_equal(os.listdir('/proc/sys/fs/inotify'), [])  # Most memory of these watches counts toward no task.
 
 

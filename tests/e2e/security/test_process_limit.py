@@ -1,6 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """A task cannot use up the processes of its node."""
 import pathlib
+import subprocess
+
+import pytest
 
 from lib import check_equal, fail_unless
 from lib.engine import Engine
@@ -28,10 +31,15 @@ def test_forks_stop_at_the_limit():
             agent.until(lambda: 'client.task_pids_limit' in agent.cli('alloc', 'status', alloc), 'the event that names the setting')
 
 
-def test_default_limit():
-    agent = agent_create(False, 'client {\n memory_total_mb = 1000000\n}').start()
-    kernel_limit = min(int(pathlib.Path('/proc/sys/kernel', name).read_text()) for name in ('pid_max', 'threads-max'))
-    for name, memory, limit in ('small', 128, 4096), ('large', 500000, max(kernel_limit // 4, 4096)):
+@pytest.mark.parametrize('kernel_limit, large_limit', [(32768, 8192), (1 << 22, 1 << 18)])
+def test_default_limit(kernel_limit, large_limit):
+    agent = agent_create(False, 'client {\n memory_total_mb = 1000000\n}')
+    value = agent.dir / 'kernel_limit'
+    value.write_text(f'{kernel_limit}\n')
+    for name in 'pid_max', 'threads-max':
+        subprocess.run(['mount', '--bind', value, f'/proc/sys/kernel/{name}'], check=True)
+    agent.start()
+    for name, memory, limit in ('small', 128, 4096), ('large', 500000, large_limit):
         job_submit(agent, name, shell('exec sleep 600'), memory=memory)
         alloc = agent.wait_for_alloc(name)['ID']
         groups = f'pids/nomad/{alloc}.t', f'nomad.slice/share.slice/{alloc}.t.scope'

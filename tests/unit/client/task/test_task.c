@@ -6,6 +6,8 @@
 #include "client/task/task.h"
 #include "world.h"
 
+#include "client/task/pids.h"
+
 #define ALLOC_1 "11111111-0000-4000-8000-000000000001"
 #define ALLOC_2 "11111111-0000-4000-8000-000000000002"
 #define ALLOC_3 "11111111-0000-4000-8000-000000000003"
@@ -162,6 +164,56 @@ static void hardened_task_gets_only_listed_variables(void **state)
     assert_null(nm_map_value(env, "VAULT_TOKEN"));
     assert_non_null(nm_map_value(env, "PLAIN"));
     assert_non_null(nm_map_value(env, "PATH"));
+}
+
+/* Small tasks take each minimum, and one large task takes all shares. */
+static void process_limits_have_a_bounded_sum(void **state)
+{
+    (void)state;
+    for (int64_t node_mb = 1024; node_mb <= 4 << 20; node_mb *= 4) {
+        int64_t sum = 0, count = 0;
+
+        for (int64_t free_mb = node_mb; free_mb >= 10; free_mb -= 10) {
+            int64_t large =
+                pids_get_default_limit(KERNEL_PIDS_MAX, node_mb, free_mb, ++count);
+
+            assert_true(3 * (sum + large) < KERNEL_PIDS_MAX / 10 * 9);
+            sum += pids_get_default_limit(KERNEL_PIDS_MAX, node_mb, 10, count);
+        }
+    }
+    assert_int_equal(pids_get_default_limit(32768, 65536, 300, 200), 4096);
+    assert_int_equal(pids_get_default_limit(KERNEL_PIDS_MAX, 65536, 300, 200), 2400);
+}
+
+static void folders_in_memory_have_a_bounded_sum(void **state)
+{
+    static const char *keys[] = { "driver.hardened", "secrets.pool_mb" };
+    static const char *values[] = { "true", "75" };
+    static const struct {
+        int memory_mb, secrets_mb;
+        const char *config, *status;
+    } cases[] = { { 100, 100, "{\"exit\":0}", "complete" },
+                  { 100, 100, "{}", "running" },
+                  { 100, 26, "{}", "failed" },
+                  { 100, 25, "{}", "running" },
+                  { 10, 0, "{}", "running" } };
+    struct world *world = *state;
+
+    world->options = (nomad_map){ .n = NM_COUNT(keys), .k = keys, .v = values };
+    world_start_client(world);
+    for (size_t i = 0; i < NM_COUNT(cases); i++) {
+        _cleanup_free_ char *id = nm_asprintf("22222222-0000-4000-8000-%012zu", i);
+        _cleanup_free_ char *resources =
+            nm_asprintf(",\"Resources\":{\"MemoryMB\":%d,\"SecretsMB\":%d}",
+                        cases[i].memory_mb, cases[i].secrets_mb);
+
+        world_put_tasks(world, id, "batch", task_json("t", cases[i].config, resources));
+        UNTIL(world, alloc_has_status(world, id, cases[i].status));
+        if (i == 1) {
+            world_stop_client(world, false);
+            world_start_client(world);
+        }
+    }
 }
 
 static void configured_denylist_replaces_the_default(void **state)
@@ -1019,6 +1071,8 @@ int main(void)
         WORLD_TEST(task_gets_no_secrets_of_the_agent),
         WORLD_TEST(configured_denylist_replaces_the_default),
         WORLD_TEST(hardened_task_gets_only_listed_variables),
+        cmocka_unit_test(process_limits_have_a_bounded_sum),
+        WORLD_TEST(folders_in_memory_have_a_bounded_sum),
         WORLD_TEST(reason_of_a_failed_start_is_reported),
         WORLD_TEST(unknown_driver_fails_validation),
         WORLD_TEST(service_restarts_within_its_policy),
