@@ -57,7 +57,7 @@ FOUND(PROJECT_OVERLAP, DATA, "The jobs would replace a job of another project, o
 FOUND(RECORD_MISSING, DATA, "The update cannot be checked without the comments of the earlier job file. Restore that file, or stop the jobs and compare their storage yourself. The folder already has")
 FOUND(EARLIER_STORAGE, DATA, "The update would leave existing data behind. Use the options, folder and names of the earlier import, or move the data. A group would no longer use the")
 FOUND(EARLIER_NETWORK, ACCESS, "A network that exists keeps its options, so new restrictions would not apply. Stop the jobs, remove the network, and run")
-FOUND(JOB_NAME, CHANGED, "The import knows only the earlier imports in this folder. After a second import, the printed commands replace a job and its variable, even those of another project, if the job has the name")
+FOUND(JOB_NAME, CHANGED, "The import knows only the earlier imports in this folder. After their files have reached a cluster, the printed commands replace a job and its variable, even those of another project, if the job has the name")
 FOUND(NEW_VOLUME, CHANGED, "Existing data is not copied to the new volume")
 FOUND(NODE_PATH, SETUP, "These paths or Docker volumes must exist on the node, and its plugin \"docker\" needs volumes { enabled = true }.")
 FOUND(SHARED_DATA, DATA, "The job and the original containers could write to this data at the same time. Mount it read-only, or copy it to a volume of the project. To use it in place, remove the original containers first.")

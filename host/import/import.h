@@ -26,12 +26,16 @@ enum import_severity {
     IMPORT_INVALID, /* always fatal */
 };
 
+/* The file NAME.unsent exists until the file NAME has reached the cluster, or has come
+ * from there. Until then, NAME does not show that the folder owns its job or variable. */
+#define IMPORT_UNSENT_SUFFIX ".unsent"
+
 struct import_file {
     const char *name; /* without a folder */
     const char *text;
     const char *command; /* sends the file to the cluster if its path is appended */
-    /* Prints the cluster's version of the file. If this member is set, the folder had no
-     * earlier version to compare, so `command` fails instead of replacing an object. */
+    /* Prints the cluster's version of the file. If this member is set, that version can
+     * come from another folder, so `command` fails instead of replacing an object. */
     const char *fetch_command;
     bool is_job, is_secret;
 };

@@ -5,6 +5,8 @@
  * The node interprets a text a second time, by rules that depend on its block. */
 #include "import/output.h"
 #include "base/unicode.h"
+#include <unistd.h>
+
 #include "hcl/hcl.h"
 #include "jobspec/jobspec.h"
 
@@ -355,6 +357,14 @@ void output_write_volume(struct output *file, const char *name)
                  writer_take_file(&writer, name, "volume", "nomad volume create "));
 }
 
+static bool file_is_unsent(struct import *import, const struct import_file *file)
+{
+    const char *mark = nm_arena_printf(import->arena, "%s/%s" IMPORT_UNSENT_SUFFIX,
+                                       import->folder, file->name);
+
+    return access(mark, F_OK) == 0;
+}
+
 static void writer_add_variable_file(struct output_writer *writer, const char *name)
 {
     const struct import_variable *variable = &writer->variable;
@@ -374,7 +384,7 @@ static void writer_add_variable_file(struct output_writer *writer, const char *n
     nm_buf_puts(&writer->out, "}\n");
     file = writer_take_file(writer, name, "nv", "nomad var put -force -out=none @");
     file->is_secret = true;
-    if (variable->is_new) {
+    if (variable->is_new || file_is_unsent(writer->import, file)) {
         file->command = "nomad var put -out=none @";
         file->fetch_command = nm_arena_printf(
             writer->import->arena, "nomad var get -out=hcl %s", variable->path);
@@ -441,7 +451,7 @@ void output_write_job(struct output *file, const char *name)
     writer_put_children(&writer, file);
     job = writer_take_file(&writer, name, "nomad", "nomad job run ");
     job->is_job = true;
-    if (!*writer.variable.earlier_job) {
+    if (!*writer.variable.earlier_job || file_is_unsent(import, job)) {
         job->command = "nomad job run -check-index=0 ";
         job->fetch_command =
             nm_arena_printf(import->arena, "nomad job inspect -hcl %s", name);

@@ -42,8 +42,22 @@ static int file_write(const struct import_file *file, const char *path)
         return 1;
     }
     close(fd);
-    printf("Wrote %s\n", path);
     return 0;
+}
+
+static const char *unsent_mark_path(struct import *import, const char *path)
+{
+    return nm_arena_printf(import->arena, "%s" IMPORT_UNSENT_SUFFIX, path);
+}
+
+/* Prints a path as the end of a command. Its success removes the mark of the file. */
+static void file_print_argument(struct import *import, const struct import_file *file,
+                                const char *path)
+{
+    fputs(import_quote_word(import, path), stdout);
+    if (file->fetch_command)
+        printf(" && rm -f %s", import_quote_word(import, unsent_mark_path(import, path)));
+    putchar('\n');
 }
 
 /* Prints how to get the earlier versions of the files that are new in the folder. */
@@ -51,17 +65,18 @@ static void files_print_fetch_commands(struct import *import, nomad_strings path
 {
     const char *head =
         "\nIf a command finds an existing job or variable, stop. Do not force it.\n"
+        "If it came from this folder, delete its file *" IMPORT_UNSENT_SUFFIX ".\n"
         "For a separate project, choose another -name. For an update, get the existing\n"
-        "objects from the cluster, delete each file that stays empty, and then repeat\n"
-        "the import with -force:\n";
+        "objects from the cluster, and delete each file that stays empty. In each case,\n"
+        "then repeat the import with -force:\n";
 
     for (uint32_t i = 0; i < paths.n; i++) {
         const struct import_file *file = import->files.v[i];
 
         if (!file->fetch_command)
             continue;
-        printf("%s  # %s > %s\n", head, file->fetch_command,
-               import_quote_word(import, paths.v[i]));
+        printf("%s  # %s > ", head, file->fetch_command);
+        file_print_argument(import, file, paths.v[i]);
         head = "";
     }
 }
@@ -69,6 +84,10 @@ static void files_print_fetch_commands(struct import *import, nomad_strings path
 /* Writes the files, and prints the commands that run them. */
 static int files_write(struct import *import, const char *prefix, bool can_replace)
 {
+    static const struct import_file mark = {
+        .text = "While this file exists, 'nomad job import' prints a command that "
+                "replaces nothing.\n"
+    };
     nomad_strings paths = { 0 };
     bool is_setup = true;
     struct stat status;
@@ -80,9 +99,16 @@ static int files_write(struct import *import, const char *prefix, bool can_repla
             return program_fail("%s already exists. Use -force to replace it.", path);
         nm_strings_push(import->arena, &paths, path);
     }
-    for (uint32_t i = 0; i < paths.n; i++)
-        if (file_write(import->files.v[i], paths.v[i]))
+    for (uint32_t i = 0; i < paths.n; i++) {
+        const struct import_file *file = import->files.v[i];
+
+        if (file->fetch_command &&
+            file_write(&mark, unsent_mark_path(import, paths.v[i])))
             return 1;
+        if (file_write(file, paths.v[i]))
+            return 1;
+        printf("Wrote %s\n", paths.v[i]);
+    }
     if (import->node_commands.n || import->volumes.n)
         printf("\nRun once, on the node %s:\n", import->host);
     for (uint32_t i = 0; i < import->node_commands.n; i++)
@@ -94,7 +120,8 @@ static int files_write(struct import *import, const char *prefix, bool can_repla
             puts("\nRun after this import:");
             is_setup = false;
         }
-        printf("  %s%s\n", file->command, import_quote_word(import, paths.v[i]));
+        printf("  %s", file->command);
+        file_print_argument(import, file, paths.v[i]);
     }
     files_print_fetch_commands(import, paths);
     return 0;

@@ -216,7 +216,7 @@ def test_full_variable_keeps_the_values_of_the_previous_job():
 def test_failed_write_keeps_the_values():
     checkout = Checkout('same-port', None)
     checkout.set_release('1')
-    checkout.run('nomad job import compose.yaml')
+    checkout.run('nomad job import compose.yaml && rm *.unsent')
     files = checkout.run('sha256sum *')
     check_contains(checkout.run("trap '' XFSZ; ulimit -f 0; ! nomad job import -force compose.yaml"), 'Failed to write')
     check_equal(checkout.run('sha256sum *'), files)
@@ -342,12 +342,14 @@ def test_import_in_a_new_folder_replaces_nothing():
     command, states = 'nomad job import -force -host absent compose.yaml', []
     for checkout, service, prefix in (first, 'db', ''), (second, 'store', '! '):
         checkout.file.write_text(text % service)
-        output = checkout.run(command)
+        checkout.run(command)
+        output = checkout.run(command)  # The folder has files that were never sent.
         for line in re.findall(r'^  (nomad (?:var|job) .*)', output, re.M):
-            checkout.run(prefix + line.replace('job run', 'job run -detach'))
+            checkout.run(f'{prefix}({line.replace("job run", "job run -detach")})')
         states.append((agent.get('/v1/var/nomad/jobs/same-port')['Items'],
                        agent.get('/v1/job/same-port')['Version']))
     check_equal(*states)
+    check_contains(first.run(command), 'nomad job run same-port.nomad.hcl')
     second.run(' && '.join(re.findall(r'^  # (nomad .*)', output, re.M)))
     check_contains(second.run(f'! {command}'), '-accept-risks: earlier-writer\n')
     second.file.write_text(text % 'db')
