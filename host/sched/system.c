@@ -504,6 +504,15 @@ static bool alloc_was_cut_short(const struct nm_alloc *alloc)
            !sched_alloc_has_finished(alloc);
 }
 
+/* Returns true if only a change of the job repeats this terminal sysbatch allocation. */
+static bool alloc_is_last_attempt(const struct sched_context *context,
+                                  const struct nm_alloc *ended)
+{
+    return sched_alloc_find_late_success(context->st, ended) ||
+           (ended->job && !sched_alloc_was_interrupted(ended) &&
+            !alloc_is_retried(ended) && !alloc_was_cut_short(ended));
+}
+
 static void system_place_copy(struct system_eval *eval, struct system_node *node,
                               struct system_group *group, int64_t index)
 {
@@ -521,14 +530,7 @@ static void system_place_copy(struct system_eval *eval, struct system_node *node
     group->vacant += is_vacant;
     if (!is_sysbatch(context) && ended && alloc_awaits_retry(context, ended))
         return;
-    if (is_sysbatch(context) && ended &&
-        sched_alloc_find_late_success(context->st, ended)) {
-        system_check_ended_alloc(eval, group, ended);
-        return;
-    }
-    if (is_sysbatch(context) && ended && ended->job &&
-        !sched_alloc_was_interrupted(ended) && !alloc_is_retried(ended) &&
-        !alloc_was_cut_short(ended)) {
+    if (is_sysbatch(context) && ended && alloc_is_last_attempt(context, ended)) {
         system_check_ended_alloc(eval, group, ended);
         return;
     }
@@ -814,8 +816,7 @@ static bool job_has_awaited_absent_node(struct sched_context *context)
 }
 
 /* Returns the last evaluation if its sysbatch work can be due on absent nodes, or NULL.
- * A new version and `nomad job eval` give up these nodes, and a start order skips them.
- */
+ * A new version and `nomad job eval` give up these nodes. */
 static const struct nm_eval *system_find_backlog(struct sched_context *context)
 {
     const struct nm_job *job = context->job;
@@ -823,7 +824,7 @@ static const struct nm_eval *system_find_backlog(struct sched_context *context)
     struct store_iter evals =
         store_evals_by_job(context->st, eval->namespace, eval->job_id);
 
-    if (!is_sysbatch(context) || sched_job_stopped(job) || context->order ||
+    if (!is_sysbatch(context) || sched_job_stopped(job) ||
         !job_has_awaited_absent_node(context))
         return NULL;
     store_iter_reverse(&evals);
@@ -860,6 +861,50 @@ static bool node_is_in_backlog(struct sched_context *context, const struct nm_no
     return false;
 }
 
+/* Returns how many copies of a sysbatch group the node has not run to their end. */
+static int64_t node_count_open_work(struct sched_context *context,
+                                    const struct system_node *node,
+                                    const struct nm_task_group *group)
+{
+    int64_t count = group->count;
+
+    for (uint32_t i = 0; i < node->ended.n; i++) {
+        const struct nm_alloc *ended = node->ended.v[i];
+        int64_t index = sched_alloc_index(ended->name);
+        struct nm_alloc *unused;
+
+        ctx_count_work(context, WORK_VISIT);
+        if (!nm_streq(ended->task_group, group->name) || index >= group->count)
+            continue;
+        ctx_count_work(context, node->ended.n / 8 * WORK_VISIT);
+        if (ended == allocs_find_latest(&node->ended, group->name, index) &&
+            alloc_is_last_attempt(context, ended) &&
+            alloc_compare_with_job(context, ended, group, &unused) != UPDATE_DESTRUCTIVE)
+            count--;
+    }
+    return count;
+}
+
+/* Returns the open work of the nodes that the group selects, but at most `limit`. */
+static int64_t group_count_open_work(struct system_eval *eval,
+                                     const struct nm_task_group *group, int64_t limit)
+{
+    struct sched_context *context = eval->context;
+    int64_t count = 0;
+
+    for (const struct system_node *node = eval->first; node && count < limit;
+         node = node->next) {
+        struct group_request *request =
+            &selector_get(context, context->job, group)->request;
+
+        if (node->eligible &&
+            group_request_selects_node(request, view_find_slot(context->v, node->id)))
+            count += node_count_open_work(context, node, group);
+        ctx_count_work(context, WORK_VISIT);
+    }
+    return NM_MIN(count, limit);
+}
+
 /* Keeps the queued sysbatch work that this evaluation has found on none of the earlier
  * nodes, or has not searched for because the schedule of its group is closed. */
 static void system_keep_backlog(struct system_eval *eval, const bool *is_filtered)
@@ -877,8 +922,10 @@ static void system_keep_backlog(struct system_eval *eval, const bool *is_filtere
         int64_t absent = counts ? counts->queued : 0;
 
         if (group_order_is_closed(eval->group[i].order) && eval->group[i].tg->count)
-            queued_set(context, name, absent);
-        if (!last)
+            queued_set(context, name,
+                       last ? absent
+                            : group_count_open_work(eval, eval->group[i].tg, absent));
+        if (!last || context->order) /* A start order skips absent nodes. */
             continue;
         for (size_t k = 0; absent > 0 && k < eval->n; k++) {
             if (!is_filtered[k] && nm_streq(eval->place[k].tg->name, name) &&
