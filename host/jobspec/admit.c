@@ -2,6 +2,7 @@
 /* Adds implied constraints to the groups and tasks of a submitted job, and adds the
  * server's configured identities to its tasks and services. A constraint that is already
  * there is not added again. */
+#include "jobspec/admission/implied.h"
 #include "jobspec/internal.h"
 
 /* ---- implied constraints ----------------------------------------------------------- */
@@ -311,6 +312,24 @@ static void needs_add_ingress(const struct nm_task_group *group,
         needs_add(needs, attribute, "=", "true");
 }
 
+static void needs_add_identities(struct admit_needs *needs)
+{
+    needs_add(needs, "${attr.nomad.version}", "semver", ">= 1.7.0-a");
+}
+
+/* Appends those of the constraints to `others` that `needs` does not have yet. */
+static void needs_list_others(struct admit_needs *needs, const nm_list *constraints,
+                              nm_list *others)
+{
+    for (uint32_t i = 0; i < constraints->n; i++) {
+        struct nm_constraint *constraint = constraints->v[i];
+
+        if (needs_add_key(needs, nm_s(constraint->l_target), nm_s(constraint->operand),
+                          nm_s(constraint->r_target)))
+            nm_list_push(needs->arena, others, constraint);
+    }
+}
+
 static void group_add_implied_constraints(struct nm_task_group *tg,
                                           const nomad_strings *providers,
                                           struct admit_needs *needs)
@@ -427,10 +446,39 @@ int jobspec_admit_by(struct nm_job *job, const struct jobspec_admission *admissi
         struct admit_needs needs = needs_init(&tg->constraints, arena);
         group_add_implied_constraints(tg, &providers, &needs);
         if (group_set_identities(tg, admission, arena))
-            needs_add(&needs, "${attr.nomad.version}", "semver", ">= 1.7.0-a");
+            needs_add_identities(&needs);
         nm_places_done(&needs.keys);
     }
     return r;
+}
+
+nm_list jobspec_group_list_own_constraints(const struct nm_job *job,
+                                           const struct nm_task_group *group,
+                                           struct nm_arena *arena)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *scratch = nm_arena_new();
+    nomad_strings providers = job_secret_providers(job, scratch);
+    nm_list implied = { 0 }, own = { 0 };
+    struct admit_needs needs = needs_init(&implied, arena);
+    struct nm_task_group bare = *group;
+
+    /* Admit a copy without constraints, so that no second list of the rules exists. */
+    bare.tasks = (nm_list){ 0 };
+    for (uint32_t i = 0; i < group->tasks.n; i++) {
+        struct nm_task *task = nm_arena_mem(scratch, group->tasks.v[i], sizeof *task);
+
+        task->constraints = (nm_list){ 0 };
+        nm_list_push(scratch, &bare.tasks, task);
+    }
+    group_add_implied_constraints(&bare, &providers, &needs);
+    needs_add_identities(&needs);
+    for (uint32_t i = 0; i < bare.tasks.n; i++)
+        needs_list_others(&needs, &NM_AT(nm_task, bare.tasks, i)->constraints, &implied);
+    needs_list_others(&needs, &group->constraints, &own);
+    for (uint32_t i = 0; i < group->tasks.n; i++)
+        needs_list_others(&needs, &NM_AT(nm_task, group->tasks, i)->constraints, &own);
+    nm_places_done(&needs.keys);
+    return own;
 }
 
 void jobspec_admit(struct nm_job *job, struct nm_arena *arena)

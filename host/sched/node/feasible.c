@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Checks the feasibility of nodes and caches the answers per class: see feasible.h. */
+#include "jobspec/admission/implied.h"
 #include "jobspec/jobspec.h"
 #include "sched/ctx.h"
 #include "sched/node/devices.h"
@@ -474,11 +475,26 @@ bool group_request_can_run_on(struct group_request *request, uint32_t slot)
     return ok;
 }
 
+static const nm_list *request_get_own_constraints(struct group_request *request)
+{
+    if (request->own_constraints)
+        return request->own_constraints;
+    request->own_constraints = NM_GET(request->arena, nm_list);
+    if (request->n_constraints) {
+        *request->own_constraints =
+            jobspec_group_list_own_constraints(request->job, request->tg, request->arena);
+        ctx_count_work(request->context,
+                       WORK_DECODE + request->job->task_groups.n * WORK_VISIT);
+    }
+    return request->own_constraints;
+}
+
 bool group_request_selects_node(struct group_request *request, uint32_t slot)
 {
-    for (size_t i = 0; i < request->n_constraints; i++)
-        if (constraint_check_node(request, request->v->node[slot].node,
-                                  request->constraint[i]))
+    const nm_list *own = request_get_own_constraints(request);
+
+    for (uint32_t i = 0; i < own->n; i++)
+        if (constraint_check_node(request, request->v->node[slot].node, own->v[i]))
             return false;
     return !request_check_job(request, slot);
 }

@@ -80,6 +80,8 @@ struct group_request {
     /* constraints of the group, then of its tasks */
     const struct nm_constraint **constraint;
     size_t n_constraints;
+    /* the same without implied constraints; NULL until the first use */
+    nm_list *own_constraints;
 };
 void group_request_init(struct group_request *request, const struct nm_job *job,
                         const struct nm_task_group *tg,
@@ -98,8 +100,8 @@ const char *group_request_check_in_place(struct group_request *request, uint32_t
 /* Returns true if the node is feasible, without an effect on the eligibility that the
  * evaluation stores. */
 bool group_request_can_run_on(struct group_request *request, uint32_t slot);
-/* Returns true if the node meets all constraints. It can still lack a driver or a volume.
- */
+/* Returns true if the node meets the constraints of the job's author. The node can still
+ * lack a driver, a volume, or a feature that an implied constraint requires. */
 bool group_request_selects_node(struct group_request *request, uint32_t slot);
 
 /* Returns true if a list of constraints uses the operator. */
