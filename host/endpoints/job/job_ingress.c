@@ -221,12 +221,23 @@ static void job_check_routes(struct endpoint_call *call, const struct nm_job *jo
                             INGRESS_NAMESPACE_ROUTES_MAX));
 }
 
-static bool nodes_have_ingress_plugin(struct endpoint_call *call, const char *type)
+static bool node_is_available_to_job(const struct nm_node *node, const struct nm_job *job)
+{
+    return nm_state_is(node->status, NM_NODE_READY) &&
+           (nm_streq(job->node_pool, "all") ||
+            nm_streq(job->node_pool, node->node_pool)) &&
+           sched_datacenter_matches(&job->datacenters, node->datacenter);
+}
+
+static bool nodes_have_ingress_plugin(struct endpoint_call *call,
+                                      const struct nm_job *job, const char *type)
 {
     _cleanup_free_ char *key = nm_asprintf(NM_INGRESS_PLUGIN_ATTRIBUTE "%.256s", type);
     struct store_iter nodes = store_nodes(endpoint_store(call), NULL);
 
     for (const struct nm_node *node; (node = store_next(&nodes)) != NULL;) {
+        if (!node_is_available_to_job(node, job))
+            continue;
         /* A node of version 1 has one plugin, and does not list it. */
         if (nm_streq(nm_map_value(&node->attributes, key), "true") ||
             (jobspec_ingress_version_1_has_plugin(type) &&
@@ -236,8 +247,8 @@ static bool nodes_have_ingress_plugin(struct endpoint_call *call, const char *ty
     return false;
 }
 
-/* Refuses to update a system job to a plugin that no node has. The scheduler would stop
- * all allocations, because their nodes no longer meet the constraints. */
+/* Refuses to update a system job to a plugin that none of its nodes has. Without a
+ * deployment, the scheduler would stop all allocations. */
 static void job_check_new_plugins(struct endpoint_call *call, const struct nm_job *job,
                                   nomad_strings *errors)
 {
@@ -254,11 +265,12 @@ static void job_check_new_plugins(struct endpoint_call *call, const struct nm_jo
     for (uint32_t i = 0; i < job->task_groups.n; i++) {
         proxy = jobspec_group_find_ingress_plugin(job->task_groups.v[i]);
         if (!proxy || nm_map_put(seen, nm_s(proxy->type), seen) ||
-            nodes_have_ingress_plugin(call, nm_s(proxy->type)))
+            nodes_have_ingress_plugin(call, job, nm_s(proxy->type)))
             continue;
         nm_strings_push(call->arena, errors,
                         nm_arena_printf(call->arena,
-                                        "ingress_plugin: no node has the plugin %s; "
+                                        "ingress_plugin: no node has the plugin %s and "
+                                        "is ready in the job's pool and datacenters; "
                                         "correct the type, or install the plugin first",
                                         nm_quoted(call->arena, nm_s(proxy->type))));
         return;

@@ -990,8 +990,21 @@ static struct nm_job_register_request *system_request_new(struct world *world,
     return request;
 }
 
+static void node_set_pool(struct world *world, const char *pool, const char *status)
+{
+    struct nm_node_register_request *request = REQ(world, nm_node_register_request);
+
+    request->node = NM_COPY(nm_arena_of(request), nm_node,
+                            store_node(world->server->store, world->toy[0].id));
+    request->opt.auth_token = world->toy[0].secret;
+    request->node->node_pool = pool;
+    request->node->status = status;
+    world_call(world, RPC_node_register, request);
+}
+
 static void system_update_needs_a_node_with_its_plugin(void **state)
 {
+    struct nm_job_register_request *request;
     static const char other[] = ",\"User\":\"u\",\"IngressPlugin\":{\"Type\":\"other\"}";
     struct world *world = *state;
 
@@ -1004,6 +1017,16 @@ static void system_update_needs_a_node_with_its_plugin(void **state)
     call_fails_with(world, RPC_job_register, system_request_new(world, other),
                     "no node has the plugin");
     node_set_attribute(world, "ingress.plugin.other", "true");
+    request = system_request_new(world, other);
+    request->job->datacenters = (nomad_strings){ 1, (const char *[]){ "elsewhere" } };
+    call_fails_with(world, RPC_job_register, request, "no node has the plugin");
+    node_set_pool(world, "other", "ready");
+    call_fails_with(world, RPC_job_register, system_request_new(world, other),
+                    "no node has the plugin");
+    node_set_pool(world, "default", "down");
+    call_fails_with(world, RPC_job_register, system_request_new(world, other),
+                    "no node has the plugin");
+    node_set_pool(world, "default", "ready");
     world_call(world, RPC_job_register, system_request_new(world, other));
 }
 
