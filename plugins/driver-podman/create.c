@@ -454,8 +454,8 @@ static void body_set_labels(const struct nomad_task *task, const struct config *
 {
     json_t *object = json_from_map(&config->labels);
 
-    json_object_set_new(object, "com.hashicorp.nomad.alloc_id",
-                        json_string(task->alloc_id));
+    json_object_set_new(object, ALLOC_LABEL, json_string(task->alloc_id));
+    joiner_set_labels(task, object);
     json_object_set_new(object, TASK_LABEL, json_string(task->id));
     json_object_set_new(body, "labels", object);
 }

@@ -164,7 +164,7 @@ static int podman_validate(struct nomad_instance *in, const void *task_config)
 }
 
 /* ---- exit and removal -------------------------------------------------------------- */
-enum outcome { RUNS, ENDED, GONE, AWAY, UNNOTED };
+enum outcome { RUNS, ENDED, DISPLACED, GONE, AWAY, UNNOTED };
 
 static bool container_was_started(const json_t *state)
 {
@@ -202,9 +202,21 @@ static enum outcome container_inspect(struct engine_container *container)
             container->exit.signal = container->exit.code - 128;
         container->exit.interrupted =
             outcome == ENDED && box_is_interrupted(container, state);
+        if (outcome == ENDED && joiner_is_displaced(answer.json))
+            outcome = DISPLACED;
     }
     answer_done(&answer);
     return outcome;
+}
+
+static void container_report_displaced(struct engine_container *container)
+{
+    container->task->host->driver->event(
+        container->task, "The driver has stopped this task, because the task whose "
+                         "namespace it joins restarts");
+    box_report(container, container->exit.code
+                              ? NULL
+                              : "the container was stopped: the result is unknown");
 }
 
 static int container_is_closing(void *ref)
@@ -226,13 +238,15 @@ static void *container_wait_exit(void *arg)
         struct nomad_http_response rs = { 0 };
         enum outcome outcome = container_inspect(container);
 
-        if (outcome == ENDED || outcome == GONE || outcome == UNNOTED) {
+        if (outcome != RUNS && outcome != AWAY) {
             if (box_is_closing(container))
                 break;
             if (outcome == UNNOTED)
                 container->exit.code = -1;
             if (outcome == GONE)
                 box_report_removed(container);
+            else if (outcome == DISPLACED)
+                container_report_displaced(container);
             else
                 box_report(container, outcome == UNNOTED
                                           ? "Podman was killed while it started the "
@@ -300,9 +314,8 @@ static int container_create(struct nomad_task *task, json_t *body, char *id, siz
     r = engine_request(task, task->instance, "POST", body, &answer, "/containers/create");
     if (r == 0 && strstr(answer.message, "name is already in use"))
         r = nomad_fail(task, -EIO,
-                       "cannot remove the previous container \"%s\". If another task "
-                       "joins it with network_mode, use network { mode = \"bridge\" } in "
-                       "the group instead",
+                       "cannot remove the previous container \"%s\". Remove the "
+                       "containers outside of this allocation that join it",
                        name);
     if (r == 0 && answer.status >= 300)
         r = nomad_fail(task, engine_get_error_code(answer.message),
@@ -425,8 +438,11 @@ static int container_start_once(struct nomad_task *task, char *id, size_t size)
     if (r == 0 && strstr(config->network_mode, "slirp4netns") == config->network_mode)
         r = metadata_report_gap(task,
                                 "slirp4netns connects from outside of the container");
-    if (r == 0)
+    if (r == 0) {
+        /* The check of the image can already need the name of the container. */
+        joiners_remove(task, json_text(body, "name"));
         r = request_check_image(task, body);
+    }
     if (r == 0)
         r = namespace_wait_for_owner(task, json_object_get(body, "netns"), "network_mode",
                                      &joins_task);

@@ -66,6 +66,14 @@ extern const struct nomad_schema settings_schema, config_schema, state_schema;
 
 /* label: ID of the task run that created the container */
 #define TASK_LABEL "nomad.task_id"
+#define ALLOC_LABEL "com.hashicorp.nomad.alloc_id"
+
+/* joiners.c: adds the labels with which another task can stop this one. */
+void joiner_set_labels(const struct nomad_task *task, json_t *labels);
+/* Stops and removes the containers of the allocation that join container `owner`. */
+void joiners_remove(struct nomad_task *task, const char *owner);
+/* Returns true if joiners_remove() has stopped the container with this description. */
+bool joiner_is_displaced(const json_t *container);
 
 /* create.c: returns the body of POST /containers/create, or NULL after nomad_fail. */
 json_t *container_json(struct nomad_task *task, const char *image);

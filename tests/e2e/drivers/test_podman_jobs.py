@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tasks of the driver podman: their environment and output, restarts of the agent and of Podman, and their end."""
+import os
 import urllib.request
 
 import pytest
@@ -218,3 +219,29 @@ def test_node_is_closed_by_default(podman):
     for number, setting in enumerate(attacks.values()):
         check_contains(str(wait_for_end(agent, f'attack-{number}')['Events']), setting)
     check_equal(podman.run_client('ps', '--all', '--quiet').strip(), '')
+
+
+def test_task_restarts_while_another_joins_its_network(agent, podman):
+    def task_new(name, script, **config):
+        config |= {'image': 'localhost/web:1', 'command': 'sh', 'args': ['-c', script]}
+        return {'Name': name, 'Driver': 'podman', 'Config': config,
+                'KillSignal': 'SIGUSR1', 'Resources': {'CPU': 50, 'MemoryMB': 32}}
+
+    wait = 'trap "touch /alloc/$NOMAD_TASK_NAME; exit 0" USR1; echo up; sleep 600 & wait'
+    owner = task_new('owner', wait, network_mode='none')
+    owner['Lifecycle'] = {'Hook': 'prestart', 'Sidecar': True}
+    joiner = task_new('t', f'ls /alloc/t; {wait}', network_mode='task:owner')
+    group = {'Name': 'g', 'Tasks': [owner, joiner],
+             'RestartPolicy': {'Attempts': 20, 'Delay': 10**9}}
+    agent.put('/v1/jobs', {'Job': {'ID': 'pair', 'TaskGroups': [group]}})
+    alloc = agent.wait_for_alloc('pair', 'running')['ID']
+    agent.until(lambda: agent.allocs('pair')[0]['TaskStates']['t']['State'] == 'running',
+                'the joiner')
+    agent.wait_for_log(alloc, 'up', '-task=t')
+    agent.cli('alloc', 'restart', '-task', 'owner', alloc)
+    agent.wait_for_log(alloc, '/alloc/t', '-task=t')  # It has handled its kill_signal.
+    pids = podman.run_client('ps', '--all', '--format={{.Pid}}').split()
+    first, second = (os.readlink(f'/proc/{pid}/ns/net') for pid in pids)
+    check_equal(first, second)
+    events = agent.allocs('pair')[0]['TaskStates']['t']['Events']
+    check_equal([e['ExitCode'] for e in events if e['Type'] == 'Terminated'], [-1])
