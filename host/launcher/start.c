@@ -138,7 +138,10 @@ int op_check(struct launcher_state *launcher, const struct op_request *request,
         return code;
     if (!nm_empty(spec.root)) /* The task is isolated, but has no folder yet. */
         spec.root = nm_arena_printf(request->arena, "%s/task", launcher->alloc_path);
-    spec.flags = NOMAD_NS_PID; /* The user or pid_mode can still be unknown. */
+    /* The user can still be unknown, and a request can omit all namespaces. */
+    if (nm_empty(spec.user) || !(spec.flags & NOMAD_NS_MOUNT))
+        spec.flags = NOMAD_NS_PID;
+    spec.flags &= NOMAD_NS_PID;
     spec.netns = "";
     return spec_complete(launcher, &spec, request->arena, error);
 }

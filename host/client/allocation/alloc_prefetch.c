@@ -28,6 +28,7 @@
 #include "base/backoff.h"
 #include "client/allocation/allocation.h"
 #include "client/hooks/artifact_stage.h"
+#include "client/hooks/hook_metadata.h"
 #include "client/network/network.h"
 #include "client/network/providers.h"
 #include "client/node/node.h"
@@ -48,6 +49,7 @@ struct alloc_prefetch_download {
     struct artifacts_hook *artifacts;
     struct user_check *user_check;
     struct policy_request *policy_request;
+    struct policy_request *metadata_request;
     struct policy_request *network_request; /* only the first task has one */
     struct plugin_request *connect_request; /* precedes network_request */
     struct plugin_request *device_request;
@@ -205,19 +207,42 @@ static int task_list_host_mounts(struct task_runner *task, struct nm_arena *aren
     return 0;
 }
 
-/* Checks the destinations of templates that have no variables. */
-static int task_check_templates(struct task_runner *task, struct nm_arena *arena,
-                                struct nm_error *reterr)
+/* Returns the paths in the allocation's folder that templates and identities name. */
+static nomad_strings task_list_paths(const struct task_runner *task,
+                                     struct nm_arena *arena)
 {
-    const nm_list *templates = &task->task->templates;
-    const struct task_env *env = templates->n ? task_runner_env(task, arena) : NULL;
+    const struct nm_task *spec = task->task;
+    nomad_strings paths = { 0 };
 
-    for (uint32_t i = 0; i < templates->n; i++) {
-        const char *path = nm_s(NM_AT(nm_template, *templates, i)->dest_path);
+    for (uint32_t i = 0; i < spec->templates.n; i++) {
+        const struct nm_template *template = spec->templates.v[i];
 
-        if (!strchr(path, '$') && !hook_path(task, env, arena, path, true, reterr))
-            return reterr->code;
+        nm_strings_push(arena, &paths, nm_s(template->dest_path));
+        if (nm_empty(template->embedded_tmpl) &&
+            !task->alloc->client->o.template_any_file)
+            nm_strings_push(arena, &paths, nm_s(template->source_path));
     }
+    for (uint32_t i = 0; i <= spec->identities.n; i++) {
+        const struct nm_workload_identity *identity =
+            i < spec->identities.n ? spec->identities.v[i] : spec->identity;
+
+        if (identity && identity->file && !nm_empty(identity->filepath))
+            nm_strings_push(arena, &paths, identity->filepath);
+    }
+    return paths;
+}
+
+/* Checks the paths whose variables are known. */
+static int task_check_paths(struct task_runner *task, struct nm_arena *arena,
+                            struct nm_error *reterr)
+{
+    nomad_strings paths = task_list_paths(task, arena);
+    const struct task_env *env = paths.n ? task_runner_env(task, arena) : NULL;
+
+    for (uint32_t i = 0; i < paths.n; i++)
+        if (value_is_known(task, env, arena, nm_value_str(arena, paths.v[i])) &&
+            !hook_path(task, env, arena, paths.v[i], true, reterr))
+            return reterr->code;
     return 0;
 }
 
@@ -431,7 +456,8 @@ static struct policy_request *policy_request_new(struct alloc_prefetch_download 
 static size_t download_cancel_checks(struct alloc_prefetch_download *download)
 {
     struct policy_request *requests[] = { download->policy_request,
-                                          download->network_request };
+                                          download->network_request,
+                                          download->metadata_request };
     size_t count = download->device_request ? 1 : 0;
 
     if (download->connect_request) {
@@ -447,6 +473,7 @@ static size_t download_cancel_checks(struct alloc_prefetch_download *download)
         count++;
     }
     download->policy_request = download->network_request = NULL;
+    download->metadata_request = NULL;
     return count;
 }
 
@@ -735,7 +762,7 @@ static void download_start_image(struct alloc_prefetch_download *download)
         return;
     if (hook_validate_check(task, &error) < 0 || hook_volumes_check(task, &error) < 0 ||
         hook_storage_check(task, &error) < 0 ||
-        task_check_templates(task, arena, &error) < 0 ||
+        task_check_paths(task, arena, &error) < 0 ||
         task_list_host_mounts(task, arena, &mounts, &error) < 0) {
         prefetch_reject(task, &error);
         return;
@@ -749,9 +776,39 @@ static void download_start_image(struct alloc_prefetch_download *download)
         download_call_driver(download, *plugin_fact(task->plugin, FACT_UNKNOWN_OPTIONS));
 }
 
+static void download_on_metadata(const struct launcher_answer *answer, void *arg)
+{
+    _cleanup_free_ struct policy_request *request = arg;
+    struct alloc_prefetch_download *download = request->download;
+    struct nm_error error = { 0 };
+
+    if (!download)
+        return;
+    download->metadata_request = NULL;
+    if (hook_metadata_refuses(download->task, answer, &error))
+        prefetch_reject(download->task, &error);
+    download_finish(download);
+}
+
+/* Checks that a node that can be in a cloud can deny metadata services to the task. */
+static void download_check_metadata(struct alloc_prefetch_download *download)
+{
+    struct task_runner *task = download->task;
+    const struct client *client = task->alloc->client;
+
+    if (client->cloud == CLOUD_NONE || !task->plugin ||
+        !plugin_is_described(task->plugin) || !hook_metadata_needs_groups(task))
+        return;
+    download->metadata_request = policy_request_new(download);
+    launcher_create_metadata_groups(client->launcher, client->o.agent_ports,
+                                    NM_COUNT(client->o.agent_ports), download_on_metadata,
+                                    download->metadata_request);
+}
+
 static void download_start(struct alloc_prefetch_download *download)
 {
     download_start_image(download);
+    download_check_metadata(download);
     download_start_artifacts(download);
 }
 

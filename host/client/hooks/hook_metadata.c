@@ -4,7 +4,8 @@
  *
  * If the node cannot enforce the denial, the task fails. Only on a machine that is known
  * to be outside of a cloud, the task starts with a warning. */
-#include "client/hooks/hooks.h"
+#include "client/hooks/hook_metadata.h"
+
 #include "plugin/facts.h"
 
 static bool task_is_isolated(const struct task_runner *task)
@@ -25,21 +26,37 @@ static bool task_is_isolated(const struct task_runner *task)
            !(plugin_driver_flags(driver) & NOMAD_RUNS_ELSEWHERE);
 }
 
+bool hook_metadata_needs_groups(const struct task_runner *task)
+{
+    return !client_allows_metadata(task->alloc->client, task->alloc->alloc->namespace) &&
+           task_is_isolated(task);
+}
+
+/* Returns true if the launcher has exited, and so has not reported a lack of support. */
+static bool answer_is_lost(const struct launcher_answer *answer)
+{
+    return answer->code == -EPIPE || answer->code == -ECANCELED;
+}
+
+bool hook_metadata_refuses(const struct task_runner *task,
+                           const struct launcher_answer *answer, struct nm_error *reterr)
+{
+    if (answer->code >= 0)
+        return false;
+    nm_fail(reterr, answer->code,
+            "the node cannot deny metadata services to this task: %s. The operator "
+            "can allow them with the client's option \"metadata.namespaces\"",
+            nm_empty(answer->error) ? nm_code_text(answer->code) : answer->error);
+    return !answer_is_lost(answer) && task->alloc->client->cloud != CLOUD_NONE;
+}
+
 static void hook_metadata_on_ready(const struct launcher_answer *answer, void *arg)
 {
     struct task_runner *task = arg;
     struct nm_error error = { 0 };
-    bool fails;
+    bool fails = hook_metadata_refuses(task, answer, &error) || answer_is_lost(answer);
 
     task->denies_metadata = answer->code == 0;
-    if (answer->code < 0)
-        nm_fail(&error, answer->code,
-                "the node cannot deny metadata services to this task: %s. The operator "
-                "can allow them with the client's option \"metadata.namespaces\"",
-                nm_empty(answer->error) ? nm_code_text(answer->code) : answer->error);
-    /* A launcher that has exited has not reported a lack of support. */
-    fails = answer->code == -EPIPE || answer->code == -ECANCELED ||
-            (answer->code < 0 && task->alloc->client->cloud != CLOUD_NONE);
     if (answer->code < 0 && !fails) {
         struct nm_task_event *event = task_event_new("Task hook message");
 
@@ -57,7 +74,7 @@ void hook_metadata_start(struct task_runner *task)
 
     /* The driver of such a task enforces the denial without the node's control groups. */
     task->denies_metadata = !is_allowed && task_runs_elsewhere(task);
-    if (is_allowed || !task_is_isolated(task)) {
+    if (!hook_metadata_needs_groups(task)) {
         task_runner_hook_end(task, NULL);
         return;
     }

@@ -211,6 +211,7 @@ static uint32_t rooted_exec_flags(const struct nomad_task *task)
 int rooted_prefetch(struct nomad_task *task)
 {
     const struct rooted_settings *settings = task->instance->config;
+    const struct rooted_config *config = task->config;
     const char *caps[CAPS_MAX + DEFAULT_CAPS_N];
     struct nomad_exec_spec spec = { .size = sizeof spec,
                                     .command = "unused",
@@ -222,8 +223,10 @@ int rooted_prefetch(struct nomad_task *task)
 
     if (code < 0)
         return code;
+    if (*config->pid_mode) /* An empty mode can also be an unknown one. */
+        spec.flags = rooted_exec_flags(task);
     spec.capabilities =
-        (nomad_strings){ caps_select(settings, task->config, uid == 0, caps), caps };
+        (nomad_strings){ caps_select(settings, config, uid == 0, caps), caps };
     return task->host->driver->exec_start(task, &spec, &(struct nomad_exec){ 0 });
 }
 

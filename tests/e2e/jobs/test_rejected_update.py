@@ -12,6 +12,7 @@ from lib.engine import Engine
 from lib.installed import launcher_allow
 from lib.kube import Kube
 from lib.podman import Podman
+from lib.sandbox import mount
 from lib.script_jobs import NO_RESTART, QUICK_UPDATE, job_submit, wait_for_deployment, wait_for_event, wait_for_new_alloc
 
 SLEEP = {'command': '/bin/sh', 'args': ['-c', 'echo $$ > local/pid; exec sleep 600']}
@@ -110,6 +111,12 @@ def test_node_checks_networks_and_programs_before_the_stop():
         agent.until(lambda: reason in str(agent.get(f'/v1/allocation/{new}')['TaskStates']), reason)
         agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
 
+    identity = {'Name': 'i', 'Audience': ['a'], 'File': True, 'Filepath': 'private/i'}
+    check_refusal("'private/i' is in", {'Identities': [identity]})
+    template = {'SourcePath': 'private/s', 'DestPath': 'local/d'}
+    check_refusal("'private/s' is in", {'Templates': [template]})
+    template = TEMPLATE | {'DestPath': 'private/${NOMAD_TASK_NAME}'}
+    check_refusal('belongs to the agent', {'Templates': [template]})
     check_refusal("the bridge 'other'", {}, **bridge_with_port(9201))
     launcher_allow(networks='other')
     with socket.create_server(('', 9200)):
@@ -144,6 +151,34 @@ def test_launcher_checks_the_process_before_the_stop():
     late = LATE | {'Driver': 'raw_exec', 'User': 'games', 'Config': {'command': '${shell}', 'args': ['-c', 'sleep 600']}}
     for task in tasks['capabilities'], tasks['users'], late:
         wait_for_event(agent, update_submit(agent, task), 'Started')
+
+
+def test_launcher_checks_pid_mode_before_the_stop():
+    launcher_allow(users='nomad')
+    agent = Agent(config='client {\n options = { "user.denylist" = "root" }\n}\n'
+                         'plugin "exec" {\n config { hardened = false }\n}').start()
+    old = update_submit(agent, {})
+    wait_for_event(agent, old, 'Started')
+    task = {'Config': {'command': '/bin/sleep', 'args': ['600'], 'pid_mode': 'host'}}
+    update_submit(agent, task | {'User': 'nomad'})
+    agent.until(lambda: 'private process namespace' in str(agent.allocs('j')), 'refusal')
+    agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+    wait_for_event(agent, update_submit(agent, task), 'Started')
+
+
+def test_node_checks_the_denial_of_metadata_before_the_stop():
+    root = pathlib.Path('/sys/fs/cgroup')
+    root = root if (root / 'cgroup.controllers').exists() else root / 'unified'
+    (root / 'nomad_no_metadata').mkdir(exist_ok=True)
+    mount('none', root / 'nomad_no_metadata', 'tmpfs')  # No program can be attached.
+    agent = Agent()
+    (agent.etc / 'plugins').mkdir(exist_ok=True)
+    (agent.etc / 'plugins/node-env_acme.so').write_text('The cloud is unknown.')
+    old = update_submit(agent.start(), {'Driver': 'raw_exec'})
+    wait_for_event(agent, old, 'Started')
+    update_submit(agent, {})
+    agent.until(lambda: 'cannot deny metadata' in str(agent.allocs('j')), 'refusal')
+    agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
 
 
 def test_listener_of_the_old_task_does_not_block_its_update():

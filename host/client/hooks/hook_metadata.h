@@ -1,0 +1,15 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The decisions of hook_metadata.c that a prefetch makes in advance. */
+#ifndef CLIENT_HOOK_METADATA_H
+#define CLIENT_HOOK_METADATA_H
+
+#include "client/hooks/hooks.h"
+
+/* Returns true if the start of the task calls launcher_create_metadata_groups(). */
+bool hook_metadata_needs_groups(const struct task_runner *task);
+/* Returns true if the answer to that call shows that the node cannot run the task. Sets
+ * `reterr` for each failed call. */
+bool hook_metadata_refuses(const struct task_runner *task,
+                           const struct launcher_answer *answer, struct nm_error *reterr);
+
+#endif
