@@ -4,11 +4,10 @@
 #include "base/clock.h"
 #include "cli/job/job_json.h"
 #include "jobspec/jobspec.h"
+#include "jobspec/periodic.h"
 #include "model/model.h"
 
 #include <unistd.h>
-
-#define ZONE_MAX (1u << 20) /* size limit of a time zone file in bytes */
 
 static const char *job_type_text(struct cli *cli, const json_t *job)
 {
@@ -116,47 +115,25 @@ static const char *list_join(struct cli *cli, const json_t *list)
 }
 
 /* Returns the next launch of a periodic job in its own time zone, or "none". */
-static const char *job_format_next_launch(struct cli *cli, const json_t *job)
+static const char *job_format_next_launch(struct cli *cli, const json_t *json)
 {
-    const json_t *periodic = json_member(job, "Periodic"),
-                 *dates = json_member(job, "Schedule");
-    int64_t start = jobspec_schedule_date_ns(json_text(dates, "StartAt"));
-    int64_t stop = jobspec_schedule_date_ns(json_text(dates, "StopAt"));
-    const char *name = json_text(periodic, "TimeZone"),
-               *spec = json_text(periodic, "Spec");
-    int64_t now = nm_now_ns(), next = NM_CRON_NONE;
-    const json_t *specs = json_member(periodic, "Specs");
-    struct nm_zone *zone = NULL;
-    struct nm_buf file = { 0 };
-    struct jobspec_cron cron;
-    struct nm_time at_zone;
+    _cleanup_free_ char *encoded = json_dumps(json, JSON_COMPACT);
+    struct nm_job *job = NM_NEW(cli->arena, nm_job);
+    int64_t now = nm_now_ns();
     char text[40], stamp[48];
-    int64_t begin, end;
+    struct nm_zone *zone;
+    struct nm_time next;
 
-    if (*name && strcmp(name, "UTC") && !strstr(name, "..") &&
-        cli_read_file(cli, nm_arena_printf(cli->arena, "/usr/share/zoneinfo/%s", name),
-                      ZONE_MAX, &file) == 0)
-        jobspec_zone_parse(file.p, file.n, cli->arena, &zone);
-    nm_buf_done(&file);
-    for (size_t i = 0; i < json_array_size(specs) + (*spec != '\0'); i++) {
-        const char *s = i < json_array_size(specs)
-                            ? json_string_value(json_array_get(specs, i))
-                            : spec;
-        int64_t at =
-            jobspec_cron_parse(nm_s(s), &cron, &cli->err) < 0
-                ? NM_CRON_NONE
-                : jobspec_cron_next(&cron, zone, NM_MAX(now, start - 1) / NM_SECOND);
-        if (next == NM_CRON_NONE || at < next) /* the rule of periodic_next() */
-            next = at;
-    }
-    if (next == NM_CRON_NONE || (stop && next * NM_SECOND >= stop) ||
-        !json_bool(periodic, "Enabled"))
+    if (!encoded || nm_json_decode(&nm_job_schema, job, encoded, strlen(encoded),
+                                   NM_JSON_CLIENT, cli->arena, NM_UNREAD) < 0)
+        return "unknown";
+    if (job->periodic && !jobspec_zone_load(job->periodic->time_zone, cli->arena, &zone))
+        return "unknown (this machine lacks the time zone)";
+    next = jobspec_periodic_next(job, now);
+    if (nm_time_is_zero(next))
         return "none";
-    nm_duration_text((next - now / NM_SECOND) * NM_SECOND, text);
-    at_zone = nm_time_from_ns(next * NM_SECOND);
-    if (zone)
-        at_zone.zone_min = (int16_t)(jobspec_zone_offset(zone, next, &begin, &end) / 60);
-    nm_time_rfc3339(at_zone, stamp);
+    nm_duration_text(nm_time_to_ns(next) - now / NM_SECOND * NM_SECOND, text);
+    nm_time_rfc3339(next, stamp);
     return nm_arena_printf(cli->arena, "%s (%s from now)", stamp, text);
 }
 
