@@ -4,6 +4,7 @@
  * there is not added again. */
 #include "jobspec/admission/implied.h"
 #include "jobspec/internal.h"
+#include "jobspec/mesh/own_mesh.h"
 
 /* ---- implied constraints ----------------------------------------------------------- */
 /* The constraints of one group or task, and a key for each of them, so that none is added
@@ -468,6 +469,8 @@ nm_list jobspec_group_list_own_constraints(const struct nm_job *job,
         struct nm_task *task = nm_arena_mem(scratch, group->tasks.v[i], sizeof *task);
 
         task->constraints = (nm_list){ 0 };
+        if (jobspec_task_is_own_proxy(task))
+            jobspec_task_set_own_proxy(task, scratch);
         nm_list_push(scratch, &bare.tasks, task);
     }
     group_add_implied_constraints(&bare, &providers, &needs);
