@@ -38,10 +38,12 @@
 #define RECENT_EVALS_MAX 256
 #define GROUP_SERVICES_MAX 64 /* names that are compared for each instance */
 #define NODE_LOST_FORMAT "Node \"%s\" is lost"
-#define STARTING_FORMAT "Group \"%s\" is starting"
+#define STARTING_SUFFIX "\" is starting"
+#define STARTING_FORMAT "Group \"%s" STARTING_SUFFIX
 #define LATE_FORMAT "An allocation of group \"%s\" has not become healthy"
 #define SHORT_FORMAT "Group \"%s\" has fewer allocations than its count"
 #define ENDED_RUN_PREFIX "Latest run: "
+#define LIVE_RUN_PREFIX "Current run: "
 /* The end of the description of an allocation that its job no longer wants. */
 #define UNWANTED_SUFFIX "due to job update"
 
@@ -1487,10 +1489,12 @@ bool health_has_fault(const struct nm_job_health *health)
 }
 
 /* Judges a periodic job by its latest run that has ended or has a fault. The verdict
- * about an ended run outlasts its garbage collection. */
+ * about an ended run outlasts its garbage collection. A later run counts if it waits,
+ * which can last forever. Ordinary starts would only cause log entries. */
 static struct health_verdict job_judge_runs(struct health_tally *tally)
 {
     const struct nm_job *job = tally->job, *run;
+    struct health_verdict verdict = { HEALTHY, NULL };
     const struct nm_job_health *health;
     struct store_iter runs =
         store_jobs(tally->store, job->namespace,
@@ -1503,16 +1507,19 @@ static struct health_verdict job_judge_runs(struct health_tally *tally)
             !nm_streq(run->parent_id, job->id))
             continue;
         if (health_has_fault(health))
-            return VERDICT(
-                tally, DEGRADED, "%s%s",
-                health->ended ? ENDED_RUN_PREFIX : "Current run: ", health->reason);
+            return VERDICT(tally, DEGRADED, "%s%s",
+                           health->ended ? ENDED_RUN_PREFIX : LIVE_RUN_PREFIX,
+                           health->reason);
         if (health->ended)
-            return (struct health_verdict){ HEALTHY, NULL };
+            return verdict;
+        if (!verdict.reason && nm_streq(health->state, state_names[PROGRESSING]) &&
+            !nm_has_suffix(nm_s(health->reason), STARTING_SUFFIX))
+            verdict = VERDICT(tally, PROGRESSING, LIVE_RUN_PREFIX "%s", health->reason);
     }
     health = store_job_health(tally->store, job->namespace, job->id);
     if (health && nm_has_prefix(nm_s(health->reason), ENDED_RUN_PREFIX))
         return (struct health_verdict){ DEGRADED, health->reason };
-    return (struct health_verdict){ HEALTHY, NULL };
+    return verdict;
 }
 
 /* Judges a job that creates children. A healthy one has a reason if none can follow. */
