@@ -905,6 +905,25 @@ static int64_t group_count_open_work(struct system_eval *eval,
     return NM_MIN(count, limit);
 }
 
+/* Returns the work that a submission during a break of the schedule leaves for the end of
+ * that break. The summary lacks this work, for example after a stop of the job. */
+static int64_t group_count_postponed_work(struct system_eval *eval,
+                                          const struct system_group *group)
+{
+    struct sched_context *context = eval->context;
+    int64_t count = 0;
+
+    if (!nm_state_is(group->order->state, NM_ORDER_SCHEDULED) ||
+        !nm_streq(context->eval->triggered_by, "job-register"))
+        return 0;
+    for (const struct system_node *node = eval->first; node; node = node->next) {
+        if (!node->live.n && system_node_is_feasible(eval, group, node))
+            count += node_count_open_work(context, node, group->tg);
+        ctx_count_work(context, WORK_VISIT);
+    }
+    return count;
+}
+
 /* Keeps the queued sysbatch work that this evaluation has found on none of the earlier
  * nodes, or has not searched for because the schedule of its group is closed. */
 static void system_keep_backlog(struct system_eval *eval, const bool *is_filtered)
@@ -921,10 +940,15 @@ static void system_keep_backlog(struct system_eval *eval, const bool *is_filtere
         const struct nm_task_group_summary *counts = nm_dict_get(&summary->summary, name);
         int64_t absent = counts ? counts->queued : 0;
 
-        if (group_order_is_closed(eval->group[i].order) && eval->group[i].tg->count)
-            queued_set(context, name,
-                       last ? absent
-                            : group_count_open_work(eval, eval->group[i].tg, absent));
+        if (group_order_is_closed(eval->group[i].order) && eval->group[i].tg->count) {
+            int64_t queued =
+                last ? absent : group_count_open_work(eval, eval->group[i].tg, absent);
+
+            /* Without queued work, the finished part would count as the whole. */
+            if (!queued && counts && counts->complete)
+                queued = group_count_postponed_work(eval, &eval->group[i]);
+            queued_set(context, name, queued);
+        }
         if (!last || context->order) /* A start order skips absent nodes. */
             continue;
         for (size_t k = 0; absent > 0 && k < eval->n; k++) {
