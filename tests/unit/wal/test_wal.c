@@ -680,7 +680,7 @@ static void model_do_random_operation(struct model *model)
         wal_write_vote(model->f.wal, model->next_term, 1, model_on_vote,
                        model_call_new(model, 0, model->next_term));
     } else if (what < 95 && !model->writer && model->acked > model->snap_done &&
-               model->acked > model->snap) {
+               model->acked > model->snap && !model->f.node->space) {
         model->making = model->snap = model->acked;
         model->writer = wal_snapshot_begin(model->f.wal, model->making,
                                            model->terms[model->making], "m", 1);
@@ -711,7 +711,7 @@ static void model_check_recovered(struct model *model)
     model->next_term = NM_MAX(model->next_term, recovered->term) + 1;
 }
 
-static void check_random_crashes(uint64_t seed, uint64_t segment_bytes)
+static void check_random_crashes(uint64_t seed, uint64_t segment_bytes, bool fills_disk)
 {
     struct model model = { .next_term = 1, .arena = nm_arena_new() };
     int lives = 0;
@@ -729,6 +729,9 @@ static void check_random_crashes(uint64_t seed, uint64_t segment_bytes)
             wal_recovered_done(&model.f.rec);
             model.f.node->crash_in = sim_between(model.f.sim, 0, 150);
             while (!model.f.node->dead) {
+                /* The log takes its spare file. The model's snapshots must not fail. */
+                if (fills_disk && !model.writer && sim_chance(model.f.sim, 0.1))
+                    model.f.node->space = !model.f.node->space;
                 model_do_random_operation(&model);
                 for (int64_t k = sim_between(model.f.sim, 0, 6);
                      k > 0 && !model.f.node->dead; k--)
@@ -754,10 +757,12 @@ static void acknowledged_writes_survive_crashes(void **state)
     (void)state;
 
     for (uint64_t seed = 1; seed <= n; seed++)
-        check_random_crashes(seed, 4096u << (seed % 3));
+        check_random_crashes(seed, 4096u << (seed % 3), false);
     /* Only a larger segment gets zeros ahead of its batches. */
     for (uint64_t seed = 1; seed <= n / 8; seed++)
-        check_random_crashes(seed, 512u << 10);
+        check_random_crashes(seed, 512u << 10, false);
+    for (uint64_t seed = 1; seed <= n / 16; seed++)
+        check_random_crashes(seed, 64u << 10, true);
 }
 
 int main(void)
