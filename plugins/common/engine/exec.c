@@ -9,12 +9,14 @@
 #include <poll.h>
 #include <pthread.h>
 #include <signal.h>
+#include <sys/param.h>
 #include <sys/socket.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "common/engine/engine.h"
 #include "common/engine/frames.h"
+#include "common/text/json_lossy.h"
 
 #define SECOND 1000000000LL
 #define INPUT_MAX (64u << 20) /* bytes that the command has not read yet */
@@ -26,18 +28,26 @@
 #define EXIT_WAIT (10 * SECOND)
 #define TAIL_AFTER (64u << 10) /* bytes of output that the host accepts without a wait */
 #define TAIL_MAX (8u << 20)    /* bytes; more than the buffers of an engine */
-/* Interval of the check that the command exists; the connection does not report this. */
-#define TAIL_CHECK_MS 100
+/* Interval of the check that the command runs; the connection does not report this. */
+#define TAIL_CHECK_MS 200
+#define TAIL_ANSWER_WAIT_NS (SECOND / 2)
+#define TAIL_RETRY_NS SECOND /* time for reading after a check without an answer */
+#define TAIL_DELAY_MAX_NS (3 * SECOND / 2)
 
-/* Soon after the end of a command, Docker discards the output that it could not send.
- * If the user reads slowly, a second thread therefore reads this last output. */
+/* Two seconds after the end of a command, Docker discards the output that it could not
+ * send. Meanwhile it does not answer requests about the command. Therefore a slow user
+ * pauses the output only while the engine confirms that the command runs. At other times,
+ * a second thread reads ahead. If output waits too long anyway, the command fails. */
 struct output_tail {
     pthread_t thread;
     pthread_mutex_t lock; /* the session releases it only while it forwards output */
-    pid_t pid;            /* of the command; 0: it has ended */
-    uint8_t *data;        /* NULL: the thread was not started */
-    size_t size, forwarded;
-    size_t start_at; /* the value of output_bytes for the next attempt to start */
+    uint8_t *data;        /* ring of TAIL_MAX bytes; NULL: the thread was not started */
+    /* Bytes since the start of the command. The ring contains their difference. */
+    _Atomic uint64_t received, forwarded;
+    /* Only the thread changes the following members. */
+    int64_t check_ns; /* monotonic time of the next check */
+    int64_t delay_ns; /* time that output has waited since the last confirmation */
+    uint64_t counted; /* the value of `received` at the last update of delay_ns */
 };
 
 struct engine_exec_session {
@@ -48,7 +58,6 @@ struct engine_exec_session {
     int64_t deadline_ns; /* monotonic; 0: none */
     struct engine_frames frames;
     struct output_tail tail;
-    size_t output_bytes;
     char *input; /* bytes from input_at to input_n are not yet sent to the command */
     size_t input_at, input_n, input_size;
     /* closed: the end of the input was sent to the engine */
@@ -196,46 +205,92 @@ static void input_send(struct engine_exec_session *session)
 }
 
 /* ---- the last output --------------------------------------------------------------- */
+/* Returns true if the engine confirms now that the command runs. */
+static bool tail_check_command(struct engine_exec_session *session)
+{
+    struct nomad_http_request request = { .method = "GET",
+                                          .timeout = { TAIL_ANSWER_WAIT_NS } };
+    struct nomad_http_response response = { 0 };
+    json_t *state = NULL;
+    bool is_running;
+
+    if (exec_now_ns() < session->tail.check_ns)
+        return false;
+    if (engine_request_raw(session->task, session->task->instance, &request, &response,
+                           "/exec/%s/json", session->id) == 0 &&
+        response.body_n)
+        state = json_parse_lossy(response.body, response.body_n);
+    session->task->host->http_free(&response);
+    is_running = json_is_true(json_object_get(state, "Running"));
+    json_decref(state);
+    if (!is_running)
+        session->tail.check_ns = exec_now_ns() + TAIL_RETRY_NS;
+    return is_running;
+}
+
+/* Counts time in which output has waited. A flow of TAIL_MAX bytes per second empties the
+ * engine's buffers in time, so received bytes reduce the delay. */
+static void tail_add_delay(struct output_tail *tail, int64_t waited_ns)
+{
+    uint64_t bytes = tail->received - tail->counted;
+
+    tail->counted += bytes;
+    if (tail->delay_ns > TAIL_DELAY_MAX_NS)
+        return;
+    tail->delay_ns += waited_ns - (int64_t)bytes * (SECOND / TAIL_MAX);
+    if (tail->delay_ns < 0)
+        tail->delay_ns = 0;
+}
+
+static void tail_read_ahead(struct engine_exec_session *session)
+{
+    struct output_tail *tail = &session->tail;
+    size_t at, space;
+    ssize_t got;
+
+    pthread_mutex_lock(&tail->lock);
+    at = (size_t)(tail->received % TAIL_MAX);
+    space = TAIL_MAX - (size_t)(tail->received - tail->forwarded);
+    got = recv(session->fd, tail->data + at, MIN(space, TAIL_MAX - at), MSG_DONTWAIT);
+    if (got > 0)
+        tail->received += (size_t)got;
+    pthread_mutex_unlock(&tail->lock);
+}
+
+/* Runs until the engine has sent all output, or until tail_stop(). */
 static void *tail_run(void *arg)
 {
     struct engine_exec_session *session = arg;
     struct output_tail *tail = &session->tail;
-    struct pollfd engine = { session->fd, 0, 0 };
-    ssize_t got = -1;
+    struct pollfd output = { session->fd, POLLIN | POLLRDHUP, 0 };
+    struct pollfd end = { session->fd, POLLRDHUP, 0 };
 
-    while (got && tail->size < TAIL_MAX && !(engine.revents & ~POLLIN)) {
-        if (!tail->pid || (kill(tail->pid, 0) < 0 && errno == ESRCH))
-            engine.events = POLLIN;
-        if (poll(&engine, 1, TAIL_CHECK_MS) <= 0)
-            continue;
-        pthread_mutex_lock(&tail->lock);
-        got = recv(session->fd, tail->data + tail->size, TAIL_MAX - tail->size,
-                   MSG_DONTWAIT);
-        if (got > 0)
-            tail->size += (size_t)got;
-        pthread_mutex_unlock(&tail->lock);
+    while (poll(&output, 1, -1) < 0 || output.revents == POLLIN) {
+        int64_t start_ns = exec_now_ns();
+        bool is_running = tail_check_command(session);
+        bool must_wait = is_running || tail->received - tail->forwarded == TAIL_MAX;
+
+        if (is_running)
+            tail->delay_ns = 0;
+        if (must_wait)
+            poll(&end, 1, TAIL_CHECK_MS);
+        tail_add_delay(tail, poll(&output, 1, 0) ? exec_now_ns() - start_ns : 0);
+        if (!must_wait)
+            tail_read_ahead(session);
     }
     return NULL;
 }
 
-static void tail_start(struct engine_exec_session *session)
+static int tail_start(struct engine_exec_session *session)
 {
     struct output_tail *tail = &session->tail;
-    struct http_answer answer;
 
-    tail->start_at *= 2;
-    if (engine_request(session->task, session->task->instance, "GET", NULL, &answer,
-                       "/exec/%s/json", session->id) == 0 &&
-        answer.status < 300) {
-        tail->pid = (pid_t)json_int(answer.json, "Pid");
-        if (tail->pid || !json_is_true(json_object_get(answer.json, "Running")))
-            tail->data = malloc(TAIL_MAX);
-    }
-    answer_done(&answer);
-    if (tail->data && pthread_create(&tail->thread, NULL, tail_run, session)) {
-        free(tail->data);
-        tail->data = NULL;
-    }
+    tail->data = malloc(TAIL_MAX);
+    if (tail->data && pthread_create(&tail->thread, NULL, tail_run, session) == 0)
+        return 0;
+    free(tail->data);
+    tail->data = NULL;
+    return nomad_fail(session->task, -ENOMEM, "cannot start a thread for the output");
 }
 
 static void tail_stop(struct engine_exec_session *session)
@@ -247,44 +302,59 @@ static void tail_stop(struct engine_exec_session *session)
     free(session->tail.data);
 }
 
-/* Like exec_forward_output(), but also forwards the bytes that tail_run() reads. */
-static bool tail_forward_output(struct engine_exec_session *session, const uint8_t *data,
-                                size_t size)
+/* Like recv(), but first returns the bytes that tail_run() has read. */
+static ssize_t tail_receive(struct engine_exec_session *session, void *data, size_t size)
 {
     struct output_tail *tail = &session->tail;
+    size_t at = (size_t)(tail->forwarded % TAIL_MAX);
+    size_t ready = MIN((size_t)(tail->received - tail->forwarded), TAIL_MAX - at);
+    ssize_t got = (ssize_t)MIN(size, ready);
 
-    session->output_bytes += size;
-    if (!tail->data && !session->deadline_ns && session->output_bytes >= tail->start_at)
-        tail_start(session);
-    for (;;) {
-        bool is_valid;
-
-        pthread_mutex_unlock(&tail->lock);
-        is_valid = exec_forward_output(session, data, size);
-        pthread_mutex_lock(&tail->lock);
-        if (!is_valid || tail->forwarded == tail->size)
-            return is_valid;
-        data = tail->data + tail->forwarded;
-        size = tail->size - tail->forwarded;
-        tail->forwarded = tail->size;
-    }
+    if (got)
+        memcpy(data, tail->data + at, (size_t)got);
+    else if ((got = recv(session->fd, data, size, MSG_DONTWAIT)) > 0)
+        tail->received += (size_t)got;
+    if (got > 0)
+        tail->forwarded += (size_t)got;
+    return got;
 }
 
 /* ---- session ----------------------------------------------------------------------- */
 /* Reads output once. Returns 1 at its end, 0 if more can follow, or a negative code. */
 static int output_read(struct engine_exec_session *session)
 {
+    struct output_tail *tail = &session->tail;
     uint8_t buf[32768];
-    ssize_t n = recv(session->fd, buf, sizeof buf, MSG_DONTWAIT);
+    ssize_t n = tail_receive(session, buf, sizeof buf);
+    bool is_valid;
 
     if (n < 0 && (errno == EINTR || errno == EAGAIN))
         return 0;
     if (n <= 0)
         return 1; /* also after an error: the exit code shows what happened */
-    if (!tail_forward_output(session, buf, (size_t)n))
+    if (!tail->data && !session->deadline_ns && tail->received >= TAIL_AFTER &&
+        tail_start(session) < 0)
+        return -ENOMEM;
+    pthread_mutex_unlock(&tail->lock);
+    is_valid = exec_forward_output(session, buf, (size_t)n);
+    pthread_mutex_lock(&tail->lock);
+    if (!is_valid)
         return nomad_fail(
             session->task, -EIO,
             "the container engine sent the command's output in an invalid format");
+    return 0;
+}
+
+/* Fails if the end of the output can be missing. Call tail_stop() first. */
+static int output_check_complete(const struct engine_exec_session *session)
+{
+    if (session->frames.head_n || session->frames.left)
+        return nomad_fail(session->task, -EIO,
+                          "the container engine sent only a part of the output");
+    if (session->tail.delay_ns > TAIL_DELAY_MAX_NS)
+        return nomad_fail(session->task, -EIO,
+                          "the command has ended, but the container engine may have "
+                          "discarded its last output; read the output faster");
     return 0;
 }
 
@@ -309,6 +379,7 @@ static int session_relay_streams(struct engine_exec_session *session)
     exec_resize_terminal(session);
     while (r == 0) {
         int timeout = poll_timeout(session);
+        bool has_tail = session->tail.received > session->tail.forwarded;
 
         if (timeout == 0)
             return nomad_fail(session->task, -ETIMEDOUT,
@@ -318,7 +389,7 @@ static int session_relay_streams(struct engine_exec_session *session)
         f[1].events = input_is_full(session) ? 0 : POLLIN;
         if (input_is_full(session) && (timeout < 0 || timeout > CANCEL_CHECK_MS))
             timeout = CANCEL_CHECK_MS;
-        if (poll(f, 2, timeout) < 0) {
+        if (poll(f, 2, has_tail ? 0 : timeout) < 0) {
             if (errno != EINTR)
                 return -errno;
             continue;
@@ -327,7 +398,7 @@ static int session_relay_streams(struct engine_exec_session *session)
             r = input_read(session);
         if (r == 0)
             input_send(session);
-        if (r == 0 && (f[0].revents & ~POLLOUT))
+        if (r == 0 && (has_tail || (f[0].revents & ~POLLOUT)))
             r = output_read(session);
     }
     return r < 0 ? r : 0;
@@ -444,7 +515,7 @@ int engine_exec(struct nomad_task *task, const char *id, struct nomad_exec_io *i
         .task = task,
         .io = io,
         .fd = -1,
-        .tail = { .lock = PTHREAD_MUTEX_INITIALIZER, .start_at = TAIL_AFTER },
+        .tail = { .lock = PTHREAD_MUTEX_INITIALIZER },
         .deadline_ns = io->timeout_ns ? exec_now_ns() + io->timeout_ns : 0
     };
     struct nomad_http_request rq = { .method = "POST",
@@ -479,6 +550,8 @@ int engine_exec(struct nomad_task *task, const char *id, struct nomad_exec_io *i
         if (r < 0)
             command_kill(&session);
         tail_stop(&session);
+        if (r == 0)
+            r = output_check_complete(&session);
         close(session.fd);
         free(session.input);
     }

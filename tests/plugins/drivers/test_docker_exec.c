@@ -32,8 +32,10 @@ static struct session {
     /* the caller has sent the end of its input, or a cancellation */
     bool ended, cancelled;
     bool cancel_after; /* the caller cancels when its input ends or stalls */
-    size_t written;
+    _Atomic size_t written;
     sem_t *output_sent; /* if set, the caller stops reading until it is posted */
+    _Atomic bool is_locked; /* the engine does not answer, as after a command's end */
+    bool has_frames;        /* the command has no terminal */
 } session;
 
 static int fake_engine_answer(void *arg, const struct nomad_http_request *rq,
@@ -47,6 +49,8 @@ static int fake_engine_answer(void *arg, const struct nomad_http_request *rq,
     if (strstr(rq->url, "/exec/e1/start")) {
         rs->status = 101;
         rs->fd = session.pair[0];
+    } else if (session.is_locked) {
+        return -ETIMEDOUT;
     } else if (strstr(rq->url, "/exec/e1/json")) {
         snprintf(text, sizeof text,
                  "{\"Running\":%s,\"ExitCode\":7,\"Pid\":%d,\"ContainerID\":\"%s\"}",
@@ -111,7 +115,7 @@ static int command_run(int64_t timeout_ns, void *(*engine)(void *arg),
     struct settings settings = { .pull_activity_timeout = { 60 * SECOND } };
     struct nomad_exec_io io = { .size = sizeof io,
                                 .timeout_ns = timeout_ns,
-                                .tty = true,
+                                .tty = !session.has_frames,
                                 .exit = ret,
                                 .read = caller_read,
                                 .write = caller_write,
@@ -184,6 +188,43 @@ static void *engine_write_last_output(void *arg)
     return arg;
 }
 
+/* Like Docker, discards the output that it cannot send for two seconds. */
+static void engine_write_or_discard(size_t size)
+{
+    static const char piece[10000];
+    struct timeval wait = { .tv_sec = 2 };
+
+    setsockopt(session.pair[1], SOL_SOCKET, SO_SNDTIMEO, &wait, sizeof wait);
+    for (size_t sent = 0; sent < size; sent += sizeof piece) {
+        if (send(session.pair[1], piece, sizeof piece, 0) < 0)
+            break;
+        session.is_locked = session.written > 0;
+    }
+    session.pid = 0;
+    session.is_locked = false;
+    shutdown(session.pair[1], SHUT_RDWR);
+    sem_post(session.output_sent);
+}
+
+static void *engine_end_with_backlog(void *arg)
+{
+    engine_write_or_discard(2000000);
+    return arg;
+}
+
+static void *engine_end_with_huge_backlog(void *arg)
+{
+    engine_write_or_discard(20000000);
+    return arg;
+}
+
+static void *engine_cut_frame(void *arg)
+{
+    assert_int_equal(send(session.pair[1], "\1\0\0\0\0\0\0\5ab", 10, 0), 10);
+    shutdown(session.pair[1], SHUT_RDWR);
+    return arg;
+}
+
 /* ---- tests ------------------------------------------------------------------------- */
 static void caller_can_cancel_after_its_input(void **state)
 {
@@ -238,6 +279,32 @@ static void last_output_is_read_while_the_caller_blocks(void **state)
     assert_int_equal(session.written, 2000000);
 }
 
+/* On this machine, the ID of the command belongs to another process. */
+static void last_output_of_a_remote_engine_arrives(void **state)
+{
+    struct nomad_exit exit;
+    static sem_t output_sent;
+
+    (void)state;
+    sem_init(&output_sent, 0, 0);
+    session = (struct session){ .output_sent = &output_sent, .pid = 1 };
+    assert_int_equal(command_run(0, engine_end_with_backlog, &exit), 0);
+    assert_int_equal(session.written, 2000000);
+}
+
+static void lost_output_is_an_error(void **state)
+{
+    struct nomad_exit exit;
+    static sem_t output_sent;
+
+    (void)state;
+    sem_init(&output_sent, 0, 0);
+    session = (struct session){ .output_sent = &output_sent };
+    assert_int_equal(command_run(0, engine_end_with_huge_backlog, &exit), -EIO);
+    session = (struct session){ .has_frames = true };
+    assert_int_equal(command_run(0, engine_cut_frame, &exit), -EIO);
+}
+
 /* A command that exceeds its deadline must not keep running in the container. */
 static void command_is_killed_at_its_deadline(void **state)
 {
@@ -270,6 +337,8 @@ int main(void)
         cmocka_unit_test(deadline_ends_a_command_that_writes),
         cmocka_unit_test(all_input_arrives_and_the_exit_code_returns),
         cmocka_unit_test(last_output_is_read_while_the_caller_blocks),
+        cmocka_unit_test(last_output_of_a_remote_engine_arrives),
+        cmocka_unit_test(lost_output_is_an_error),
         cmocka_unit_test(command_is_killed_at_its_deadline),
     };
 
