@@ -291,14 +291,15 @@ void driver_exec_cancel(struct driver_exec *exec)
 
 void task_drop_execs(struct driver_task *task)
 {
+    struct nm_error error = { 0 };
+
+    nm_fail(&error, -ECANCELED, "the task has ended, or the agent is stopping");
     NM_LIST_EACH_SAFE (it, &task->execs) {
         struct driver_exec *exec = NM_CONTAINER(it, struct driver_exec, item);
         driver_exec_cancel(exec);
-        nm_list_del(&exec->item);
         env_timer_cancel(task->plugin->all->env, &exec->refusal);
         if (exec->request)
             plugin_request_drop(exec->request);
-        free(exec);
+        exec_on_end(&error, NULL, exec);
     }
-    task->exec_count = 0;
 }

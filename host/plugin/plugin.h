@@ -234,7 +234,7 @@ void driver_task_stats(struct driver_task *task, driver_stats_cb *cb, void *arg)
 /* Removes everything that is left of the task. The handle is freed before `cb` is called.
  */
 void driver_task_destroy(struct driver_task *task, driver_cb *cb, void *arg);
-/* Frees the handle. The task continues. Pending callbacks for signals and statistics are
+/* Frees the handle. The task continues. Callbacks of signals, statistics and commands are
  * called at once with -ECANCELED, and must not use the handle. Others are not called. */
 void driver_task_free(struct driver_task *task);
 

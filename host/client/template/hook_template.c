@@ -353,9 +353,10 @@ static void template_script_on_exit(const struct nm_error *error,
                   "Template successfully ran script %s with arguments: %s. Exit code: 0",
                   script->command, script->args);
 
-    task_runner_message(task, bad ? "Task hook failed" : "Task hook message", text);
-    /* A restart or a stop of the task also ends its script. */
-    if (bad && script->fatal && task->st == TASK_RUNNING)
+    if (!task->alloc->detached)
+        task_runner_message(task, bad ? "Task hook failed" : "Task hook message", text);
+    /* A restart or a stop of the task or of the agent also ends the script. */
+    if (bad && script->fatal && task->st == TASK_RUNNING && !task->alloc->detached)
         template_kill_task(task, "Template script failed, task is being killed");
     free(script->command);
     free(script->args);

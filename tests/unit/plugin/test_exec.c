@@ -465,6 +465,25 @@ static void paused_command_does_not_delay_a_destroy(void **state)
     }
 }
 
+/* The owner of a command holds references, for which a stopping agent waits. */
+static void command_ends_when_its_task_is_freed(void **state)
+{
+    struct unread_input test = { 0 };
+
+    (void)state;
+    flow_start(&test, "cat");
+    driver_task_free(test.task);
+    assert_true(test.records[0].end);
+    world_stop(&test.world);
+    world_start(&test.world, NULL, 0);
+    test.task = task_new(&test.task_record, &test.world, "hello", "t1",
+                         "{\"command\": \"/bin/sh\"}");
+    driver_task_recover(test.task, NULL, 0, on_done, &test.task_record);
+    wait_done(&test.task_record);
+    task_destroy(&test.task_record, test.task);
+    world_done(&test.world);
+}
+
 /* After a restart of the agent, the same process is still supervised. */
 static void process_is_recovered_after_an_agent_restart(void **state)
 {
@@ -564,6 +583,7 @@ int main(void)
         cmocka_unit_test(streams_of_a_worker_share_a_limit),
         cmocka_unit_test(paused_command_loses_no_data),
         cmocka_unit_test(paused_command_does_not_delay_a_destroy),
+        cmocka_unit_test(command_ends_when_its_task_is_freed),
         cmocka_unit_test(process_is_recovered_after_an_agent_restart),
         cmocka_unit_test(process_is_recovered_by_its_id),
     };
