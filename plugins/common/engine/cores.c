@@ -55,9 +55,10 @@ static bool container_uses_cores(struct nomad_instance *in, const char *id,
 
     if (engine_request(in, in, "GET", NULL, &answer, "/containers/%s/json", id) == 0 &&
         answer.status < 300) {
-        snprintf(path, sizeof path, "/proc/%lld/status",
-                 (long long)json_int(json_object_get(answer.json, "State"), "Pid"));
-        file = fopen(path, "re");
+        int64_t pid = json_int(json_object_get(answer.json, "State"), "Pid");
+
+        snprintf(path, sizeof path, "/proc/%lld/status", (long long)pid);
+        file = process_is_inside(pid, id) ? fopen(path, "re") : NULL;
     }
     answer_done(&answer);
     while (file && !exists && fgets(line, sizeof line, file)) {

@@ -210,6 +210,11 @@ void box_report_removed(struct engine_container *container);
 void engine_remove(struct nomad_task *task, const char *id);
 
 /* ---- processors -------------------------------------------------------------------- */
+/* Returns true if the process belongs to the container. The engine may run on another
+ * machine or in another PID namespace, where the same process ID belongs to another
+ * process. */
+bool process_is_inside(int64_t pid, const char *container);
+
 /* Implements the driver's function `cores`: moves containers to the shared processors. */
 void engine_cores(struct nomad_instance *in, const char *shared);
 /* Returns the processors for the container that this thread is creating; "": all. */

@@ -404,10 +404,7 @@ static int session_relay_streams(struct engine_exec_session *session)
     return r < 0 ? r : 0;
 }
 
-/* Returns true if the process belongs to the container. The engine may run on another
- * machine or in another PID namespace, where the same process ID belongs to another
- * process. */
-static bool process_is_inside(int64_t pid, const char *container)
+bool process_is_inside(int64_t pid, const char *container)
 {
     char path[64], line[1024];
     bool found = false;
