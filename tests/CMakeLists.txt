@@ -1,7 +1,10 @@
 # SPDX-License-Identifier: Apache-2.0
+add_library(fast_keys OBJECT fast_keys.c)
+target_link_libraries(fast_keys PRIVATE nm_flags PkgConfig::OPENSSL)
+
 foreach(module base model jobspec hcl template store acl gossip fsm sched wal proxy net rpc http launcher executor plugin
              consensus server endpoints client import cli agent)
-  nm_unit_tests(${module} LIBS module_jobspec)
+  nm_unit_tests(${module} LIBS module_jobspec fast_keys)
 endforeach()
 
 # These tests run the programs.

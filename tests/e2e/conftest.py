@@ -31,6 +31,7 @@ def pytest_addoption(parser):
 
 def package_install(folder, delays):
     """Installs the package in a sandbox, and returns the folder with all that the installation has changed."""
+    from lib.installed import FAST_KEYS
     from lib.sandbox import sandbox_call
     found = list(folder.glob('nomad_*.deb'))
     if len(found) != 1:
@@ -39,6 +40,7 @@ def package_install(folder, delays):
     def install():
         for own in '/etc/nomad', '/etc/nomad.d', '/var/lib/nomad':  # This machine can have an agent.
             shutil.rmtree(own, ignore_errors=True)
+        subprocess.run(['cc', '-shared', '-fPIC', '-o', FAST_KEYS, ROOT / 'tests/fast_keys.c', '-lcrypto'], check=True)
         if delays:
             subprocess.run(['cc', '-shared', '-fPIC', '-O2', '-o', '/usr/lib/delays.so', ROOT / 'tests/e2e/lib/delays.c'], check=True)
             pathlib.Path('/etc/ld.so.preload').write_text('/usr/lib/delays.so\n')

@@ -16,7 +16,7 @@ endforeach()
 
 # Complete servers without RPC methods.
 add_executable(sim_server sim_server.c)
-target_link_libraries(sim_server PRIVATE sim_env module_server)
+target_link_libraries(sim_server PRIVATE sim_env fast_keys module_server)
 foreach(servers 1 3)
   add_test(NAME sim.server.${servers} COMMAND sim_server ${servers})
   set_tests_properties(sim.server.${servers} PROPERTIES LABELS "fast;sim")
@@ -25,13 +25,13 @@ endforeach()
 # The same servers with a job that crashes each leader that evaluates it.
 add_executable(sim_poison sim_poison.c)
 target_link_options(sim_poison PRIVATE -Wl,--wrap=sched_process)
-target_link_libraries(sim_poison PRIVATE sim_env module_server)
+target_link_libraries(sim_poison PRIVATE sim_env fast_keys module_server)
 add_test(NAME sim.poison COMMAND sim_poison)
 set_tests_properties(sim.poison PROPERTIES LABELS "fast;sim")
 
 # Complete servers with their RPC methods.
 add_executable(sim_methods sim_methods.c sim_clients.c)
-target_link_libraries(sim_methods PRIVATE sim_env module_endpoints)
+target_link_libraries(sim_methods PRIVATE sim_env fast_keys module_endpoints)
 foreach(servers 1 3)
   add_test(NAME sim.methods.${servers} COMMAND sim_methods ${servers})
   set_tests_properties(sim.methods.${servers} PROPERTIES LABELS "fast;sim")
@@ -52,7 +52,7 @@ set_tests_properties(sim.work sim.work.twice PROPERTIES LABELS "fast;sim" COST 5
 
 # The creation of a cluster.
 add_executable(sim_form sim_form.c)
-target_link_libraries(sim_form PRIVATE sim_env module_server)
+target_link_libraries(sim_form PRIVATE sim_env fast_keys module_server)
 add_test(NAME sim.form COMMAND sim_form)
 set_tests_properties(sim.form PROPERTIES LABELS "fast;sim")
 

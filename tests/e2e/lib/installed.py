@@ -28,6 +28,7 @@ USER = 'nomad'
 STATE_DIR = pathlib.Path('/var/lib/nomad-launcher')
 LAUNCHER_CONF = pathlib.Path('/etc/nomad/launcher.conf')
 UNIT = pathlib.Path('/usr/lib/systemd/system/nomad.service')
+FAST_KEYS = '/usr/lib/fast_keys.so'  # tests/fast_keys.c
 SERVICE_PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'  # systemd.exec(5)
 ALL_AGED = 'NOMAD_E2E_AGED' in os.environ  # the option --aged
 NO_DISK_COLLECTION = 'client {\n  gc_disk_usage_threshold = 100\n  gc_inode_usage_threshold = 100\n}\n'  # the machine's disk can be nearly full
@@ -40,6 +41,7 @@ def tls_context():
     """Returns the TLS settings of the test itself, which trust the authorities of its clusters. urllib uses them, too."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False  # Certificates name 127.0.0.1, but an agent can listen on another loopback address.
+    context.set_ecdh_curve('prime256v1')  # Each request has a handshake, and a machine can prefer a curve that is 30 times slower.
     urllib.request.install_opener(urllib.request.build_opener(urllib.request.HTTPSHandler(context=context)))
     return context
 
@@ -173,7 +175,7 @@ class Agent(PlainAgent):
             launcher_allow(data_dirs=self.data)
         (self.dir / 'data').symlink_to(self.data)
         shutil.chown(self.dir, USER, USER)
-        self.env = {'PATH': SERVICE_PATH, 'HOME': str(self.data), 'USER': USER, 'LOGNAME': USER, 'LANG': 'C.UTF-8'}
+        self.env = {'PATH': SERVICE_PATH, 'HOME': str(self.data), 'USER': USER, 'LOGNAME': USER, 'LANG': 'C.UTF-8', 'LD_PRELOAD': FAST_KEYS}
 
     def folder_options(self):
         return [f'-config={self.etc}', f'-data-dir={self.data}']
