@@ -3,6 +3,7 @@
  * and run the conformance test of the SDK. No code of a plugin runs in this process:
  * inspect starts a worker for it. */
 #include <dirent.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
 #include "plugin/worker/load.h"
@@ -108,6 +109,21 @@ static void cli_print_fields(const struct pw_schema *schema, int depth)
     }
 }
 
+static void cli_print_digest(int fd)
+{
+    size_t size = (size_t)lseek(fd, 0, SEEK_END);
+    uint8_t *file = mmap(NULL, size, PROT_READ, MAP_PRIVATE, fd, 0), sum[64];
+    char digest[65];
+
+    if (file == MAP_FAILED) {
+        printf("SHA-256  = unknown: %s\n", strerror(errno));
+        return;
+    }
+    nm_hex(sum, nm_digest(NM_SHA256, file, size, sum), digest);
+    munmap(file, size);
+    printf("SHA-256  = %s\n", digest);
+}
+
 static void cli_print_plugin(const struct plugin_image *im,
                              const struct pw_plugin *description)
 {
@@ -117,11 +133,12 @@ static void cli_print_plugin(const struct plugin_image *im,
 
     printf("Name     = %s\nKind     = %s\nVersion  = %s\n", description->name,
            plugin_kind_text((int)description->kind), description->version);
-    if (im->foreign)
+    if (im->foreign) {
         printf("Protocol = Nomad's own\n");
-    else
-        printf("ABI      = %d.%d\nSHA-256  = %s\n", im->abi_major, im->abi_minor,
-               im->digest);
+    } else {
+        printf("ABI      = %d.%d\n", im->abi_major, im->abi_minor);
+        cli_print_digest(im->fd);
+    }
     printf("Offers   =");
     for (uint32_t i = 0; i < description->ops.n; i++)
         printf(" %s", description->ops.v[i]);

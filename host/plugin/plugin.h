@@ -124,7 +124,7 @@ void plugins_reload(struct plugins *plugins, const struct plugin_settings *setti
 void plugins_hide_paths(struct plugins *plugins, const nomad_strings *paths);
 
 struct plugin_info {
-    const char *name, *version, *path, *digest; /* digest: SHA-256 in hexadecimal */
+    const char *name, *version, *path;
     int kind;
     int abi_major, abi_minor;
     bool inline_, running;

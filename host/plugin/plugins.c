@@ -658,7 +658,6 @@ bool plugins_info(const struct plugins *all, size_t index, struct plugin_info *r
             .name = plugin->name,
             .version = plugin->image.version,
             .path = plugin->path,
-            .digest = plugin->image.digest,
             .kind = plugin->kind,
             .abi_major = plugin->image.abi_major,
             .abi_minor = plugin->image.abi_minor,

@@ -221,7 +221,7 @@ static int plugin_open_bridge(const char *file, struct plugin_image *ret,
     if (r < 0)
         return nm_error_prepend(error, PLUGIN_BRIDGE);
     ret->foreign = true;
-    ret->digest[0] = ret->version[0] = '\0';
+    ret->version[0] = '\0';
     snprintf(ret->name, sizeof ret->name, "%.*s",
              (int)(dot && !strcmp(dot, ".exe") ? (size_t)(dot - file) : strlen(file)),
              file);
@@ -261,12 +261,11 @@ static int file_copy_sealed(int from, size_t size, const char *file, int *ret,
 static int image_read_note(int fd, size_t size, struct plugin_image *ret,
                            struct nm_error *error)
 {
-    uint8_t *p = mmap(NULL, size, PROT_READ, MAP_PRIVATE, fd, 0), sum[64];
+    uint8_t *p = mmap(NULL, size, PROT_READ, MAP_PRIVATE, fd, 0);
     int r;
 
     if (p == MAP_FAILED)
         return nm_fail(error, -errno, "mmap: %s", strerror(errno));
-    nm_hex(sum, nm_digest(NM_SHA256, p, size, sum), ret->digest);
     r = bytes_are_elf(p, size)
             ? plugin_note_parse(p, size, ret, error)
             : nm_fail(error, -ENOEXEC, "the file is not a shared object");

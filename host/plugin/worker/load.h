@@ -23,7 +23,6 @@ struct plugin_image {
     int fd; /* sealed copy; -1 if the file cannot be used */
     char kind[32], name[64], version[64];
     int abi_major, abi_minor;
-    char digest[65]; /* SHA-256 in hexadecimal; "" for a program */
     /* true for a program that uses Nomad's plugin protocol: `fd` is then the bridge, and
      * `name` is the program's file name */
     bool foreign;
@@ -31,9 +30,8 @@ struct plugin_image {
 
 /* Checks the owner and mode of a directory of plugins. `dir` is an open descriptor. */
 int plugin_dir_check(int dir, const char *path, struct nm_error *reterr);
-/* Copies and seals a file, computes its digest and reads its note. If the file is a
- * program, the function processes the bridge instead. Returns -ENOEXEC if the file is no
- * plugin. */
+/* Copies and seals a file, and reads its note. If the file is a program, the function
+ * processes the bridge instead. Returns -ENOEXEC if the file is no plugin. */
 int plugin_image_open(int dir, const char *file, struct plugin_image *ret,
                       struct nm_error *reterr);
 /* Finds and parses the plugin's note, the marked text that NOMAD_PLUGIN() embeds. */

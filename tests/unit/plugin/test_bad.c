@@ -270,7 +270,6 @@ static void files_that_are_no_plugins_are_reported(void **state)
         strstr(world_plugin_info(&world, 2).error, "is writable by all users"));
     assert_non_null(strstr(world_plugin_info(&world, 3).error, "symbolic link"));
     assert_true(world_plugin_info(&world, 4).running);
-    assert_int_equal(strlen(world_plugin_info(&world, 4).digest), 64);
     assert_non_null(strstr(world_plugin_info(&world, 5).error, "was found first"));
     assert_false(plugins_info(world.plugins, 6, &(struct plugin_info){ 0 }));
     world_done(&world);

@@ -65,6 +65,7 @@ static void inspect_describes_a_plugin(void **state)
     (void)state;
     assert_int_equal(cli_run("inspect", NM_BUILD_DIR "/tests/plugins/driver-mock.so"), 0);
     assert_non_null(strstr(text, "Name     = mock_driver\n"));
+    assert_int_equal(strspn(strstr(text, "SHA-256  = ") + 11, "0123456789abcdef"), 64);
     assert_non_null(strstr(text, "Offers   = init fingerprint start recover stop signal "
                                  "exec stats destroy forget\n"));
     assert_non_null(strstr(
