@@ -337,6 +337,8 @@ bool sched_alloc_is_late_success(const struct nm_alloc *alloc, const struct nm_j
 struct store_iter sched_group_tombstones(const struct store *store,
                                          const struct nm_alloc *alloc,
                                          struct nm_arena *arena);
+/* Returns true if a change of its job has stopped the allocation. */
+bool sched_alloc_was_stopped_by_update(const struct nm_alloc *alloc);
 /* Reasons for the stop of batch work. */
 #define SCHED_WHY_DONE "alloc not needed as an earlier alloc has done its work"
 #define SCHED_WHY_CLIENT_STOP "alloc was stopped before a snapshot was restored"

@@ -42,6 +42,12 @@ void reconciler_stop_alloc(struct reconciler *reconciler, const struct nm_alloc 
         (struct planned_stop){ alloc, status, reason, followup };
 }
 
+bool sched_alloc_was_stopped_by_update(const struct nm_alloc *alloc)
+{
+    return nm_streq(nm_s(alloc->desired_description), WHY_NOT_NEEDED) ||
+           nm_streq(nm_s(alloc->desired_description), WHY_UPDATING);
+}
+
 bool sched_stop_needs_replacement(const struct nm_alloc *stop)
 {
     static const char *const whys[] = { "", WHY_LOST, WHY_MIGRATING, WHY_UPDATING };

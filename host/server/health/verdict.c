@@ -44,8 +44,6 @@
 #define SHORT_FORMAT "Group \"%s\" has fewer allocations than its count"
 #define ENDED_RUN_PREFIX "Latest run: "
 #define LIVE_RUN_PREFIX "Current run: "
-/* The end of the description of an allocation that its job no longer wants. */
-#define UNWANTED_SUFFIX "due to job update"
 
 enum health_state { HEALTHY, PROGRESSING, DEGRADED, DOWN };
 
@@ -966,7 +964,7 @@ static void group_add_past_work(const struct health_tally *tally,
 {
     bool is_canceled =
         (alloc->desired_transition && alloc->desired_transition->migrate) ||
-        nm_has_suffix(nm_s(alloc->desired_description), UNWANTED_SUFFIX);
+        sched_alloc_was_stopped_by_update(alloc);
 
     group->has_record = true;
     group->has_unfinished |= nm_empty(alloc->next_allocation) && !is_canceled &&
