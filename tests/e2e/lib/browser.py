@@ -26,9 +26,9 @@ class Browser:
         self.proc = subprocess.Popen(['chromedriver', f'--port={port}'], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
                                      env={'PATH': '/usr/bin:/bin', 'HOME': self.dir.name, 'TMPDIR': self.dir.name})
         self.base = f'http://127.0.0.1:{port}'
-        options = {'args': ['--headless=new', '--no-sandbox', '--disable-gpu', '--disable-dev-shm-usage', '--hide-scrollbars', '--no-proxy-server',
-                            f'--user-data-dir={self.dir.name}/profile'], 'binary': '/usr/bin/chromium'}
-        wish = {'capabilities': {'alwaysMatch': {'browserName': 'chrome', 'acceptInsecureCerts': True, 'goog:chromeOptions': options,
+        options = {'args': ['--no-sandbox', '--disable-gpu', '--disable-dev-shm-usage', '--hide-scrollbars', '--no-proxy-server',
+                            f'--user-data-dir={self.dir.name}/profile'], 'binary': '/usr/bin/chromium-headless-shell'}
+        wish = {'capabilities': {'alwaysMatch': {'browserName': 'chrome-headless-shell', 'acceptInsecureCerts': True, 'goog:chromeOptions': options,
                                                  'goog:loggingPrefs': {'browser': 'ALL'}}}}
         end = time.monotonic() + WAIT_S
         while True:
@@ -37,7 +37,7 @@ class Browser:
                 break
             except OSError:
                 if time.monotonic() > end or self.proc.poll() is not None:
-                    raise Failure('chromedriver does not start: apt-get install chromium chromium-driver') from None
+                    raise Failure('chromedriver does not start: apt-get install chromium-headless-shell chromium-driver') from None
                 time.sleep(0.1)
         self.size(width, height, dark)
 

@@ -35,8 +35,8 @@ JOB = '''job "clock" {
 
 def browser_start(width, height, dark=False, operator_of=None):
     """Returns a browser whose user accepts the cluster's authority. With `operator_of`, its tab has the token of this agent."""
-    if not shutil.which('chromedriver'):
-        raise Unavailable('chromium and chromedriver are missing: contrib/packages --system installs them')
+    if not (shutil.which('chromedriver') and shutil.which('chromium-headless-shell')):
+        raise Unavailable('chromium-headless-shell or chromedriver is missing: contrib/packages --system installs them')
     PICTURES.mkdir(exist_ok=True)
     browser = Browser(width, height, dark)
     if operator_of:
