@@ -12,8 +12,8 @@
  * earlier are buffered. */
 #include "api/route.h"
 #include "base/request_limits.h"
-#include "http/flow.h"
-#include "rpc/flow.h"
+#include "http/http.h"
+#include "rpc/rpc.h"
 #include "store/store.h"
 
 #define HANDSHAKE_OVERHEAD_MAX 1024 /* bytes of a handshake besides its token */

@@ -207,6 +207,11 @@ struct http_socket *http_upgrade(struct http_request *request,
                                  const struct http_socket_ops *ops, void *arg);
 /* returns the number of bytes that are not sent yet */
 size_t http_socket_text(struct http_socket *socket, const void *data, size_t size);
+/* Stops or resumes reading. Messages that were already read are still delivered. */
+void http_socket_pause(struct http_socket *socket, bool pause);
+/* Sends a frame that the client ignores. A paused socket detects only in this way that
+ * its client has disconnected. */
+void http_socket_probe(struct http_socket *socket);
 /* Sends a close frame (code 0: none) and closes the connection after it is sent. Then
  * closed() is called. */
 void http_socket_close(struct http_socket *socket, int code, const char *reason);

@@ -12,8 +12,7 @@
 #include <strings.h>
 #include <wslay/wslay.h>
 
-#include "http/flow.h"
-#include "net/backlog.h"
+#include "net/net.h"
 
 #define MESSAGE_MAX (1u << 20)
 /* Pings that are answered while the client does not read. The pongs wait in memory, and a

@@ -248,6 +248,7 @@ const char *jobspec_check_failure_text(struct nm_arena *arena, const char *check
 #include "jobspec/ingress/ingress.h"
 #include "jobspec/mesh/own_mesh.h"
 #include "jobspec/needs.h"
+#include "jobspec/periodic.h"
 #include "jobspec/quota.h"
 #include "jobspec/providers/providers.h"
 

@@ -29,7 +29,6 @@
 #include <unistd.h>
 
 #include "base/logging/log.h"
-#include "net/backlog.h"
 
 #define READ_CHUNK 65535u /* with a terminator: a buffer of 64 KiB */
 #define KEEPALIVE_S 30 /* seconds without data before TCP checks that the peer exists */

@@ -100,6 +100,12 @@ struct net_conn *net_open_fd(struct net_loop *loop, int fd);
 /* net_write() copies and queues bytes. Both functions return the backlog in bytes. */
 size_t net_write(struct net_conn *conn, const void *data, size_t size);
 size_t net_backlog(const struct net_conn *conn);
+/* Returns the bytes of memory that the backlog needs. A short write needs much more
+ * memory for its request than for its data. */
+size_t net_backlog_memory(const struct net_conn *conn);
+/* Like net_pause(), for an accepted connection. A later net_finish() discards the input
+ * until the peer closes: unread input would cause a reset, which destroys the output. */
+void net_throttle(struct net_conn *conn, bool pause);
 /* The unsent output of all accepted connections has a common limit, so a write can close
  * any of them. This function reports how many further bytes wait in the owner's queues.
  */

@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Lets the client run a command inside a task through the task's driver, and streams the
  * command's input and output. */
-#include "net/backlog.h"
-#include "plugin/flow.h"
+#include "net/net.h"
 #include "plugin/internal.h"
 #include "plugin/kinds/driver.h"
 #include "plugin/kinds/request.h"

@@ -10,7 +10,7 @@
 #include <signal.h>
 
 #include "base/request_limits.h"
-#include "net/backlog.h"
+#include "net/net.h"
 #include "plugin/supervise.h"
 
 #define LINGER_NS (2 * NM_SECOND)

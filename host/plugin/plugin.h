@@ -252,6 +252,12 @@ struct driver_exec *driver_task_exec(struct driver_task *task,
                                      const struct driver_exec_events *ev);
 /* Sends input to the command. `size` 0 ends the input. */
 void driver_exec_input(struct driver_exec *exec, const void *data, size_t size);
+/* Stops or resumes the output. Output that the driver has sent is still delivered. */
+void driver_exec_pause_output(struct driver_exec *exec, bool pause);
+/* Sets the function that stops or resumes the source of the input. The function gets the
+ * argument of the events, and can run inside driver_exec_input(). */
+void driver_exec_on_input_pause(struct driver_exec *exec,
+                                void (*fn)(bool pause, void *arg));
 void driver_exec_resize(struct driver_exec *exec, uint16_t rows, uint16_t cols);
 void driver_exec_cancel(struct driver_exec *exec); /* end() is still called */
 

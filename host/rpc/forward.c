@@ -9,7 +9,6 @@
  *
  * [I1] A request from a server to a node is handled there: nodes have no node_of.
  * [I2] A request that another server has forwarded to us is not forwarded again. */
-#include "rpc/flow.h"
 #include "rpc/wire.h"
 
 void rpc_set_node_lookup(struct rpc_server *server, rpc_node_of *fn, void *arg)

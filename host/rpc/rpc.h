@@ -252,6 +252,12 @@ struct rpc_stream_call *rpc_stream_local(struct rpc_server *server, enum rpc_met
                                          const void *req,
                                          const struct rpc_stream_events *ev, void *arg);
 void rpc_stream_input(struct rpc_stream_call *call, const void *data, size_t size);
+/* Sets the function that stops or resumes the caller's source of input. The function can
+ * run inside rpc_stream_input(), and must not end the stream. */
+void rpc_stream_on_input_pause(struct rpc_stream_call *call,
+                               void (*fn)(bool pause, void *arg), void *arg);
+/* Asks the caller to stop or resume. Input that was already sent is still delivered. */
+void rpc_stream_pause_input(struct rpc_stream *stream, bool pause);
 /* Call it when the receiver has processed its backlog, to resume the stream. */
 void rpc_stream_drained(struct rpc_stream_call *call);
 /* Cancels the stream and invalidates the handle. No callback runs afterward. */

@@ -16,8 +16,7 @@
 
 #include "base/memory/hash.h"
 #include "base/request_limits.h"
-#include "net/backlog.h"
-#include "rpc/flow.h"
+#include "net/net.h"
 #include "rpc/wire.h"
 
 #define PIPELINED_MAX (4u << 20) /* bytes that may wait behind an active call */

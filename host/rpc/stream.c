@@ -23,7 +23,6 @@
  *      has one limit for the whole process. */
 #include "base/request_limits.h"
 #include "net/net.h"
-#include "rpc/flow.h"
 #include "rpc/internal.h"
 #include "rpc/remote_error.h"
 

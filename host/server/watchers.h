@@ -83,8 +83,6 @@ int periodic_force(struct server *server, const struct nm_job *job, char ret_eva
                    server_propose_cb *cb, void *arg, struct nm_error *reterr);
 /* Returns true if this machine has data for the time zone. */
 bool periodic_zone_known(const char *name);
-/* Returns the next launch after `after_ns` (Unix ns), or a zero time if there is none. */
-struct nm_time periodic_next(const struct nm_job *job, int64_t after_ns);
 
 /* Describes the queue of a job with max_running, in arena `arena` (queue.c). */
 struct nm_queue_status *queue_describe(const struct store *st,

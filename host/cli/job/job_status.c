@@ -4,7 +4,6 @@
 #include "base/clock.h"
 #include "cli/job/job_json.h"
 #include "jobspec/jobspec.h"
-#include "jobspec/periodic.h"
 #include "model/model.h"
 
 #include <unistd.h>

@@ -11,8 +11,8 @@
  * the input, or sends more of it (measured on Nomad 2.0.5). For commands in containers,
  * the stream does not wait for the input. */
 #include "client/serve/serve.h"
-#include "plugin/flow.h"
-#include "rpc/flow.h"
+#include "plugin/plugin.h"
+#include "rpc/rpc.h"
 
 struct client_exec {
     struct rpc_stream *st; /* NULL: the caller has disconnected */

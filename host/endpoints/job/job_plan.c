@@ -248,7 +248,8 @@ static void plan_fill_response(struct plan_request *request)
     }
     job_order_hide_nodes(call, response->order);
     if (request->job->periodic)
-        response->next_periodic_launch = periodic_next(request->job, endpoint_now(call));
+        response->next_periodic_launch =
+            jobspec_periodic_next(request->job, endpoint_now(call));
 }
 
 static void plan_on_scheduled(struct fiber_task *task)

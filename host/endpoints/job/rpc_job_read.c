@@ -254,7 +254,8 @@ static void job_add_to_list(struct endpoint_page *page, const void *row)
     /* The time zone is read from a file, so a long list omits the time. */
     if (in->health && stub->periodic && !stub->stop &&
         response->jobs.n < NEXT_LAUNCH_ROWS_MAX)
-        stub->next_launch = nm_time_to_ns(periodic_next(row, endpoint_now(page->call)));
+        stub->next_launch =
+            nm_time_to_ns(jobspec_periodic_next(row, endpoint_now(page->call)));
     nm_list_push(page->call->arena, &response->jobs, stub);
 }
 

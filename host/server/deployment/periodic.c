@@ -30,7 +30,6 @@
 #include "server/walk.h"
 #include "server/watchers.h"
 #include "jobspec/jobspec.h"
-#include "jobspec/periodic.h"
 
 /* Longest time until the next launch is calculated again: the wall clock can be set, and
  * timers do not follow it. */
@@ -68,11 +67,6 @@ bool periodic_zone_known(const char *name)
     struct nm_zone *zone;
 
     return jobspec_zone_load(name, arena, &zone);
-}
-
-struct nm_time periodic_next(const struct nm_job *job, int64_t after_ns)
-{
-    return jobspec_periodic_next(job, after_ns);
 }
 
 /* ---- launches ---------------------------------------------------------------------- */
@@ -264,7 +258,7 @@ static int64_t periodic_find_next_launch(struct periodic_launcher *launcher,
 
     if (last_ns > after_ns && last_ns - after_ns <= CLOCK_BEHIND_MAX_NS)
         after_ns = last_ns;
-    return nm_time_to_ns(periodic_next(job, after_ns));
+    return nm_time_to_ns(jobspec_periodic_next(job, after_ns));
 }
 
 static void periodic_on_timer(void *arg);
@@ -317,7 +311,8 @@ static void periodic_launch_all(struct periodic_launcher *launcher,
 {
     int64_t now = server_now(launcher->server), at = first;
 
-    for (int n = 0; at && at <= now; n++, at = nm_time_to_ns(periodic_next(job, at))) {
+    for (int n = 0; at && at <= now;
+         n++, at = nm_time_to_ns(jobspec_periodic_next(job, at))) {
         bool last = n == CATCH_UP_MAX - 1;
 
         /* The launch that reaches CATCH_UP_MAX uses the current time, so that the next
@@ -340,7 +335,8 @@ static void periodic_launch_due(struct periodic_launcher *launcher,
 {
     int64_t at = job->next, now = server_now(launcher->server);
 
-    job->next = nm_time_to_ns(periodic_next(j, now - at > CLOCK_CHECK_NS ? now : at));
+    job->next =
+        nm_time_to_ns(jobspec_periodic_next(j, now - at > CLOCK_CHECK_NS ? now : at));
     if (now - at > CLOCK_CHECK_NS && nm_streq(j->periodic->catch_up, "none"))
         return;
     if (now - at > CLOCK_CHECK_NS && nm_streq(j->periodic->catch_up, "all")) {
@@ -424,8 +420,8 @@ static void periodic_launch_missed(struct periodic_launcher *launcher,
     if (!launch)
         return;
     /* Before this version, the job can have had other times, or have been disabled. */
-    missed = nm_time_to_ns(
-        periodic_next(job, NM_MAX(nm_time_to_ns(launch->launch), job->submit_time)));
+    missed = nm_time_to_ns(jobspec_periodic_next(
+        job, NM_MAX(nm_time_to_ns(launch->launch), job->submit_time)));
     if (!missed || missed > now || nm_streq(job->periodic->catch_up, "none") ||
         launch_would_overlap(launcher->server, job))
         return;

@@ -1529,7 +1529,7 @@ static struct health_verdict job_judge_parent(struct health_tally *tally)
 
     if (!fsm_job_is_parameterized(job)) {
         verdict = job_judge_runs(tally);
-        if (!verdict.reason && nm_time_is_zero(periodic_next(job, tally->now_ns)))
+        if (!verdict.reason && nm_time_is_zero(jobspec_periodic_next(job, tally->now_ns)))
             verdict.reason = "The job has no further launch";
         return verdict;
     }

@@ -21,7 +21,7 @@
 #include "base/logging/log.h"
 #include "client/state/state.h"
 #include "plugin/facts.h"
-#include "plugin/flow.h"
+#include "plugin/plugin.h"
 #include "plugin/kinds/proxy.h"
 #include "plugin/kinds/node.h"
 #include "plugin/kinds/device.h"

@@ -277,23 +277,23 @@ static void next_launch_respects_the_time_zone(void **state)
 
     (void)state;
     assert_int_equal(nm_time_parse("2025-03-29T12:00:00+01:00", &from), 0);
-    time =
-        periodic_next(&job, nm_time_to_ns(from)); /* 02:30 on March 30 does not exist */
+    time = jobspec_periodic_next(
+        &job, nm_time_to_ns(from)); /* 02:30 on March 30 does not exist */
     nm_time_rfc3339(time, text);
     assert_string_equal(text, "2025-03-31T02:30:00+02:00");
     job.schedule = &(struct nm_schedule){ .start_at = "2025-05-01T02:30:00+02:00" };
-    nm_time_rfc3339(periodic_next(&job, nm_time_to_ns(from)), text);
+    nm_time_rfc3339(jobspec_periodic_next(&job, nm_time_to_ns(from)), text);
     assert_string_equal(text, "2025-05-01T02:30:00+02:00");
     job.schedule = &(struct nm_schedule){ .stop_at = "2025-03-31T00:00:00Z" };
-    assert_true(nm_time_is_zero(periodic_next(&job, nm_time_to_ns(from))));
+    assert_true(nm_time_is_zero(jobspec_periodic_next(&job, nm_time_to_ns(from))));
     job.schedule = NULL;
     config.time_zone = "Mars/Olympus";
-    assert_true(nm_time_is_zero(periodic_next(&job, nm_time_to_ns(from))));
+    assert_true(nm_time_is_zero(jobspec_periodic_next(&job, nm_time_to_ns(from))));
     config.time_zone = "../../../etc/passwd";
-    assert_true(nm_time_is_zero(periodic_next(&job, nm_time_to_ns(from))));
+    assert_true(nm_time_is_zero(jobspec_periodic_next(&job, nm_time_to_ns(from))));
     config.time_zone = "";
     config.enabled = false;
-    assert_true(nm_time_is_zero(periodic_next(&job, nm_time_to_ns(from))));
+    assert_true(nm_time_is_zero(jobspec_periodic_next(&job, nm_time_to_ns(from))));
 }
 
 /* ---- garbage collection ------------------------------------------------------------ */

@@ -3,8 +3,8 @@
  * nomad-executor take part. */
 #include <signal.h>
 
-#include "net/backlog.h"
-#include "plugin/flow.h"
+#include "net/net.h"
+#include "plugin/plugin.h"
 #include "plugin/internal.h"
 #include "plugin/worker/worker.h"
 #include "plugin_tasks.h"
