@@ -848,7 +848,7 @@ S(nm_agent_client, BLOCK, users, "Users", "users", nm_agent_users, 0, "User IDs 
 F(nm_agent_client, BOOL, drain_before_removal, "DrainBeforeRemoval", "drain_before_removal", RPC_ONLY,
   "Drain the node when Azure, AWS or Google Cloud announces that it removes the machine.")
 F(nm_agent_client, INT, task_pids_limit, "TaskPidsLimit", "task_pids_limit", RPC_ONLY,
-  "Maximum number of processes and threads of each isolated task; -1: no limit. With the option driver.hardened, the default is 4096, and more for tasks with much memory.")
+  "Maximum number of processes and threads of each isolated task; -1: no limit. With the option driver.hardened, the default depends on the memory of the task and the number of tasks.")
 END(nm_agent_client)
 
 /* Settings with the names that the files of HashiCorp's Nomad Autoscaler use. */
