@@ -103,6 +103,11 @@ const char *REPLACED(plugin_name)(const struct plugin *plugin)
     return "sim";
 }
 
+bool REPLACED(plugin_is_described)(const struct plugin *plugin)
+{
+    return true;
+}
+
 int REPLACED(plugin_check_config)(struct plugin *plugin, const struct nm_value *config,
                                   struct nm_arena *arena, struct nm_error *reterr)
 {
