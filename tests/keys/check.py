@@ -31,7 +31,7 @@ ELSEWHERE = {
 PASSED_ON = {'nm_consul_connect'}  # the catalog gets the complete object
 JOB_FOLDERS = ('host/client/', 'host/sched/', 'host/server/', 'host/fsm/', 'host/endpoints/', 'host/agent/',
              'host/jobspec/needs.c', 'host/jobspec/connect.c', 'host/jobspec/regions.c', 'host/jobspec/task_schedule.c',
-             'host/jobspec/order/', 'host/jobspec/providers/task_catalog.c')
+             'host/jobspec/order/', 'host/jobspec/periodic.c', 'host/jobspec/providers/task_catalog.c')
 ROW = re.compile(r'^(OBJECT|F|S)\(((?:[^"\n]|"(?:[^"\\]|\\.)*"|\n(?= ))*)\)', re.M)
 CELL = re.compile(r'"(?:[^"\\]|\\.)*"|[^,\s][^,]*')
 
