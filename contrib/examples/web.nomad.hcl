@@ -2,6 +2,7 @@
 #
 #   nomad quota apply web/dev.quota.hcl
 #   nomad namespace apply -quota dev dev
+#   nomad node meta apply nomad.namespaces=default,dev,uat,prod   # only if the cluster has no clients
 #   nomad var put -namespace dev nomad/jobs/web db_password=...
 #   nomad job run -var-file web/dev.vars.hcl web.nomad.hcl
 #

@@ -6,6 +6,7 @@
 #include "base/clock.h"
 #include "cli/cluster/cluster.h"
 #include "cli/operator/tls.h"
+#include "jobspec/admission/governance.h"
 #include "net/net.h"
 
 #include <arpa/inet.h>
@@ -136,6 +137,23 @@ static void config_harden_drivers(json_t *config)
                         json_pack("{s:s}", "driver.hardened", "true"));
 }
 
+/* Lets a new server run only the operator's own jobs, because a job can exhaust resources
+ * that no limit counts, such as the disk of the Raft log. A server that has a
+ * configuration keeps its metadata: it can already run jobs of other namespaces. */
+static void config_restrict_namespaces(const struct cluster_setup *setup, json_t *config)
+{
+    json_t *client = json_member(config, "client");
+    json_t *old = json_load_file(file_path(setup, "cluster.json"), 0, NULL);
+    json_t *old_meta = json_member(json_member(old, "client"), "meta");
+
+    if (!old)
+        json_object_set_new(client, "meta",
+                            json_pack("{s:s}", JOBSPEC_NODE_NAMESPACES, "default"));
+    else if (old_meta)
+        json_object_set(client, "meta", old_meta);
+    json_decref(old);
+}
+
 /* Maximum lifetime of ACL tokens. It is raised because join secrets are tokens, and can
  * be valid for longer than the default limit of one day. */
 #define TOKEN_LIFETIME_MAX "8760h"
@@ -176,6 +194,8 @@ static int agent_write_config(const struct cluster_setup *setup, const json_t *s
     else if (json_bool(settings, "Jobs"))
         json_object_set_new(cfg, "client", json_pack("{s:b}", "enabled", true));
     config_harden_drivers(cfg);
+    if (server)
+        config_restrict_namespaces(setup, cfg);
     if (*json_text(settings, "NodePool") &&
         !nm_streq(json_text(settings, "NodePool"), "default"))
         json_object_set(json_member(cfg, "client"), "node_pool",

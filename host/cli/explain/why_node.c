@@ -3,6 +3,7 @@
  * nodes have. The servers report the requirement, and this file compares it with the
  * nodes. */
 #include "cli/cli_internal.h"
+#include "jobspec/admission/governance.h"
 #include "model/model.h"
 
 #define NAMES_MAX 5 /* limit of names */
@@ -423,6 +424,17 @@ static void hint_distinct_hosts(struct cli *cli, const json_t *job, const json_t
             (long long)json_int(group, "Count"), n);
 }
 
+static void hint_namespace(struct cli *cli, const json_t *job)
+{
+    fprintf(cli_hint_stream(cli),
+            "\n==> Some nodes do not accept the namespace \"%s\". Servers are restricted "
+            "because a job can exhaust their disk or memory.\n"
+            "    To add a client: nomad cluster invite -clients 1\n"
+            "    Or list all namespaces that you trust: nomad node meta apply "
+            "-node-id ID " JOBSPEC_NODE_NAMESPACES "=default,NAME\n",
+            json_text(job, "Namespace"));
+}
+
 void cli_hint_filtered(struct cli *cli, const json_t *job, const json_t *group,
                        const json_t *metric, const json_t *nodes)
 {
@@ -442,5 +454,8 @@ void cli_hint_filtered(struct cli *cli, const json_t *job, const json_t *group,
             hint_devices(cli, job, group, nodes);
         else if (!strcmp(reason, "distinct_hosts"))
             hint_distinct_hosts(cli, job, group, nodes);
+        else if (!strcmp(reason, JOBSPEC_NAMESPACE_REFUSED) &&
+                 !json_int(metric, "NodesExhausted"))
+            hint_namespace(cli, job);
     }
 }

@@ -4,6 +4,7 @@
  * conflicts and limits are decided each time routes are listed (server/state/ingress.c,
  * node/rpc_ingress.c). */
 #include "endpoints/job/job.h"
+#include "jobspec/admission/governance.h"
 #include "jobspec/jobspec.h"
 
 /* Limit for the hosts of one job, because the check of each host reads all namespaces on
@@ -226,6 +227,7 @@ static bool node_is_available_to_job(const struct nm_node *node, const struct nm
     return nm_state_is(node->status, NM_NODE_READY) &&
            (nm_streq(job->node_pool, "all") ||
             nm_streq(job->node_pool, node->node_pool)) &&
+           jobspec_node_accepts_namespace(node, nm_s(job->namespace)) &&
            sched_datacenter_matches(&job->datacenters, node->datacenter);
 }
 

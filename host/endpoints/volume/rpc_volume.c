@@ -9,6 +9,7 @@
  * stores its volumes on disk, so it is the source of truth and the log entry is written
  * after the node has acted. */
 #include "endpoints/job/job.h"
+#include "jobspec/admission/governance.h"
 #include "store/store.h"
 
 #include <inttypes.h>
@@ -264,6 +265,7 @@ struct volume_placement {
     uint32_t next_node, next_constraint;
     uint64_t work;                 /* since the last pause */
     unsigned had, governed, unfit; /* numbers of rejected nodes */
+    unsigned closed; /* number of nodes that do not accept the namespace */
 };
 
 static void host_volume_admit(struct endpoint_call *call, struct nm_host_volume *volume);
@@ -336,6 +338,8 @@ static bool placement_check_node(struct volume_placement *search,
         search->had++;
     else if (!namespace || !namespace_allows_pool(namespace, node->node_pool))
         search->governed++;
+    else if (!jobspec_node_accepts_namespace(node, namespace->name))
+        search->closed++;
     else if (!nm_state_is(node->status, NM_NODE_READY) ||
              !placement_check_constraints(search, node))
         search->unfit++;
@@ -386,8 +390,10 @@ static void placement_continue(void *arg)
         call, 500,
         "could not place volume \"%s\": no node meets constraints: %u nodes "
         "had existing volume, %u nodes filtered by node pool governance, %u "
-        "nodes were infeasible",
-        search->volume->name, search->had, search->governed, search->unfit);
+        "nodes were infeasible%s",
+        search->volume->name, search->had, search->governed,
+        search->unfit + search->closed,
+        search->closed ? " (constraint: " JOBSPEC_NAMESPACE_REFUSED ")" : "");
 }
 
 /* Chooses a node and admits the volume, or fails the call. */

@@ -266,3 +266,20 @@ void job_check_governance(struct nm_arena *arena, const struct nm_namespace *ns,
     if (ns->vault_configuration || ns->consul_configuration)
         governance_check_clusters(arena, ns, job, errors);
 }
+
+bool jobspec_node_accepts_namespace(const struct nm_node *node, const char *namespace)
+{
+    const char *item = nm_map_value(&node->meta, JOBSPEC_NODE_NAMESPACES);
+
+    if (!item)
+        return true;
+    while (*item) {
+        size_t length = strcspn(item, ", ");
+
+        if ((length == 1 && *item == '*') ||
+            (length == strlen(namespace) && !strncmp(item, namespace, length)))
+            return true;
+        item += length + strspn(item + length, ", ");
+    }
+    return false;
+}

@@ -32,4 +32,13 @@ void job_set_template_cluster(struct nm_job *job, const char *cluster,
 /* Returns whether jobs and volumes of the namespace can use this node pool. */
 bool namespace_allows_pool(const struct nm_namespace *ns, const char *pool);
 
+/* The key in the metadata of a node that lists the namespaces whose work the node
+ * accepts. Commas separate the names. "*" or a missing key means all namespaces. */
+#define JOBSPEC_NODE_NAMESPACES "nomad.namespaces"
+/* The reason in a placement failure, for a node that does not accept the namespace. */
+#define JOBSPEC_NAMESPACE_REFUSED \
+    "namespace is listed in the node's metadata " JOBSPEC_NODE_NAMESPACES
+
+bool jobspec_node_accepts_namespace(const struct nm_node *node, const char *namespace);
+
 #endif

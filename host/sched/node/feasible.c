@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Checks the feasibility of nodes and caches the answers per class: see feasible.h. */
+#include "jobspec/admission/governance.h"
 #include "jobspec/admission/implied.h"
 #include "jobspec/jobspec.h"
 #include "sched/ctx.h"
@@ -375,6 +376,8 @@ static const char *request_check_job(struct group_request *request, uint32_t slo
     const struct nm_node *node = request->v->node[slot].node;
     const char *reason = NULL;
 
+    if (!jobspec_node_accepts_namespace(node, nm_s(request->job->namespace)))
+        return JOBSPEC_NAMESPACE_REFUSED;
     for (uint32_t i = 0; i < request->job->constraints.n && !reason; i++)
         reason = constraint_check_node(
             request, node, NM_AT(nm_constraint, request->job->constraints, i));

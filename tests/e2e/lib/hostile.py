@@ -12,7 +12,7 @@ ONCE = 'restart {\n attempts = 0\n mode = "fail"\n}\nreschedule {\n attempts = 0
 
 
 def agent_create(as_root, config='', raw_exec=False):
-    """Returns an agent that has only the restrictions that 'cluster create' writes."""
+    """Returns an agent that has only the restrictions that 'cluster create' writes. Like a client, it accepts all namespaces."""
     agent = Agent(config=config, raw_exec=raw_exec)
     agent.as_root = as_root
     (agent.etc / 'nomad.hcl').write_text(f'plugin_dir = "{agent.etc}/plugins"\n')

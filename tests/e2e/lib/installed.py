@@ -33,6 +33,7 @@ SERVICE_PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'  #
 ALL_AGED = 'NOMAD_E2E_AGED' in os.environ  # the option --aged
 NO_DISK_COLLECTION = 'client {\n  gc_disk_usage_threshold = 100\n  gc_inode_usage_threshold = 100\n}\n'  # the machine's disk can be nearly full
 LOOPBACK_DOWNLOADS = 'client {\n  artifact {\n    allowed_networks = ["127.0.0.0/8"]\n  }\n}\n'
+ALL_NAMESPACES = 'client {\n  meta {\n    "nomad.namespaces" = "*"\n  }\n}\n'  # so that tests need no client beside the server
 _machine_numbers = itertools.count(1)
 
 
@@ -112,10 +113,11 @@ class Agent(PlainAgent):
     is_aged = False  # of the first machine: age() was called for its region
 
     def __init__(self, *, name='e2e', config='', args=(), join=None, server=False, jobs=True, servers=1, region='global', ip='127.0.0.1',
-                 ports=None, raw_exec=True, federate=None, node_pool='default'):
+                 ports=None, raw_exec=True, federate=None, node_pool='default', all_namespaces=True):
         """Without `join`, the machine creates a cluster that expects `servers` servers, which run jobs unless `jobs` is false.
         With `join`, it joins the cluster of that first machine, as a client in `node_pool`, or with `server` as a server.
-        With `federate`, it is the first server of a further region of that machine's cluster."""
+        With `federate`, it is the first server of a further region of that machine's cluster.
+        With `all_namespaces`, the operator lets the machine run jobs of all namespaces, even if it is a server."""
         self.number = next(_machine_numbers)
         super().__init__(BUILD, name=name, ip=ip, ports=ports or ((4646, 4647, 4648) if self.number == 1 else None), dev=False, args=args)
         self.bin = PROGRAM
@@ -144,7 +146,8 @@ class Agent(PlainAgent):
         self.token = self.management_token = re.search(r'NOMAD_TOKEN=(\S+)', (self.founder.etc / 'env').read_text())[1]
         # The sandbox has only the loopback interface, so the web servers of tests listen there, too.
         (self.etc / 'sandbox.hcl').write_text(self.config.read_text() + 'client {\n  network_interface = "lo"\n}\n' + LOOPBACK_DOWNLOADS +
-                                              NO_DISK_COLLECTION + 'plugin "raw_exec" {\n  config {\n    enabled = true\n  }\n}\n' * raw_exec)
+                                              NO_DISK_COLLECTION + ALL_NAMESPACES * all_namespaces +
+                                              'plugin "raw_exec" {\n  config {\n    enabled = true\n  }\n}\n' * raw_exec)
         self.config.unlink()
         self.config = self.etc / 'test.hcl'
         self.config.write_text(config + '\n')

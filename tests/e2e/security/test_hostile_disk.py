@@ -3,6 +3,7 @@
 import shutil
 import subprocess
 
+from lib import Agent, check_contains, check_equal
 from lib.hostile import agent_create, job_submit, shell
 
 SMALL_SEGMENTS = 'server {\n raft_logstore {\n wal {\n segment_size_mb = 2\n}\n}\n}\n'
@@ -24,3 +25,45 @@ def test_job_that_fills_the_disk_can_be_stopped():
     agent.until(lambda: agent.put('/v1/system/gc', {}) or shutil.disk_usage(data).free > 50 << 20, 'free space')
     job_submit(agent, 'next', shell('true'))
     agent.wait_for_alloc('next', 'complete')
+
+
+def test_server_runs_only_listed_namespaces():
+    server = Agent(all_namespaces=False).start()
+    server_id = server.get('/v1/nodes')[0]['ID']
+    server.cli('namespace', 'apply', 'team')
+
+    def job_file(kind):
+        return server.job_file(f'job "{kind}" {{\n type = "{kind}"\n namespace = "team"\n node_pool = "all"\n'
+                               f'task "t" {{\n driver = "exec"\n config {{\n{shell("exec sleep 600")}\n}}\n}}\n}}')
+
+    def running_nodes(job):
+        return {alloc['NodeID'] for alloc in server.get(f'/v1/job/{job}/allocations?namespace=team') if alloc['ClientStatus'] == 'running'}
+
+    check_contains(server.cli('job', 'run', job_file('batch'), code=2, NOMAD_CLI_SHOW_HINTS='1'),
+                   'do not accept the namespace "team"', 'nomad.namespaces=default,NAME')
+    server.cli('job', 'run', '-detach', job_file('system'))
+    server.until(lambda: 'nomad.namespaces' in server.cli('job', 'status', '-namespace=team', 'system', NOMAD_CLI_SHOW_HINTS='1'), 'the reason')
+    volume = 'type = "host"\nname = "data"\nnamespace = "team"\nplugin_id = "mkdir"\n'
+    check_contains(server.cli('volume', 'create', '-', stdin=volume, code=1), 'nomad.namespaces')
+
+    Agent(name='client', join=server, all_namespaces=False).start()
+    clients = server.until(lambda: running_nodes('batch'), 'the job on the client')
+    server.until(lambda: running_nodes('system') == clients, 'the system job on the client')
+    check_equal(server.get(f'/v1/node/{server_id}/allocations'), [])
+
+    server.cli('node', 'meta', 'apply', '-node-id', server_id, 'nomad.namespaces=default,team')
+    server.until(lambda: server_id in running_nodes('system'), 'the system job on the server')
+
+
+def test_joining_server_changes_no_namespaces_of_the_first():
+    def meta(server):
+        with server.cluster_config() as config:
+            return config['client'].get('meta')
+
+    first = Agent(servers=3)
+    second = Agent(name='second', join=first, server=True)
+    check_equal([meta(first), meta(second)], 2 * [{'nomad.namespaces': 'default'}])
+    with first.cluster_config() as config:
+        del config['client']['meta']  # as an earlier build has written the file
+    Agent(name='third', join=first, server=True)
+    check_equal(meta(first), None)

@@ -318,6 +318,39 @@ static void sysbatch_runs_count_allocs_on_each_node(void **state)
     world_done(&world);
 }
 
+static void world_set_namespaces(struct world *world, const char *namespaces)
+{
+    struct nm_node *node = node_new("server");
+
+    nm_map_set(nm_arena_of(node), &node->meta, "nomad.namespaces", namespaces);
+    world_put_node(world, node);
+    world_evaluate_job(world, "node-update");
+}
+
+static void node_gets_only_jobs_of_listed_namespaces(void **state)
+{
+    static const char *const types[] = { "service", "batch", "system", "sysbatch" };
+    static const char *const refusing[] = { "", ",", "def", "default2", "a, *b" };
+    static const char *const accepting[] = { "default", "*", " a, default,", "a,*" };
+
+    (void)state;
+    for (size_t i = 0; i < NM_COUNT(types); i++) {
+        struct world world;
+
+        world_init(&world);
+        world_put_job(&world, job_new(types[i], 1));
+        for (size_t k = 0; k < NM_COUNT(refusing); k++) {
+            world_set_namespaces(&world, refusing[k]);
+            assert_int_equal(world_count_running(&world), 0);
+        }
+        world_set_namespaces(&world, accepting[i]);
+        assert_int_equal(world_count_running(&world), 1);
+        world_set_namespaces(&world, "other"); /* The allocation stays. */
+        assert_int_equal(world_count_running(&world), 1);
+        world_done(&world);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -331,6 +364,7 @@ int main(void)
         cmocka_unit_test(max_parallel_zero_updates_all_at_once),
         cmocka_unit_test(finished_sysbatch_work_runs_again_only_if_changed),
         cmocka_unit_test(sysbatch_runs_count_allocs_on_each_node),
+        cmocka_unit_test(node_gets_only_jobs_of_listed_namespaces),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
