@@ -10,7 +10,7 @@ host/model/objects/job.tbl.h, unless the row of the field begins with NO_EFFECT.
 readers.h gives each member an attribute that causes a warning where the member is used. Files that only
 validate keys (SKIP), or complete, compare or copy jobs do not count. The tables of defaults and formats may only
 contain existing keys."""
-import concurrent.futures, glob, json, os, re, shlex, subprocess, sys
+import concurrent.futures, functools, glob, json, os, re, shlex, subprocess, sys
 
 TOP = os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..')
 TABLE, IGNORED = 'host/model/objects/agent.tbl.h', 'host/agent/config/ignored_keys.tbl.h'
@@ -61,6 +61,7 @@ class Compiler:
             self.commands = {os.path.relpath(c['file'], os.path.realpath(TOP)): c for c in json.load(f)}
         self.pool = concurrent.futures.ThreadPoolExecutor(os.cpu_count())
 
+    @functools.cache
     def read_by(self, path):
         words = [w for w in shlex.split(self.commands[path]['command']) if w != '-Werror' and w[:11] != '-fsanitize=']
         del words[words.index('-o'):words.index('-o') + 2]

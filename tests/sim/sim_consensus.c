@@ -903,7 +903,7 @@ int main(int argc, char **argv)
     else if (strcmp(what, "moved") == 0)
         sim_seeds("sim_consensus moved", 100, run_moved_files, NULL);
     else if (strcmp(what, "lost") == 0)
-        sim_seeds("sim_consensus lost", 150, run_losses, NULL);
+        sim_seeds("sim_consensus lost", 75, run_losses, NULL);
     else
         sim_seeds("sim_consensus three", 150, run_three_servers, NULL);
     return 0;

@@ -130,6 +130,7 @@ def test_production_resources():
     assert used and used <= set(re.findall(r'"(microsoft\.\w+)",', (SOURCE / 'main.tf').read_text().lower())), 'a provider is not registered'
 
 
+@pytest.mark.full
 def test_second_apply_changes_one_server():
     """Zone 1 is lost. The operator removes it, changes the hardware, and replaces the first server."""
     machine, disk = 'module.servers.azurerm_linux_virtual_machine.this[0]', 'module.servers.azurerm_managed_disk.data[0]'
@@ -147,6 +148,7 @@ def test_second_apply_changes_one_server():
     protection_check(terraform)
 
 
+@pytest.mark.full
 def test_large_public_cluster():
     resources = Terraform(servers=5, server_size='Standard_D8s_v5', server_disk={'type': 'UltraSSD_LRS', 'iops': 5000, 'mbps': 200}, consul=True,
                           public_ports=[443], application_gateway={'certificate': CERTIFICATE}, tags={'Owner': 'ann'}).plan()
@@ -159,6 +161,7 @@ def test_large_public_cluster():
     assert {rule['http_listener_name']: bool(rule['backend_address_pool_name']) for rule in rules} == {'Http': False, 'Https': True}
 
 
+@pytest.mark.full
 def test_firewall_in_region_without_zones():
     resources = Terraform(zones=[], storage_replication='GRS', bastion_sku=None, firewall_address='10.0.100.4').plan()
     assert resources.one('availability_set') and len(resources.all('linux_virtual_machine', zone=None)) == 3

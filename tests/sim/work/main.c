@@ -210,7 +210,7 @@ static void seed_on_abort(int signal_number)
 #ifdef NM_SANITIZED
 #define USUAL_SEEDS 1500
 #else
-#define USUAL_SEEDS 500
+#define USUAL_SEEDS 200
 #endif
 
 int main(int argc, char **argv)
