@@ -14,31 +14,26 @@ static void res_max(struct resource_amounts *to, const struct resource_amounts *
     to->secrets = NM_MAX(to->secrets, amounts->secrets);
 }
 
-/* Resource sums by lifecycle phase: tasks that run before the main tasks, tasks that run
- * beside others, the main tasks, and tasks that run after them. */
-struct needs_phases {
-    struct resource_amounts before, beside, main, after;
-};
-
-static void phases_add_task(struct needs_phases *phases,
-                            const struct nm_task_lifecycle_config *lc,
-                            const struct resource_amounts *amounts)
+enum res_phase res_get_phase(const struct nm_task_lifecycle_config *lifecycle)
 {
-    if (lc && nm_streq(lc->hook, "prestart"))
-        res_add(lc->sidecar ? &phases->beside : &phases->before, amounts);
-    else if (lc && nm_streq(lc->hook, "poststop"))
-        res_add(&phases->after, amounts);
-    else
-        res_add(&phases->main, amounts);
+    if (!lifecycle)
+        return RES_PHASE_MAIN;
+    if (nm_streq(lifecycle->hook, "prestart"))
+        return lifecycle->sidecar ? RES_PHASE_ALL : RES_PHASE_BEFORE;
+    return nm_streq(lifecycle->hook, "poststop") ? RES_PHASE_AFTER : RES_PHASE_MAIN;
 }
+
+struct needs_phases {
+    struct resource_amounts sum[RES_PHASE_ALL + 1];
+};
 
 static struct resource_amounts phases_maximum(struct needs_phases *phases, int64_t disk)
 {
-    struct resource_amounts out = phases->main;
+    struct resource_amounts out = phases->sum[RES_PHASE_MAIN];
 
-    res_max(&out, &phases->before);
-    res_max(&out, &phases->after);
-    res_add(&out, &phases->beside);
+    res_max(&out, &phases->sum[RES_PHASE_BEFORE]);
+    res_max(&out, &phases->sum[RES_PHASE_AFTER]);
+    res_add(&out, &phases->sum[RES_PHASE_ALL]);
     out.disk = disk;
     return out;
 }
@@ -61,7 +56,7 @@ struct resource_amounts res_of_allocated(const struct nm_allocated_resources *re
                                  ? task_resources->memory->memory_max_mb
                                  : task_resources->memory->memory_mb;
         }
-        phases_add_task(&phases, lc, &one);
+        res_add(&phases.sum[res_get_phase(lc)], &one);
     }
     return phases_maximum(&phases, resources->shared ? resources->shared->disk_mb : 0);
 }
@@ -100,7 +95,7 @@ struct resource_amounts res_of_group(const struct nm_task_group *tg, bool oversu
         }
         /* no sum can decrease */
         assert(one.cpu >= 0 && one.memory >= 0 && one.memory_max >= 0);
-        phases_add_task(&phases, task->lifecycle, &one);
+        res_add(&phases.sum[res_get_phase(task->lifecycle)], &one);
     }
     return phases_maximum(&phases, group_disk(tg));
 }

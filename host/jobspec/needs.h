@@ -36,6 +36,11 @@ struct resource_amounts {
     int64_t cores, secrets;
 };
 
+/* Tasks that run before or after the main tasks use the resources of the main tasks. */
+enum res_phase { RES_PHASE_BEFORE, RES_PHASE_MAIN, RES_PHASE_AFTER, RES_PHASE_ALL };
+/* Returns when a task runs. `lifecycle` can be NULL. */
+enum res_phase res_get_phase(const struct nm_task_lifecycle_config *lifecycle);
+
 struct resource_amounts res_of_allocated(const struct nm_allocated_resources *resources);
 struct resource_amounts res_of_alloc(const struct nm_alloc *alloc);
 /* Returns the resources that a group requests. */

@@ -294,26 +294,14 @@ static bool group_change_is_destructive(const struct nm_task_group *left,
            mesh_change_is_destructive(&left->services, &right->services, ret_why);
 }
 
-/* Tasks of PHASE_BEFORE and PHASE_AFTER use the resources of PHASE_MAIN (needs.c). */
-enum task_phase { PHASE_BEFORE, PHASE_MAIN, PHASE_AFTER, PHASE_ALL };
-
-static enum task_phase task_get_phase(const struct nm_task *task)
-{
-    const char *hook = task->lifecycle ? task->lifecycle->hook : "";
-
-    if (task->lifecycle && nm_streq(hook, "prestart"))
-        return task->lifecycle->sidecar ? PHASE_ALL : PHASE_BEFORE;
-    return nm_streq(hook, "poststop") ? PHASE_AFTER : PHASE_MAIN;
-}
-
 /* Returns true if the group reserves less than the sum of its tasks. A task that changes
  * its phase while it runs would then use resources that are not reserved. */
 static bool group_shares_resources(const struct nm_task_group *group)
 {
     for (uint32_t i = 0; i < group->tasks.n; i++) {
-        enum task_phase phase = task_get_phase(group->tasks.v[i]);
+        enum res_phase phase = res_get_phase(NM_AT(nm_task, group->tasks, i)->lifecycle);
 
-        if (phase == PHASE_BEFORE || phase == PHASE_AFTER)
+        if (phase == RES_PHASE_BEFORE || phase == RES_PHASE_AFTER)
             return true;
     }
     return false;
@@ -341,7 +329,8 @@ static bool tasks_change_is_destructive(const struct nm_task_group *left,
         assert(k < right->tasks.n);
         y = NM_AT(nm_task, right->tasks, k);
         differs = object_change_is_destructive(&nm_task_schema, x, y, ret_why) ||
-                  (shares_resources && task_get_phase(x) != task_get_phase(y) &&
+                  (shares_resources &&
+                   res_get_phase(x->lifecycle) != res_get_phase(y->lifecycle) &&
                    difference_report(ret_why, "Lifecycle")) ||
                   (task_meta_differs(ma, &x->meta, mb, &y->meta, changed) &&
                    difference_report(ret_why, "Meta"));
