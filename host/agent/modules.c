@@ -201,12 +201,23 @@ introduction_get_enforcement(const struct nm_agent_introduction *introduction, b
                                                                : SERVER_INTRO_WARN;
 }
 
+/* Returns namespace_max_size in bytes, or 0 if there is no limit. */
+static int64_t server_get_namespace_limit(const struct nm_agent_server *server)
+{
+    int64_t configured = size_get_option(server->namespace_max_size);
+
+    if (configured)
+        return NM_MAX(configured, 0);
+    return (int64_t)sysconf(_SC_PHYS_PAGES) * sysconf(_SC_PAGESIZE) / 4;
+}
+
 static void server_set_limits(const struct nm_agent_server *server,
                               struct server_options *options)
 {
     int64_t source = size_get_option(server->job_max_source_size);
 
     options->source_max = source < 0 ? SIZE_MAX : (size_t)source;
+    options->namespace_bytes_max = server_get_namespace_limit(server);
     options->job_versions = (int)server->job_tracked_versions;
     options->search =
         (struct server_search){ .max_objects = (int)server->search->limit_query,

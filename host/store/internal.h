@@ -41,6 +41,7 @@ struct store {
     size_t jobs_by_status[3];   /* pending, running, dead; 0 in a frozen store */
     struct recent_rows *recent; /* NULL in a frozen store */
     struct usage_table *usage;  /* by namespace; NULL in a frozen store */
+    struct namespace_sizes *sizes; /* NULL in a frozen store */
     /* Index of the last entry that deleted an allocation, for each node. loaded_index
      * applies to all nodes: it is the index of the state that was loaded. */
     struct nm_map *removal_index;
@@ -82,6 +83,12 @@ void usage_update(struct store *store, enum store_table table, const void *old,
                   const void *now, uint64_t index);
 void usage_load(struct store *store, enum store_table table, const void *const *rows,
                 size_t count);
+
+/* namespace_size.c */
+struct namespace_sizes *namespace_sizes_new(void);
+void namespace_sizes_free(struct namespace_sizes *sizes);
+void namespace_sizes_update(struct namespace_sizes *sizes, enum store_table table,
+                            const void *old, const void *now);
 
 /* node.c */
 struct node_templates *node_templates_new(void);

@@ -70,6 +70,7 @@ struct store *store_new(void)
     store->heap = alloc_heap_new();
     store->recent = recent_new();
     store->usage = usages_new();
+    store->sizes = namespace_sizes_new();
     store->removal_index = nm_map_new();
     store->node_templates = node_templates_new();
     store->scheduler_default = NM_MAKE(nm_scheduler_configuration);
@@ -119,6 +120,7 @@ void store_free(struct store *store)
     free(store->retired);
     free(store->recent);
     usages_free(store->usage);
+    namespace_sizes_free(store->sizes);
     nm_map_free(store->removal_index);
     alloc_heap_free(store->heap);
     node_templates_free(store->node_templates);
@@ -308,6 +310,8 @@ void store_clear(struct store *store)
     store->recent = recent_new();
     usages_free(store->usage);
     store->usage = usages_new();
+    namespace_sizes_free(store->sizes);
+    store->sizes = namespace_sizes_new();
     nm_map_free(store->removal_index);
     store->removal_index = nm_map_new();
     store->loaded_index = 0;
@@ -340,6 +344,7 @@ void store_swap(struct store *store, struct store *beside)
     SWAP(store->heap, beside->heap);
     SWAP(store->recent, beside->recent);
     SWAP(store->usage, beside->usage);
+    SWAP(store->sizes, beside->sizes);
     for (size_t i = 0; i < NM_COUNT(store->jobs_by_status); i++)
         SWAP(store->jobs_by_status[i], beside->jobs_by_status[i]);
     SWAP(store->removal_index, beside->removal_index);

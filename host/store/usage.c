@@ -246,6 +246,7 @@ void usage_update(struct store *store, enum store_table table, const void *old,
     const struct nm_host_volume *volume = old;
 
     assert(old || now);
+    namespace_sizes_update(store->sizes, table, old, now);
     if (table == STORE_ALLOCS) {
         usage_update_alloc(store, old, now, index);
     } else if (table == STORE_JOBS) {

@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Admits jobs and volumes directly before they are proposed: see admit.h.
  *
- *   rights -> rules of the namespace -> policy plugins, stored policies -> quota
+ *   rights -> rules of the namespace -> policy plugins, stored policies -> size, quota
  *                                        `-> patched: the caller starts again
  *
  * Every check uses the namespace of the object, never that of the request. Only the
- * policies can make the admission wait. The quota is therefore checked last. */
+ * policies can make the admission wait. Size and quota are therefore checked last. */
 #include "endpoints/access/admit.h"
 
 #include "acl/acl.h"
@@ -242,12 +242,25 @@ static void admit_pass_warnings(struct admit_call *admit)
         nm_strings_push(admit->arena, admit->request.warnings, admit->warnings.v[i]);
 }
 
+static int admit_check_size(const struct admit_call *admit, struct nm_error *reterr)
+{
+    const struct nomad_schema *schema;
+
+    /* Job.Plan stores nothing. Other dry runs precede a write. */
+    if (admit->call->rpc->method->id == RPC_job_plan)
+        return 0;
+    return server_check_namespace_size(admit->server, admit->namespace,
+                                       admit_find_existing(admit, &schema) != NULL,
+                                       reterr);
+}
+
 static void admit_finish(struct admit_call *admit)
 {
     const struct nm_host_volume *volume = admit->request.host_volume;
     struct nm_error error = { 0 };
 
-    if (volume && admit->request.check_quota(admit->call, volume, &error) < 0) {
+    if (admit_check_size(admit, &error) < 0 ||
+        (volume && admit->request.check_quota(admit->call, volume, &error) < 0)) {
         admit_fail(admit, &error);
         return;
     }
@@ -512,6 +525,45 @@ static bool object_is_admitted(const struct endpoint_call *call,
     return true;
 }
 
+static int variable_check_size(struct server *server,
+                               const struct nm_var_apply_state_request *request,
+                               struct nm_error *reterr)
+{
+    const struct nm_variable_encrypted *variable = request->var;
+    bool exists =
+        store_variable(server_store(server), variable->namespace, variable->path) != NULL;
+
+    if (nm_has_prefix(request->op, "delete") || nm_streq(request->op, "lock-release"))
+        return 0;
+    return server_check_namespace_size(server, variable->namespace, exists, reterr);
+}
+
+/* Checks the size of the namespace for the writes that add data without an admission. */
+static int command_check_size(const struct endpoint_call *call, enum fsm_command command,
+                              const void *request, struct nm_error *reterr)
+{
+    const struct nm_job *tagged = request;
+    const struct nm_scaling_event_request *event = request;
+    const struct nm_recommendation_upsert_request *upsert = request;
+    const char *namespace;
+
+    if (call->admitted.n) /* The remaining steps of an admitted change must not fail. */
+        return 0;
+    if (command == FSM_variable_apply)
+        return variable_check_size(call->server, request, reterr);
+    if (command == FSM_job_tag_version && tagged->version_tag)
+        namespace = tagged->namespace;
+    else if (command == FSM_scaling_event)
+        namespace = event->namespace;
+    else if (command == FSM_recommendation_upsert && upsert->recommendation)
+        namespace = upsert->recommendation->namespace;
+    else if (call->rpc->method->id == RPC_job_evaluate)
+        namespace = endpoint_ns(call);
+    else
+        return 0;
+    return server_check_namespace_size(call->server, namespace, true, reterr);
+}
+
 int admit_check_command(const struct endpoint_call *call, enum fsm_command command,
                         const void *request, struct nm_error *reterr)
 {
@@ -523,7 +575,7 @@ int admit_check_command(const struct endpoint_call *call, enum fsm_command comma
 
     if (is_exempt[command] ||
         object_is_admitted(call, fsm_command_schema((uint8_t)command), request))
-        return 0;
+        return command_check_size(call, command, request, reterr);
     return nm_fail_http(reterr, 500,
                         "the command %s contains a job or a volume that was not "
                         "admitted; this is a defect of the server, please report it",

@@ -52,7 +52,8 @@ void admit_object(struct endpoint_call *call, const struct admit_request *reques
                   admit_cb *done, void *arg);
 /* Lets the call propose a job that no user has influenced, without checks. */
 void admit_unchanged_job(struct endpoint_call *call, const struct nm_job *job);
-/* Fails if the command contains a job or a volume that the call has not admitted. */
+/* Fails if the command contains a job or a volume that the call has not admitted, or if
+ * it adds other data to a full namespace. */
 int admit_check_command(const struct endpoint_call *call, enum fsm_command command,
                         const void *request, struct nm_error *reterr);
 

@@ -519,6 +519,17 @@ static void job_on_deregistered(struct endpoint_call *call, uint64_t index,
         endpoint_reply(call);
 }
 
+/* Returns true for a repeated stop in a full namespace. A stop is never refused, but each
+ * one would add a version and an evaluation. */
+static bool deregister_only_adds_data(const struct endpoint_call *call,
+                                      const struct nm_job *job)
+{
+    const struct nm_job_deregister_request *in = call->req;
+
+    return job->stop && !in->purge && nm_state_is(job->status, NM_JOB_DEAD) &&
+           server_check_namespace_size(call->server, job->namespace, true, NM_UNREAD) < 0;
+}
+
 static void job_deregister_in_region(struct endpoint_call *call)
 {
     const struct nm_job_deregister_request *in = call->req;
@@ -533,7 +544,7 @@ static void job_deregister_in_region(struct endpoint_call *call)
     }
     if (!job_check_eval_priority(call, in->eval_priority))
         return;
-    if (!job) {
+    if (!job || deregister_only_adds_data(call, job)) {
         endpoint_reply(call);
         return;
     }

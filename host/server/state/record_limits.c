@@ -6,7 +6,7 @@
  * here, before they are proposed; the state machine applies every entry of the log.
  * docs/internals/security.md, "Records that grow", lists the largest records.
  *
- * The depth of free-form values is limited here, too, for every command. */
+ * The depth of free-form values and the size of a namespace are limited here, too. */
 #include "jobspec/jobspec.h"
 #include "server/internal.h"
 
@@ -108,6 +108,26 @@ static int object_check_depth(const struct nomad_schema *schema, const void *obj
     return 0;
 }
 
+/* ---- namespaces -------------------------------------------------------------------- */
+
+int server_check_namespace_size(const struct server *server, const char *namespace,
+                                bool is_update, struct nm_error *error)
+{
+    int64_t limit = server->o.namespace_bytes_max;
+    int64_t bytes = store_namespace_bytes(server->store, namespace);
+    /* Too many new jobs must not prevent the update or scaling of a running service. */
+    int64_t reserve = is_update ? limit / 4 : 0;
+
+    if (limit <= 0 || bytes - reserve < limit)
+        return 0;
+    return nm_fail_http(error, 400,
+                        "namespace \"%.128s\" uses %lld bytes of the server's memory; "
+                        "the limit is %lld bytes: purge jobs or variables, or ask the "
+                        "operator to run \"nomad system gc\" or to raise "
+                        "server.namespace_max_size",
+                        namespace, (long long)bytes, (long long)limit);
+}
+
 /* ---- jobs -------------------------------------------------------------------------- */
 
 /* The summary and the scaling events keep the name of each group that the job has had. */
@@ -193,6 +213,16 @@ static int job_check_records(const struct store *store, const struct nm_job *job
         }
     }
     return job_check_group_names(store, job, error);
+}
+
+/* A periodic launch passes no admission, and its job decides how often it occurs. */
+static int job_check_new_child(const struct server *server, const struct nm_job *job,
+                               struct nm_error *error)
+{
+    if (!job || nm_empty(job->parent_id) ||
+        store_job(server->store, job->namespace, job->id))
+        return 0;
+    return server_check_namespace_size(server, job->namespace, false, error);
 }
 
 static int scaling_event_check(const struct store *store,
@@ -333,6 +363,8 @@ int server_check_record_limits(const struct server *server, enum fsm_command com
         return error->code;
     switch (command) {
     case FSM_job_register:
+        if (job_check_new_child(server, registration->job, error) < 0)
+            return error->code;
         return job_check_records(store, registration->job, error);
     case FSM_job_rollout:
         if (!rollout->request)

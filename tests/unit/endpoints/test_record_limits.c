@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tests that callers cannot make one record of the store grow without a limit. */
+/* Tests that callers cannot make a record or a namespace grow without a limit. */
 #include "world.h"
 
 #include "rpc/wire.h"
@@ -428,6 +428,171 @@ static void depth_of_values_is_limited(void **state)
     job_can_be_read_again(world, job);
 }
 
+/* ---- the size of a namespace ------------------------------------------------------- */
+
+#define LARGE_BYTES 100000
+#define FULL "server.namespace_max_size"
+
+static int64_t world_get_bytes(const struct world *world)
+{
+    return store_namespace_bytes(world->server->store, "default");
+}
+
+static void world_set_limit(struct world *world, int64_t bytes)
+{
+    struct server_options *options = (void *)(uintptr_t)server_get_options(world->server);
+
+    options->namespace_bytes_max = bytes;
+}
+
+static void job_deregister(struct world *world, const char *id, bool purge)
+{
+    struct nm_job_deregister_request *request = REQ(world, nm_job_deregister_request);
+
+    request->job_id = id;
+    request->purge = purge;
+    world_call(world, RPC_job_deregister, request);
+    world_advance(world, NM_SECOND);
+}
+
+static void each_table_of_a_namespace_counts(void **state)
+{
+    struct world *world = *state;
+    struct store *store = store_new();
+
+    store_begin(store, 1);
+    for (enum store_table table = 0; table < STORE_TABLES; table++) {
+        const struct nomad_schema *schema = store_table_schema(table);
+        char *row = world_keep(world, nm_make_(schema));
+
+        for (uint32_t i = 0; table != STORE_ALLOCS && i < schema->n; i++) {
+            if (!nm_streq(schema->fields[i].api, "Namespace"))
+                continue;
+            *(const char **)(void *)(row + schema->fields[i].offset) = "team";
+            store_put(store, table, row);
+            assert_true(store_namespace_bytes(store, "team") > 0);
+            assert_int_equal(store_namespace_bytes(store, "default"), 0);
+            store_delete(store, table, row);
+            assert_int_equal(store_namespace_bytes(store, "team"), 0);
+        }
+    }
+    store_end(store);
+    store_free(store);
+}
+
+static void job_counts_once_while_allocations_hold_it(void **state)
+{
+    struct world *world = *state;
+    struct nm_job *job = job_new_service(world, "web", 3, "1", "null");
+    struct store *restored = store_new(), *swapped = store_new();
+    const int64_t large = 9 * LARGE_BYTES;
+
+    toy_new(world);
+    world->behavior = TOY_SILENT; /* A stable version would be kept. */
+    nm_map_set(nm_arena_of(job), &job->meta, "k", text_new(world, 'm', (size_t)large));
+    job_submit(world, job);
+    world_advance(world, NM_SECOND);
+    job = job_new_service(world, "web", 0, "2", "null");
+    for (job->priority = 1; job->priority < 9; job->priority++) {
+        job_submit(world, job);
+        world_advance(world, NM_SECOND);
+    }
+    assert_null(store_job_version(world->server->store, "default", "web", 0));
+    assert_in_range(world_get_bytes(world), large, 2 * large);
+
+    assert_true(snapshot_restore(world, restored, NM_UNREAD) >= 0);
+    store_swap(swapped, restored);
+    assert_in_range(store_namespace_bytes(swapped, "default"), large, 2 * large);
+    store_free(restored);
+    store_free(swapped);
+
+    job_deregister(world, "web", true);
+    assert_in_range(world_get_bytes(world), 0, LARGE_BYTES);
+}
+
+static void full_namespace_refuses_only_growth(void **state)
+{
+    struct world *world = *state;
+    struct nm_job_register_request *web = registration_new(world, "web", "g");
+    struct nm_job_scale_request *scale = REQ(world, nm_job_scale_request);
+    struct nm_job_tag_request *tag = REQ(world, nm_job_tag_request);
+    struct nm_job_evaluate_request *evaluate = REQ(world, nm_job_evaluate_request);
+    struct nm_variables_apply_request *apply = REQ(world, nm_variables_apply_request);
+
+    tag->name = tag->job_id = scale->job_id = evaluate->job_id = "web";
+    NM_SET(nm_job_tag_request, tag, version);
+    nm_map_set(nm_arena_of(scale), &scale->target, "Group", "g");
+    apply->op = "set";
+    apply->var = REQ(world, nm_variable_decrypted);
+    apply->var->path = "path";
+    nm_map_set(nm_arena_of(apply), &apply->var->items, "k", "v");
+    web->submission = REQ(world, nm_job_submission);
+    web->submission->format = "hcl2";
+    web->submission->source = text_new(world, 's', 9 * LARGE_BYTES);
+    world_set_limit(world, 9 * LARGE_BYTES);
+    world_call(world, RPC_job_register, web);
+    call_is_refused(world, RPC_job_register, registration_new(world, "new", "g"), FULL);
+    call_is_refused(world, RPC_variables_apply, apply, FULL);
+
+    web->job->priority = 60; /* This update uses the reserve. */
+    world_call(world, RPC_job_register, web);
+    call_is_refused(world, RPC_job_register, registration_new(world, "web", "h"), FULL);
+    call_is_refused(world, RPC_job_scale, scale, FULL);
+    call_is_refused(world, RPC_job_tag_version, tag, FULL);
+    call_is_refused(world, RPC_job_evaluate, evaluate, FULL);
+
+    apply->op = "delete";
+    world_call(world, RPC_variables_apply, apply);
+    job_deregister(world, "web", false);
+    job_deregister(world, "web", false);
+    assert_int_equal(store_job(world->server->store, "default", "web")->version, 2);
+    job_deregister(world, "web", true);
+    world_call(world, RPC_job_register, registration_new(world, "new", "g"));
+}
+
+static void full_namespace_gets_no_children(void **state)
+{
+    struct world *world = *state;
+    struct nm_job_dispatch_request *dispatch = REQ(world, nm_job_dispatch_request);
+    const char *const kinds[] = { "\"ParameterizedJob\":{}",
+                                  "\"Periodic\":{\"Spec\":\"* * * * *\"}" };
+
+    for (int i = 0; i < 2; i++) {
+        _cleanup_free_ char *json = nm_asprintf(
+            "{\"ID\":\"j%d\",\"Type\":\"batch\",%s,\"TaskGroups\":[{\"Name\":\"g\","
+            "\"Tasks\":[{\"Name\":\"t\",\"Driver\":\"mock\"}]}]}",
+            i, kinds[i]);
+
+        job_submit(world, job_from_json(world, json));
+    }
+    dispatch->job_id = "j0";
+    dispatch->payload.n = 16000;
+    dispatch->payload.p = nm_arena_get(nm_arena_of(dispatch), dispatch->payload.n);
+    world_set_limit(world, world_get_bytes(world) + 1000);
+    world_call(world, RPC_job_dispatch, dispatch);
+    call_is_refused(world, RPC_job_dispatch, dispatch, FULL);
+    world_advance(world, 61 * NM_SECOND);
+    assert_int_equal(store_count(world->server->store, STORE_JOBS), 3);
+    world_set_limit(world, 0);
+    world_advance(world, 61 * NM_SECOND);
+    assert_true(store_count(world->server->store, STORE_JOBS) > 3);
+}
+
+static void full_namespace_reverts_failed_update(void **state)
+{
+    struct world *world = *state;
+    const char *update = "{\"ProgressDeadline\":0,\"AutoRevert\":true}";
+
+    toy_new(world);
+    job_submit(world, job_new_service(world, "web", 1, "1", update));
+    world_advance(world, 5 * NM_SECOND);
+    world->behavior = TOY_UNHEALTHY;
+    job_submit(world, job_new_service(world, "web", 1, "2", update));
+    world_set_limit(world, 1);
+    world_advance(world, 5 * NM_SECOND);
+    assert_int_equal(store_job(world->server->store, "default", "web")->version, 2);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -440,6 +605,11 @@ int main(void)
         WORLD_TEST(dense_job_can_be_read_again),
         WORLD_TEST(depth_of_values_is_limited),
         WORLD_TEST(unreadable_record_fails_the_restore),
+        WORLD_TEST(each_table_of_a_namespace_counts),
+        WORLD_TEST(job_counts_once_while_allocations_hold_it),
+        WORLD_TEST(full_namespace_refuses_only_growth),
+        WORLD_TEST(full_namespace_gets_no_children),
+        WORLD_TEST(full_namespace_reverts_failed_update),
         cmocka_unit_test(containers_have_room_for_accepted_objects),
     };
 

@@ -1,0 +1,251 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Estimates the memory that the objects of each namespace use, for namespace_max_size.
+ * The sizes are derived data: snapshots do not contain them.
+ *
+ * [N1] Versions, children and allocations share the arenas of jobs. Such an arena counts
+ *      once, until the last row that refers to it is removed.
+ * [N2] Each other row with a member Namespace counts with its contents. A stored row does
+ *      not change its size, so its removal subtracts the same number. */
+#include "store/internal.h"
+
+#include <uthash.h>
+
+/* Arenas are spread over several hash tables, so that resizing one of them is quick. */
+#define ARENA_TABLES 256u
+
+struct namespace_size {
+    int64_t bytes, row_count;
+};
+
+struct counted_arena {
+    struct counted_arena_key {
+        const struct nm_arena *arena;
+        const struct namespace_size *size;
+    } key;
+    int64_t bytes, row_count;
+    UT_hash_handle hh;
+};
+
+struct namespace_sizes {
+    struct nm_map *by_name; /* struct namespace_size, for each namespace that has rows */
+    struct counted_arena *arenas[ARENA_TABLES];
+    size_t name_offset[STORE_TABLES]; /* of the member Namespace; 0: there is none */
+};
+
+struct namespace_sizes *namespace_sizes_new(void)
+{
+    struct namespace_sizes *sizes = nm_alloc(sizeof *sizes);
+
+    sizes->by_name = nm_map_new();
+    for (int table = 0; table < STORE_TABLES; table++) {
+        const struct nomad_schema *schema = store_table_schema((enum store_table)table);
+
+        for (uint32_t i = 0; i < schema->n; i++)
+            if (schema->fields[i].kind == NM_K_STRING &&
+                nm_streq(schema->fields[i].api, "Namespace"))
+                sizes->name_offset[table] = schema->fields[i].offset;
+    }
+    return sizes;
+}
+
+void namespace_sizes_free(struct namespace_sizes *sizes)
+{
+    for (size_t i = 0; i < ARENA_TABLES; i++) {
+        struct counted_arena *counted = sizes->arenas[i], *next;
+
+        HASH_CLEAR(hh, sizes->arenas[i]);
+        for (; counted; counted = next) {
+            next = counted->hh.next;
+            free(counted);
+        }
+    }
+    for (struct nm_map_iter iter = { 0 }; nm_map_next(sizes->by_name, &iter);)
+        free(iter.val);
+    nm_map_free(sizes->by_name);
+    free(sizes);
+}
+
+int64_t store_namespace_bytes(const struct store *store, const char *namespace)
+{
+    const struct namespace_size *size =
+        nm_map_get(store->sizes->by_name, nm_s(namespace));
+
+    return size ? size->bytes : 0;
+}
+
+/* ---- the contents of a row [N2] ---------------------------------------------------- */
+
+static size_t texts_measure(const char *const *texts, size_t count)
+{
+    size_t bytes = count * sizeof *texts;
+
+    for (size_t i = 0; i < count; i++)
+        bytes += strlen(nm_s(texts[i]));
+    return bytes;
+}
+
+static size_t value_measure(const struct nm_value *value)
+{
+    size_t bytes = sizeof *value;
+
+    if (value && value->type == NM_STRING)
+        return bytes + value->len;
+    if (!value || (value->type != NM_LIST && value->type != NM_MAP))
+        return bytes;
+    for (size_t i = 0; i < value->n; i++)
+        bytes += sizeof(void *) + value_measure(value->v[i]);
+    return value->type == NM_MAP ? bytes + texts_measure(value->k, value->n) : bytes;
+}
+
+static size_t contents_measure(const struct nomad_schema *schema, const void *object);
+
+static size_t objects_measure(const struct nomad_schema *schema, void *const *objects,
+                              size_t count)
+{
+    size_t bytes = count * sizeof *objects;
+
+    /* These are small, and each report of a node would read thousands of them. */
+    if (schema == &nm_task_group_summary_schema || schema == &nm_deployment_state_schema)
+        return bytes + count * schema->object_size;
+    for (size_t i = 0; i < count; i++)
+        if (objects[i])
+            bytes += schema->object_size + contents_measure(schema, objects[i]);
+    return bytes;
+}
+
+static size_t member_measure(const struct nomad_field *field, const void *member)
+{
+    const nomad_strings *strings = member;
+    const nomad_map *map = member;
+    const nm_strings_map *strings_map = member;
+    const nm_list *list = member;
+    const nm_dict *dict = member;
+    const nm_dict_list *lists = member;
+    size_t bytes = 0;
+
+    switch (field->kind) {
+    case NM_K_STRING:
+        return strlen(nm_s(*(const char *const *)member));
+    case NM_K_BYTES:
+        return ((const nm_bytes *)member)->n;
+    case NM_K_INTS:
+        return ((const nm_ints *)member)->n * sizeof(int64_t);
+    case NM_K_STRINGS:
+        return texts_measure(strings->v, strings->n);
+    case NM_K_ANY:
+        return value_measure(*(const struct nm_value *const *)member);
+    case NM_K_EMBED:
+        return contents_measure(field->sub, member);
+    case NM_K_BLOCK:
+        return objects_measure(field->sub, member, 1);
+    case NM_K_LIST:
+        return objects_measure(field->sub, list->v, list->n);
+    case NM_K_MAP:
+        bytes = texts_measure(map->v, map->n);
+        break;
+    case NM_K_INTMAP:
+    case NM_K_UINTMAP:
+    case NM_K_BOOLMAP:
+    case NM_K_FLOATMAP:
+        bytes = map->n * sizeof(int64_t);
+        break;
+    case NM_K_STRINGSMAP:
+        for (uint32_t i = 0; i < strings_map->n; i++)
+            bytes += texts_measure(strings_map->v[i].v, strings_map->v[i].n);
+        break;
+    case NM_K_DICT:
+        bytes = objects_measure(field->sub, dict->v, dict->n);
+        break;
+    case NM_K_DICTLIST:
+        for (uint32_t i = 0; i < lists->n; i++)
+            bytes += objects_measure(field->sub, lists->v[i].v, lists->v[i].n);
+        break;
+    default:
+        return 0;
+    }
+    /* Each kind of map begins with its count and its keys. */
+    return bytes + texts_measure(map->k, map->n);
+}
+
+/* Returns the bytes to which the members of an object point. */
+static size_t contents_measure(const struct nomad_schema *schema, const void *object)
+{
+    size_t bytes = 0;
+
+    for (uint32_t i = 0; i < schema->n; i++)
+        bytes += member_measure(&schema->fields[i],
+                                (const char *)object + schema->fields[i].offset);
+    return bytes;
+}
+
+/* ---- counting ---------------------------------------------------------------------- */
+
+/* [N1] Adds (sign 1) or removes (sign -1) one row that refers to the arena. */
+static void sizes_count_arena(struct namespace_sizes *sizes, struct namespace_size *size,
+                              const struct nm_arena *arena, int sign)
+{
+    struct counted_arena_key key = { arena, size };
+    struct counted_arena **table =
+        &sizes->arenas[(nm_hash64(&key, sizeof key, 0) >> 32) % ARENA_TABLES];
+    struct counted_arena *counted;
+
+    HASH_FIND(hh, *table, &key, sizeof key, counted);
+    if (!counted) {
+        counted = nm_alloc(sizeof *counted);
+        counted->key = key;
+        counted->bytes = (int64_t)nm_arena_size(arena);
+        HASH_ADD(hh, *table, key, sizeof key, counted);
+        size->bytes += counted->bytes;
+    }
+    counted->row_count += sign;
+    if (counted->row_count > 0)
+        return;
+    size->bytes -= counted->bytes;
+    HASH_DEL(*table, counted);
+    free(counted);
+}
+
+static void sizes_count_row(struct namespace_sizes *sizes, enum store_table table,
+                            const void *row, int sign)
+{
+    const struct nomad_schema *schema = store_table_schema(table);
+    const void *member = (const char *)row + sizes->name_offset[table];
+    const char *name = nm_s(*(const char *const *)member);
+    struct namespace_size *size = nm_map_get(sizes->by_name, name);
+
+    if (!size) {
+        size = nm_alloc(sizeof *size);
+        nm_map_put(sizes->by_name, name, size);
+    }
+    if (schema == &nm_job_schema) {
+        const struct nm_job *job = row;
+
+        sizes_count_arena(sizes, size, nm_arena_of(job), sign);
+        if (job->task_groups.n && job->task_groups.v[0])
+            sizes_count_arena(sizes, size, nm_arena_of(job->task_groups.v[0]), sign);
+    } else {
+        size_t bytes = schema->object_size + contents_measure(schema, row);
+
+        size->bytes += sign * (int64_t)bytes;
+    }
+    size->row_count += sign;
+    if (size->row_count == 0)
+        free(nm_map_del(sizes->by_name, name));
+}
+
+void namespace_sizes_update(struct namespace_sizes *sizes, enum store_table table,
+                            const void *old, const void *now)
+{
+    /* Only the job of an allocation counts: the nodes limit the number of allocations. */
+    if (table == STORE_ALLOCS) {
+        table = STORE_JOBS;
+        old = old ? ((const struct store_alloc *)old)->job : NULL;
+        now = now ? ((const struct store_alloc *)now)->job : NULL;
+    }
+    if (old == now || !sizes->name_offset[table])
+        return;
+    if (now)
+        sizes_count_row(sizes, table, now, 1);
+    if (old)
+        sizes_count_row(sizes, table, old, -1);
+}
