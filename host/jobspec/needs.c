@@ -92,6 +92,9 @@ struct resource_amounts res_of_group(const struct nm_task_group *tg, bool oversu
             one.memory = one.memory_max = amount_limit(resources->memory_mb);
             if (oversubscribe && resources->memory_max_mb > 0)
                 one.memory_max = amount_limit(resources->memory_max_mb);
+            /* The folder secrets/ is in memory. Its default size is free, as in Nomad. */
+            one.memory += one.secrets;
+            one.memory_max += one.secrets;
         }
         /* no sum can decrease */
         assert(one.cpu >= 0 && one.memory >= 0 && one.memory_max >= 0);

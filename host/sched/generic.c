@@ -39,11 +39,34 @@ static void resources_keep_assigned(struct sched_context *context,
         task_resources->devices = f ? f->devices : (nm_list){ 0 };
         if (f && f->cpu && f->cpu->reserved_cores.n)
             task_resources->cpu = f->cpu;
+        if (f && f->memory && f->memory->memory_mb < task_resources->memory->memory_mb)
+            task_resources->memory = f->memory; /* see alloc_get_unreserved_mb() */
     }
     if (from->shared) {
         to->shared->networks = from->shared->networks;
         to->shared->ports = from->shared->ports;
     }
+}
+
+/* Returns the memory for secrets/ that an earlier build has not reserved. An update in
+ * place keeps the old reservation, so that it stops no allocation on a full node. */
+static int64_t alloc_get_unreserved_mb(const struct nm_alloc *alloc,
+                                       const struct group_request *request)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = NULL;
+    struct nm_allocated_resources kept = { 0 };
+
+    if (!request->need.secrets || !alloc->allocated_resources)
+        return 0;
+    arena = nm_arena_new();
+    kept.tasks = alloc->allocated_resources->tasks;
+    for (uint32_t i = 0; i < request->tg->tasks.n; i++) {
+        const struct nm_task *task = request->tg->tasks.v[i];
+
+        if (task->lifecycle)
+            nm_dict_put(arena, &kept.task_lifecycles, task->name, task->lifecycle);
+    }
+    return NM_MAX(request->need.memory - res_of_allocated(&kept).memory, 0);
 }
 
 /* The answer is the same for all allocations of a version and is cached, because the jobs
@@ -77,6 +100,7 @@ enum update_kind alloc_compare_with_job(struct sched_context *context,
     struct choice_options options = {
         .alloc_name = alloc->name, .exists = true, .in_place = true, .keeps_node = true
     };
+    struct node_selector *selector;
     struct node_choice choice;
     bool fits;
 
@@ -100,8 +124,11 @@ enum update_kind alloc_compare_with_job(struct sched_context *context,
     /* While its node is checked, the resources of the allocation count as free. */
     view_remove_alloc(context->v, alloc->id);
     selector_count_alloc(context, alloc, -1);
-    fits = selector_try_node(selector_get(context, context->job, tg),
-                             view_find_slot(context->v, node->id), &options, &choice);
+    selector = selector_get(context, context->job, tg);
+    selector->unreserved_mb = alloc_get_unreserved_mb(alloc, &selector->request);
+    fits = selector_try_node(selector, view_find_slot(context->v, node->id), &options,
+                             &choice);
+    selector->unreserved_mb = 0;
     view_set_alloc(context->v, alloc);
     selector_count_alloc(context, alloc, 1);
     if (!fits)

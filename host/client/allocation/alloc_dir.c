@@ -206,7 +206,9 @@ static int alloc_dir_check_names(const struct nm_task_group *group,
 /* Returns the MB by which secrets/ and private/ of all tasks exceed the assured size. */
 static int64_t group_get_secrets_excess(const struct nm_task_group *group)
 {
-    int64_t reserved_mb = res_of_group(group, false).memory, size_mb = 0;
+    struct resource_amounts need = res_of_group(group, false);
+    /* Earlier servers have not reserved the memory of secrets/. */
+    int64_t reserved_mb = need.memory - need.secrets, size_mb = 0;
 
     for (uint32_t i = 0; i < group->tasks.n; i++)
         size_mb += (task_get_secrets_bytes(group->tasks.v[i]) + SECRETS_BYTES) >> 20;

@@ -291,6 +291,13 @@ static const char *offer_add_task_hardware(struct offer_state *state,
     return reason ? reason : offer_add_task_cores(state, task, tr, &state->free_cores);
 }
 
+/* Adds the folder secrets/ to an amount, unless the amount means "none" or "no limit". */
+static void memory_add_secrets(int64_t *memory_mb, const struct nm_resources *resources)
+{
+    if (*memory_mb > 0 && resources->secrets_mb > 0)
+        *memory_mb += NM_MIN(resources->secrets_mb, INT64_MAX - *memory_mb);
+}
+
 static const char *offer_add_task(struct offer_state *state, const struct nm_task *task)
 {
     struct nm_allocated_task_resources *tr =
@@ -305,6 +312,8 @@ static const char *offer_add_task(struct offer_state *state, const struct nm_tas
         tr->memory->memory_mb = task->resources->memory_mb;
         if (state->selector->request.oversubscribe)
             tr->memory->memory_max_mb = task->resources->memory_max_mb;
+        memory_add_secrets(&tr->memory->memory_mb, task->resources);
+        memory_add_secrets(&tr->memory->memory_max_mb, task->resources);
     }
     nm_dict_put(state->arena, &state->out->tasks, task->name, tr);
     /* Omit a nil lifecycle: the Raft log would decode it as a lifecycle without a hook.
@@ -362,15 +371,20 @@ static const char *offer_assign_exclusive(struct offer_state *state, uint32_t sl
     return reason;
 }
 
+static const char *offer_find_exhausted(const struct node_selector *selector,
+                                        uint32_t slot, struct resource_amounts need)
+{
+    need.memory -= selector->unreserved_mb;
+    return view_exhausted_dimension(selector->context->v, slot, &need);
+}
+
 static const char *offer_assign(struct offer_state *state, uint32_t slot)
 {
     const char *reason = offer_assign_exclusive(state, slot);
-    struct resource_amounts need;
 
     if (reason)
         return reason;
-    need = res_of_allocated(state->out);
-    return view_exhausted_dimension(state->selector->context->v, slot, &need);
+    return offer_find_exhausted(state->selector, slot, res_of_allocated(state->out));
 }
 
 static bool node_has_max_allocs(const struct view_node *vn)
@@ -445,7 +459,7 @@ const char *offer_make(struct node_selector *selector, uint32_t slot,
      * is stored with all its tasks. */
     ctx_count_work(selector->context,
                    (uint64_t)selector->request.tg->tasks.n * WORK_DECODE);
-    reason = view_exhausted_dimension(selector->context->v, slot, &selector->plain_need);
+    reason = offer_find_exhausted(selector, slot, selector->plain_need);
     if (!reason)
         *ret = selector->plain_offer;
     *ret_dev_matched = *ret_dev_weights = 0;

@@ -289,6 +289,7 @@ struct resource_amounts selector_node_need(const struct node_selector *selector,
     struct resource_amounts need = selector->request.need;
 
     need.cpu += selector->request.cores * selector->context->v->node[slot].core_mhz;
+    need.memory -= selector->unreserved_mb;
     return need;
 }
 

@@ -57,6 +57,8 @@ struct node_selector {
     /* Objects that the allocations of the group share. They must not be changed. */
     struct nm_allocated_resources *plain_offer; /* without ports, devices and cores */
     struct resource_amounts plain_need;         /* the sums of plain_offer */
+    /* During the check of an update in place: memory of the request that is not taken. */
+    int64_t unreserved_mb;
     struct nm_resources *plain_shared;          /* its part for the whole group */
     struct listed_score {
         uint32_t slot;

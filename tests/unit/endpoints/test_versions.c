@@ -268,9 +268,34 @@ static void new_server_reports_a_newer_cluster(void **state)
     sim_node_stop(node);
 }
 
+/* Earlier builds have not reserved the memory of secrets/. */
+static void update_in_place_keeps_smaller_reservation(void **state)
+{
+    struct world *world = *state;
+    struct store *store = world->server->store;
+    struct nm_job *job = job_new_service(world, "web", 2, "1", "null");
+    const struct nm_task_group *group = job->task_groups.v[0];
+    struct nm_resources *resources = NM_AT(nm_task, group->tasks, 0)->resources;
+    struct store_iter it = store_allocs_by_job(store, "default", "web");
+
+    toy_new(world);
+    resources->memory_mb = 2000;
+    job_submit(world, job);
+    world_advance(world, NM_SECOND);
+    group = store_job(store, "default", "web")->task_groups.v[0];
+    NM_AT(nm_task, group->tasks, 0)->resources->secrets_mb = resources->secrets_mb = 500;
+    job->priority = 60;
+    job_submit(world, job);
+    world_advance(world, NM_SECOND);
+    assert_int_equal(job_count_running(world, "web", 1), 2);
+    assert_int_equal(store_count(store, STORE_ALLOCS), 2);
+    assert_int_equal(store_next_alloc(&it)->memory, 2000);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        WORLD_TEST(update_in_place_keeps_smaller_reservation),
         WORLD_TEST(compact_format_waits_for_all_servers),
         WORLD_TEST(differences_wait_for_all_servers),
         WORLD_TEST(machine_ids_and_tombstones_wait_for_all_servers),
