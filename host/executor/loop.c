@@ -120,7 +120,7 @@ static void super_finish(struct executor_supervisor *supervisor)
      * them. */
     supervisor->exit.oom =
         cgroup_count_ooms(&supervisor->group) > supervisor->ooms_before;
-    (void)exit_write(supervisor->dir, &supervisor->exit);
+    (void)exit_write(supervisor->dir, supervisor->exit_file, &supervisor->exit);
     supervisor->group_remains = cgroup_remove(&supervisor->group) > 0;
     peers_send_exit(supervisor);
     peers_answer_stops(supervisor, *reason ? -ETIMEDOUT : 0, reason);

@@ -200,7 +200,9 @@ static int super_release_child(struct executor_supervisor *supervisor, bool grou
     if (code < 0)
         return nm_fail(reterr, code, TASK_ENDED_EARLY);
     supervisor->state.task_started = st.started;
-    code = state_write(supervisor->dir, &supervisor->state);
+    code = supervisor->exit_file = exit_reserve(supervisor->dir);
+    if (code >= 0)
+        code = state_write(supervisor->dir, &supervisor->state);
     if (code < 0)
         return nm_fail(reterr, code, "cannot write the supervisor's state: %s",
                        nm_code_text(code));

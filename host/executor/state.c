@@ -4,6 +4,7 @@
 #include "executor/state.h"
 
 #include <fcntl.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -41,24 +42,48 @@ int file_write(int dir, const char *name, const char *text)
     return (int)w;
 }
 
-static int state_replace_file(int dir, const char *name, const char *text)
+static int file_write_at_start(int fd, const char *text)
 {
-    char tmp[32];
-    ssize_t w;
+    ssize_t written = pwrite(fd, text, strlen(text), 0);
+
+    if (written < 0)
+        return -errno;
+    return written == (ssize_t)strlen(text) ? 0 : -ENOSPC;
+}
+
+/* Returns the descriptor of a new file with this text, or a negative code. */
+static int state_create_file(int dir, const char *name, const char *text)
+{
     int fd, code;
 
     /* Create a new file: an existing one may be a hard link to a file of another user. */
-    snprintf(tmp, sizeof tmp, "%s.new", name);
-    (void)unlinkat(dir, tmp, 0);
-    fd = openat(dir, tmp, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0644);
+    (void)unlinkat(dir, name, 0);
+    fd = openat(dir, name, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0644);
     if (fd < 0)
         return -errno;
-    w = write(fd, text, strlen(text));
-    code = w < 0 ? -errno : w != (ssize_t)strlen(text) ? -ENOSPC : 0;
+    code = file_write_at_start(fd, text);
+    if (code < 0)
+        close(fd);
+    return code < 0 ? code : fd;
+}
+
+static int state_replace_file(int dir, const char *name, const char *text)
+{
+    char tmp[32];
+    int fd;
+
+    snprintf(tmp, sizeof tmp, "%s.new", name);
+    fd = state_create_file(dir, tmp, text);
+    if (fd < 0)
+        return fd;
     close(fd);
-    if (code == 0 && renameat(dir, tmp, dir, name) < 0)
-        code = -errno;
-    return code;
+    return renameat(dir, tmp, dir, name) < 0 ? -errno : 0;
+}
+
+int exit_reserve(int dir)
+{
+    /* One byte takes a block, which is large enough for the result. */
+    return state_create_file(dir, "exit.new", "\n");
 }
 
 int exit_sync(int dir)
@@ -100,13 +125,18 @@ int state_read(int dir, struct exec_state *ret)
     return 0;
 }
 
-int exit_write(int dir, const struct control_exit *exit)
+int exit_write(int dir, int reserved, const struct control_exit *exit)
 {
+    struct stat status;
     char text[512];
 
     snprintf(text, sizeof text, "%lld %lld %d %lld %s\n", (long long)exit->code,
              (long long)exit->signal, exit->oom | exit->interrupted << 1,
              (long long)exit->at_ns, exit->error);
+    if (fstat(reserved, &status) == 0 && status.st_nlink &&
+        file_write_at_start(reserved, text) == 0 &&
+        renameat(dir, "exit.new", dir, "exit") == 0)
+        return 0;
     return state_replace_file(dir, "exit", text);
 }
 

@@ -19,7 +19,10 @@ struct exec_state {
  * boot ID shows it. */
 int state_write(int dir, const struct exec_state *state);
 int state_read(int dir, struct exec_state *ret);
-int exit_write(int dir, const struct control_exit *exit);
+/* Reserves the space of the exit file: without this file, a finished task counts as
+ * interrupted and runs again. Returns a descriptor for exit_write(), or -errno. */
+int exit_reserve(int dir);
+int exit_write(int dir, int reserved, const struct control_exit *exit);
 /* Makes the exit file durable. */
 int exit_sync(int dir);
 int exit_read(int dir, struct control_exit *ret);

@@ -63,6 +63,7 @@ struct executor_supervisor {
     enum super_phase phase;
     int signals, listener, null;
     int task_pidfd;
+    int exit_file; /* the result of exit_reserve() */
     struct exec_state state;
     struct cgroup group;
     bool group_remains; /* OVER: the group could not be removed yet */

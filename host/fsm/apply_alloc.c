@@ -247,12 +247,13 @@ static void alloc_note_recovery(struct fsm_tx *tx, struct nm_alloc *alloc)
 }
 
 /* Returns true if the report is older than the stored status. After a lost connection, a
- * report can arrive after newer reports. A terminated allocation never runs again. */
+ * report can arrive after newer reports. A client with a full disk can restart with old
+ * state. A terminated allocation never runs again, and keeps its result. */
 static bool report_is_outdated(const struct nm_alloc *old, const struct nm_alloc *rep)
 {
     return (nm_state_is(old->client_status, NM_ALLOC_COMPLETE) ||
             nm_state_is(old->client_status, NM_ALLOC_FAILED)) &&
-           !client_status_is_terminal(rep->client_status);
+           !nm_streq(rep->client_status, old->client_status);
 }
 
 /* Deletes the allocation's service registrations that the client could not remove, for

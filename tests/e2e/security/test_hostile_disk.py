@@ -1,18 +1,25 @@
 # SPDX-License-Identifier: Apache-2.0
 """A job fills the disk that also holds the log of the server and the state of the client."""
+import pathlib
 import shutil
 import subprocess
+import tempfile
 
 from lib import Agent, check_contains, check_equal
 from lib.hostile import agent_create, job_submit, shell
 
 SMALL_SEGMENTS = 'server {\n raft_logstore {\n wal {\n segment_size_mb = 2\n}\n}\n}\n'
+DISK_SIZE = 'client {\n disk_total_mb = 1000\n disk_free_mb = 1000\n}'
+
+
+def small_disk_mount(data):
+    subprocess.run(f'cp -a {data} /tmp/data && mount -t tmpfs -o size=100m small {data} && cp -aT /tmp/data {data}', shell=True, check=True)
 
 
 def test_job_that_fills_the_disk_can_be_stopped():
-    agent = agent_create(False, SMALL_SEGMENTS + 'client {\n disk_total_mb = 1000\n disk_free_mb = 1000\n}')
+    agent = agent_create(False, SMALL_SEGMENTS + DISK_SIZE)
     data = agent.data
-    subprocess.run(f'cp -a {data} /tmp/data && mount -t tmpfs -o size=100m small {data} && cp -aT /tmp/data {data}', shell=True, check=True)
+    small_disk_mount(data)
     agent.start()
     job_submit(agent, 'filler', shell('while :; do cat /dev/zero >> /local/file 2> /dev/null; sleep 0.05; done'), memory=256)
     agent.wait_for_alloc('filler')
@@ -25,6 +32,39 @@ def test_job_that_fills_the_disk_can_be_stopped():
     agent.until(lambda: agent.put('/v1/system/gc', {}) or shutil.disk_usage(data).free > 50 << 20, 'free space')
     job_submit(agent, 'next', shell('true'))
     agent.wait_for_alloc('next', 'complete')
+
+
+def test_work_that_ends_on_a_full_disk_runs_once():
+    """One job ends before its agent is killed, and one afterward. The agent can save neither result."""
+    server = Agent(jobs=False).start(node=False)
+    client = Agent(name='client', join=server, config=DISK_SIZE)
+    small_disk_mount(client.data)
+    client.start()
+    marks = pathlib.Path(tempfile.mkdtemp())
+    marks.chmod(0o777)
+    for name in 'early', 'late':
+        job_submit(server, name, shell(f'until [ -e {marks}/{name} ]; do sleep 0.1; done; echo {name} >> {marks}/runs'), driver='raw_exec')
+        server.wait_for_alloc(name)
+
+    def disk_fill():
+        subprocess.run(f'cat /dev/zero >> {client.data}/fill', shell=True, stderr=subprocess.DEVNULL)
+
+    disk_fill()
+    client.call('POST', '/v1/client/metadata', {'Meta': {'large': 'x' * 70000}})  # exceeds the last block of the journal
+    client.until(lambda: 'cannot save the state' in client.log.read_text(), 'a failed write')
+    (marks / 'early').touch()
+    server.wait_for_alloc('early', 'complete')
+    client.kill()
+    disk_fill()
+    (marks / 'late').touch()
+    server.until(lambda: subprocess.run(['pgrep', '-f', f'{client.data}/executor/'], stdout=subprocess.DEVNULL).returncode, 'the end of the supervisors')
+    (client.data / 'fill').unlink()
+    client.start()
+    server.wait_for_alloc('late', 'complete')
+    job_submit(server, 'next', shell('true'), driver='raw_exec')  # Its report follows those of the recovery.
+    server.wait_for_alloc('next', 'complete')
+    check_equal((marks / 'runs').read_text().split(), ['early', 'late'])
+    check_equal([alloc['ClientStatus'] for alloc in server.allocs('early')], ['complete'])
 
 
 def test_server_runs_only_listed_namespaces():

@@ -187,7 +187,7 @@ def test_taken_over():
     victim = top / 'victim'
     victim.write_text('SECRET\n')
     victim.chmod(0o666)
-    launcher.run_task(f'for x in {launcher.data}/executor/*; do ln {victim} $x/exit.new; done')
+    launcher.run_task(f'for x in {launcher.data}/executor/*; do ln -f {victim} $x/exit.new; done')
     if victim.read_text() != 'SECRET\n' or victim.stat().st_nlink < 2:
         raise Failure(f'the executor has written a file of root: {victim.read_text()}')
     launcher.close()
