@@ -252,6 +252,9 @@ struct nm_eval *eval_copy_updated(struct sched_context *context, const char *sta
                                   const char *description);
 char *ctx_new_uuid(struct sched_context *context);
 void queued_set(struct sched_context *context, const char *group, int64_t n);
+/* Begins the count at 0. A stopped sysbatch group with a schedule keeps its stored count:
+ * if the job starts again after that schedule, nothing else shows the missed work. */
+void queued_reset(struct sched_context *context, const struct nm_task_group *group);
 int64_t queued_get(struct sched_context *context, const char *group);
 
 /* ---- metric.c: why allocations were not placed ------------------------------------- */

@@ -19,6 +19,16 @@ void queued_set(struct sched_context *context, const char *group, int64_t n)
     nm_map_put(context->queued, group, (void *)(intptr_t)(n + 1));
 }
 
+void queued_reset(struct sched_context *context, const struct nm_task_group *group)
+{
+    const struct nm_job *job = context->job;
+
+    if (job->stop && nm_streq(job->type, "sysbatch") &&
+        (job->schedule || group->schedule))
+        return;
+    queued_set(context, group->name, 0);
+}
+
 int64_t queued_get(struct sched_context *context, const char *group)
 {
     intptr_t n = (intptr_t)nm_map_get(context->queued, group);

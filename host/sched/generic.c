@@ -726,7 +726,7 @@ static void plan_build(struct sched_context *context, struct reconciler *reconci
     plan_add_reconnected(context, &reconciler->reconnect);
     plan_add_inplace_updates(context, reconciler);
     for (uint32_t i = 0; context->job && i < context->job->task_groups.n; i++) {
-        queued_set(context, NM_AT(nm_task_group, context->job->task_groups, i)->name, 0);
+        queued_reset(context, context->job->task_groups.v[i]);
         ctx_count_work(context, WORK_VISIT);
     }
     queued_add_placements(context, reconciler->destroy, reconciler->n_destroy);

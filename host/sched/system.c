@@ -91,7 +91,7 @@ static void system_load_groups(struct system_eval *eval)
     for (uint32_t i = 0; i < job->task_groups.n; i++) {
         const struct nm_task_group *tg = job->task_groups.v[i];
 
-        queued_set(context, tg->name, 0);
+        queued_reset(context, tg);
         (void)system_get_updates(eval, tg->name);
     }
     for (; eval->n_groups < n; eval->n_groups++) {
@@ -905,21 +905,43 @@ static int64_t group_count_open_work(struct system_eval *eval,
     return NM_MIN(count, limit);
 }
 
-/* Returns the work that a submission during a break of the schedule leaves for the end of
- * that break. The summary lacks this work, for example after a stop of the job. */
-static int64_t group_count_postponed_work(struct system_eval *eval,
-                                          const struct system_group *group)
+/* Returns true if the open work of a closed group is due on the node, even if it was
+ * never queued: a stop of the job has interrupted it, or the schedule opens again and
+ * the job was submitted for this node. */
+static bool node_owes_work(const struct sched_context *context,
+                           const struct system_node *node,
+                           const struct system_group *group)
+{
+    const nm_list *lists[] = { &node->live, &node->ended };
+    bool is_due = nm_state_is(group->order->state, NM_ORDER_SCHEDULED) &&
+                  node->node->create_index < context->job->job_modify_index;
+
+    for (size_t i = 0; i < NM_COUNT(lists); i++) {
+        for (uint32_t k = 0; k < lists[i]->n; k++) {
+            const struct nm_alloc *alloc = lists[i]->v[k];
+
+            if (!nm_streq(alloc->task_group, group->tg->name))
+                continue;
+            if (!sched_alloc_client_terminal(alloc))
+                return false; /* The allocation can still finish its work. */
+            is_due |= nm_empty(alloc->next_allocation) && alloc_was_cut_short(alloc) &&
+                      nm_streq(alloc->desired_description, WHY_NOT_NEEDED);
+        }
+    }
+    return is_due;
+}
+
+static int64_t group_count_owed_work(struct system_eval *eval,
+                                     const struct system_group *group)
 {
     struct sched_context *context = eval->context;
     int64_t count = 0;
 
-    if (!nm_state_is(group->order->state, NM_ORDER_SCHEDULED) ||
-        !nm_streq(context->eval->triggered_by, "job-register"))
-        return 0;
     for (const struct system_node *node = eval->first; node; node = node->next) {
-        if (!node->live.n && system_node_is_feasible(eval, group, node))
+        if (system_node_is_feasible(eval, group, node) &&
+            node_owes_work(context, node, group))
             count += node_count_open_work(context, node, group->tg);
-        ctx_count_work(context, WORK_VISIT);
+        ctx_count_work(context, (1 + node->live.n + node->ended.n) * WORK_VISIT);
     }
     return count;
 }
@@ -946,7 +968,7 @@ static void system_keep_backlog(struct system_eval *eval, const bool *is_filtere
 
             /* Without queued work, the finished part would count as the whole. */
             if (!queued && counts && counts->complete)
-                queued = group_count_postponed_work(eval, &eval->group[i]);
+                queued = group_count_owed_work(eval, &eval->group[i]);
             queued_set(context, name, queued);
         }
         if (!last || context->order) /* A start order skips absent nodes. */

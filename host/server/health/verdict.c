@@ -1192,7 +1192,7 @@ static struct health_verdict group_judge_order(struct health_tally *tally,
         (group->has_unfinished ||
          (tally->is_system && tally->is_batch && group->queued) ||
          (is_short && !(tally->is_system && group->has_completed))))
-        return VERDICT(tally, DOWN,
+        return VERDICT(tally, group->has_record && group->has_completed ? DEGRADED : DOWN,
                        "The schedule of group \"%s\" ended before its work had finished",
                        name);
     if (group_is_closed(group))
