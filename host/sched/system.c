@@ -665,8 +665,50 @@ static void metric_merge_counts(struct sched_context *context, nm_int_map *to,
                        nm_int_map_get(to, from->k[i]) + from->v[i]);
 }
 
+static void metric_merge_filtered(struct sched_context *context,
+                                  struct nm_alloc_metric *to,
+                                  const struct nm_alloc_metric *from)
+{
+    to->nodes_evaluated += from->nodes_evaluated;
+    to->nodes_filtered += from->nodes_filtered;
+    metric_merge_counts(context, &to->class_filtered, &from->class_filtered);
+    metric_merge_counts(context, &to->constraint_filtered, &from->constraint_filtered);
+}
+
+/* Returns true if a filtered placement stops an allocation on a node that the job's
+ * author still selects, for example because the node lacks the new driver. */
+static bool placement_abandons_node(struct sched_context *context,
+                                    const struct reconcile_placement *placement)
+{
+    return placement->prev && !sched_alloc_terminal(placement->prev) &&
+           group_request_selects_node(
+               &selector_get(context, context->job, placement->tg)->request,
+               view_find_slot(context->v, placement->prev->node_id));
+}
+
+/* Reports abandoned nodes as placement failures. Call this function after
+ * system_deploy_end(), because the deployment must not wait for these nodes. */
+static void system_report_abandoned_nodes(struct system_eval *eval)
+{
+    struct sched_context *context = eval->context;
+
+    for (size_t i = 0; i < eval->n_groups; i++) {
+        const char *name = eval->group[i].tg->name;
+        struct nm_alloc_metric *filtered, *failed;
+
+        if (!eval->group[i].abandons_node)
+            continue;
+        filtered = nm_dict_get(&eval->filtered, name);
+        failed = nm_dict_get(&context->failed, name);
+        if (!failed)
+            nm_dict_put(context->arena, &context->failed, name, filtered);
+        else if (failed != filtered)
+            metric_merge_filtered(context, failed, filtered);
+    }
+}
+
 /* Records that constraints exclude a node. The job does not want to run there, so this is
- * a failure only if all nodes are excluded. */
+ * a failure only if all nodes are excluded, or if the node is abandoned. */
 static void placement_record_filtered(struct system_eval *eval,
                                       const struct reconcile_placement *placement,
                                       struct nm_alloc_metric *metric)
@@ -682,12 +724,10 @@ static void placement_record_filtered(struct system_eval *eval,
         all = metric;
         nm_dict_put(context->arena, &eval->filtered, placement->tg->name, metric);
     } else {
-        all->nodes_evaluated += metric->nodes_evaluated;
-        all->nodes_filtered += metric->nodes_filtered;
-        metric_merge_counts(context, &all->class_filtered, &metric->class_filtered);
-        metric_merge_counts(context, &all->constraint_filtered,
-                            &metric->constraint_filtered);
+        metric_merge_filtered(context, all, metric);
     }
+    if (placement_abandons_node(context, placement))
+        system_find_group(eval, placement->tg->name)->abandons_node = true;
     /* A destructive update was not counted as a placement, so do not subtract below 0. */
     updates->place -= NM_MIN(updates->place, 1 + (uint64_t)placement->more);
     if (queued <= 0 && updates->place + updates->ignore + updates->in_place_update == 0 &&
@@ -1088,6 +1128,7 @@ static void system_plan(struct sched_context *context)
     system_deploy_update(&eval);
     system_place_all(&eval);
     system_deploy_end(&eval);
+    system_report_abandoned_nodes(&eval);
     if (!context->deployment && !sched_job_stopped(context->job) &&
         !eval.rec.batch) /* the evaluation records the deployment even if it has ended */
         context->deployment = store_latest_deployment(

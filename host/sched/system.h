@@ -35,6 +35,8 @@ struct system_group {
     /* If no node can run the update: an outdated or unreplaced allocation whose node
      * meets the new constraints, but lacks a driver, for example. Otherwise NULL. */
     const struct nm_alloc *unequipped;
+    /* The plan stops an allocation on a selected node that cannot run the update. */
+    bool abandons_node;
     bool has_allocs; /* this version of the job already has allocations */
     bool has_live;   /* the group has allocations that have not ended */
     bool fresh;      /* this evaluation created `ds` */
