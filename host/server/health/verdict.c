@@ -38,8 +38,7 @@
 #define RECENT_EVALS_MAX 256
 #define GROUP_SERVICES_MAX 64 /* names that are compared for each instance */
 #define NODE_LOST_FORMAT "Node \"%s\" is lost"
-#define STARTING_SUFFIX "\" is starting"
-#define STARTING_FORMAT "Group \"%s" STARTING_SUFFIX
+#define STARTING_FORMAT "Group \"%s\" is starting"
 #define LATE_FORMAT "An allocation of group \"%s\" has not become healthy"
 #define SHORT_FORMAT "Group \"%s\" has fewer allocations than its count"
 #define ENDED_RUN_PREFIX "Latest run: "
@@ -1486,6 +1485,23 @@ bool health_has_fault(const struct nm_job_health *health)
                       nm_streq(health->state, state_names[DEGRADED]));
 }
 
+/* Returns true if work of the run waits for a node, its start order or its queue. */
+static bool run_is_waiting(const struct store *store, const struct nm_job *run)
+{
+    const struct nm_job_summary *summary = store_summary(store, run->namespace, run->id);
+    const struct nm_job_order *order = store_job_order(store, run->namespace, run->id);
+    bool has_starting = false;
+
+    for (uint32_t i = 0; summary && i < summary->summary.n; i++) {
+        const struct nm_task_group_summary *counts = summary->summary.v[i];
+
+        if (counts->queued)
+            return true;
+        has_starting |= counts->starting > 0;
+    }
+    return store_job_is_queued(store, run) || (order && order->pending && !has_starting);
+}
+
 /* Judges a periodic job by its latest run that has ended or has a fault. The verdict
  * about an ended run outlasts its garbage collection. A later run counts if it waits,
  * which can last forever. Ordinary starts would only cause log entries. */
@@ -1511,7 +1527,7 @@ static struct health_verdict job_judge_runs(struct health_tally *tally)
         if (health->ended)
             return verdict;
         if (!verdict.reason && nm_streq(health->state, state_names[PROGRESSING]) &&
-            !nm_has_suffix(nm_s(health->reason), STARTING_SUFFIX))
+            run_is_waiting(tally->store, run))
             verdict = VERDICT(tally, PROGRESSING, LIVE_RUN_PREFIX "%s", health->reason);
     }
     health = store_job_health(tally->store, job->namespace, job->id);
