@@ -85,4 +85,4 @@ NOMAD_PLUGIN(DRIVER, "exec", "1.0.0", &driver, .config = &settings_schema,
              .init = rooted_init);
 NOMAD_FACT("hardening", "setting");
 NOMAD_FACT("hardened_capabilities", "net_bind_service");
-NOMAD_FACT("unknown_options", "command");
+NOMAD_FACT("unknown_options", "command pid_mode");

@@ -188,4 +188,4 @@ NOMAD_PLUGIN(DRIVER, "java", "1.0.0", &driver, .config = &settings_schema,
 NOMAD_FACT("hardening", "setting");
 NOMAD_FACT("hardened_capabilities", "net_bind_service");
 NOMAD_FACT("public_variables", "JAVA_HOME");
-NOMAD_FACT("unknown_options", "class jar_path");
+NOMAD_FACT("unknown_options", "class jar_path pid_mode");

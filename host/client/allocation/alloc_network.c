@@ -587,6 +587,8 @@ void alloc_network_check_policy(struct alloc_runner *alloc, launcher_cb *cb, voi
     struct launcher_network network = alloc_network_describe(
         alloc, alloc_network_list_new_forwards(alloc, arena), arena);
 
+    if (alloc_network_find_driver(alloc))
+        network.from = "/"; /* Only the start knows the path of the driver's namespace. */
     launcher_check_netns(alloc->client->launcher, &network, cb, arg);
 }
 

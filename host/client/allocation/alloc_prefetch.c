@@ -51,7 +51,8 @@ struct alloc_prefetch_download {
     struct policy_request *policy_request;
     struct policy_request *metadata_request;
     struct policy_request *network_request; /* only the first task has one */
-    struct plugin_request *connect_request; /* precedes network_request */
+    struct plugin_request *connect_request; /* precedes delegation_request */
+    struct policy_request *delegation_request;
     struct plugin_request *device_request;
     uint32_t next_device;    /* index of the group of devices to check next */
     bool is_partial;         /* `handle` has only the known values of the config */
@@ -457,6 +458,7 @@ static size_t download_cancel_checks(struct alloc_prefetch_download *download)
 {
     struct policy_request *requests[] = { download->policy_request,
                                           download->network_request,
+                                          download->delegation_request,
                                           download->metadata_request };
     size_t count = download->device_request ? 1 : 0;
 
@@ -473,7 +475,7 @@ static size_t download_cancel_checks(struct alloc_prefetch_download *download)
         count++;
     }
     download->policy_request = download->network_request = NULL;
-    download->metadata_request = NULL;
+    download->delegation_request = download->metadata_request = NULL;
     return count;
 }
 
@@ -488,13 +490,15 @@ static void download_on_policy(const struct launcher_answer *answer, void *arg)
     if (!download)
         return;
     if (answer->code == -EACCES || answer->code == -EADDRINUSE ||
-        (request == download->network_request &&
+        (request != download->policy_request &&
          (answer->code == -EINVAL || answer->code == -EPERM || answer->code == -E2BIG))) {
         nm_fail(&error, answer->code, "%s", answer->error);
         prefetch_reject(download->task, &error);
     }
     if (request == download->network_request) {
         download->network_request = NULL;
+    } else if (request == download->delegation_request) {
+        download->delegation_request = NULL;
     } else {
         download->policy_request = NULL;
         download_check_next_device(download);
@@ -510,10 +514,11 @@ static void download_on_device(const struct nm_error *error,
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     struct alloc_prefetch_download *download = arg;
+    bool has_mounts = !(plugin_driver_flags(download->task->plugin) & NOMAD_NO_MOUNTS);
     nm_list mounts = { 0 };
 
     download->device_request = NULL;
-    for (uint32_t i = 0; !error && i < grant->mounts.n; i++)
+    for (uint32_t i = 0; !error && has_mounts && i < grant->mounts.n; i++)
         nm_list_push(arena, &mounts, grant->mounts.v[i]);
     for (uint32_t i = 0; !error && i < grant->files.n; i++) {
         const struct nomad_device_file *file = grant->files.v[i];
@@ -527,6 +532,19 @@ static void download_on_device(const struct nm_error *error,
     download_finish(download);
 }
 
+/* Returns true if the launcher creates the root folders of the driver's tasks. A hardened
+ * driver can request such a folder although its tasks use the paths of the node. */
+static bool driver_uses_launcher_root(const struct plugin *driver)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+
+    if (plugin_driver_isolation(driver) != NOMAD_FS_NONE)
+        return plugin_driver_isolation(driver) == NOMAD_FS_CHROOT;
+    return !plugin_has_fact(driver, FACT_ISOLATION, "none") &&
+           !(plugin_driver_flags(driver) & NOMAD_RUNS_ELSEWHERE) &&
+           nm_streq(plugin_setting(driver, "hardened", "", arena), "true");
+}
+
 static void download_check_next_device(struct alloc_prefetch_download *download)
 {
     struct task_runner *task = download->task;
@@ -536,7 +554,7 @@ static void download_check_next_device(struct alloc_prefetch_download *download)
 
     /* The launcher has no policy for root. */
     if (!plugin || geteuid() == 0 || task->alloc->prefetch->must_repeat ||
-        plugin_driver_isolation(task->plugin) != NOMAD_FS_CHROOT)
+        !driver_uses_launcher_root(task->plugin))
         return;
     task->alloc->prefetch->running++;
     download->device_request =
@@ -553,13 +571,16 @@ static void download_check_policy(struct alloc_prefetch_download *download)
     nm_list mounts;
 
     if (download->user_check || download->handle || task->alloc->prefetch->must_repeat ||
-        !plugin_driver_prefetches(task->plugin) ||
-        plugin_driver_isolation(task->plugin) != NOMAD_FS_CHROOT)
+        !plugin_driver_prefetches(task->plugin))
         return;
+    download->next_device = 0;
+    if (plugin_driver_isolation(task->plugin) != NOMAD_FS_CHROOT) {
+        download_check_next_device(download);
+        return;
+    }
     user = task_predict_text(task, task->task->user, arena);
     (void)task_list_host_mounts(task, arena, &mounts, NM_UNREAD); /* checked before */
     hook_storage_add_mounts(task, arena, &mounts);
-    download->next_device = 0;
     download->policy_request = policy_request_new(download);
     launcher_check_task(task->alloc->client->launcher,
                         nm_streq(user, UNKNOWN_VALUE) ? "" : user, mounts.v, mounts.n,
@@ -575,9 +596,9 @@ static void download_on_connection(const struct nm_error *error,
     if (error && error->code == -EINVAL) {
         prefetch_reject(download->task, error);
     } else if (!error && !nm_empty(connection->delegate)) {
-        download->network_request = policy_request_new(download);
+        download->delegation_request = policy_request_new(download);
         alloc_network_check_delegation(download->task->alloc, connection,
-                                       download_on_policy, download->network_request);
+                                       download_on_policy, download->delegation_request);
     }
     download_finish(download);
 }
@@ -595,10 +616,8 @@ static void prefetch_check_network(struct alloc_runner *alloc)
     } else if (alloc_has_own_network(alloc)) {
         download->connect_request =
             alloc_network_predict(alloc, download_on_connection, download);
-        if (download->connect_request) {
+        if (download->connect_request)
             alloc->prefetch->running++;
-            return;
-        }
         download->network_request = policy_request_new(download);
         alloc_network_check_policy(alloc, download_on_policy, download->network_request);
     }

@@ -800,9 +800,14 @@ static int network_check_request(struct launcher_state *launcher,
 int op_netns_check(struct launcher_state *launcher, const struct op_request *request,
                    struct nm_error *error)
 {
+    struct op_request known = *request;
     struct network_plan plan;
-    int code = network_check_request(launcher, request, &plan, error);
+    int code;
 
+    /* The worker of a listed plugin can still start before the network is created. */
+    if (launcher->policy && !nm_streq(launcher->policy->root_plugins, "none"))
+        known.f.bytes_n = 0;
+    code = network_check_request(launcher, &known, &plan, error);
     return NM_MIN(code, 0);
 }
 

@@ -12,6 +12,7 @@
 
 #include "common/task/dns.h"
 #include "common/task/ids.h"
+#include "common/task/unknown.h"
 
 /* the plugin that this file is linked into */
 extern const struct nomad_plugin nomad_plugin;
@@ -157,7 +158,7 @@ int rooted_validate(struct nomad_instance *in, const struct rooted_config *confi
     char missing[512];
     int r;
 
-    if (!mode_is_valid(config->pid_mode))
+    if (!mode_is_valid(config->pid_mode) && !option_is_unknown(config->pid_mode))
         return nomad_fail(in, -EINVAL,
                           "pid_mode must be \"private\" or \"host\", got \"%s\"",
                           config->pid_mode);
@@ -223,8 +224,7 @@ int rooted_prefetch(struct nomad_task *task)
 
     if (code < 0)
         return code;
-    if (*config->pid_mode) /* An empty mode can also be an unknown one. */
-        spec.flags = rooted_exec_flags(task);
+    spec.flags = rooted_exec_flags(task); /* An unknown pid_mode counts as private. */
     spec.capabilities =
         (nomad_strings){ caps_select(settings, config, uid == 0, caps), caps };
     return task->host->driver->exec_start(task, &spec, &(struct nomad_exec){ 0 });

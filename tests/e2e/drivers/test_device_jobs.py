@@ -157,6 +157,23 @@ def test_container_with_device():
     agent.close()
 
 
+def test_update_to_forbidden_device_of_qemu_keeps_the_task():
+    agent = agent_start()
+    launcher_allow(writable=f'!{agent.dir}/dev/nvidia1')
+    plain_job_submit(agent, 'j', SCRIPT, kind='service')
+    old = agent.wait_for_alloc('j')['ID']
+    job = agent.get('/v1/job/j')
+    job['TaskGroups'][0]['Tasks'][0] |= {
+        'Driver': 'qemu', 'Config': {'image_path': 'local/disk'},
+        'Templates': [{'EmbeddedTmpl': 'x' * 512, 'DestPath': 'local/disk'}],
+        'Resources': {'MemoryMB': 128, 'Devices': [{'Name': 'gpu', 'Constraints': [
+            {'LTarget': '${device.ids}', 'Operand': 'set_contains', 'RTarget': 'GPU-big'}
+        ]}]}}
+    agent.put('/v1/jobs', {'Job': job})
+    agent.until(lambda: "not allowed by 'writable'" in str(agent.allocs('j')), 'refusal')
+    agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+
+
 def test_update_to_forbidden_device_keeps_the_task():
     agent = agent_start()
     launcher_allow(writable=f'!{agent.dir}/dev/nvidia1')

@@ -214,6 +214,19 @@ def test_rejected_settings():
     agent.close()
 
 
+def test_update_to_network_without_root_keeps_the_task():
+    agent = agent_configure().start()
+    agent.until(lambda: driver_is_healthy(agent), 'a healthy driver')
+    job_submit(agent, 'j', 'exec sleep 600')
+    old = agent.wait_for_alloc('j')['ID']
+    job = agent.get('/v1/job/j')
+    job['TaskGroups'][0]['Networks'] = [{'Mode': 'bridge'}]
+    agent.put('/v1/jobs', {'Job': job})
+    agent.until(lambda: 'root_plugins' in str(agent.allocs('j')), 'the refusal')
+    assert [alloc['ID'] for alloc in agent.allocs('j', 'running')] == [old]
+    agent.close()
+
+
 def test_network_of_driver():
     """The driver creates the network namespace of a group, the node connects it, and tasks of other drivers use it.
 

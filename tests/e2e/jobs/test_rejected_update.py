@@ -166,6 +166,20 @@ def test_launcher_checks_pid_mode_before_the_stop():
     wait_for_event(agent, update_submit(agent, task), 'Started')
 
 
+def test_launcher_checks_default_pid_mode_before_the_stop():
+    launcher_allow(users='nomad')
+    agent = Agent(config='client {\n options = { "user.denylist" = "root" }\n}\n'
+                         'plugin "exec" {\n config { default_pid_mode = "host" }\n}')
+    old = update_submit(agent.start(), {})
+    wait_for_event(agent, old, 'Started')
+    update_submit(agent, {'User': 'nomad'})
+    agent.until(lambda: 'private process namespace' in str(agent.allocs('j')), 'refusal')
+    agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+    late = {'User': 'nomad', 'Templates': [TEMPLATE | {'EmbeddedTmpl': 'mode=private'}],
+            'Config': {'command': '/bin/sleep', 'args': ['600'], 'pid_mode': '${mode}'}}
+    wait_for_event(agent, update_submit(agent, late), 'Started')
+
+
 def test_node_checks_the_denial_of_metadata_before_the_stop():
     root = pathlib.Path('/sys/fs/cgroup')
     root = root if (root / 'cgroup.controllers').exists() else root / 'unified'
