@@ -151,18 +151,18 @@ static bool trigger_is_known(const char *t)
     return false;
 }
 
-static bool eval_may_preempt(const struct sched_input *in)
+static bool eval_may_preempt(const struct sched_input *in, const char *type)
 {
     const struct nm_preemption_config *config =
         in->config ? in->config->preemption_config : NULL;
 
-    if (nm_streq(in->eval->type, "system"))
+    if (nm_streq(type, "system"))
         return config ? config->system_scheduler_enabled : true;
     if (!config)
         return false;
-    if (nm_streq(in->eval->type, "sysbatch"))
+    if (nm_streq(type, "sysbatch"))
         return config->sys_batch_scheduler_enabled;
-    if (nm_streq(in->eval->type, "batch"))
+    if (nm_streq(type, "batch"))
         return config->batch_scheduler_enabled;
     return config->service_scheduler_enabled;
 }
@@ -193,6 +193,7 @@ static void ctx_init(struct sched_context *context, struct sched *sched,
 {
     const struct nm_scheduler_configuration *cfg = in->config;
     struct sched_pool_rules rules;
+    const char *type;
 
     *context = (struct sched_context){
         .sched = sched, .v = &sched->view, .in = in, .arena = arena, .eval = in->eval
@@ -201,15 +202,22 @@ static void ctx_init(struct sched_context *context, struct sched *sched,
     pace_begin(context);
     context->job =
         in->job ? in->job : store_job(context->st, in->eval->namespace, in->eval->job_id);
-    context->batch =
-        nm_streq(in->eval->type, "batch") || nm_streq(in->eval->type, "sysbatch");
-    context->system =
-        nm_streq(in->eval->type, "system") || nm_streq(in->eval->type, "sysbatch");
+    /* The evaluation of a stop has the type "service", and can run after a new start. A
+     * purged job can also return with another type. */
+    type = sched_job_stopped(context->job) ? in->eval->type : context->job->type;
+    if (!nm_streq(type, in->eval->type)) {
+        struct nm_eval *eval = NM_SHALLOW(arena, nm_eval, in->eval);
+
+        eval->type = nm_arena_str(arena, type);
+        context->eval = eval;
+    }
+    context->batch = nm_streq(type, "batch") || nm_streq(type, "sysbatch");
+    context->system = nm_streq(type, "system") || nm_streq(type, "sysbatch");
     rules =
         sched_pool_rules(context->st, context->job ? context->job->node_pool : NULL, cfg);
     context->oversubscribe = rules.oversubscribe;
     context->spread_algorithm = rules.spread;
-    context->preempt = eval_may_preempt(in);
+    context->preempt = eval_may_preempt(in, type);
     context->queued = nm_map_new();
     context->plan = NM_NEW(arena, nm_plan);
     context->plan->eval_id = in->eval->id;
