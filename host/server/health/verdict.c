@@ -518,6 +518,37 @@ static bool alloc_has_waiting_task(const struct nm_alloc *alloc)
     return waiting != NO_PHASE && waiting <= paused;
 }
 
+/* Returns true if the process is being stopped, or its driver cleans up after it. */
+static bool task_is_ending(const struct nm_alloc *alloc, const struct nm_task_state *task)
+{
+    return alloc->unready && nm_state_is(task->state, NM_TASK_RUNNING) &&
+           (task_find_event(task, "Killing") >= 0 ||
+            task_find_event(task, "Pausing") >= 0 ||
+            task_find_event(task, "Terminated") >= 0);
+}
+
+/* Returns true if DNS omits a service of a batch group because its work is over. */
+static bool alloc_has_finished_service(const struct health_tally *tally,
+                                       const struct nm_task_group *group,
+                                       const struct nm_alloc *alloc)
+{
+    bool has_main = false;
+
+    if (!tally->is_batch)
+        return false;
+    for (uint32_t i = 0; i < group->tasks.n; i++) {
+        const struct nm_task *task = group->tasks.v[i];
+        const struct nm_task_state *state = nm_dict_get(&alloc->task_states, task->name);
+        bool is_over = state && (nm_state_is(state->state, NM_TASK_DEAD) ||
+                                 task_is_ending(alloc, state));
+
+        if (is_over && group_services_name_task(group, task->name))
+            return true;
+        has_main |= !is_over && !task->lifecycle;
+    }
+    return !has_main;
+}
+
 /* Returns true if DNS omits an instance of the allocation, because a check has not passed
  * since the start. `unready` does not show this for batch work or "task_states". */
 static bool alloc_awaits_check(struct health_tally *tally, const struct nm_alloc *alloc)
@@ -538,7 +569,8 @@ static bool alloc_awaits_check(struct health_tally *tally, const struct nm_alloc
             (!task->lifecycle || group_services_name_task(group->group, task->name)))
             return false;
     }
-    return instance && !group->has_ignored_check;
+    return instance && !group->has_ignored_check &&
+           !alloc_has_finished_service(tally, group->group, alloc);
 }
 
 /* Returns true if the task is neither a main task, nor a proxy, nor in a service. */
@@ -546,15 +578,6 @@ static bool task_is_helper(const struct nm_task_group *group, const struct nm_ta
 {
     return task->lifecycle && nm_empty(task->kind) && !task->services.n &&
            !group_services_name_task(group, task->name);
-}
-
-/* Returns true if the process is being stopped, or its driver cleans up after it. */
-static bool task_is_ending(const struct nm_alloc *alloc, const struct nm_task_state *task)
-{
-    return alloc->unready && nm_state_is(task->state, NM_TASK_RUNNING) &&
-           (task_find_event(task, "Killing") >= 0 ||
-            task_find_event(task, "Pausing") >= 0 ||
-            task_find_event(task, "Terminated") >= 0);
 }
 
 /* Returns true if the allocation does its work now, with or without a fault: its checks
@@ -1039,7 +1062,8 @@ void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *a
         if (verdict.state == PROGRESSING && alloc_is_late(tally, alloc))
             verdict = alloc_judge_fault(tally, alloc, NULL);
         if (group->has_ignored_check && alloc_works(tally, alloc, verdict) &&
-            !alloc_has_paused_service(group->group, alloc))
+            !alloc_has_paused_service(group->group, alloc) &&
+            !alloc_has_finished_service(tally, group->group, alloc))
             group_add_instances(tally, group, alloc, verdict.state);
         tally->has_outdated |= alloc->job->version != tally->job->version;
         can_settle = alloc_verdict_is_plain(alloc, verdict) &&
