@@ -473,6 +473,17 @@ static void step_save(struct story *story, char **words)
                  value_find(story->arena, story->response, words[1]));
 }
 
+static void step_join(struct story *story, char **words)
+{
+    const char *text = "";
+
+    for (char **part = words + 1; *part; part++)
+        text = nm_arena_printf(story->arena, "%s%s", text,
+                               nm_value_get_str(story->variables, *part, *part));
+    nm_value_put(story->arena, story->variables, words[0],
+                 nm_value_str(story->arena, text));
+}
+
 static void step_expect(struct story *story, char **words)
 {
     for (; *words; words++) {
@@ -561,6 +572,7 @@ static const struct step {
     { "call", step_call, true },       /* METHOD FIELDS */
     { "fails", step_fails, false },    /* MESSAGE METHOD FIELDS */
     { "save", step_save, false },      /* VARIABLE PATH in the last response */
+    { "join", step_join, false },      /* VARIABLE TEXT|VARIABLE...: concatenates */
     /* N STATUS|purged: the server changes the node, and fails before the evaluations */
     { "crash", step_crash, true },
     /* The arguments of the checks are patterns for fnmatch(). */
