@@ -178,6 +178,14 @@ static void services_on_registered(const struct nm_error *error, void *resp, voi
     service_call_free(call);
 }
 
+/* Returns true if the task can get new requests. Its reported state is not sufficient: it
+ * stays "running" during the shutdown_delay, the kill_timeout and the cleanup. */
+static bool task_accepts_requests(const struct task_runner *task)
+{
+    return nm_state_is(task->state, NM_TASK_RUNNING) &&
+           (task->st == TASK_RUNNING || task->st == TASK_RECOVERING);
+}
+
 bool registration_has_running_task(const struct services_registration *registration)
 {
     const struct alloc_runner *alloc = registration->services->alloc;
@@ -186,7 +194,7 @@ bool registration_has_running_task(const struct services_registration *registrat
     for (size_t i = 0; i < alloc->tasks_n; i++) {
         const struct task_runner *task = alloc->tasks[i];
 
-        if (nm_state_is(task->state, NM_TASK_RUNNING) &&
+        if (task_accepts_requests(task) &&
             (nm_empty(owner) ? !task->task->lifecycle
                              : nm_streq(owner, task->task->name)))
             return true;
@@ -210,7 +218,7 @@ registration_is_ready_for_mesh(const struct services_registration *registration)
         const struct task_runner *task = alloc->tasks[i];
 
         if (jobspec_task_find_mesh_service(alloc->tg, task->task) &&
-            !nm_state_is(task->state, NM_TASK_RUNNING))
+            !task_accepts_requests(task))
             return false;
     }
     return registration_has_running_task(registration);

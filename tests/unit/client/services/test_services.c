@@ -6,6 +6,7 @@
 #include <sys/syscall.h>
 
 #include "client/services/services.h"
+#include "client/task/task.h"
 
 #define ALLOC_1 "11111111-0000-4000-8000-000000000001"
 #define WORLD_TEST(f) cmocka_unit_test_setup_teardown(f, world_new, world_free)
@@ -90,6 +91,33 @@ static void removal_is_repeated_after_a_restart(void **state)
     world_start_client(world);
     UNTIL(world, !nm_map_get(world->services, id));
     assert_true(alloc_has_status(world, ALLOC_1, "running"));
+}
+
+static bool group_instance_is_healthy(struct world *world)
+{
+    const struct nm_service_registration *registration =
+        nm_map_get(world->services, "_nomad-task-" ALLOC_1 "-group-g-web-http");
+
+    return registration && !registration->unhealthy;
+}
+
+static void instance_is_unhealthy_while_its_task_stops_for_a_restart(void **state)
+{
+    struct world *world = *state;
+    struct nm_alloc *alloc = alloc_new_with_service("", "", 24110);
+    struct task_runner *task;
+
+    NM_AT(nm_task, task_env_group(alloc)->tasks, 0)->shutdown_delay.ns = 60 * NM_MINUTE;
+    world_start_client(world);
+    world_put_alloc(world, alloc);
+    UNTIL(world, alloc_has_status(world, ALLOC_1, "running") &&
+                     group_instance_is_healthy(world));
+    task = client_alloc(world->client, ALLOC_1)->tasks[0];
+    assert_int_equal(task_runner_restart(task, "test", false, NM_UNREAD), 0);
+    UNTIL(world, !group_instance_is_healthy(world));
+    assert_int_equal(fake_stopped, 0);
+    task_runner_end_shutdown_delay(task);
+    UNTIL(world, fake_started == 2 && group_instance_is_healthy(world));
 }
 
 /* If a port label does not exist, the task runs, and one of its events names the reason
@@ -654,6 +682,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         WORLD_TEST(service_is_registered_while_its_task_runs),
         WORLD_TEST(removal_is_repeated_after_a_restart),
+        WORLD_TEST(instance_is_unhealthy_while_its_task_stops_for_a_restart),
         WORLD_TEST(check_results_decide_the_health),
         WORLD_TEST(service_uses_the_address_of_a_remote_task),
         WORLD_TEST(new_deployment_checks_the_health_again),
