@@ -1298,6 +1298,16 @@ static bool group_can_lack_items(const struct health_tally *tally,
            (group->present && tally->has_pending_eval);
 }
 
+/* Returns true if all instances of the group were due in this version. A service without
+ * deployments never becomes stable, but only a dependency can delay its start. */
+static bool version_is_established(const struct nm_job *job,
+                                   const struct nm_task_group *group)
+{
+    return job->stable || (nm_streq(job->type, "service") &&
+                           !(group->update && group->update->max_parallel) &&
+                           !job->depends_on.n && !group->depends_on.n);
+}
+
 /* Returns how many instances of a service have run in an older stable version, and were
  * wanted ever since. No wait excuses their absence, whatever has ended them. */
 static int64_t group_count_established(const struct health_tally *tally,
@@ -1314,7 +1324,7 @@ static int64_t group_count_established(const struct health_tally *tally,
         if (job->stop || job->schedule || !past || past->schedule)
             break;
         count = NM_MIN(count, past->count);
-        if (job->stable && job->version != tally->job->version)
+        if (version_is_established(job, past) && job->version != tally->job->version)
             return count;
     }
     return 0;
