@@ -57,8 +57,12 @@ registration_get_ingress_health(const struct services_registration *registration
 
     if (!registration_get_role(registration))
         return NULL;
-    if (!registration_has_running_task(registration))
-        return "failing";
+    if (!registration_has_running_task(registration)) {
+        if (!registration_has_draining_task(registration))
+            return "failing";
+        /* The task still answers. It gets requests only if no other instance passes. */
+        health = "pending";
+    }
     if (!registration->service->ingress.n &&
         alloc_has_outdated_proxy(registration->services->alloc))
         return NM_INGRESS_OUTDATED;

@@ -178,15 +178,13 @@ static void services_on_registered(const struct nm_error *error, void *resp, voi
     service_call_free(call);
 }
 
-/* Returns true if the task can get new requests. Its reported state is not sufficient: it
- * stays "running" during the shutdown_delay, the kill_timeout and the cleanup. */
-static bool task_accepts_requests(const struct task_runner *task)
+static bool task_is_draining(const struct task_runner *task)
 {
-    return nm_state_is(task->state, NM_TASK_RUNNING) &&
-           (task->st == TASK_RUNNING || task->st == TASK_RECOVERING);
+    return task->st == TASK_DELAY && !task->killing;
 }
 
-bool registration_has_running_task(const struct services_registration *registration)
+static bool registration_has_task(const struct services_registration *registration,
+                                  bool (*matches)(const struct task_runner *task))
 {
     const struct alloc_runner *alloc = registration->services->alloc;
     const char *owner = registration->service->task_name;
@@ -194,12 +192,21 @@ bool registration_has_running_task(const struct services_registration *registrat
     for (size_t i = 0; i < alloc->tasks_n; i++) {
         const struct task_runner *task = alloc->tasks[i];
 
-        if (task_accepts_requests(task) &&
-            (nm_empty(owner) ? !task->task->lifecycle
-                             : nm_streq(owner, task->task->name)))
+        if (matches(task) && (nm_empty(owner) ? !task->task->lifecycle
+                                              : nm_streq(owner, task->task->name)))
             return true;
     }
     return false;
+}
+
+bool registration_has_running_task(const struct services_registration *registration)
+{
+    return registration_has_task(registration, task_runner_accepts_requests);
+}
+
+bool registration_has_draining_task(const struct services_registration *registration)
+{
+    return registration_has_task(registration, task_is_draining);
 }
 
 /* Returns true if other proxies can send connections to this instance: its checks pass,
@@ -218,7 +225,7 @@ registration_is_ready_for_mesh(const struct services_registration *registration)
         const struct task_runner *task = alloc->tasks[i];
 
         if (jobspec_task_find_mesh_service(alloc->tg, task->task) &&
-            !task_accepts_requests(task))
+            !task_runner_accepts_requests(task))
             return false;
     }
     return registration_has_running_task(registration);

@@ -128,6 +128,8 @@ const struct services_registration *alloc_service(const struct alloc_runner *all
 /* Returns true if the task that a group's service names is running. If the service names
  * no task, any running main task counts. (services.c) */
 bool registration_has_running_task(const struct services_registration *registration);
+/* Returns true if such a task is in the shutdown_delay of a restart or a pause. */
+bool registration_has_draining_task(const struct services_registration *registration);
 /* Returns the health of the service for the ingress, or NULL if the service has no role
  * in an ingress. (service_ingress.c) */
 const char *

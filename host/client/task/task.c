@@ -85,6 +85,20 @@ bool task_runner_restarts_at_once(const struct task_runner *task)
     return task->restarting && !task->run->restart_counts && !task->run->pausing;
 }
 
+bool task_runner_accepts_requests(const struct task_runner *task)
+{
+    if (!nm_state_is(task->state, NM_TASK_RUNNING))
+        return false;
+    /* New connections wait for the next run of an ingress proxy (ingress/handover.c). */
+    if (task->task->ingress_plugin && !task->killing &&
+        task_runner_restarts_at_once(task))
+        return true;
+    if (task->st == TASK_RECOVERING)
+        return !task->killing && !task->restarting && !task->run->pausing &&
+               !task->run->ended;
+    return task->st == TASK_RUNNING;
+}
+
 void task_runner_free(struct task_runner *task)
 {
     if (!task)

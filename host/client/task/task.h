@@ -61,6 +61,9 @@ struct task_runner *task_runner_new(struct alloc_runner *alloc,
 void task_runner_update(struct task_runner *task, const struct nm_task *block);
 /* Returns true if the task is being stopped, and will start again without a delay. */
 bool task_runner_restarts_at_once(const struct task_runner *task);
+/* Returns true if the task can get new requests. Its reported state is not sufficient: it
+ * stays "running" during the shutdown_delay, the kill_timeout and the cleanup. */
+bool task_runner_accepts_requests(const struct task_runner *task);
 void task_runner_free(struct task_runner *task); /* must be dead or detached */
 void task_runner_event(struct task_runner *task, enum task_ev ev);
 struct nm_task_state *task_runner_view(const struct task_runner *task,

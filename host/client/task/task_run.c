@@ -542,6 +542,8 @@ void task_action_stop(struct task_runner *task)
         task_set_timer(task, wait_ns);
         return;
     }
+    if (task->st == TASK_DELAY && !task->killing)
+        alloc_runner_changed(task->alloc); /* The ingress loses this fallback. */
     task->st = TASK_STOPPING;
     task->run->may_be_signaled = true;
     if (task->hooks->defers_stop(task))

@@ -101,23 +101,84 @@ static bool group_instance_is_healthy(struct world *world)
     return registration && !registration->unhealthy;
 }
 
-static void instance_is_unhealthy_while_its_task_stops_for_a_restart(void **state)
+/* Starts the allocation, and returns its task, whose shutdown_delay outlasts the test. */
+static struct task_runner *task_start_with_delay(struct world *world,
+                                                 struct nm_alloc *alloc)
 {
-    struct world *world = *state;
-    struct nm_alloc *alloc = alloc_new_with_service("", "", 24110);
-    struct task_runner *task;
-
     NM_AT(nm_task, task_env_group(alloc)->tasks, 0)->shutdown_delay.ns = 60 * NM_MINUTE;
     world_start_client(world);
     world_put_alloc(world, alloc);
     UNTIL(world, alloc_has_status(world, ALLOC_1, "running") &&
                      group_instance_is_healthy(world));
-    task = client_alloc(world->client, ALLOC_1)->tasks[0];
+    return client_alloc(world->client, ALLOC_1)->tasks[0];
+}
+
+static void instance_is_unhealthy_while_its_task_stops_for_a_restart(void **state)
+{
+    struct world *world = *state;
+    struct task_runner *task =
+        task_start_with_delay(world, alloc_new_with_service("", "", 24110));
+
     assert_int_equal(task_runner_restart(task, "test", false, NM_UNREAD), 0);
     UNTIL(world, !group_instance_is_healthy(world));
     assert_int_equal(fake_stopped, 0);
     task_runner_end_shutdown_delay(task);
     UNTIL(world, fake_started == 2 && group_instance_is_healthy(world));
+}
+
+static bool group_instance_has_ingress_health(struct world *world, const char *health)
+{
+    const struct nm_service_registration *registration =
+        nm_map_get(world->services, "_nomad-task-" ALLOC_1 "-group-g-web-http");
+
+    return registration->ingress && nm_streq(registration->ingress->health, health);
+}
+
+static void backend_is_a_fallback_during_the_delay_of_a_restart(void **state)
+{
+    struct world *world = *state;
+    struct nm_alloc *alloc = alloc_new_with_service("", "", 24110);
+    struct nm_service *service = task_env_group(alloc)->services.v[0];
+    struct nm_arena *arena = nm_arena_of(alloc);
+    struct task_runner *task;
+
+    nm_list_push(arena, &service->ingress, NM_NEW(arena, nm_ingress));
+    task = task_start_with_delay(world, alloc);
+    UNTIL(world, group_instance_has_ingress_health(world, "passing"));
+    assert_int_equal(task_runner_restart(task, "test", false, NM_UNREAD), 0);
+    UNTIL(world, !group_instance_is_healthy(world));
+    assert_true(group_instance_has_ingress_health(world, "pending"));
+    task_runner_end_shutdown_delay(task);
+    UNTIL(world, group_instance_has_ingress_health(world, "passing"));
+}
+
+static void proxy_stays_available_while_it_stops_for_a_restart(void **state)
+{
+    struct nm_ingress_plugin plugin = { 0 };
+    struct task_runner *task =
+        task_start_with_delay(*state, alloc_new_with_service("", "", 24110));
+    struct nm_task *spec = task->alloc->tg->tasks.v[0];
+    const char *health;
+
+    assert_int_equal(task_runner_restart(task, "test", false, NM_UNREAD), 0);
+    spec->ingress_plugin = &plugin; /* This world has no plugin that can start a proxy. */
+    health = registration_get_ingress_health(task->alloc->services->list);
+    spec->ingress_plugin = NULL;
+    assert_string_equal(health, "passing");
+}
+
+static void recovery_does_not_offer_a_stopping_task(void **state)
+{
+    struct world *world = *state;
+    struct task_runner *task =
+        task_start_with_delay(world, alloc_new_with_service("", "", 24110));
+    bool is_offered;
+
+    assert_int_equal(task_runner_restart(task, "test", false, NM_UNREAD), 0);
+    task->st = TASK_RECOVERING; /* The fake driver recovers too fast to observe this. */
+    is_offered = registration_has_running_task(task->alloc->services->list);
+    task->st = TASK_DELAY;
+    assert_false(is_offered);
 }
 
 /* If a port label does not exist, the task runs, and one of its events names the reason
@@ -683,6 +744,9 @@ int main(void)
         WORLD_TEST(service_is_registered_while_its_task_runs),
         WORLD_TEST(removal_is_repeated_after_a_restart),
         WORLD_TEST(instance_is_unhealthy_while_its_task_stops_for_a_restart),
+        WORLD_TEST(backend_is_a_fallback_during_the_delay_of_a_restart),
+        WORLD_TEST(proxy_stays_available_while_it_stops_for_a_restart),
+        WORLD_TEST(recovery_does_not_offer_a_stopping_task),
         WORLD_TEST(check_results_decide_the_health),
         WORLD_TEST(service_uses_the_address_of_a_remote_task),
         WORLD_TEST(new_deployment_checks_the_health_again),
