@@ -123,4 +123,9 @@ bool node_needs_evals(const char *now, const char *was);
 void node_set_status(struct server *server, const char *node_id, const char *status,
                      const char *message, server_propose_cb *cb, void *arg);
 
+/* Returns true if the checks of a service instance pass, and its task runs. The caller
+ * decides about absent nodes. (health/instance.c) */
+bool health_instance_is_passing(const struct store *store,
+                                const struct nm_service_registration *service);
+
 #endif

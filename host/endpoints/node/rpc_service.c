@@ -105,50 +105,9 @@ static void service_list(struct endpoint_call *call)
 
 /* ---- GetService: all registrations of a name, or some selected by a key ------------ */
 
-/* Returns the text after `part` and a dash, or NULL if `id` is NULL or lacks them. */
-static const char *service_id_skip(const char *id, const char *part)
-{
-    if (!id || !nm_has_prefix(id, part))
-        return NULL;
-    id += strlen(part);
-    return *id == '-' ? id + 1 : NULL;
-}
-
-/* Returns true if the node has reported since the registration that its task does not
- * run. The removal is lost if the agent or the servers are down when the task ends.
- * Only the ID names the task. Names can contain dashes, so several owners can match. */
-static bool service_outlives_task(const struct nm_service_registration *service,
-                                  const struct nm_alloc *alloc)
-{
-    const char *owner =
-        service_id_skip(service_id_skip(service->id, "_nomad-task"), alloc->id);
-    bool has_task = false;
-
-    if (service->modify_index > alloc->modify_index ||
-        service_id_skip(service_id_skip(owner, "group"), alloc->task_group))
-        return false;
-    for (uint32_t i = 0; i < alloc->task_states.n; i++) {
-        const struct nm_task_state *task = alloc->task_states.v[i];
-        const char *rest = service_id_skip(owner, alloc->task_states.k[i]);
-
-        if (!task || !service_id_skip(rest, service->service_name))
-            continue;
-        if (nm_state_is(task->state, NM_TASK_RUNNING))
-            return false;
-        has_task = true;
-    }
-    return has_task;
-}
-
 static bool service_is_passing(struct endpoint_page *page, const void *row)
 {
-    const struct nm_service_registration *service = row;
-    const struct nm_alloc *alloc =
-        store_alloc(endpoint_store(page->call), service->alloc_id);
-
-    return !service->unhealthy && alloc &&
-           nm_state_is(alloc->client_status, NM_ALLOC_RUNNING) &&
-           !service_outlives_task(service, alloc);
+    return health_instance_is_passing(endpoint_store(page->call), row);
 }
 
 static bool service_is_absent(const struct store *store,

@@ -549,6 +549,18 @@ static bool alloc_has_finished_service(const struct health_tally *tally,
     return !has_main;
 }
 
+/* Returns the next instance of the allocation that has not outlived its task, or NULL. */
+static const struct nm_service_registration *
+alloc_next_instance(const struct nm_alloc *alloc, struct store_iter *instances)
+{
+    const struct nm_service_registration *instance;
+
+    do
+        instance = store_next(instances);
+    while (instance && health_instance_outlives_task(instance, alloc));
+    return instance;
+}
+
 /* Returns true if DNS omits an instance of the allocation, because a check has not passed
  * since the start. `unready` does not show this for batch work or "task_states". */
 static bool alloc_awaits_check(struct health_tally *tally, const struct nm_alloc *alloc)
@@ -558,7 +570,7 @@ static bool alloc_awaits_check(struct health_tally *tally, const struct nm_alloc
     const struct nm_service_registration *instance;
 
     do
-        instance = store_next(&instances);
+        instance = alloc_next_instance(alloc, &instances);
     while (instance && !instance->unhealthy);
     for (uint32_t i = 0; instance && i < group->group->tasks.n; i++) {
         const struct nm_task *task = group->group->tasks.v[i];
@@ -870,7 +882,7 @@ static void group_add_instances(struct health_tally *tally, struct group_tally *
         state <= PROGRESSING && alloc_has_new_task(tally, alloc) ? PROGRESSING : DOWN;
     const struct nm_service_registration *instance;
 
-    while ((instance = store_next(&instances)) != NULL) {
+    while ((instance = alloc_next_instance(alloc, &instances)) != NULL) {
         struct service_tally *service =
             group_get_service(tally, group, instance->service_name);
 
@@ -1298,14 +1310,20 @@ static bool group_can_lack_items(const struct health_tally *tally,
            (group->present && tally->has_pending_eval);
 }
 
+static bool version_lacks_deployments(const struct nm_job *job,
+                                      const struct nm_task_group *group)
+{
+    return nm_streq(job->type, "service") &&
+           !(group->update && group->update->max_parallel);
+}
+
 /* Returns true if all instances of the group were due in this version. A service without
  * deployments never becomes stable, but only a dependency can delay its start. */
 static bool version_is_established(const struct nm_job *job,
                                    const struct nm_task_group *group)
 {
-    return job->stable || (nm_streq(job->type, "service") &&
-                           !(group->update && group->update->max_parallel) &&
-                           !job->depends_on.n && !group->depends_on.n);
+    return job->stable || (version_lacks_deployments(job, group) && !job->depends_on.n &&
+                           !group->depends_on.n);
 }
 
 /* Returns how many instances of a service have run in an older stable version, and were
@@ -1317,17 +1335,22 @@ static int64_t group_count_established(const struct health_tally *tally,
     struct store_iter versions =
         store_job_versions(tally->store, job->namespace, job->id);
     int64_t count = group->group->count;
+    bool can_have_run = false;
 
     while (!tally->is_batch && (job = store_next(&versions)) != NULL) {
         const struct nm_task_group *past = sched_group(job, group->group->name);
 
         if (job->stop || job->schedule || !past || past->schedule)
-            break;
+            return 0;
         count = NM_MIN(count, past->count);
-        if (version_is_established(job, past) && job->version != tally->job->version)
+        if (job->version == tally->job->version)
+            continue;
+        if (version_is_established(job, past))
             return count;
+        can_have_run |= version_lacks_deployments(job, past);
     }
-    return 0;
+    /* The history has no stop, so any allocation shows that the group was released. */
+    return can_have_run && group->had_alloc ? count : 0;
 }
 
 /* Returns the active deployment if the group lacks only instances that it has not placed
@@ -1417,10 +1440,7 @@ static bool service_has_passing_instance(struct health_tally *tally, const char 
 
     tally_limit_validity(tally, CATALOG_POLL_NS);
     while ((instance = store_next(&instances)) != NULL) {
-        const struct nm_alloc *alloc =
-            instance->unhealthy ? NULL : store_alloc(tally->store, instance->alloc_id);
-
-        if (alloc && nm_state_is(alloc->client_status, NM_ALLOC_RUNNING) &&
+        if (health_instance_is_passing(tally->store, instance) &&
             absences_get_presence(tally->absences, instance->node_id) == NODE_PRESENT)
             return true;
         if (tally->catalog_reads++ >= CATALOG_READS_MAX)

@@ -35,5 +35,9 @@ struct nm_job_health *health_tally_judge(struct health_tally *tally,
                                          int64_t *ret_valid_ns);
 /* Returns true if the state is degraded or down. `health` can be NULL. */
 bool health_has_fault(const struct nm_job_health *health);
+/* Returns true if the node has reported since the registration that its task does not
+ * run. The removal is lost if the agent or the servers are down when the task ends. */
+bool health_instance_outlives_task(const struct nm_service_registration *service,
+                                   const struct nm_alloc *alloc);
 
 #endif

@@ -1,0 +1,47 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Decides which service instances count, both for DNS and for the health of jobs. */
+#include "base/text/strings.h"
+#include "server/health/verdict.h"
+
+/* Returns the text after `part` and a dash, or NULL if `id` is NULL or lacks them. */
+static const char *service_id_skip(const char *id, const char *part)
+{
+    if (!id || !nm_has_prefix(id, part))
+        return NULL;
+    id += strlen(part);
+    return *id == '-' ? id + 1 : NULL;
+}
+
+/* Only the ID names the task. Names can contain dashes, so several owners can match. */
+bool health_instance_outlives_task(const struct nm_service_registration *service,
+                                   const struct nm_alloc *alloc)
+{
+    const char *owner =
+        service_id_skip(service_id_skip(service->id, "_nomad-task"), alloc->id);
+    bool has_task = false;
+
+    if (service->modify_index > alloc->modify_index ||
+        service_id_skip(service_id_skip(owner, "group"), alloc->task_group))
+        return false;
+    for (uint32_t i = 0; i < alloc->task_states.n; i++) {
+        const struct nm_task_state *task = alloc->task_states.v[i];
+        const char *rest = service_id_skip(owner, alloc->task_states.k[i]);
+
+        if (!task || !service_id_skip(rest, service->service_name))
+            continue;
+        if (nm_state_is(task->state, NM_TASK_RUNNING))
+            return false;
+        has_task = true;
+    }
+    return has_task;
+}
+
+bool health_instance_is_passing(const struct store *store,
+                                const struct nm_service_registration *service)
+{
+    const struct nm_alloc *alloc =
+        service->unhealthy ? NULL : store_alloc(store, service->alloc_id);
+
+    return alloc && nm_state_is(alloc->client_status, NM_ALLOC_RUNNING) &&
+           !health_instance_outlives_task(service, alloc);
+}
