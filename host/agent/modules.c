@@ -208,7 +208,7 @@ static int64_t server_get_namespace_limit(const struct nm_agent_server *server)
 
     if (configured)
         return NM_MAX(configured, 0);
-    return (int64_t)sysconf(_SC_PHYS_PAGES) * sysconf(_SC_PAGESIZE) / 4;
+    return (int64_t)(net_get_memory_bytes() / 4);
 }
 
 static void server_set_limits(const struct nm_agent_server *server,
@@ -218,6 +218,7 @@ static void server_set_limits(const struct nm_agent_server *server,
 
     options->source_max = source < 0 ? SIZE_MAX : (size_t)source;
     options->namespace_bytes_max = server_get_namespace_limit(server);
+    options->namespaces_share_bytes = !size_get_option(server->namespace_max_size);
     options->job_versions = (int)server->job_tracked_versions;
     options->search =
         (struct server_search){ .max_objects = (int)server->search->limit_query,

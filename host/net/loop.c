@@ -398,3 +398,10 @@ int net_signal(struct net_loop *loop, int signum, void (*fn)(int, void *), void 
     uv_unref((uv_handle_t *)&loop->signals[i].h);
     return uv_signal_start(&loop->signals[i].h, loop_on_signal, signum);
 }
+
+uint64_t net_get_memory_bytes(void)
+{
+    uint64_t total = uv_get_total_memory(), limit = uv_get_constrained_memory();
+
+    return limit ? NM_MIN(limit, total) : total;
+}

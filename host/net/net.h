@@ -268,6 +268,9 @@ int net_listener_port(const struct net_listener *li);
  * an error code. `type` is SOCK_DGRAM or SOCK_STREAM. */
 int net_bind_socket(const char *address, int type, struct nm_error *reterr);
 
+/* Returns the memory of the machine, or the limit of this process if that is lower. */
+uint64_t net_get_memory_bytes(void);
+
 /* The other public headers of the module. */
 #include "net/cert.h"
 #include "net/site_certificate.h"

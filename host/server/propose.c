@@ -132,6 +132,29 @@ static void pending_refuse(struct pending_proposal *proposal)
                   server);
 }
 
+int server_check_namespace_size(const struct server *server, const char *namespace,
+                                enum server_growth growth, struct nm_error *error)
+{
+    int64_t limit = server->o.namespace_bytes_max;
+    int64_t bytes = store_namespace_bytes(server->store, namespace);
+    int64_t other_bytes = store_all_namespace_bytes(server->store) - bytes;
+
+    if (limit <= 0)
+        return 0;
+    /* A namespace gets half of what the others leave of twice the limit. This bounds the
+     * sum, and leaves space for a small namespace. */
+    if (server->o.namespaces_share_bytes)
+        limit = NM_MAX(limit - other_bytes / 2, 0);
+    if (bytes * 100 / growth < limit)
+        return 0;
+    return nm_fail_http(error, 400,
+                        "namespace \"%.128s\" uses %lld bytes of the server's memory; "
+                        "the limit is %lld bytes: purge jobs or variables, or ask the "
+                        "operator to run \"nomad system gc\" or to raise "
+                        "server.namespace_max_size",
+                        namespace, (long long)bytes, (long long)limit);
+}
+
 /* Checks a command against job_max_count and the limits of records. The limits apply to
  * every writer: users, the autoscaler, a periodic launch. An RPC method may check them
  * earlier, to return a better error. */

@@ -51,10 +51,16 @@ void server_propose_for_client(struct server *server, enum fsm_command cmd,
  * refusal must precede its other changes. */
 int server_check_record_limits(const struct server *server, enum fsm_command command,
                                const void *request, struct nm_error *error);
-/* Returns a negative code and sets `error` if a namespace is too large for a new object,
- * or, if `is_update` is set, also for the change of an existing one. */
+/* The percentage of its limit up to which a namespace accepts a kind of write. Too many
+ * new jobs must not prevent an update, and too many updates must not prevent a repair. */
+enum server_growth {
+    SERVER_GROWTH_NEW = 100,
+    SERVER_GROWTH_UPDATE = 125,
+    SERVER_GROWTH_REPAIR = 150 /* for example, scaling down or stopping an allocation */
+};
+/* Returns a negative code and sets `error` if a namespace is too large for the write. */
 int server_check_namespace_size(const struct server *server, const char *namespace,
-                                bool is_update, struct nm_error *error);
+                                enum server_growth growth, struct nm_error *error);
 
 /* Proposes a change like server_propose_for_client(), but a worker encodes the object,
  * because encoding would block the loop for too long. The object must not change until

@@ -142,11 +142,12 @@ struct server_options {
     const struct nm_scheduler_configuration *scheduler;
     const struct nm_autopilot_config *autopilot;
     struct server_search search;
-    size_t events;     /* batches of events that are kept for readers [100] */
-    bool no_events;    /* disables the event stream */
-    size_t source_max; /* bytes of a submitted job source [1 MB] */
-    int job_versions;  /* versions that are kept of each job [6] */
+    size_t events;               /* batches of events that are kept for readers [100] */
+    bool no_events;              /* disables the event stream */
+    size_t source_max;           /* bytes of a submitted job source [1 MB] */
+    int job_versions;            /* versions that are kept of each job [6] */
     int64_t namespace_bytes_max; /* limit of store_namespace_bytes() [no limit] */
+    bool namespaces_share_bytes; /* the other namespaces lower this limit */
     /* work units of the scheduler in one loop iteration (fiber_queue.h) [about 1 ms] */
     uint32_t slice;
     uint32_t plan_part;     /* most allocations of a plan in one log entry [24] */

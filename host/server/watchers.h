@@ -81,6 +81,13 @@ void periodic_free(struct server *server);
  * registration. */
 int periodic_force(struct server *server, const struct nm_job *job, char ret_eval_id[37],
                    server_propose_cb *cb, void *arg, struct nm_error *reterr);
+/* Returns why the job's last scheduled launch has failed, or NULL. The text is valid in
+ * this loop iteration. */
+const char *periodic_get_failure(const struct server *server, const struct nm_job *job);
+/* Sets the function that is called when the result of periodic_get_failure() changes. */
+typedef void periodic_failure_cb(struct server *server, const char *namespace,
+                                 const char *id);
+void periodic_watch_failures(struct server *server, periodic_failure_cb *callback);
 /* Returns true if this machine has data for the time zone. */
 bool periodic_zone_known(const char *name);
 

@@ -5,7 +5,9 @@
  * [N1] Versions, children and allocations share the arenas of jobs. Such an arena counts
  *      once, until the last row that refers to it is removed.
  * [N2] Each other row with a member Namespace counts with its contents. A stored row does
- *      not change its size, so its removal subtracts the same number. */
+ *      not change its size, so its removal subtracts the same number.
+ * [N3] Each child also counts with the groups that it shares. A snapshot repeats them,
+ *      and a restore cannot always share them again. */
 #include "store/internal.h"
 
 #include <uthash.h>
@@ -23,10 +25,12 @@ struct counted_arena {
         const struct namespace_size *size;
     } key;
     int64_t bytes, row_count;
+    int64_t groups_bytes; /* [N3] of the groups in this arena; 0: not measured */
     UT_hash_handle hh;
 };
 
 struct namespace_sizes {
+    int64_t total_bytes;
     struct nm_map *by_name; /* struct namespace_size, for each namespace that has rows */
     struct counted_arena *arenas[ARENA_TABLES];
     size_t name_offset[STORE_TABLES]; /* of the member Namespace; 0: there is none */
@@ -71,6 +75,11 @@ int64_t store_namespace_bytes(const struct store *store, const char *namespace)
         nm_map_get(store->sizes->by_name, nm_s(namespace));
 
     return size ? size->bytes : 0;
+}
+
+int64_t store_all_namespace_bytes(const struct store *store)
+{
+    return store->sizes->total_bytes;
 }
 
 /* ---- the contents of a row [N2] ---------------------------------------------------- */
@@ -180,9 +189,12 @@ static size_t contents_measure(const struct nomad_schema *schema, const void *ob
 
 /* ---- counting ---------------------------------------------------------------------- */
 
-/* [N1] Adds (sign 1) or removes (sign -1) one row that refers to the arena. */
-static void sizes_count_arena(struct namespace_sizes *sizes, struct namespace_size *size,
-                              const struct nm_arena *arena, int sign)
+/* [N1] Adds (sign 1) or removes (sign -1) one row that refers to the arena. The first
+ * row adds `extra_bytes` to the arena's size. Returns NULL after the last row. */
+static struct counted_arena *sizes_count_arena(struct namespace_sizes *sizes,
+                                               struct namespace_size *size,
+                                               const struct nm_arena *arena,
+                                               int64_t extra_bytes, int sign)
 {
     struct counted_arena_key key = { arena, size };
     struct counted_arena **table =
@@ -193,16 +205,35 @@ static void sizes_count_arena(struct namespace_sizes *sizes, struct namespace_si
     if (!counted) {
         counted = nm_alloc(sizeof *counted);
         counted->key = key;
-        counted->bytes = (int64_t)nm_arena_size(arena);
+        counted->bytes = (int64_t)nm_arena_size(arena) + extra_bytes;
         HASH_ADD(hh, *table, key, sizeof key, counted);
         size->bytes += counted->bytes;
     }
     counted->row_count += sign;
     if (counted->row_count > 0)
-        return;
+        return counted;
     size->bytes -= counted->bytes;
     HASH_DEL(*table, counted);
     free(counted);
+    return NULL;
+}
+
+static void sizes_count_job(struct namespace_sizes *sizes, struct namespace_size *size,
+                            const struct nm_job *job, int sign)
+{
+    const nm_list *groups = &job->task_groups;
+    struct counted_arena *shared = NULL;
+    int64_t extra_bytes = 0;
+
+    if (groups->n && groups->v[0] && nm_arena_of(groups->v[0]) != nm_arena_of(job))
+        shared = sizes_count_arena(sizes, size, nm_arena_of(groups->v[0]), 0, sign);
+    if (shared && !nm_empty(job->parent_id)) { /* [N3] */
+        if (!shared->groups_bytes)
+            shared->groups_bytes =
+                (int64_t)objects_measure(&nm_task_group_schema, groups->v, groups->n);
+        extra_bytes = shared->groups_bytes;
+    }
+    sizes_count_arena(sizes, size, nm_arena_of(job), extra_bytes, sign);
 }
 
 static void sizes_count_row(struct namespace_sizes *sizes, enum store_table table,
@@ -217,17 +248,15 @@ static void sizes_count_row(struct namespace_sizes *sizes, enum store_table tabl
         size = nm_alloc(sizeof *size);
         nm_map_put(sizes->by_name, name, size);
     }
+    sizes->total_bytes -= size->bytes;
     if (schema == &nm_job_schema) {
-        const struct nm_job *job = row;
-
-        sizes_count_arena(sizes, size, nm_arena_of(job), sign);
-        if (job->task_groups.n && job->task_groups.v[0])
-            sizes_count_arena(sizes, size, nm_arena_of(job->task_groups.v[0]), sign);
+        sizes_count_job(sizes, size, row, sign);
     } else {
         size_t bytes = schema->object_size + contents_measure(schema, row);
 
         size->bytes += sign * (int64_t)bytes;
     }
+    sizes->total_bytes += size->bytes;
     size->row_count += sign;
     if (size->row_count == 0)
         free(nm_map_del(sizes->by_name, name));

@@ -18,6 +18,7 @@ const struct store_usage *store_usage(const struct store *store, const char *ns)
 /* Returns an estimate of the memory that the objects of a namespace use. The result can
  * differ between servers, so the state machine must not use it. */
 int64_t store_namespace_bytes(const struct store *store, const char *namespace);
+int64_t store_all_namespace_bytes(const struct store *store);
 
 /* A cache that finds the groups of large jobs by name. Initialize it with zeros. */
 struct usage_groups {

@@ -245,13 +245,16 @@ static void admit_pass_warnings(struct admit_call *admit)
 static int admit_check_size(const struct admit_call *admit, struct nm_error *reterr)
 {
     const struct nomad_schema *schema;
+    enum server_growth growth = SERVER_GROWTH_NEW;
 
     /* Job.Plan stores nothing. Other dry runs precede a write. */
     if (admit->call->rpc->method->id == RPC_job_plan)
         return 0;
-    return server_check_namespace_size(admit->server, admit->namespace,
-                                       admit_find_existing(admit, &schema) != NULL,
-                                       reterr);
+    if (admit->request.scales_down)
+        growth = SERVER_GROWTH_REPAIR;
+    else if (admit_find_existing(admit, &schema))
+        growth = SERVER_GROWTH_UPDATE;
+    return server_check_namespace_size(admit->server, admit->namespace, growth, reterr);
 }
 
 static void admit_finish(struct admit_call *admit)
@@ -530,12 +533,57 @@ static int variable_check_size(struct server *server,
                                struct nm_error *reterr)
 {
     const struct nm_variable_encrypted *variable = request->var;
-    bool exists =
-        store_variable(server_store(server), variable->namespace, variable->path) != NULL;
+    enum server_growth growth = SERVER_GROWTH_UPDATE;
 
     if (nm_has_prefix(request->op, "delete") || nm_streq(request->op, "lock-release"))
         return 0;
-    return server_check_namespace_size(server, variable->namespace, exists, reterr);
+    if (!store_variable(server_store(server), variable->namespace, variable->path))
+        growth = SERVER_GROWTH_NEW;
+    else if (nm_streq(request->op, "lock-acquire"))
+        growth = SERVER_GROWTH_REPAIR;
+    return server_check_namespace_size(server, variable->namespace, growth, reterr);
+}
+
+/* Returns the evaluation of a command that a user can repeat without end, or NULL. */
+static const struct nm_eval *command_get_repeatable_eval(const struct endpoint_call *call,
+                                                         enum fsm_command command,
+                                                         const void *request)
+{
+    const struct nm_alloc_update_desired_transition_request *transition = request;
+    const struct nm_eval_update_request *update = request;
+    const struct nm_deployment_status_update_request *status = request;
+    const struct nm_job_deregister_request *stop = request;
+    const struct nm_job *job;
+
+    switch ((int)command) {
+    case FSM_alloc_desired_transition:
+        return transition->evals.n ? transition->evals.v[0] : NULL;
+    case FSM_eval_update:
+        return update->evals.n ? update->evals.v[0] : NULL;
+    case FSM_deployment_status:
+        return call->rpc->method->id == RPC_deployment_pause ? status->eval : NULL;
+    case FSM_deployment_promote:
+        return ((const struct nm_apply_deployment_promote_request *)request)->eval;
+    case FSM_deployment_alloc_health:
+        return ((const struct nm_apply_deployment_alloc_health_request *)request)->eval;
+    case FSM_job_deregister:
+        job = store_job(server_store(call->server), stop->opt.namespace, stop->job_id);
+        return job && job->stop && !stop->purge ? stop->eval : NULL;
+    default:
+        return NULL;
+    }
+}
+
+static int command_check_eval_size(const struct endpoint_call *call,
+                                   enum fsm_command command, const void *request,
+                                   struct nm_error *reterr)
+{
+    const struct nm_eval *eval = command_get_repeatable_eval(call, command, request);
+
+    if (!eval)
+        return 0;
+    return server_check_namespace_size(call->server, eval->namespace,
+                                       SERVER_GROWTH_REPAIR, reterr);
 }
 
 /* Checks the size of the namespace for the writes that add data without an admission. */
@@ -552,16 +600,14 @@ static int command_check_size(const struct endpoint_call *call, enum fsm_command
     if (command == FSM_variable_apply)
         return variable_check_size(call->server, request, reterr);
     if (command == FSM_job_tag_version && tagged->version_tag)
-        namespace = tagged->namespace;
-    else if (command == FSM_scaling_event)
-        namespace = event->namespace;
-    else if (command == FSM_recommendation_upsert && upsert->recommendation)
-        namespace = upsert->recommendation->namespace;
-    else if (call->rpc->method->id == RPC_job_evaluate)
-        namespace = endpoint_ns(call);
-    else
-        return 0;
-    return server_check_namespace_size(call->server, namespace, true, reterr);
+    namespace = tagged->namespace;
+    else if (command == FSM_scaling_event) namespace = event->namespace;
+    else if (command == FSM_recommendation_upsert && upsert->recommendation) namespace =
+        upsert->recommendation->namespace;
+    else if (call->rpc->method->id == RPC_job_evaluate) namespace = endpoint_ns(call);
+    else return command_check_eval_size(call, command, request, reterr);
+    return server_check_namespace_size(call->server, namespace, SERVER_GROWTH_UPDATE,
+                                       reterr);
 }
 
 int admit_check_command(const struct endpoint_call *call, enum fsm_command command,

@@ -28,6 +28,7 @@ struct admit_request {
     /* The job has the volumes and CSI plugins of the stored job, so the caller needs no
      * rights for them. */
     bool keeps_volumes;
+    bool scales_down; /* the only change is a lower count */
     /* For requests that have no option -policy-override: the stored job from which `job`
      * is derived. A soft-mandatory policy that also refuses this job is only a warning,
      * because a user with the right may have overridden it. Can be NULL. */

@@ -519,15 +519,16 @@ static void job_on_deregistered(struct endpoint_call *call, uint64_t index,
         endpoint_reply(call);
 }
 
-/* Returns true for a repeated stop in a full namespace. A stop is never refused, but each
- * one would add a version and an evaluation. */
+/* Returns true for a repeated stop of a dead job in a full namespace. This stop would
+ * only add a version and an evaluation. */
 static bool deregister_only_adds_data(const struct endpoint_call *call,
                                       const struct nm_job *job)
 {
     const struct nm_job_deregister_request *in = call->req;
 
     return job->stop && !in->purge && nm_state_is(job->status, NM_JOB_DEAD) &&
-           server_check_namespace_size(call->server, job->namespace, true, NM_UNREAD) < 0;
+           server_check_namespace_size(call->server, job->namespace, SERVER_GROWTH_UPDATE,
+                                       NM_UNREAD) < 0;
 }
 
 static void job_deregister_in_region(struct endpoint_call *call)

@@ -199,6 +199,7 @@ static void scale_propose_job(struct endpoint_call *call, const struct nm_job *o
                                        .warnings = &call->warnings };
     struct nm_error error = { 0 };
 
+    admission.scales_down = in->count < sched_group(old, group)->count;
     job_find_group(job, group)->count = in->count;
     if (deploy_check_not_held(endpoint_store(call), job, false, &error) < 0) {
         endpoint_fail(call, &error);

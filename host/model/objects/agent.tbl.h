@@ -579,7 +579,7 @@ F(nm_agent_server, FLOAT, max_heartbeats_per_second, "MaxHeartbeatsPerSecond", "
 F(nm_agent_server, DURATION, min_heartbeat_ttl, "MinHeartbeatTTL", "min_heartbeat_ttl", 0,
   "Shortest time between two heartbeats of a client; default 10s.")
 F(nm_agent_server, STRING, namespace_max_size, "NamespaceMaxSize", "namespace_max_size", RPC_ONLY,
-  "Memory for the objects of one namespace; default: a quarter of the machine's memory; 0: no limit.")
+  "Memory for the objects of one namespace; default: at most a quarter of the machine's memory; 0: no limit.")
 F(nm_agent_server, STRING, node_gc_threshold, "NodeGCThreshold", "node_gc_threshold", 0,
   "Time after which nodes that are down are deleted.")
 F(nm_agent_server, BOOL, non_production, "NonProduction", "non_production", 0, "Ignored: all features are always available.")

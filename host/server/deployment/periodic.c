@@ -22,7 +22,10 @@
  *
  * [P4] The next launch is later than the recorded one, so that a leader whose clock is
  * behind repeats no launch. A record that is more than CLOCK_BEHIND_MAX_NS in the future
- * comes from a wrong clock, and is ignored. */
+ * comes from a wrong clock, and is ignored.
+ *
+ * [P5] After a refused launch, the job is degraded until a launch succeeds. A full
+ * namespace is treated like an outage: catch_up applies when there is space again. */
 #include <stdio.h>
 
 #include "base/logging/log.h"
@@ -39,7 +42,9 @@
 
 struct periodic_job {
     char *ns, *id;
-    int64_t next; /* next launch, Unix time in nanoseconds; 0: none */
+    int64_t next;         /* next launch, Unix time in nanoseconds; 0: none */
+    char *failure;        /* [P5] why the last launch has failed, or NULL */
+    bool waits_for_space; /* [P5] */
 };
 
 struct periodic_launcher {
@@ -50,6 +55,7 @@ struct periodic_launcher {
     struct nm_timer timer;
     int64_t armed; /* wall clock time at which the timer was set */
     struct server_walk all;
+    periodic_failure_cb *on_failure;
     bool enabled;
 };
 
@@ -158,6 +164,47 @@ struct periodic_launch {
     void *arg;
 };
 
+static bool namespace_has_space(const struct server *server, const char *name)
+{
+    return server_check_namespace_size(server, name, SERVER_GROWTH_NEW, NM_UNREAD) == 0;
+}
+
+static void periodic_schedule(struct periodic_launcher *launcher);
+
+/* [P5] Records the result of a launch. `error` is NULL after a success. */
+static void launch_record_result(const struct periodic_launch *launch,
+                                 const struct nm_error *error)
+{
+    struct periodic_launcher *launcher = launch->launcher;
+    struct periodic_job *job = nm_map_get(launcher->jobs, launch->key);
+
+    if (!job || (!error && !job->failure))
+        return;
+    free(job->failure);
+    job->failure = error ? nm_strdup(error->what) : NULL;
+    job->waits_for_space = error && !namespace_has_space(launcher->server, job->ns);
+    launcher->on_failure(launcher->server, job->ns, job->id);
+    if (!launcher->timer.armed)
+        periodic_schedule(launcher);
+}
+
+void periodic_watch_failures(struct server *server, periodic_failure_cb *callback)
+{
+    server->periodic->on_failure = callback;
+}
+
+const char *periodic_get_failure(const struct server *server, const struct nm_job *job)
+{
+    _cleanup_free_ char *key = NULL;
+    const struct periodic_job *listed;
+
+    if (!job->periodic)
+        return NULL;
+    key = nm_asprintf("%s\n%s", job->namespace, job->id);
+    listed = nm_map_get(server->periodic->jobs, key);
+    return listed ? listed->failure : NULL;
+}
+
 static void launch_on_applied(void *arg, const struct nm_error *error, uint64_t index,
                               const struct fsm_result *res)
 {
@@ -167,6 +214,8 @@ static void launch_on_applied(void *arg, const struct nm_error *error, uint64_t 
 
     if (--launches->n == 0)
         free(nm_map_del(launch->launcher->pending, launch->key));
+    if (!error || !launch->cb) /* The caller of a forced launch receives its error. */
+        launch_record_result(launch, error);
     if (launch->cb)
         launch->cb(launch->arg, error, index, res);
     else if (error)
@@ -244,6 +293,7 @@ static void periodic_remove_job(struct periodic_launcher *launcher, const char *
         return;
     free(job->ns);
     free(job->id);
+    free(job->failure);
     free(job);
 }
 
@@ -278,6 +328,8 @@ static void periodic_schedule(struct periodic_launcher *launcher)
             job->next = periodic_find_next_launch(launcher, j);
         if (job->next)
             first = NM_MIN(first, job->next);
+        if (job->waits_for_space)
+            first = NM_MIN(first, now + CLOCK_CHECK_NS);
     }
     env_timer_cancel(launcher->server->env, &launcher->timer);
     if (first != INT64_MAX)
@@ -352,6 +404,22 @@ static void periodic_launch_due(struct periodic_launcher *launcher,
                  NULL, NULL, NULL);
 }
 
+static void periodic_launch_missed(struct periodic_launcher *launcher,
+                                   const struct nm_job *job);
+
+/* [P5] Makes up for the refused launches if the namespace has space again. */
+static void periodic_retry(struct periodic_launcher *launcher,
+                           struct periodic_job *listed, const struct nm_job *job)
+{
+    if (!namespace_has_space(launcher->server, listed->ns) ||
+        pending_launches_get(launcher->server, job))
+        return;
+    listed->waits_for_space = false;
+    periodic_launch_missed(launcher, job);
+    if (pending_launches_get(launcher->server, job)) /* This includes a due launch. */
+        listed->next = periodic_find_next_launch(launcher, job);
+}
+
 static void periodic_on_timer(void *arg)
 {
     struct periodic_launcher *launcher = arg;
@@ -362,6 +430,8 @@ static void periodic_on_timer(void *arg)
         struct periodic_job *job = iter.val;
         const struct nm_job *j = store_job(launcher->server->store, job->ns, job->id);
 
+        if (j && job->waits_for_space)
+            periodic_retry(launcher, job, j);
         if (j && job->next && job->next <= now)
             periodic_launch_due(launcher, job, j);
     }
@@ -426,7 +496,7 @@ static void periodic_launch_missed(struct periodic_launcher *launcher,
         launch_would_overlap(launcher->server, job))
         return;
     log_info("periodic",
-             "launched late, because the cluster had no leader at the "
+             "launched late, because the cluster had no leader or no space at the "
              "scheduled time",
              "job", job->id, "namespace", job->namespace, NULL);
     if (nm_streq(job->periodic->catch_up, "all"))

@@ -15,6 +15,7 @@
 #include "server/health/absence.h"
 #include "server/health/verdict.h"
 #include "server/internal.h"
+#include "server/watchers.h"
 
 #include "base/text/strings.h"
 #include "jobspec/jobspec.h"
@@ -142,6 +143,12 @@ static void health_touch(struct health_watcher *watcher, const char *namespace,
     _cleanup_free_ char *key = health_make_key(nm_s(namespace), nm_s(id));
 
     health_touch_key(watcher, key);
+}
+
+static void health_touch_job(struct server *server, const char *namespace, const char *id)
+{
+    if (server->health_watcher->is_enabled)
+        health_touch(server->health_watcher, namespace, id);
 }
 
 /* ---- routes ------------------------------------------------------------------------ */
@@ -288,6 +295,8 @@ static void health_begin_job(struct health_watcher *watcher)
         health_tally_new(watcher->current.arena, store, watcher->absences, stored,
                          server_now(watcher->server));
     health_tally_begin_census(watcher->current.tally, &job->census);
+    health_tally_set_launch_failure(watcher->current.tally,
+                                    periodic_get_failure(watcher->server, stored));
 }
 
 static void health_release_job(struct health_watcher *watcher)
@@ -650,6 +659,7 @@ void health_watcher_init(struct server *server)
     watcher->routes.by_job = nm_map_new();
     nm_list_init(&watcher->due);
     server->health_watcher = watcher;
+    periodic_watch_failures(server, health_touch_job);
     server_leader_hook(server, "health", health_establish, health_revoke, watcher);
     store_on_change(server->store, health_on_change, server);
     server_on_fact(server, health_on_fact, watcher);

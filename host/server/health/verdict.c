@@ -97,6 +97,7 @@ struct health_tally {
     bool has_working, has_live, has_pending_eval;
     bool has_completed;         /* the sysbatch work of one group */
     const char *early_fault;    /* a failing check of a new task, or NULL */
+    const char *launch_failure; /* of a periodic job, or NULL */
     struct group_tally *groups; /* sorted by name */
     nomad_strings absent_node_ids;
 };
@@ -1233,10 +1234,9 @@ static struct health_verdict group_judge_order(struct health_tally *tally,
     if (group_is_closed(group))
         return VERDICT(tally, HEALTHY, "Group \"%s\" is outside of its schedule", name);
     /* The later steps of a running pipeline always wait. */
-    return VERDICT(tally,
-                   tally->is_batch && tally->has_live && !group->live ? HEALTHY
-                                                                      : PROGRESSING,
-                   "Group \"%s\" waits: %s", name, reason);
+    return VERDICT(
+        tally, tally->is_batch && tally->has_live && !group->live ? HEALTHY : PROGRESSING,
+        "Group \"%s\" waits: %s", name, reason);
 }
 
 /* Returns true if a halted update or another region can delay the group's start. */
@@ -1590,6 +1590,11 @@ static struct health_verdict job_judge_runs(struct health_tally *tally)
     return verdict;
 }
 
+void health_tally_set_launch_failure(struct health_tally *tally, const char *failure)
+{
+    tally->launch_failure = failure ? nm_arena_str(tally->arena, failure) : NULL;
+}
+
 /* Judges a job that creates children. A healthy one has a reason if none can follow. */
 static struct health_verdict job_judge_parent(struct health_tally *tally)
 {
@@ -1597,6 +1602,8 @@ static struct health_verdict job_judge_parent(struct health_tally *tally)
     struct health_verdict verdict = { HEALTHY, NULL };
     int64_t stop_ns;
 
+    if (tally->launch_failure)
+        return VERDICT(tally, DEGRADED, "The launch failed: %s", tally->launch_failure);
     if (!fsm_job_is_parameterized(job)) {
         verdict = job_judge_runs(tally);
         if (!verdict.reason && nm_time_is_zero(jobspec_periodic_next(job, tally->now_ns)))

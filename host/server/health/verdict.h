@@ -25,6 +25,8 @@ struct health_tally *health_tally_new(struct nm_arena *arena, const struct store
  * also if its services or the presence of its node change. */
 void health_tally_begin_census(struct health_tally *tally, struct census *census);
 void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *alloc);
+/* Sets the result of periodic_get_failure(), and copies the text. */
+void health_tally_set_launch_failure(struct health_tally *tally, const char *failure);
 /* Returns false after a pass if the result can depend on a settled allocation. The caller
  * must then discard the tally, call census_done(), and start again. */
 bool health_tally_is_complete(const struct health_tally *tally);

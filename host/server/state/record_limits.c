@@ -6,7 +6,7 @@
  * here, before they are proposed; the state machine applies every entry of the log.
  * docs/internals/security.md, "Records that grow", lists the largest records.
  *
- * The depth of free-form values and the size of a namespace are limited here, too. */
+ * The depth of free-form values is limited here, too, for every command. */
 #include "jobspec/jobspec.h"
 #include "server/internal.h"
 
@@ -108,26 +108,6 @@ static int object_check_depth(const struct nomad_schema *schema, const void *obj
     return 0;
 }
 
-/* ---- namespaces -------------------------------------------------------------------- */
-
-int server_check_namespace_size(const struct server *server, const char *namespace,
-                                bool is_update, struct nm_error *error)
-{
-    int64_t limit = server->o.namespace_bytes_max;
-    int64_t bytes = store_namespace_bytes(server->store, namespace);
-    /* Too many new jobs must not prevent the update or scaling of a running service. */
-    int64_t reserve = is_update ? limit / 4 : 0;
-
-    if (limit <= 0 || bytes - reserve < limit)
-        return 0;
-    return nm_fail_http(error, 400,
-                        "namespace \"%.128s\" uses %lld bytes of the server's memory; "
-                        "the limit is %lld bytes: purge jobs or variables, or ask the "
-                        "operator to run \"nomad system gc\" or to raise "
-                        "server.namespace_max_size",
-                        namespace, (long long)bytes, (long long)limit);
-}
-
 /* ---- jobs -------------------------------------------------------------------------- */
 
 /* The summary and the scaling events keep the name of each group that the job has had. */
@@ -222,7 +202,7 @@ static int job_check_new_child(const struct server *server, const struct nm_job 
     if (!job || nm_empty(job->parent_id) ||
         store_job(server->store, job->namespace, job->id))
         return 0;
-    return server_check_namespace_size(server, job->namespace, false, error);
+    return server_check_namespace_size(server, job->namespace, SERVER_GROWTH_NEW, error);
 }
 
 static int scaling_event_check(const struct store *store,

@@ -593,6 +593,120 @@ static void full_namespace_reverts_failed_update(void **state)
     assert_int_equal(store_job(world->server->store, "default", "web")->version, 2);
 }
 
+static struct nm_job *parent_new(struct world *world, const char *id, const char *kind)
+{
+    _cleanup_free_ char *json =
+        nm_asprintf("{\"ID\":\"%s\",\"Type\":\"batch\",%s,\"TaskGroups\":[{\"Name\":"
+                    "\"g\",\"Tasks\":[{\"Name\":\"t\",\"Driver\":\"mock\"}]}]}",
+                    id, kind);
+
+    return job_from_json(world, json);
+}
+
+static void refused_launch_is_shown_and_caught_up(void **state)
+{
+    struct world *world = *state;
+    const struct store *store = world->server->store;
+    const char *const modes[] = { "none", "last", "all" };
+    const int launches[] = { 1, 1, 3 };
+    const struct nm_job_health *health;
+
+    world_advance(world, 90 * NM_SECOND - server_now(world->server) % NM_MINUTE);
+    for (size_t i = 0; i < NM_COUNT(modes); i++) {
+        struct nm_job *job =
+            parent_new(world, modes[i], "\"Periodic\":{\"Spec\":\"* * * * *\"}");
+
+        job->periodic->catch_up = modes[i];
+        job_submit(world, job);
+    }
+    world_set_limit(world, 1);
+    world_advance(world, 2 * NM_MINUTE);
+    health = store_job_health(store, "default", "last");
+    assert_string_equal(health->state, "degraded");
+    assert_non_null(strstr(health->reason, FULL));
+    world_set_limit(world, 0);
+    world_advance(world, NM_MINUTE);
+    for (size_t i = 0; i < NM_COUNT(modes); i++) {
+        assert_int_equal(store_summary(store, "default", modes[i])->children->pending,
+                         launches[i]);
+        assert_null(strstr(store_job_health(store, "default", modes[i])->reason, FULL));
+    }
+}
+
+static void child_counts_with_shared_groups(void **state)
+{
+    struct world *world = *state;
+    struct nm_job *job = parent_new(world, "parent", "\"ParameterizedJob\":{}");
+    struct nm_job_dispatch_request *dispatch = REQ(world, nm_job_dispatch_request);
+    int64_t before;
+
+    nm_map_set(nm_arena_of(job), &NM_AT(nm_task_group, job->task_groups, 0)->meta, "k",
+               text_new(world, 'm', LARGE_BYTES));
+    job_submit(world, job);
+    before = world_get_bytes(world);
+    dispatch->job_id = "parent";
+    for (int i = 0; i < 3; i++)
+        world_call(world, RPC_job_dispatch, dispatch);
+    assert_in_range(world_get_bytes(world) - before, 3 * LARGE_BYTES, 4 * LARGE_BYTES);
+}
+
+static void namespaces_share_the_default_limit(void **state)
+{
+    struct server *server = nm_alloc(sizeof *server);
+    struct server_options *options = (void *)(uintptr_t)server_get_options(server);
+    const char *const names[] = { "a", "b", "c", "d" };
+    int count = 0;
+
+    server->store = store_new();
+    options->namespace_bytes_max = LARGE_BYTES;
+    options->namespaces_share_bytes = true;
+    store_begin(server->store, 1);
+    for (size_t i = 0; i < NM_COUNT(names); i++) {
+        while (!server_check_namespace_size(server, names[i], SERVER_GROWTH_NEW,
+                                            NM_UNREAD)) {
+            struct nm_eval *eval = world_keep(*state, NM_MAKE(nm_eval));
+
+            eval->id = nm_arena_printf(nm_arena_of(eval), "%d", count++);
+            eval->namespace = names[i];
+            store_put(server->store, STORE_EVALS, eval);
+        }
+        assert_in_range(store_namespace_bytes(server->store, names[i]),
+                        (LARGE_BYTES >> i) - 1000, (LARGE_BYTES >> i) + 1000);
+    }
+    store_end(server->store);
+    store_free(server->store);
+    free(server);
+}
+
+static void repairs_have_their_own_reserve(void **state)
+{
+    struct world *world = *state;
+    struct nm_job_register_request *web = registration_new(world, "web", "g");
+    struct nm_job_scale_request *scale = REQ(world, nm_job_scale_request);
+    struct nm_alloc_stop_request *stop = REQ(world, nm_alloc_stop_request);
+    struct store_iter allocs;
+
+    toy_new(world);
+    NM_AT(nm_task_group, web->job->task_groups, 0)->count = 2;
+    world_call(world, RPC_job_register, web);
+    world_advance(world, 30 * NM_SECOND);
+    allocs = store_allocs_by_job(world->server->store, "default", "web");
+    stop->alloc_id = nm_arena_str(nm_arena_of(stop), store_next_alloc(&allocs)->id);
+    scale->job_id = "web";
+    nm_map_set(nm_arena_of(scale), &scale->target, "Group", "g");
+    NM_SET(nm_job_scale_request, scale, count);
+    scale->count = 3;
+    world_set_limit(world, world_get_bytes(world) * 100 / 130);
+    call_is_refused(world, RPC_job_scale, scale, FULL);
+    scale->count = 1;
+    world_call(world, RPC_job_scale, scale);
+    world_set_limit(world, world_get_bytes(world) * 100 / 130);
+    world_call(world, RPC_alloc_stop, stop);
+    world_set_limit(world, 1);
+    call_is_refused(world, RPC_alloc_stop, stop, FULL);
+    job_deregister(world, "web", false);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -610,6 +724,10 @@ int main(void)
         WORLD_TEST(full_namespace_refuses_only_growth),
         WORLD_TEST(full_namespace_gets_no_children),
         WORLD_TEST(full_namespace_reverts_failed_update),
+        WORLD_TEST(refused_launch_is_shown_and_caught_up),
+        WORLD_TEST(child_counts_with_shared_groups),
+        WORLD_TEST(namespaces_share_the_default_limit),
+        WORLD_TEST(repairs_have_their_own_reserve),
         cmocka_unit_test(containers_have_room_for_accepted_objects),
     };
 
