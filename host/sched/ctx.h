@@ -250,6 +250,11 @@ struct nm_eval *eval_new_blocked(struct sched_context *context);
 /* Returns a copy of the input evaluation with this status and the results. */
 struct nm_eval *eval_copy_updated(struct sched_context *context, const char *status,
                                   const char *description);
+/* Returns the stored job of the evaluation, or NULL if it was purged. A periodic or
+ * parameterized job runs nothing itself, so its ID means a purged job, except in dry
+ * runs. */
+const struct nm_job *ctx_find_job(const struct sched_context *context,
+                                  const struct store *store);
 char *ctx_new_uuid(struct sched_context *context);
 void queued_set(struct sched_context *context, const char *group, int64_t n);
 /* Begins the count at 0. A stopped sysbatch group with a schedule keeps its stored count:

@@ -13,6 +13,17 @@ char *ctx_new_uuid(struct sched_context *context)
     return nm_arena_str(context->arena, buf);
 }
 
+const struct nm_job *ctx_find_job(const struct sched_context *context,
+                                  const struct store *store)
+{
+    const struct nm_job *job =
+        store_job(store, context->eval->namespace, context->eval->job_id);
+
+    if (sched_job_stopped(job) || context->in->job)
+        return job;
+    return job->periodic || (job->parameterized_job && !job->dispatched) ? NULL : job;
+}
+
 void queued_set(struct sched_context *context, const char *group, int64_t n)
 {
     assert(n >= 0); /* Each placement subtracts one from its own group only. */

@@ -48,8 +48,7 @@ void stale_record_basis(struct sched_context *context)
 
 const char *stale_check_job(const struct sched_context *context, const struct store *st)
 {
-    const struct nm_job *now =
-        store_job(st, context->eval->namespace, context->eval->job_id);
+    const struct nm_job *now = ctx_find_job(context, st);
 
     if (!now != !context->job)
         return now ? "the job was registered during scheduling"

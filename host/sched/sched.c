@@ -200,8 +200,7 @@ static void ctx_init(struct sched_context *context, struct sched *sched,
     };
     context->scratch = sched->scratch ? nm_take(&sched->scratch) : nm_arena_new();
     pace_begin(context);
-    context->job =
-        in->job ? in->job : store_job(context->st, in->eval->namespace, in->eval->job_id);
+    context->job = in->job ? in->job : ctx_find_job(context, context->st);
     /* The evaluation of a stop has the type "service", and can run after a new start. A
      * purged job can also return with another type. */
     type = sched_job_stopped(context->job) ? in->eval->type : context->job->type;
