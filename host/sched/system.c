@@ -717,6 +717,7 @@ static void placement_record_filtered(struct system_eval *eval,
     int64_t queued = queued_get(context, placement->tg->name) - 1;
     struct nm_alloc_metric *all = nm_dict_get(&eval->filtered, placement->tg->name);
     struct nm_desired_updates *updates = system_get_updates(eval, placement->tg->name);
+    struct system_group *group = system_find_group(eval, placement->tg->name);
 
     queued = NM_MAX(queued - placement->more, 0);
     queued_set(context, placement->tg->name, queued);
@@ -726,12 +727,11 @@ static void placement_record_filtered(struct system_eval *eval,
     } else {
         metric_merge_filtered(context, all, metric);
     }
-    if (placement_abandons_node(context, placement))
-        system_find_group(eval, placement->tg->name)->abandons_node = true;
+    group->abandons_node |= placement_abandons_node(context, placement);
     /* A destructive update was not counted as a placement, so do not subtract below 0. */
     updates->place -= NM_MIN(updates->place, 1 + (uint64_t)placement->more);
     if (queued <= 0 && updates->place + updates->ignore + updates->in_place_update == 0 &&
-        !nm_dict_get(&context->failed, placement->tg->name))
+        !group->busy && !nm_dict_get(&context->failed, placement->tg->name))
         nm_dict_put(context->arena, &context->failed, placement->tg->name, all);
 }
 
