@@ -945,9 +945,22 @@ static int64_t group_count_open_work(struct system_eval *eval,
     return NM_MIN(count, limit);
 }
 
+/* Returns true if only the queued count can show the unfinished work of the allocation.
+ * The health ignores earlier releases, and the allocations that a job has stopped. */
+static bool alloc_leaves_hidden_work(const struct sched_context *context,
+                                     const struct nm_alloc *ended)
+{
+    if (!nm_empty(ended->next_allocation) || alloc_is_last_attempt(context, ended) ||
+        !ended->job || ended->job->create_index != context->job->create_index)
+        return false;
+    return nm_streq(ended->desired_description, WHY_NOT_NEEDED) ||
+           (ended->job->version < jobspec_release(context->job) &&
+            !(ended->desired_transition && ended->desired_transition->migrate));
+}
+
 /* Returns true if the open work of a closed group is due on the node, even if it was
- * never queued: a stop of the job has interrupted it, or the schedule opens again and
- * the job was submitted for this node. */
+ * never queued: the work was interrupted, or the schedule opens again and the job was
+ * submitted for this node. */
 static bool node_owes_work(const struct sched_context *context,
                            const struct system_node *node,
                            const struct system_group *group)
@@ -964,8 +977,7 @@ static bool node_owes_work(const struct sched_context *context,
                 continue;
             if (!sched_alloc_client_terminal(alloc))
                 return false; /* The allocation can still finish its work. */
-            is_due |= nm_empty(alloc->next_allocation) && alloc_was_cut_short(alloc) &&
-                      nm_streq(alloc->desired_description, WHY_NOT_NEEDED);
+            is_due |= alloc_leaves_hidden_work(context, alloc);
         }
     }
     return is_due;

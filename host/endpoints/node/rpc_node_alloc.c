@@ -290,6 +290,26 @@ static bool step_has_released_successor(const struct store *store,
     return false;
 }
 
+/* Returns true if the job was submitted again before the stopped allocation has ended,
+ * and the schedule of its group is closed. Only this end shows whether work remains. */
+static bool alloc_outlasts_schedule(const struct store *store, const struct nm_job *job,
+                                    const struct nm_alloc *alloc)
+{
+    const struct nm_job_order *order = store_job_order(store, job->namespace, job->id);
+
+    if (!order || !fsm_alloc_is_server_terminal(alloc) || !alloc->job ||
+        alloc->job->version == job->version)
+        return false;
+    for (uint32_t i = 0; i < order->groups.n; i++) {
+        const struct nm_group_order *group = order->groups.v[i];
+
+        if (nm_streq(group->name, alloc->task_group))
+            return nm_state_is(group->state, NM_ORDER_SCHEDULED) ||
+                   nm_state_is(group->state, NM_ORDER_EXPIRED);
+    }
+    return false;
+}
+
 /* Returns the reason for an evaluation after this report, or NULL if none is needed
  * (docs/internals/servers.md, "Evaluations"). `rep` is `stored` after the report. */
 static const char *report_get_eval_trigger(struct server *server,
@@ -318,7 +338,8 @@ static const char *report_get_eval_trigger(struct server *server,
         return "alloc-stop"; /* its replacement is not needed */
     if (!job->stop && nm_streq(job->type, "sysbatch") &&
         !nm_streq(rep->client_status, stored->client_status) &&
-        step_has_released_successor(server_store(server), job, stored->task_group))
+        (step_has_released_successor(server_store(server), job, stored->task_group) ||
+         alloc_outlasts_schedule(server_store(server), job, stored)))
         return SCHED_TRIGGER_ORDER;
     return NULL;
 }
