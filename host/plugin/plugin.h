@@ -138,6 +138,8 @@ struct plugin_info {
 bool plugins_info(const struct plugins *all, size_t index, struct plugin_info *ret);
 struct plugin *plugins_find(struct plugins *all, int kind, const char *name);
 const char *plugin_name(const struct plugin *plugin);
+/* Returns the name by which `root_plugins` in the launcher's policy lists the plugin. */
+const char *plugin_policy_name(const struct plugin *plugin);
 /* Returns true if the plugin has no settings and starts with its first call. */
 bool plugin_is_resting(const struct plugin *plugin);
 /* Returns true once a worker has reported the flags and functions of the plugin. */

@@ -779,6 +779,11 @@ const char *plugin_name(const struct plugin *plugin)
     return plugin->name;
 }
 
+const char *plugin_policy_name(const struct plugin *plugin)
+{
+    return plugin->image.name;
+}
+
 int plugin_kind(const struct plugin *plugin)
 {
     return plugin->kind;

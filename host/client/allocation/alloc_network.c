@@ -586,9 +586,10 @@ void alloc_network_check_policy(struct alloc_runner *alloc, launcher_cb *cb, voi
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     struct launcher_network network = alloc_network_describe(
         alloc, alloc_network_list_new_forwards(alloc, arena), arena);
+    const struct plugin *driver = alloc_network_find_driver(alloc);
 
-    if (alloc_network_find_driver(alloc))
-        network.from = "/"; /* Only the start knows the path of the driver's namespace. */
+    if (driver) /* Only the start knows the path of the driver's namespace. */
+        network.from = plugin_policy_name(driver);
     launcher_check_netns(alloc->client->launcher, &network, cb, arg);
 }
 

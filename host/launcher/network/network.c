@@ -800,12 +800,15 @@ static int network_check_request(struct launcher_state *launcher,
 int op_netns_check(struct launcher_state *launcher, const struct op_request *request,
                    struct nm_error *error)
 {
+    /* The check receives the name of the driver instead of the path of its namespace. */
+    const char *driver =
+        nm_arena_strn(request->arena, request->bytes, request->f.bytes_n);
     struct op_request known = *request;
     struct network_plan plan;
     int code;
 
     /* The worker of a listed plugin can still start before the network is created. */
-    if (launcher->policy && !nm_streq(launcher->policy->root_plugins, "none"))
+    if (POLICY_CHECK_NAME(launcher->policy, root_plugins, "", driver, NM_UNREAD) == 0)
         known.f.bytes_n = 0;
     code = network_check_request(launcher, &known, &plan, error);
     return NM_MIN(code, 0);

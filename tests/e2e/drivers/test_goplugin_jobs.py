@@ -215,6 +215,7 @@ def test_rejected_settings():
 
 
 def test_update_to_network_without_root_keeps_the_task():
+    launcher_allow(root_plugins='another')
     agent = agent_configure().start()
     agent.until(lambda: driver_is_healthy(agent), 'a healthy driver')
     job_submit(agent, 'j', 'exec sleep 600')
@@ -224,6 +225,20 @@ def test_update_to_network_without_root_keeps_the_task():
     agent.put('/v1/jobs', {'Job': job})
     agent.until(lambda: 'root_plugins' in str(agent.allocs('j')), 'the refusal')
     assert [alloc['ID'] for alloc in agent.allocs('j', 'running')] == [old]
+    agent.close()
+
+
+def test_update_to_network_with_root_is_accepted():
+    launcher_allow(root_plugins='nomad-driver-script')
+    agent = agent_configure().start()
+    agent.until(lambda: driver_is_healthy(agent), 'a healthy driver')
+    job_submit(agent, 'j', 'exec sleep 600')
+    agent.wait_for_alloc('j')
+    job = agent.get('/v1/job/j')
+    job['TaskGroups'][0]['Networks'] = [{'Mode': 'bridge'}]
+    agent.put('/v1/jobs', {'Job': job})
+    agent.until(lambda: [a['JobVersion'] for a in agent.allocs('j', 'running')] == [1],
+                'the new version')
     agent.close()
 
 

@@ -345,6 +345,11 @@ const char *plugin_name(const struct plugin *plugin)
     return plugin->name;
 }
 
+const char *plugin_policy_name(const struct plugin *plugin)
+{
+    return plugin->name;
+}
+
 uint32_t plugin_driver_flags(const struct plugin *plugin)
 {
     return plugin->flags;
