@@ -72,22 +72,26 @@ static void watch_forget_alloc(struct alloc_runner *alloc)
     alloc_runner_changed(alloc); /* an earlier removal may wait for a report */
 }
 
+static void watch_stop_without_delay(struct alloc_runner *alloc)
+{
+    struct nm_alloc *copy = NM_COPY(NULL, nm_alloc, alloc->alloc);
+
+    copy->desired_status = nm_state_text(NM_DESIRED_STOP);
+    copy->desired_transition = NM_NEW(nm_arena_of(copy), nm_desired_transition);
+    copy->desired_transition->no_shutdown_delay = true;
+    NM_SET(nm_desired_transition, copy->desired_transition, no_shutdown_delay);
+    alloc_runner_update(alloc, copy);
+    nm_unref(copy);
+}
+
 /* Applies -no-shutdown-delay to purged allocations, which the client cannot fetch. */
 static void watch_skip_shutdown_delays(struct client *client, const nomad_strings *ids)
 {
     for (uint32_t i = 0; i < ids->n; i++) {
         struct alloc_runner *alloc = client_alloc(client, ids->v[i]);
-        struct nm_alloc *copy;
 
-        if (!alloc || alloc->forgotten || alloc->phase >= ALLOC_DEAD)
-            continue;
-        copy = NM_COPY(NULL, nm_alloc, alloc->alloc);
-        copy->desired_status = nm_state_text(NM_DESIRED_STOP);
-        copy->desired_transition = NM_NEW(nm_arena_of(copy), nm_desired_transition);
-        copy->desired_transition->no_shutdown_delay = true;
-        NM_SET(nm_desired_transition, copy->desired_transition, no_shutdown_delay);
-        alloc_runner_update(alloc, copy);
-        nm_unref(copy);
+        if (alloc && !alloc->forgotten && alloc->phase < ALLOC_DEAD)
+            watch_stop_without_delay(alloc);
     }
 }
 
@@ -194,10 +198,24 @@ static bool alloc_can_resume(const struct alloc_runner *alloc)
            !alloc->stopped_as_lost && !alloc->client->leaving;
 }
 
+/* Returns true if an earlier run of the agent can have reported a failure that it could
+ * not save, as on a full disk. A report does not change the index in the list. */
+static bool alloc_may_have_failed(const struct alloc_runner *alloc)
+{
+    return alloc && !alloc->client->synced.contacted && alloc->phase < ALLOC_DEAD &&
+           !alloc_is_stopped_by_servers(alloc);
+}
+
 static void watch_apply_alloc(struct client *client, const struct nm_alloc *alloc)
 {
     struct alloc_runner *runner = nm_map_get(client->allocs, alloc->id);
 
+    if (alloc_may_have_failed(runner)) {
+        if (nm_state_is(alloc->client_status, NM_ALLOC_FAILED))
+            watch_stop_without_delay(runner);
+        if (alloc->alloc_modify_index == runner->alloc->alloc_modify_index)
+            return;
+    }
     if (runner && client->watch->older && alloc_stop_has_begun(runner) &&
         alloc_should_run(alloc) && !alloc_is_finished(alloc)) {
         /* The allocation was stopped after the restored snapshot was saved. */
@@ -330,6 +348,8 @@ static bool watch_must_fetch(struct client *client, const char *id, uint64_t ind
         return false;
     }
     client->watch->older = client->watch->older || index < ours;
+    if (alloc_may_have_failed(alloc))
+        return true;
     /* The index does not show that the restored state has another successor. */
     return index != ours || (client->watch->older && alloc && alloc->is_stop_held);
 }

@@ -7,6 +7,8 @@
 
 #include "base/text/strings.h"
 
+#include <signal.h>
+
 /* ---- failures of the servers ------------------------------------------------------- */
 
 /* The token of a service is its name after the replacement of variables. */
@@ -198,6 +200,23 @@ static void replaced_task_does_not_start_after_a_reboot(void **state)
     UNTIL(world, refused_calls >= 3);
     method_set(world, RPC_alloc_get_allocs, on_allocs_get);
     UNTIL(world, alloc_has_status(world, ALLOC, "complete"));
+    assert_int_equal(fake_started, 1);
+}
+
+/* With a full disk, the agent reports a failure that it cannot save. */
+static void failed_alloc_does_not_start_from_old_state(void **state)
+{
+    struct world *world = *state;
+    struct nm_alloc *stored;
+
+    group_run(world, "service", "'ShutdownDelay':3600000000000," ONE_TASK(""));
+    world_stop_client(world, false);
+    stored = nm_map_get(world->allocs, ALLOC);
+    stored->client_status = "failed";
+    fake_unrecoverable = true;
+    world_start_client(world);
+    UNTIL(world,
+          fake_started == 2 || (task_get(world) && task_runner_is_dead(task_get(world))));
     assert_int_equal(fake_started, 1);
 }
 
@@ -492,6 +511,7 @@ int main(void)
         WORLD_TEST(removal_of_a_service_is_retried),
         WORLD_TEST(retried_removal_spares_the_restarted_service),
         WORLD_TEST(replaced_task_does_not_start_after_a_reboot),
+        WORLD_TEST(failed_alloc_does_not_start_from_old_state),
         WORLD_TEST(poststop_task_runs_after_a_reboot),
         WORLD_TEST(stop_during_a_hook_is_completed),
         WORLD_TEST(config_with_a_template_variable_is_recovered),
@@ -513,5 +533,6 @@ int main(void)
         WORLD_TEST(main_task_waits_for_a_repeated_prestart_task),
     };
 
+    signal(SIGPIPE, SIG_IGN); /* as in the agent */
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
