@@ -702,6 +702,15 @@ static void host_volume_on_admitted(void *arg, const struct nm_error *error,
 
 static void host_volume_admit(struct endpoint_call *call, struct nm_host_volume *volume)
 {
+    const struct nm_node *node = store_node(endpoint_store(call), volume->node_id);
+
+    if (node && !jobspec_node_accepts_namespace(node, volume->namespace)) {
+        endpoint_fail_http(call, 400,
+                           "the node's metadata " JOBSPEC_NODE_NAMESPACES
+                           " does not list the namespace \"%s\"",
+                           volume->namespace);
+        return;
+    }
     if (host_volume_name_is_pending(call, volume, volume->node_id)) {
         endpoint_fail_http(call, 409,
                            "another request is creating a volume \"%s\" on this node",

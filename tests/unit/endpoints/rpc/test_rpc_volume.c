@@ -113,6 +113,25 @@ static struct nm_host_volume_delete_request *request_new_delete(struct world *wo
     return req;
 }
 
+static void named_node_must_accept_the_namespace(void **state)
+{
+    struct world *world = *state;
+    struct toy *toy = toy_new_with_plugin(world);
+    struct nm_node_register_request *update = REQ(world, nm_node_register_request);
+    struct nm_arena *arena = nm_arena_of(update);
+    struct nm_host_volume_create_request *request;
+
+    update->node = NM_COPY(arena, nm_node, store_node(world->server->store, toy->id));
+    nm_map_set(arena, &update->node->meta, "nomad.namespaces", "other");
+    CALL(world, nm_node_update_response, RPC_node_register, update);
+    request = request_new_volume(world, "data");
+    request->volume->node_id = toy->id;
+    call_fails(world, RPC_host_volume_create, request, 400,
+               "the node's metadata nomad.namespaces does not list the namespace "
+               "\"default\"");
+    assert_int_equal(node_calls.made, 0);
+}
+
 static void volume_is_created_and_deleted(void **state)
 {
     struct world *world = *state;
@@ -334,6 +353,7 @@ static void concurrent_volumes_of_one_name_get_distinct_nodes(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        WORLD_TEST(named_node_must_accept_the_namespace),
         WORLD_TEST(volume_is_created_and_deleted),
         WORLD_TEST(volume_in_use_cannot_be_deleted),
         WORLD_TEST(existing_volume_can_be_registered),
