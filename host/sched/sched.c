@@ -3,6 +3,7 @@
  * start to end. */
 #include "sched/sched.h"
 
+#include "jobspec/admission/governance.h"
 #include "sched/ctx.h"
 #include "sched/quota.h"
 #include "sched/node/select.h"
@@ -252,6 +253,9 @@ static bool causes_still_apply(const nm_int_map *stored, const nm_int_map *now)
     for (uint32_t i = 0; i < stored->n; i++)
         if (!nm_int_map_get(now, stored->k[i]))
             return false;
+    /* Any further cause is more important than nodes that are closed to the job. */
+    if (nm_int_map_get(stored, JOBSPEC_NAMESPACE_REFUSED))
+        return stored->n == now->n;
     return stored->n || !now->n;
 }
 

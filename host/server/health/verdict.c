@@ -16,6 +16,7 @@
 
 #include "base/text/strings.h"
 #include "fsm/fsm.h"
+#include "jobspec/admission/governance.h"
 #include "jobspec/jobspec.h"
 #include "sched/sched.h"
 #include "server/state/gc.h"
@@ -1178,6 +1179,19 @@ static void tally_read_scheduling(struct health_tally *tally)
             group->placement = last->failed_tg_allocs.v[i];
 }
 
+/* Returns the first reason of a node that accepts the job's namespace, if there is one.
+ * Otherwise, the operator would open the servers to a job that has another fault. */
+static const char *placement_choose_constraint(const nm_int_map *reasons)
+{
+    for (uint32_t i = 0; i < reasons->n; i++)
+        if (!nm_streq(reasons->k[i], JOBSPEC_NAMESPACE_REFUSED) &&
+            !nm_streq(reasons->k[i], "computed class ineligible"))
+            return reasons->k[i];
+    if (nm_int_map_get(reasons, JOBSPEC_NAMESPACE_REFUSED))
+        return JOBSPEC_NAMESPACE_REFUSED;
+    return reasons->k[0];
+}
+
 static const char *group_describe_placement(struct health_tally *tally,
                                             const struct group_tally *group)
 {
@@ -1194,7 +1208,7 @@ static const char *group_describe_placement(struct health_tally *tally,
         detail = metric->dimension_exhausted.k[0];
     } else if (metric && metric->constraint_filtered.n) {
         kind = ": constraint: ";
-        detail = metric->constraint_filtered.k[0];
+        detail = placement_choose_constraint(&metric->constraint_filtered);
     } else if (metric && !metric->nodes_evaluated) {
         kind = ": its node pool and datacenters have no eligible node";
     }
