@@ -600,8 +600,7 @@ static bool job_is_collectable(struct gc_run *run, const struct nm_job *job)
     if (!nm_state_is(job->status, NM_JOB_DEAD) ||
         job->submit_time > run->now - run->t.job_ns)
         return false;
-    if (!job->stop &&
-        (!once || fsm_job_is_periodic(job) || fsm_job_is_parameterized(job)))
+    if (!job->stop && (!once || job->periodic || fsm_job_is_parameterized(job)))
         return false;
     if (queue_has_waiting_jobs(run->store, job) ||
         (!job->stop && order_watcher_needs_job(run->server, job)))
