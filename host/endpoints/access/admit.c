@@ -593,21 +593,23 @@ static int command_check_size(const struct endpoint_call *call, enum fsm_command
     const struct nm_job *tagged = request;
     const struct nm_scaling_event_request *event = request;
     const struct nm_recommendation_upsert_request *upsert = request;
-    const char *namespace;
+    const char *name;
 
     if (call->admitted.n) /* The remaining steps of an admitted change must not fail. */
         return 0;
     if (command == FSM_variable_apply)
         return variable_check_size(call->server, request, reterr);
     if (command == FSM_job_tag_version && tagged->version_tag)
-    namespace = tagged->namespace;
-    else if (command == FSM_scaling_event) namespace = event->namespace;
-    else if (command == FSM_recommendation_upsert && upsert->recommendation) namespace =
-        upsert->recommendation->namespace;
-    else if (call->rpc->method->id == RPC_job_evaluate) namespace = endpoint_ns(call);
-    else return command_check_eval_size(call, command, request, reterr);
-    return server_check_namespace_size(call->server, namespace, SERVER_GROWTH_UPDATE,
-                                       reterr);
+        name = tagged->namespace;
+    else if (command == FSM_scaling_event)
+        name = event->namespace;
+    else if (command == FSM_recommendation_upsert && upsert->recommendation)
+        name = upsert->recommendation->namespace;
+    else if (call->rpc->method->id == RPC_job_evaluate)
+        name = endpoint_ns(call);
+    else
+        return command_check_eval_size(call, command, request, reterr);
+    return server_check_namespace_size(call->server, name, SERVER_GROWTH_UPDATE, reterr);
 }
 
 int admit_check_command(const struct endpoint_call *call, enum fsm_command command,
