@@ -466,13 +466,18 @@ int periodic_force(struct server *server, const struct nm_job *job, char ret_eva
 {
     struct periodic_launcher *launcher = server->periodic;
     _cleanup_free_ char *key = nm_asprintf("%s\n%s", job->namespace, job->id);
+    struct periodic_job *listed = nm_map_get(launcher->jobs, key);
+    const struct nm_job *stored = store_job(server->store, job->namespace, job->id);
 
     if (!job->periodic)
         return nm_fail(reterr, NM_EVALIDATION, "can't force launch non-periodic job");
-    if (!launcher->enabled || !nm_map_get(launcher->jobs, key))
+    if (!launcher->enabled || !listed || !stored)
         return nm_fail(reterr, NM_EVALIDATION,
                        "can't force run non-tracked job \"%s\" (%s)", job->id,
                        job->namespace);
+    /* [P5] The record of this launch would hide the refused ones. */
+    if (listed->waits_for_space && nm_streq(stored->periodic->catch_up, "all"))
+        periodic_retry(launcher, listed, stored);
     child_launch(server, job, child_find_free_second(server, job, server_now(server)),
                  ret_eval_id, cb, arg);
     return 0;

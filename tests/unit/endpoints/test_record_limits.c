@@ -633,6 +633,36 @@ static void refused_launch_is_shown_and_caught_up(void **state)
     }
 }
 
+static void forced_launch_keeps_refused_launches(void **state)
+{
+    struct world *world = *state;
+    const struct store *store = world->server->store;
+    const char *const modes[] = { "none", "last", "all" };
+    const int launches[] = { 2, 2, 4 }; /* with the forced and the next regular one */
+
+    world_advance(world, 90 * NM_SECOND - server_now(world->server) % NM_MINUTE);
+    for (size_t i = 0; i < NM_COUNT(modes); i++) {
+        struct nm_job *job =
+            parent_new(world, modes[i], "\"Periodic\":{\"Spec\":\"* * * * *\"}");
+
+        job->periodic->catch_up = modes[i];
+        job_submit(world, job);
+    }
+    world_set_limit(world, 1);
+    world_advance(world, 2 * NM_MINUTE);
+    world_set_limit(world, 0);
+    for (size_t i = 0; i < NM_COUNT(modes); i++) {
+        struct nm_periodic_force_request *force = REQ(world, nm_periodic_force_request);
+
+        force->job_id = modes[i];
+        world_call(world, RPC_periodic_force, force);
+    }
+    world_advance(world, NM_MINUTE);
+    for (size_t i = 0; i < NM_COUNT(modes); i++)
+        assert_int_equal(store_summary(store, "default", modes[i])->children->pending,
+                         launches[i]);
+}
+
 static void child_counts_with_shared_groups(void **state)
 {
     struct world *world = *state;
@@ -725,6 +755,7 @@ int main(void)
         WORLD_TEST(full_namespace_gets_no_children),
         WORLD_TEST(full_namespace_reverts_failed_update),
         WORLD_TEST(refused_launch_is_shown_and_caught_up),
+        WORLD_TEST(forced_launch_keeps_refused_launches),
         WORLD_TEST(child_counts_with_shared_groups),
         WORLD_TEST(namespaces_share_the_default_limit),
         WORLD_TEST(repairs_have_their_own_reserve),
