@@ -31,6 +31,7 @@ F(nm_job_health, BOOL, has_services, "HasServices", NULL, 0, "")
 F(nm_job_health, UINT, job_modify_index, "JobModifyIndex", NULL, 0, "of the job version that was judged")
 F(nm_job_health, UINT, modify_index, "ModifyIndex", NULL, 0, "")
 F(nm_job_health, STRINGS, absent_node_ids, "AbsentNodeIDs", NULL, ADDED | RPC_ONLY, "nodes with service instances of the job that are not connected; sorted, at most 256")
+F(nm_job_health, INTMAP, established, "Established", NULL, ADDED | RPC_ONLY, "instances of each group that have started and were wanted ever since")
 END(nm_job_health)
 
 OBJECT(nm_job_health_event, "JobHealthEvent", 0)

@@ -320,6 +320,15 @@ static void health_repeat_job(struct health_watcher *watcher)
     nm_list_add(&watcher->due, &job->link);
 }
 
+/* Both maps are sorted by name. */
+static bool counts_are_equal(const nm_int_map *left, const nm_int_map *right)
+{
+    for (uint32_t i = 0; i < left->n && left->n == right->n; i++)
+        if (left->v[i] != right->v[i] || !nm_streq(left->k[i], right->k[i]))
+            return false;
+    return left->n == right->n;
+}
+
 static void health_finish_job(struct health_watcher *watcher)
 {
     struct health_job *job = watcher->current.job;
@@ -333,6 +342,8 @@ static void health_finish_job(struct health_watcher *watcher)
     if (health->absent_node_ids.n &&
         !server_all_speak(watcher->server, SERVER_SPEAKS_ABSENCES))
         health->absent_node_ids = (nomad_strings){ 0 };
+    if (!server_all_speak(watcher->server, SERVER_SPEAKS_ESTABLISHED))
+        health->established = (nm_int_map){ 0 };
     if (watcher->current.is_provisional && stored && stored->absent_node_ids.n) {
         health->absent_node_ids = stored->absent_node_ids; /* [H3] */
         valid_ns = UNVERIFIED_POLL_NS;
@@ -346,6 +357,7 @@ static void health_finish_job(struct health_watcher *watcher)
     else if (!stored || stored->job_modify_index != health->job_modify_index ||
              stored->ended != health->ended || !nm_streq(stored->state, health->state) ||
              !nm_streq(nm_s(stored->reason), health->reason) ||
+             !counts_are_equal(&stored->established, &health->established) ||
              !nm_strings_equal(&stored->absent_node_ids, &health->absent_node_ids))
         nm_map_put(watcher->results, job->key, NM_COPY(NULL, nm_job_health, health));
     if (valid_ns)

@@ -38,6 +38,8 @@
 #define WITNESSES_MAX 64     /* [V1]; the end of a smaller outage needs no full pass */
 #define RECENT_EVALS_MAX 256
 #define GROUP_SERVICES_MAX 64 /* names that are compared for each instance */
+/* The health of many jobs must fit into one log entry. Further groups get no record. */
+#define ESTABLISHED_BYTES_MAX 8192
 #define NODE_LOST_FORMAT "Node \"%s\" is lost"
 #define STARTING_FORMAT "Group \"%s\" is starting"
 #define LATE_FORMAT "An allocation of group \"%s\" has not become healthy"
@@ -82,6 +84,9 @@ struct group_tally {
     const struct nm_alloc_metric *placement; /* of a failed placement, or NULL */
     int64_t absent_count;       /* live allocations of this pass on absent nodes */
     const char *unwitnessed_id; /* the mark until a witness is found, or NULL [V1] */
+    /* Instances of a service that were placed, and were wanted ever since. No wait
+     * excuses their absence, whatever has ended them. */
+    int64_t established;
 };
 
 struct health_tally {
@@ -1324,49 +1329,6 @@ static bool group_can_lack_items(const struct health_tally *tally,
            (group->present && tally->has_pending_eval);
 }
 
-static bool version_lacks_deployments(const struct nm_job *job,
-                                      const struct nm_task_group *group)
-{
-    return nm_streq(job->type, "service") &&
-           !(group->update && group->update->max_parallel);
-}
-
-/* Returns true if all instances of the group were due in this version. A service without
- * deployments never becomes stable, but only a dependency can delay its start. */
-static bool version_is_established(const struct nm_job *job,
-                                   const struct nm_task_group *group)
-{
-    return job->stable || (version_lacks_deployments(job, group) && !job->depends_on.n &&
-                           !group->depends_on.n);
-}
-
-/* Returns how many instances of a service have run in an older stable version, and were
- * wanted ever since. No wait excuses their absence, whatever has ended them. */
-static int64_t group_count_established(const struct health_tally *tally,
-                                       const struct group_tally *group)
-{
-    const struct nm_job *job = tally->job;
-    struct store_iter versions =
-        store_job_versions(tally->store, job->namespace, job->id);
-    int64_t count = group->group->count;
-    bool can_have_run = false;
-
-    while (!tally->is_batch && (job = store_next(&versions)) != NULL) {
-        const struct nm_task_group *past = sched_group(job, group->group->name);
-
-        if (job->stop || job->schedule || !past || past->schedule)
-            return 0;
-        count = NM_MIN(count, past->count);
-        if (job->version == tally->job->version)
-            continue;
-        if (version_is_established(job, past))
-            return count;
-        can_have_run |= version_lacks_deployments(job, past);
-    }
-    /* The history has no stop, so any allocation shows that the group was released. */
-    return can_have_run && group->had_alloc ? count : 0;
-}
-
 /* Returns the active deployment if the group lacks only instances that it has not placed
  * yet, for example before a promotion. Otherwise, returns NULL. */
 static const struct nm_deployment *group_find_rollout(const struct health_tally *tally,
@@ -1383,7 +1345,7 @@ static const struct nm_deployment *group_find_rollout(const struct health_tally 
         group->present < (state->desired_canaries && !state->promoted
                               ? state->desired_canaries
                               : state->placed_allocs) ||
-        group->present - group->canaries < group_count_established(tally, group))
+        group->present - group->canaries < group->established)
         return NULL;
     return deployment;
 }
@@ -1407,10 +1369,9 @@ static struct health_verdict group_judge_missing(struct health_tally *tally,
                        group_describe_placement(tally, group));
     if (is_short && cause)
         return (struct health_verdict){ DOWN, cause };
-    if (is_short && group_is_held(group) && group->had_alloc &&
+    if (is_short && group_is_held(group) &&
         nm_state_is(group->order->state, NM_ORDER_WAITING) &&
-        !(group->queued && metric) &&
-        group->present < group_count_established(tally, group))
+        !(group->queued && metric) && group->present < group->established)
         return VERDICT(tally, DOWN, SHORT_FORMAT ", and waits: %s", group->group->name,
                        nm_s(group->order->reason));
     if (group_is_held(group) && (group_is_closed(group) || !(group->queued && metric)))
@@ -1632,6 +1593,57 @@ static struct health_verdict job_judge_parent(struct health_tally *tally)
     return verdict;
 }
 
+/* Returns the stored health, or NULL if the job was stopped after that verdict. */
+static const struct nm_job_health *job_find_last_health(const struct store *store,
+                                                        const struct nm_job *job)
+{
+    const struct nm_job_health *health = store_job_health(store, job->namespace, job->id);
+    struct store_iter versions = store_job_versions(store, job->namespace, job->id);
+
+    while (health && job && job->job_modify_index > health->job_modify_index) {
+        if (job->stop)
+            return NULL;
+        job = store_next(&versions);
+    }
+    return health;
+}
+
+/* Continues the counts of established instances from the last verdict. */
+static void tally_count_established(struct health_tally *tally)
+{
+    const struct nm_job_health *last = job_find_last_health(tally->store, tally->job);
+    struct group_tally *group;
+
+    for (uint32_t i = 0; last && i < last->established.n; i++)
+        if ((group = tally_find_group(tally, last->established.k[i])))
+            group->established = last->established.v[i];
+    for (uint32_t i = 0; i < tally->job->task_groups.n; i++) {
+        int64_t count;
+
+        group = &tally->groups[i];
+        count = group->established;
+        /* If an update raises the count, an old allocation that briefly runs beside its
+         * replacement must not count as a new instance. */
+        if (!count || !tally->has_outdated)
+            count = NM_MAX(count, group->present - group->canaries);
+        group->established =
+            group_is_closed(group) ? 0 : NM_MIN(count, group->group->count);
+    }
+}
+
+static void tally_write_established(struct health_tally *tally, nm_int_map *counts)
+{
+    size_t bytes = 0;
+
+    for (uint32_t i = 0; i < tally->job->task_groups.n; i++) {
+        const struct group_tally *group = &tally->groups[i];
+
+        bytes += strlen(group->group->name) + sizeof group->established;
+        if (group->established && bytes <= ESTABLISHED_BYTES_MAX)
+            nm_int_map_put(tally->arena, counts, group->group->name, group->established);
+    }
+}
+
 static struct health_verdict job_judge(struct health_tally *tally,
                                        const struct health_routes *routes)
 {
@@ -1644,6 +1656,8 @@ static struct health_verdict job_judge(struct health_tally *tally,
     if (store_job_is_queued(tally->store, tally->job))
         return VERDICT(tally, PROGRESSING, "The job waits in the queue of its parent");
     tally_read_scheduling(tally);
+    if (!tally->is_batch)
+        tally_count_established(tally);
     for (uint32_t i = 0; i < tally->job->task_groups.n; i++) {
         const struct group_tally *group = &tally->groups[i];
 
@@ -1697,6 +1711,7 @@ struct nm_job_health *health_tally_judge(struct health_tally *tally,
         qsort(tally->absent_node_ids.v, tally->absent_node_ids.n, sizeof(char *),
               nm_text_compare);
     health->absent_node_ids = tally->absent_node_ids;
+    tally_write_established(tally, &health->established);
     *ret_valid_ns = tally->valid_ns;
     return health;
 }

@@ -570,6 +570,7 @@ static const struct step {
     { "run", step_run, true },         /* FIELDS: changes and submits $job */
     { "as", step_as, false },          /* TOKEN for the following calls */
     { "call", step_call, true },       /* METHOD FIELDS */
+    { "send", step_call, false },      /* like call, but does not wait */
     { "fails", step_fails, false },    /* MESSAGE METHOD FIELDS */
     { "save", step_save, false },      /* VARIABLE PATH in the last response */
     { "join", step_join, false },      /* VARIABLE TEXT|VARIABLE...: concatenates */
