@@ -231,11 +231,6 @@ bool fsm_deployment_is_active(const struct nm_deployment *deployment)
     return false;
 }
 
-bool fsm_job_is_periodic(const struct nm_job *job)
-{
-    return job->periodic && job->periodic->enabled;
-}
-
 bool fsm_job_is_parameterized(const struct nm_job *job)
 {
     return job->parameterized_job && !job->dispatched;
@@ -243,5 +238,6 @@ bool fsm_job_is_parameterized(const struct nm_job *job)
 
 bool fsm_job_has_launches(const struct nm_job *job)
 {
-    return fsm_job_is_periodic(job) && !fsm_job_is_parameterized(job) && !job->stop;
+    return job->periodic && job->periodic->enabled && !fsm_job_is_parameterized(job) &&
+           !job->stop;
 }

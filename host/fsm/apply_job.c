@@ -305,8 +305,8 @@ static void job_record_launch(struct fsm_tx *tx, const struct nm_job *job)
         return;
     parent = store_job(tx->store, job->namespace, job->parent_id);
     tail = strrchr(job->id, '/');
-    if (parent && fsm_job_is_periodic(parent) && !fsm_job_is_parameterized(parent) &&
-        tail && nm_has_prefix(tail, "/periodic-") &&
+    if (parent && parent->periodic && !fsm_job_is_parameterized(parent) && tail &&
+        nm_has_prefix(tail, "/periodic-") &&
         nm_parse_i64(tail + strlen("/periodic-"), &sec) == 0)
         periodic_launch_put(tx, job->namespace, job->parent_id,
                             nm_time_from_ns(sec * NM_SECOND));

@@ -193,8 +193,6 @@ bool fsm_csi_plugin_has_jobs(const struct nm_csi_plugin *plugin);
  * `only_live`, ignores allocations that have terminated on the client. */
 bool fsm_node_has_csi_controller(const struct store *store, const char *node_id,
                                  const char *plugin_id, bool only_live);
-/* Returns true if the job has an enabled periodic block. */
-bool fsm_job_is_periodic(const struct nm_job *job);
 /* Returns true if the job can be dispatched. Its dispatched children cannot. */
 bool fsm_job_is_parameterized(const struct nm_job *job);
 /* Returns true if the leader launches children of this job at the times of its periodic

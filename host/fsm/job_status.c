@@ -54,8 +54,7 @@ const char *job_compute_status(struct store *store, const struct nm_job *job,
     bool any = false;
 
     /* System, parameterized and periodic jobs run until a user stops them. */
-    if (nm_streq(job->type, "system") || fsm_job_is_parameterized(job) ||
-        fsm_job_is_periodic(job))
+    if (nm_streq(job->type, "system") || fsm_job_is_parameterized(job) || job->periodic)
         return job->stop ? nm_state_text(NM_JOB_DEAD) : nm_state_text(NM_JOB_RUNNING);
     it = store_allocs_by_job(store, job->namespace, job->id);
     while ((row = store_next_alloc(&it)) != NULL) {

@@ -84,7 +84,7 @@ static void job_enqueue(struct cluster_simulation *sim, const char *namespace,
     const char *key = nm_arena_printf(sim->arena, "%s/%s", namespace, id);
     struct simulated_job *job = nm_map_get(sim->by_key, key);
 
-    if (!stored || fsm_job_is_periodic(stored) || fsm_job_is_parameterized(stored))
+    if (!stored || stored->periodic || fsm_job_is_parameterized(stored))
         return;
     if (!job) {
         job = NM_GET(sim->arena, struct simulated_job);
@@ -277,8 +277,7 @@ static int job_register(struct cluster_simulation *sim, const char *json,
         return nm_fail(error, -ENOENT,
                        "the node pool \"%s\" of job \"%s\" does not exist",
                        job->node_pool, job->id);
-    if (fsm_job_is_periodic(job) || fsm_job_is_parameterized(job) ||
-        jobspec_is_multiregion(job))
+    if (job->periodic || fsm_job_is_parameterized(job) || jobspec_is_multiregion(job))
         return nm_fail(error, -EINVAL,
                        "job \"%s\" is a template for other jobs; remove its periodic, "
                        "parameterized or multiregion block to simulate one of them",
