@@ -342,8 +342,12 @@ static void health_finish_job(struct health_watcher *watcher)
     if (health->absent_node_ids.n &&
         !server_all_speak(watcher->server, SERVER_SPEAKS_ABSENCES))
         health->absent_node_ids = (nomad_strings){ 0 };
-    if (!server_all_speak(watcher->server, SERVER_SPEAKS_ESTABLISHED))
+    if (health->established.n &&
+        !server_all_speak(watcher->server, SERVER_SPEAKS_ESTABLISHED)) {
         health->established = (nm_int_map){ 0 };
+        /* No event reports the end of the upgrade. */
+        valid_ns = valid_ns ? NM_MIN(valid_ns, NM_MINUTE) : NM_MINUTE;
+    }
     if (watcher->current.is_provisional && stored && stored->absent_node_ids.n) {
         health->absent_node_ids = stored->absent_node_ids; /* [H3] */
         valid_ns = UNVERIFIED_POLL_NS;

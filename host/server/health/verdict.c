@@ -1608,6 +1608,13 @@ static const struct nm_job_health *job_find_last_health(const struct store *stor
     return health;
 }
 
+/* Returns true if neither a start order nor a deployment delays any instance. */
+static bool group_starts_at_once(const struct group_tally *group)
+{
+    return !group_is_held(group) &&
+           !(group->group->update && group->group->update->max_parallel);
+}
+
 /* Continues the counts of established instances from the last verdict. */
 static void tally_count_established(struct health_tally *tally)
 {
@@ -1624,7 +1631,7 @@ static void tally_count_established(struct health_tally *tally)
         count = group->established;
         /* If an update raises the count, an old allocation that briefly runs beside its
          * replacement must not count as a new instance. */
-        if (!count || !tally->has_outdated)
+        if (!count || !tally->has_outdated || group_starts_at_once(group))
             count = NM_MAX(count, group->present - group->canaries);
         group->established =
             group_is_closed(group) ? 0 : NM_MIN(count, group->group->count);

@@ -185,6 +185,21 @@ static void sentinel_capabilities_wait_for_all_servers(void **state)
     assert_non_null(strstr(world->e.what, "until all servers are upgraded"));
 }
 
+static void quiet_service_is_recorded_after_the_upgrade(void **state)
+{
+    struct world *world = *state;
+    const struct store *store = world->server->store;
+
+    toy_new(world);
+    member_announce(world->server, "15");
+    job_submit(world, job_new_service(world, "web", 1, "a", "null"));
+    world_advance(world, 2 * NM_MINUTE);
+    assert_int_equal(store_job_health(store, "default", "web")->established.n, 0);
+    member_announce(world->server, "16");
+    world_advance(world, 2 * NM_MINUTE);
+    assert_int_equal(store_job_health(store, "default", "web")->established.n, 1);
+}
+
 struct log_search {
     const char *text;
     int lines;
@@ -303,6 +318,7 @@ int main(void)
         WORLD_TEST(purge_without_tombstones_needs_ended_tasks),
         WORLD_TEST(start_order_waits_for_servers_that_store_releases),
         ACL_TEST(sentinel_capabilities_wait_for_all_servers),
+        WORLD_TEST(quiet_service_is_recorded_after_the_upgrade),
         WORLD_TEST(leader_refuses_an_older_server),
         WORLD_TEST(mixed_cluster_accepts_its_oldest_version),
         WORLD_TEST(new_server_reports_a_newer_cluster),
