@@ -1028,10 +1028,12 @@ static void evaluations_for_reports_are_limited(void **state)
                                        "{'Alloc':[{'ID':'%s','ClientStatus':'%s'}]}",
                                        job_first_alloc(world, "default", "system0")->id,
                                        statuses[i]);
-    for (int round = 0; round < 8; round++) {
-        for (int i = 0; i < (round % 2 ? 1 : 2000); i++)
-            rpc_local(world->rpc, RPC_node_update_alloc, reports[round % 2],
-                      refusals_count, &refused);
+    /* The first result stays, so no later report of a failure counts as repeated. */
+    world_call(world, RPC_node_update_alloc, reports[1]);
+    for (int round = 0; round < 4; round++) {
+        for (int i = 0; i < 2000; i++)
+            rpc_local(world->rpc, RPC_node_update_alloc, reports[0], refusals_count,
+                      &refused);
         world_advance(world, NM_SECOND / 2);
     }
     assert_in_range(store_count(world->server->store, STORE_EVALS), 1, 6100);
