@@ -14,6 +14,7 @@
 
 #define SAVE_S 5
 #define STOP_GRACE_NS 10000000000 /* time to wait for the exit after SIGKILL */
+#define DRAIN_NS 2000000000       /* silence after the exit that ends a request */
 #define FRAME_MAX (1 << 20)
 
 static int64_t box_now_ns(void)
@@ -164,6 +165,8 @@ struct box_follower {
     /* number of the last line within its second, for engines whose stamps have no
      * nanoseconds */
     int64_t second, nth;
+    int64_t silent_since_ns; /* 0 while the container runs or output arrives */
+    bool is_last_request;
 };
 
 static void follower_forward_line(struct box_follower *follower)
@@ -257,6 +260,7 @@ static int follower_on_output(void *ref, const void *data, size_t size)
 
     if (box_is_closing(follower->container))
         return -1;
+    follower->silent_since_ns = 0;
     /* A frame begins with the number of its stream, and a line of a terminal with its
      * time stamp. After a recovery, the configuration can lack the value of `tty`. */
     if (follower->format == FORMAT_UNKNOWN && size)
@@ -269,16 +273,25 @@ static int follower_on_output(void *ref, const void *data, size_t size)
                : -1; /* ends the request */
 }
 
+/* Podman never ends a response if it has missed the event of the exit. The last request
+ * begins after the exit and needs no event; it reads what a canceled one has left. */
 static int follower_is_canceled(void *ref)
 {
-    return box_is_closing(((struct box_follower *)ref)->container);
+    struct box_follower *follower = ref;
+
+    if (box_is_closing(follower->container))
+        return true;
+    if (follower->is_last_request || !box_wait(follower->container, 0))
+        return false;
+    if (!follower->silent_since_ns)
+        follower->silent_since_ns = box_now_ns();
+    return box_now_ns() - follower->silent_since_ns > DRAIN_NS;
 }
 
 static void *box_follow_output(void *arg)
 {
     struct engine_container *container = arg;
     struct box_follower follower = { .container = container };
-    bool last = false;
 
     for (int i = 0; i < 2; i++) {
         int64_t n = container->task->host->driver->output_since(
@@ -318,22 +331,22 @@ static void *box_follow_output(void *arg)
                 container->task,
                 "the container engine does not return the output of this container: %s",
                 message);
-            last = true;
+            follower.is_last_request = true;
         }
         container->task->host->http_free(&rs);
-        if (last)
+        if (follower.is_last_request)
             break;
         /* The request completes when the container exits or the engine stops. Docker can
          * close the request before it has stored a last line that has no newline, so
          * request the output once more. */
         if (r == 0 && box_wait(container, 2000000000)) {
-            last = true;
+            follower.is_last_request = true;
             continue;
         }
         if (box_sleep(container, 500000000))
             break;
         /* the container has exited meanwhile: read the rest of its output */
-        last = box_wait(container, 0);
+        follower.is_last_request = box_wait(container, 0);
     }
     free(follower.line);
     return NULL;

@@ -96,6 +96,21 @@ def test_what_a_container_sees(agent):
     check_equal(agent.cli('alloc', 'logs', '-stderr', alloc).startswith('wrong\n'), True)
 
 
+def test_exit_while_output_stays_open(podman, agent):
+    """Podman keeps the output open if it misses the event of the exit: rarely under load, and always without events."""
+    settings = podman.dir / 'containers.conf'
+    podman.stop()
+    settings.write_text(settings.read_text().replace('events_logger = "file"', 'events_logger = "none"'))
+    podman.start()
+    job_submit(agent, 'quiet', 'network_mode = "none"\n' + shell_config(
+        'echo first; until test -e /local/end; do sleep 0.1; done; echo last; exit 3'), type='batch')
+    alloc = agent.wait_for_alloc('quiet')['ID']
+    agent.wait_for_log(alloc, 'first')
+    (agent.data / 'alloc' / alloc / 't/local/end').touch()
+    assert 'Exit Code: 3' in [event['DisplayMessage'] for event in wait_for_end(agent, 'quiet')['Events']]
+    check_equal(agent.cli('alloc', 'logs', alloc), 'first\nlast\n')
+
+
 def test_port_without_network_block(agent):
     """The port that the group gets leads to the one that the image exposes."""
     job_submit(agent, 'web', 'ports = ["http"]\n' + shell_config(
