@@ -32,6 +32,7 @@ static void census_forget(struct census *census)
     nm_map_free(nm_take(&census->open));
     nm_map_free(nm_take(&census->groups));
     nm_map_free(nm_take(&census->pending));
+    nm_map_free(nm_take(&census->outdated));
     census->count = census->outdated_count = census->settled_count = 0;
 }
 
@@ -55,6 +56,11 @@ int64_t census_count_pending(const struct census *census, const char *group)
     return counts_get(census->pending, group);
 }
 
+int64_t census_count_outdated(const struct census *census, const char *group)
+{
+    return counts_get(census->outdated, group);
+}
+
 static void census_count_settled(struct census *census, const struct nm_alloc *alloc,
                                  int sign)
 {
@@ -62,8 +68,10 @@ static void census_count_settled(struct census *census, const struct nm_alloc *a
     if (!census->counts(alloc))
         return;
     census->count += sign;
-    if (alloc->job && alloc->job->version != census->job_version)
+    if (alloc->job && alloc->job->version != census->job_version) {
         census->outdated_count += sign;
+        counts_add(census->outdated, alloc->task_group, sign);
+    }
     counts_add(census->groups, alloc->task_group, sign);
     if (nm_state_is(alloc->client_status, NM_ALLOC_PENDING))
         counts_add(census->pending, alloc->task_group, sign);
@@ -120,6 +128,7 @@ void census_begin(struct census *census, struct store_iter rows, uint64_t job_ve
                                    .counts = counts,
                                    .groups = nm_map_new(),
                                    .pending = nm_map_new(),
+                                   .outdated = nm_map_new(),
                                    .marks = nm_map_new(),
                                    .open = nm_map_new(),
                                    .pass = pass };

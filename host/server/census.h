@@ -21,9 +21,10 @@ struct census {
     const struct store *store;
     uint64_t generation, job_version;
     bool (*counts)(const struct nm_alloc *alloc);
-    struct nm_map *groups;  /* group -> its part of `count` */
-    struct nm_map *pending; /* the same for the client status "pending" */
-    struct nm_map *marks;   /* group -> owned text, see census_get_mark() */
+    struct nm_map *groups;   /* group -> its part of `count` */
+    struct nm_map *pending;  /* the same for the client status "pending" */
+    struct nm_map *outdated; /* group -> its part of `outdated_count` */
+    struct nm_map *marks;    /* group -> owned text, see census_get_mark() */
     /* IDs of the allocations that are not settled; NULL: the next pass returns all */
     struct nm_map *open;
     int64_t settled_count;
@@ -43,6 +44,8 @@ void census_check(const struct census *census,
 int64_t census_count_group(const struct census *census, const char *group);
 /* Returns how many of these allocations have the client status "pending". */
 int64_t census_count_pending(const struct census *census, const char *group);
+/* Returns the part of census.outdated_count that belongs to a task group. */
+int64_t census_count_outdated(const struct census *census, const char *group);
 /* Returns the next allocation in the order of the IDs, or NULL. It is valid until the
  * next call. Call census_settle() for it in the same loop iteration, or not at all. */
 const struct nm_alloc *census_next(struct census *census);

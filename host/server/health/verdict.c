@@ -74,6 +74,7 @@ struct group_tally {
     const char *canary_loss;     /* counts only while the deployment lacks a canary */
     bool has_failed_item;        /* within the count of this version */
     bool had_alloc;              /* in any version; it can have been collected */
+    bool has_outdated;           /* a live allocation of an older job version */
     bool has_record;             /* of ended sysbatch work that is not present */
     bool has_unfinished;         /* sysbatch work that no drain or user has stopped */
     bool has_completed, was_interrupted; /* the sysbatch work that the job wants now */
@@ -966,6 +967,7 @@ void health_tally_begin_census(struct health_tally *tally, struct census *census
         group->unwitnessed_id = mark ? nm_arena_str(tally->arena, mark) : NULL;
         group->present = group->live = census_count_group(census, name);
         group->working = group->present - census_count_pending(census, name);
+        group->has_outdated = census_count_outdated(census, name) > 0;
         tally->has_working |= group->working > 0;
         if (group->working < group->present)
             group->worst = VERDICT(tally, PROGRESSING, STARTING_FORMAT, name);
@@ -1084,7 +1086,8 @@ void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *a
             !alloc_has_paused_service(group->group, alloc) &&
             !alloc_has_finished_service(tally, group->group, alloc))
             group_add_instances(tally, group, alloc, verdict.state);
-        tally->has_outdated |= alloc->job->version != tally->job->version;
+        group->has_outdated |= alloc->job->version != tally->job->version;
+        tally->has_outdated |= group->has_outdated;
         can_settle = alloc_verdict_is_plain(alloc, verdict) &&
                      !group->has_ignored_check && !is_canary && !is_surplus;
         if (presence == NODE_ABSENT)
@@ -1608,11 +1611,25 @@ static const struct nm_job_health *job_find_last_health(const struct store *stor
     return health;
 }
 
-/* Returns true if neither a start order nor a deployment delays any instance. */
-static bool group_starts_at_once(const struct group_tally *group)
+/* Returns true if neither a start order nor a deployment delays any added instance. */
+static bool group_starts_at_once(const struct health_tally *tally,
+                                 const struct group_tally *group)
 {
-    return !group_is_held(group) &&
-           !(group->group->update && group->group->update->max_parallel);
+    const struct nm_job *job = tally->job;
+    const struct nm_deployment *deployment;
+    const struct nm_deployment_state *state;
+
+    if (group_is_held(group))
+        return false;
+    if (!group->group->update || !group->group->update->max_parallel)
+        return true;
+    deployment = store_latest_deployment(tally->store, job->namespace, job->id);
+    if (!deployment || deployment->job_version != job->version ||
+        !nm_state_is(deployment->status, NM_DEPLOYMENT_RUNNING) ||
+        tally->has_pending_eval)
+        return false;
+    state = nm_dict_get(&deployment->task_groups, group->group->name);
+    return state && (!state->desired_canaries || state->promoted);
 }
 
 /* Continues the counts of established instances from the last verdict. */
@@ -1631,8 +1648,9 @@ static void tally_count_established(struct health_tally *tally)
         count = group->established;
         /* If an update raises the count, an old allocation that briefly runs beside its
          * replacement must not count as a new instance. */
-        if (!count || !tally->has_outdated || group_starts_at_once(group))
-            count = NM_MAX(count, group->present - group->canaries);
+        if (group->present - group->canaries > count &&
+            (!count || !group->has_outdated || group_starts_at_once(tally, group)))
+            count = group->present - group->canaries;
         group->established =
             group_is_closed(group) ? 0 : NM_MIN(count, group->group->count);
     }
