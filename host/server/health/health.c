@@ -27,6 +27,10 @@
 #define CERTIFICATE_POLL_NS (5 * NM_SECOND)
 #define STEPS_MAX 64u    /* allocations and jobs in one loop iteration */
 #define RESULTS_MAX 128u /* in one log entry */
+/* An entry gets no further result after this many bytes of counts. The last result always
+ * fits, because the group names of a job have at most half the size of an entry. */
+#define COUNTS_BYTES_MAX (256u << 10)
+#define BYTES_PER_OBJECT 64 /* of written counts, which cause the same rest [H2] */
 
 struct health_job {
     struct health_watcher *watcher;
@@ -61,6 +65,7 @@ struct health_watcher {
     } current;
     struct nm_map *results;           /* references to struct nm_job_health, by key */
     int64_t results_since_ns;         /* monotonic time of the oldest result */
+    size_t counts_bytes;              /* of the results, including replaced ones */
     struct health_proposal *proposal; /* [H1] */
     struct {
         struct nm_arena *arena;
@@ -329,6 +334,25 @@ static bool counts_are_equal(const nm_int_map *left, const nm_int_map *right)
     return left->n == right->n;
 }
 
+static void health_add_result(struct health_watcher *watcher,
+                              const struct nm_job_health *health)
+{
+    size_t bytes = 0;
+
+    for (uint32_t i = 0; i < health->established.n; i++)
+        bytes += strlen(health->established.k[i]) + sizeof *health->established.v;
+    watcher->counts_bytes += bytes;
+    watcher->current.object_count += (int64_t)(bytes / BYTES_PER_OBJECT);
+    nm_map_put(watcher->results, watcher->current.job->key,
+               NM_COPY(NULL, nm_job_health, health));
+}
+
+static bool health_results_are_full(const struct health_watcher *watcher)
+{
+    return nm_map_count(watcher->results) >= RESULTS_MAX ||
+           watcher->counts_bytes >= COUNTS_BYTES_MAX;
+}
+
 static void health_finish_job(struct health_watcher *watcher)
 {
     struct health_job *job = watcher->current.job;
@@ -363,7 +387,7 @@ static void health_finish_job(struct health_watcher *watcher)
              !nm_streq(nm_s(stored->reason), health->reason) ||
              !counts_are_equal(&stored->established, &health->established) ||
              !nm_strings_equal(&stored->absent_node_ids, &health->absent_node_ids))
-        nm_map_put(watcher->results, job->key, NM_COPY(NULL, nm_job_health, health));
+        health_add_result(watcher, health);
     if (valid_ns)
         env_timer(env, &job->expiry, valid_ns, health_job_set_due, job);
     job->phase = JOB_RESTING;
@@ -376,6 +400,7 @@ static void health_clear_results(struct health_watcher *watcher)
 {
     for (struct nm_map_iter iter = { 0 }; nm_map_next(watcher->results, &iter);)
         nm_unref(nm_map_del(watcher->results, iter.key));
+    watcher->counts_bytes = 0;
 }
 
 static void health_on_applied(void *arg, const struct nm_error *error, uint64_t index,
@@ -390,7 +415,7 @@ static void health_on_applied(void *arg, const struct nm_error *error, uint64_t 
     if (!watcher)
         return;
     watcher->proposal = NULL;
-    was_full = nm_map_count(watcher->results) == RESULTS_MAX;
+    was_full = health_results_are_full(watcher);
     for (struct nm_map_iter iter = { 0 }; error && nm_map_next(watcher->results, &iter);)
         health_touch_key(watcher, iter.key);
     health_clear_results(watcher);
@@ -423,7 +448,7 @@ static bool health_is_storable(const struct server *server)
 static bool health_has_work(const struct health_watcher *watcher)
 {
     return (watcher->current.job || !nm_list_empty(&watcher->due)) &&
-           nm_map_count(watcher->results) < RESULTS_MAX;
+           !health_results_are_full(watcher);
 }
 
 static void health_run(void *arg)

@@ -38,8 +38,6 @@
 #define WITNESSES_MAX 64     /* [V1]; the end of a smaller outage needs no full pass */
 #define RECENT_EVALS_MAX 256
 #define GROUP_SERVICES_MAX 64 /* names that are compared for each instance */
-/* The health of many jobs must fit into one log entry. Further groups get no record. */
-#define ESTABLISHED_BYTES_MAX 8192
 #define NODE_LOST_FORMAT "Node \"%s\" is lost"
 #define STARTING_FORMAT "Group \"%s\" is starting"
 #define LATE_FORMAT "An allocation of group \"%s\" has not become healthy"
@@ -1658,15 +1656,19 @@ static void tally_count_established(struct health_tally *tally)
 
 static void tally_write_established(struct health_tally *tally, nm_int_map *counts)
 {
-    size_t bytes = 0;
-
+    /* nm_int_map_put() would compare each name with all earlier ones. */
+    counts->k = NM_GET_N(tally->arena, tally->job->task_groups.n + 1, const char *);
+    counts->v = NM_GET_N(tally->arena, tally->job->task_groups.n + 1, int64_t);
     for (uint32_t i = 0; i < tally->job->task_groups.n; i++) {
         const struct group_tally *group = &tally->groups[i];
 
-        bytes += strlen(group->group->name) + sizeof group->established;
-        if (group->established && bytes <= ESTABLISHED_BYTES_MAX)
-            nm_int_map_put(tally->arena, counts, group->group->name, group->established);
+        if (!group->established)
+            continue;
+        counts->k[counts->n] = group->group->name;
+        counts->v[counts->n++] = group->established;
     }
+    if (!counts->n)
+        *counts = (nm_int_map){ 0 };
 }
 
 static struct health_verdict job_judge(struct health_tally *tally,

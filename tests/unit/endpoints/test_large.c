@@ -202,6 +202,35 @@ static void group_with_many_allocs_runs(void **state)
     check_large_job_runs(*state, 1);
 }
 
+static void health_records_each_group_of_large_jobs(void **state)
+{
+    enum { JOB_COUNT = 5, GROUP_COUNT = 40, NAME_BYTES = 2000 };
+    struct world *world = *state;
+
+    toy_new(world);
+    for (int i = 0; i < JOB_COUNT; i++) {
+        struct nm_job *job = job_new_small(world, i);
+        struct nm_arena *arena = nm_arena_of(job);
+
+        while (job->task_groups.n < GROUP_COUNT) {
+            struct nm_task_group *group =
+                nm_arena_mem(arena, job->task_groups.v[0], sizeof *group);
+
+            group->name = nm_arena_printf(arena, "%0*u", NAME_BYTES, job->task_groups.n);
+            nm_list_push(arena, &job->task_groups, group);
+        }
+        job_submit(world, job);
+    }
+    world_advance(world, 5 * NM_SECOND);
+    for (int i = 0; i < JOB_COUNT; i++) {
+        _cleanup_free_ char *id = nm_asprintf("j%d", i);
+        const struct nm_job_health *health =
+            store_job_health(world->server->store, "default", id);
+
+        assert_int_equal(health->established.n, GROUP_COUNT);
+    }
+}
+
 static void toy_start_drain(struct world *world, const struct toy *toy)
 {
     struct nm_node_update_drain_request *req = REQ(world, nm_node_update_drain_request);
@@ -506,6 +535,7 @@ int main(void)
         WORLD_TEST(later_drains_keep_the_limit_of_a_large_job),
         WORLD_TEST(job_with_many_groups_runs),
         WORLD_TEST(group_with_many_allocs_runs),
+        WORLD_TEST(health_records_each_group_of_large_jobs),
         WORLD_TEST(large_job_is_validated_by_workers),
         WORLD_TEST(large_job_is_previewed_by_workers),
         WORLD_TEST(forced_reschedule_is_done_in_parts),
