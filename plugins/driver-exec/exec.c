@@ -54,6 +54,13 @@ static int driver_exec_validate(struct nomad_instance *in, const void *task_conf
                             : nomad_fail(in, -EINVAL, "command is required");
 }
 
+static int driver_exec_prefetch(struct nomad_task *task)
+{
+    const struct exec_config *config = task->config;
+
+    return rooted_prefetch(task, &config->args);
+}
+
 static int driver_exec_start(struct nomad_task *task, struct nomad_network *ret_network)
 {
     const struct exec_config *config = task->config;
@@ -71,7 +78,7 @@ static const struct nomad_driver driver = {
     .task_state = &rooted_state,
     .fingerprint = driver_exec_fingerprint,
     .validate = driver_exec_validate,
-    .prefetch = rooted_prefetch,
+    .prefetch = driver_exec_prefetch,
     .start = driver_exec_start,
     .recover = rooted_recover,
     .stop = rooted_stop,

@@ -130,6 +130,13 @@ static void arguments_add_list(nomad_strings *to, const nomad_strings *strings)
         to->v[to->n++] = strings->v[i];
 }
 
+static int java_prefetch(struct nomad_task *task)
+{
+    const struct java_config *config = task->config;
+
+    return rooted_prefetch(task, &config->args);
+}
+
 static int java_start(struct nomad_task *task, struct nomad_network *ret_network)
 {
     const struct java_config *config = task->config;
@@ -172,7 +179,7 @@ static const struct nomad_driver driver = {
     .task_state = &rooted_state,
     .fingerprint = java_fingerprint,
     .validate = java_validate,
-    .prefetch = rooted_prefetch,
+    .prefetch = java_prefetch,
     .start = java_start,
     .recover = rooted_recover,
     .stop = rooted_stop,

@@ -40,6 +40,7 @@
 
 #define RETRY_MIN (2 * NM_SECOND)
 #define RETRY_MAX (30 * NM_SECOND)
+#define LONG_VARIABLE_BYTES (128u << 10) /* every kernel accepts shorter variables */
 #define UNKNOWN_VALUE "${unknown}" /* see unknown_options in docs/SDK.md */
 
 struct alloc_prefetch_download {
@@ -162,6 +163,25 @@ static const char *task_predict_text(struct task_runner *task, const char *text,
     if (!task_value_is_known(task, nm_value_str(arena, text)))
         return UNKNOWN_VALUE;
     return task_env_replace(task_runner_env(task, arena), arena, text);
+}
+
+/* Returns `env` without the long variables that a hook or an unknown option can shorten
+ * or remove. Their length must not reject the update. */
+static const char *const *task_predict_env(struct task_runner *task,
+                                           const char *const *env, struct nm_arena *arena)
+{
+    bool is_final =
+        !task_lacks_template_env(task) && task_value_is_known(task, task->task->config);
+    size_t count = 0;
+    const char **kept;
+
+    while (env[count])
+        count++;
+    kept = NM_GET_N(arena, count + 1, const char *);
+    for (count = 0; *env; env++)
+        if (strlen(*env) < LONG_VARIABLE_BYTES || (is_final && !strstr(*env, "${")))
+            kept[count++] = *env;
+    return kept;
 }
 
 /* Returns the mounts of volumes, without their sources. The target UNKNOWN_VALUE also
@@ -756,6 +776,7 @@ static void download_call_driver(struct alloc_prefetch_download *download,
         return;
     if (can_be_partial)
         options.user = task_predict_text(task, task->task->user, arena);
+    options.env = task_predict_env(task, options.env, arena);
     options.mounts = task_predict_mounts(task, arena);
     download->handle = driver_task_new(task->plugin, &options, &ev);
     if (alloc_memory_charge(task->alloc, driver_task_get_arena(download->handle), 0,

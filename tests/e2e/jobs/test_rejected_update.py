@@ -153,6 +153,23 @@ def test_launcher_checks_the_process_before_the_stop():
         wait_for_event(agent, update_submit(agent, task), 'Started')
 
 
+def test_node_checks_the_length_of_variables_before_the_stop():
+    agent = Agent().start()
+    old = update_submit(agent, {})
+    wait_for_event(agent, old, 'Started')
+    text = 'x' * (32 * os.sysconf('SC_PAGESIZE'))
+    long, raw = {'Env': {'A': text[2:]}}, {'Driver': 'raw_exec'}
+    script = {'Config': {'command': '/bin/sh', 'args': ['-c', text]}}
+    for task in long, long | raw, script, script | raw:
+        new = f'/v1/allocation/{update_submit(agent, task)}'
+        agent.until(lambda: 'too long' in str(agent.get(new)['TaskStates']), 'refusal')
+        agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+    for task in ({'Env': {'A': text[3:]}},
+                 long | {'Templates': [TEMPLATE | {'EmbeddedTmpl': 'A=short'}]},
+                 long | raw | {'Config': SLEEP | {'denied_envvars': ['A']}}):
+        wait_for_event(agent, update_submit(agent, task), 'Started')
+
+
 def test_launcher_checks_pid_mode_before_the_stop():
     launcher_allow(users='nomad')
     agent = Agent(config='client {\n options = { "user.denylist" = "root" }\n}\n'
