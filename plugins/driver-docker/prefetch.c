@@ -2,6 +2,8 @@
 /* Pulls the image of an update, and finds the mistakes that would make its start fail,
  * while the previous allocation still runs. */
 #include <arpa/inet.h>
+#include <fnmatch.h>
+#include <unistd.h>
 
 #include "common/engine/image_devices.h"
 #include "common/engine/private_images.h"
@@ -101,6 +103,49 @@ static int image_check_volumes(struct nomad_task *task, const char *id,
     return code;
 }
 
+/* Fails if the engine certainly lacks the runtime of the task. */
+static int runtime_check(struct nomad_task *task, const struct config *config)
+{
+    const struct settings *settings = task->instance->config;
+    const char *name = *config->runtime ? config->runtime : settings->nvidia_runtime;
+    struct http_answer info = { 0 };
+    const json_t *runtimes = NULL;
+    bool is_missing;
+
+    /* Docker does not list the shims of containerd, whose names have dots. */
+    if ((!*config->runtime && !task_get_gpus(task)) || strchr(config->runtime, '.'))
+        return 0;
+    if (engine_request(task, task->instance, "GET", NULL, &info, "/info") == 0)
+        runtimes = json_object_get(info.json, "Runtimes");
+    /* An engine that only imitates Docker can ignore the option. */
+    is_missing = json_object_get(runtimes, "io.containerd.runc.v2") &&
+                 !json_object_get(runtimes, name);
+    answer_done(&info);
+    if (!is_missing)
+        return 0;
+    return nomad_fail(task, -ENOENT,
+                      "requested docker runtime \"%s\" was not found; install it on the "
+                      "node, and add it to the runtimes of the Docker Engine",
+                      name);
+}
+
+/* Fails if a seccomp profile of the node is missing. A template or an artifact can still
+ * write a profile in the folder of the allocation. */
+static int profiles_check(struct nomad_task *task, const nomad_strings *options)
+{
+    for (uint32_t i = 0; i < options->n; i++) {
+        const char *option = options->v[i], *path = strchr(option, '/');
+
+        if (fnmatch("seccomp[=:]/*", option, 0) == 0 && !strstr(path, task->alloc_id) &&
+            access(path, F_OK) < 0 && errno == ENOENT)
+            return nomad_fail(task, -ENOENT,
+                              "the seccomp profile %s does not exist on the node; create "
+                              "the file, or correct security_opt",
+                              path);
+    }
+    return 0;
+}
+
 /* Returns a copy without the options whose checks depend on an unknown value. */
 static struct config config_select_known(const struct config *config)
 {
@@ -147,6 +192,11 @@ int image_prefetch(struct nomad_task *task)
             code = -EINVAL;
         image_release(task->instance, id);
     }
+    /* These failures count as downloads, because an earlier task can repair them. */
+    if (code == 0)
+        code = runtime_check(task, config);
+    if (code == 0)
+        code = profiles_check(task, &config->security_opt);
     free(id);
     json_decref(targets);
     json_decref(request);

@@ -55,6 +55,7 @@ struct alloc_prefetch_download {
     struct plugin_request *connect_request; /* precedes delegation_request */
     struct policy_request *delegation_request;
     struct plugin_request *device_request;
+    nomad_map device_env;    /* valid only during download_on_container_device() */
     uint32_t next_device;    /* index of the group of devices to check next */
     bool is_partial;         /* `handle` has only the known values of the config */
     bool needs_credentials;  /* decided before the first attempt has read any */
@@ -500,6 +501,8 @@ static size_t download_cancel_checks(struct alloc_prefetch_download *download)
 }
 
 static void download_check_next_device(struct alloc_prefetch_download *download);
+static void download_call_driver(struct alloc_prefetch_download *download,
+                                 bool can_be_partial);
 
 static void download_on_policy(const struct launcher_answer *answer, void *arg)
 {
@@ -552,6 +555,32 @@ static void download_on_device(const struct nm_error *error,
     download_finish(download);
 }
 
+/* Calls the driver again, because the variables of a device can select a runtime. */
+static void download_on_container_device(const struct nm_error *error,
+                                         const struct device_grant *grant, void *arg)
+{
+    struct alloc_prefetch_download *download = arg;
+
+    download->device_request = NULL;
+    if (!error && grant->env.n) {
+        download->device_env = grant->env;
+        download_call_driver(download,
+                             *plugin_fact(download->task->plugin, FACT_UNKNOWN_OPTIONS));
+        download->device_env = (nomad_map){ 0 };
+    }
+    if (!download->handle)
+        download_check_next_device(download);
+    download_finish(download);
+}
+
+/* Returns true if the task is a container on this node, with only known options. */
+static bool task_is_known_container(struct task_runner *task)
+{
+    return plugin_driver_isolation(task->plugin) == NOMAD_FS_IMAGE &&
+           !(plugin_driver_flags(task->plugin) & NOMAD_RUNS_ELSEWHERE) &&
+           task_value_is_known(task, task->task->config);
+}
+
 /* Returns true if the launcher creates the root folders of the driver's tasks. A hardened
  * driver can request such a folder although its tasks use the paths of the node. */
 static bool driver_uses_launcher_root(const struct plugin *driver)
@@ -571,15 +600,18 @@ static void download_check_next_device(struct alloc_prefetch_download *download)
     const struct nm_allocated_device_resource *group =
         hook_devices_get_unused(task, download->next_device++);
     struct plugin *plugin = group ? devices_plugin(task->alloc->client, group) : NULL;
+    bool is_container;
 
+    if (!plugin || task->alloc->prefetch->must_repeat)
+        return;
+    is_container = task_is_known_container(task);
     /* The launcher has no policy for root. */
-    if (!plugin || geteuid() == 0 || task->alloc->prefetch->must_repeat ||
-        !driver_uses_launcher_root(task->plugin))
+    if (!is_container && (geteuid() == 0 || !driver_uses_launcher_root(task->plugin)))
         return;
     task->alloc->prefetch->running++;
-    download->device_request =
-        plugin_device_reserve(plugin, &(struct device_selection){ group->device_ids },
-                              download_on_device, download);
+    download->device_request = plugin_device_reserve(
+        plugin, &(struct device_selection){ group->device_ids },
+        is_container ? download_on_container_device : download_on_device, download);
 }
 
 /* Lets the launcher check the task once the client and the driver have accepted it. */
@@ -593,7 +625,6 @@ static void download_check_policy(struct alloc_prefetch_download *download)
     if (download->user_check || download->handle || task->alloc->prefetch->must_repeat ||
         !plugin_driver_prefetches(task->plugin))
         return;
-    download->next_device = 0;
     if (plugin_driver_isolation(task->plugin) != NOMAD_FS_CHROOT) {
         download_check_next_device(download);
         return;
@@ -642,9 +673,6 @@ static void prefetch_check_network(struct alloc_runner *alloc)
         alloc_network_check_policy(alloc, download_on_policy, download->network_request);
     }
 }
-
-static void download_call_driver(struct alloc_prefetch_download *download,
-                                 bool can_be_partial);
 
 /* Calls the driver only for an accepted user, so that a task has one reason to fail. */
 static void download_on_user(const struct nm_error *error, void *arg)
@@ -777,6 +805,7 @@ static void download_call_driver(struct alloc_prefetch_download *download,
     if (can_be_partial)
         options.user = task_predict_text(task, task->task->user, arena);
     options.env = task_predict_env(task, options.env, arena);
+    options.device_env = download->device_env;
     options.mounts = task_predict_mounts(task, arena);
     download->handle = driver_task_new(task->plugin, &options, &ev);
     if (alloc_memory_charge(task->alloc, driver_task_get_arena(download->handle), 0,
@@ -847,6 +876,7 @@ static void download_check_metadata(struct alloc_prefetch_download *download)
 
 static void download_start(struct alloc_prefetch_download *download)
 {
+    download->next_device = 0;
     download_start_image(download);
     download_check_metadata(download);
     download_start_artifacts(download);

@@ -145,11 +145,17 @@ def test_container_with_device():
     agent.until(lambda: 'requested docker runtime "nvidia" was not found' in str(agent.allocs('without')),
             'an event that names the missing runtime')
     agent.cli('job', 'stop', '-detach', '-purge', 'without')
+    plain_job_submit(agent, 'with', SCRIPT, kind='service')
+    old = agent.wait_for_alloc('with')['ID']
+    job_submit(agent, 'with', 'docker', config=run_it)
+    agent.until(lambda: '"nvidia" was not found' in str(agent.allocs('with')), 'refusal')
+    agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
     engine.stop()
     config.write_text(json.dumps({'runtimes': {'nvidia': {'path': 'runc'}}}))
     engine.start()
     job_submit(agent, 'with', 'docker', config=run_it + '\n}\n env {\n NVIDIA_VISIBLE_DEVICES = "all"')
-    agent.wait_for_alloc('with')
+    agent.until(lambda: [a['JobVersion'] for a in agent.allocs('with', 'running')] == [2],
+                'the last version')
     c = json.loads(engine.run_client('inspect', engine.run_client('ps', '-q')))[0]
     check_equal(c['HostConfig']['Runtime'], 'nvidia')
     check_equal([line for line in c['Config']['Env'] if line.startswith('NVIDIA_VISIBLE')], ['NVIDIA_VISIBLE_DEVICES=GPU-big'])

@@ -135,6 +135,7 @@ static struct world {
     struct nomad_mock *mock;
     struct nomad_task *task;
     int pull_count;
+    const char *info; /* the engine's description of itself, or NULL */
     void *allocations[32];
     size_t allocation_count;
 } world;
@@ -156,7 +157,10 @@ static int engine_answer(void *unused, const struct nomad_http_request *request,
     response->status = strstr(request->url, "/exists") ? 204 : 200;
     if (!is_pull && !world.pull_count && strstr(request->url, "missing"))
         response->status = 404;
-    nomad_mock_body(response, "{\"ApiVersion\": \"1.44\", \"Id\": \"sha256:0\"}");
+    if (world.info && strstr(request->url, "/info"))
+        nomad_mock_body(response, world.info);
+    else
+        nomad_mock_body(response, "{\"ApiVersion\": \"1.44\", \"Id\": \"sha256:0\"}");
     return 0;
 }
 
@@ -453,6 +457,43 @@ static void only_the_scheduler_assigns_gpus(void **state)
     hardened_task_done();
 }
 
+#ifdef DRIVER_docker
+static void missing_parts_of_the_node_fail_before_the_start(void **state)
+{
+    static const char docker[] = "{\"Runtimes\":{\"io.containerd.runc.v2\":0,\"a\":0}}";
+    static const struct {
+        const char *option, *value, *info;
+        int code;
+    } cases[] = {
+        { "runtime", "nvidia", docker, -ENOENT },
+        { "runtime", "a", docker, 0 },
+        { "runtime", "io.containerd.kata.v2", docker, 0 },
+        { "runtime", "nvidia", "{\"Runtimes\":{\"crun\":0}}", 0 },
+        { "runtime", "nvidia", NULL, 0 },
+        { "security_opt", "seccomp=/nonexistent/profile", NULL, -ENOENT },
+        { "security_opt", "seccomp=/nonexistent/own-id/local/profile", NULL, 0 },
+        { "security_opt", "seccomp=/dev/null", NULL, 0 },
+        { "security_opt", "seccomp:unconfined", NULL, 0 },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        hardened_task_init();
+        world.settings.hardened = false;
+        world.info = cases[i].info;
+        world.task->alloc_dir = "";
+        world.task->alloc_id = "own-id";
+        option_set(&settings_schema, &world.settings, "allow_runtimes", cases[i].value);
+        option_set(&settings_schema, &world.settings, "allow_security_opts",
+                   cases[i].value);
+        option_set(&config_schema, &world.config, cases[i].option, cases[i].value);
+        if (image_prefetch(world.task) != cases[i].code)
+            fail_msg("case %zu: %s", i, nomad_mock_reason(world.mock));
+        hardened_task_done();
+    }
+}
+#endif
+
 static void images_of_the_node_are_not_pulled(void **state)
 {
     (void)state;
@@ -540,6 +581,9 @@ int main(void)
         cmocka_unit_test(malformed_values_fail_before_the_start),
         cmocka_unit_test(listed_cdi_name_reaches_the_engine),
         cmocka_unit_test(only_the_scheduler_assigns_gpus),
+#ifdef DRIVER_docker
+        cmocka_unit_test(missing_parts_of_the_node_fail_before_the_start),
+#endif
         cmocka_unit_test(images_of_the_node_are_not_pulled),
         cmocka_unit_test(only_listed_registries_are_asked),
         cmocka_unit_test(default_registries_are_hosted_services),
