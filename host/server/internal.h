@@ -116,6 +116,9 @@ struct server {
     struct nm_list
         client_proposals; /* proposals that a client waits for, the oldest first */
     struct nm_timer asked_timer;
+    /* estimated memory of the proposals that are not applied yet (propose.c) */
+    struct nm_map *proposed_bytes; /* int64_t by namespace */
+    int64_t all_proposed_bytes;
     /* large proposals that a worker thread is encoding (propose.c) */
     struct nm_list written;
     /* the large entry that a worker thread is decoding (propose.c), or NULL */

@@ -18,6 +18,8 @@
 #define FULL_DISK_CHECK_NS NM_SECOND
 /* initial size of the buffer: most entries are encoded without growing it */
 #define ENTRY_USUAL_BYTES 2000u
+/* least memory that a proposal reserves: small rows are larger than their entries */
+#define RESERVED_MIN_BYTES 1024u
 
 struct pending_proposal {
     struct server *server;
@@ -28,12 +30,105 @@ struct pending_proposal {
     bool applied;
     int64_t began;         /* monotonic time */
     struct fsm_result res; /* holds a reference to `obj` */
+    char *namespace;       /* the namespace that grows, or NULL */
+    int64_t reserved_bytes;
 };
+
+static const struct nm_job *command_get_job(enum fsm_command cmd, const void *obj)
+{
+    const struct nm_job_register_request *request = NULL;
+
+    if (cmd == FSM_job_register)
+        request = obj;
+    else if (cmd == FSM_job_rollout)
+        request = ((const struct nm_rollout_register_request *)obj)->request;
+    return request ? request->job : NULL;
+}
+
+/* Returns the namespace to which a command of a user adds data, or NULL. */
+static const char *command_get_namespace(enum fsm_command cmd, const void *obj)
+{
+#define REQUEST(T) ((const struct T *)obj)
+#define OF(row) ((row) ? (row)->namespace : NULL)
+#define OF_FIRST(T, list) ((list).n ? OF(NM_AT(T, list, 0)) : NULL)
+    const struct nm_job *job = command_get_job(cmd, obj);
+
+    switch ((int)cmd) {
+    case FSM_job_deregister:
+        return REQUEST(nm_job_deregister_request)->opt.namespace;
+    case FSM_job_tag_version:
+        return REQUEST(nm_job)->namespace;
+    case FSM_scaling_event:
+        return REQUEST(nm_scaling_event_request)->namespace;
+    case FSM_variable_apply:
+        return OF(REQUEST(nm_var_apply_state_request)->var);
+    case FSM_recommendation_upsert:
+        return OF(REQUEST(nm_recommendation_upsert_request)->recommendation);
+    case FSM_host_volume_put:
+        return OF(REQUEST(nm_host_volume_create_request)->volume);
+    case FSM_csi_volume_register:
+        return OF_FIRST(nm_csi_volume, REQUEST(nm_csi_volume_register_request)->volumes);
+    case FSM_services_upsert:
+        return OF_FIRST(nm_service_registration,
+                        REQUEST(nm_service_registration_upsert_request)->services);
+    case FSM_eval_update:
+        return OF_FIRST(nm_eval, REQUEST(nm_eval_update_request)->evals);
+    case FSM_alloc_desired_transition:
+        return OF_FIRST(nm_eval,
+                        REQUEST(nm_alloc_update_desired_transition_request)->evals);
+    case FSM_deployment_status:
+        return OF(REQUEST(nm_deployment_status_update_request)->eval);
+    case FSM_deployment_promote:
+        return OF(REQUEST(nm_apply_deployment_promote_request)->eval);
+    case FSM_deployment_alloc_health:
+        return OF(REQUEST(nm_apply_deployment_alloc_health_request)->eval);
+    default:
+        return OF(job);
+    }
+#undef OF_FIRST
+#undef OF
+#undef REQUEST
+}
+
+/* Sets the bytes with which the proposal counts toward the size of its namespace. */
+static void pending_set_reserved(struct pending_proposal *proposal, int64_t bytes)
+{
+    struct server *server = proposal->server;
+    int64_t change = bytes - proposal->reserved_bytes, *sum;
+
+    if (!proposal->namespace || !change)
+        return;
+    sum = nm_map_get(server->proposed_bytes, proposal->namespace);
+    if (!sum) {
+        sum = nm_alloc(sizeof *sum);
+        nm_map_put(server->proposed_bytes, proposal->namespace, sum);
+    }
+    proposal->reserved_bytes = bytes;
+    server->all_proposed_bytes += change;
+    *sum += change;
+    if (*sum == 0)
+        free(nm_map_del(server->proposed_bytes, proposal->namespace));
+}
+
+/* Reserves memory before the command is encoded. A job can need much more memory than
+ * its entry. pending_submit() raises the reservation to the size of the entry. */
+static void pending_reserve(struct pending_proposal *proposal, enum fsm_command cmd,
+                            const void *obj)
+{
+    const char *name = command_get_namespace(cmd, obj);
+    const struct nm_job *job = command_get_job(cmd, obj);
+    size_t bytes = RESERVED_MIN_BYTES + (job ? nm_arena_size(nm_arena_of(job)) : 0);
+
+    proposal->namespace = name ? nm_strdup(name) : NULL;
+    pending_set_reserved(proposal, (int64_t)bytes);
+}
 
 static void pending_done(void *arg, const struct nm_error *error, uint64_t index)
 {
     struct pending_proposal *proposal = arg;
 
+    pending_set_reserved(proposal, 0);
+    free(proposal->namespace);
     if (proposal->asked)
         nm_list_del(&proposal->link);
     env_measure(proposal->server->env, NM_M_RAFT_APPLY, NULL, NULL, 1);
@@ -136,8 +231,11 @@ int server_check_namespace_size(const struct server *server, const char *namespa
                                 enum server_growth growth, struct nm_error *error)
 {
     int64_t limit = server->o.namespace_bytes_max;
-    int64_t bytes = store_namespace_bytes(server->store, namespace);
-    int64_t other_bytes = store_all_namespace_bytes(server->store) - bytes;
+    const int64_t *proposed = nm_map_get(server->proposed_bytes, nm_s(namespace));
+    int64_t bytes =
+        store_namespace_bytes(server->store, namespace) + (proposed ? *proposed : 0);
+    int64_t other_bytes =
+        store_all_namespace_bytes(server->store) + server->all_proposed_bytes - bytes;
 
     if (limit <= 0)
         return 0;
@@ -161,16 +259,11 @@ int server_check_namespace_size(const struct server *server, const char *namespa
 static int command_check_limits(struct server *server, enum fsm_command cmd,
                                 const void *obj, struct nm_error *reterr)
 {
-    const struct nm_job_register_request *req = NULL;
+    const struct nm_job *job = command_get_job(cmd, obj);
 
     if (server_check_record_limits(server, cmd, obj, reterr) < 0)
         return reterr->code;
-    if (cmd == FSM_job_register)
-        req = obj;
-    else if (cmd == FSM_job_rollout)
-        req = ((const struct nm_rollout_register_request *)obj)->request;
-    return req && req->job ? jobspec_check_count(req->job, server->o.admission, reterr)
-                           : 0;
+    return job ? jobspec_check_count(job, server->o.admission, reterr) : 0;
 }
 
 static void pending_submit(struct pending_proposal *proposal, struct nm_buf *buf,
@@ -192,6 +285,7 @@ static void pending_submit(struct pending_proposal *proposal, struct nm_buf *buf
         pending_refuse(proposal);
         return;
     }
+    pending_set_reserved(proposal, NM_MAX(proposal->reserved_bytes, (int64_t)buf->n));
     if (asked)
         pending_add_waiting(proposal);
     consensus_submit(server->consensus, buf, pending_done, proposal);
@@ -257,6 +351,7 @@ static void pending_propose(struct pending_proposal *proposal, enum fsm_command 
         pending_refuse(proposal);
         return;
     }
+    pending_reserve(proposal, cmd, obj);
     nm_buf_reserve(&buf, ENTRY_USUAL_BYTES);
     if (server_cluster_speaks(proposal->server, SERVER_SPEAKS_COMPACT))
         command_encode_compact(proposal->server, cmd, schema, obj, &buf);
@@ -323,6 +418,7 @@ void server_propose_large(struct server *server, enum fsm_command cmd,
         pending_refuse(proposal);
         return;
     }
+    pending_reserve(proposal, cmd, obj);
     encoder = nm_alloc(sizeof *encoder);
     encoder->proposal = proposal;
     encoder->cmd = cmd;
@@ -427,6 +523,7 @@ static void entry_finish_apply(struct server *server, uint64_t index, uint8_t cm
         facts_report(server, index, facts);
     }
     if (proposal) {
+        pending_set_reserved(proposal, 0);
         proposal->applied = true;
         proposal->res = *res;
         proposal->res.obj = res->obj ? nm_ref_(res->obj) : NULL;

@@ -466,6 +466,7 @@ int server_new(struct nm_env *env, const struct server_options *options,
     server->env = env;
     server->rpc = rpc;
     server->arena = nm_arena_new();
+    server->proposed_bytes = nm_map_new();
     nm_list_init(&server->refused);
     nm_list_init(&server->written);
     nm_list_init(&server->client_proposals);
@@ -566,6 +567,7 @@ void server_free(struct server *server)
     store_free(server->store);
     fsm_baseline_free(server->baseline);
     env_timer_cancel(server->env, &server->leader_retry);
+    nm_map_free(server->proposed_bytes);
     nm_arena_free(server->arena);
     free(server);
 }

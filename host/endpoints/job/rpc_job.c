@@ -430,7 +430,16 @@ static bool registration_compare(struct endpoint_call *call)
 static bool registration_propose(struct endpoint_call *call)
 {
     struct job_registration *registration = call->state;
+    enum server_growth growth =
+        registration->old ? SERVER_GROWTH_UPDATE : SERVER_GROWTH_NEW;
+    struct nm_error error = { 0 };
 
+    /* Other requests can have used the space since the admission. */
+    if (server_check_namespace_size(call->server, registration->req->job->namespace,
+                                    growth, &error) < 0) {
+        endpoint_fail(call, &error);
+        return false;
+    }
     if (registration->same) {
         registration_evaluate_unchanged(call, registration->old);
         return false;

@@ -169,23 +169,15 @@ static bool namespace_has_space(const struct server *server, const char *name)
     return server_check_namespace_size(server, name, SERVER_GROWTH_NEW, NM_UNREAD) == 0;
 }
 
-static void periodic_schedule(struct periodic_launcher *launcher);
-
 /* [P5] Records the result of a launch. `error` is NULL after a success. */
-static void launch_record_result(const struct periodic_launch *launch,
-                                 const struct nm_error *error)
+static void periodic_record_result(struct periodic_launcher *launcher,
+                                   struct periodic_job *job, const struct nm_error *error)
 {
-    struct periodic_launcher *launcher = launch->launcher;
-    struct periodic_job *job = nm_map_get(launcher->jobs, launch->key);
-
-    if (!job || (!error && !job->failure))
+    if (!error && !job->failure)
         return;
     free(job->failure);
     job->failure = error ? nm_strdup(error->what) : NULL;
-    job->waits_for_space = error && !namespace_has_space(launcher->server, job->ns);
     launcher->on_failure(launcher->server, job->ns, job->id);
-    if (!launcher->timer.armed)
-        periodic_schedule(launcher);
 }
 
 void periodic_watch_failures(struct server *server, periodic_failure_cb *callback)
@@ -211,11 +203,14 @@ static void launch_on_applied(void *arg, const struct nm_error *error, uint64_t 
     struct periodic_launch *launch = arg;
     struct pending_launches *launches =
         nm_map_get(launch->launcher->pending, launch->key);
+    struct periodic_job *listed = nm_map_get(launch->launcher->jobs, launch->key);
 
     if (--launches->n == 0)
         free(nm_map_del(launch->launcher->pending, launch->key));
-    if (!error || !launch->cb) /* The caller of a forced launch receives its error. */
-        launch_record_result(launch, error);
+    /* The caller of a forced launch receives its error. If the job waits for space, a
+     * later launch was refused. */
+    if (listed && !listed->waits_for_space && (!error || !launch->cb))
+        periodic_record_result(launch->launcher, listed, error);
     if (launch->cb)
         launch->cb(launch->arg, error, index, res);
     else if (error)
@@ -281,6 +276,28 @@ static int64_t child_find_free_second(struct server *server, const struct nm_job
         if (!store_job(server->store, parent->namespace, id))
             return at * NM_SECOND;
     }
+}
+
+/* [P5] Launches a child of a listed job. Returns false if its namespace is full. */
+static bool periodic_try_launch(struct periodic_launcher *launcher,
+                                const struct nm_job *job, int64_t at_ns)
+{
+    _cleanup_free_ char *key = nm_asprintf("%s\n%s", job->namespace, job->id);
+    struct periodic_job *listed = nm_map_get(launcher->jobs, key);
+    struct server *server = launcher->server;
+    struct nm_error error = { 0 };
+
+    assert(listed);
+    if (server_check_namespace_size(server, listed->ns, SERVER_GROWTH_NEW, &error) < 0) {
+        log_warn("periodic", "a periodic launch was not applied", "job", job->id,
+                 "reason", error.what, NULL);
+        listed->waits_for_space = true;
+        periodic_record_result(launcher, listed, &error);
+        return false;
+    }
+    child_launch(server, job, child_find_free_second(server, job, at_ns), NULL, NULL,
+                 NULL);
+    return true;
 }
 
 /* ---- list of periodic jobs --------------------------------------------------------- */
@@ -369,9 +386,8 @@ static void periodic_launch_all(struct periodic_launcher *launcher,
 
         /* The launch that reaches CATCH_UP_MAX uses the current time, so that the next
          * leader skips the remaining missed launches. */
-        child_launch(launcher->server, job,
-                     child_find_free_second(launcher->server, job, last ? now : at), NULL,
-                     NULL, NULL);
+        if (!periodic_try_launch(launcher, job, last ? now : at))
+            return;
         if (last) {
             log_warn(
                 "periodic",
@@ -400,23 +416,20 @@ static void periodic_launch_due(struct periodic_launcher *launcher,
                   "job", j->id, "namespace", j->namespace, NULL);
         return;
     }
-    child_launch(launcher->server, j, child_find_free_second(launcher->server, j, at),
-                 NULL, NULL, NULL);
+    periodic_try_launch(launcher, j, at);
 }
 
-static void periodic_launch_missed(struct periodic_launcher *launcher,
+static bool periodic_launch_missed(struct periodic_launcher *launcher,
                                    const struct nm_job *job);
 
 /* [P5] Makes up for the refused launches if the namespace has space again. */
 static void periodic_retry(struct periodic_launcher *launcher,
                            struct periodic_job *listed, const struct nm_job *job)
 {
-    if (!namespace_has_space(launcher->server, listed->ns) ||
-        pending_launches_get(launcher->server, job))
+    if (!namespace_has_space(launcher->server, listed->ns))
         return;
     listed->waits_for_space = false;
-    periodic_launch_missed(launcher, job);
-    if (pending_launches_get(launcher->server, job)) /* This includes a due launch. */
+    if (periodic_launch_missed(launcher, job)) /* This includes a due launch. */
         listed->next = periodic_find_next_launch(launcher, job);
 }
 
@@ -478,6 +491,8 @@ int periodic_force(struct server *server, const struct nm_job *job, char ret_eva
     /* [P5] The record of this launch would hide the refused ones. */
     if (listed->waits_for_space && nm_streq(stored->periodic->catch_up, "all"))
         periodic_retry(launcher, listed, stored);
+    else if (namespace_has_space(server, listed->ns))
+        listed->waits_for_space = false;
     child_launch(server, job, child_find_free_second(server, job, server_now(server)),
                  ret_eval_id, cb, arg);
     return 0;
@@ -485,21 +500,25 @@ int periodic_force(struct server *server, const struct nm_job *job, char ret_eva
 
 /* ---- leadership -------------------------------------------------------------------- */
 
-static void periodic_launch_missed(struct periodic_launcher *launcher,
+/* Applies catch_up. Returns false if no launch is needed. */
+static bool periodic_launch_missed(struct periodic_launcher *launcher,
                                    const struct nm_job *job)
 {
     const struct nm_periodic_launch *launch =
         store_periodic_launch(launcher->server->store, job->namespace, job->id);
-    int64_t now = server_now(launcher->server), missed;
+    const struct pending_launches *pending = pending_launches_get(launcher->server, job);
+    int64_t now = server_now(launcher->server), after_ns, missed;
 
     if (!launch)
-        return;
+        return false;
     /* Before this version, the job can have had other times, or have been disabled. */
-    missed = nm_time_to_ns(jobspec_periodic_next(
-        job, NM_MAX(nm_time_to_ns(launch->launch), job->submit_time)));
+    after_ns = NM_MAX(nm_time_to_ns(launch->launch), job->submit_time);
+    if (pending)
+        after_ns = NM_MAX(after_ns, pending->last * NM_SECOND);
+    missed = nm_time_to_ns(jobspec_periodic_next(job, after_ns));
     if (!missed || missed > now || nm_streq(job->periodic->catch_up, "none") ||
         launch_would_overlap(launcher->server, job))
-        return;
+        return false;
     log_info("periodic",
              "launched late, because the cluster had no leader or no space at the "
              "scheduled time",
@@ -507,9 +526,8 @@ static void periodic_launch_missed(struct periodic_launcher *launcher,
     if (nm_streq(job->periodic->catch_up, "all"))
         periodic_launch_all(launcher, job, missed);
     else
-        child_launch(launcher->server, job,
-                     child_find_free_second(launcher->server, job, now), NULL, NULL,
-                     NULL);
+        periodic_try_launch(launcher, job, now);
+    return true;
 }
 
 static void periodic_restore_job(void *arg, const void *row)

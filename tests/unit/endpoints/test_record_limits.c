@@ -688,6 +688,7 @@ static void namespaces_share_the_default_limit(void **state)
     int count = 0;
 
     server->store = store_new();
+    server->proposed_bytes = nm_map_new();
     options->namespace_bytes_max = LARGE_BYTES;
     options->namespaces_share_bytes = true;
     store_begin(server->store, 1);
@@ -705,6 +706,7 @@ static void namespaces_share_the_default_limit(void **state)
     }
     store_end(server->store);
     store_free(server->store);
+    nm_map_free(server->proposed_bytes);
     free(server);
 }
 
@@ -737,6 +739,75 @@ static void repairs_have_their_own_reserve(void **state)
     job_deregister(world, "web", false);
 }
 
+static void concurrent_requests_share_the_space(void **state)
+{
+    struct world *world = *state;
+    const char *text = text_new(world, 'm', LARGE_BYTES / 2);
+    struct nm_job *parent = parent_new(world, "parent", "\"ParameterizedJob\":{}");
+    const enum rpc_method_id methods[] = { RPC_job_register, RPC_job_dispatch,
+                                           RPC_variables_apply };
+
+    nm_map_set(nm_arena_of(parent), &parent->meta, "k", text);
+    job_submit(world, parent);
+    for (size_t kind = 0; kind < NM_COUNT(methods); kind++) {
+        int64_t before = world_get_bytes(world);
+
+        world_set_limit(world, before + LARGE_BYTES);
+        for (size_t i = 1; i <= 12; i++) {
+            const char *id = text_new(world, 'j', i);
+            struct nm_job_register_request *web = registration_new(world, id, "g");
+            struct nm_job_dispatch_request *child = REQ(world, nm_job_dispatch_request);
+            struct nm_variables_apply_request *apply =
+                REQ(world, nm_variables_apply_request);
+            const void *requests[] = { web, child, apply };
+
+            nm_map_set(nm_arena_of(web->job), &web->job->meta, "k", text);
+            child->job_id = "parent";
+            apply->op = "set";
+            apply->var = REQ(world, nm_variable_decrypted);
+            apply->var->path = id;
+            nm_map_set(nm_arena_of(apply), &apply->var->items, "k", text);
+            world_send(world, methods[kind], requests[kind]);
+        }
+        world_advance(world, 5 * NM_SECOND);
+        assert_in_range(world_get_bytes(world) - before, LARGE_BYTES / 2,
+                        2 * LARGE_BYTES);
+    }
+}
+
+/* Registers the job "cron", whose launches are refused in the following minutes. */
+static struct nm_job *periodic_job_starve(struct world *world, const char *catch_up,
+                                          int minutes)
+{
+    struct nm_job *job =
+        parent_new(world, "cron", "\"Periodic\":{\"Spec\":\"* * * * *\"}");
+
+    world_advance(world, 90 * NM_SECOND - server_now(world->server) % NM_MINUTE);
+    job->periodic->catch_up = catch_up;
+    job_submit(world, job);
+    world_set_limit(world, 1);
+    world_advance(world, minutes * NM_MINUTE);
+    return job;
+}
+
+static int64_t world_count_launches(const struct world *world)
+{
+    return store_summary(world->server->store, "default", "cron")->children->pending;
+}
+
+static void catch_up_pauses_at_the_limit(void **state)
+{
+    struct world *world = *state;
+
+    periodic_job_starve(world, "all", 3);
+    world_set_limit(world, world_get_bytes(world) + 1000);
+    world_advance(world, NM_MINUTE);
+    assert_int_equal(world_count_launches(world), 1);
+    world_set_limit(world, 0);
+    world_advance(world, NM_MINUTE);
+    assert_int_equal(world_count_launches(world), 5);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -759,6 +830,8 @@ int main(void)
         WORLD_TEST(child_counts_with_shared_groups),
         WORLD_TEST(namespaces_share_the_default_limit),
         WORLD_TEST(repairs_have_their_own_reserve),
+        WORLD_TEST(concurrent_requests_share_the_space),
+        WORLD_TEST(catch_up_pauses_at_the_limit),
         cmocka_unit_test(containers_have_room_for_accepted_objects),
     };
 
