@@ -234,16 +234,19 @@ int server_check_namespace_size(const struct server *server, const char *namespa
     const int64_t *proposed = nm_map_get(server->proposed_bytes, nm_s(namespace));
     int64_t bytes =
         store_namespace_bytes(server->store, namespace) + (proposed ? *proposed : 0);
-    int64_t other_bytes =
-        store_all_namespace_bytes(server->store) + server->all_proposed_bytes - bytes;
+    int64_t total = store_all_namespace_bytes(server->store) + server->all_proposed_bytes;
+    /* One other namespace fits beside this one, even if it uses all of its reserves. */
+    int64_t total_percent = (int64_t)growth + SERVER_GROWTH_REPAIR;
+    bool fits = bytes * 100 / growth < limit;
 
     if (limit <= 0)
         return 0;
-    /* A namespace gets half of what the others leave of twice the limit. This bounds the
-     * sum, and leaves space for a small namespace. */
-    if (server->o.namespaces_share_bytes)
-        limit = NM_MAX(limit - other_bytes / 2, 0);
-    if (bytes * 100 / growth < limit)
+    if (fits && server->o.namespaces_share_bytes && total * 100 / total_percent >= limit)
+        return nm_fail_http(error, 400,
+                            "all namespaces together use too much of the server's "
+                            "memory: ask the operator to purge jobs, to run \"nomad "
+                            "system gc\" or to set server.namespace_max_size");
+    if (fits)
         return 0;
     return nm_fail_http(error, 400,
                         "namespace \"%.128s\" uses %lld bytes of the server's memory; "

@@ -147,7 +147,7 @@ struct server_options {
     size_t source_max;           /* bytes of a submitted job source [1 MB] */
     int job_versions;            /* versions that are kept of each job [6] */
     int64_t namespace_bytes_max; /* limit of store_namespace_bytes() [no limit] */
-    bool namespaces_share_bytes; /* the other namespaces lower this limit */
+    bool namespaces_share_bytes; /* the sum of all namespaces has a limit, too */
     /* work units of the scheduler in one loop iteration (fiber_queue.h) [about 1 ms] */
     uint32_t slice;
     uint32_t plan_part;     /* most allocations of a plan in one log entry [24] */

@@ -684,7 +684,14 @@ static void namespaces_share_the_default_limit(void **state)
 {
     struct server *server = nm_alloc(sizeof *server);
     struct server_options *options = (void *)(uintptr_t)server_get_options(server);
-    const char *const names[] = { "a", "b", "c", "d" };
+    /* "a" takes all that it can get, and "b" still has its limit and its reserves. */
+    const struct {
+        const char *name;
+        enum server_growth growth;
+        int percent;
+    } steps[] = { { "a", SERVER_GROWTH_REPAIR, 150 }, { "b", SERVER_GROWTH_NEW, 100 },
+                  { "c", SERVER_GROWTH_NEW, 0 },      { "b", SERVER_GROWTH_UPDATE, 125 },
+                  { "b", SERVER_GROWTH_REPAIR, 150 }, { "c", SERVER_GROWTH_REPAIR, 0 } };
     int count = 0;
 
     server->store = store_new();
@@ -692,17 +699,17 @@ static void namespaces_share_the_default_limit(void **state)
     options->namespace_bytes_max = LARGE_BYTES;
     options->namespaces_share_bytes = true;
     store_begin(server->store, 1);
-    for (size_t i = 0; i < NM_COUNT(names); i++) {
-        while (!server_check_namespace_size(server, names[i], SERVER_GROWTH_NEW,
+    for (size_t i = 0; i < NM_COUNT(steps); i++) {
+        while (!server_check_namespace_size(server, steps[i].name, steps[i].growth,
                                             NM_UNREAD)) {
             struct nm_eval *eval = world_keep(*state, NM_MAKE(nm_eval));
 
             eval->id = nm_arena_printf(nm_arena_of(eval), "%d", count++);
-            eval->namespace = names[i];
+            eval->namespace = steps[i].name;
             store_put(server->store, STORE_EVALS, eval);
         }
-        assert_in_range(store_namespace_bytes(server->store, names[i]),
-                        (LARGE_BYTES >> i) - 1000, (LARGE_BYTES >> i) + 1000);
+        assert_true(llabs(store_namespace_bytes(server->store, steps[i].name) -
+                          LARGE_BYTES / 100 * steps[i].percent) < 1000);
     }
     store_end(server->store);
     store_free(server->store);
