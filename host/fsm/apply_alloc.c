@@ -127,6 +127,23 @@ static bool alloc_keeps_job(const struct nm_alloc *alloc, const struct nm_alloc 
                            alloc->job->create_index == old->job->create_index);
 }
 
+/* Returns the job object for a placement. Each change of a job's status creates a new
+ * object, and a snapshot contains all that allocations hold. A job that keeps failing
+ * would fill it, so a replacement takes the equivalent object of its predecessor. */
+static const struct nm_job *alloc_choose_job(struct fsm_tx *tx,
+                                             const struct nm_alloc *alloc)
+{
+    const struct nm_job *job = job_find_stored(tx, alloc->job);
+    const struct nm_alloc *previous;
+
+    if (nm_empty(alloc->previous_allocation))
+        return job;
+    previous = store_alloc(tx->store, alloc->previous_allocation);
+    if (alloc_keeps_job(alloc, previous) && previous->job->stable == job->stable)
+        return previous->job;
+    return job;
+}
+
 /* Removes the storage plugins of a stopped allocation. While its job runs, they stay
  * until it has ended: a client keeps it if a download of its successor fails. */
 static void alloc_withdraw_plugins(struct fsm_tx *tx, const struct nm_alloc *alloc)
@@ -148,7 +165,7 @@ void alloc_upsert(struct fsm_tx *tx, struct nm_alloc *alloc, struct touched_jobs
     if (alloc_keeps_job(alloc, old))
         alloc_set_job(alloc, old->job);
     else if (alloc->job)
-        alloc_set_job(alloc, job_find_stored(tx, alloc->job));
+        alloc_set_job(alloc, alloc_choose_job(tx, alloc));
     if (old) {
         alloc_copy_client_fields(alloc, old);
     } else {

@@ -7,13 +7,17 @@
  * [N2] Each other row with a member Namespace counts with its contents. A stored row does
  *      not change its size, so its removal subtracts the same number.
  * [N3] Each child also counts with the groups that it shares. A snapshot repeats them,
- *      and a restore cannot always share them again. */
+ *      and a restore cannot always share them again.
+ * [N4] For the same reason, a copy of another job counts with all that it shares while an
+ *      allocation holds it. The number of the other copies has a limit.
+ * [N5] An allocation itself counts when it has ended. The nodes limit the live ones. */
 #include "store/internal.h"
 
 #include <uthash.h>
 
 /* Arenas are spread over several hash tables, so that resizing one of them is quick. */
 #define ARENA_TABLES 256u
+#define ENDED_ALLOC_BYTES 512 /* [N5] a fixed estimate, because packing changes a row */
 
 struct namespace_size {
     int64_t bytes, row_count;
@@ -26,6 +30,8 @@ struct counted_arena {
     } key;
     int64_t bytes, row_count;
     int64_t groups_bytes; /* [N3] of the groups in this arena; 0: not measured */
+    /* [N4] allocations that hold the job in this arena, and the bytes that it shares */
+    int64_t alloc_count, shared_bytes;
     UT_hash_handle hh;
 };
 
@@ -212,17 +218,17 @@ static struct counted_arena *sizes_count_arena(struct namespace_sizes *sizes,
     counted->row_count += sign;
     if (counted->row_count > 0)
         return counted;
-    size->bytes -= counted->bytes;
+    size->bytes -= counted->bytes + counted->shared_bytes;
     HASH_DEL(*table, counted);
     free(counted);
     return NULL;
 }
 
 static void sizes_count_job(struct namespace_sizes *sizes, struct namespace_size *size,
-                            const struct nm_job *job, int sign)
+                            const struct nm_job *job, bool is_of_alloc, int sign)
 {
     const nm_list *groups = &job->task_groups;
-    struct counted_arena *shared = NULL;
+    struct counted_arena *shared = NULL, *own;
     int64_t extra_bytes = 0;
 
     if (groups->n && groups->v[0] && nm_arena_of(groups->v[0]) != nm_arena_of(job))
@@ -233,14 +239,22 @@ static void sizes_count_job(struct namespace_sizes *sizes, struct namespace_size
                 (int64_t)objects_measure(&nm_task_group_schema, groups->v, groups->n);
         extra_bytes = shared->groups_bytes;
     }
-    sizes_count_arena(sizes, size, nm_arena_of(job), extra_bytes, sign);
+    own = sizes_count_arena(sizes, size, nm_arena_of(job), extra_bytes, sign);
+    if (own && shared && is_of_alloc && nm_empty(job->parent_id)) { /* [N4] */
+        own->alloc_count += sign;
+        size->bytes -= own->shared_bytes;
+        own->shared_bytes = own->alloc_count ? shared->bytes : 0;
+        size->bytes += own->shared_bytes;
+    }
 }
 
 static void sizes_count_row(struct namespace_sizes *sizes, enum store_table table,
                             const void *row, int sign)
 {
     const struct nomad_schema *schema = store_table_schema(table);
-    const void *member = (const char *)row + sizes->name_offset[table];
+    const struct store_alloc *alloc = table == STORE_ALLOCS ? row : NULL;
+    const void *member = alloc ? (const void *)&alloc->namespace
+                               : (const char *)row + sizes->name_offset[table];
     const char *name = nm_s(*(const char *const *)member);
     struct namespace_size *size = nm_map_get(sizes->by_name, name);
 
@@ -249,8 +263,13 @@ static void sizes_count_row(struct namespace_sizes *sizes, enum store_table tabl
         nm_map_put(sizes->by_name, name, size);
     }
     sizes->total_bytes -= size->bytes;
-    if (schema == &nm_job_schema) {
-        sizes_count_job(sizes, size, row, sign);
+    if (alloc) {
+        if (alloc->job)
+            sizes_count_job(sizes, size, alloc->job, true, sign);
+        if (alloc->is_terminal)
+            size->bytes += sign * (int64_t)ENDED_ALLOC_BYTES;
+    } else if (schema == &nm_job_schema) {
+        sizes_count_job(sizes, size, row, false, sign);
     } else {
         size_t bytes = schema->object_size + contents_measure(schema, row);
 
@@ -265,11 +284,12 @@ static void sizes_count_row(struct namespace_sizes *sizes, enum store_table tabl
 void namespace_sizes_update(struct namespace_sizes *sizes, enum store_table table,
                             const void *old, const void *now)
 {
-    /* Only the job of an allocation counts: the nodes limit the number of allocations. */
-    if (table == STORE_ALLOCS) {
-        table = STORE_JOBS;
-        old = old ? ((const struct store_alloc *)old)->job : NULL;
-        now = now ? ((const struct store_alloc *)now)->job : NULL;
+    if (table == STORE_ALLOCS && old && now) {
+        const struct store_alloc *before = old, *after = now;
+
+        if (before->job == after->job && before->is_terminal == after->is_terminal &&
+            nm_streq(before->namespace, after->namespace))
+            return;
     }
     if (old == now || !sizes->name_offset[table])
         return;

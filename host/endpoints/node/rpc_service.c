@@ -12,6 +12,8 @@
 #define CHOOSE_KEY_SHORT_BYTES 128
 /* Limit for the registrations of one allocation. A group has at most 512 services. */
 #define ALLOC_SERVICES_BYTES_MAX (16u << 20)
+/* A full namespace accepts this much, so that ordinary services remain reachable. */
+#define ALLOC_SERVICES_ASSURED_BYTES (128u << 10)
 #define SERVICE_OVERHEAD_BYTES 4096u
 /* The number of instances from which the share on absent nodes is estimated. */
 #define ABSENCE_SAMPLE_MAX 128
@@ -367,8 +369,9 @@ static int64_t alloc_measure_other_services(const struct store *store,
     return bytes;
 }
 
-/* Returns true if each allocation stays within its limit after these registrations. */
-static bool services_fit_allocs(struct endpoint_call *call, const nm_list *services)
+/* Fails if these registrations take an allocation beyond its limit. */
+static int services_check_size(struct endpoint_call *call, const nm_list *services,
+                               struct nm_error *reterr)
 {
     _cleanup_(nm_map_freep) struct nm_map *ids = nm_map_new(), *sizes = nm_map_new();
 
@@ -386,9 +389,16 @@ static bool services_fit_allocs(struct endpoint_call *call, const nm_list *servi
         }
         *bytes += service_measure(service);
         if (*bytes > ALLOC_SERVICES_BYTES_MAX)
-            return false;
+            return nm_fail_http(reterr, 400,
+                                "the services of an allocation exceed %u MiB: use fewer "
+                                "services, or shorter tags",
+                                ALLOC_SERVICES_BYTES_MAX >> 20);
+        if (*bytes > ALLOC_SERVICES_ASSURED_BYTES &&
+            server_check_namespace_size(call->server, nm_s(service->namespace),
+                                        SERVER_GROWTH_REPAIR, reterr) < 0)
+            return reterr->code;
     }
-    return true;
+    return 0;
 }
 
 static void service_upsert(struct endpoint_call *call)
@@ -396,6 +406,7 @@ static void service_upsert(struct endpoint_call *call)
     const struct nm_service_registration_upsert_request *in = call->req;
     struct nm_service_registration_upsert_request *entry =
         NM_SHALLOW(call->arena, nm_service_registration_upsert_request, in);
+    struct nm_error error = { 0 };
 
     entry->services = (nm_list){ 0 };
     for (uint32_t i = 0; i < in->services.n; i++) {
@@ -410,12 +421,8 @@ static void service_upsert(struct endpoint_call *call)
                 store_alloc(endpoint_store(call), registration->alloc_id)))
             nm_list_push(call->arena, &entry->services, in->services.v[i]);
     }
-    if (!services_fit_allocs(call, &entry->services)) {
-        endpoint_fail_http(
-            call, 400,
-            "the services of an allocation exceed %u MiB: use fewer services, "
-            "or shorter tags",
-            ALLOC_SERVICES_BYTES_MAX >> 20);
+    if (services_check_size(call, &entry->services, &error) < 0) {
+        endpoint_fail(call, &error);
         return;
     }
     endpoint_propose(call, FSM_services_upsert, entry, service_on_upserted);

@@ -19,7 +19,8 @@
  *
  * [G3] A batch evaluation stays as long as its job can be evaluated again; otherwise the
  * job would run once more. Only its allocations of older job versions are deleted,
- * except for those whose results still count.
+ * except for those whose results still count. Long series of failures and evaluations
+ * keep only their end, because a job can fail forever.
  *
  * [G4] A job with a tagged version stays.
  *
@@ -69,6 +70,8 @@
  * allocation of an endless series of failures would be deleted. */
 #define UNSTARTED_SUCCESSORS_MAX 32
 #define RECENT_EVALS_MAX 32 /* limits the search for a complete one [G12] */
+/* [G3] Length of the kept end of a series. The scheduler reads fewer predecessors. */
+#define BATCH_HISTORY_MAX 32
 
 struct garbage_collector {
     struct server *server;
@@ -422,6 +425,35 @@ static bool eval_protects_batch_job(const struct nm_eval *eval, const struct nm_
     return !nm_state_is(job->status, NM_JOB_DEAD) || !job->stop;
 }
 
+/* Returns true if the allocation has failed and has many successors [G3]. */
+static bool alloc_is_early_failure(const struct store *store,
+                                   const struct nm_alloc *alloc)
+{
+    if (!nm_state_is(alloc->client_status, NM_ALLOC_FAILED) || alloc->awaits_successor)
+        return false;
+    for (int i = 0; alloc && i < BATCH_HISTORY_MAX; i++)
+        alloc = store_alloc(store, nm_s(alloc->next_allocation));
+    return alloc != NULL;
+}
+
+/* Returns true if a batch job has many newer evaluations, with a later result [G3]. */
+static bool eval_is_early(const struct store *store, const struct nm_eval *eval)
+{
+    struct store_iter evals = store_evals_by_job(store, eval->namespace, eval->job_id);
+    bool has_later_result = false;
+
+    store_iter_reverse(&evals);
+    for (int i = 0; i < BATCH_HISTORY_MAX; i++) {
+        const struct nm_eval *newer = store_next(&evals);
+
+        if (!newer || newer->create_index <= eval->create_index)
+            return false;
+        has_later_result |= nm_state_is(newer->status, NM_EVAL_COMPLETE) &&
+                            newer->modify_index > eval->modify_index;
+    }
+    return has_later_result;
+}
+
 static void gc_propose_reap(struct gc_run *run)
 {
     if (!run->reap || (run->reap->evals.n == 0 && run->reap->allocs.n == 0))
@@ -531,6 +563,9 @@ static bool eval_is_collectable(struct gc_run *run, const struct nm_eval *eval,
                      (alloc->job->version < job->version &&
                       !alloc_prevents_rerun(run->store, alloc, job));
 
+        if (stays && !older && alloc->modify_time <= cutoff)
+            older = alloc_is_early_failure(run->store, alloc) &&
+                    !sched_alloc_retains_disk(alloc, run->now);
         if (!with_job && (alloc_has_volume_claim(run->store, alloc) ||
                           alloc_disk_is_needed(run->store, alloc, job) ||
                           alloc_marks_outage(run->store, alloc)))
@@ -542,7 +577,8 @@ static bool eval_is_collectable(struct gc_run *run, const struct nm_eval *eval,
         else
             all = false; /* [G1] */
     }
-    return all && !stays;
+    return all &&
+           (!stays || (nm_streq(eval->type, "batch") && eval_is_early(run->store, eval)));
 }
 
 /* Returns the next object of this step, or NULL if there are no more or this loop

@@ -815,6 +815,131 @@ static void catch_up_pauses_at_the_limit(void **state)
     assert_int_equal(world_count_launches(world), 5);
 }
 
+/* Runs a batch job that fails until it has `count` allocations. The next one works. */
+static void batch_job_fail_repeatedly(struct world *world, size_t count, size_t bytes)
+{
+    struct nm_job *job = job_from_json(
+        world, "{\"ID\":\"loop\",\"Type\":\"batch\",\"TaskGroups\":[{\"Name\":\"g\","
+               "\"ReschedulePolicy\":{\"Unlimited\":true,\"Attempts\":0,\"Interval\":0,"
+               "\"Delay\":5000000000,\"DelayFunction\":\"constant\"},"
+               "\"Tasks\":[{\"Name\":\"t\",\"Driver\":\"mock\"}]}]}");
+
+    toy_new(world);
+    world->behavior = TOY_FAILS;
+    nm_map_set(nm_arena_of(job), &job->meta, "k", text_new(world, 'm', bytes));
+    job_submit(world, job);
+    for (size_t i = 0; store_count(world->server->store, STORE_ALLOCS) < count; i++) {
+        assert_true(i < 20 * count);
+        world_advance(world, NM_SECOND);
+    }
+    world->behavior = TOY_SILENT;
+    world_advance(world, 10 * NM_SECOND);
+}
+
+static void old_failures_of_batch_job_are_collected(void **state)
+{
+    struct world *world = *state;
+    struct nm_job_evaluate_request *evaluate = REQ(world, nm_job_evaluate_request);
+
+    batch_job_fail_repeatedly(world, 40, 1);
+    world_call(world, RPC_system_gc, REQ(world, nm_generic_request));
+    world_advance(world, NM_SECOND);
+    evaluate->job_id = "loop";
+    world_call(world, RPC_job_evaluate, evaluate);
+    world_advance(world, NM_SECOND);
+    assert_int_equal(store_count(world->server->store, STORE_ALLOCS), 32);
+    assert_in_range(store_count(world->server->store, STORE_EVALS), 32, 64);
+    assert_int_equal(job_count_running(world, "loop", 0), 1);
+}
+
+static int64_t world_get_restored_bytes(struct world *world)
+{
+    struct store *restored = store_new();
+    int64_t bytes;
+
+    assert_true(snapshot_restore(world, restored, NM_UNREAD) >= 0);
+    bytes = store_namespace_bytes(restored, "default");
+    store_free(restored);
+    return bytes;
+}
+
+static void replacements_do_not_multiply_their_job(void **state)
+{
+    batch_job_fail_repeatedly(*state, 8, LARGE_BYTES);
+    assert_in_range(world_get_restored_bytes(*state), LARGE_BYTES, 5 * LARGE_BYTES);
+}
+
+static void copies_of_job_in_allocations_count(void **state)
+{
+    struct world *world = *state;
+    struct nm_job_stability_request *stable = REQ(world, nm_job_stability_request);
+    struct nm_alloc_stop_request *stop = REQ(world, nm_alloc_stop_request);
+
+    batch_job_fail_repeatedly(world, 0, LARGE_BYTES);
+    stable->job_id = "loop";
+    for (int i = 0; i < 6; i++) {
+        struct store_iter allocs =
+            store_allocs_by_job(world->server->store, "default", "loop");
+
+        for (const struct store_alloc *row; (row = store_next_alloc(&allocs)) != NULL;)
+            if (!row->is_terminal)
+                stop->alloc_id = nm_arena_str(nm_arena_of(stop), row->id);
+        stable->stable = !stable->stable;
+        world_call(world, RPC_job_stable, stable);
+        world_call(world, RPC_alloc_stop, stop);
+        world_advance(world, 7 * NM_SECOND);
+    }
+    assert_in_range(world_get_restored_bytes(world), 0, 2 * world_get_bytes(world));
+}
+
+static void ended_allocations_count(void **state)
+{
+    struct world *world = *state;
+    struct store_iter allocs;
+    struct nm_alloc *ended;
+    int64_t before;
+
+    batch_job_fail_repeatedly(world, 0, 1);
+    allocs = store_allocs_by_job(world->server->store, "default", "loop");
+    ended = world_keep(world, NM_COPY(NULL, nm_alloc, store_next(&allocs)));
+    row_put(world, STORE_ALLOCS, ended);
+    before = world_get_bytes(world);
+    ended = NM_SHALLOW(nm_arena_of(ended), nm_alloc, ended);
+    ended->client_status = "complete";
+    row_put(world, STORE_ALLOCS, ended);
+    assert_true(world_get_bytes(world) > before);
+}
+
+static void full_namespace_accepts_only_small_services(void **state)
+{
+    struct world *world = *state;
+    struct nm_service_registration_upsert_request *request =
+        REQ(world, nm_service_registration_upsert_request);
+    struct nm_service_registration *service = REQ(world, nm_service_registration);
+    struct nm_arena *arena = nm_arena_of(service);
+    const struct toy *toy = toy_new(world);
+    struct store_iter allocs;
+
+    job_submit(world, job_new_service(world, "web", 1, "1", "null"));
+    world_advance(world, NM_SECOND);
+    allocs = store_allocs_by_job(world->server->store, "default", "web");
+    service->alloc_id = nm_arena_str(arena, store_next_alloc(&allocs)->id);
+    service->id = nm_arena_printf(arena, "_nomad-task-%s-web", service->alloc_id);
+    service->service_name = service->job_id = "web";
+    service->namespace = "default";
+    service->node_id = toy->id;
+    service->datacenter = "dc1";
+    service->address = "127.0.0.1";
+    request->opt.auth_token = toy->secret;
+    nm_list_push(nm_arena_of(request), &request->services, service);
+    world_set_limit(world, 1);
+    world_call(world, RPC_service_upsert, request);
+    nm_strings_push(arena, &service->tags, text_new(world, 't', 2 * LARGE_BYTES));
+    call_is_refused(world, RPC_service_upsert, request, FULL);
+    world_set_limit(world, 0);
+    world_call(world, RPC_service_upsert, request);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -839,6 +964,11 @@ int main(void)
         WORLD_TEST(repairs_have_their_own_reserve),
         WORLD_TEST(concurrent_requests_share_the_space),
         WORLD_TEST(catch_up_pauses_at_the_limit),
+        WORLD_TEST(old_failures_of_batch_job_are_collected),
+        WORLD_TEST(replacements_do_not_multiply_their_job),
+        WORLD_TEST(copies_of_job_in_allocations_count),
+        WORLD_TEST(ended_allocations_count),
+        WORLD_TEST(full_namespace_accepts_only_small_services),
         cmocka_unit_test(containers_have_room_for_accepted_objects),
     };
 
