@@ -81,6 +81,7 @@ void periodic_free(struct server *server);
  * registration. */
 int periodic_force(struct server *server, const struct nm_job *job, char ret_eval_id[37],
                    server_propose_cb *cb, void *arg, struct nm_error *reterr);
+#define PERIODIC_FAILURE_PREFIX "The launch failed: " /* in the health of the job */
 /* Returns why the job's last scheduled launch has failed, or NULL. The text is valid in
  * this loop iteration. */
 const char *periodic_get_failure(const struct server *server, const struct nm_job *job);

@@ -185,6 +185,21 @@ void periodic_watch_failures(struct server *server, periodic_failure_cb *callbac
     server->periodic->on_failure = callback;
 }
 
+/* [P5] Returns the failure that a leader has stored since the last launch, or NULL. */
+static const char *job_find_stored_failure(const struct store *store,
+                                           const struct nm_job *job)
+{
+    const struct nm_job_health *health = store_job_health(store, job->namespace, job->id);
+    const struct nm_periodic_launch *launch =
+        store_periodic_launch(store, job->namespace, job->id);
+
+    if (!fsm_job_has_launches(job) || !health || !launch ||
+        health->modify_index < launch->modify_index ||
+        !nm_has_prefix(nm_s(health->reason), PERIODIC_FAILURE_PREFIX))
+        return NULL;
+    return health->reason + strlen(PERIODIC_FAILURE_PREFIX);
+}
+
 const char *periodic_get_failure(const struct server *server, const struct nm_job *job)
 {
     _cleanup_free_ char *key = NULL;
@@ -194,7 +209,7 @@ const char *periodic_get_failure(const struct server *server, const struct nm_jo
         return NULL;
     key = nm_asprintf("%s\n%s", job->namespace, job->id);
     listed = nm_map_get(server->periodic->jobs, key);
-    return listed ? listed->failure : NULL;
+    return listed ? listed->failure : job_find_stored_failure(server->store, job);
 }
 
 static void launch_on_applied(void *arg, const struct nm_error *error, uint64_t index,
@@ -366,7 +381,10 @@ static void periodic_update_job(struct periodic_launcher *launcher,
         return;
     }
     if (!periodic_job) {
+        const char *failure = job_find_stored_failure(launcher->server->store, job);
+
         periodic_job = nm_alloc(sizeof *periodic_job);
+        periodic_job->failure = failure ? nm_strdup(failure) : NULL;
         periodic_job->ns = nm_strdup(job->namespace);
         periodic_job->id = nm_strdup(job->id);
         nm_map_put(launcher->jobs, key, periodic_job);
@@ -500,6 +518,31 @@ int periodic_force(struct server *server, const struct nm_job *job, char ret_eva
 
 /* ---- leadership -------------------------------------------------------------------- */
 
+static bool jobs_have_same_launches(const struct nm_job *job, const struct nm_job *other)
+{
+    return other && fsm_job_has_launches(other) &&
+           nm_equal(&nm_periodic_config_schema, job->periodic, other->periodic) &&
+           !job->schedule == !other->schedule &&
+           (!job->schedule ||
+            nm_equal(&nm_schedule_schema, job->schedule, other->schedule));
+}
+
+/* Returns the time since which the stored versions have had the job's launch times.
+ * Before it, the job can have had other times, or have been disabled. */
+static int64_t job_find_launches_start(const struct store *store,
+                                       const struct nm_job *job)
+{
+    while (job->version > 0) {
+        const struct nm_job *older =
+            store_job_version(store, job->namespace, job->id, job->version - 1);
+
+        if (!jobs_have_same_launches(job, older))
+            break;
+        job = older;
+    }
+    return job->submit_time;
+}
+
 /* Applies catch_up. Returns false if no launch is needed. */
 static bool periodic_launch_missed(struct periodic_launcher *launcher,
                                    const struct nm_job *job)
@@ -511,8 +554,8 @@ static bool periodic_launch_missed(struct periodic_launcher *launcher,
 
     if (!launch)
         return false;
-    /* Before this version, the job can have had other times, or have been disabled. */
-    after_ns = NM_MAX(nm_time_to_ns(launch->launch), job->submit_time);
+    after_ns = NM_MAX(nm_time_to_ns(launch->launch),
+                      job_find_launches_start(launcher->server->store, job));
     if (pending)
         after_ns = NM_MAX(after_ns, pending->last * NM_SECOND);
     missed = nm_time_to_ns(jobspec_periodic_next(job, after_ns));

@@ -1579,7 +1579,8 @@ static struct health_verdict job_judge_parent(struct health_tally *tally)
     int64_t stop_ns;
 
     if (tally->launch_failure)
-        return VERDICT(tally, DEGRADED, "The launch failed: %s", tally->launch_failure);
+        return VERDICT(tally, DEGRADED, PERIODIC_FAILURE_PREFIX "%s",
+                       tally->launch_failure);
     if (!fsm_job_is_parameterized(job)) {
         verdict = job_judge_runs(tally);
         if (!verdict.reason && nm_time_is_zero(jobspec_periodic_next(job, tally->now_ns)))

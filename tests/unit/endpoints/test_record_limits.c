@@ -815,6 +815,40 @@ static void catch_up_pauses_at_the_limit(void **state)
     assert_int_equal(world_count_launches(world), 5);
 }
 
+static void update_keeps_refused_launches(void **state)
+{
+    struct world *world = *state;
+    struct nm_job *job = periodic_job_starve(world, "all", 2);
+
+    world_set_limit(world, 0);
+    job->priority = 60;
+    job_submit(world, job);
+    world_advance(world, NM_MINUTE);
+    assert_int_equal(world_count_launches(world), 3);
+}
+
+static void new_leader_keeps_failed_launch(void **state)
+{
+    struct world *world = *state;
+    struct server *server = world->server;
+
+    periodic_job_starve(world, "none", 1);
+    for (size_t i = 0; i < server->hooks_n; i++) {
+        const struct server_leader_hook *hook = &server->hooks[i];
+
+        if (nm_streq(hook->name, "periodic") || nm_streq(hook->name, "health")) {
+            hook->revoke(server, hook->arg);
+            hook->establish(server, hook->arg);
+        }
+    }
+    world_set_limit(world, 0);
+    world_advance(world, 25 * NM_SECOND);
+    assert_non_null(
+        strstr(store_job_health(server->store, "default", "cron")->reason, FULL));
+    world_advance(world, 30 * NM_SECOND);
+    assert_null(strstr(store_job_health(server->store, "default", "cron")->reason, FULL));
+}
+
 /* Runs a batch job that fails until it has `count` allocations. The next one works. */
 static void batch_job_fail_repeatedly(struct world *world, size_t count, size_t bytes)
 {
@@ -964,6 +998,8 @@ int main(void)
         WORLD_TEST(repairs_have_their_own_reserve),
         WORLD_TEST(concurrent_requests_share_the_space),
         WORLD_TEST(catch_up_pauses_at_the_limit),
+        WORLD_TEST(update_keeps_refused_launches),
+        WORLD_TEST(new_leader_keeps_failed_launch),
         WORLD_TEST(old_failures_of_batch_job_are_collected),
         WORLD_TEST(replacements_do_not_multiply_their_job),
         WORLD_TEST(copies_of_job_in_allocations_count),
