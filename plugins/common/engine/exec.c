@@ -33,17 +33,27 @@
 #define TAIL_ANSWER_WAIT_NS (SECOND / 2)
 #define TAIL_RETRY_NS SECOND /* time for reading after a check without an answer */
 #define TAIL_DELAY_MAX_NS (3 * SECOND / 2)
+#define TAIL_IDLE_CHECK_MS 500 /* the interval while a remote engine sends nothing */
+/* Docker discards output only if its buffer of 1 MB is full, and still sends that. */
+#define TAIL_AFTER_STALL_MAX (512u << 10)
 
 /* Two seconds after the end of a command, Docker discards the output that it could not
  * send. Meanwhile it does not answer requests about the command. Therefore a slow user
  * pauses the output only while the engine confirms that the command runs. At other times,
- * a second thread reads ahead. If output waits too long anyway, the command fails. */
+ * a second thread reads ahead. If output waits too long anyway, the command fails.
+ *
+ * The link to a remote engine can also stall. Only confirmations distinguish this from a
+ * silent command, so the thread then runs from the start, and checks during silence. */
 struct output_tail {
     pthread_t thread;
     pthread_mutex_t lock; /* the session releases it only while it forwards output */
     uint8_t *data;        /* ring of TAIL_MAX bytes; NULL: the thread was not started */
     /* Bytes since the start of the command. The ring contains their difference. */
     _Atomic uint64_t received, forwarded;
+    _Atomic bool watches_link; /* the engine is remote, and can send more output */
+    _Atomic int64_t active_ns; /* monotonic time of the last output or confirmation */
+    _Atomic bool has_stalled;  /* since the last confirmation */
+    _Atomic uint64_t stalled_at; /* the value of `received` during that stall */
     /* Only the thread changes the following members. */
     int64_t check_ns; /* monotonic time of the next check */
     int64_t delay_ns; /* time that output has waited since the last confirmation */
@@ -242,18 +252,37 @@ static void tail_add_delay(struct output_tail *tail, int64_t waited_ns)
         tail->delay_ns = 0;
 }
 
+/* Records that output or its end has arrived, and whether the link stalled before. */
+static void tail_add_received(struct output_tail *tail, size_t bytes)
+{
+    int64_t now_ns = exec_now_ns();
+
+    if (tail->watches_link && !tail->has_stalled &&
+        now_ns - tail->active_ns > TAIL_DELAY_MAX_NS) {
+        tail->stalled_at = tail->received;
+        tail->has_stalled = true;
+    }
+    tail->active_ns = now_ns;
+    tail->received += bytes;
+}
+
 static void tail_read_ahead(struct engine_exec_session *session)
 {
     struct output_tail *tail = &session->tail;
     size_t at, space;
+    struct timespec until;
     ssize_t got;
 
-    pthread_mutex_lock(&tail->lock);
+    /* The session keeps the lock while the command is silent; checks must continue. */
+    clock_gettime(CLOCK_REALTIME, &until);
+    until.tv_sec++;
+    if (pthread_mutex_timedlock(&tail->lock, &until) != 0)
+        return;
     at = (size_t)(tail->received % TAIL_MAX);
     space = TAIL_MAX - (size_t)(tail->received - tail->forwarded);
     got = recv(session->fd, tail->data + at, MIN(space, TAIL_MAX - at), MSG_DONTWAIT);
     if (got > 0)
-        tail->received += (size_t)got;
+        tail_add_received(tail, (size_t)got);
     pthread_mutex_unlock(&tail->lock);
 }
 
@@ -264,20 +293,28 @@ static void *tail_run(void *arg)
     struct output_tail *tail = &session->tail;
     struct pollfd output = { session->fd, POLLIN | POLLRDHUP, 0 };
     struct pollfd end = { session->fd, POLLRDHUP, 0 };
+    int idle_ms = tail->watches_link ? TAIL_IDLE_CHECK_MS : -1;
 
-    while (poll(&output, 1, -1) < 0 || output.revents == POLLIN) {
+    while (poll(&output, 1, idle_ms) <= 0 || output.revents == POLLIN) {
         int64_t start_ns = exec_now_ns();
         bool is_running = tail_check_command(session);
         bool must_wait = is_running || tail->received - tail->forwarded == TAIL_MAX;
 
-        if (is_running)
+        if (is_running) {
             tail->delay_ns = 0;
+            tail->active_ns = exec_now_ns();
+            tail->has_stalled = false;
+        }
+        if (!output.revents)
+            continue;
         if (must_wait)
             poll(&end, 1, TAIL_CHECK_MS);
         tail_add_delay(tail, poll(&output, 1, 0) ? exec_now_ns() - start_ns : 0);
         if (!must_wait)
             tail_read_ahead(session);
     }
+    tail_add_received(tail, 0);
+    tail->watches_link = false;
     return NULL;
 }
 
@@ -285,6 +322,7 @@ static int tail_start(struct engine_exec_session *session)
 {
     struct output_tail *tail = &session->tail;
 
+    tail->active_ns = exec_now_ns();
     tail->data = malloc(TAIL_MAX);
     if (tail->data && pthread_create(&tail->thread, NULL, tail_run, session) == 0)
         return 0;
@@ -313,7 +351,7 @@ static ssize_t tail_receive(struct engine_exec_session *session, void *data, siz
     if (got)
         memcpy(data, tail->data + at, (size_t)got);
     else if ((got = recv(session->fd, data, size, MSG_DONTWAIT)) > 0)
-        tail->received += (size_t)got;
+        tail_add_received(tail, (size_t)got);
     if (got > 0)
         tail->forwarded += (size_t)got;
     return got;
@@ -355,6 +393,11 @@ static int output_check_complete(const struct engine_exec_session *session)
         return nomad_fail(session->task, -EIO,
                           "the command has ended, but the container engine may have "
                           "discarded its last output; read the output faster");
+    if (session->tail.has_stalled &&
+        session->tail.received - session->tail.stalled_at > TAIL_AFTER_STALL_MAX)
+        return nomad_fail(session->task, -EIO,
+                          "the command has ended, but the container engine may have "
+                          "discarded its last output, because the connection stalled");
     return 0;
 }
 
@@ -374,7 +417,7 @@ static int poll_timeout(const struct engine_exec_session *session)
 static int session_relay_streams(struct engine_exec_session *session)
 {
     struct pollfd f[2] = { { session->fd, 0, 0 }, { session->io->event_fd, POLLIN, 0 } };
-    int r = 0;
+    int r = session->tail.watches_link ? tail_start(session) : 0;
 
     exec_resize_terminal(session);
     while (r == 0) {
@@ -539,6 +582,7 @@ int engine_exec(struct nomad_task *task, const char *id, struct nomad_exec_io *i
                        "stream for the command");
     if (r == 0) {
         session.fd = rs.fd;
+        session.tail.watches_link = !rq.unix_socket && !session.deadline_ns;
         if (rs.body_n)
             exec_forward_output(&session, rs.body, rs.body_n);
         pthread_mutex_lock(&session.tail.lock);

@@ -36,6 +36,7 @@ static struct session {
     sem_t *output_sent; /* if set, the caller stops reading until it is posted */
     _Atomic bool is_locked; /* the engine does not answer, as after a command's end */
     bool has_frames;        /* the command has no terminal */
+    bool is_remote;
 } session;
 
 static int fake_engine_answer(void *arg, const struct nomad_http_request *rq,
@@ -49,7 +50,7 @@ static int fake_engine_answer(void *arg, const struct nomad_http_request *rq,
     if (strstr(rq->url, "/exec/e1/start")) {
         rs->status = 101;
         rs->fd = session.pair[0];
-    } else if (session.is_locked) {
+    } else if (session.is_locked && strstr(rq->url, "/exec/e1/")) {
         return -ETIMEDOUT;
     } else if (strstr(rq->url, "/exec/e1/json")) {
         snprintf(text, sizeof text,
@@ -126,7 +127,7 @@ static int command_run(int64_t timeout_ns, void *(*engine)(void *arg),
 
     *ret = (struct nomad_exit){ .size = sizeof *ret };
     object_set_empty_texts(&settings_schema, &settings);
-    settings.endpoint = "unix:///none";
+    settings.endpoint = session.is_remote ? "tcp://none:1" : "unix:///none";
     mock = nomad_mock_new(&nomad_plugin, &settings);
     assert_non_null(mock);
     nomad_mock_http(mock, fake_engine_answer, NULL);
@@ -218,6 +219,19 @@ static void *engine_end_with_huge_backlog(void *arg)
     return arg;
 }
 
+/* Sends nothing for two seconds, and then as much as Docker keeps in its buffer. */
+static void *engine_end_after_silence(void *arg)
+{
+    static const char output[1000000];
+
+    nanosleep(&(struct timespec){ .tv_sec = 2 }, NULL);
+    session.pid = 0;
+    session.is_locked = false;
+    assert_int_equal(send(session.pair[1], output, sizeof output, 0), sizeof output);
+    shutdown(session.pair[1], SHUT_RDWR);
+    return arg;
+}
+
 static void *engine_cut_frame(void *arg)
 {
     assert_int_equal(send(session.pair[1], "\1\0\0\0\0\0\0\5ab", 10, 0), 10);
@@ -305,6 +319,18 @@ static void lost_output_is_an_error(void **state)
     assert_int_equal(command_run(0, engine_cut_frame, &exit), -EIO);
 }
 
+static void stalled_link_is_an_error_but_a_silent_command_is_not(void **state)
+{
+    struct nomad_exit exit;
+
+    (void)state;
+    session = (struct session){ .is_remote = true, .is_locked = true };
+    assert_int_equal(command_run(0, engine_end_after_silence, &exit), -EIO);
+    session = (struct session){ .is_remote = true, .pid = 1 };
+    assert_int_equal(command_run(0, engine_end_after_silence, &exit), 0);
+    assert_int_equal(session.written, 1000000);
+}
+
 /* A command that exceeds its deadline must not keep running in the container. */
 static void command_is_killed_at_its_deadline(void **state)
 {
@@ -339,6 +365,7 @@ int main(void)
         cmocka_unit_test(last_output_is_read_while_the_caller_blocks),
         cmocka_unit_test(last_output_of_a_remote_engine_arrives),
         cmocka_unit_test(lost_output_is_an_error),
+        cmocka_unit_test(stalled_link_is_an_error_but_a_silent_command_is_not),
         cmocka_unit_test(command_is_killed_at_its_deadline),
     };
 
