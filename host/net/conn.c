@@ -439,7 +439,7 @@ static void conn_on_written(uv_write_t *req, int status)
         conn_fail(conn, status);
     } else if (conn->finishing && !conn->queued) {
         conn_close_written(conn);
-    } else if (conn->above_high && conn->queued < NET_LOW) {
+    } else if (conn->above_high && net_backlog_memory(conn) < NET_LOW) {
         conn->above_high = false;
         if (conn->ops && conn->ops->drain)
             conn->ops->drain(conn, conn->arg);
@@ -488,8 +488,8 @@ void conn_write_raw(struct net_conn *conn, const void *data, size_t size)
         return;
     }
     conn->queued += size;
-    conn->above_high = conn->above_high || conn->queued >= NET_HIGH;
     conn->write_count++;
+    conn->above_high = conn->above_high || net_backlog_memory(conn) >= NET_HIGH;
     conn_update_reading(conn);
     conn_on_output_grown(conn, size);
 }

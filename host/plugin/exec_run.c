@@ -347,7 +347,8 @@ static void run_write_input(struct exec_run *run, const void *data, size_t size)
     struct exec_run *largest = run;
     size_t total = 0;
 
-    if (net_write(run->in, data, size) >= NET_HIGH)
+    net_write(run->in, data, size);
+    if (net_backlog_memory(run->in) >= NET_HIGH)
         exec_set_pipe_full(run->plugin, run->exec_id, true);
     NM_LIST_EACH (item, &run->plugin->runs) {
         struct exec_run *other = NM_CONTAINER(item, struct exec_run, item);

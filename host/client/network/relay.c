@@ -53,7 +53,8 @@ static void end_on_data(struct net_conn *conn, struct nm_buf *in, void *arg)
         net_pause(conn, true); /* the input waits until the other side is connected */
         return;
     }
-    if (net_write(other->conn, in->p, in->n) > NET_HIGH)
+    net_write(other->conn, in->p, in->n);
+    if (net_backlog_memory(other->conn) > NET_HIGH)
         net_pause(conn, true);
     nm_buf_drop(in, in->n);
 }

@@ -450,6 +450,34 @@ static void paused_command_loses_no_data(void **state)
     world_done(&test.world);
 }
 
+static void short_inputs_pause_their_sender(void **state)
+{
+    struct unread_input test = { 0 };
+    struct pw_header header = { .type = PW_INPUT, .id = 2, .length = 1 };
+    struct driver_exec_events events = { flow_on_output, on_end, &test.records[0] };
+    nomad_strings command = { 1, (const char *[]){ "/bin/cat" } };
+    struct driver_exec *exec;
+
+    (void)state;
+    flow = (struct flow){ 0 };
+    unread_init(&test);
+    exec = driver_task_exec(test.task, &command, false, 0, &events);
+    driver_exec_on_input_pause(exec, flow_on_pause);
+    while (nm_list_empty(&test.task->plugin->runs))
+        net_loop_run_once(test.world.loop);
+    /* The loop does not run, so the pipes become full. */
+    for (; !flow.is_paused && flow.sent < NET_HIGH; flow.sent++)
+        supervise_stream(test.task->plugin, &header, (const uint8_t *)zeros);
+    assert_true(flow.sent < NET_HIGH);
+    while (flow.is_paused)
+        net_loop_run_once(test.world.loop);
+    driver_exec_input(exec, NULL, 0);
+    world_until(&test.world, &test.records[0].end);
+    assert_int_equal(flow.received, flow.sent);
+    task_destroy(&test.task_record, test.task);
+    world_done(&test.world);
+}
+
 static void paused_command_does_not_delay_a_destroy(void **state)
 {
     const char *scripts[] = { "yes", "sleep 600" };
@@ -582,6 +610,7 @@ int main(void)
         cmocka_unit_test(queue_to_the_next_worker_is_limited),
         cmocka_unit_test(streams_of_a_worker_share_a_limit),
         cmocka_unit_test(paused_command_loses_no_data),
+        cmocka_unit_test(short_inputs_pause_their_sender),
         cmocka_unit_test(paused_command_does_not_delay_a_destroy),
         cmocka_unit_test(command_ends_when_its_task_is_freed),
         cmocka_unit_test(process_is_recovered_after_an_agent_restart),
