@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,6 +18,7 @@
 #define SOCKS_HEAD 8 /* version, command, port and address */
 #define SOCKS_GRANTED 0x5a
 #define CONNECT_TIMEOUT_NS 30000000000
+#define REQUEST_WAIT_S 30
 #define HOST_CHARACTERS                                                                  \
     "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789.-_:"
 
@@ -50,6 +52,9 @@ int tunnel_open(struct git_tunnel *tunnel, struct nomad_instance *in,
         getrandom(secret, sizeof secret, 0) < 0)
         return nomad_fail(in, -errno, "cannot listen on 127.0.0.1 for git: %s",
                           strerror(errno));
+    /* git is then accepted with its request, before a stranger can take its slot. */
+    (void)setsockopt(tunnel->listener, IPPROTO_TCP, TCP_DEFER_ACCEPT,
+                     &(int){ REQUEST_WAIT_S }, sizeof(int));
     tunnel->port = ntohs(address.sin_port);
     for (size_t i = 0; i < sizeof secret; i++)
         snprintf(tunnel->secret + 2 * i, 3, "%02x", secret[i]);
@@ -73,23 +78,38 @@ void tunnel_close(struct git_tunnel *tunnel)
         close(tunnel->listener);
 }
 
-/* Accepts a connection. If all links are in use, closes it. */
+/* Returns an unused slot, or else one whose peer has not sent the secret, or NULL. */
+static struct tunnel_link **tunnel_find_slot(struct git_tunnel *tunnel)
+{
+    struct tunnel_link **slot = NULL;
+
+    for (size_t i = 0; i < TUNNEL_LINKS_MAX; i++) {
+        if (!tunnel->links[i])
+            return &tunnel->links[i];
+        if (tunnel->links[i]->sides[FAR].fd < 0)
+            slot = &tunnel->links[i];
+    }
+    return slot;
+}
+
+/* Accepts a connection. If git uses all links, closes it. */
 static void tunnel_accept(struct git_tunnel *tunnel)
 {
     int fd = accept4(tunnel->listener, NULL, NULL, SOCK_CLOEXEC);
+    struct tunnel_link **slot = tunnel_find_slot(tunnel);
 
-    for (size_t i = 0; fd >= 0 && i < TUNNEL_LINKS_MAX; i++) {
-        if (tunnel->links[i])
-            continue;
-        tunnel->links[i] = calloc(1, sizeof *tunnel->links[i]);
-        if (!tunnel->links[i])
-            break;
-        tunnel->links[i]->sides[NEAR].fd = fd;
-        tunnel->links[i]->sides[FAR].fd = -1;
+    if (fd < 0)
+        return;
+    if (slot) {
+        link_close(slot);
+        *slot = calloc(1, sizeof **slot);
+    }
+    if (!slot || !*slot) {
+        close(fd);
         return;
     }
-    if (fd >= 0)
-        close(fd);
+    (*slot)->sides[NEAR].fd = fd;
+    (*slot)->sides[FAR].fd = -1;
 }
 
 static void side_consume(struct tunnel_side *side, size_t count)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tests which downloads of fetch-git get the agent's variables, with the program git. */
+/* Tests the tunnel of fetch-git, and which downloads get the agent's variables. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -8,11 +8,13 @@
 #include <cmocka.h>
 
 #include <errno.h>
+#include <netinet/in.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
+#include "../../plugins/fetch-git/tunnel.h"
 #include "mock_host.h"
 #include "nomad/fetch.h"
 
@@ -97,10 +99,51 @@ static void credentials_need_a_listed_namespace_and_host(void **state)
     nomad_mock_free(mock);
 }
 
+/* Returns a connection that has sent `size` bytes. */
+static int tunnel_dial(const struct git_tunnel *tunnel, const char *data, size_t size)
+{
+    struct sockaddr_in address = { .sin_family = AF_INET,
+                                   .sin_port = htons((uint16_t)tunnel->port),
+                                   .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
+    int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+
+    assert_return_code(connect(fd, (struct sockaddr *)&address, sizeof address), errno);
+    assert_int_equal(write(fd, data, size), size);
+    return fd;
+}
+
+static void strangers_cannot_fill_the_tunnel(void **state)
+{
+    const struct settings settings = { .user = "nobody", .known_hosts_file = "" };
+    struct nomad_mock *mock = nomad_mock_new(&nomad_plugin, &settings);
+    int strangers[TUNNEL_LINKS_MAX], git, length;
+    struct git_tunnel tunnel;
+    char request[200];
+
+    (void)state;
+    nomad_mock_http(mock, tunnel_on_connect, NULL);
+    assert_int_equal(tunnel_open(&tunnel, nomad_mock_instance(mock), NULL), 0);
+    for (size_t i = 0; i < TUNNEL_LINKS_MAX; i++) {
+        strangers[i] = tunnel_dial(&tunnel, "x", 1);
+        assert_int_equal(tunnel_serve(&tunnel, -1, 10000), 0);
+    }
+    length = snprintf(request, sizeof request, "\4\1\1\1....%s-tcp%cgit.test",
+                      tunnel.secret, 0);
+    git = tunnel_dial(&tunnel, request, (size_t)length + 1);
+    assert_int_equal(tunnel_serve(&tunnel, -1, 10000), -ECONNREFUSED);
+    assert_string_equal(connected, "http://git.test:257");
+    close(git);
+    for (size_t i = 0; i < TUNNEL_LINKS_MAX; i++)
+        close(strangers[i]);
+    tunnel_close(&tunnel);
+    nomad_mock_free(mock);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(credentials_need_a_listed_namespace_and_host),
+        cmocka_unit_test(strangers_cannot_fill_the_tunnel),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
