@@ -44,7 +44,7 @@ void secret_store_update(struct client *client, struct plugin *plugin,
     if (nm_streq(before, now))
         return;
     nm_map_set(client->arena, &client->store_health, plugin_name(plugin), now);
-    node_schedule_register(client); /* an unhealthy plugin is not a provider (fp_nomad) */
+    node_schedule_register(client); /* An undetected plugin is not a provider. */
     if (before || health != NOMAD_HEALTHY)
         node_event(client, "Secrets",
                    health == NOMAD_HEALTHY ? "Secret store responds" : description,

@@ -38,7 +38,7 @@ struct store_watch {
     int64_t first_ns; /* duration of the lease when it was new */
     bool renewable;
     bool revoke_refused; /* the agent has logged that previous leases cannot be revoked */
-    bool unavailable;    /* an event has reported that the plugin does not answer */
+    char *failed_plugin; /* the plugin that this watch reported as unhealthy, or NULL */
     unsigned failures;
 };
 
@@ -288,12 +288,23 @@ static void store_report_health(struct store_watch *watch, const struct nm_error
     struct plugin *plugin = store_watch_plugin(watch, arena, &path, &rest, NM_UNREAD);
 
     if (!plugin || plugin_secret_has_fingerprint(plugin) ||
-        watch->unavailable == (error != NULL))
+        (watch->failed_plugin != NULL) == (error != NULL))
         return;
-    watch->unavailable = error != NULL;
+    string_replace(&watch->failed_plugin, error ? plugin_name(plugin) : NULL);
     secret_store_update(watch->task->alloc->client, plugin, &none,
                         error ? NOMAD_UNHEALTHY : NOMAD_HEALTHY,
                         error ? error->what : "");
+}
+
+/* Withdraws the report of a watch that ends, because it cannot report the recovery. The
+ * next report of another watch then adds an event. */
+static void store_withdraw_health(struct store_watch *watch)
+{
+    struct client *client = watch->task->alloc->client;
+    _cleanup_free_ char *name = nm_take(&watch->failed_plugin);
+
+    if (name && nm_streq(nm_map_value(&client->store_health, name), "unhealthy"))
+        nm_map_set(client->arena, &client->store_health, name, "unknown");
 }
 
 static void store_on_failure(struct store_watch *watch, const struct nm_error *error)
@@ -608,6 +619,7 @@ void store_watch_free(struct store_watch *watch, bool revoke)
         store_revoke_lease(watch, nm_take(&watch->lease));
         store_revoke_lease(watch, nm_take(&watch->old_lease));
     }
+    store_withdraw_health(watch);
     free(watch->lease);
     free(watch->old_lease);
     free(watch->revision);

@@ -233,3 +233,25 @@ def test_broken_stores_are_not_offered():
     for key in 'plugins.secrets.file.version', 'plugins.secrets.azure_keyvault.version':
         agent.until(lambda: key not in node_attributes(agent), f'the node does not offer a store with a wrong configuration: {key}')
     agent.close()
+
+
+def test_stopped_job_hides_no_later_outage():
+    """Each outage adds an event to the node, even if no task saw the previous one end."""
+    # The missing region is a temporary error.
+    agent = Agent(config='''plugin "aws_secrets" {
+      config { namespaces = ["default"] }
+    }''').start()
+    template = r'''template {
+      destination = "local/a"
+      data        = "{{ secret \"aws_secrets:db\" }}"
+    }'''
+
+    def event_count():
+        node = agent.get('/v1/node/' + agent.get('/v1/nodes')[0]['ID'])
+        return sum(event['Subsystem'] == 'Secrets' for event in node['Events'])
+
+    for count, name in enumerate(('first', 'second'), 1):
+        job_submit(agent, name, 'true', template)
+        agent.until(lambda: event_count() == count, f'the {name} event', 30)
+        agent.cli('job', 'stop', '-detach', name)
+        agent.until(lambda: agent.allocs(name)[0]['ClientStatus'] != 'pending', 'the end')
