@@ -224,6 +224,24 @@ static int container_is_closing(void *ref)
     return box_is_closing(ref);
 }
 
+/* Returns true if the container has exited although Podman reports it as running. Only
+ * conmon records exits; without it, Podman asks the runtime only to send a signal.
+ * Processes ignore SIGURG by default. */
+static bool container_has_unrecorded_exit(struct engine_container *container)
+{
+    struct nomad_task *task = container->task;
+    struct http_answer answer;
+    bool is_refused;
+
+    if (box_find_process(container) != -ESRCH ||
+        engine_request(task, task->instance, "POST", NULL, &answer,
+                       "/containers/%s/kill?signal=SIGURG", container->id) < 0)
+        return false;
+    is_refused = answer.status == 409 || strstr(answer.message, "state improper");
+    answer_done(&answer);
+    return is_refused && container_inspect(container) == RUNS;
+}
+
 /* Waits for the exit. The socket can be unavailable for a long time, because systemd
  * starts Podman on demand. Running containers do not need the socket. */
 static void *container_wait_exit(void *arg)
@@ -237,6 +255,7 @@ static void *container_wait_exit(void *arg)
                                          .poll = container_is_closing };
         struct nomad_http_response rs = { 0 };
         enum outcome outcome = container_inspect(container);
+        bool wait_failed = false;
 
         if (outcome != RUNS && outcome != AWAY) {
             if (box_is_closing(container))
@@ -264,7 +283,14 @@ static void *container_wait_exit(void *arg)
             engine_request_raw(container->task, container->task->instance, &rq, &rs,
                                "/containers/%s/wait?condition=exited&condition=stopped",
                                container->id);
+            wait_failed = rs.status >= 500; /* 20 seconds after the death of conmon */
             container->task->host->http_free(&rs);
+        }
+        if (wait_failed && container_has_unrecorded_exit(container)) {
+            container->exit = (struct nomad_exit){ .code = -1 };
+            box_report(container, "Podman's monitor (conmon) was not running when the "
+                                  "container exited: the exit status is unknown");
+            break;
         }
         /* Pause if the wait ended early. While Podman does not respond, this loop polls
          * it, because Podman does not announce that it has started. */
@@ -286,6 +312,7 @@ static int container_watch(struct nomad_task *task, const char *id)
         abort();
     box_init(container, task, id, &st->output);
     container->logs = !settings->disable_log_collection;
+    container->follow_is_lossy = true;
     st->container_id = container->id;
     task->user_data = container;
     return box_watch(container, container_wait_exit, container);

@@ -7,6 +7,7 @@
  * seconds, the task's state stores this time stamp and the size of the task's log files.
  * When the driver recovers the task, bytes beyond that size were forwarded already and
  * are skipped. */
+#include <signal.h>
 #include <time.h>
 
 #include "common/engine/engine.h"
@@ -15,6 +16,11 @@
 #define SAVE_S 5
 #define STOP_GRACE_NS 10000000000 /* time to wait for the exit after SIGKILL */
 #define DRAIN_NS 2000000000       /* silence after the exit that ends a request */
+/* Longest silence of the last request. Engines first search the log from its start. */
+#define LAST_SILENCE_NS 300000000000
+#define RETRY_NS 500000000
+/* Retries after which a missing process is assumed to be in another PID namespace. */
+#define PROCESS_MISSES_MAX 10
 #define FRAME_MAX (1 << 20)
 
 static int64_t box_now_ns(void)
@@ -69,6 +75,27 @@ bool box_wait(struct engine_container *container, int64_t timeout_ns)
     exited = container->exited;
     pthread_mutex_unlock(&container->lock);
     return exited;
+}
+
+static bool process_exists(pid_t pid)
+{
+    return kill(pid, 0) == 0 || errno != ESRCH;
+}
+
+pid_t box_find_process(struct engine_container *container)
+{
+    struct nomad_task *task = container->task;
+    struct http_answer answer;
+    pid_t pid;
+
+    if (engine_request(task, task->instance, "GET", NULL, &answer, "/containers/%s/json",
+                       container->id) < 0)
+        return 0;
+    pid = (pid_t)json_int(json_object_get(answer.json, "State"), "Pid");
+    answer_done(&answer);
+    if (pid <= 0)
+        return 0;
+    return process_exists(pid) ? pid : -ESRCH;
 }
 
 /* ---- exit and removal -------------------------------------------------------------- */
@@ -167,6 +194,8 @@ struct box_follower {
     int64_t second, nth;
     int64_t silent_since_ns; /* 0 while the container runs or output arrives */
     bool is_last_request;
+    pid_t pid; /* If positive, the response has no gaps only while this process exists. */
+    int process_misses;
 };
 
 static void follower_forward_line(struct box_follower *follower)
@@ -260,6 +289,8 @@ static int follower_on_output(void *ref, const void *data, size_t size)
 
     if (box_is_closing(follower->container))
         return -1;
+    if (follower->pid > 0 && !process_exists(follower->pid))
+        return -1; /* The last request reads these lines again. */
     follower->silent_since_ns = 0;
     /* A frame begins with the number of its stream, and a line of a terminal with its
      * time stamp. After a recovery, the configuration can lack the value of `tty`. */
@@ -274,7 +305,7 @@ static int follower_on_output(void *ref, const void *data, size_t size)
 }
 
 /* Podman never ends a response if it has missed the event of the exit. The last request
- * begins after the exit and needs no event; it reads what a canceled one has left. */
+ * does not follow and needs no event; it reads what a canceled one has left. */
 static int follower_is_canceled(void *ref)
 {
     struct box_follower *follower = ref;
@@ -286,6 +317,26 @@ static int follower_is_canceled(void *ref)
     if (!follower->silent_since_ns)
         follower->silent_since_ns = box_now_ns();
     return box_now_ns() - follower->silent_since_ns > DRAIN_NS;
+}
+
+/* Prepares the next request. Returns false if its response could have unnoticed gaps. */
+static bool follower_prepare(struct box_follower *follower)
+{
+    struct engine_container *container = follower->container;
+
+    follower->format = FORMAT_UNKNOWN;
+    follower->frames = (struct engine_frames){ .left = 0 };
+    follower->line_n = 0;
+    follower->second = follower->nth = 0;
+    follower->since_s = container->log_second;
+    follower->since_n = container->log_nano;
+    follower->pid = 0;
+    if (follower->is_last_request || !container->follow_is_lossy)
+        return true;
+    follower->pid = box_find_process(container);
+    if (follower->pid < 0)
+        return ++follower->process_misses > PROCESS_MISSES_MAX;
+    return follower->pid > 0;
 }
 
 static void *box_follow_output(void *arg)
@@ -311,18 +362,23 @@ static void *box_follow_output(void *arg)
         struct nomad_http_response rs = { 0 };
         int r;
 
-        follower.format = FORMAT_UNKNOWN;
-        follower.frames = (struct engine_frames){ .left = 0 };
-        follower.line_n = 0;
-        follower.second = follower.nth = 0;
-        follower.since_s = container->log_second;
-        follower.since_n = container->log_nano;
+        if (!follower_prepare(&follower)) {
+            if (box_sleep(container, RETRY_NS))
+                break;
+            follower.is_last_request = box_wait(container, 0);
+            continue;
+        }
+        if (follower.is_last_request)
+            rq.idle_timeout.ns = LAST_SILENCE_NS;
         r = engine_request_raw(
             container->task, container->task->instance, &rq, &rs,
             "/containers/%s/"
-            "logs?follow=1&stdout=1&stderr=1&timestamps=1&since=%lld.%09lld",
-            container->id, (long long)container->log_second,
+            "logs?follow=%d&stdout=1&stderr=1&timestamps=1&since=%lld.%09lld",
+            container->id, !follower.is_last_request, (long long)container->log_second,
             (long long)container->log_nano);
+        if (r < 0 && follower.is_last_request && !box_is_closing(container))
+            nomad_warn(container->task, "the container engine does not return the last "
+                                        "output of this container");
         if (r == 0 && rs.status >= 400 && rs.status != 409) {
             char message[512];
 
@@ -343,7 +399,7 @@ static void *box_follow_output(void *arg)
             follower.is_last_request = true;
             continue;
         }
-        if (box_sleep(container, 500000000))
+        if (box_sleep(container, RETRY_NS))
             break;
         /* the container has exited meanwhile: read the rest of its output */
         follower.is_last_request = box_wait(container, 0);

@@ -166,6 +166,8 @@ struct engine_container {
     struct output_place *output;
     char id[80];
     bool logs; /* its output is forwarded */
+    /* The engine omits lines from a followed log after the exit of the container. */
+    bool follow_is_lossy;
     /* the machine was restarted since the container was started */
     bool machine_restarted;
     pthread_mutex_t lock;
@@ -187,6 +189,9 @@ void box_close(struct engine_container *container);
 void box_unwatch(
     struct engine_container *container); /* calls box_close() and joins the threads */
 bool box_is_closing(struct engine_container *container);
+/* Returns the ID of the container's process, 0 if the engine reports none, or -ESRCH if
+ * the reported process has exited or is in another PID namespace. */
+pid_t box_find_process(struct engine_container *container);
 /* Sleeps until the time is over or the box is closing. Returns true if it is closing. */
 bool box_sleep(struct engine_container *container, int64_t ns);
 /* Waits until the container has exited or the time is over (0: does not wait). Returns

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Tasks of the driver podman: their environment and output, restarts of the agent and of Podman, and their end."""
 import os
+import signal
 import urllib.request
 
 import pytest
@@ -109,6 +110,33 @@ def test_exit_while_output_stays_open(podman, agent):
     (agent.data / 'alloc' / alloc / 't/local/end').touch()
     assert 'Exit Code: 3' in [event['DisplayMessage'] for event in wait_for_end(agent, 'quiet')['Events']]
     check_equal(agent.cli('alloc', 'logs', alloc), 'first\nlast\n')
+
+
+def test_output_just_before_the_exit(agent):
+    """Podman omits lines from a followed log that it has not sent soon after the exit."""
+    job_submit(agent, 'burst', 'network_mode = "none"\n' + shell_config(
+        'echo first; until test -e /local/end; do sleep 0.1; done; busybox seq 60000'), type='batch')
+    alloc = agent.wait_for_alloc('burst')['ID']
+    agent.wait_for_log(alloc, 'first')
+    (agent.data / 'alloc' / alloc / 't/local/end').touch()
+    wait_for_end(agent, 'burst')
+    lines = agent.cli('alloc', 'logs', alloc).split()[1:]
+    check_equal(len(lines), 60000)
+    assert all(line == str(number) for number, line in enumerate(lines, 1))
+
+
+def test_exit_without_conmon(podman, agent):
+    """Podman reports a container as running for ever if its monitor was killed."""
+    for name in 'stays', 'ends':
+        job_submit(agent, name, 'network_mode = "none"\n' + shell_config(
+            'echo first; until test -e /local/end; do sleep 1; done'), type='batch')
+        alloc = agent.wait_for_alloc(name)['ID']
+        agent.wait_for_log(alloc, 'first')
+        os.kill(int(podman.run_client('inspect', '--latest', '--format', '{{.State.ConmonPid}}')), signal.SIGKILL)
+    (agent.data / 'alloc' / alloc / 't/local/end').touch()
+    state = wait_for_end(agent, 'ends')
+    assert state['Failed'] and 'conmon' in str(state['Events'])
+    check_equal(task_state(agent, 'stays')['State'], 'running')
 
 
 def test_port_without_network_block(agent):
