@@ -7,7 +7,9 @@
  * without tag and digest, the tag is ":latest". A pull fails if there was no progress for
  * pull_activity_timeout, or if it takes longer than image_pull_timeout. */
 #include <fcntl.h>
+#include <signal.h>
 #include <spawn.h>
+#include <sys/mman.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
@@ -20,6 +22,7 @@
 
 #define ID_MAX 96
 #define CONFIG_MAX (1 << 20)
+#define HELPER_POLL_NS 20000000 /* waitpid() has no timeout */
 
 struct docker_image {
     struct docker_image *next;
@@ -326,51 +329,67 @@ static json_t *credentials_from_file(const char *path, const char *registry)
     return ret;
 }
 
-/* Runs docker-credential-<helper>, which reads the registry from stdin and writes JSON.
- */
-static json_t *credentials_from_helper(const char *helper, const char *registry)
+static nomad_duration pull_get_timeout(const struct nomad_task *task,
+                                       const struct config *config)
 {
-    char program[256], out[65536];
+    const struct settings *settings = task->instance->config;
+
+    return config->image_pull_timeout.ns > 0 ? config->image_pull_timeout
+                                             : settings->image_pull_timeout;
+}
+
+/* Returns true if the helper succeeds. Kills it at the timeout or if the task stops. */
+static bool credentials_wait_for_helper(struct nomad_task *task, pid_t pid,
+                                        nomad_duration timeout)
+{
+    int status = -1;
+
+    for (int64_t waited_ns = 0; waitpid(pid, &status, WNOHANG) == 0;
+         waited_ns += HELPER_POLL_NS) {
+        if ((timeout.ns > 0 && waited_ns >= timeout.ns) || engine_poll_task(task)) {
+            kill(pid, SIGKILL);
+            waitpid(pid, NULL, 0);
+            task->host->driver->event(task, "The credential helper did not finish");
+            return false;
+        }
+        nanosleep(&(struct timespec){ 0, HELPER_POLL_NS }, NULL);
+    }
+    return status == 0;
+}
+
+/* Runs docker-credential-<helper>, which reads the registry from stdin and writes JSON.
+ * Both are files, because a child process of the helper could keep a pipe open. */
+static json_t *credentials_from_helper(struct nomad_task *task, const char *helper,
+                                       const char *registry, nomad_duration timeout)
+{
+    char program[256], text[65536];
     char *argv[] = { program, "get", NULL };
-    posix_spawn_file_actions_t fa;
+    posix_spawn_file_actions_t actions;
     const char *server = *registry ? registry : "https://index.docker.io/v1/";
-    int in[2], res[2], status;
-    size_t n = 0;
-    ssize_t k;
+    int input = memfd_create("registry", MFD_CLOEXEC);
+    int output = memfd_create("credentials", MFD_CLOEXEC);
+    ssize_t size = 0;
     pid_t pid;
     json_t *object, *ret = NULL;
 
     snprintf(program, sizeof program, "docker-credential-%s", helper);
-    if (pipe2(in, O_CLOEXEC) < 0)
-        return NULL;
-    if (pipe2(res, O_CLOEXEC) < 0) {
-        close(in[0]);
-        close(in[1]);
-        return NULL;
-    }
-    posix_spawn_file_actions_init(&fa);
-    posix_spawn_file_actions_adddup2(&fa, in[0], 0);
-    posix_spawn_file_actions_adddup2(&fa, res[1], 1);
-    status = posix_spawnp(&pid, program, &fa, NULL, argv, environ);
-    posix_spawn_file_actions_destroy(&fa);
-    close(in[0]);
-    close(res[1]);
-    if (status == 0) {
-        if (write(in[1], server, strlen(server)) < 0)
-            status = errno;
-        close(in[1]);
-        while (n < sizeof out - 1 && (k = read(res[0], out + n, sizeof out - 1 - n)) > 0)
-            n += (size_t)k;
-        waitpid(pid, &status, 0);
-        object = json_loadb(out, n, 0, NULL);
-        if (status == 0 && *json_text(object, "Username"))
-            ret = auth_json(json_text(object, "Username"), json_text(object, "Secret"),
-                            registry);
-        json_decref(object);
-    } else {
-        close(in[1]);
-    }
-    close(res[0]);
+    posix_spawn_file_actions_init(&actions);
+    if (input >= 0 && output >= 0 && pwrite(input, server, strlen(server), 0) > 0 &&
+        posix_spawn_file_actions_adddup2(&actions, input, STDIN_FILENO) == 0 &&
+        posix_spawn_file_actions_adddup2(&actions, output, STDOUT_FILENO) == 0 &&
+        posix_spawnp(&pid, program, &actions, NULL, argv, environ) == 0 &&
+        credentials_wait_for_helper(task, pid, timeout))
+        size = pread(output, text, sizeof text, 0);
+    posix_spawn_file_actions_destroy(&actions);
+    if (input >= 0)
+        close(input);
+    if (output >= 0)
+        close(output);
+    object = size > 0 ? json_loadb(text, (size_t)size, 0, NULL) : NULL;
+    if (*json_text(object, "Username"))
+        ret = auth_json(json_text(object, "Username"), json_text(object, "Secret"),
+                        registry);
+    json_decref(object);
     return ret;
 }
 
@@ -414,7 +433,9 @@ static int registry_auth(struct nomad_task *task, const struct config *config,
     if (!object && settings->auth && *settings->auth->config)
         object = credentials_from_file(settings->auth->config, reference->registry);
     if (!object && settings->auth && *settings->auth->helper)
-        object = credentials_from_helper(settings->auth->helper, reference->registry);
+        object =
+            credentials_from_helper(task, settings->auth->helper, reference->registry,
+                                    pull_get_timeout(task, config));
     if (!object && settings->auth && *settings->auth->config &&
         access(settings->auth->config, R_OK) < 0 && !config->auth_soft_fail)
         return nomad_fail(task, -EACCES,
@@ -589,8 +610,7 @@ static int image_pull(struct nomad_task *task, const struct config *config,
             value = auth;
             rq.headers = (nomad_map){ 1, &key, &value };
         }
-        rq.timeout = config->image_pull_timeout.ns > 0 ? config->image_pull_timeout
-                                                       : settings->image_pull_timeout;
+        rq.timeout = pull_get_timeout(task, config);
         ret = engine_request_raw(task, task->instance, &rq, &rs,
                                  "/images/create?fromImage=%s&tag=%s", reference->repo,
                                  reference->tag);
