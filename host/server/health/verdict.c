@@ -1351,13 +1351,33 @@ static const struct nm_deployment *group_find_rollout(const struct health_tally 
     return deployment;
 }
 
+/* Returns true if an established instance is still missing after a fault. Its allocation
+ * can have been collected, and a canary replaces it only after the promotion. */
+static bool group_continues_outage(const struct health_tally *tally,
+                                   const struct group_tally *group)
+{
+    const struct nm_job *job = tally->job;
+    const struct nm_deployment *deployment;
+    const struct nm_deployment_state *state;
+
+    if (tally->is_system || group->present - group->canaries >= group->established ||
+        !health_has_fault(store_job_health(tally->store, job->namespace, job->id)))
+        return false;
+    if (group->present < group->established)
+        return true;
+    deployment = store_latest_deployment(tally->store, job->namespace, job->id);
+    state = deployment ? nm_dict_get(&deployment->task_groups, group->group->name) : NULL;
+    return state && state->desired_canaries && !state->promoted;
+}
+
 /* Judges the allocations that a group lacks. Each fault is DOWN. */
 static struct health_verdict group_judge_missing(struct health_tally *tally,
                                                  const struct group_tally *group)
 {
     const struct nm_alloc_metric *metric = group->placement;
     const char *cause = group->failure ? group->failure : group->loss;
-    bool is_short = group_is_short(tally, group);
+    bool has_outage = group_continues_outage(tally, group);
+    bool is_short = has_outage || group_is_short(tally, group);
     const struct nm_deployment *rollout;
 
     if (!cause && group->canary_loss && !tally->is_system &&
@@ -1372,7 +1392,8 @@ static struct health_verdict group_judge_missing(struct health_tally *tally,
         return (struct health_verdict){ DOWN, cause };
     if (is_short && group_is_held(group) &&
         nm_state_is(group->order->state, NM_ORDER_WAITING) &&
-        !(group->queued && metric) && group->present < group->established)
+        !(group->queued && metric) &&
+        (has_outage || group->present < group->established))
         return VERDICT(tally, DOWN, SHORT_FORMAT ", and waits: %s", group->group->name,
                        nm_s(group->order->reason));
     if (group_is_held(group) && (group_is_closed(group) || !(group->queued && metric)))
@@ -1402,7 +1423,7 @@ static struct health_verdict group_judge_missing(struct health_tally *tally,
                        group->group->name);
     if (!tally->has_pending_eval && (rollout = group_find_rollout(tally, group)))
         return VERDICT(tally, PROGRESSING, "%s", nm_s(rollout->status_description));
-    if (!tally->has_pending_eval && job_had_fault(tally))
+    if (has_outage || (!tally->has_pending_eval && job_had_fault(tally)))
         return VERDICT(tally, DOWN, SHORT_FORMAT, group->group->name);
     return VERDICT(tally, PROGRESSING, STARTING_FORMAT, group->group->name);
 }
