@@ -73,6 +73,7 @@ struct group_tally {
     bool has_failed_item;        /* within the count of this version */
     bool had_alloc;              /* in any version; it can have been collected */
     bool has_outdated;           /* a live allocation of an older job version */
+    bool has_duplicate;          /* a live allocation that has a replacement */
     bool has_record;             /* of ended sysbatch work that is not present */
     bool has_unfinished;         /* sysbatch work that no drain or user has stopped */
     bool has_completed, was_interrupted; /* the sysbatch work that the job wants now */
@@ -95,6 +96,7 @@ struct health_tally {
     const struct nm_job *job;
     int64_t now_ns, valid_ns;
     struct census *census;
+    uint64_t allocs_index; /* of the table when the pass began */
     int catalog_reads;
     int64_t start_ns; /* of the first version after the last stop; -1: not read yet */
     bool is_batch, is_system, has_ended;
@@ -954,6 +956,7 @@ void health_tally_begin_census(struct health_tally *tally, struct census *census
     census_begin(census, store_allocs_by_job(tally->store, job->namespace, job->id),
                  job->version, alloc_is_live);
     tally->census = census;
+    tally->allocs_index = store_index(tally->store, STORE_ALLOCS);
     census_check(census, alloc_is_still_settled, tally);
     tally->has_present = tally->has_live = census->count > 0;
     tally->has_outdated = census->outdated_count > 0;
@@ -1069,6 +1072,7 @@ void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *a
     if (!sched_alloc_terminal(alloc) &&
         !nm_state_is(alloc->client_status, NM_ALLOC_UNKNOWN)) {
         bool is_canary = alloc_runs_as_canary(alloc);
+        bool is_duplicate = !nm_empty(alloc->next_allocation);
         bool can_settle;
 
         tally->has_live = true;
@@ -1086,7 +1090,8 @@ void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *a
             group_add_instances(tally, group, alloc, verdict.state);
         group->has_outdated |= alloc->job->version != tally->job->version;
         tally->has_outdated |= group->has_outdated;
-        can_settle = alloc_verdict_is_plain(alloc, verdict) &&
+        group->has_duplicate |= is_duplicate;
+        can_settle = alloc_verdict_is_plain(alloc, verdict) && !is_duplicate &&
                      !group->has_ignored_check && !is_canary && !is_surplus;
         if (presence == NODE_ABSENT)
             group_add_absence(tally, group, alloc, can_settle);
@@ -1652,6 +1657,14 @@ static bool group_starts_at_once(const struct health_tally *tally,
     return state && (!state->desired_canaries || state->promoted);
 }
 
+/* Returns true if the pass cannot have counted an allocation and also its replacement. */
+static bool group_count_is_exact(const struct health_tally *tally,
+                                 const struct group_tally *group)
+{
+    return !group->has_duplicate && !tally->has_pending_eval &&
+           tally->allocs_index == store_index(tally->store, STORE_ALLOCS);
+}
+
 /* Continues the counts of established instances from the last verdict. */
 static void tally_count_established(struct health_tally *tally)
 {
@@ -1669,7 +1682,8 @@ static void tally_count_established(struct health_tally *tally)
         /* If an update raises the count, an old allocation that briefly runs beside its
          * replacement must not count as a new instance. */
         if (group->present - group->canaries > count &&
-            (!count || !group->has_outdated || group_starts_at_once(tally, group)))
+            (!count || !group->has_outdated || group_count_is_exact(tally, group) ||
+             group_starts_at_once(tally, group)))
             count = group->present - group->canaries;
         group->established =
             group_is_closed(group) ? 0 : NM_MIN(count, group->group->count);
