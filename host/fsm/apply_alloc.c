@@ -127,6 +127,29 @@ static bool alloc_keeps_job(const struct nm_alloc *alloc, const struct nm_alloc 
                            alloc->job->create_index == old->job->create_index);
 }
 
+/* Limits the search in a job that has many allocations of other versions. */
+#define SIBLINGS_SEARCHED_MAX 128
+
+/* Returns an equivalent object that an allocation of the job holds, or `job`. A batch job
+ * changes its status between its steps, whose allocations have no predecessor. */
+static const struct nm_job *job_find_in_allocs(struct fsm_tx *tx,
+                                               const struct nm_job *job)
+{
+    const struct store_alloc *row;
+    struct store_iter allocs;
+
+    if (job->modify_index == job->job_modify_index ||
+        !nm_has_suffix(nm_s(job->type), "batch"))
+        return job;
+    allocs = store_allocs_by_job(tx->store, job->namespace, job->id);
+    for (int i = 0; i < SIBLINGS_SEARCHED_MAX && (row = store_next_alloc(&allocs)); i++)
+        if (row->job && row->job->job_modify_index == job->job_modify_index &&
+            row->job->version == job->version && row->job->stable == job->stable &&
+            nm_streq(row->job->status, job->status))
+            return row->job;
+    return job;
+}
+
 /* Returns the job object for a placement. Each change of a job's status creates a new
  * object, and a snapshot contains all that allocations hold. A job that keeps failing
  * would fill it, so a replacement takes the equivalent object of its predecessor. */
@@ -137,7 +160,7 @@ static const struct nm_job *alloc_choose_job(struct fsm_tx *tx,
     const struct nm_alloc *previous;
 
     if (nm_empty(alloc->previous_allocation))
-        return job;
+        return job_find_in_allocs(tx, job);
     previous = store_alloc(tx->store, alloc->previous_allocation);
     if (alloc_keeps_job(alloc, previous) && previous->job->stable == job->stable)
         return previous->job;

@@ -425,15 +425,19 @@ static bool eval_protects_batch_job(const struct nm_eval *eval, const struct nm_
     return !nm_state_is(job->status, NM_JOB_DEAD) || !job->stop;
 }
 
-/* Returns true if the allocation has failed and has many successors [G3]. */
+/* Returns true if the allocation has failed and has many successors [G3]. The order of
+ * the deletions is arbitrary, so a deleted successor counts as many. */
 static bool alloc_is_early_failure(const struct store *store,
                                    const struct nm_alloc *alloc)
 {
     if (!nm_state_is(alloc->client_status, NM_ALLOC_FAILED) || alloc->awaits_successor)
         return false;
-    for (int i = 0; alloc && i < BATCH_HISTORY_MAX; i++)
-        alloc = store_alloc(store, nm_s(alloc->next_allocation));
-    return alloc != NULL;
+    for (int i = 0; alloc && i < BATCH_HISTORY_MAX; i++) {
+        if (nm_empty(alloc->next_allocation))
+            return false;
+        alloc = store_alloc(store, alloc->next_allocation);
+    }
+    return true;
 }
 
 /* Returns true if a batch job has many newer evaluations, with a later result [G3]. */
@@ -565,6 +569,7 @@ static bool eval_is_collectable(struct gc_run *run, const struct nm_eval *eval,
 
         if (stays && !older && alloc->modify_time <= cutoff)
             older = alloc_is_early_failure(run->store, alloc) &&
+                    !alloc_prevents_rerun(run->store, alloc, job) &&
                     !sched_alloc_retains_disk(alloc, run->now);
         if (!with_job && (alloc_has_volume_claim(run->store, alloc) ||
                           alloc_disk_is_needed(run->store, alloc, job) ||

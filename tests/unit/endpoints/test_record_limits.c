@@ -886,6 +886,29 @@ static void old_failures_of_batch_job_are_collected(void **state)
     assert_int_equal(job_count_running(world, "loop", 0), 1);
 }
 
+/* The collector works in batches and in the order of the IDs, so it creates gaps. */
+static void failures_before_a_gap_are_collected(void **state)
+{
+    struct world *world = *state;
+    struct store *store = world->server->store;
+    const struct nm_alloc *alloc;
+    struct store_iter allocs;
+
+    batch_job_fail_repeatedly(world, 40, 1);
+    store_begin(store, store_latest_index(store));
+    allocs = store_allocs_by_job(store, "default", "loop");
+    do
+        alloc = store_next(&allocs);
+    while (!nm_empty(alloc->previous_allocation));
+    for (int i = 0; i < 5; i++)
+        alloc = store_alloc(store, alloc->next_allocation);
+    store_delete(store, STORE_ALLOCS, alloc);
+    store_end(store);
+    world_call(world, RPC_system_gc, REQ(world, nm_generic_request));
+    world_advance(world, NM_SECOND);
+    assert_int_equal(store_count(store, STORE_ALLOCS), 32);
+}
+
 static int64_t world_get_restored_bytes(struct world *world)
 {
     struct store *restored = store_new();
@@ -901,6 +924,59 @@ static void replacements_do_not_multiply_their_job(void **state)
 {
     batch_job_fail_repeatedly(*state, 8, LARGE_BYTES);
     assert_in_range(world_get_restored_bytes(*state), LARGE_BYTES, 5 * LARGE_BYTES);
+}
+
+static void toy_complete_allocs(struct world *world, const struct toy *toy)
+{
+    struct nm_alloc_update_request *request = REQ(world, nm_alloc_update_request);
+    struct store_iter allocs = store_allocs_by_node(world->server->store, toy->id);
+    struct nm_arena *arena = nm_arena_of(request);
+
+    request->opt.auth_token = toy->secret;
+    for (const struct nm_alloc *alloc; (alloc = store_next(&allocs)) != NULL;) {
+        struct nm_alloc *report = NM_NEW(arena, nm_alloc);
+        struct nm_task_state *task = NM_NEW(arena, nm_task_state);
+
+        report->id = nm_arena_str(arena, alloc->id);
+        report->node_id = toy->id;
+        report->client_status = "complete";
+        task->state = "dead";
+        nm_dict_put(arena, &report->task_states, "t", task);
+        if (!fsm_alloc_is_terminal(alloc))
+            nm_list_push(arena, &request->alloc, report);
+    }
+    world_call(world, RPC_node_update_alloc, request);
+}
+
+static void steps_do_not_multiply_their_job(void **state)
+{
+    enum { STEP_COUNT = 12 };
+    struct world *world = *state;
+    const struct toy *toy = toy_new(world);
+    struct nm_job *job = job_from_json(world, "{\"ID\":\"steps\",\"Type\":\"batch\"}");
+    struct nm_arena *arena = nm_arena_of(job);
+
+    for (int i = 0; i < STEP_COUNT; i++) {
+        const char *json = nm_arena_printf(
+            arena,
+            "{\"Type\":\"batch\","
+            "\"TaskGroups\":[{\"Name\":\"g%d\",\"DependsOn\":[{\"Group\":\"g%d\"}],"
+            "\"Tasks\":[{\"Name\":\"t\",\"Driver\":\"mock\"}]}]}",
+            i, i - 1);
+
+        nm_list_push(arena, &job->task_groups,
+                     job_from_json(world, json)->task_groups.v[0]);
+    }
+    NM_AT(nm_task_group, job->task_groups, 0)->depends_on.n = 0;
+    nm_map_set(arena, &job->meta, "k", text_new(world, 'm', LARGE_BYTES));
+    job_submit(world, job);
+    for (int i = 0; i < STEP_COUNT; i++) {
+        world_advance(world, 2 * NM_SECOND);
+        toy_complete_allocs(world, toy);
+    }
+    assert_int_equal(store_count(world->server->store, STORE_ALLOCS), STEP_COUNT);
+    assert_in_range(world_get_bytes(world), LARGE_BYTES, 5 * LARGE_BYTES);
+    assert_in_range(world_get_restored_bytes(world), LARGE_BYTES, 5 * LARGE_BYTES);
 }
 
 static void copies_of_job_in_allocations_count(void **state)
@@ -1001,7 +1077,9 @@ int main(void)
         WORLD_TEST(update_keeps_refused_launches),
         WORLD_TEST(new_leader_keeps_failed_launch),
         WORLD_TEST(old_failures_of_batch_job_are_collected),
+        WORLD_TEST(failures_before_a_gap_are_collected),
         WORLD_TEST(replacements_do_not_multiply_their_job),
+        WORLD_TEST(steps_do_not_multiply_their_job),
         WORLD_TEST(copies_of_job_in_allocations_count),
         WORLD_TEST(ended_allocations_count),
         WORLD_TEST(full_namespace_accepts_only_small_services),
