@@ -37,6 +37,7 @@ static struct session {
     _Atomic bool is_locked; /* the engine does not answer, as after a command's end */
     bool has_frames;        /* the command has no terminal */
     bool is_remote;
+    sem_t checked; /* posted for each request about the state of the command */
 } session;
 
 static int fake_engine_answer(void *arg, const struct nomad_http_request *rq,
@@ -51,12 +52,14 @@ static int fake_engine_answer(void *arg, const struct nomad_http_request *rq,
         rs->status = 101;
         rs->fd = session.pair[0];
     } else if (session.is_locked && strstr(rq->url, "/exec/e1/")) {
+        sem_post(&session.checked);
         return -ETIMEDOUT;
     } else if (strstr(rq->url, "/exec/e1/json")) {
         snprintf(text, sizeof text,
                  "{\"Running\":%s,\"ExitCode\":7,\"Pid\":%d,\"ContainerID\":\"%s\"}",
                  session.pid ? "true" : "false", session.pid, session.container);
         nomad_mock_body(rs, text);
+        sem_post(&session.checked);
     } else {
         nomad_mock_body(rs, "{\"Id\":\"e1\"}");
     }
@@ -130,6 +133,7 @@ static int command_run(int64_t timeout_ns, void *(*engine)(void *arg),
     settings.endpoint = session.is_remote ? "tcp://none:1" : "unix:///none";
     mock = nomad_mock_new(&nomad_plugin, &settings);
     assert_non_null(mock);
+    sem_init(&session.checked, 0, 0);
     nomad_mock_http(mock, fake_engine_answer, NULL);
     assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, session.pair), 0);
     io.event_fd = session.event_fd = eventfd(1, EFD_CLOEXEC | EFD_NONBLOCK);
@@ -219,12 +223,14 @@ static void *engine_end_with_huge_backlog(void *arg)
     return arg;
 }
 
-/* Sends nothing for two seconds, and then as much as Docker keeps in its buffer. */
+/* Sends nothing for over 1.5 seconds, and then as much as Docker keeps in its buffer. The
+ * driver's checks measure the time, because the driver can start after this thread. */
 static void *engine_end_after_silence(void *arg)
 {
     static const char output[1000000];
 
-    nanosleep(&(struct timespec){ .tv_sec = 2 }, NULL);
+    for (int count = session.is_locked ? 2 : 4; count > 0; count--)
+        sem_wait(&session.checked);
     session.pid = 0;
     session.is_locked = false;
     assert_int_equal(send(session.pair[1], output, sizeof output, 0), sizeof output);
