@@ -7,6 +7,7 @@
 #include "plugin/worker/relay.h"
 
 #include <errno.h>
+#include <openssl/ssl.h>
 #include <poll.h>
 #include <pthread.h>
 #include <sys/socket.h>
@@ -25,6 +26,7 @@ struct tls_relay {
     struct curl_slist *to;
     int net, out;
     struct relay_buffer in, up; /* from the connection, and to it */
+    bool can_half_close;        /* false after the end of the input was sent */
 };
 
 /* Returns false if the connection has ended. */
@@ -52,25 +54,34 @@ static bool relay_receive(struct tls_relay *relay)
     return !relay->in.ended && (c == CURLE_OK || c == CURLE_AGAIN);
 }
 
+/* Sends the alert close_notify, after which the peer can still send (RFC 8446, section
+ * 6.1). Returns false if the caller must retry when the connection is writable. */
+static bool relay_send_end(struct tls_relay *relay)
+{
+    struct curl_tlssessioninfo *tls = NULL;
+
+    if (curl_easy_getinfo(relay->curl, CURLINFO_TLS_SSL_PTR, &tls) != CURLE_OK ||
+        tls->backend != CURLSSLBACKEND_OPENSSL || !tls->internals)
+        return true;
+    /* libcurl has no function for this, and its writer only works in its own calls. */
+    return !SSL_set_wfd(tls->internals, relay->net) ||
+           SSL_shutdown(tls->internals) >= 0 || !SSL_want_write(tls->internals);
+}
+
+/* Returns false if either side has failed. */
 static bool relay_send(struct tls_relay *relay)
 {
-    for (;;) {
+    while (!relay->up.ended) {
         CURLcode c;
         size_t k = 0;
         if (relay->up.n == 0) {
-            ssize_t n = relay->up.ended ? 0
-                                        : recv(relay->out, relay->up.p,
-                                               sizeof relay->up.p, MSG_DONTWAIT);
+            ssize_t n = recv(relay->out, relay->up.p, sizeof relay->up.p, MSG_DONTWAIT);
             if (n < 0)
                 return errno == EAGAIN || errno == EINTR;
-            /* TLS has no half-close, so the socket's end of input is not forwarded. Data
-             * from the connection is still copied. */
-            if (n == 0) {
-                relay->up.ended = true;
-                return true;
-            }
+            relay->up.ended = n == 0;
             relay->up.at = 0;
             relay->up.n = (size_t)n;
+            continue;
         }
         c = curl_easy_send(relay->curl, relay->up.p + relay->up.at, relay->up.n, &k);
         relay->up.at += k;
@@ -78,6 +89,9 @@ static bool relay_send(struct tls_relay *relay)
         if (c != CURLE_OK)
             return c == CURLE_AGAIN;
     }
+    if (relay->can_half_close && relay_send_end(relay))
+        relay->can_half_close = false;
+    return true;
 }
 
 static void *relay_run(void *arg)
@@ -85,8 +99,9 @@ static void *relay_run(void *arg)
     struct tls_relay *relay = arg;
 
     while (relay_receive(relay) && relay_send(relay)) {
-        struct pollfd f[2] = { { relay->net,
-                                 (short)(POLLIN | (relay->up.n ? POLLOUT : 0)), 0 },
+        bool must_send = relay->up.n || (relay->up.ended && relay->can_half_close);
+        struct pollfd f[2] = { { relay->net, (short)(POLLIN | (must_send ? POLLOUT : 0)),
+                                 0 },
                                { relay->out,
                                  (short)((relay->up.n || relay->up.ended ? 0 : POLLIN) |
                                          (relay->in.n ? POLLOUT : 0)),
@@ -108,7 +123,7 @@ static void *relay_run(void *arg)
     return NULL;
 }
 
-int relay_start(CURL *curl, int fd, struct curl_slist *to)
+int relay_start(CURL *curl, int fd, struct curl_slist *to, bool can_half_close)
 {
     struct tls_relay *relay = nm_alloc(sizeof *relay);
     pthread_t thread;
@@ -120,6 +135,7 @@ int relay_start(CURL *curl, int fd, struct curl_slist *to)
         return -e;
     }
     *relay = (struct tls_relay){ .curl = curl, .to = to, .net = fd, .out = pair[0] };
+    relay->can_half_close = can_half_close;
     e = pthread_create(&thread, NULL, relay_run, relay);
     if (e) {
         close(pair[0]);

@@ -4,11 +4,14 @@
 #define PLUGIN_RELAY_H
 
 #include <curl/curl.h>
+#include <stdbool.h>
 
 /* Starts a relay thread. `curl` is a connected libcurl handle (CURLOPT_CONNECT_ONLY),
  * with `fd` as its socket. `to` is its CURLOPT_CONNECT_TO list, or NULL. Returns a
  * blocking socket with the decrypted data, or -errno. On success `curl` and `to` belong
- * to the thread, which exits when the connection or the returned socket is closed. */
-int relay_start(CURL *curl, int fd, struct curl_slist *to);
+ * to the thread, which exits when the connection or the returned socket is closed.
+ * With `can_half_close`, the peer also receives a shutdown() of that socket's output. It
+ * must be false with an HTTPS proxy, because the notice bypasses libcurl. */
+int relay_start(CURL *curl, int fd, struct curl_slist *to, bool can_half_close);
 
 #endif

@@ -2,6 +2,7 @@
 """Agents and commands send a request only if the server has a certificate that their settings accept."""
 import contextlib
 import json
+import os
 import pathlib
 import shutil
 import socketserver
@@ -13,6 +14,7 @@ import threading
 import pytest
 
 from lib import Agent
+from lib.engine import Engine
 from lib.faulty import certificate_create
 from lib.script_jobs import NO_RESCHEDULE, NO_RESTART, job_submit
 
@@ -149,3 +151,40 @@ def test_migration_needs_an_agent_of_the_region():
     server.until(lambda: [node['Status'] for node in server.get('/v1/nodes')] == ['ready'] * 2, 'two nodes')
     server.cli('node', 'drain', '-enable', '-yes', '-detach', '-force', first['NodeID'])
     peer.check(server, False, 'the migration')
+
+
+class TlsEngine(Engine):
+    """Also listens with TLS. `config` has the settings of an agent for that address."""
+    address = 'tcp://127.0.0.1:2376'
+
+    def __init__(self):
+        super().__init__()
+        cert, key = certificates_create()['own']
+        self.options = ('-H', self.address, '--tlsverify', '--tlscacert', cert,
+                        '--tlscert', cert, '--tlskey', key)
+        self.config = f'''plugin "docker" {{
+          config {{
+            endpoint = "{self.address}"
+            {block("tls", ca=cert, cert=cert, key=key)}
+          }}
+        }}'''
+
+    def namespace_command(self, *args):
+        options = self.options if args[0] == 'dockerd' else ()
+        return super().namespace_command(*args, *options)
+
+
+def test_end_of_input_reaches_an_engine():
+    engine = TlsEngine().start()
+    engine.create_image('web:1')
+    agent = Agent(config=engine.config).start()
+    agent.cli('job', 'run', '-detach', agent.job_file(f'''job "web" {{
+      task "web" {{
+        driver = "docker"
+        {block("config", image="web:1", command="sleep", args=["3600"])}
+      }}
+    }}'''))
+    command = [agent.bin, 'alloc', 'exec', agent.wait_for_alloc('web')['ID'], 'cat']
+    for data in b'', os.urandom(50000):
+        assert data == subprocess.check_output(command, input=data, timeout=60,
+                                               env=os.environ | agent.cli_env)
