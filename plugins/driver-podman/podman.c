@@ -658,6 +658,8 @@ static void podman_destroy(struct nomad_task *task)
     box_close(container);
     if (!settings->gc || settings->gc->container || !box_wait(container, 0))
         engine_remove(task, container->id);
+    box_unwatch(container);
+    box_forward_reserve(container); /* A stop does not wait long for the last request. */
     container_close(task);
 }
 

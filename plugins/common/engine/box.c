@@ -22,6 +22,7 @@
 /* Retries after which a missing process is assumed to be in another PID namespace. */
 #define PROCESS_MISSES_MAX 10
 #define FRAME_MAX (1 << 20)
+#define RESERVE_MAX (1 << 18)
 
 static int64_t box_now_ns(void)
 {
@@ -196,7 +197,29 @@ struct box_follower {
     bool is_last_request;
     pid_t pid; /* If positive, the response has no gaps only while this process exists. */
     int process_misses;
+    bool may_have_gaps; /* The rest of this response is only a reserve. */
 };
+
+static void reserve_append(struct box_reserve *reserve, const char *text, size_t size)
+{
+    reserve->text = realloc(reserve->text, reserve->size + size + 1);
+    if (!reserve->text)
+        abort();
+    memcpy(reserve->text + reserve->size, text, size);
+    reserve->size += size;
+}
+
+void box_forward_reserve(struct engine_container *container)
+{
+    for (int stream = 0; stream < 2; stream++) {
+        struct box_reserve *reserve = &container->reserve[stream];
+
+        if (reserve->size)
+            container->task->host->driver->output(container->task, stream, reserve->text,
+                                                  reserve->size);
+        reserve->size = 0;
+    }
+}
 
 static void follower_forward_line(struct box_follower *follower)
 {
@@ -214,9 +237,18 @@ static void follower_forward_line(struct box_follower *follower)
         }
         if (s < follower->since_s || (s == follower->since_s && ns <= follower->since_n))
             return;
-        container->log_second = s;
-        container->log_nano = ns;
+        if (!follower->may_have_gaps) {
+            container->log_second = s;
+            container->log_nano = ns;
+        }
     }
+    if (follower->may_have_gaps) {
+        if (!follower->skip[follower->stream])
+            reserve_append(&container->reserve[follower->stream], follower->line + skip,
+                           follower->line_n - skip);
+        return;
+    }
+    container->reserve[0].size = container->reserve[1].size = 0;
     done = (size_t)follower->skip[follower->stream] < follower->line_n - skip
                ? (size_t)follower->skip[follower->stream]
                : follower->line_n - skip;
@@ -286,10 +318,13 @@ static int follower_split_lines(struct box_follower *follower, const uint8_t *da
 static int follower_on_output(void *ref, const void *data, size_t size)
 {
     struct box_follower *follower = ref;
+    const struct box_reserve *reserve = follower->container->reserve;
 
     if (box_is_closing(follower->container))
         return -1;
     if (follower->pid > 0 && !process_exists(follower->pid))
+        follower->may_have_gaps = true;
+    if (follower->may_have_gaps && reserve[0].size + reserve[1].size > RESERVE_MAX)
         return -1; /* The last request reads these lines again. */
     follower->silent_since_ns = 0;
     /* A frame begins with the number of its stream, and a line of a terminal with its
@@ -331,6 +366,7 @@ static bool follower_prepare(struct box_follower *follower)
     follower->since_s = container->log_second;
     follower->since_n = container->log_nano;
     follower->pid = 0;
+    follower->may_have_gaps = false;
     if (follower->is_last_request || !container->follow_is_lossy)
         return true;
     follower->pid = box_find_process(container);
@@ -370,12 +406,13 @@ static void *box_follow_output(void *arg)
         }
         if (follower.is_last_request)
             rq.idle_timeout.ns = LAST_SILENCE_NS;
+        /* The numbering needs all lines of the second; Podman excludes `since`. */
         r = engine_request_raw(
             container->task, container->task->instance, &rq, &rs,
             "/containers/%s/"
-            "logs?follow=%d&stdout=1&stderr=1&timestamps=1&since=%lld.%09lld",
-            container->id, !follower.is_last_request, (long long)container->log_second,
-            (long long)container->log_nano);
+            "logs?follow=%d&stdout=1&stderr=1&timestamps=1&since=%lld.999999000",
+            container->id, !follower.is_last_request,
+            container->log_second > 0 ? container->log_second - 1LL : 0LL);
         if (r < 0 && follower.is_last_request && !box_is_closing(container))
             nomad_warn(container->task, "the container engine does not return the last "
                                         "output of this container");
@@ -404,6 +441,8 @@ static void *box_follow_output(void *arg)
         /* the container has exited meanwhile: read the rest of its output */
         follower.is_last_request = box_wait(container, 0);
     }
+    if (!box_is_closing(container))
+        box_forward_reserve(container);
     free(follower.line);
     return NULL;
 }
@@ -430,6 +469,8 @@ void box_init(struct engine_container *container, struct nomad_task *task, const
 
 void box_done(struct engine_container *container)
 {
+    free(container->reserve[0].text);
+    free(container->reserve[1].text);
     pthread_cond_destroy(&container->changed);
     pthread_mutex_destroy(&container->lock);
 }

@@ -168,6 +168,12 @@ struct engine_container {
     bool logs; /* its output is forwarded */
     /* The engine omits lines from a followed log after the exit of the container. */
     bool follow_is_lossy;
+    /* The part of such a log that arrived after the exit, for stdout and stderr. The
+     * logger discards this reserve when it reads the same lines without gaps. */
+    struct box_reserve {
+        char *text;
+        size_t size;
+    } reserve[2];
     /* the machine was restarted since the container was started */
     bool machine_restarted;
     pthread_mutex_t lock;
@@ -189,6 +195,8 @@ void box_close(struct engine_container *container);
 void box_unwatch(
     struct engine_container *container); /* calls box_close() and joins the threads */
 bool box_is_closing(struct engine_container *container);
+/* Forwards the reserve. Call it after box_unwatch() if no recovery will read the log. */
+void box_forward_reserve(struct engine_container *container);
 /* Returns the ID of the container's process, 0 if the engine reports none, or -ESRCH if
  * the reported process has exited or is in another PID namespace. */
 pid_t box_find_process(struct engine_container *container);
