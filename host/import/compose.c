@@ -122,9 +122,16 @@ static bool compose_has_profile(struct compose *compose, nomad_strings profiles)
     char *rest = nm_arena_str(compose->import->arena,
                               nm_map_value(&compose->variables, "COMPOSE_PROFILES"));
 
-    for (const char *name; (name = strsep(&rest, ", "));)
+    for (char *name; (name = strsep(&rest, ","));) {
+        char *end = name + strlen(name);
+
+        while (isspace((unsigned char)*name))
+            name++;
+        while (end > name && isspace((unsigned char)end[-1]))
+            *--end = '\0';
         if (nm_streq(name, "*") || nm_strings_has(&profiles, name))
             return true;
+    }
     return !profiles.n;
 }
 

@@ -52,6 +52,59 @@ static const struct compose_setting {
     { "working_dir", "work_dir", SETTING_TEXT, NULL },
 };
 
+/* Lists in which an item replaces an earlier one with the same key. */
+static const struct compose_keyed_list {
+    const char *field;
+    const char *member;     /* key of an item that is a map */
+    const char *separators; /* divide an item that is a text */
+    bool prefers_second;    /* the key is the second part, if the text has one */
+} keyed_lists[] = {
+    { "devices", "target", ":", true },
+    { "env_file", "path", "", false },
+    { "environment", "", "=", false },
+};
+
+static const char *item_peek_key(struct input *item, const struct compose_keyed_list *row)
+{
+    char *rest = nm_arena_str(item->import->arena, input_peek(item, ""));
+    const char *first = strsep(&rest, row->separators);
+
+    if (item->kind == INPUT_MAP)
+        return input_peek(item, row->member);
+    return rest && row->prefers_second ? strsep(&rest, row->separators) : first;
+}
+
+/* Keeps the last item with each key, at the position of the first, as Compose does. */
+static void list_remove_replaced(struct input *list, const struct compose_keyed_list *row)
+{
+    nomad_strings keys = { 0 };
+    nm_list items = { 0 };
+    struct input **link;
+
+    if (!input_is(list, INPUT_LIST))
+        return;
+    INPUT_EACH (item, list) {
+        const char *key = item_peek_key(item, row);
+        uint32_t i = 0;
+
+        while (i < keys.n && (!*key || !nm_streq(keys.v[i], key)))
+            i++;
+        if (i < keys.n) {
+            items.v[i] = item;
+            continue;
+        }
+        nm_strings_push(list->import->arena, &keys, key);
+        nm_list_push(list->import->arena, &items, item);
+    }
+    link = &list->first;
+    IMPORT_EACH (struct input, item, items) {
+        *link = list->last = item;
+        link = &item->next;
+    }
+    *link = NULL;
+    list->count = items.n;
+}
+
 static nomad_map pairs_convert(struct input *pairs, struct output *block,
                                const char *option)
 {
@@ -305,8 +358,7 @@ static void service_convert_env(struct compose_service *service)
     for (uint32_t i = 0; i < environment.n; i++)
         nm_map_set(import->arena, &variables, environment.k[i], environment.v[i]);
     for (uint32_t i = 0; i < variables.n; i++)
-        if (nm_map_value(&environment, variables.k[i]) ||
-            !nm_strings_has(&unset, variables.k[i]))
+        if (!nm_strings_has(&unset, variables.k[i]))
             task_set_env(service->task, service->node, variables.k[i], variables.v[i]);
 }
 
@@ -435,6 +487,8 @@ void compose_convert_container(struct compose_service *service)
     struct output *config = service->task->config;
     struct input *node = service->node, *logging = input_get(node, "logging");
 
+    for (size_t i = 0; i < NM_COUNT(keyed_lists); i++)
+        list_remove_replaced(input_get(node, keyed_lists[i].field), &keyed_lists[i]);
     service_convert_image(service);
     service_convert_program(service);
     service_convert_env(service);

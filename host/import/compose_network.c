@@ -200,9 +200,11 @@ static void service_convert_hosts(struct compose_service *service)
             input_reject(item, "Write NAME=ADDRESS.");
             continue;
         }
-        address += *address == '[';
-        output_text(output_list(service->task->config, "extra_hosts"), NULL,
-                    nm_arena_printf(arena, "%s:%s", name, strsep(&address, "]")));
+        for (char *part; (part = strsep(&address, ","));) {
+            part += *part == '[';
+            output_text(output_list(service->task->config, "extra_hosts"), NULL,
+                        nm_arena_printf(arena, "%s:%s", name, strsep(&part, "]")));
+        }
     }
 }
 

@@ -67,7 +67,7 @@ struct import {
     nomad_strings devices; /* "NAME DEVICE" for each Docker volume with a device */
     nomad_map supplied;    /* items that the operator supplies, and their sources */
     size_t input_bytes;
-    bool needs_one_node, has_string_tags, omits_routes;
+    bool needs_one_node, omits_routes;
 };
 
 /* Converts the text. Returns false, and creates no files, if a difference is fatal. Reads

@@ -98,11 +98,7 @@ static bool scalar_load(struct input *node, const yaml_node_t *source)
         return input_fail(node, "Remove the control characters.");
     node->kind = INPUT_SCALAR;
     node->text = nm_arena_str(node->import->arena, text);
-    /* libyaml gives each scalar the tag !!str. A written tag only makes the node longer.
-     */
-    if (source->data.scalar.style != YAML_PLAIN_SCALAR_STYLE ||
-        (node->import->has_string_tags &&
-         source->end_mark.index - source->start_mark.index == length + strlen("!!str ")))
+    if (source->data.scalar.style != YAML_PLAIN_SCALAR_STYLE)
         return true;
     if (!*text || nm_streq(text, "~") || word_is(text, "null", "Null", "NULL")) {
         node->kind = INPUT_NULL;
@@ -199,17 +195,47 @@ static bool node_load(struct input *node, yaml_document_t *document, int id, int
     return true;
 }
 
+/* Gives each scalar with a written tag the style that has the same meaning. A document
+ * has the tag !!str on all other scalars, too, so only the events show the difference. */
+static void document_apply_tags(yaml_document_t *document, yaml_parser_t *events)
+{
+    yaml_node_t *node = document->nodes.start;
+    yaml_event_t event;
+
+    while (node < document->nodes.top) {
+        if (node->type != YAML_SCALAR_NODE) {
+            node++;
+            continue;
+        }
+        if (!yaml_parser_parse(events, &event))
+            abort(); /* the text was already parsed, so only memory can be missing */
+        if (event.type == YAML_SCALAR_EVENT) {
+            if (event.data.scalar.tag)
+                node->data.scalar.style = nm_streq((const char *)node->tag, YAML_STR_TAG)
+                                              ? YAML_SINGLE_QUOTED_SCALAR_STYLE
+                                              : YAML_PLAIN_SCALAR_STYLE;
+            node++;
+        }
+        yaml_event_delete(&event);
+    }
+}
+
+static void parser_init(yaml_parser_t *parser, const char *text)
+{
+    if (!yaml_parser_initialize(parser))
+        abort();
+    yaml_parser_set_input_string(parser, (const unsigned char *)text, strlen(text));
+}
+
 struct input *input_parse(struct import *import, const char *text)
 {
     struct input *documents = NM_GET(import->arena, struct input);
     bool is_valid = true, has_more = true;
-    yaml_parser_t parser;
+    yaml_parser_t parser, events;
 
     *documents = (struct input){ .import = import, .kind = INPUT_LIST, .key = "" };
-    import->has_string_tags = strstr(text, "!!str ") != NULL;
-    if (!yaml_parser_initialize(&parser))
-        abort();
-    yaml_parser_set_input_string(&parser, (const unsigned char *)text, strlen(text));
+    parser_init(&parser, text);
+    parser_init(&events, text);
     while (is_valid && has_more) {
         yaml_document_t document;
         const yaml_node_t *root;
@@ -223,6 +249,7 @@ struct input *input_parse(struct import *import, const char *text)
                                 nm_s(parser.problem), parser.problem_mark.column + 1));
             break;
         }
+        document_apply_tags(&document, &events);
         root = yaml_document_get_root_node(&document);
         has_more = root != NULL;
         if (root && (root->type != YAML_SCALAR_NODE || root->data.scalar.length))
@@ -230,5 +257,6 @@ struct input *input_parse(struct import *import, const char *text)
         yaml_document_delete(&document);
     }
     yaml_parser_delete(&parser);
+    yaml_parser_delete(&events);
     return is_valid ? documents : NULL;
 }

@@ -92,6 +92,26 @@ static const struct {
           "volumeMounts: [{name: v, mountPath: /v}]"),
       IMPORT_DATA,
       { "0775" } },
+    { SERVICE("environment: {A: &a !!str 010, B: ! 011, C: &five 012, D: !!int '013'}"),
+      IMPORT_CHANGED,
+      { "= \"010\" B_", "= \"011\" C_", "= \"10\" D_", "= \"11\" }" } },
+    { SECRET("stringData: {a: !!str  010}"), IMPORT_CHANGED, { "= \"010\"" } },
+    { SERVICE("environment: [A=first, AB=other, A]"),
+      IMPORT_CHANGED,
+      { "!\"first\"", "\"other\"" } },
+    { SERVICE("devices: [/dev/a, '/dev/b:/dev/c', '/dev/d:/dev/a:r', {source: /dev/e, "
+              "target: /dev/c}]"),
+      IMPORT_SETUP,
+      { "!host_path = \"/dev/a", "!/dev/b", "/dev/d", "/dev/e" } },
+    { SERVICE("env_file: [missing, {path: missing, required: false}]"),
+      IMPORT_CHANGED,
+      { "job \"" } },
+    { SERVICE("extra_hosts: ['h=10.0.0.1,[::1]']"),
+      IMPORT_CHANGED,
+      { "[\"h:10.0.0.1\", \"h:::1\"]" } },
+    { SERVICE("profiles: [two]}, b: {image: b, profiles: ['']"),
+      IMPORT_CHANGED,
+      { "group \"a\"", "!group \"b\"" } },
     { SERVICE("network_mode: host"), IMPORT_CHANGED, { "!hostname =" } },
     { SERVICE("uts: host"), IMPORT_SETUP, { "!hostname =" } },
     { BESIDE_DATA("image: b"), IMPORT_DATA, { "[image-upgrade]" } },
@@ -874,6 +894,7 @@ static const char *text_convert(struct import *import, const char *text)
     import->host = "node";
     import->folder = "/nonexistent/shop";
     nm_map_set(import->arena, &import->environment, "TAG", "7");
+    nm_map_set(import->arena, &import->environment, "COMPOSE_PROFILES", "one, two ");
     nm_map_set(import->arena, &import->environment, "PASSWORD", "hunter2");
     import_convert(import, text);
     nm_buf_puts(&all, import_format_report(import, ""));
