@@ -255,6 +255,7 @@ static void project_write(struct import *import)
 {
     import_report(import, NULL, DIFFERENCE_CONTAINERS, NULL);
     import_report(import, NULL, DIFFERENCE_NODE_DEFAULTS, NULL);
+    import_report(import, NULL, DIFFERENCE_HARDENED_NODE, NULL);
     import_report(import, NULL, DIFFERENCE_IMAGE_REMOVAL, NULL);
     import_report(import, NULL, DIFFERENCE_NODE_RETURN, NULL);
     if (import->needs_one_node)

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The applications of applications.yaml give the same answers with Docker Compose and after `nomad job import`, also after an update.
 The test enters the commands that the import prints, and no others."""
+import json
 import os
 import pathlib
 import re
@@ -22,6 +23,13 @@ APPLICATIONS = yaml.safe_load(pathlib.Path(__file__).with_name('applications.yam
 HEAD = '''x-idle: &idle {image: "busybox:1", command: sleep 9999, environment: {PAGE: $RELEASE}, restart: always, stop_grace_period: 1s}
 x-web: &web {<<: *idle, command: sh -c 'echo $$PAGE > /tmp/index.html; exec httpd -f -h /tmp'}
 '''
+# Settings in which the node departs from Compose, with the words that report them.
+NODE_SETTINGS = dict(
+    Binds='/alloc', Mounts='/alloc', CgroupParent='metadata service',
+    CpuShares='CPU weight', CpusetCpus='reserved cores', LogConfig='logs',
+    Memory='memory limit', MemoryReservation='memory limit', MemorySwap='swap',
+    NetworkMode='.nomad', OomScoreAdj='oom_score_adj', PidsLimit='processes',
+    PortBindings='published', RestartPolicy='restart with other delays')
 
 
 class Checkout:
@@ -59,6 +67,21 @@ class Checkout:
         prefix = [] if service == 'node' else ['docker', 'exec', self.run(f'docker ps -q -f {container_filter.format(service)}').strip()]
         return ' '.join(subprocess.run([*prefix, 'sh', '-c', command], cwd=self.dir, env=self.env, capture_output=True, text=True).stdout.split())
 
+    def read_settings(self, container_filter):
+        service = min(yaml.safe_load(self.file.read_text())['services'])
+        command = f'docker inspect $(docker ps -qf {container_filter.format(service)})'
+        return json.loads(self.run(command))[0]['HostConfig']
+
+    def check_settings_are_reported(self, original):
+        job = (self.dir / f'{self.dir.name}.nomad.hcl').read_text()
+        report = job.partition('\njob ')[0]
+        settings = self.read_settings('name=^{}-')
+        for capability in settings.pop('CapDrop'):
+            check_contains(report, capability.upper().removeprefix('CAP_'))
+        for name, value in settings.items():
+            if (value or None) != (original.get(name) or None):
+                check_contains(report, NODE_SETTINGS.get(name, name))
+
     def check_answers(self, container_filter, release):
         for service, command, *outputs in self.application['answers']:
             expected = outputs[0 if release == '1' else -1].replace('@', release)
@@ -88,7 +111,11 @@ def compose_run(name, engine):
         checkout.set_release(release)
         checkout.run(f'{compose} up -d')
         checkout.check_answers('label=com.docker.compose.service={}', release)
+    settings = None
+    if name == 'same-port':
+        settings = checkout.read_settings('label=com.docker.compose.service={}')
     checkout.run(f'{compose} down --volumes --timeout 0')
+    return settings
 
 
 def agent_start(name):
@@ -105,14 +132,15 @@ def agent_start(name):
 def test_application(name):
     ethernet_create()
     engine = engine_start(APPLICATIONS[name].get('firewall', False))
-    if 'compose' in APPLICATIONS[name]:
-        compose_run(name, engine)
+    settings = compose_run(name, engine) if 'compose' in APPLICATIONS[name] else None
     agent = agent_start(name)
     checkout = Checkout(name, engine.env | agent.cli_env)
     for release in '12':
         checkout.set_release(release)
         checkout.deploy(is_first=release == '1')
         checkout.check_answers('name=^{}-', release)
+    if settings:
+        checkout.check_settings_are_reported(settings)
     agent.close()
 
 
