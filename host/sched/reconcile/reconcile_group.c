@@ -97,8 +97,28 @@ static bool group_stands_by(const struct reconcile_group *group)
            !group->ds->desired_total && group_find_failover_version(group);
 }
 
+/* Returns the position from which on the unknown allocations exceed the count.
+ * group_stop_excess() stops them only when their nodes return. */
+static size_t group_find_unknown_excess(const struct reconcile_group *group)
+{
+    int64_t excess = group_count_kept(group) - group->tg->count;
+    size_t position = group->n;
+
+    for (; position > 0 && excess > 0; position--) {
+        const struct group_alloc *alloc = &group->v[position - 1];
+
+        if (group->reconciler->batch && alloc->index < group->tg->count)
+            break;
+        excess -= nm_state_is(alloc->alloc->client_status, NM_ALLOC_UNKNOWN) &&
+                  group_counts_alloc(group, alloc);
+    }
+    return position;
+}
+
 static void group_find_updates(struct reconcile_group *group)
 {
+    size_t first_excess = group_find_unknown_excess(group);
+
     group->desired->ignore += (uint64_t)settled_count_live(group->settled);
     for (size_t i = 0; i < group->n; i++) {
         struct group_alloc *alloc = &group->v[i];
@@ -118,8 +138,8 @@ static void group_find_updates(struct reconcile_group *group)
             break;
         case UPDATE_DESTRUCTIVE:
             if (nm_state_is(alloc->alloc->client_status, NM_ALLOC_UNKNOWN) &&
-                group_alloc_is_replaced(group, alloc))
-                group->desired->ignore++; /* the update applies to its replacement */
+                (i >= first_excess || group_alloc_is_replaced(group, alloc)))
+                group->desired->ignore++; /* it needs no further replacement */
             else
                 alloc->marks |= RA_DESTRUCTIVE;
             break;
