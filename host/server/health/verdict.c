@@ -70,6 +70,8 @@ struct group_tally {
     struct health_verdict worst; /* of the present allocations */
     const char *failure, *loss;  /* why allocations have ended without a successor */
     const char *canary_loss;     /* counts only while the deployment lacks a canary */
+    const char *older_loss;      /* in an older version; see group_find_older_loss() */
+    bool has_delayed_loss;       /* a replacement waits for stop_on_client_after */
     bool has_failed_item;        /* within the count of this version */
     bool had_alloc;              /* in any version; it can have been collected */
     bool has_outdated;           /* a live allocation of an older job version */
@@ -822,15 +824,30 @@ static bool alloc_leaves_work(const struct health_tally *tally,
            !sched_alloc_find_late_success(tally->store, alloc);
 }
 
+/* Returns true if a later version of a batch job, also a scaling, starts the item anew.
+ * The allocation then never gets a successor, even if its item succeeds. */
+static bool alloc_item_starts_anew(const struct health_tally *tally,
+                                   const struct nm_alloc *alloc)
+{
+    return tally->is_batch && !tally->is_system && sched_alloc_terminal(alloc) &&
+           alloc->job->version != tally->job->version &&
+           !sched_alloc_awaits_operator(alloc, tally->job);
+}
+
 /* Records why an allocation has ended without a successor. */
 static void group_add_cause(struct health_tally *tally, struct group_tally *group,
                             const struct nm_alloc *alloc)
 {
     bool is_delayed = alloc_delays_replacement(tally, alloc);
-    const char **loss = &group->loss;
+    const char **loss = &group->loss, **delay = &group->loss;
 
     if (!tally->is_batch && !is_delayed && alloc_predates_start(tally, alloc))
         return;
+    if (!is_delayed && alloc_item_starts_anew(tally, alloc))
+        return;
+    if (!tally->is_batch && sched_alloc_server_terminal(alloc) &&
+        alloc->job->version != tally->job->version)
+        loss = delay = &group->older_loss;
     /* A canary runs in addition to the count, and gets no successor after a loss. */
     if (alloc_runs_as_canary(alloc) && sched_alloc_was_lost(alloc))
         loss = &group->canary_loss;
@@ -843,8 +860,9 @@ static void group_add_cause(struct health_tally *tally, struct group_tally *grou
         group->loss =
             nm_arena_printf(tally->arena, "Group \"%s\" has not finished on node \"%s\"",
                             alloc->task_group, nm_s(alloc->node_name));
-    if (!group->loss && is_delayed)
-        group->loss = nm_arena_printf(tally->arena, SHORT_FORMAT, alloc->task_group);
+    group->has_delayed_loss |= is_delayed;
+    if (!*delay && is_delayed)
+        *delay = nm_arena_printf(tally->arena, SHORT_FORMAT, alloc->task_group);
     if (group->failure || !alloc_is_missed(tally, alloc))
         return;
     if (!tally->is_batch && nm_state_is(alloc->client_status, NM_ALLOC_COMPLETE))
@@ -1665,6 +1683,16 @@ static bool group_count_is_exact(const struct health_tally *tally,
            tally->allocs_index == store_index(tally->store, STORE_ALLOCS);
 }
 
+/* Returns the loss in an older version if it still has an effect, else NULL. A stop or a
+ * lower count can have made the instance unwanted in the meantime. */
+static const char *group_find_older_loss(const struct group_tally *group)
+{
+    if (group->present - group->canaries < group->established ||
+        (group->has_delayed_loss && !group_is_held(group)))
+        return group->older_loss;
+    return NULL;
+}
+
 /* Continues the counts of established instances from the last verdict. */
 static void tally_count_established(struct health_tally *tally)
 {
@@ -1687,6 +1715,8 @@ static void tally_count_established(struct health_tally *tally)
             count = group->present - group->canaries;
         group->established =
             group_is_closed(group) ? 0 : NM_MIN(count, group->group->count);
+        if (!group->loss)
+            group->loss = group_find_older_loss(group);
     }
 }
 

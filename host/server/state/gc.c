@@ -49,6 +49,7 @@
  * [G12] A system job keeps its last evaluation, and what `alloc stop` has ended since.
  * A failure without a successor stays while the update of its job is unfinished.
  * A failed or lost allocation stays while its replacement starts.
+ * A preempted allocation of a system job stays while its group waits for capacity.
  * The latest result of a periodic job stays as long as an older run. Otherwise the
  * collection would change the health of the job.
  */
@@ -288,6 +289,24 @@ static bool alloc_marks_failed_node(const struct store *store,
            alloc->job->version == job->version && store_node(store, alloc->node_id);
 }
 
+/* Returns true if the preempted allocation of a system job waits for capacity. Without
+ * it, a waiting update would treat its node as a new one, and leave it empty. */
+static bool alloc_marks_preempted_node(const struct store *store,
+                                       const struct nm_alloc *alloc,
+                                       const struct nm_job *job)
+{
+    const struct nm_job_summary *summary;
+    const struct nm_task_group_summary *counts;
+
+    if (job_is_finished(job) || !nm_streq(job->type, "system") ||
+        !nm_state_is(alloc->desired_status, NM_DESIRED_EVICT) || !alloc->job ||
+        alloc->job->create_index != job->create_index)
+        return false;
+    summary = store_summary(store, job->namespace, job->id);
+    counts = summary ? nm_dict_get(&summary->summary, alloc->task_group) : NULL;
+    return counts && counts->queued && sched_alloc_awaits_replacement(store, alloc, job);
+}
+
 /* Returns the newest complete evaluation of a system job, or NULL. `job` can be NULL. */
 static const struct nm_eval *job_find_last_eval(const struct store *store,
                                                 const struct nm_job *job)
@@ -400,6 +419,7 @@ static bool alloc_is_collectable(const struct gc_run *run, const struct nm_alloc
         sched_alloc_retains_disk(alloc, run->now))
         return false; /* [G7] */
     if (gc_alloc_marks_stopped_node(run->store, alloc, job) ||
+        alloc_marks_preempted_node(run->store, alloc, job) ||
         gc_alloc_marks_gap_in_update(run->store, alloc, job))
         return false; /* [G12] */
     if (alloc->awaits_successor && !job_is_finished(job))
