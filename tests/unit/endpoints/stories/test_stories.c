@@ -760,10 +760,10 @@ struct work {
     unsigned canceled; /* sysbatch work that a user has stopped */
     unsigned begun;    /* has run since the last start of the job, and is still wanted */
     unsigned broken;   /* has failed or was lost, and was not run or submitted since */
-    unsigned stopping;
+    unsigned starting, stopping;
     bool is_changing;  /* an allocation starts or stops */
     bool has_outdated;
-    nomad_strings running_ids;
+    nomad_strings running_ids, unknown_ids;
 };
 
 static void work_add_alloc(struct work *work, const struct work *before,
@@ -784,8 +784,17 @@ static void work_add_alloc(struct work *work, const struct work *before,
     /* A new version of a batch job repeats the work in any case. */
     if (nm_strings_has(&before->running_ids, alloc->id) &&
         (!nm_has_suffix(job->type, "batch") || alloc->job->version == job->version) &&
-        (nm_streq(nm_s(result), "failed") || !story->is_connected[node]))
+        (nm_streq(alloc->client_status, "failed") || !story->is_connected[node]))
         work->broken |= bit;
+    if (nm_streq(alloc->client_status, "unknown"))
+        nm_strings_push(story->arena, &work->unknown_ids, alloc->id);
+    else if (nm_strings_has(&before->unknown_ids, alloc->id) && story->is_connected[node])
+        work->broken &= ~bit; /* It has run again, even if a drain has moved it since. */
+    /* Displaced batch work waits for capacity, even if the reason names another item. */
+    if (nm_streq(job->type, "batch") && fsm_alloc_is_server_terminal(alloc) &&
+        !sched_alloc_has_failed(alloc) && !sched_alloc_was_lost(alloc) &&
+        nm_empty(alloc->next_allocation) && alloc->job->version == job->version)
+        work->broken &= ~bit;
     if (fsm_alloc_is_client_terminal(alloc) || !story->is_connected[node])
         return;
     if (fsm_alloc_is_terminal(alloc))
@@ -793,6 +802,7 @@ static void work_add_alloc(struct work *work, const struct work *before,
     else if (nm_empty(alloc->previous_allocation))
         work->broken &= ~bit; /* A placement without a predecessor is a new start. */
     if (fsm_alloc_is_terminal(alloc) || !nm_streq(alloc->client_status, "running")) {
+        work->starting |= fsm_alloc_is_terminal(alloc) ? 0 : bit;
         work->is_changing = true;
         return;
     }
@@ -831,7 +841,15 @@ static void work_update(struct work *work, struct story *story, const struct nm_
         if (is_wanted && !(i >= 2 && nm_streq(job->type, "sysbatch")))
             work->wanted |= 1u << i;
     }
-    work->begun = (work->begun | work->running) & work->wanted;
+    /* Any instance of a service can survive a lower count, whatever its index is. */
+    if (nm_streq(job->type, "service")) {
+        work->begun |= (1u << __builtin_popcount(work->running)) - 1;
+        if (__builtin_popcount(work->running | (work->starting & ~work->broken)) >= count)
+            work->broken = 0;
+    } else {
+        work->begun |= work->running;
+    }
+    work->begun &= work->wanted;
     work->broken &= work->wanted & ~(work->running | work->done);
 }
 
@@ -903,14 +921,25 @@ static void story_run_event(struct story *story, struct work *work, const char *
  * even where work_allows_state() accepts several ones. */
 static void story_check_forgetting(struct story *story, struct work *work)
 {
-    const struct nm_job_health *health =
-        store_job_health(story->world->server->store, "default", "j");
-    const char *state = health ? nm_arena_str(story->arena, health->state) : "*";
+    const struct nm_job_health *health;
     uint32_t placed = story->allocs.n;
     struct work before = *work;
+    const char *state;
+    bool was_finishing;
 
+    story_advance(story, 2 * NM_SECOND); /* The health follows the last placement. */
+    health = store_job_health(story->world->server->store, "default", "j");
+    state = health ? nm_arena_str(story->arena, health->state) : "*";
+    was_finishing = nm_streq(state, "progressing") && !health->ended && work->done &&
+                    !(work->wanted & ~work->done);
+    /* These clients report no task events, so a stopping task can count as working. */
+    if (nm_streq(state, "degraded") && work->stopping && !(work->running | work->done))
+        state = "d*"; /* also "down" */
     story_run_event(story, work, "call System.GarbageCollect;restart");
     health = store_job_health(story->world->server->store, "default", "j");
+    /* The next check of its start order ends a job whose work is done. */
+    if (was_finishing && health && health->ended)
+        state = "healthy";
     if (health && placed == story->allocs.n && before.running == work->running)
         story_check(
             story, nm_arena_printf(story->arena, "%s: %s", health->state, health->reason),
@@ -949,7 +978,8 @@ static bool sequence_play(struct world *world, const char *job, uint64_t number,
 }
 
 /* Plays a fixed sample of the sequences of events. EVENTS sets their length, and
- * SEQUENCES their number for each job. A large number selects all of them. */
+ * SEQUENCES their number for each job, which is also the seed of the sample. A large
+ * number selects all of them. */
 static void health_agrees_with_the_work(void **state)
 {
     int length = getenv("EVENTS") ? atoi(getenv("EVENTS")) : 3;
