@@ -124,7 +124,7 @@ static const struct store_alloc *quota_find_stopping(const struct sched_context 
 {
     const struct store_alloc *row;
 
-    if (nm_empty(id))
+    if (nm_empty(id) || !context->v->stopping)
         return NULL;
     row = view_find_alloc(context->v, id);
     return row && row->is_terminal ? row : nm_map_get(context->v->stopping, id);
@@ -241,7 +241,7 @@ static void quota_load_replaced(struct sched_context *context)
 }
 
 /* ---- one evaluation ---------------------------------------------------------------- */
-void quota_begin(struct sched_context *context)
+static void quota_load(struct sched_context *context)
 {
     const struct nm_namespace *ns;
     struct sched_quota quota = { 0 };
@@ -271,6 +271,25 @@ void quota_begin(struct sched_context *context)
     quota.replaced_ids = nm_map_new();
     *context->quota = quota;
     quota_load_replaced(context);
+}
+
+void quota_begin(struct sched_context *context)
+{
+    struct nm_quota_spec *spec;
+
+    quota_load(context);
+    if (!context->in->size_quota || sched_job_stopped(context->job))
+        return;
+    /* A namespace that is too large behaves like one whose quota is used up. */
+    if (!context->quota) {
+        context->quota = NM_GET(context->arena, struct sched_quota);
+        context->quota->limit = NM_NEW(context->arena, nm_quota_limit);
+        context->quota->replaced = nm_map_new();
+        context->quota->replaced_ids = nm_map_new();
+    }
+    spec = NM_NEW(context->arena, nm_quota_spec);
+    spec->name = context->in->size_quota;
+    context->quota->spec = spec;
 }
 
 void quota_end(struct sched_context *context)
@@ -308,6 +327,12 @@ bool quota_blocks_group(struct sched_context *context, const struct nm_job *job,
     struct sched_quota *quota = context->quota;
     struct quota_use *replaced = NULL;
 
+    if (context->in->size_quota) {
+        nm_strings_push(context->arena, &metric->quota_exhausted,
+                        "server.namespace_max_size exhausted");
+        quota->hit = true;
+        return true;
+    }
     assert(quota->limit && quota->n);
     if (count)
         one.replaced = replaced = quota_get_replaced(quota, tg->name);

@@ -256,6 +256,13 @@ int server_check_namespace_size(const struct server *server, const char *namespa
                         namespace, (long long)bytes, (long long)limit);
 }
 
+bool server_namespace_is_full(const struct server *server, const char *namespace)
+{
+    int64_t limit = server->o.namespace_bytes_max;
+
+    return limit > 0 && store_namespace_bytes(server->store, namespace) >= limit;
+}
+
 /* Checks a command against job_max_count and the limits of records. The limits apply to
  * every writer: users, the autoscaler, a periodic launch. An RPC method may check them
  * earlier, to return a better error. */

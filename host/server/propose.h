@@ -56,11 +56,14 @@ int server_check_record_limits(const struct server *server, enum fsm_command com
 enum server_growth {
     SERVER_GROWTH_NEW = 100,
     SERVER_GROWTH_UPDATE = 125,
-    SERVER_GROWTH_REPAIR = 150 /* for example, scaling down or stopping an allocation */
+    SERVER_GROWTH_REPAIR = 150, /* for example, scaling down or stopping an allocation */
+    SERVER_GROWTH_PLACEMENT = 175
 };
 /* Returns a negative code and sets `error` if a namespace is too large for the write. */
 int server_check_namespace_size(const struct server *server, const char *namespace,
                                 enum server_growth growth, struct nm_error *error);
+/* Returns true if the namespace itself has reached 100% of its limit. */
+bool server_namespace_is_full(const struct server *server, const char *namespace);
 
 /* Proposes a change like server_propose_for_client(), but a worker encodes the object,
  * because encoding would block the loop for too long. The object must not change until

@@ -255,6 +255,13 @@ void store_alloc_pack(const struct store_alloc *row)
         record_close(record_mutable(row));
 }
 
+size_t alloc_measure(const struct store_alloc *row)
+{
+    if (!row->packed)
+        record_pack(record_mutable(row));
+    return sizeof *row + nm_pack_measure(record_heap(row)->pool, row->packed);
+}
+
 void alloc_close(const struct store_alloc *row)
 {
     if (row->open && row->packed)

@@ -66,6 +66,8 @@ const struct store_alloc *alloc_put(struct alloc_heap *heap,
 /* Fills a record that serves as a search key. */
 void alloc_key(const struct nm_alloc *alloc, struct store_alloc *ret);
 void alloc_close(const struct store_alloc *row);
+/* Returns the bytes of the packed record, which never change. An open one stays open. */
+size_t alloc_measure(const struct store_alloc *row);
 
 /* recent.c: finds recently written rows without a search of their tree. */
 struct recent_rows *recent_new(void); /* Free the result with free(). */

@@ -10,14 +10,17 @@
  *      and a restore cannot always share them again.
  * [N4] For the same reason, a copy of another job counts with all that it shares while an
  *      allocation holds it. The number of the other copies has a limit.
- * [N5] An allocation itself counts when it has ended. The nodes limit the live ones. */
+ * [N5] An allocation itself counts when it has ended. The nodes limit the live ones.
+ * [N6] An evaluation unpacks the allocations of its job, so a long history counts more.
+ */
 #include "store/internal.h"
 
 #include <uthash.h>
 
 /* Arenas are spread over several hash tables, so that resizing one of them is quick. */
 #define ARENA_TABLES 256u
-#define ENDED_ALLOC_BYTES 512 /* [N5] a fixed estimate, because packing changes a row */
+#define SHORT_HISTORY_BYTES (32 << 20) /* [N6] */
+#define UNPACKED_FACTOR 16
 
 struct namespace_size {
     int64_t bytes, row_count;
@@ -32,6 +35,7 @@ struct counted_arena {
     int64_t groups_bytes; /* [N3] of the groups in this arena; 0: not measured */
     /* [N4] allocations that hold the job in this arena, and the bytes that it shares */
     int64_t alloc_count, shared_bytes;
+    int64_t history_bytes; /* [N6] of those among them that have ended */
     UT_hash_handle hh;
 };
 
@@ -195,6 +199,11 @@ static size_t contents_measure(const struct nomad_schema *schema, const void *ob
 
 /* ---- counting ---------------------------------------------------------------------- */
 
+static int64_t history_get_extra_bytes(const struct counted_arena *counted)
+{
+    return UNPACKED_FACTOR * NM_MAX(counted->history_bytes - SHORT_HISTORY_BYTES, 0);
+}
+
 /* [N1] Adds (sign 1) or removes (sign -1) one row that refers to the arena. The first
  * row adds `extra_bytes` to the arena's size. Returns NULL after the last row. */
 static struct counted_arena *sizes_count_arena(struct namespace_sizes *sizes,
@@ -218,14 +227,16 @@ static struct counted_arena *sizes_count_arena(struct namespace_sizes *sizes,
     counted->row_count += sign;
     if (counted->row_count > 0)
         return counted;
-    size->bytes -= counted->bytes + counted->shared_bytes;
+    size->bytes -=
+        counted->bytes + counted->shared_bytes + history_get_extra_bytes(counted);
     HASH_DEL(*table, counted);
     free(counted);
     return NULL;
 }
 
 static void sizes_count_job(struct namespace_sizes *sizes, struct namespace_size *size,
-                            const struct nm_job *job, bool is_of_alloc, int sign)
+                            const struct nm_job *job, bool is_of_alloc,
+                            int64_t ended_bytes, int sign)
 {
     const nm_list *groups = &job->task_groups;
     struct counted_arena *shared = NULL, *own;
@@ -240,6 +251,11 @@ static void sizes_count_job(struct namespace_sizes *sizes, struct namespace_size
         extra_bytes = shared->groups_bytes;
     }
     own = sizes_count_arena(sizes, size, nm_arena_of(job), extra_bytes, sign);
+    if (own) { /* [N6] */
+        size->bytes -= history_get_extra_bytes(own);
+        own->history_bytes += sign * ended_bytes;
+        size->bytes += history_get_extra_bytes(own);
+    }
     if (own && shared && is_of_alloc && nm_empty(job->parent_id)) { /* [N4] */
         own->alloc_count += sign;
         size->bytes -= own->shared_bytes;
@@ -264,12 +280,13 @@ static void sizes_count_row(struct namespace_sizes *sizes, enum store_table tabl
     }
     sizes->total_bytes -= size->bytes;
     if (alloc) {
+        int64_t ended_bytes = alloc->is_terminal ? (int64_t)alloc_measure(alloc) : 0;
+
         if (alloc->job)
-            sizes_count_job(sizes, size, alloc->job, true, sign);
-        if (alloc->is_terminal)
-            size->bytes += sign * (int64_t)ENDED_ALLOC_BYTES;
+            sizes_count_job(sizes, size, alloc->job, true, ended_bytes, sign);
+        size->bytes += sign * ended_bytes; /* [N5] */
     } else if (schema == &nm_job_schema) {
-        sizes_count_job(sizes, size, row, false, sign);
+        sizes_count_job(sizes, size, row, false, 0, sign);
     } else {
         size_t bytes = schema->object_size + contents_measure(schema, row);
 
@@ -287,7 +304,7 @@ void namespace_sizes_update(struct namespace_sizes *sizes, enum store_table tabl
     if (table == STORE_ALLOCS && old && now) {
         const struct store_alloc *before = old, *after = now;
 
-        if (before->job == after->job && before->is_terminal == after->is_terminal &&
+        if (before->job == after->job && !before->is_terminal && !after->is_terminal &&
             nm_streq(before->namespace, after->namespace))
             return;
     }

@@ -471,7 +471,7 @@ void cli_hint_quota(struct cli *cli, const json_t *job, const json_t *failed)
                            cli_esc(cli, json_text(job, "Namespace"))) < 0)
         return;
     name = json_text(ns, "Quota");
-    if (*name) {
+    if (*name && !strstr(what, "namespace_max_size")) {
         fprintf(stderr,
                 "\n==> Quota \"%s\" of namespace \"%s\" has not enough free resources "
                 "for group \"%s\"",

@@ -326,6 +326,16 @@ uint8_t *nm_pack(struct nm_pool *pool, const struct nomad_schema *schema, const 
     return pack_block_new(pool, &pool->head, pool->count, pool->body.p, pool->body.n);
 }
 
+size_t nm_pack_measure(const struct nm_pool *pool, const uint8_t *packed)
+{
+    struct unpacker unpacker = unpack_begin(packed);
+    size_t bytes = (size_t)(unpacker.end - packed);
+
+    for (uint32_t n = unpack_count(&unpacker); n; n--)
+        bytes += strlen(pool->text[unpack_uint(&unpacker)]->s);
+    return bytes;
+}
+
 void nm_pack_free(struct nm_pool *pool, uint8_t *packed)
 {
     struct unpacker unpacker;

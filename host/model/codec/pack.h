@@ -29,6 +29,8 @@ void nm_pool_get_stats(const struct nm_pool *pool, struct nm_pool_stats *ret);
 uint8_t *nm_pack(struct nm_pool *pool, const struct nomad_schema *schema,
                  const void *obj);
 void nm_pack_free(struct nm_pool *pool, uint8_t *packed); /* NULL is allowed */
+/* Returns the bytes of a packed object with its texts, even if others share them. */
+size_t nm_pack_measure(const struct nm_pool *pool, const uint8_t *packed);
 /* Unpacks into obj, a new object from nm_new_ in arena a. Copies everything. */
 void nm_unpack(const struct nm_pool *pool, const struct nomad_schema *schema,
                const uint8_t *packed, void *obj, struct nm_arena *arena);

@@ -36,6 +36,7 @@
 /* number of most recent log entries that a new leader checks for jobs whose evaluation
  * was never written */
 #define RECENT 256
+#define SIZE_QUOTA_FORMAT "size of namespace %s" /* No real quota has such a name. */
 
 struct eval_watcher {
     struct server *server;
@@ -409,11 +410,40 @@ static void evals_cancel_duplicates(void *arg)
                   watcher);
 }
 
+const char *evals_find_size_quota(const struct server *server, const char *namespace,
+                                  struct nm_arena *arena)
+{
+    /* The size of other namespaces must not stop one that keeps its own limit. */
+    if (!server_namespace_is_full(server, namespace) ||
+        server_check_namespace_size(server, namespace, SERVER_GROWTH_PLACEMENT,
+                                    NM_UNREAD) == 0)
+        return NULL;
+    return nm_arena_printf(arena, SIZE_QUOTA_FORMAT, namespace);
+}
+
+/* Unblocks the evaluations whose namespace is not too large any more. This function
+ * polls, because nearly every log entry changes a size. */
+static void evals_unblock_size_quotas(struct server *server)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct store_iter namespaces = store_namespaces(server->store, NULL);
+    const struct nm_namespace *namespace;
+
+    while ((namespace = store_next(&namespaces)) != NULL) {
+        const char *quota = nm_arena_printf(arena, SIZE_QUOTA_FORMAT, namespace->name);
+
+        if (!evals_find_size_quota(server, namespace->name, arena))
+            blocked_unblock_quota(server->blocked, quota,
+                                  store_latest_index(server->store));
+    }
+}
+
 static void evals_retry_failed(void *arg)
 {
     struct eval_watcher *watcher = arg;
 
     blocked_unblock_failed(watcher->server->blocked);
+    evals_unblock_size_quotas(watcher->server);
     env_timer(watcher->server->env, &watcher->failed, UNBLOCK_FAILED_EVERY,
               evals_retry_failed, watcher);
 }

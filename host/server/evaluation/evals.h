@@ -35,4 +35,8 @@ struct planner_stats {
 };
 void planner_get_stats(const struct server *server, struct planner_stats *ret);
 
+/* Returns the value of sched_input.size_quota for a namespace. */
+const char *evals_find_size_quota(const struct server *server, const char *namespace,
+                                  struct nm_arena *arena);
+
 #endif

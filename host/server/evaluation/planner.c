@@ -358,6 +358,14 @@ static void work_propose_result(struct planner_work *work)
         work_finish(work, NULL, 0, NULL); /* the evaluation changed nothing */
 }
 
+/* Returns true if the evaluation was accepted together with its job version. */
+static bool eval_was_admitted(const struct server *server, const struct nm_eval *eval)
+{
+    const struct nm_job *job = store_job(server->store, eval->namespace, eval->job_id);
+
+    return job && job->job_modify_index == eval->create_index;
+}
+
 static void work_run_scheduler(struct fiber_task *task, const struct sched_pace *pace)
 {
     struct planner_work *work = work_of_task(task);
@@ -375,6 +383,8 @@ static void work_run_scheduler(struct fiber_task *task, const struct sched_pace 
     if (!work_is_current(work))
         return; /* also if the server is being freed */
     in.can_postpone_stops = server_cluster_speaks(server, SERVER_SPEAKS_HANDOVER);
+    if (!eval_was_admitted(server, in.eval))
+        in.size_quota = evals_find_size_quota(server, in.eval->namespace, work->d.arena);
     work->d.r = server->before_eval ? server->before_eval(server, &in, &work->d.e) : 0;
     if (work->d.r < 0)
         return;

@@ -73,6 +73,8 @@
 #define RECENT_EVALS_MAX 32 /* limits the search for a complete one [G12] */
 /* [G3] Length of the kept end of a series. The scheduler reads fewer predecessors. */
 #define BATCH_HISTORY_MAX 32
+/* The history of one failing job must not block its namespace for a day. */
+#define FULL_NAMESPACE_AGE_NS (5 * NM_MINUTE)
 
 struct garbage_collector {
     struct server *server;
@@ -626,13 +628,15 @@ static void gc_collect_evals(struct gc_run *run)
 
     while ((eval = run_next_object(run, store_evals(run->store, NULL))) != NULL) {
         bool batch = nm_streq(eval->type, "batch") || nm_streq(eval->type, "sysbatch");
+        int64_t age_ns = batch ? run->t.batch_eval_ns : run->t.eval_ns;
         nomad_strings allocs = { 0 };
         bool go;
 
         if (nm_map_get(run->taken, eval->id))
             continue;
-        go = eval_is_collectable(run, eval, batch ? run->t.batch_eval_ns : run->t.eval_ns,
-                                 false, &allocs);
+        if (server_namespace_is_full(run->server, eval->namespace))
+            age_ns = NM_MIN(age_ns, FULL_NAMESPACE_AGE_NS);
+        go = eval_is_collectable(run, eval, age_ns, false, &allocs);
         run->remaining -= (int)allocs.n;
         if (go || allocs.n)
             gc_add_to_reap(run, go ? eval->id : NULL, &allocs);

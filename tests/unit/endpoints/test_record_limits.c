@@ -1020,6 +1020,91 @@ static void ended_allocations_count(void **state)
     assert_true(world_get_bytes(world) > before);
 }
 
+static void ended_allocations_count_with_their_texts(void **state)
+{
+    struct world *world = *state;
+    struct store_iter allocs;
+    struct nm_alloc *ended;
+
+    batch_job_fail_repeatedly(world, 0, 1);
+    allocs = store_allocs_by_job(world->server->store, "default", "loop");
+    ended = world_keep(world, NM_COPY(NULL, nm_alloc, store_next(&allocs)));
+    ended->client_status = "failed";
+    row_put(world, STORE_ALLOCS, ended);
+    ended = NM_SHALLOW(nm_arena_of(ended), nm_alloc, ended);
+    ended->client_description = text_new(world, 'e', LARGE_BYTES);
+    row_put(world, STORE_ALLOCS, ended);
+    assert_in_range(world_get_bytes(world), LARGE_BYTES, 2 * LARGE_BYTES);
+    assert_in_range(world_get_restored_bytes(world), LARGE_BYTES, 2 * LARGE_BYTES);
+    ended = NM_SHALLOW(nm_arena_of(ended), nm_alloc, ended);
+    ended->client_description = text_new(world, 'e', 33 << 20);
+    row_put(world, STORE_ALLOCS, ended);
+    assert_in_range(world_get_bytes(world), 49 << 20, 50 << 20);
+    job_deregister(world, "loop", true);
+    assert_in_range(world_get_bytes(world), 0, LARGE_BYTES);
+}
+
+static void failing_job_cannot_outgrow_its_namespace(void **state)
+{
+    struct world *world = *state;
+    struct nm_alloc_stop_request *stop = REQ(world, nm_alloc_stop_request);
+    struct store_iter allocs;
+    int64_t limit;
+
+    batch_job_fail_repeatedly(world, 0, 1);
+    limit = 2 * world_get_bytes(world);
+    world_set_limit(world, limit);
+    world->behavior = TOY_FAILS;
+    allocs = store_allocs_by_job(world->server->store, "default", "loop");
+    stop->alloc_id = nm_arena_str(nm_arena_of(stop), store_next_alloc(&allocs)->id);
+    world_call(world, RPC_alloc_stop, stop);
+    world_advance(world, 4 * NM_MINUTE);
+    assert_in_range(world_get_bytes(world), limit, 5 * limit / 2);
+    assert_int_equal(job_count_running(world, "loop", 0), 0);
+    world->behavior = TOY_SILENT;
+    world_set_limit(world, 0);
+    world_advance(world, 70 * NM_SECOND);
+    assert_int_equal(job_count_running(world, "loop", 0), 1);
+}
+
+static void placements_wait_for_their_namespace(void **state)
+{
+    static const char *const types[] = { "service", "batch", "system" };
+    struct world *world = *state;
+    struct store *store = world->server->store;
+
+    for (size_t i = 0; i < NM_COUNT(types); i++) {
+        _cleanup_free_ char *json =
+            nm_asprintf("{\"ID\":\"%s\",\"Type\":\"%s\",\"TaskGroups\":[{\"Name\":\"g\","
+                        "\"Tasks\":[{\"Name\":\"t\",\"Driver\":\"mock\"}]}]}",
+                        types[i], types[i]);
+
+        job_submit(world, job_from_json(world, json));
+    }
+    world_advance(world, NM_SECOND);
+    world_set_limit(world, 1);
+    toy_new(world);
+    world_advance(world, 6 * NM_MINUTE);
+    assert_int_equal(store_count(store, STORE_ALLOCS), 0);
+    assert_non_null(strstr(store_job_health(store, "default", "service")->reason,
+                           "server.namespace_max_size"));
+    world_set_limit(world, 0);
+    world_advance(world, 70 * NM_SECOND);
+    assert_int_equal(store_count(store, STORE_ALLOCS), NM_COUNT(types));
+}
+
+static void full_namespace_is_collected_early(void **state)
+{
+    struct world *world = *state;
+
+    batch_job_fail_repeatedly(world, 40, 1);
+    world_advance(world, 5 * NM_MINUTE);
+    assert_in_range(store_count(world->server->store, STORE_ALLOCS), 40, 41);
+    world_set_limit(world, world_get_bytes(world) / 2);
+    world_advance(world, 5 * NM_MINUTE);
+    assert_int_equal(store_count(world->server->store, STORE_ALLOCS), 32);
+}
+
 static void full_namespace_accepts_only_small_services(void **state)
 {
     struct world *world = *state;
@@ -1082,6 +1167,10 @@ int main(void)
         WORLD_TEST(steps_do_not_multiply_their_job),
         WORLD_TEST(copies_of_job_in_allocations_count),
         WORLD_TEST(ended_allocations_count),
+        WORLD_TEST(ended_allocations_count_with_their_texts),
+        WORLD_TEST(failing_job_cannot_outgrow_its_namespace),
+        WORLD_TEST(placements_wait_for_their_namespace),
+        WORLD_TEST(full_namespace_is_collected_early),
         WORLD_TEST(full_namespace_accepts_only_small_services),
         cmocka_unit_test(containers_have_room_for_accepted_objects),
     };
