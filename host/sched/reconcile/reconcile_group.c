@@ -115,7 +115,8 @@ static size_t group_find_unknown_excess(const struct reconcile_group *group)
     return position;
 }
 
-static void group_find_updates(struct reconcile_group *group)
+/* Adds the unknown allocations that need a stop instead of an update to `excess`. */
+static void group_find_updates(struct reconcile_group *group, nm_list *excess)
 {
     size_t first_excess = group_find_unknown_excess(group);
 
@@ -123,6 +124,7 @@ static void group_find_updates(struct reconcile_group *group)
     for (size_t i = 0; i < group->n; i++) {
         struct group_alloc *alloc = &group->v[i];
         struct nm_alloc *updated = NULL;
+        bool is_unknown;
 
         if (!(alloc->marks & RA_UNTAINTED) || (alloc->marks & RA_STOP))
             continue;
@@ -137,9 +139,11 @@ static void group_find_updates(struct reconcile_group *group)
             group->desired->ignore++;
             break;
         case UPDATE_DESTRUCTIVE:
-            if (nm_state_is(alloc->alloc->client_status, NM_ALLOC_UNKNOWN) &&
-                (i >= first_excess || group_alloc_is_replaced(group, alloc)))
-                group->desired->ignore++; /* it needs no further replacement */
+            is_unknown = nm_state_is(alloc->alloc->client_status, NM_ALLOC_UNKNOWN);
+            if (is_unknown && group_alloc_is_replaced(group, alloc))
+                group->desired->ignore++; /* the update applies to its replacement */
+            else if (is_unknown && i >= first_excess)
+                nm_list_push(group->reconciler->context->arena, excess, alloc);
             else
                 alloc->marks |= RA_DESTRUCTIVE;
             break;
@@ -151,6 +155,20 @@ static void group_find_updates(struct reconcile_group *group)
                          updated);
             break;
         }
+    }
+}
+
+/* Stops the outdated unknown allocations beyond the count. Otherwise, they would later
+ * count in the place of an allocation that needs a replacement. */
+static void group_stop_unknown_excess(struct reconcile_group *group,
+                                      const nm_list *excess)
+{
+    for (uint32_t i = 0; i < excess->n; i++) {
+        struct group_alloc *alloc = excess->v[i];
+
+        reconciler_stop_alloc(group->reconciler, alloc->alloc, "", WHY_NOT_NEEDED, "");
+        group->desired->stop++;
+        alloc->marks = RA_STOP;
     }
 }
 
@@ -1003,6 +1021,7 @@ bool group_reconcile(struct reconcile_group *group)
     struct reconciler *reconciler = group->reconciler;
     struct reconcile_names names;
     struct placement_list places = { 0 };
+    nm_list excess = { 0 };
     bool delayed = false, canaries, ready, quiet;
     size_t before, destroyed_before = reconciler->n_destroy;
     int64_t slots;
@@ -1015,7 +1034,7 @@ bool group_reconcile(struct reconcile_group *group)
                group->name, group->tg->count, group,
                RA_UNTAINTED | RA_MIGRATE | RA_NOW | RA_LOST);
     group_count_step(group);
-    group_find_updates(group);
+    group_find_updates(group, &excess);
     group_limit_replacements(group);
     if (!group->existing)
         group->ds->desired_total += (int64_t)(group_count_live(group, RA_DESTRUCTIVE) +
@@ -1038,10 +1057,12 @@ bool group_reconcile(struct reconcile_group *group)
     group_count_step(group);
     slots = group_add_placements(group, &places, ready, slots);
     if (ready) {
+        group_stop_unknown_excess(group, &excess);
         slots = group_add_destructive_updates(group, slots, true);
         (void)group_add_destructive_updates(group, slots, false);
     } else {
         group->desired->ignore += (int64_t)group_count_live(group, RA_DESTRUCTIVE);
+        group->desired->ignore += excess.n;
         group_record_held_reconnections(group);
     }
     group_count_step(group);
