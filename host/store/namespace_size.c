@@ -12,7 +12,7 @@
  *      allocation holds it. The number of the other copies has a limit.
  * [N5] An allocation itself counts when it has ended. The nodes limit the live ones.
  * [N6] An evaluation unpacks the allocations of its job, so a long history counts more.
- */
+ *      One result for each instance is exempt: an unfinished batch job needs them all. */
 #include "store/internal.h"
 
 #include <uthash.h>
@@ -20,6 +20,7 @@
 /* Arenas are spread over several hash tables, so that resizing one of them is quick. */
 #define ARENA_TABLES 256u
 #define SHORT_HISTORY_BYTES (32 << 20) /* [N6] */
+#define EXEMPT_RESULT_BYTES_MAX 2048
 #define UNPACKED_FACTOR 16
 
 struct namespace_size {
@@ -35,7 +36,8 @@ struct counted_arena {
     int64_t groups_bytes; /* [N3] of the groups in this arena; 0: not measured */
     /* [N4] allocations that hold the job in this arena, and the bytes that it shares */
     int64_t alloc_count, shared_bytes;
-    int64_t history_bytes; /* [N6] of those among them that have ended */
+    int64_t history_bytes, history_count; /* [N6] of those among them that have ended */
+    int64_t instance_count;               /* [N6] of the job; 0: not counted */
     UT_hash_handle hh;
 };
 
@@ -199,9 +201,30 @@ static size_t contents_measure(const struct nomad_schema *schema, const void *ob
 
 /* ---- counting ---------------------------------------------------------------------- */
 
+/* Returns the sum of the counts of the job's groups, and at least 1. */
+static int64_t job_count_instances(const struct nm_job *job)
+{
+    int64_t count = 0;
+
+    for (uint32_t i = 0; i < job->task_groups.n; i++) {
+        const struct nm_task_group *group = job->task_groups.v[i];
+
+        if (group && group->count > 0)
+            count += NM_MIN(group->count, INT32_MAX);
+    }
+    return NM_MAX(count, 1);
+}
+
 static int64_t history_get_extra_bytes(const struct counted_arena *counted)
 {
-    return UNPACKED_FACTOR * NM_MAX(counted->history_bytes - SHORT_HISTORY_BYTES, 0);
+    int64_t bytes = counted->history_bytes, result_bytes, exempt_bytes;
+
+    if (bytes <= SHORT_HISTORY_BYTES)
+        return 0;
+    result_bytes = NM_MIN(bytes / counted->history_count + 1, EXEMPT_RESULT_BYTES_MAX);
+    exempt_bytes = result_bytes * NM_MIN(counted->instance_count, counted->history_count);
+    exempt_bytes = NM_MAX(exempt_bytes, SHORT_HISTORY_BYTES);
+    return UNPACKED_FACTOR * NM_MAX(bytes - exempt_bytes, 0);
 }
 
 /* [N1] Adds (sign 1) or removes (sign -1) one row that refers to the arena. The first
@@ -251,9 +274,12 @@ static void sizes_count_job(struct namespace_sizes *sizes, struct namespace_size
         extra_bytes = shared->groups_bytes;
     }
     own = sizes_count_arena(sizes, size, nm_arena_of(job), extra_bytes, sign);
-    if (own) { /* [N6] */
+    if (own && ended_bytes) { /* [N6] */
         size->bytes -= history_get_extra_bytes(own);
         own->history_bytes += sign * ended_bytes;
+        own->history_count += sign;
+        if (!own->instance_count && own->history_bytes > SHORT_HISTORY_BYTES)
+            own->instance_count = job_count_instances(job);
         size->bytes += history_get_extra_bytes(own);
     }
     if (own && shared && is_of_alloc && nm_empty(job->parent_id)) { /* [N4] */

@@ -1044,6 +1044,30 @@ static void ended_allocations_count_with_their_texts(void **state)
     assert_in_range(world_get_bytes(world), 0, LARGE_BYTES);
 }
 
+/* The collector keeps these results, so a job that waited for it would never finish. */
+static void results_of_large_batch_job_count_once(void **state)
+{
+    struct world *world = *state;
+    struct nm_alloc *model = REQ(world, nm_alloc);
+    const unsigned count = 20000;
+
+    model->job = job_new_service(world, "large", (int)count, "1", "null");
+    model->job->type = "batch";
+    model->namespace = "default";
+    model->job_id = "large";
+    model->client_status = "complete";
+    model->client_description = text_new(world, 'd', 1750);
+    for (unsigned i = 0; i < count + 1000; i++) {
+        struct nm_alloc *alloc = NM_SHALLOW(nm_arena_of(model), nm_alloc, model);
+
+        if (i == count)
+            assert_in_range(world_get_bytes(world), 36 << 20, 40 << 20);
+        alloc->id = nm_arena_printf(nm_arena_of(model), "%08u", i);
+        row_put(world, STORE_ALLOCS, alloc);
+    }
+    assert_in_range(world_get_bytes(world), 66 << 20, 74 << 20);
+}
+
 static void failing_job_cannot_outgrow_its_namespace(void **state)
 {
     struct world *world = *state;
@@ -1091,6 +1115,31 @@ static void placements_wait_for_their_namespace(void **state)
     world_set_limit(world, 0);
     world_advance(world, 70 * NM_SECOND);
     assert_int_equal(store_count(store, STORE_ALLOCS), NM_COUNT(types));
+}
+
+static void sysbatch_work_waits_for_its_namespace(void **state)
+{
+    struct world *world = *state;
+    struct nm_job_evaluate_request *evaluate = REQ(world, nm_job_evaluate_request);
+
+    toy_new(world);
+    job_submit(world,
+               job_from_json(world, "{\"ID\":\"all\",\"Type\":\"sysbatch\","
+                                    "\"TaskGroups\":[{\"Name\":\"g\",\"Tasks\":"
+                                    "[{\"Name\":\"t\",\"Driver\":\"mock\"}]}]}"));
+    world_advance(world, NM_SECOND);
+    toy_new(world);
+    toy_new(world);
+    world_advance(world, NM_SECOND);
+    assert_int_equal(store_count(world->server->store, STORE_ALLOCS), 1);
+    evaluate->job_id = "all";
+    world_call(world, RPC_job_evaluate, evaluate);
+    world_set_limit(world, 1);
+    world_advance(world, 11 * NM_MINUTE);
+    assert_int_equal(store_count(world->server->store, STORE_ALLOCS), 1);
+    world_set_limit(world, 0);
+    world_advance(world, 70 * NM_SECOND);
+    assert_int_equal(store_count(world->server->store, STORE_ALLOCS), 3);
 }
 
 static void full_namespace_is_collected_early(void **state)
@@ -1168,8 +1217,10 @@ int main(void)
         WORLD_TEST(copies_of_job_in_allocations_count),
         WORLD_TEST(ended_allocations_count),
         WORLD_TEST(ended_allocations_count_with_their_texts),
+        WORLD_TEST(results_of_large_batch_job_count_once),
         WORLD_TEST(failing_job_cannot_outgrow_its_namespace),
         WORLD_TEST(placements_wait_for_their_namespace),
+        WORLD_TEST(sysbatch_work_waits_for_its_namespace),
         WORLD_TEST(full_namespace_is_collected_early),
         WORLD_TEST(full_namespace_accepts_only_small_services),
         cmocka_unit_test(containers_have_room_for_accepted_objects),
