@@ -803,7 +803,9 @@ static bool alloc_delays_replacement(const struct health_tally *tally,
 {
     const struct nm_eval *eval = store_eval(tally->store, nm_s(alloc->followup_eval_id));
 
+    /* An allocation that was unknown still refers to the evaluation for lost_after. */
     return sched_alloc_was_lost(alloc) && eval &&
+           jobspec_group_client_stop_ns(sched_group(alloc->job, alloc->task_group)) &&
            nm_time_to_ns(eval->wait_until) > tally->now_ns;
 }
 
