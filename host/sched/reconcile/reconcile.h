@@ -230,6 +230,10 @@ void reconciler_settle_instances(const struct reconciler *reconciler);
 size_t group_count_live(const struct reconcile_group *group, unsigned mark);
 /* Returns true while canaries of the group wait for their promotion. */
 bool group_has_unpromoted_canaries(const struct reconcile_group *group);
+/* Returns true if a later job version has lowered the count to or below the index of the
+ * allocation. An instance that has kept a high index through an update is not dropped. */
+bool group_has_dropped(const struct reconcile_group *group,
+                       const struct group_alloc *alloc);
 /* Returns true if the allocation counts towards the count of the group. */
 bool group_counts_alloc(const struct reconcile_group *group,
                         const struct group_alloc *alloc);

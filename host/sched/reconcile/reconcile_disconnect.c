@@ -74,7 +74,8 @@ static bool alloc_replacement_time(const struct reconcile_group *group,
     struct sched_reschedule next;
 
     if (!task_group_replaces_lost(sched_alloc_group(alloc->alloc)) ||
-        group_alloc_is_replaced(group, alloc))
+        group_alloc_is_replaced(group, alloc) ||
+        (group->reconciler->batch && group_has_dropped(group, alloc)))
         return false;
     sched_reschedule_next(alloc->alloc, since_ns, &next);
     *ret_at_ns = next.at_ns;
@@ -265,13 +266,16 @@ static bool alloc_keeps_replacement(const struct nm_alloc *orig,
 }
 
 static bool alloc_must_stop(const struct reconcile_group *group,
-                            const struct nm_alloc *alloc)
+                            const struct group_alloc *item)
 {
+    const struct nm_alloc *alloc = item->alloc;
     const struct nm_desired_transition *transition = alloc->desired_transition;
     const struct nm_job *job = group->reconciler->job;
 
     if (sched_alloc_stays_done(alloc, job))
         return false;
+    if (group->reconciler->batch && group_has_dropped(group, item))
+        return true;
     return (transition && (transition->migrate || transition->reschedule ||
                            transition->force_reschedule)) ||
            !alloc->job || alloc->job->create_index < job->create_index;
@@ -397,7 +401,7 @@ void group_handle_reconnected(struct reconcile_group *group)
                             WHY_RESCHEDULED);
         else if (alloc_has_client_status(alloc->alloc, NM_ALLOC_FAILED))
             group_keep_reconnected(group, alloc); /* its reschedule policy applies */
-        else if (alloc_must_stop(group, alloc->alloc))
+        else if (alloc_must_stop(group, alloc))
             group_stop_copy(group, alloc, "", WHY_NOT_NEEDED);
         else
             alloc_reconcile_reconnected(group, alloc);

@@ -3,8 +3,9 @@
  *
  * An allocation is kept, which means it counts for its group, if it runs, waits for its
  * next attempt, or is batch work that is done. Two kinds do not count: canaries before
- * their promotion, and allocations of a disconnected node that have a replacement. */
+ * their promotion, and unknown allocations that are replaced or dropped. */
 #include "sched/reconcile/reconcile.h"
+#include "sched/reschedule.h"
 
 size_t group_count_live(const struct reconcile_group *group, unsigned mark)
 {
@@ -36,6 +37,17 @@ bool group_alloc_is_replaced(const struct reconcile_group *group,
     return false;
 }
 
+bool group_has_dropped(const struct reconcile_group *group,
+                       const struct group_alloc *alloc)
+{
+    const struct nm_task_group *own;
+
+    if (!group->tg || alloc->index < group->tg->count)
+        return false;
+    own = sched_alloc_group(alloc->alloc);
+    return own && alloc->index < own->count;
+}
+
 bool group_counts_alloc(const struct reconcile_group *group,
                         const struct group_alloc *alloc)
 {
@@ -44,7 +56,7 @@ bool group_counts_alloc(const struct reconcile_group *group,
     if (group_has_unpromoted_canaries(group) && (alloc->marks & RA_CANARY))
         return false;
     return !nm_state_is(alloc->alloc->client_status, NM_ALLOC_UNKNOWN) ||
-           !group_alloc_is_replaced(group, alloc);
+           !(group_alloc_is_replaced(group, alloc) || group_has_dropped(group, alloc));
 }
 
 int64_t group_count_kept(const struct reconcile_group *group)

@@ -124,7 +124,7 @@ static void group_find_updates(struct reconcile_group *group, nm_list *excess)
     for (size_t i = 0; i < group->n; i++) {
         struct group_alloc *alloc = &group->v[i];
         struct nm_alloc *updated = NULL;
-        bool is_unknown;
+        bool is_unknown = nm_state_is(alloc->alloc->client_status, NM_ALLOC_UNKNOWN);
 
         if (!(alloc->marks & RA_UNTAINTED) || (alloc->marks & RA_STOP))
             continue;
@@ -133,13 +133,23 @@ static void group_find_updates(struct reconcile_group *group, nm_list *excess)
             group->desired->ignore++; /* an update in place would skip the wait */
             continue;
         }
+        /* An update would make it count again. A stop would free its name, so a higher
+         * count would start a second copy. */
+        if (is_unknown && group_has_dropped(group, alloc)) {
+            if (task_group_replaces_lost(sched_alloc_group(alloc->alloc)) &&
+                update_is_destructive(group->reconciler->context, alloc->alloc->job,
+                                      group->tg))
+                nm_list_push(group->reconciler->context->arena, excess, alloc);
+            else
+                group->desired->ignore++;
+            continue;
+        }
         switch (alloc_compare_with_job(group->reconciler->context, alloc->alloc,
                                        group->tg, &updated)) {
         case UPDATE_IGNORE:
             group->desired->ignore++;
             break;
         case UPDATE_DESTRUCTIVE:
-            is_unknown = nm_state_is(alloc->alloc->client_status, NM_ALLOC_UNKNOWN);
             if (is_unknown && group_alloc_is_replaced(group, alloc))
                 group->desired->ignore++; /* the update applies to its replacement */
             else if (is_unknown && i >= first_excess)
@@ -545,6 +555,8 @@ static void group_find_placements(struct reconcile_group *group,
         if (nm_state_is(group->v[i].alloc->client_status, NM_ALLOC_UNKNOWN) &&
             group_alloc_is_replaced(group, &group->v[i]))
             continue; /* it was replaced before its lost_after had passed */
+        if (reconciler->batch && group_has_dropped(group, &group->v[i]))
+            continue;
         placement = placements_add(reconciler, &to->v, &to->n, &to->cap);
         *placement = placement_to_replace(group, group->v[i].alloc);
         existing++;
@@ -927,6 +939,10 @@ static void group_ignore_old_work(struct reconcile_group *group)
             sched_alloc_stays_done(alloc, job) || sched_alloc_awaits_operator(alloc, job);
         if (!beyond && (live || done))
             continue;
+        if (live && nm_state_is(alloc->client_status, NM_ALLOC_UNKNOWN) &&
+            group_has_dropped(group, &group->v[i]) &&
+            !task_group_replaces_lost(sched_alloc_group(alloc)))
+            continue; /* it does not count, and keeps its name against a second copy */
         group->v[i].marks = RA_GONE;
         if (!live &&
             (done || group->tg->count > 0 || sched_alloc_server_terminal(alloc))) {
