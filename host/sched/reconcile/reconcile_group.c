@@ -216,6 +216,16 @@ bool alloc_uses_update_slot(const struct nm_alloc *alloc)
     return !(group && group->update && nm_streq(group->update->health_check, "manual"));
 }
 
+/* Returns true if the deployment has updated the allocation in place, and neither a
+ * health report nor a replacement can arrive while its node is disconnected. */
+static bool alloc_is_out_of_reach(const struct nm_alloc *alloc,
+                                  const struct nm_deployment *deployment)
+{
+    return nm_state_is(alloc->client_status, NM_ALLOC_UNKNOWN) &&
+           alloc->create_index < deployment->create_index &&
+           !task_group_replaces_lost(sched_alloc_group(alloc));
+}
+
 static int64_t group_free_update_slots(const struct reconcile_group *group)
 {
     struct reconciler *reconciler = group->reconciler;
@@ -243,6 +253,8 @@ static int64_t group_free_update_slots(const struct reconcile_group *group)
             continue;
         if (alloc_get_health(alloc) == ALLOC_UNHEALTHY)
             return 0; /* an unhealthy allocation stops the update */
+        if (alloc_is_out_of_reach(alloc, reconciler->deployment))
+            continue;
         n -= alloc_uses_update_slot(alloc);
     }
     return NM_MAX(n, 0);
