@@ -200,6 +200,16 @@ static void group_stop_needless_attempts(struct reconcile_group *group)
     }
 }
 
+/* Returns true for an unknown batch item within the count: no other item can do its
+ * work. */
+static bool group_awaits_item(const struct reconcile_group *group,
+                              const struct group_alloc *alloc)
+{
+    return group->reconciler->batch && alloc->index < group->tg->count &&
+           nm_state_is(alloc->alloc->client_status, NM_ALLOC_UNKNOWN) &&
+           group_counts_alloc(group, alloc);
+}
+
 void group_stop_excess(struct reconcile_group *group)
 {
     int64_t remove, all = 0;
@@ -221,7 +231,8 @@ void group_stop_excess(struct reconcile_group *group)
         all += group_can_stop_alloc(group, &group->v[i]);
     group_stop_failed(group, remove + all);
     for (size_t i = 0; i < group->n; i++)
-        remove += group_can_stop_alloc(group, &group->v[i]) &&
+        remove += (group_can_stop_alloc(group, &group->v[i]) ||
+                   group_awaits_item(group, &group->v[i])) &&
                   !sched_alloc_terminal(group->v[i].alloc);
     if (remove > 0 && !group_has_unpromoted_canaries(group))
         remove = group_stop_replaced_by_canaries(group, remove);
