@@ -111,7 +111,7 @@ static void job_allocs_count_stored(struct sched_context *context,
 static void job_allocs_load(struct sched_context *context, const struct nm_job *job)
 {
     struct store_iter it = store_allocs_by_job(context->st, job->namespace, job->id);
-    const struct nm_alloc *al;
+    const struct store_alloc *row;
 
     assert(!context->job_allocs);
     context->job_allocs = NM_GET(context->scratch, struct job_allocs);
@@ -121,8 +121,12 @@ static void job_allocs_load(struct sched_context *context, const struct nm_job *
         for (uint32_t i = 0; i < context->allocs.n; i++)
             job_allocs_count_stored(context, context->allocs.v[i]);
     } else {
-        while ((al = store_next(&it)) != NULL)
-            job_allocs_count_stored(context, al);
+        while ((row = store_next_alloc(&it)) != NULL) {
+            if (!row->is_terminal && view_alloc_is_live(context->v, row->id))
+                job_allocs_count(context, row->task_group,
+                                 view_find_slot(context->v, row->node_id), 1);
+            ctx_count_work(context, WORK_VISIT);
+        }
     }
     for (uint32_t i = 0; i < context->placed.n; i++) {
         const struct nm_alloc *alloc = context->placed.v[i];
