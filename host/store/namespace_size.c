@@ -36,8 +36,17 @@ struct counted_arena {
     int64_t groups_bytes; /* [N3] of the groups in this arena; 0: not measured */
     /* [N4] allocations that hold the job in this arena, and the bytes that it shares */
     int64_t alloc_count, shared_bytes;
-    int64_t history_bytes, history_count; /* [N6] of those among them that have ended */
-    int64_t instance_count;               /* [N6] of the job; 0: not counted */
+    UT_hash_handle hh;
+};
+
+/* [N6] The ended allocations of all versions of a job. */
+struct job_history {
+    struct job_history_key {
+        const char *namespace, *job_id; /* Equal texts of records have one address. */
+    } key;
+    int64_t bytes, count;
+    int64_t instance_count; /* largest of the counted versions; 0: not counted */
+    uint64_t counted_version;
     UT_hash_handle hh;
 };
 
@@ -45,6 +54,7 @@ struct namespace_sizes {
     int64_t total_bytes;
     struct nm_map *by_name; /* struct namespace_size, for each namespace that has rows */
     struct counted_arena *arenas[ARENA_TABLES];
+    struct job_history *histories[ARENA_TABLES];
     size_t name_offset[STORE_TABLES]; /* of the member Namespace; 0: there is none */
 };
 
@@ -68,11 +78,17 @@ void namespace_sizes_free(struct namespace_sizes *sizes)
 {
     for (size_t i = 0; i < ARENA_TABLES; i++) {
         struct counted_arena *counted = sizes->arenas[i], *next;
+        struct job_history *history = sizes->histories[i], *next_history;
 
         HASH_CLEAR(hh, sizes->arenas[i]);
         for (; counted; counted = next) {
             next = counted->hh.next;
             free(counted);
+        }
+        HASH_CLEAR(hh, sizes->histories[i]);
+        for (; history; history = next_history) {
+            next_history = history->hh.next;
+            free(history);
         }
     }
     for (struct nm_map_iter iter = { 0 }; nm_map_next(sizes->by_name, &iter);)
@@ -215,16 +231,49 @@ static int64_t job_count_instances(const struct nm_job *job)
     return NM_MAX(count, 1);
 }
 
-static int64_t history_get_extra_bytes(const struct counted_arena *counted)
+/* Returns the size with which the ended allocations count [N5], [N6]. */
+static int64_t history_weigh(const struct job_history *history)
 {
-    int64_t bytes = counted->history_bytes, result_bytes, exempt_bytes;
+    int64_t bytes = history->bytes, result_bytes, exempt_bytes;
 
     if (bytes <= SHORT_HISTORY_BYTES)
-        return 0;
-    result_bytes = NM_MIN(bytes / counted->history_count + 1, EXEMPT_RESULT_BYTES_MAX);
-    exempt_bytes = result_bytes * NM_MIN(counted->instance_count, counted->history_count);
+        return bytes;
+    result_bytes = NM_MIN(bytes / history->count + 1, EXEMPT_RESULT_BYTES_MAX);
+    exempt_bytes = result_bytes * NM_MIN(history->instance_count, history->count);
     exempt_bytes = NM_MAX(exempt_bytes, SHORT_HISTORY_BYTES);
-    return UNPACKED_FACTOR * NM_MAX(bytes - exempt_bytes, 0);
+    return bytes + UNPACKED_FACTOR * NM_MAX(bytes - exempt_bytes, 0);
+}
+
+static void sizes_count_ended(struct namespace_sizes *sizes, struct namespace_size *size,
+                              const struct store_alloc *alloc, int sign)
+{
+    int64_t bytes = (int64_t)alloc_measure(alloc);
+    struct job_history_key key = { alloc->namespace, alloc->job_id };
+    struct job_history **table =
+        &sizes->histories[(nm_hash64(&key, sizeof key, 0) >> 32) % ARENA_TABLES];
+    struct job_history *history;
+
+    HASH_FIND(hh, *table, &key, sizeof key, history);
+    if (!history) {
+        history = nm_alloc(sizeof *history);
+        history->key = key;
+        HASH_ADD(hh, *table, key, sizeof key, history);
+    }
+    size->bytes -= history_weigh(history);
+    history->bytes += sign * bytes;
+    history->count += sign;
+    if (history->bytes > SHORT_HISTORY_BYTES && alloc->job &&
+        (!history->instance_count || history->counted_version != alloc->job->version)) {
+        int64_t instance_count = job_count_instances(alloc->job);
+
+        history->instance_count = NM_MAX(history->instance_count, instance_count);
+        history->counted_version = alloc->job->version;
+    }
+    size->bytes += history_weigh(history);
+    if (history->count > 0)
+        return;
+    HASH_DEL(*table, history);
+    free(history);
 }
 
 /* [N1] Adds (sign 1) or removes (sign -1) one row that refers to the arena. The first
@@ -250,16 +299,14 @@ static struct counted_arena *sizes_count_arena(struct namespace_sizes *sizes,
     counted->row_count += sign;
     if (counted->row_count > 0)
         return counted;
-    size->bytes -=
-        counted->bytes + counted->shared_bytes + history_get_extra_bytes(counted);
+    size->bytes -= counted->bytes + counted->shared_bytes;
     HASH_DEL(*table, counted);
     free(counted);
     return NULL;
 }
 
 static void sizes_count_job(struct namespace_sizes *sizes, struct namespace_size *size,
-                            const struct nm_job *job, bool is_of_alloc,
-                            int64_t ended_bytes, int sign)
+                            const struct nm_job *job, bool is_of_alloc, int sign)
 {
     const nm_list *groups = &job->task_groups;
     struct counted_arena *shared = NULL, *own;
@@ -274,14 +321,6 @@ static void sizes_count_job(struct namespace_sizes *sizes, struct namespace_size
         extra_bytes = shared->groups_bytes;
     }
     own = sizes_count_arena(sizes, size, nm_arena_of(job), extra_bytes, sign);
-    if (own && ended_bytes) { /* [N6] */
-        size->bytes -= history_get_extra_bytes(own);
-        own->history_bytes += sign * ended_bytes;
-        own->history_count += sign;
-        if (!own->instance_count && own->history_bytes > SHORT_HISTORY_BYTES)
-            own->instance_count = job_count_instances(job);
-        size->bytes += history_get_extra_bytes(own);
-    }
     if (own && shared && is_of_alloc && nm_empty(job->parent_id)) { /* [N4] */
         own->alloc_count += sign;
         size->bytes -= own->shared_bytes;
@@ -306,13 +345,12 @@ static void sizes_count_row(struct namespace_sizes *sizes, enum store_table tabl
     }
     sizes->total_bytes -= size->bytes;
     if (alloc) {
-        int64_t ended_bytes = alloc->is_terminal ? (int64_t)alloc_measure(alloc) : 0;
-
         if (alloc->job)
-            sizes_count_job(sizes, size, alloc->job, true, ended_bytes, sign);
-        size->bytes += sign * ended_bytes; /* [N5] */
+            sizes_count_job(sizes, size, alloc->job, true, sign);
+        if (alloc->is_terminal)
+            sizes_count_ended(sizes, size, alloc, sign);
     } else if (schema == &nm_job_schema) {
-        sizes_count_job(sizes, size, row, false, 0, sign);
+        sizes_count_job(sizes, size, row, false, sign);
     } else {
         size_t bytes = schema->object_size + contents_measure(schema, row);
 

@@ -52,6 +52,11 @@
  * A preempted allocation of a system job stays while its group waits for capacity.
  * The latest result of a periodic job stays as long as an older run. Otherwise the
  * collection would change the health of the job.
+ *
+ * [G13] A job with a long history loses its superseded allocations and evaluations before
+ * the usual age, because many readers unpack all allocations of a job. The last
+ * allocation of an instance has its result and its reschedule tracker, and is never
+ * superseded. Quick growth of the state starts an additional run.
  */
 #include "server/state/gc.h"
 
@@ -75,10 +80,18 @@
 #define BATCH_HISTORY_MAX 32
 /* The history of one failing job must not block its namespace for a day. */
 #define FULL_NAMESPACE_AGE_NS (5 * NM_MINUTE)
+/* [G13] A history is long if it has more allocations, or more evaluations, than this. */
+#define SHORT_HISTORY_MAX 2048
+#define RECOUNTED_HISTORY_MAX 16 /* A run remembers the length of longer histories. */
+#define ATTEMPTS_KEPT 2          /* of each instance, so that the last logs remain */
+#define SYSTEM_ATTEMPTS_KEPT 5   /* sched_system_retry_delay() reads them */
+#define SUPERSEDED_EVAL_AGE_NS NM_MINUTE /* Its creator can still read the result. */
+#define GROWTH_CHECK_NS (10 * NM_SECOND)
 
 struct garbage_collector {
     struct server *server;
-    struct nm_timer timer, more, clear;
+    struct nm_timer timer, more, clear, growth;
+    size_t least_rows;   /* fewest allocations and evaluations since the last run */
     struct nm_map *over; /* run.taken of the last run, freed in batches */
     struct gc_run *run;  /* the current run, or NULL */
     size_t busy;         /* proposals that are not applied yet [G5] */
@@ -101,6 +114,7 @@ struct gc_run {
     struct server_retention t;
     struct nm_eval_reap_request *reap;
     struct nm_map *taken; /* evaluations that are deleted with their job */
+    struct nm_map *history_lengths; /* for run_history_is_long() */
     uint64_t kept_parent; /* create index of the last periodic job that keeps a run */
     size_t evals, allocs, jobs, deployments, nodes;
 };
@@ -447,14 +461,12 @@ static bool eval_protects_batch_job(const struct nm_eval *eval, const struct nm_
     return !nm_state_is(job->status, NM_JOB_DEAD) || !job->stop;
 }
 
-/* Returns true if the allocation has failed and has many successors [G3]. The order of
- * the deletions is arbitrary, so a deleted successor counts as many. */
-static bool alloc_is_early_failure(const struct store *store,
-                                   const struct nm_alloc *alloc)
+/* Returns true if the allocation has at least `count` successors. The order of the
+ * deletions is arbitrary, so a deleted successor counts as many. */
+static bool alloc_has_successors(const struct store *store, const struct nm_alloc *alloc,
+                                 int count)
 {
-    if (!nm_state_is(alloc->client_status, NM_ALLOC_FAILED) || alloc->awaits_successor)
-        return false;
-    for (int i = 0; alloc && i < BATCH_HISTORY_MAX; i++) {
+    for (int i = 0; alloc && i < count; i++) {
         if (nm_empty(alloc->next_allocation))
             return false;
         alloc = store_alloc(store, alloc->next_allocation);
@@ -462,7 +474,16 @@ static bool alloc_is_early_failure(const struct store *store,
     return true;
 }
 
-/* Returns true if a batch job has many newer evaluations, with a later result [G3]. */
+/* Returns true if the allocation has failed and has many successors [G3]. */
+static bool alloc_is_early_failure(const struct store *store,
+                                   const struct nm_alloc *alloc)
+{
+    return nm_state_is(alloc->client_status, NM_ALLOC_FAILED) &&
+           !alloc->awaits_successor &&
+           alloc_has_successors(store, alloc, BATCH_HISTORY_MAX);
+}
+
+/* Returns true if the job has many newer evaluations, with a later result [G3]. */
 static bool eval_is_early(const struct store *store, const struct nm_eval *eval)
 {
     struct store_iter evals = store_evals_by_job(store, eval->namespace, eval->job_id);
@@ -546,6 +567,14 @@ static bool alloc_has_volume_claim(const struct store *store,
     return false;
 }
 
+/* Returns true if a successor needs the allocation [G10], [G11], [G12]. */
+static bool alloc_serves_successor(const struct store *store,
+                                   const struct nm_alloc *alloc, const struct nm_job *job)
+{
+    return alloc_has_volume_claim(store, alloc) ||
+           alloc_disk_is_needed(store, alloc, job) || alloc_marks_outage(store, alloc);
+}
+
 /* Returns the next terminal allocation. Skips live ones without unpacking them, and then
  * clears `*all`. Both iterators must be at the same position. */
 static const struct nm_alloc *allocs_next_terminal(struct store_iter *records,
@@ -593,10 +622,8 @@ static bool eval_is_collectable(struct gc_run *run, const struct nm_eval *eval,
             older = alloc_is_early_failure(run->store, alloc) &&
                     !alloc_prevents_rerun(run->store, alloc, job) &&
                     !sched_alloc_retains_disk(alloc, run->now);
-        if (!with_job && (alloc_has_volume_claim(run->store, alloc) ||
-                          alloc_disk_is_needed(run->store, alloc, job) ||
-                          alloc_marks_outage(run->store, alloc)))
-            all = false; /* [G10], [G11], [G12] */
+        if (!with_job && alloc_serves_successor(run->store, alloc, job))
+            all = false;
         else if (stays ? older && alloc->modify_time <= cutoff &&
                              !alloc_may_run_on_client(run, alloc)
                        : alloc_is_collectable(run, alloc, job, cutoff))
@@ -608,9 +635,9 @@ static bool eval_is_collectable(struct gc_run *run, const struct nm_eval *eval,
            (!stays || (nm_streq(eval->type, "batch") && eval_is_early(run->store, eval)));
 }
 
-/* Returns the next object of this step, or NULL if there are no more or this loop
- * iteration is over. */
-static const void *run_next_object(struct gc_run *run, struct store_iter it)
+/* Counts a visit, and returns false if this loop iteration is over. The first call of a
+ * step stores its iterator in the run. */
+static bool run_begin_visit(struct gc_run *run, struct store_iter it)
 {
     if (!run->begun) {
         run->it = it;
@@ -619,7 +646,110 @@ static const void *run_next_object(struct gc_run *run, struct store_iter it)
     }
     if (env_mono(run->server->env) - run->began >= TURN_NS)
         run->remaining = 0;
-    return --run->remaining < 0 ? NULL : store_next(&run->it);
+    return --run->remaining >= 0;
+}
+
+/* Returns the next object of this step, or NULL if there are no more or this loop
+ * iteration is over. */
+static const void *run_next_object(struct gc_run *run, struct store_iter it)
+{
+    return run_begin_visit(run, it) ? store_next(&run->it) : NULL;
+}
+
+/* Returns true if the job had many rows in STORE_ALLOCS or STORE_EVALS when this run
+ * first counted them [G13]. */
+static bool run_history_is_long(struct gc_run *run, enum store_table table,
+                                const char *namespace, const char *job_id)
+{
+    _cleanup_free_ char *key = nm_asprintf("%d %s %s", (int)table, namespace, job_id);
+    uintptr_t count = (uintptr_t)nm_map_get(run->history_lengths, key);
+    struct store_iter rows;
+
+    if (count)
+        return count > SHORT_HISTORY_MAX;
+    rows = table == STORE_ALLOCS ? store_allocs_by_job(run->store, namespace, job_id)
+                                 : store_evals_by_job(run->store, namespace, job_id);
+    while (count <= SHORT_HISTORY_MAX &&
+           (table == STORE_ALLOCS ? store_next_alloc(&rows) : store_next(&rows)))
+        count++;
+    if (count > RECOUNTED_HISTORY_MAX)
+        nm_map_put(run->history_lengths, key, (void *)count);
+    return count > SHORT_HISTORY_MAX;
+}
+
+/* Returns true if the allocation can still run, or can have a batch result. */
+static bool alloc_can_affect_successors(const struct nm_alloc *alloc, bool is_batch)
+{
+    if (!is_batch)
+        return !fsm_alloc_is_client_terminal(alloc);
+    return !fsm_alloc_is_server_terminal(alloc) ||
+           !nm_state_is(alloc->client_status, NM_ALLOC_FAILED);
+}
+
+/* Returns true if a search through the predecessors, such as that for a late success, can
+ * find something in this allocation or through its links. */
+static bool alloc_leads_to_work(const struct store *store, const struct nm_alloc *alloc,
+                                bool is_batch)
+{
+    for (int depth = 0; alloc && depth < BATCH_HISTORY_MAX; depth++) {
+        if (alloc_can_affect_successors(alloc, is_batch))
+            return true;
+        for (uint32_t i = 0; i < alloc->awaited_allocations.n; i++) {
+            const struct nm_alloc *awaited =
+                store_alloc(store, alloc->awaited_allocations.v[i]);
+
+            if (awaited && alloc_can_affect_successors(awaited, is_batch))
+                return true;
+        }
+        alloc = store_alloc(store, nm_s(alloc->previous_allocation));
+    }
+    return false;
+}
+
+static bool alloc_is_superseded(const struct gc_run *run, const struct nm_alloc *alloc)
+{
+    const struct store *store = run->store;
+    const struct nm_job *job = store_job(store, alloc->namespace, alloc->job_id);
+    bool is_batch = job && nm_has_suffix(job->type, "batch");
+    bool is_system = job && nm_streq(job->type, "system");
+    int kept = is_system ? SYSTEM_ATTEMPTS_KEPT : ATTEMPTS_KEPT;
+
+    if (!job || !alloc_has_successors(store, alloc, kept) ||
+        !alloc_is_collectable(run, alloc, job, run->now) ||
+        alloc_serves_successor(store, alloc, job) ||
+        (is_batch && alloc_prevents_rerun(store, alloc, job)))
+        return false;
+    return !alloc_leads_to_work(store, alloc, is_batch) ||
+           alloc_is_early_failure(store, alloc);
+}
+
+/* Deletes the superseded allocations of long histories [G13]. */
+static void gc_collect_superseded_allocs(struct gc_run *run)
+{
+    const struct store_alloc *row;
+
+    while (run_begin_visit(run, store_allocs(run->store, NULL)) &&
+           (row = store_next_alloc(&run->it)) != NULL) {
+        const char *id = row->id;
+
+        if (!row->is_client_terminal ||
+            !run_history_is_long(run, STORE_ALLOCS, row->namespace, row->job_id))
+            continue;
+        if (alloc_is_superseded(run, store_alloc_open(row)))
+            gc_add_to_reap(run, NULL, &(nomad_strings){ 1, &id });
+        store_alloc_pack(row);
+    }
+    gc_propose_reap(run);
+}
+
+/* Returns true if the evaluation is early in a long history, and has no allocations. */
+static bool eval_is_superseded(struct gc_run *run, const struct nm_eval *eval)
+{
+    struct store_iter allocs = store_allocs_by_eval(run->store, eval->id);
+
+    return !store_next_alloc(&allocs) &&
+           run_history_is_long(run, STORE_EVALS, eval->namespace, eval->job_id) &&
+           eval_is_early(run->store, eval);
 }
 
 static void gc_collect_evals(struct gc_run *run)
@@ -636,6 +766,8 @@ static void gc_collect_evals(struct gc_run *run)
             continue;
         if (server_namespace_is_full(run->server, eval->namespace))
             age_ns = NM_MIN(age_ns, FULL_NAMESPACE_AGE_NS);
+        if (eval_is_superseded(run, eval))
+            age_ns = NM_MIN(age_ns, SUPERSEDED_EVAL_AGE_NS); /* [G13] */
         go = eval_is_collectable(run, eval, age_ns, false, &allocs);
         run->remaining -= (int)allocs.n;
         if (go || allocs.n)
@@ -920,9 +1052,20 @@ static void gc_collect_one_time_tokens(struct gc_run *run)
 /* ---- runs -------------------------------------------------------------------------- */
 
 static void (*const steps[])(struct gc_run *run) = {
-    gc_collect_jobs,  gc_collect_evals,  gc_collect_deployments,
-    gc_collect_nodes, gc_collect_tokens, gc_collect_one_time_tokens
+    gc_collect_jobs,
+    gc_collect_superseded_allocs,
+    gc_collect_evals,
+    gc_collect_deployments,
+    gc_collect_nodes,
+    gc_collect_tokens,
+    gc_collect_one_time_tokens,
 };
+
+static size_t gc_count_rows(const struct garbage_collector *gc)
+{
+    return store_count(gc->server->store, STORE_ALLOCS) +
+           store_count(gc->server->store, STORE_EVALS);
+}
 
 static void gc_free_taken_evals(void *arg)
 {
@@ -955,6 +1098,7 @@ static void gc_end_run(struct garbage_collector *gc)
     nm_map_free(gc->over);
     gc->over = run->taken;
     env_timer(gc->server->env, &gc->clear, 0, gc_free_taken_evals, gc);
+    nm_map_free(run->history_lengths);
     nm_arena_unref(run->arena);
     free(run);
     gc->run = NULL;
@@ -997,6 +1141,8 @@ static void gc_start_run(struct garbage_collector *gc,
                             .t = *retention };
     run->arena = nm_arena_new();
     run->taken = nm_map_new();
+    run->history_lengths = nm_map_new();
+    gc->least_rows = gc_count_rows(gc);
     gc->run = run;
     gc_continue_run(gc);
 }
@@ -1008,6 +1154,20 @@ static void gc_on_timer(void *arg)
     if (!gc->busy && !gc->run)
         gc_start_run(gc, &gc->server->o.keep);
     env_timer(gc->server->env, &gc->timer, gc->server->o.keep.look_ns, gc_on_timer, gc);
+}
+
+/* Starts a run after growth by a quarter, so that the cost for each new row is constant.
+ */
+static void gc_check_growth(void *arg)
+{
+    struct garbage_collector *gc = arg;
+    size_t rows = gc_count_rows(gc);
+
+    gc->least_rows = NM_MIN(gc->least_rows, rows);
+    if (!gc->busy && !gc->run &&
+        rows - gc->least_rows > NM_MAX(gc->least_rows / 4, (size_t)SHORT_HISTORY_MAX))
+        gc_start_run(gc, &gc->server->o.keep);
+    env_timer(gc->server->env, &gc->growth, GROWTH_CHECK_NS, gc_check_growth, gc);
 }
 
 void gc_force(struct server *server)
@@ -1025,6 +1185,8 @@ static void gc_establish(struct server *server, void *arg)
     struct garbage_collector *gc = arg;
 
     env_timer(server->env, &gc->timer, server->o.keep.look_ns, gc_on_timer, gc);
+    gc->least_rows = gc_count_rows(gc);
+    env_timer(server->env, &gc->growth, GROWTH_CHECK_NS, gc_check_growth, gc);
 }
 
 static void gc_revoke(struct server *server, void *arg)
@@ -1032,6 +1194,7 @@ static void gc_revoke(struct server *server, void *arg)
     struct garbage_collector *gc = arg;
 
     env_timer_cancel(server->env, &gc->timer);
+    env_timer_cancel(server->env, &gc->growth);
     gc->pending = false;
     gc_end_run(gc);
 }
@@ -1054,6 +1217,7 @@ void gc_free(struct server *server)
     /* the consensus has already called the callbacks of all proposals */
     assert(!gc->busy);
     env_timer_cancel(server->env, &gc->timer);
+    env_timer_cancel(server->env, &gc->growth);
     gc->pending = false;
     gc_end_run(gc);
     env_timer_cancel(server->env, &gc->clear);

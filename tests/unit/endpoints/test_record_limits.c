@@ -1154,6 +1154,148 @@ static void full_namespace_is_collected_early(void **state)
     assert_int_equal(store_count(world->server->store, STORE_ALLOCS), 32);
 }
 
+#define LONG_HISTORY 2100
+
+static void history_counts_across_job_versions(void **state)
+{
+    struct world *world = *state;
+
+    for (int i = 0; i < 2; i++) {
+        struct nm_alloc *alloc = REQ(world, nm_alloc);
+
+        alloc->id = i ? "second" : "first";
+        alloc->job = job_new_service(world, "web", 1, "1", "null");
+        alloc->namespace = "default";
+        alloc->job_id = "web";
+        alloc->client_status = "failed";
+        alloc->client_description = text_new(world, 'e', 17 << 20);
+        row_put(world, STORE_ALLOCS, alloc);
+    }
+    assert_in_range(world_get_bytes(world), 66 << 20, 67 << 20);
+}
+
+/* Stores seven linked attempts "NAME-0" to "NAME-6". All but the first have failed. */
+static void attempts_put(struct world *world, const struct nm_job *job, const char *name,
+                         const char *first_status, const char *awaited_id)
+{
+    for (int i = 0; i < 7; i++) {
+        _cleanup_unref_ struct nm_alloc *alloc = NM_NEW(nm_arena_new(), nm_alloc);
+        struct nm_arena *arena = nm_arena_of(alloc);
+
+        alloc->id = nm_arena_printf(arena, "%s-%d", name, i);
+        alloc->job = (struct nm_job *)(uintptr_t)job;
+        nm_arena_keep(arena, nm_arena_of(job));
+        alloc->namespace = "default";
+        alloc->job_id = job->id;
+        alloc->task_group = "g";
+        alloc->client_status = i ? "failed" : first_status;
+        alloc->desired_status = i < 6 ? "stop" : "run";
+        if (i > 0)
+            alloc->previous_allocation = nm_arena_printf(arena, "%s-%d", name, i - 1);
+        if (i < 6)
+            alloc->next_allocation = nm_arena_printf(arena, "%s-%d", name, i + 1);
+        if (i == 0 && awaited_id)
+            nm_strings_push(arena, &alloc->awaited_allocations, awaited_id);
+        row_put(world, STORE_ALLOCS, alloc);
+    }
+}
+
+static int attempts_count(struct world *world, const char *prefix)
+{
+    struct store_iter allocs = store_allocs(world->server->store, prefix);
+    int count = 0;
+
+    while (store_next_alloc(&allocs))
+        count++;
+    return count;
+}
+
+static const struct nm_job *job_add_of_type(struct world *world, const char *id,
+                                            const char *type)
+{
+    _cleanup_free_ char *json =
+        nm_asprintf("{\"ID\":\"%s\",\"Type\":\"%s\",\"TaskGroups\":[{\"Name\":\"g\","
+                    "\"Tasks\":[{\"Name\":\"t\",\"Driver\":\"mock\"}]}]}",
+                    id, type);
+
+    job_submit(world, job_from_json(world, json));
+    world_advance(world, NM_SECOND);
+    return store_job(world->server->store, "default", id);
+}
+
+static void history_check_trimmed(struct world *world, const char *type, int kept_count)
+{
+    const struct nm_job *job = job_add_of_type(world, "small", type);
+    int result_count = nm_streq(type, "batch") ? 7 : kept_count;
+
+    attempts_put(world, job, "small", "failed", NULL);
+    job = job_add_of_type(world, "large", type);
+    attempts_put(world, job, "unknown", "unknown", NULL);
+    attempts_put(world, job, "waiting", "failed", "unknown-0");
+    attempts_put(world, job, "lost", "lost", NULL);
+    attempts_put(world, job, "complete", "complete", NULL);
+    for (int i = 0; i < LONG_HISTORY / 7; i++) {
+        _cleanup_free_ char *name = nm_asprintf("failed%d", i);
+
+        attempts_put(world, job, name, "failed", NULL);
+    }
+    world_advance(world, 20 * NM_SECOND);
+    assert_int_equal(attempts_count(world, "failed"), LONG_HISTORY / 7 * kept_count);
+    assert_int_equal(attempts_count(world, "failed0-6"), 1);
+    assert_int_equal(attempts_count(world, "small"), 7);
+    assert_int_equal(attempts_count(world, "unknown"), 7);
+    assert_int_equal(attempts_count(world, "waiting"), 7);
+    assert_int_equal(attempts_count(world, "lost"), result_count);
+    assert_int_equal(attempts_count(world, "complete"), result_count);
+}
+
+static void long_history_of_batch_job_is_trimmed(void **state)
+{
+    history_check_trimmed(*state, "batch", 2);
+}
+
+static void long_history_of_service_is_trimmed(void **state)
+{
+    history_check_trimmed(*state, "service", 2);
+}
+
+static void long_history_of_system_job_keeps_its_delay(void **state)
+{
+    history_check_trimmed(*state, "system", 5);
+}
+
+static void many_evaluations_are_trimmed(void **state)
+{
+    struct world *world = *state;
+    struct store *store = world->server->store;
+    struct nm_job_evaluate_request *evaluate = REQ(world, nm_job_evaluate_request);
+    const struct toy *toy = toy_new(world);
+    const struct nm_eval *first;
+    struct store_iter evals;
+
+    job_add_of_type(world, "done", "batch");
+    toy_complete_allocs(world, toy);
+    evals = store_evals_by_job(store, "default", "done");
+    first = store_next(&evals);
+    for (int i = 0; i < LONG_HISTORY; i++) {
+        _cleanup_unref_ struct nm_eval *eval = NM_COPY(NULL, nm_eval, first);
+
+        eval->id = nm_arena_printf(nm_arena_of(eval), "%d", i);
+        row_put(world, STORE_EVALS, eval);
+    }
+    evaluate->job_id = "done";
+    for (int i = 0; i < 40; i++)
+        world_call(world, RPC_job_evaluate, evaluate);
+    world_advance(world, 30 * NM_SECOND);
+    assert_true(store_count(store, STORE_EVALS) > LONG_HISTORY);
+    world_advance(world, 5 * NM_MINUTE);
+    assert_in_range(store_count(store, STORE_EVALS), 33, 41);
+    world_call(world, RPC_job_evaluate, evaluate);
+    world_advance(world, NM_SECOND);
+    assert_int_equal(store_count(store, STORE_ALLOCS), 1);
+    assert_int_equal(job_count_running(world, "done", 0), 0);
+}
+
 static void full_namespace_accepts_only_small_services(void **state)
 {
     struct world *world = *state;
@@ -1222,6 +1364,11 @@ int main(void)
         WORLD_TEST(placements_wait_for_their_namespace),
         WORLD_TEST(sysbatch_work_waits_for_its_namespace),
         WORLD_TEST(full_namespace_is_collected_early),
+        WORLD_TEST(history_counts_across_job_versions),
+        WORLD_TEST(long_history_of_batch_job_is_trimmed),
+        WORLD_TEST(long_history_of_service_is_trimmed),
+        WORLD_TEST(long_history_of_system_job_keeps_its_delay),
+        WORLD_TEST(many_evaluations_are_trimmed),
         WORLD_TEST(full_namespace_accepts_only_small_services),
         cmocka_unit_test(containers_have_room_for_accepted_objects),
     };
