@@ -126,8 +126,9 @@ static void dispatch_run_handler(void *arg)
         state->running = true;
         return;
     }
+    /* Calls for other nodes pass the guard, too: a node can lack access control. */
     if (server->guard && !state->guarded && state->pub.method->mode == RPC_CLIENT &&
-        state->pub.method->audience != RPC_SERVER && server->handlers[id].fn) {
+        state->pub.method->audience != RPC_SERVER) {
         state->guarded = true;
         server->guard(state->pub.method, state->pub.req, dispatch_on_guard_result, state,
                       server->guard_arg);

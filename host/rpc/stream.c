@@ -264,7 +264,7 @@ static void stream_start(struct rpc_stream_call *call)
         call->started = true;
         return;
     }
-    if (call->server->guard && !call->guard_called && call->server->handlers[id].stream) {
+    if (call->server->guard && !call->guard_called) {
         call->guard_called = true;
         stream_ask_guard(call, stream_on_guard_result);
         return;

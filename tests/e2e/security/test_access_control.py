@@ -363,3 +363,24 @@ def test_capabilities_for_stored_policies():
         agent.put('/v1/acl/policy/rules', {'Name': 'rules', 'Rules': 'sentinel {\n%s\n}' % block})
         for name, command in commands.items():
             agent.cli('sentinel', *command, stdin='main = rule { true }', code=int(name not in allowed), NOMAD_TOKEN=token)
+
+
+def test_server_checks_what_it_forwards():
+    """A client without the block acl checks nothing, so the server must do it."""
+    server = Agent(jobs=False).start(node=False)
+    client = Agent(name='client', join=server)
+    with client.cluster_config() as config:
+        del config['acl'], config['telemetry']
+    client.spawn()
+    task = {'Name': 't', 'Driver': 'raw_exec',
+            'Config': {'command': '/bin/sh', 'args': ['-c', 'echo mark; sleep 1000']}}
+    job = {'ID': 'app', 'TaskGroups': [{'Name': 'g', 'Tasks': [task]}]}
+    server.put('/v1/jobs', {'Job': job})
+    alloc = server.wait_for_alloc('app')['ID']
+    server.wait_for_log(alloc, 'mark')
+    for path in (f'fs/ls/{alloc}', f'allocation/{alloc}/restart',
+                 f'fs/cat/{alloc}?path=alloc/logs/t.stdout.0'):
+        connection = server.connection()
+        connection.request('GET', f'/v1/client/{path}')
+        assert connection.getresponse().read() == b'Permission denied'
+        connection.close()
