@@ -18,6 +18,8 @@
 /* Pings that are answered while the client does not read. The pongs wait in memory, and a
  * client needs no token to open a websocket. */
 #define UNREAD_PINGS_MAX 1000
+/* Frames of one message. The library needs about 100 bytes for each of them. */
+#define FRAGMENTS_MAX 4096
 
 struct http_socket {
     struct http_conn *conn;
@@ -29,6 +31,7 @@ struct http_socket {
     void *arg;
     int code;
     size_t unread_pings;
+    size_t fragment_count; /* frames of the latest message */
     bool closing;
 };
 
@@ -69,6 +72,22 @@ static void socket_finish(struct http_socket *socket)
         net_finish(socket->conn->net);
 }
 
+static void socket_on_frame(wslay_event_context_ptr ctx,
+                            const struct wslay_event_on_frame_recv_start_arg *frame,
+                            void *arg)
+{
+    struct http_socket *socket = arg;
+
+    if (wslay_is_ctrl_frame(frame->opcode))
+        return;
+    if (frame->opcode != WSLAY_CONTINUATION_FRAME)
+        socket->fragment_count = 0;
+    if (++socket->fragment_count <= FRAGMENTS_MAX)
+        return;
+    wslay_event_shutdown_read(ctx);
+    wslay_event_queue_close(ctx, WSLAY_CODE_MESSAGE_TOO_BIG, NULL, 0);
+}
+
 static void socket_on_message(wslay_event_context_ptr ctx,
                               const struct wslay_event_on_msg_recv_arg *recv_arg,
                               void *arg)
@@ -96,11 +115,12 @@ bool http_is_websocket(const struct http_request *request)
 struct http_socket *http_upgrade(struct http_request *request,
                                  const struct http_socket_ops *ops, void *arg)
 {
-    static const struct wslay_event_callbacks callbacks = { .recv_callback =
-                                                                socket_receive,
-                                                            .send_callback = socket_send,
-                                                            .on_msg_recv_callback =
-                                                                socket_on_message };
+    static const struct wslay_event_callbacks callbacks = {
+        .recv_callback = socket_receive,
+        .send_callback = socket_send,
+        .on_frame_recv_start_callback = socket_on_frame,
+        .on_msg_recv_callback = socket_on_message,
+    };
     struct http_conn *conn = request->conn;
     struct http_socket *socket = NM_GET(request->arena, struct http_socket);
     struct nm_buf accept = { 0 }, out = { 0 };

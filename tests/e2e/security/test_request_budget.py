@@ -425,3 +425,16 @@ def test_allocations_copy_no_long_texts():
     for members in {'name': long}, {'task': long}, {'Name': long}, {'Networks': [{'DNS': {'Options': [long]}}]}:
         with pytest.raises(Failure, match='the limit is'):
             job_put(**members)
+
+
+def test_websocket_fragments():
+    """Each fragment of a message needs memory, even if it has only one byte."""
+    stranger = Caller(Agent(jobs=False).start(node=False))
+    first, middle, last = (bytes([kind, 0x81, 0, 0, 0, 0]) for kind in (1, 0, 0x80))
+    with stranger.budget(), websocket_open(stranger.agent) as connection:
+        with contextlib.suppress(OSError):
+            connection.sendall(first + b'{' + (middle + b' ') * 500_000 + last + b'}')
+            connection.recv(4096)
+    with websocket_open(stranger.agent) as connection:
+        connection.sendall(first + b'{' + (middle + b' ') * 4094 + last + b'}')
+        assert b'unexpected handshake value' in connection.makefile('rb').read()
