@@ -612,6 +612,34 @@ static int command_check_size(const struct endpoint_call *call, enum fsm_command
     return server_check_namespace_size(call->server, name, SERVER_GROWTH_UPDATE, reterr);
 }
 
+/* Refuses a user's command that can start tasks in a deleted namespace. Dead jobs outlive
+ * their namespace, and no rules or quota would limit them. */
+static int command_check_namespace(const struct endpoint_call *call,
+                                   enum fsm_command command, const void *request,
+                                   struct nm_error *reterr)
+{
+    const struct nm_job_register_request *registration = request;
+    const struct nm_eval *eval;
+    const char *name = NULL;
+
+    if (!call->need || call->need->kind != ACL_NEED_NS ||
+        call->rpc->method->id == RPC_job_deregister)
+        return 0;
+    eval = command_get_repeatable_eval(call, command, request);
+    if (eval)
+        name = eval->namespace;
+    else if (command == FSM_job_register)
+        name = registration->job->namespace;
+    else if (call->rpc->method->id == RPC_job_evaluate)
+        name = endpoint_ns(call);
+    if (!name || store_namespace(server_store(call->server), name))
+        return 0;
+    return nm_fail_http(reterr, 400,
+                        "the job is in nonexistent namespace \"%s\": create the "
+                        "namespace again, or purge the job",
+                        name);
+}
+
 int admit_check_command(const struct endpoint_call *call, enum fsm_command command,
                         const void *request, struct nm_error *reterr)
 {
@@ -621,11 +649,13 @@ int admit_check_command(const struct endpoint_call *call, enum fsm_command comma
 #undef EXEMPT
     };
 
-    if (is_exempt[command] ||
-        object_is_admitted(call, fsm_command_schema((uint8_t)command), request))
-        return command_check_size(call, command, request, reterr);
-    return nm_fail_http(reterr, 500,
-                        "the command %s contains a job or a volume that was not "
-                        "admitted; this is a defect of the server, please report it",
-                        fsm_command_name((uint8_t)command));
+    if (!is_exempt[command] &&
+        !object_is_admitted(call, fsm_command_schema((uint8_t)command), request))
+        return nm_fail_http(reterr, 500,
+                            "the command %s contains a job or a volume that was not "
+                            "admitted; this is a defect of the server, please report it",
+                            fsm_command_name((uint8_t)command));
+    if (command_check_namespace(call, command, request, reterr) < 0)
+        return reterr->code;
+    return command_check_size(call, command, request, reterr);
 }

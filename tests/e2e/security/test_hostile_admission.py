@@ -328,3 +328,21 @@ def test_dispatch_accepts_only_a_plain_id_prefix():
     for prefix in 'a\nb', '/../', 'a b', '$(id)', 'a' * 129:
         check_contains(agent.cli('job', 'dispatch', '-detach', f'-id-prefix-template={prefix}', 'work', code=1), 'the ID prefix')
     check_contains(agent.cli('job', 'dispatch', '-detach', '-id-prefix-template=v1.2_a-B', 'work'), 'work/dispatch-v1.2_a-B-')
+
+
+def test_deleted_namespace_starts_no_job():
+    """Dead jobs outlive their namespace, whose rules and quota no longer limit them."""
+    agent = Agent().start()
+    dev = Team(agent)
+    dev.run('left', job='type = "batch"', count=1, seconds=0)
+    agent.until(lambda: dev.get('/v1/job/left')['Status'] == 'dead', 'a dead job')
+    alloc = dev.get('/v1/job/left/allocations')[0]['ID']
+    agent.cli('namespace', 'delete', 'dev')
+    for path, body in (('job/left/scale', {'Count': 3, 'Target': {'Group': 'g'}}),
+                       ('job/left/evaluate', {'JobID': 'left'}),
+                       (f'allocation/{alloc}/stop', {})):
+        answer = dev.put(f'/v1/{path}?namespace=dev', **body)
+        check_contains(answer, 'nonexistent namespace "dev"')
+    assert dev.get('/v1/job/left')['Version'] == 0
+    for options in (), (), ('-purge',):
+        dev.cli('job', 'stop', '-detach', *options, 'left')
