@@ -69,6 +69,7 @@ set_target_properties(plugins_docker PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE
 add_dependencies(plugins_docker nomad-launcher)
 mock_test(drivers/docker_rights driver-docker LIBS PkgConfig::JANSSON Threads::Threads)
 mock_test(drivers/docker_exec driver-docker LIBS PkgConfig::JANSSON Threads::Threads)
+target_link_options(plugins_docker_exec PRIVATE -Wl,--wrap=clock_gettime,--wrap=poll)
 mock_test(drivers/docker_ports driver-docker LIBS PkgConfig::JANSSON Threads::Threads)
 mock_test(drivers/docker_output driver-docker LIBS PkgConfig::JANSSON Threads::Threads)
 mock_test(drivers/docker_version driver-docker LIBS PkgConfig::JANSSON Threads::Threads)

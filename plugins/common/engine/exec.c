@@ -33,31 +33,36 @@
 #define TAIL_ANSWER_WAIT_NS (SECOND / 2)
 #define TAIL_RETRY_NS SECOND /* time for reading after a check without an answer */
 #define TAIL_DELAY_MAX_NS (3 * SECOND / 2)
-#define TAIL_IDLE_CHECK_MS 500 /* the interval while a remote engine sends nothing */
+#define LINK_CHECK_MS 500 /* the interval of the same check for a remote engine */
+#define LINK_DISCARD_NS (2 * SECOND)
 /* Docker discards output only if its buffer of 1 MB is full, and still sends that. */
-#define TAIL_AFTER_STALL_MAX (512u << 10)
+#define LINK_LATE_MAX (512u << 10)
 
 /* Two seconds after the end of a command, Docker discards the output that it could not
- * send. Meanwhile it does not answer requests about the command. Therefore a slow user
+ * send. Meanwhile it may not answer requests about the command. Therefore a slow user
  * pauses the output only while the engine confirms that the command runs. At other times,
- * a second thread reads ahead. If output waits too long anyway, the command fails.
- *
- * The link to a remote engine can also stall. Only confirmations distinguish this from a
- * silent command, so the thread then runs from the start, and checks during silence. */
+ * a second thread reads ahead. If output still waits too long, the command fails. */
 struct output_tail {
     pthread_t thread;
     pthread_mutex_t lock; /* the session releases it only while it forwards output */
     uint8_t *data;        /* ring of TAIL_MAX bytes; NULL: the thread was not started */
     /* Bytes since the start of the command. The ring contains their difference. */
     _Atomic uint64_t received, forwarded;
-    _Atomic bool watches_link; /* the engine is remote, and can send more output */
-    _Atomic int64_t active_ns; /* monotonic time of the last output or confirmation */
-    _Atomic bool has_stalled;  /* since the last confirmation */
-    _Atomic uint64_t stalled_at; /* the value of `received` during that stall */
     /* Only the thread changes the following members. */
     int64_t check_ns; /* monotonic time of the next check */
     int64_t delay_ns; /* time that output has waited since the last confirmation */
     uint64_t counted; /* the value of `received` at the last update of delay_ns */
+};
+
+/* Output can also wait on the way from a remote engine, where the driver cannot see it.
+ * If a request finds the command running, Docker discards nothing until LINK_DISCARD_NS
+ * after the start of this request. The output is therefore complete if at most
+ * LINK_LATE_MAX bytes arrive later. A timely report of the exit proves nothing. */
+struct link_watch {
+    pthread_t thread;
+    bool is_started;
+    _Atomic int64_t safe_until_ns; /* monotonic; INT64_MAX if all arrived in time */
+    _Atomic uint64_t late_bytes;   /* received after safe_until_ns */
 };
 
 struct engine_exec_session {
@@ -68,6 +73,7 @@ struct engine_exec_session {
     int64_t deadline_ns; /* monotonic; 0: none */
     struct engine_frames frames;
     struct output_tail tail;
+    struct link_watch link;
     char *input; /* bytes from input_at to input_n are not yet sent to the command */
     size_t input_at, input_n, input_size;
     /* closed: the end of the input was sent to the engine */
@@ -215,22 +221,62 @@ static void input_send(struct engine_exec_session *session)
 }
 
 /* ---- the last output --------------------------------------------------------------- */
-/* Returns true if the engine confirms now that the command runs. */
-static bool tail_check_command(struct engine_exec_session *session)
+/* Returns the state of the command, which the caller frees, or NULL. */
+static json_t *exec_get_state(struct engine_exec_session *session, int64_t timeout_ns)
 {
-    struct nomad_http_request request = { .method = "GET",
-                                          .timeout = { TAIL_ANSWER_WAIT_NS } };
+    struct nomad_http_request request = { .method = "GET", .timeout = { timeout_ns } };
     struct nomad_http_response response = { 0 };
     json_t *state = NULL;
-    bool is_running;
 
-    if (exec_now_ns() < session->tail.check_ns)
-        return false;
     if (engine_request_raw(session->task, session->task->instance, &request, &response,
                            "/exec/%s/json", session->id) == 0 &&
         response.body_n)
         state = json_parse_lossy(response.body, response.body_n);
     session->task->host->http_free(&response);
+    return state;
+}
+
+/* Runs until the engine has sent all output, or until session_stop_threads(). */
+static void *link_run(void *arg)
+{
+    struct engine_exec_session *session = arg;
+    struct pollfd end = { session->fd, POLLRDHUP, 0 };
+    int64_t wait_ms = LINK_CHECK_MS;
+
+    while (poll(&end, 1, (int)MAX(wait_ms, 0)) <= 0) {
+        int64_t start_ns = exec_now_ns();
+        json_t *state = exec_get_state(session, LINK_DISCARD_NS);
+
+        if (json_is_true(json_object_get(state, "Running"))) {
+            session->link.safe_until_ns = start_ns + LINK_DISCARD_NS;
+            if (exec_now_ns() < session->link.safe_until_ns)
+                session->link.late_bytes = 0;
+        }
+        json_decref(state);
+        wait_ms = LINK_CHECK_MS - (exec_now_ns() - start_ns) / 1000000;
+    }
+    if (exec_now_ns() < session->link.safe_until_ns)
+        session->link.safe_until_ns = INT64_MAX;
+    return NULL;
+}
+
+static int link_start(struct engine_exec_session *session)
+{
+    if (pthread_create(&session->link.thread, NULL, link_run, session) != 0)
+        return nomad_fail(session->task, -ENOMEM, "cannot start a thread for the output");
+    session->link.is_started = true;
+    return 0;
+}
+
+/* Returns true if the engine confirms now that the command runs. */
+static bool tail_check_command(struct engine_exec_session *session)
+{
+    json_t *state;
+    bool is_running;
+
+    if (exec_now_ns() < session->tail.check_ns)
+        return false;
+    state = exec_get_state(session, TAIL_ANSWER_WAIT_NS);
     is_running = json_is_true(json_object_get(state, "Running"));
     json_decref(state);
     if (!is_running)
@@ -252,69 +298,49 @@ static void tail_add_delay(struct output_tail *tail, int64_t waited_ns)
         tail->delay_ns = 0;
 }
 
-/* Records that output or its end has arrived, and whether the link stalled before. */
-static void tail_add_received(struct output_tail *tail, size_t bytes)
+static void session_add_received(struct engine_exec_session *session, size_t bytes)
 {
-    int64_t now_ns = exec_now_ns();
-
-    if (tail->watches_link && !tail->has_stalled &&
-        now_ns - tail->active_ns > TAIL_DELAY_MAX_NS) {
-        tail->stalled_at = tail->received;
-        tail->has_stalled = true;
-    }
-    tail->active_ns = now_ns;
-    tail->received += bytes;
+    if (session->link.is_started && exec_now_ns() >= session->link.safe_until_ns)
+        session->link.late_bytes += bytes;
+    session->tail.received += bytes;
 }
 
 static void tail_read_ahead(struct engine_exec_session *session)
 {
     struct output_tail *tail = &session->tail;
     size_t at, space;
-    struct timespec until;
     ssize_t got;
 
-    /* The session keeps the lock while the command is silent; checks must continue. */
-    clock_gettime(CLOCK_REALTIME, &until);
-    until.tv_sec++;
-    if (pthread_mutex_timedlock(&tail->lock, &until) != 0)
-        return;
+    pthread_mutex_lock(&tail->lock);
     at = (size_t)(tail->received % TAIL_MAX);
     space = TAIL_MAX - (size_t)(tail->received - tail->forwarded);
     got = recv(session->fd, tail->data + at, MIN(space, TAIL_MAX - at), MSG_DONTWAIT);
     if (got > 0)
-        tail_add_received(tail, (size_t)got);
+        session_add_received(session, (size_t)got);
     pthread_mutex_unlock(&tail->lock);
 }
 
-/* Runs until the engine has sent all output, or until tail_stop(). */
+/* Runs until the engine has sent all output, or until session_stop_threads(). */
 static void *tail_run(void *arg)
 {
     struct engine_exec_session *session = arg;
     struct output_tail *tail = &session->tail;
     struct pollfd output = { session->fd, POLLIN | POLLRDHUP, 0 };
     struct pollfd end = { session->fd, POLLRDHUP, 0 };
-    int idle_ms = tail->watches_link ? TAIL_IDLE_CHECK_MS : -1;
 
-    while (poll(&output, 1, idle_ms) <= 0 || output.revents == POLLIN) {
+    while (poll(&output, 1, -1) <= 0 || output.revents == POLLIN) {
         int64_t start_ns = exec_now_ns();
         bool is_running = tail_check_command(session);
         bool must_wait = is_running || tail->received - tail->forwarded == TAIL_MAX;
 
-        if (is_running) {
+        if (is_running)
             tail->delay_ns = 0;
-            tail->active_ns = exec_now_ns();
-            tail->has_stalled = false;
-        }
-        if (!output.revents)
-            continue;
         if (must_wait)
             poll(&end, 1, TAIL_CHECK_MS);
         tail_add_delay(tail, poll(&output, 1, 0) ? exec_now_ns() - start_ns : 0);
         if (!must_wait)
             tail_read_ahead(session);
     }
-    tail_add_received(tail, 0);
-    tail->watches_link = false;
     return NULL;
 }
 
@@ -322,7 +348,6 @@ static int tail_start(struct engine_exec_session *session)
 {
     struct output_tail *tail = &session->tail;
 
-    tail->active_ns = exec_now_ns();
     tail->data = malloc(TAIL_MAX);
     if (tail->data && pthread_create(&tail->thread, NULL, tail_run, session) == 0)
         return 0;
@@ -331,12 +356,13 @@ static int tail_start(struct engine_exec_session *session)
     return nomad_fail(session->task, -ENOMEM, "cannot start a thread for the output");
 }
 
-static void tail_stop(struct engine_exec_session *session)
+static void session_stop_threads(struct engine_exec_session *session)
 {
-    if (!session->tail.data)
-        return;
     shutdown(session->fd, SHUT_RDWR);
-    pthread_join(session->tail.thread, NULL);
+    if (session->link.is_started)
+        pthread_join(session->link.thread, NULL);
+    if (session->tail.data)
+        pthread_join(session->tail.thread, NULL);
     free(session->tail.data);
 }
 
@@ -351,7 +377,7 @@ static ssize_t tail_receive(struct engine_exec_session *session, void *data, siz
     if (got)
         memcpy(data, tail->data + at, (size_t)got);
     else if ((got = recv(session->fd, data, size, MSG_DONTWAIT)) > 0)
-        tail_add_received(tail, (size_t)got);
+        session_add_received(session, (size_t)got);
     if (got > 0)
         tail->forwarded += (size_t)got;
     return got;
@@ -383,7 +409,7 @@ static int output_read(struct engine_exec_session *session)
     return 0;
 }
 
-/* Fails if the end of the output can be missing. Call tail_stop() first. */
+/* Fails if the end of the output can be missing. Call session_stop_threads() first. */
 static int output_check_complete(const struct engine_exec_session *session)
 {
     if (session->frames.head_n || session->frames.left)
@@ -393,11 +419,10 @@ static int output_check_complete(const struct engine_exec_session *session)
         return nomad_fail(session->task, -EIO,
                           "the command has ended, but the container engine may have "
                           "discarded its last output; read the output faster");
-    if (session->tail.has_stalled &&
-        session->tail.received - session->tail.stalled_at > TAIL_AFTER_STALL_MAX)
+    if (session->link.late_bytes > LINK_LATE_MAX)
         return nomad_fail(session->task, -EIO,
                           "the command has ended, but the container engine may have "
-                          "discarded its last output, because the connection stalled");
+                          "discarded its last output, because the connection is slow");
     return 0;
 }
 
@@ -417,7 +442,7 @@ static int poll_timeout(const struct engine_exec_session *session)
 static int session_relay_streams(struct engine_exec_session *session)
 {
     struct pollfd f[2] = { { session->fd, 0, 0 }, { session->io->event_fd, POLLIN, 0 } };
-    int r = session->tail.watches_link ? tail_start(session) : 0;
+    int r = 0;
 
     exec_resize_terminal(session);
     while (r == 0) {
@@ -571,6 +596,7 @@ int engine_exec(struct nomad_task *task, const char *id, struct nomad_exec_io *i
              io->tty ? "true" : "false");
     rq.body = body;
     rq.body_n = strlen(body);
+    session.link.safe_until_ns = exec_now_ns() + LINK_DISCARD_NS;
     r = engine_request_raw(task, task->instance, &rq, &rs, "/exec/%s/start", session.id);
     if (r == 0 && rs.status != 101 && rs.status != 200) {
         engine_read_error(rs.body, rs.body_n, message, sizeof message);
@@ -582,15 +608,17 @@ int engine_exec(struct nomad_task *task, const char *id, struct nomad_exec_io *i
                        "stream for the command");
     if (r == 0) {
         session.fd = rs.fd;
-        session.tail.watches_link = !rq.unix_socket && !session.deadline_ns;
+        if (!rq.unix_socket && !session.deadline_ns)
+            r = link_start(&session);
         if (rs.body_n)
             exec_forward_output(&session, rs.body, rs.body_n);
         pthread_mutex_lock(&session.tail.lock);
-        r = session_relay_streams(&session);
+        if (r == 0)
+            r = session_relay_streams(&session);
         pthread_mutex_unlock(&session.tail.lock);
         if (r < 0)
             command_kill(&session);
-        tail_stop(&session);
+        session_stop_threads(&session);
         if (r == 0)
             r = output_check_complete(&session);
         close(session.fd);

@@ -8,6 +8,7 @@
 
 #include <cmocka.h>
 
+#include <poll.h>
 #include <semaphore.h>
 #include <signal.h>
 #include <sys/eventfd.h>
@@ -38,7 +39,33 @@ static struct session {
     bool has_frames;        /* the command has no terminal */
     bool is_remote;
     sem_t checked; /* posted for each request about the state of the command */
+    _Atomic int64_t now_ns; /* the driver's monotonic clock */
 } session;
+
+int __real_clock_gettime(clockid_t clock, struct timespec *ret);
+int __wrap_clock_gettime(clockid_t clock, struct timespec *ret);
+int __real_poll(struct pollfd *fds, nfds_t count, int timeout_ms);
+int __wrap_poll(struct pollfd *fds, nfds_t count, int timeout_ms);
+
+int __wrap_clock_gettime(clockid_t clock, struct timespec *ret)
+{
+    int64_t now_ns = session.now_ns;
+
+    if (clock != CLOCK_MONOTONIC)
+        return __real_clock_gettime(clock, ret);
+    *ret = (struct timespec){ now_ns / SECOND, now_ns % SECOND };
+    return 0;
+}
+
+/* Skips the pauses between the driver's checks. A remote engine sets the clock itself. */
+int __wrap_poll(struct pollfd *fds, nfds_t count, int timeout_ms)
+{
+    if (count != 1 || timeout_ms <= 0)
+        return __real_poll(fds, count, timeout_ms);
+    if (!session.is_remote)
+        session.now_ns += timeout_ms * (SECOND / 1000);
+    return __real_poll(fds, count, 1);
+}
 
 static int fake_engine_answer(void *arg, const struct nomad_http_request *rq,
                               struct nomad_http_response *rs)
@@ -166,7 +193,8 @@ static void *engine_cancel_after_input(void *arg)
 static void *engine_write_forever(void *arg)
 {
     while (send(session.pair[1], "x\n", 2, MSG_NOSIGNAL) == 2)
-        nanosleep(&(struct timespec){ 0, 1000000 }, NULL);
+        if (session.written)
+            session.now_ns += SECOND / 100;
     return arg;
 }
 
@@ -193,17 +221,23 @@ static void *engine_write_last_output(void *arg)
     return arg;
 }
 
-/* Like Docker, discards the output that it cannot send for two seconds. */
+/* Like Docker, discards output two seconds after it has stopped answering. */
 static void engine_write_or_discard(size_t size)
 {
     static const char piece[10000];
-    struct timeval wait = { .tv_sec = 2 };
+    struct pollfd space = { session.pair[1], POLLOUT, 0 };
+    int64_t end_ns = 0;
 
-    setsockopt(session.pair[1], SOL_SOCKET, SO_SNDTIMEO, &wait, sizeof wait);
-    for (size_t sent = 0; sent < size; sent += sizeof piece) {
-        if (send(session.pair[1], piece, sizeof piece, 0) < 0)
+    for (size_t sent = 0; sent < size;) {
+        if (end_ns && session.now_ns > end_ns)
             break;
+        if (send(space.fd, piece, sizeof piece, MSG_DONTWAIT) > 0)
+            sent += sizeof piece;
+        else
+            __real_poll(&space, 1, 1);
         session.is_locked = session.written > 0;
+        if (session.is_locked && !end_ns)
+            end_ns = session.now_ns + 2 * SECOND;
     }
     session.pid = 0;
     session.is_locked = false;
@@ -223,18 +257,52 @@ static void *engine_end_with_huge_backlog(void *arg)
     return arg;
 }
 
-/* Sends nothing for over 1.5 seconds, and then as much as Docker keeps in its buffer. The
- * driver's checks measure the time, because the driver can start after this thread. */
-static void *engine_end_after_silence(void *arg)
+/* Waits until the driver has begun a new check, and has handled its result. */
+static void engine_wait_for_check(void)
+{
+    while (sem_trywait(&session.checked) == 0)
+        ;
+    for (int i = 0; i < 3; i++)
+        sem_wait(&session.checked);
+}
+
+/* Sends as much as Docker keeps in its buffer, and ends the command. */
+static void engine_end_with_full_buffer(void)
 {
     static const char output[1000000];
 
-    for (int count = session.is_locked ? 2 : 4; count > 0; count--)
-        sem_wait(&session.checked);
+    assert_int_equal(send(session.pair[1], output, sizeof output, 0), sizeof output);
     session.pid = 0;
     session.is_locked = false;
-    assert_int_equal(send(session.pair[1], output, sizeof output, 0), sizeof output);
     shutdown(session.pair[1], SHUT_RDWR);
+}
+
+static void *engine_end_after_silence(void *arg)
+{
+    engine_wait_for_check();
+    session.now_ns += 3 * SECOND;
+    engine_wait_for_check();
+    engine_end_with_full_buffer();
+    return arg;
+}
+
+static void *engine_end_after_short_stall(void *arg)
+{
+    sem_wait(&session.checked);
+    session.now_ns += 19 * SECOND / 10;
+    engine_end_with_full_buffer();
+    return arg;
+}
+
+static void *engine_end_after_trickle(void *arg)
+{
+    for (size_t i = 0; i < 3; i++) {
+        assert_int_equal(send(session.pair[1], "x", 1, 0), 1);
+        while (session.written == i)
+            sched_yield();
+        session.now_ns += SECOND;
+    }
+    engine_end_with_full_buffer();
     return arg;
 }
 
@@ -332,9 +400,29 @@ static void stalled_link_is_an_error_but_a_silent_command_is_not(void **state)
     (void)state;
     session = (struct session){ .is_remote = true, .is_locked = true };
     assert_int_equal(command_run(0, engine_end_after_silence, &exit), -EIO);
+    session = (struct session){ .is_remote = true }; /* Only the output stalls. */
+    assert_int_equal(command_run(0, engine_end_after_silence, &exit), -EIO);
     session = (struct session){ .is_remote = true, .pid = 1 };
     assert_int_equal(command_run(0, engine_end_after_silence, &exit), 0);
     assert_int_equal(session.written, 1000000);
+}
+
+static void trickling_link_is_an_error(void **state)
+{
+    struct nomad_exit exit;
+
+    (void)state;
+    session = (struct session){ .is_remote = true, .is_locked = true };
+    assert_int_equal(command_run(0, engine_end_after_trickle, &exit), -EIO);
+}
+
+static void short_stall_is_harmless(void **state)
+{
+    struct nomad_exit exit;
+
+    (void)state;
+    session = (struct session){ .is_remote = true, .is_locked = true };
+    assert_int_equal(command_run(0, engine_end_after_short_stall, &exit), 0);
 }
 
 /* A command that exceeds its deadline must not keep running in the container. */
@@ -371,6 +459,8 @@ int main(void)
         cmocka_unit_test(last_output_is_read_while_the_caller_blocks),
         cmocka_unit_test(last_output_of_a_remote_engine_arrives),
         cmocka_unit_test(lost_output_is_an_error),
+        cmocka_unit_test(trickling_link_is_an_error),
+        cmocka_unit_test(short_stall_is_harmless),
         cmocka_unit_test(stalled_link_is_an_error_but_a_silent_command_is_not),
         cmocka_unit_test(command_is_killed_at_its_deadline),
     };
