@@ -26,7 +26,8 @@ struct tls_relay {
     struct curl_slist *to;
     int net, out;
     struct relay_buffer in, up; /* from the connection, and to it */
-    bool can_half_close;        /* false after the end of the input was sent */
+    bool can_half_close;        /* false after the end of the input was encrypted */
+    BIO *end; /* the unsent part of that end, or NULL; the TLS connection owns it */
 };
 
 /* Returns false if the connection has ended. */
@@ -54,18 +55,50 @@ static bool relay_receive(struct tls_relay *relay)
     return !relay->in.ended && (c == CURLE_OK || c == CURLE_AGAIN);
 }
 
-/* Sends the alert close_notify, after which the peer can still send (RFC 8446, section
- * 6.1). Returns false if the caller must retry when the connection is writable. */
-static bool relay_send_end(struct tls_relay *relay)
+static bool relay_has_unsent_end(const struct tls_relay *relay)
+{
+    return relay->end && BIO_ctrl_pending(relay->end) > 0;
+}
+
+/* Sends the encrypted end before libcurl reads. Its transport, which can be the tunnel of
+ * an HTTPS proxy, works only during its own calls. */
+static long relay_on_transport_call(BIO *transport, int operation, const char *data,
+                                    size_t size, int command, long argument, int result,
+                                    size_t *processed)
+{
+    struct tls_relay *relay = (void *)BIO_get_callback_arg(transport);
+    char *end = NULL;
+    int length, sent;
+
+    (void)data, (void)size, (void)command, (void)argument, (void)processed;
+    if (operation != BIO_CB_READ || !relay_has_unsent_end(relay))
+        return result;
+    length = (int)BIO_get_mem_data(relay->end, &end);
+    sent = BIO_write(transport, end, NM_MIN(length, (int)sizeof relay->up.p));
+    if (sent > 0)
+        BIO_read(relay->end, relay->up.p, sent);
+    else if (!BIO_should_retry(transport))
+        relay->end = NULL;
+    return result;
+}
+
+/* Encrypts the alert close_notify, after which the peer can still send (RFC 8446, section
+ * 6.1). libcurl has no function for this. */
+static void relay_encrypt_end(struct tls_relay *relay)
 {
     struct curl_tlssessioninfo *tls = NULL;
 
+    relay->can_half_close = false;
     if (curl_easy_getinfo(relay->curl, CURLINFO_TLS_SSL_PTR, &tls) != CURLE_OK ||
         tls->backend != CURLSSLBACKEND_OPENSSL || !tls->internals)
-        return true;
-    /* libcurl has no function for this, and its writer only works in its own calls. */
-    return !SSL_set_wfd(tls->internals, relay->net) ||
-           SSL_shutdown(tls->internals) >= 0 || !SSL_want_write(tls->internals);
+        return;
+    relay->end = BIO_new(BIO_s_mem());
+    if (!relay->end)
+        abort();
+    SSL_set0_wbio(tls->internals, relay->end);
+    SSL_shutdown(tls->internals);
+    BIO_set_callback_arg(SSL_get_rbio(tls->internals), (void *)relay);
+    BIO_set_callback_ex(SSL_get_rbio(tls->internals), relay_on_transport_call);
 }
 
 /* Returns false if either side has failed. */
@@ -89,8 +122,8 @@ static bool relay_send(struct tls_relay *relay)
         if (c != CURLE_OK)
             return c == CURLE_AGAIN;
     }
-    if (relay->can_half_close && relay_send_end(relay))
-        relay->can_half_close = false;
+    if (relay->can_half_close)
+        relay_encrypt_end(relay);
     return true;
 }
 
@@ -99,7 +132,7 @@ static void *relay_run(void *arg)
     struct tls_relay *relay = arg;
 
     while (relay_receive(relay) && relay_send(relay)) {
-        bool must_send = relay->up.n || (relay->up.ended && relay->can_half_close);
+        bool must_send = relay->up.n || (relay_has_unsent_end(relay) && !relay->in.n);
         struct pollfd f[2] = { { relay->net, (short)(POLLIN | (must_send ? POLLOUT : 0)),
                                  0 },
                                { relay->out,

@@ -11,7 +11,7 @@
  * blocking socket with the decrypted data, or -errno. On success `curl` and `to` belong
  * to the thread, which exits when the connection or the returned socket is closed.
  * With `can_half_close`, the peer also receives a shutdown() of that socket's output. It
- * must be false with an HTTPS proxy, because the notice bypasses libcurl. */
+ * must be false if only the connection to a proxy has TLS. */
 int relay_start(CURL *curl, int fd, struct curl_slist *to, bool can_half_close);
 
 #endif

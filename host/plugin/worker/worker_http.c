@@ -408,15 +408,12 @@ again:
  * socket, and a relay (relay.h) takes over the TLS connection. */
 static int upgrade_return_socket(struct http_call *call, int fd, bool has_tls)
 {
-    const char *proxy = call->rq->direct ? NULL : http_proxy_find(call->rq->url);
-
     if (!has_tls) {
         call->rs->fd = fcntl(fd, F_DUPFD_CLOEXEC, 3);
         fcntl(call->rs->fd, F_SETFL, fcntl(call->rs->fd, F_GETFL) & ~O_NONBLOCK);
         return call->rs->fd < 0 ? -errno : 0;
     }
-    call->rs->fd =
-        relay_start(call->curl, fd, call->to, !nm_has_prefix(nm_s(proxy), "https:"));
+    call->rs->fd = relay_start(call->curl, fd, call->to, call->rq->upgrade);
     if (call->rs->fd < 0)
         return call->rs->fd;
     call->curl = NULL;

@@ -4,7 +4,9 @@ import contextlib
 import json
 import os
 import pathlib
+import select
 import shutil
+import socket
 import socketserver
 import ssl
 import subprocess
@@ -174,10 +176,31 @@ class TlsEngine(Engine):
         return super().namespace_command(*args, *options)
 
 
-def test_end_of_input_reaches_an_engine():
+class HttpsProxy(Peer):
+    """Connects each caller to the TlsEngine."""
+
+    def finish_request(self, request, _address):
+        with (contextlib.suppress(OSError),
+              self.context.wrap_socket(request, server_side=True) as caller,
+              socket.create_connection(('127.0.0.1', 2376)) as engine):
+            self.received.append(caller.recv(65536))
+            caller.sendall(b'HTTP/1.1 200 OK\r\n\r\n')
+            while True:
+                source = select.select([engine, caller], [], [])[0][0]
+                if not (data := source.recv(65536)):
+                    return
+                (engine if source is caller else caller).sendall(data)
+
+
+@pytest.mark.parametrize('has_proxy', [False, True])
+def test_end_of_input_reaches_an_engine(has_proxy):
     engine = TlsEngine().start()
     engine.create_image('web:1')
-    agent = Agent(config=engine.config).start()
+    agent = Agent(config=engine.config)
+    proxy = HttpsProxy(certificates_create()['public'])
+    if has_proxy:
+        agent.env['https_proxy'] = proxy.url
+    agent.start()
     agent.cli('job', 'run', '-detach', agent.job_file(f'''job "web" {{
       task "web" {{
         driver = "docker"
@@ -188,3 +211,4 @@ def test_end_of_input_reaches_an_engine():
     for data in b'', os.urandom(50000):
         assert data == subprocess.check_output(command, input=data, timeout=60,
                                                env=os.environ | agent.cli_env)
+    assert any(b':2376' in head for head in proxy.received) == has_proxy
