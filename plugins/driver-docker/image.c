@@ -338,7 +338,8 @@ static nomad_duration pull_get_timeout(const struct nomad_task *task,
                                              : settings->image_pull_timeout;
 }
 
-/* Returns true if the helper succeeds. Kills it at the timeout or if the task stops. */
+/* Returns true if the helper succeeds. Kills its process group at the timeout or if the
+ * task stops. */
 static bool credentials_wait_for_helper(struct nomad_task *task, pid_t pid,
                                         nomad_duration timeout)
 {
@@ -347,7 +348,7 @@ static bool credentials_wait_for_helper(struct nomad_task *task, pid_t pid,
     for (int64_t waited_ns = 0; waitpid(pid, &status, WNOHANG) == 0;
          waited_ns += HELPER_POLL_NS) {
         if ((timeout.ns > 0 && waited_ns >= timeout.ns) || engine_poll_task(task)) {
-            kill(pid, SIGKILL);
+            kill(-pid, SIGKILL);
             waitpid(pid, NULL, 0);
             task->host->driver->event(task, "The credential helper did not finish");
             return false;
@@ -365,6 +366,7 @@ static json_t *credentials_from_helper(struct nomad_task *task, const char *help
     char program[256], text[65536];
     char *argv[] = { program, "get", NULL };
     posix_spawn_file_actions_t actions;
+    posix_spawnattr_t attributes;
     const char *server = *registry ? registry : "https://index.docker.io/v1/";
     int input = memfd_create("registry", MFD_CLOEXEC);
     int output = memfd_create("credentials", MFD_CLOEXEC);
@@ -374,13 +376,16 @@ static json_t *credentials_from_helper(struct nomad_task *task, const char *help
 
     snprintf(program, sizeof program, "docker-credential-%s", helper);
     posix_spawn_file_actions_init(&actions);
+    posix_spawnattr_init(&attributes);
+    posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETPGROUP);
     if (input >= 0 && output >= 0 && pwrite(input, server, strlen(server), 0) > 0 &&
         posix_spawn_file_actions_adddup2(&actions, input, STDIN_FILENO) == 0 &&
         posix_spawn_file_actions_adddup2(&actions, output, STDOUT_FILENO) == 0 &&
-        posix_spawnp(&pid, program, &actions, NULL, argv, environ) == 0 &&
+        posix_spawnp(&pid, program, &actions, &attributes, argv, environ) == 0 &&
         credentials_wait_for_helper(task, pid, timeout))
         size = pread(output, text, sizeof text, 0);
     posix_spawn_file_actions_destroy(&actions);
+    posix_spawnattr_destroy(&attributes);
     if (input >= 0)
         close(input);
     if (output >= 0)

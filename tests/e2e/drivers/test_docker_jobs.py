@@ -380,13 +380,15 @@ def test_credential_helper_hangs(engine):
     """A start waits neither for ever for a helper, nor for a child process that keeps its output open."""
     agent = agent_start('plugin "docker" {\n config {\n hardened = false\n auth { helper = "slow" }\n}\n}')
     helper = agent.dir / 'bin/docker-credential-slow'
-    helper.write_text('#!/bin/sh\nsleep 100 &\ntest "$(cat)" = 127.0.0.1:1 || wait\n')
+    helper.write_text('#!/bin/sh\nsleep 100 &\necho child=$! >&2\ntest "$(cat)" = 127.0.0.1:1 || wait\n')
     helper.chmod(0o755)
     for port, timeout in (1, '5m'), (2, '1s'):
         config = f'image = "127.0.0.1:{port}/web:1"\nimage_pull_timeout = "{timeout}"'
         agent.cli('job', 'run', '-detach', agent.job_file((ONE % ('batch', config)).replace('"one"', f'"pull{port}"')))
         events = str(agent.wait_for_alloc(f'pull{port}', 'failed')['TaskStates'])
         assert 'Failed to pull' in events and ('credential helper' in events) == (port == 2), events
+    child = re.findall(r'child=(\d+)', agent.log.read_text())[-1]
+    agent.until(lambda: not os.path.exists(f'/proc/{child}/exe'), 'the end of the child process')
     agent.close()
 
 
