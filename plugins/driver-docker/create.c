@@ -6,12 +6,16 @@
 #include "common/engine/pids.h"
 #include "common/cloud/node_identity.h"
 #include "common/engine/rights.h"
+#include "common/task/reopen.h"
 #include "docker.h"
 
+#include <fcntl.h>
+#include <fnmatch.h>
 #include <strings.h>
 #include <unistd.h>
 
 #define ENGINE_STOP_TIMEOUT_NS INT64_C(10000000000) /* the default of the engine */
+#define SECCOMP_PROFILE_MAX (1 << 20)
 
 static bool create_list_contains(const nomad_strings *strings, const char *text)
 {
@@ -589,6 +593,77 @@ static void body_set_logging(struct nomad_task *task, const struct config *confi
                         json_pack("{s:s,s:o}", "Type", type, "Config", options));
 }
 
+const char *seccomp_get_path(const char *option)
+{
+    if (fnmatch("seccomp[=:]*", option, 0) != 0 || !strcmp(option + 8, "unconfined"))
+        return NULL;
+    return option + 8;
+}
+
+/* Returns true if the job could also name the opened file directly. A task can have
+ * created a link in the path of the option. */
+static bool seccomp_file_is_allowed(struct nomad_task *task, const char *option, int file)
+{
+    const struct settings *settings = task->instance->config;
+    bool is_allowed = task_get_rights(task, task->config).allow_privileged;
+    char link[32], resolved[8 + PATH_MAX] = "";
+
+    snprintf(link, sizeof link, "/proc/self/fd/%d", file);
+    memcpy(resolved, option, 8);
+    if (readlink(link, resolved + 8, PATH_MAX - 1) < 0)
+        return false;
+    for (uint32_t i = 0; i < settings->allow_security_opts.n; i++)
+        is_allowed |= fnmatch(settings->allow_security_opts.v[i], resolved, 0) == 0;
+    return is_allowed;
+}
+
+/* Closes an O_PATH descriptor, and returns the JSON of its regular file, or NULL. */
+static json_t *seccomp_parse_file(int path_fd)
+{
+    int file = file_reopen(path_fd, false);
+    char *text = malloc(SECCOMP_PROFILE_MAX);
+    ssize_t size = file >= 0 && text ? read(file, text, SECCOMP_PROFILE_MAX) : 0;
+    json_t *profile = size > 0 ? json_loadb(text, (size_t)size, 0, NULL) : NULL;
+
+    if (file >= 0)
+        close(file);
+    free(text);
+    return profile;
+}
+
+int seccomp_read_profile(struct nomad_task *task, const char *option, json_t **ret)
+{
+    const char *path = seccomp_get_path(option);
+    int file;
+
+    if (*path != '/')
+        return nomad_fail(task, -EINVAL,
+                          "the seccomp profile \"%s\" needs an absolute path on the node",
+                          path);
+    file = open(path, O_PATH | O_CLOEXEC);
+    if (file < 0 && errno == ENOENT)
+        return nomad_fail(task, -ENOENT,
+                          "the seccomp profile %s does not exist on the node; create "
+                          "the file, or correct security_opt",
+                          path);
+    if (file >= 0 && !seccomp_file_is_allowed(task, option, file)) {
+        close(file);
+        return nomad_fail(task, -EACCES,
+                          "the seccomp profile %s resolves to another path: add that "
+                          "path to allow_security_opts of the agent's plugin \"docker\"",
+                          path);
+    }
+    *ret = seccomp_parse_file(file);
+    if (json_is_object(*ret))
+        return 0;
+    json_decref(*ret);
+    *ret = NULL;
+    return nomad_fail(task, -EBADMSG,
+                      "opening seccomp profile (%s) failed: it must be a readable file "
+                      "with a JSON object of at most 1 MiB",
+                      path);
+}
+
 /* Sets the security options. The file of seccomp=<file> is read here and sent as text, as
  * the docker command does. */
 static int body_set_security(struct nomad_task *task, const struct config *config,
@@ -598,22 +673,16 @@ static int body_set_security(struct nomad_task *task, const struct config *confi
 
     json_object_set_new(host, "SecurityOpt", list);
     for (uint32_t i = 0; i < config->security_opt.n; i++) {
-        const char *opt = config->security_opt.v[i], *path;
-        json_t *profile;
+        const char *opt = config->security_opt.v[i];
+        json_t *profile = NULL;
         char *text, *full;
 
-        if (strncmp(opt, "seccomp", 7) || (opt[7] != '=' && opt[7] != ':') ||
-            !strcmp(opt + 8, "unconfined")) {
+        if (!seccomp_get_path(opt)) {
             json_array_append_new(list, json_string(opt));
             continue;
         }
-        path = opt + 8;
-        profile = json_load_file(path, 0, NULL);
-        if (!profile)
-            return nomad_fail(task, -EINVAL,
-                              "opening seccomp profile (%s) failed: the file is "
-                              "unreadable or is not valid JSON",
-                              path);
+        if (seccomp_read_profile(task, opt, &profile) < 0)
+            return -EINVAL;
         text = json_dumps(profile, JSON_COMPACT);
         if (asprintf(&full, "seccomp=%s", text) < 0)
             abort();

@@ -231,6 +231,10 @@ int volumes_populate(struct nomad_task *task, const json_t *task_body);
 /* create.c: returns the body of POST /containers/create, or NULL after nomad_fail. */
 json_t *container_json(struct nomad_task *task, const struct config *config,
                        const char *image_id);
+/* Returns the path in an option "seccomp=PATH", or NULL if the option names no file. */
+const char *seccomp_get_path(const char *option);
+/* Reads the profile that such an option names. The caller frees it. */
+int seccomp_read_profile(struct nomad_task *task, const char *option, json_t **ret);
 /* Returns the container port that a port of the group maps to. If `report` is true, adds
  * a task event when the image does not determine the port. */
 int64_t docker_port_inside(struct nomad_task *task, const struct config *config,

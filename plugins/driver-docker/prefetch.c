@@ -2,7 +2,6 @@
 /* Pulls the image of an update, and finds the mistakes that would make its start fail,
  * while the previous allocation still runs. */
 #include <arpa/inet.h>
-#include <fnmatch.h>
 #include <unistd.h>
 
 #include "common/engine/image_devices.h"
@@ -129,21 +128,21 @@ static int runtime_check(struct nomad_task *task, const struct config *config)
                       name);
 }
 
-/* Fails if a seccomp profile of the node is missing. A template or an artifact can still
+/* Fails if a seccomp profile of the node is invalid. A template or an artifact can still
  * write a profile in the folder of the allocation. */
 static int profiles_check(struct nomad_task *task, const nomad_strings *options)
 {
-    for (uint32_t i = 0; i < options->n; i++) {
-        const char *option = options->v[i], *path = strchr(option, '/');
+    int code = 0;
 
-        if (fnmatch("seccomp[=:]/*", option, 0) == 0 && !strstr(path, task->alloc_id) &&
-            access(path, F_OK) < 0 && errno == ENOENT)
-            return nomad_fail(task, -ENOENT,
-                              "the seccomp profile %s does not exist on the node; create "
-                              "the file, or correct security_opt",
-                              path);
+    for (uint32_t i = 0; i < options->n && code == 0; i++) {
+        const char *path = seccomp_get_path(options->v[i]);
+        json_t *profile = NULL;
+
+        if (path && (*path != '/' || !strstr(path, task->alloc_id)))
+            code = seccomp_read_profile(task, options->v[i], &profile);
+        json_decref(profile);
     }
-    return 0;
+    return code;
 }
 
 /* Returns a copy without the options whose checks depend on an unknown value. */

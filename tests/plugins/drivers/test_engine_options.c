@@ -472,7 +472,8 @@ static void missing_parts_of_the_node_fail_before_the_start(void **state)
         { "runtime", "nvidia", NULL, 0 },
         { "security_opt", "seccomp=/nonexistent/profile", NULL, -ENOENT },
         { "security_opt", "seccomp=/nonexistent/own-id/local/profile", NULL, 0 },
-        { "security_opt", "seccomp=/dev/null", NULL, 0 },
+        { "security_opt", "seccomp=/dev/null", NULL, -EBADMSG },
+        { "security_opt", "seccomp=local/profile", NULL, -EINVAL },
         { "security_opt", "seccomp:unconfined", NULL, 0 },
     };
 
@@ -491,6 +492,40 @@ static void missing_parts_of_the_node_fail_before_the_start(void **state)
             fail_msg("case %zu: %s", i, nomad_mock_reason(world.mock));
         hardened_task_done();
     }
+}
+
+static void seccomp_profile_is_an_allowed_regular_file(void **state)
+{
+    static const struct {
+        const char *name;
+        int code;
+    } cases[] = { { "in-out", -EACCES },   { "in-file", 0 },        { "in-link", 0 },
+                  { "in-text", -EBADMSG }, { "in-fifo", -EBADMSG } };
+    char folder[] = "/tmp/seccomp-XXXXXX", text[256], pattern[64];
+
+    (void)state;
+    assert_non_null(mkdtemp(folder));
+    snprintf(pattern, sizeof pattern, "seccomp=*%s/in-*", strrchr(folder, '/'));
+    snprintf(text, sizeof text,
+             "cd %s && echo {} | tee out >in-file && echo a >in-text && "
+             "ln -s in-file in-link && ln -s out in-out && mkfifo in-fifo",
+             folder);
+    assert_int_equal(system(text), 0);
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        hardened_task_init();
+        world.settings.hardened = false;
+        snprintf(text, sizeof text, "seccomp=%s/%s", folder, cases[i].name);
+        world.settings.allow_security_opts =
+            (nomad_strings){ 1, (const char *[]){ pattern } };
+        option_set(&config_schema, &world.config, "security_opt", text);
+        assert_int_equal(request_contains("seccomp={}"), cases[i].code == 0);
+        world.task->alloc_dir = "";
+        world.task->alloc_id = "own-id";
+        assert_int_equal(image_prefetch(world.task), cases[i].code);
+        hardened_task_done();
+    }
+    snprintf(text, sizeof text, "rm -r %s", folder);
+    assert_int_equal(system(text), 0);
 }
 #endif
 
@@ -582,6 +617,7 @@ int main(void)
         cmocka_unit_test(listed_cdi_name_reaches_the_engine),
         cmocka_unit_test(only_the_scheduler_assigns_gpus),
 #ifdef DRIVER_docker
+        cmocka_unit_test(seccomp_profile_is_an_allowed_regular_file),
         cmocka_unit_test(missing_parts_of_the_node_fail_before_the_start),
 #endif
         cmocka_unit_test(images_of_the_node_are_not_pulled),
