@@ -152,6 +152,12 @@ static int host_mode_check(struct nomad_instance *in, const char *name, const ch
                       name, nomad_plugin.name, name);
 }
 
+static int mode_refuse(struct nomad_instance *in, const char *name, const char *mode)
+{
+    return nomad_fail(in, -EINVAL, "%s must be \"private\" or \"host\", got \"%s\"", name,
+                      mode);
+}
+
 int rooted_validate(struct nomad_instance *in, const struct rooted_config *config)
 {
     const struct rooted_settings *settings = in->config;
@@ -159,13 +165,9 @@ int rooted_validate(struct nomad_instance *in, const struct rooted_config *confi
     int r;
 
     if (!mode_is_valid(config->pid_mode) && !option_is_unknown(config->pid_mode))
-        return nomad_fail(in, -EINVAL,
-                          "pid_mode must be \"private\" or \"host\", got \"%s\"",
-                          config->pid_mode);
+        return mode_refuse(in, "pid_mode", config->pid_mode);
     if (!mode_is_valid(config->ipc_mode))
-        return nomad_fail(in, -EINVAL,
-                          "ipc_mode must be \"private\" or \"host\", got \"%s\"",
-                          config->ipc_mode);
+        return mode_refuse(in, "ipc_mode", config->ipc_mode);
     r = host_mode_check(in, "pid_mode", config->pid_mode, settings->default_pid_mode);
     if (r == 0)
         r = host_mode_check(in, "ipc_mode", config->ipc_mode, settings->default_ipc_mode);
@@ -262,6 +264,8 @@ int rooted_start(struct nomad_task *task, const char *command, const nomad_strin
 
     if (r < 0)
         return r;
+    if (option_is_unknown(config->pid_mode))
+        return mode_refuse(task->instance, "pid_mode", config->pid_mode);
     r = ids_check(task, task->user, "nobody", settings->denied_host_uids,
                   settings->denied_host_gids, &uid);
     if (r < 0)

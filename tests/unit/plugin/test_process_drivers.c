@@ -190,6 +190,9 @@ static void as_root_exec_isolates_its_task(void **state)
         "driver does not allow the following capabilities: net_admin (allow_caps of");
     check_start_fails(&world, "exec", "{\"command\": \"sh\", \"pid_mode\": \"mine\"}",
                       "pid_mode must be \"private\" or \"host\", got \"mine\"");
+    check_start_fails(&world, "exec",
+                      "{\"command\": \"sh\", \"pid_mode\": \"${unknown}\"}",
+                      "pid_mode must be");
     world_done(&world);
     nm_arena_free(arena);
 }
