@@ -19,6 +19,7 @@
 #include "client/allocation/allocation.h"
 #include "client/allocation/download.h"
 #include "client/node/node.h"
+#include "client/task/task.h"
 #include "jobspec/jobspec.h"
 
 #define BLOCK_TIME (1 * NM_MINUTE)
@@ -46,6 +47,7 @@ struct alloc_disk {
     bool can_retry;                        /* `failure` is an error of the network */
     unsigned retry_count;
     bool cancelled;
+    bool has_reported_wait;
 };
 
 static void disk_finish(struct alloc_disk *disk, const char *reason)
@@ -280,6 +282,22 @@ static void disk_on_node_received(const struct nm_error *error, void *resp, void
     disk_start_step(disk);
 }
 
+/* The tasks do not start with an empty disk: if the node returns, the scheduler could
+ * keep them, and stop the allocation that has the data. */
+static void disk_report_disconnected_source(struct alloc_disk *disk)
+{
+    struct alloc_runner *alloc = disk->alloc;
+
+    if (disk->has_reported_wait)
+        return;
+    disk->has_reported_wait = true;
+    for (size_t i = 0; i < alloc->tasks_n && !alloc->detached; i++)
+        task_runner_message(alloc->tasks[i], "Waiting for Disk",
+                            "The node with the data is disconnected. The task waits "
+                            "until that node returns or disconnect.lost_after has "
+                            "passed, because ephemeral_disk sets migrate");
+}
+
 static void disk_on_alloc_received(const struct nm_error *error, void *resp, void *arg)
 {
     const struct nm_single_alloc_response *response = resp;
@@ -295,6 +313,8 @@ static void disk_on_alloc_received(const struct nm_error *error, void *resp, voi
         return;
     }
     disk->index = response->meta.index;
+    if (nm_state_is(response->alloc->client_status, NM_ALLOC_UNKNOWN))
+        disk_report_disconnected_source(disk);
     if (nm_state_is(response->alloc->client_status, NM_ALLOC_LOST)) {
         disk_finish(disk, "the node of the previous allocation is lost");
         return;

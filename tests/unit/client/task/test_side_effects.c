@@ -428,6 +428,22 @@ static void permanent_error_ends_a_migration(void **state)
     assert_non_null(strstr(task_event_types(world, ALLOC, "t"), "Disk Not Migrated"));
 }
 
+static void migration_reports_a_disconnected_and_a_lost_node(void **state)
+{
+    struct world *world = *state;
+
+    world->remote_status = "unknown";
+    group_place(world, "service", "'EphemeralDisk':{'Migrate':true}," ONE_TASK(""))
+        ->previous_allocation = PREDECESSOR;
+    UNTIL(world, world->held_remote && alloc_has_status(world, ALLOC, "pending") &&
+                     strstr(task_event_types(world, ALLOC, "t"), "Waiting for Disk"));
+    assert_int_equal(fake_started, 0);
+    world->remote_status = "lost";
+    world_answer_remote_query(world);
+    UNTIL(world, alloc_has_status(world, ALLOC, "running"));
+    assert_non_null(strstr(task_event_types(world, ALLOC, "t"), "Disk Not Migrated"));
+}
+
 static void migration_on_one_node_keeps_the_old_logs(void **state)
 {
     struct world *world = *state;
@@ -474,6 +490,7 @@ int main(void)
         WORLD_TEST(query_blocks_as_long_after_an_error),
         WORLD_TEST(update_does_not_replace_the_states_of_tasks),
         WORLD_TEST(permanent_error_ends_a_migration),
+        WORLD_TEST(migration_reports_a_disconnected_and_a_lost_node),
         WORLD_TEST(migration_on_one_node_keeps_the_old_logs),
     };
 
