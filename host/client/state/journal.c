@@ -11,6 +11,8 @@
 #define RECORD_HEAD 12
 #define BODY_MAX ((64u << 20) + 256)
 #define REWRITE_CHUNK (1u << 20) /* bytes that are copied at once */
+#define RESERVE_SIZE (256u << 10)
+#define GROWTH_SIZE (64u << 10) /* bytes that are allocated ahead of the reserve */
 
 static const uint8_t file_magic[4] = { 'N', 'M', 'C', 'J' };
 static const uint8_t record_magic[4] = { 'N', 'M', 'C', 'R' };
@@ -120,6 +122,33 @@ static int journal_create(struct nm_env *env, const char *name)
     return r < 0 ? r : fd;
 }
 
+/* Removes an incomplete record at the end, and with it the reserve. */
+static void journal_truncate(struct journal *journal)
+{
+    journal->capacity = journal->size;
+    if (journal->env->fs.truncate(journal->env, journal->fd, journal->size) < 0)
+        journal->spoiled = true;
+}
+
+/* Allocates space for `size` further bytes, and usually for the reserve after them. */
+static int journal_allocate(struct journal *journal, size_t size)
+{
+    uint64_t end = journal->size + size + (journal->can_use_reserve ? 0 : RESERVE_SIZE);
+    int r;
+
+    if (end <= journal->capacity)
+        return 0;
+    r = journal->env->fs.allocate(journal->env, journal->fd, end + GROWTH_SIZE);
+    if (r == 0)
+        journal->capacity = end + GROWTH_SIZE;
+    return r;
+}
+
+static bool bytes_are_zero(const uint8_t *data, size_t size)
+{
+    return size == 0 || (data[0] == 0 && memcmp(data, data + 1, size - 1) == 0);
+}
+
 /* ---- reading ----------------------------------------------------------------------- */
 
 /* Calls fn for each record. Returns the offset at which the last record ends. */
@@ -177,10 +206,9 @@ int journal_open(struct journal *journal, struct nm_env *env, journal_record_fn 
         r = read_u32(p + 4) > VERSION ? -EPROTO : -NM_ECORRUPT;
     if (r == 0) {
         journal->size = journal_scan(p, (size_t)size, fn, arg, ret_damaged);
-        /* Truncate an incomplete record at the end, so that no new record is appended
-         * after it. */
-        journal->spoiled = journal->size < (uint64_t)size &&
-                           env->fs.truncate(env, journal->fd, journal->size) < 0;
+        journal->capacity = (uint64_t)size;
+        if (!bytes_are_zero(p + journal->size, (size_t)size - journal->size))
+            journal_truncate(journal);
         return 0;
     }
     journal_close(journal);
@@ -230,11 +258,14 @@ int journal_append(struct journal *journal, const void *data, size_t size)
             return r;
         }
     }
+    r = journal_allocate(journal, size);
+    if (r < 0)
+        return r;
     r = file_write_all(journal->env, journal->fd, data, size, journal->size);
     if (r == 0)
         journal->size += size;
-    else if (journal->env->fs.truncate(journal->env, journal->fd, journal->size) < 0)
-        journal->spoiled = true;
+    else
+        journal_truncate(journal);
     return r;
 }
 

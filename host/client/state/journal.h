@@ -3,13 +3,15 @@
  * the client (statedb.c). For each name, the last record holds the current value; a
  * record with an empty value deletes the name.
  *
- *     file:    "NMCJ" | version u32 | records
+ *     file:    "NMCJ" | version u32 | records | zeros
  *     record:  "NMCR" | length of the body u32 | crc32c u32 | body
  *     body:    length of the name u8 | name | value
  *
  * Numbers are little endian. The checksum covers the length and the body. After a crash,
  * the end of the file can be incomplete; it is cut off. If a record before the end is
  * damaged, reading continues with the next one.
+ *
+ * The zeros reserve space for the results of tasks that end while the disk is full.
  *
  * These functions block. They run on a worker thread, or while the client starts. */
 #ifndef CLIENT_JOURNAL_H
@@ -22,6 +24,8 @@ struct journal {
     struct nm_env *env;
     int fd;        /* -1: there is no file yet */
     uint64_t size; /* position of the next record */
+    uint64_t capacity;    /* bytes that are known to be allocated for the file */
+    bool can_use_reserve; /* set by the caller of journal_append() */
     /* A failed write may have left extra records after the last valid record, or lost
      * records: the next write must be journal_rewrite(). */
     bool spoiled;

@@ -134,6 +134,8 @@ void statedb_list(struct statedb *db, const char *suffix,
 /* Calls fn when everything that was saved before is durable. `code` is 0, or the error of
  * the write, which is retried later. */
 void statedb_sync(struct statedb *db, void (*fn)(int code, void *arg), void *arg);
+/* Lets the next write use the reserved space of the journal if the disk is full. */
+void statedb_allow_reserve(struct statedb *db);
 /* Calls fn(arg) when everything is durable, or cannot be written. */
 void statedb_flush(struct statedb *db, void (*fn)(void *arg), void *arg);
 void statedb_free(struct statedb *db); /* must be idle */

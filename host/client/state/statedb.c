@@ -89,6 +89,7 @@ struct statedb {
     bool give_up;             /* a write failed while a flush was waiting */
     struct nm_map *old_files; /* names of files to delete, or NULL; [I6] */
     bool is_unsynced, sync_is_due;
+    bool allows_reserve; /* for the next write */
     struct nm_timer retry, sync_timer;
     struct nm_work work;
     struct statedb_flush *flushes;
@@ -310,8 +311,9 @@ static void statedb_prepare_rewrite(struct statedb *db)
     struct statedb_write *write = &db->write;
     size_t n = nm_map_count(db->index);
 
-    if (!db->journal.spoiled &&
-        (garbage < GARBAGE_MIN || garbage < GARBAGE_FACTOR * db->live))
+    /* The reserve cannot hold a new file. */
+    if (!db->journal.spoiled && (db->journal.can_use_reserve || garbage < GARBAGE_MIN ||
+                                 garbage < GARBAGE_FACTOR * db->live))
         return;
     write->names = nm_alloc((n + 1) * sizeof *write->names);
     write->places = nm_alloc((n + 1) * sizeof *write->places);
@@ -346,6 +348,8 @@ static void statedb_start_write(void *arg)
     db->write = (struct statedb_write){ .puts = statedb_take_waiting(db),
                                         .syncs = nm_take(&db->syncs),
                                         .must_sync = is_wanted };
+    db->journal.can_use_reserve = db->allows_reserve;
+    db->allows_reserve = false;
     statedb_prepare_rewrite(db);
     db->busy = true;
     db->work = (struct nm_work){ .run = statedb_run_write,
@@ -394,6 +398,11 @@ void statedb_sync(struct statedb *db, void (*fn)(int code, void *arg), void *arg
     *sync = (struct statedb_sync){ fn, arg, db->syncs };
     db->syncs = sync;
     statedb_schedule_write(db);
+}
+
+void statedb_allow_reserve(struct statedb *db)
+{
+    db->allows_reserve = true;
 }
 
 void statedb_flush(struct statedb *db, void (*fn)(void *arg), void *arg)

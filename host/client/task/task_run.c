@@ -414,6 +414,8 @@ void task_start_cleanup(struct task_runner *task)
     task->run->ended = true;
     task_runner_save(task);
     task_runner_request_begin(task);
+    if (!task->run->start_failed)
+        statedb_allow_reserve(task_client(task)->db);
     statedb_sync(task_client(task)->db, task_on_end_saved, task); /* [I4] */
 }
 

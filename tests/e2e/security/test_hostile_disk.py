@@ -50,7 +50,7 @@ def test_work_that_ends_on_a_full_disk_runs_once():
         subprocess.run(f'cat /dev/zero >> {client.data}/fill', shell=True, stderr=subprocess.DEVNULL)
 
     disk_fill()
-    client.call('POST', '/v1/client/metadata', {'Meta': {'large': 'x' * 70000}})  # exceeds the last block of the journal
+    client.call('POST', '/v1/client/metadata', {'Meta': {'large': 'x' * 400000}})  # exceeds the reserve of the journal
     client.until(lambda: 'cannot save the state' in client.log.read_text(), 'a failed write')
     (marks / 'early').touch()
     server.wait_for_alloc('early', 'complete')

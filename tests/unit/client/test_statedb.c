@@ -62,6 +62,16 @@ static size_t state_file_read(const struct world *world, const char *name, char 
     return n;
 }
 
+/* Reads the journal without its reserve. The last value must not end with a zero. */
+static size_t journal_read_records(const struct world *world, char *data, size_t capacity)
+{
+    size_t size = state_file_read(world, "journal", data, capacity);
+
+    while (size && !data[size - 1])
+        size--;
+    return size;
+}
+
 /* A failed write is reported to the callers that wait for it. The values are kept in
  * memory and written later. */
 static void failed_write_is_repeated(void **state)
@@ -137,7 +147,7 @@ static void journal_survives_a_missing_end(void **state)
         statedb_sync_and_wait(world, db);
     }
     statedb_free(db);
-    n = state_file_read(world, "journal", all, sizeof all);
+    n = journal_read_records(world, all, sizeof all);
     assert_in_range(n, 100, sizeof all - 1);
     for (size_t cut = 0; cut <= n; cut++) {
         _cleanup_(nm_buf_done) struct nm_buf buffer = { 0 };
@@ -174,7 +184,7 @@ static void damaged_record_loses_one_value(void **state)
     statedb_put_text(db, "c", "last");
     statedb_sync_and_wait(world, db);
     statedb_free(db);
-    n = state_file_read(world, "journal", all, sizeof all);
+    n = journal_read_records(world, all, sizeof all);
     *(char *)memmem(all, n, "damaged", 7) = 'D';
     state_file_write(world, "journal", all, n);
     db = statedb_new(world->env);

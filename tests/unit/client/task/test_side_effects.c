@@ -444,6 +444,55 @@ static void migration_reports_a_disconnected_and_a_lost_node(void **state)
     assert_non_null(strstr(task_event_types(world, ALLOC, "t"), "Disk Not Migrated"));
 }
 
+static struct nm_fs real_fs;
+static _Atomic bool disk_is_full;
+
+static int full_disk_allocate(struct nm_env *env, int fd, uint64_t size)
+{
+    return disk_is_full ? -ENOSPC : real_fs.allocate(env, fd, size);
+}
+
+static ssize_t full_disk_write(struct nm_env *env, int fd, const void *data, size_t size,
+                               uint64_t at)
+{
+    if (disk_is_full && (int64_t)(at + size) > real_fs.size(env, fd))
+        return -ENOSPC;
+    return real_fs.pwrite(env, fd, data, size, at);
+}
+
+static void on_state_synced(int code, void *arg)
+{
+    *(int *)arg = code;
+}
+
+static void result_is_saved_on_a_full_disk(void **state)
+{
+    static const char filler[8192];
+    struct world *world = *state;
+
+    real_fs = world->env->fs;
+    world->env->fs.allocate = full_disk_allocate;
+    world->env->fs.pwrite = full_disk_write;
+    group_run(world, "batch", ONE_TASK(""));
+    disk_is_full = true;
+    for (int code = 0; code != -ENOSPC;) {
+        code = 1;
+        statedb_put(world->client->db, "filler", filler, sizeof filler);
+        statedb_sync(world->client->db, on_state_synced, &code);
+        UNTIL(world, code != 1);
+    }
+    agent_restart(world); /* The reserve must outlast a restart. */
+    UNTIL(world, task_get(world) && task_get(world)->st == TASK_RUNNING);
+    statedb_put(world->client->db, "filler", filler, sizeof filler);
+    method_set(world, RPC_node_update_alloc, on_call_without_leader);
+    fake_task_end(fake_task_find("t"), 0, 0);
+    UNTIL(world, task_runner_is_dead(task_get(world)));
+    agent_restart(world);
+    UNTIL(world, task_get(world) && task_runner_is_dead(task_get(world)));
+    assert_false(task_get(world)->failed);
+    assert_int_equal(fake_started, 1);
+}
+
 static void migration_on_one_node_keeps_the_old_logs(void **state)
 {
     struct world *world = *state;
@@ -490,6 +539,7 @@ int main(void)
         WORLD_TEST(query_blocks_as_long_after_an_error),
         WORLD_TEST(update_does_not_replace_the_states_of_tasks),
         WORLD_TEST(permanent_error_ends_a_migration),
+        WORLD_TEST(result_is_saved_on_a_full_disk),
         WORLD_TEST(migration_reports_a_disconnected_and_a_lost_node),
         WORLD_TEST(migration_on_one_node_keeps_the_old_logs),
     };
