@@ -138,6 +138,7 @@ void census_begin(struct census *census, struct store_iter rows, uint64_t job_ve
         return;
     }
     census->pass = pass;
+    census->has_changed = false;
     for (struct nm_map_iter iter = { 0 }; nm_map_next(census->open, &iter);)
         nm_list_push(arena, &pass->ids, nm_arena_str(arena, iter.key));
     if (pass->ids.n)
@@ -221,6 +222,7 @@ void census_on_change(struct census *census, const struct store_alloc *old,
     const struct census_pass *pass = census->pass;
     const char *id = old ? old->id : new_->id;
 
+    census->has_changed |= new_ && new_ != old;
     if (!census->open)
         return;
     if (pass && pass->is_scanning && strcmp(id, nm_s(pass->last_id)) > 0)

@@ -89,6 +89,7 @@ struct group_tally {
     /* Instances of a service that were placed, and were wanted ever since. No wait
      * excuses their absence, whatever has ended them. */
     int64_t established;
+    int64_t reached; /* the highest count that a recent placement proves */
 };
 
 struct health_tally {
@@ -98,7 +99,7 @@ struct health_tally {
     const struct nm_job *job;
     int64_t now_ns, valid_ns;
     struct census *census;
-    uint64_t allocs_index; /* of the table when the pass began */
+    uint64_t judged_index; /* of the job at its last verdict, if no stop has followed */
     int catalog_reads;
     int64_t start_ns; /* of the first version after the last stop; -1: not read yet */
     bool is_batch, is_system, has_ended;
@@ -157,11 +158,27 @@ static bool group_has_ignored_check(const struct nm_task_group *group)
     return services_have_ignored_check(&group->services);
 }
 
+/* Returns the stored health, or NULL if the job was stopped after that verdict. */
+static const struct nm_job_health *job_find_last_health(const struct store *store,
+                                                        const struct nm_job *job)
+{
+    const struct nm_job_health *health = store_job_health(store, job->namespace, job->id);
+    struct store_iter versions = store_job_versions(store, job->namespace, job->id);
+
+    while (health && job && job->job_modify_index > health->job_modify_index) {
+        if (job->stop)
+            return NULL;
+        job = store_next(&versions);
+    }
+    return health;
+}
+
 struct health_tally *health_tally_new(struct nm_arena *arena, const struct store *store,
                                       const struct absences *absences,
                                       const struct nm_job *job, int64_t now_ns)
 {
     struct health_tally *tally = NM_GET(arena, struct health_tally);
+    const struct nm_job_health *last = job_find_last_health(store, job);
     bool is_sysbatch = nm_streq(job->type, "sysbatch");
 
     nm_arena_keep(arena, nm_arena_of(job));
@@ -171,6 +188,7 @@ struct health_tally *health_tally_new(struct nm_arena *arena, const struct store
         .absences = absences,
         .job = job,
         .now_ns = now_ns,
+        .judged_index = last ? last->job_modify_index : job->job_modify_index,
         .start_ns = -1,
         .is_batch = is_sysbatch || nm_streq(job->type, "batch"),
         .is_system = is_sysbatch || nm_streq(job->type, "system"),
@@ -976,7 +994,6 @@ void health_tally_begin_census(struct health_tally *tally, struct census *census
     census_begin(census, store_allocs_by_job(tally->store, job->namespace, job->id),
                  job->version, alloc_is_live);
     tally->census = census;
-    tally->allocs_index = store_index(tally->store, STORE_ALLOCS);
     census_check(census, alloc_is_still_settled, tally);
     tally->has_present = tally->has_live = census->count > 0;
     tally->has_outdated = census->outdated_count > 0;
@@ -1076,6 +1093,19 @@ bool health_tally_is_complete(const struct health_tally *tally)
     return true;
 }
 
+/* Records an instance that the last judged version or a later one has added, even if it
+ * has ended since. It has got the lowest free index, so all lower ones were in use. */
+static void group_add_placement(const struct health_tally *tally,
+                                struct group_tally *group, const struct nm_alloc *alloc)
+{
+    if (alloc->create_index <= tally->judged_index || alloc_runs_as_canary(alloc) ||
+        !nm_empty(alloc->previous_allocation))
+        return;
+    if (!nm_state_is(alloc->desired_status, NM_DESIRED_STOP) ||
+        sched_stop_needs_replacement(alloc))
+        group->reached = NM_MAX(group->reached, sched_alloc_index(alloc->name) + 1);
+}
+
 void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *alloc)
 {
     enum node_presence presence = absences_get_presence(tally->absences, alloc->node_id);
@@ -1088,6 +1118,7 @@ void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *a
         tally_add_absent_node(tally, alloc);
     if (!group || !alloc->job || alloc->job->create_index != tally->job->create_index)
         return;
+    group_add_placement(tally, group, alloc);
     is_surplus = alloc_is_surplus(tally, group, alloc);
     if (!sched_alloc_terminal(alloc) &&
         !nm_state_is(alloc->client_status, NM_ALLOC_UNKNOWN)) {
@@ -1641,21 +1672,6 @@ static struct health_verdict job_judge_parent(struct health_tally *tally)
     return verdict;
 }
 
-/* Returns the stored health, or NULL if the job was stopped after that verdict. */
-static const struct nm_job_health *job_find_last_health(const struct store *store,
-                                                        const struct nm_job *job)
-{
-    const struct nm_job_health *health = store_job_health(store, job->namespace, job->id);
-    struct store_iter versions = store_job_versions(store, job->namespace, job->id);
-
-    while (health && job && job->job_modify_index > health->job_modify_index) {
-        if (job->stop)
-            return NULL;
-        job = store_next(&versions);
-    }
-    return health;
-}
-
 /* Returns true if neither a start order nor a deployment delays any added instance. */
 static bool group_starts_at_once(const struct health_tally *tally,
                                  const struct group_tally *group)
@@ -1682,7 +1698,7 @@ static bool group_count_is_exact(const struct health_tally *tally,
                                  const struct group_tally *group)
 {
     return !group->has_duplicate && !tally->has_pending_eval &&
-           tally->allocs_index == store_index(tally->store, STORE_ALLOCS);
+           !tally->census->has_changed;
 }
 
 /* Returns the loss in an older version if it still has an effect, else NULL. A stop or a
@@ -1709,6 +1725,9 @@ static void tally_count_established(struct health_tally *tally)
 
         group = &tally->groups[i];
         count = group->established;
+        /* The placements in an earlier period of a schedule prove nothing. */
+        if (count || !group_is_held(group))
+            count = NM_MAX(count, group->reached);
         /* If an update raises the count, an old allocation that briefly runs beside its
          * replacement must not count as a new instance. */
         if (group->present - group->canaries > count &&
