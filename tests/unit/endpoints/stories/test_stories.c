@@ -760,7 +760,9 @@ struct work {
     unsigned canceled; /* sysbatch work that a user has stopped */
     unsigned begun;    /* has run since the last start of the job, and is still wanted */
     unsigned broken;   /* has failed or was lost, and was not run or submitted since */
+    unsigned absent;   /* nodes that missed the creation of the job, and ran no work */
     unsigned starting, stopping;
+    uint64_t job_create_index;
     bool is_changing;  /* an allocation starts or stops */
     bool has_outdated;
     nomad_strings running_ids, unknown_ids;
@@ -822,6 +824,7 @@ static void work_update(struct work *work, struct story *story, const struct nm_
 
     *work = (struct work){ .done = work->done,
                            .canceled = work->canceled,
+                           .job_create_index = job->create_index,
                            .begun = work->begun,
                            .broken = work->broken };
     nm_value_put(story->arena, story->variables, "$live", value_parse(story, "none"));
@@ -837,8 +840,12 @@ static void work_update(struct work *work, struct story *story, const struct nm_
 
         if (nm_has_prefix(job->type, "sys"))
             is_wanted = count && node && sched_node_ready(node);
-        /* A node that joins later gets no sysbatch work. */
-        if (is_wanted && !(i >= 2 && nm_streq(job->type, "sysbatch")))
+        if (before.job_create_index == job->create_index)
+            work->absent |= before.absent & ~work->running & 1u << i;
+        else if (!node || !sched_node_ready(node))
+            work->absent |= 1u << i;
+        /* A node that joins or returns later causes no evaluation of a sysbatch job. */
+        if (is_wanted && !((work->absent & 1u << i) && nm_streq(job->type, "sysbatch")))
             work->wanted |= 1u << i;
     }
     /* Any instance of a service can survive a lower count, whatever its index is. */
