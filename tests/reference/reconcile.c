@@ -197,6 +197,13 @@ static void pass_classify(struct pass *pass, const struct nm_alloc *alloc)
             decision_stop(cluster, pass->decision, alloc);
         return;
     }
+    if (APPLIES(BATCH_DROPPED,
+                is_batch && alloc_index(alloc) >= pass->group->count &&
+                    group_needs_restart(job_find_group(alloc->job, alloc->task_group),
+                                        pass->group))) {
+        decision_stop(cluster, pass->decision, alloc);
+        return;
+    }
     if (APPLIES(STOP_CANARY,
                 deployment_has_canary(latest, alloc, true) &&
                     (!pass->deployment || deployment_has_status(latest, "failed")))) {

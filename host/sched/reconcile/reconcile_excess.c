@@ -207,7 +207,27 @@ static bool group_awaits_item(const struct reconcile_group *group,
 {
     return group->reconciler->batch && alloc->index < group->tg->count &&
            nm_state_is(alloc->alloc->client_status, NM_ALLOC_UNKNOWN) &&
-           group_counts_alloc(group, alloc);
+           !sched_alloc_terminal(alloc->alloc) && group_counts_alloc(group, alloc);
+}
+
+/* Stops the items beyond the count that would run in the place of awaited items. Returns
+ * `remove` minus these stops, so an awaited item never displaces a wanted one. */
+static int64_t group_stop_substitutes(struct reconcile_group *group, int64_t remove)
+{
+    int64_t awaited = 0;
+
+    for (size_t i = 0; i < group->n; i++)
+        awaited += group_awaits_item(group, &group->v[i]);
+    for (size_t i = group->n; i-- > 0 && awaited && remove + awaited > 0;) {
+        struct group_alloc *alloc = &group->v[i];
+
+        if (alloc->index < group->tg->count || sched_alloc_terminal(alloc->alloc) ||
+            !((alloc->marks & RA_MIGRATE) || group_can_stop_alloc(group, alloc)))
+            continue;
+        group_stop_alloc(group, alloc);
+        remove--;
+    }
+    return remove;
 }
 
 void group_stop_excess(struct reconcile_group *group)
@@ -231,9 +251,9 @@ void group_stop_excess(struct reconcile_group *group)
         all += group_can_stop_alloc(group, &group->v[i]);
     group_stop_failed(group, remove + all);
     for (size_t i = 0; i < group->n; i++)
-        remove += (group_can_stop_alloc(group, &group->v[i]) ||
-                   group_awaits_item(group, &group->v[i])) &&
+        remove += group_can_stop_alloc(group, &group->v[i]) &&
                   !sched_alloc_terminal(group->v[i].alloc);
+    remove = group_stop_substitutes(group, remove);
     if (remove > 0 && !group_has_unpromoted_canaries(group))
         remove = group_stop_replaced_by_canaries(group, remove);
     if (remove > 0)

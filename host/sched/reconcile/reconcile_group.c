@@ -932,21 +932,23 @@ static bool group_place_canaries(struct reconcile_group *group,
 
 /* Handles the allocations of older versions of a batch job. Terminal ones are ignored,
  * unless their work stays done. If the count of the group is 0, they are marked as
- * stopped, too. In a job with a start order, items beyond the count are stopped or
- * ignored, so that they do not count in the place of an item that has not run. */
+ * stopped, too. With a start order or changed tasks, items beyond the count are stopped
+ * or ignored, so that they do not count in the place of an item that has not run. */
 static void group_ignore_old_work(struct reconcile_group *group)
 {
     const struct nm_job *job = group->reconciler->job;
 
     for (size_t i = 0; i < group->n && group->reconciler->batch; i++) {
         const struct nm_alloc *alloc = group->v[i].alloc;
-        bool beyond =
-            (job->adjustments || group->order) && group->v[i].index >= group->tg->count;
-        bool live = !sched_alloc_terminal(alloc), done;
+        bool live = !sched_alloc_terminal(alloc), beyond, done;
 
         if (!alloc->job || (alloc->job->version >= job->version &&
                             alloc->job->create_index >= job->create_index))
             continue;
+        beyond = group->v[i].index >= group->tg->count &&
+                 (job->adjustments || group->order ||
+                  (live && update_is_destructive(group->reconciler->context, alloc->job,
+                                                 group->tg)));
         done =
             sched_alloc_stays_done(alloc, job) || sched_alloc_awaits_operator(alloc, job);
         if (!beyond && (live || done))
