@@ -440,7 +440,7 @@ static int spec_check_lengths(const struct exec_spec *spec, struct nm_error *ret
     for (uint32_t i = 0; i < spec->args.n; i++)
         if (strlen(nm_s(spec->args.v[i])) >= limit)
             return nm_fail(reterr, -EINVAL,
-                           "an item of args is too long: Linux accepts less than %zu "
+                           "an argument is too long: Linux accepts less than %zu "
                            "KiB; write the text to a file with a template",
                            limit >> 10);
     for (uint32_t i = 0; i < spec->env.n; i++)

@@ -130,43 +130,55 @@ static void arguments_add_list(nomad_strings *to, const nomad_strings *strings)
         to->v[to->n++] = strings->v[i];
 }
 
-static int java_prefetch(struct nomad_task *task)
+/* Lists the arguments of the virtual machine. The caller frees args->v. */
+static int java_list_arguments(struct nomad_task *task, nomad_strings *args)
 {
     const struct java_config *config = task->config;
 
-    return rooted_prefetch(task, &config->args);
+    args->v = calloc(config->jvm_options.n + config->args.n + 5, sizeof *args->v);
+    if (!args->v)
+        return nomad_fail(task, -ENOMEM, "no memory");
+    arguments_add_list(args, &config->jvm_options);
+    if (*config->class_path) {
+        args->v[args->n++] = "-cp";
+        args->v[args->n++] = config->class_path;
+    }
+    if (*config->jar_path) {
+        args->v[args->n++] = "-jar";
+        args->v[args->n++] = config->jar_path;
+    }
+    if (*config->class)
+        args->v[args->n++] = config->class;
+    arguments_add_list(args, &config->args);
+    return 0;
+}
+
+static int java_prefetch(struct nomad_task *task)
+{
+    nomad_strings args = { 0 };
+    int r = java_list_arguments(task, &args);
+
+    if (r == 0)
+        r = rooted_prefetch(task, &args);
+    free(args.v);
+    return r;
 }
 
 static int java_start(struct nomad_task *task, struct nomad_network *ret_network)
 {
-    const struct java_config *config = task->config;
-    nomad_strings args = { 0, calloc(config->jvm_options.n + config->args.n + 5,
-                                     sizeof *args.v) };
+    nomad_strings args = { 0 };
     char path[4096];
     struct stat st;
-    int r = java_validate(task->instance, config);
+    int r = java_validate(task->instance, task->config);
 
     (void)ret_network;
     if (r == 0 && !program_find("java", path, &st))
         r = nomad_fail(task, -ENOENT,
                        "failed to find java binary: 'java' was not found in PATH");
-    if (r == 0 && !args.v)
-        r = nomad_fail(task, -ENOMEM, "no memory");
-    if (r == 0) {
-        arguments_add_list(&args, &config->jvm_options);
-        if (*config->class_path) {
-            args.v[args.n++] = "-cp";
-            args.v[args.n++] = config->class_path;
-        }
-        if (*config->jar_path) {
-            args.v[args.n++] = "-jar";
-            args.v[args.n++] = config->jar_path;
-        }
-        if (*config->class)
-            args.v[args.n++] = config->class;
-        arguments_add_list(&args, &config->args);
+    if (r == 0)
+        r = java_list_arguments(task, &args);
+    if (r == 0)
         r = rooted_start(task, path, &args);
-    }
     free(args.v);
     return r;
 }

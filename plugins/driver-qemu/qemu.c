@@ -384,7 +384,8 @@ static int line_add_ports(struct nomad_task *task, struct qemu_line *line)
                  "port_map has no effect, because the group has no port \"%s\"; add "
                  "network { port \"%s\" {} } to the group",
                  config->port_map.k[0], config->port_map.k[0]);
-        task->host->driver->event(task, message);
+        if (*task->task_dir) /* A prefetch would report it a second time. */
+            task->host->driver->event(task, message);
         return 0;
     }
     for (uint32_t i = 0; i < config->port_map.n; i++) {
@@ -402,7 +403,7 @@ static int line_add_ports(struct nomad_task *task, struct qemu_line *line)
             text + n, sizeof text - n, ",hostfwd=udp::%lld-:%s,hostfwd=tcp::%lld-:%s",
             port_get_listen_port(task, port), to, port_get_listen_port(task, port), to);
         if (n >= sizeof text)
-            return nomad_fail(task, -E2BIG, "port_map is too long");
+            return nomad_fail(task, -EINVAL, "port_map is too long");
     }
     line_add_argument(line, "-netdev");
     line_add_argument(line, "%s", text);
@@ -652,19 +653,29 @@ static int qemu_check_task(struct nomad_task *task, char *program)
     return program ? emulator_find(task, program) : 0;
 }
 
-/* Lets the launcher check the user, the program and the folders during a prefetch. */
-static int qemu_check_process(struct nomad_task *task, const char *program)
+/* Starts QEMU. During a prefetch, the host only checks the request. */
+static int qemu_start_process(struct nomad_task *task, const char *program,
+                              const char *image, struct nomad_exec *ret_exec)
 {
     const struct qemu_settings *settings = task->instance->config;
-    struct nomad_exec_spec spec = { .size = sizeof spec, .command = program };
+    struct nomad_exec_spec spec = { .size = sizeof spec,
+                                    .command = program,
+                                    .cwd = task->task_dir };
     struct qemu_isolation isolation = { 0 };
-    int r = settings->hardened ? isolation_set_root(&isolation, task, &spec) : 0;
+    struct qemu_line line = { 0 };
+    int r = line_add_all(task, image, &line);
 
+    spec.args = line.args;
     if (r == 0 && settings->hardened)
-        r = isolation_set_user(&isolation, task, "", &spec);
+        r = isolation_set_root(&isolation, task, &spec);
+    if (r == 0 && settings->hardened)
+        r = isolation_set_user(&isolation, task, image, &spec);
+    if (r == 0 && (settings->hardened || settings->args_allowlist.n))
+        r = isolation_set_environment(&isolation, task, &spec);
     if (r == 0)
-        r = task->host->driver->exec_start(task, &spec, &(struct nomad_exec){ 0 });
+        r = task->host->driver->exec_start(task, &spec, ret_exec);
     isolation_done(&isolation);
+    line_done(&line);
     return r;
 }
 
@@ -672,16 +683,12 @@ static int qemu_prefetch(struct nomad_task *task)
 {
     const struct qemu_settings *settings = task->instance->config;
     const struct qemu_config *config = task->config;
-    struct qemu_line line = { 0 };
     char program[QEMU_PATH_MAX] = "${unknown}";
     int r = qemu_check_task(task, option_is_unknown(config->emulator) ? NULL : program);
 
-    if (r == 0 && task->ports.n)
-        r = line_add_ports(task, &line);
-    line_done(&line);
     if (r < 0)
         return -EINVAL;
-    r = qemu_check_process(task, program);
+    r = qemu_start_process(task, program, "", &(struct nomad_exec){ 0 });
     if (r < 0)
         return r;
     return image_check_early(task, config->image_path, &settings->image_paths);
@@ -691,12 +698,8 @@ static int qemu_start(struct nomad_task *task, struct nomad_network *ret_network
 {
     const struct qemu_settings *settings = task->instance->config;
     const struct qemu_config *config = task->config;
+    struct qemu_state *state = task->state;
     char program[QEMU_PATH_MAX], image[QEMU_PATH_MAX];
-    struct nomad_exec_spec spec = { .size = sizeof spec,
-                                    .command = program,
-                                    .cwd = task->task_dir };
-    struct qemu_isolation isolation = { 0 };
-    struct qemu_line line = { 0 };
     int r = qemu_validate(task->instance, config);
 
     (void)ret_network;
@@ -705,19 +708,7 @@ static int qemu_start(struct nomad_task *task, struct nomad_network *ret_network
     if (r == 0)
         r = image_find(task, config->image_path, &settings->image_paths, image);
     if (r == 0)
-        r = line_add_all(task, image, &line);
-    spec.args = line.args;
-    if (r == 0 && settings->hardened)
-        r = isolation_set_root(&isolation, task, &spec);
-    if (r == 0 && settings->hardened)
-        r = isolation_set_user(&isolation, task, image, &spec);
-    if (r == 0 && (settings->hardened || settings->args_allowlist.n))
-        r = isolation_set_environment(&isolation, task, &spec);
-    if (r == 0)
-        r = task->host->driver->exec_start(task, &spec,
-                                           &((struct qemu_state *)task->state)->exec);
-    isolation_done(&isolation);
-    line_done(&line);
+        r = qemu_start_process(task, program, image, &state->exec);
     return r;
 }
 

@@ -185,8 +185,14 @@ static const char *const *task_predict_env(struct task_runner *task,
     return kept;
 }
 
-/* Returns the mounts of volumes, without their sources. The target UNKNOWN_VALUE also
- * represents the mounts that hooks or unknown options can add. */
+static bool task_is_local_container(const struct task_runner *task)
+{
+    return plugin_driver_isolation(task->plugin) == NOMAD_FS_IMAGE &&
+           !(plugin_driver_flags(task->plugin) & NOMAD_RUNS_ELSEWHERE);
+}
+
+/* Returns the mounts of volumes. Only the host volumes of containers have a source. The
+ * target UNKNOWN_VALUE also represents mounts that hooks or unknown options can add. */
 static nm_list task_predict_mounts(struct task_runner *task, struct nm_arena *arena)
 {
     struct nomad_mount mount = { .size = sizeof mount, .task_path = UNKNOWN_VALUE };
@@ -207,6 +213,8 @@ static nm_list task_predict_mounts(struct task_runner *task, struct nm_arena *ar
 
         mount.task_path = task_predict_text(task, wanted->destination, arena);
         mount.readonly = resolved ? resolved->readonly : wanted->read_only;
+        mount.host_path =
+            resolved && task_is_local_container(task) ? resolved->host_path : "";
         nm_list_push(arena, &mounts, nm_arena_mem(arena, &mount, sizeof mount));
     }
     return mounts;
@@ -573,12 +581,13 @@ static void download_on_container_device(const struct nm_error *error,
     download_finish(download);
 }
 
-/* Returns true if the task is a container on this node, with only known options. */
+/* Returns true for a local container whose runtime no hook can change. */
 static bool task_is_known_container(struct task_runner *task)
 {
-    return plugin_driver_isolation(task->plugin) == NOMAD_FS_IMAGE &&
-           !(plugin_driver_flags(task->plugin) & NOMAD_RUNS_ELSEWHERE) &&
-           task_value_is_known(task, task->task->config);
+    const struct nm_value *config = task->task->config;
+
+    return task_is_local_container(task) &&
+           (!config || task_value_is_known(task, nm_value_get(config, "runtime")));
 }
 
 /* Returns true if the launcher creates the root folders of the driver's tasks. A hardened
@@ -806,6 +815,8 @@ static void download_call_driver(struct alloc_prefetch_download *download,
         options.user = task_predict_text(task, task->task->user, arena);
     options.env = task_predict_env(task, options.env, arena);
     options.device_env = download->device_env;
+    if (!options.device_env.n && task_is_known_container(task))
+        options.device_env = hook_devices_get_used_env(task);
     options.mounts = task_predict_mounts(task, arena);
     download->handle = driver_task_new(task->plugin, &options, &ev);
     if (alloc_memory_charge(task->alloc, driver_task_get_arena(download->handle), 0,

@@ -87,6 +87,30 @@ hook_devices_get_unused(const struct task_runner *task, uint32_t index)
     return group && !device_used_by_any(task, &user) ? group : NULL;
 }
 
+static bool task_shares_device(const struct task_runner *task,
+                               const struct nm_allocated_device_resource *group)
+{
+    const struct nm_allocated_device_resource *own;
+
+    for (uint32_t i = 0; (own = device_group_at(task, i)) != NULL; i++)
+        if (device_common_unit(own, group))
+            return true;
+    return false;
+}
+
+nomad_map hook_devices_get_used_env(const struct task_runner *task)
+{
+    const struct nm_allocated_device_resource *group;
+    const struct task_runner *user;
+
+    if (!device_group_at(task, 0) || !device_used_by_any(task, &user))
+        return (nomad_map){ 0 };
+    for (uint32_t i = 0; (group = device_group_at(user, i)) != NULL; i++)
+        if (!task_shares_device(task, group))
+            return (nomad_map){ 0 };
+    return user->device_env;
+}
+
 static void devices_finish(struct devices_reservation *reservation,
                            const struct nm_error *error)
 {

@@ -18,6 +18,9 @@ void hook_devices_cancel(struct task_runner *task);
  * another task uses one of the devices, because a reservation can reset them. */
 const struct nm_allocated_device_resource *
 hook_devices_get_unused(const struct task_runner *task, uint32_t index);
+/* Returns the variables that another task has received for devices of this task. The map
+ * is empty if there is no such task, or if it also uses other groups of devices. */
+nomad_map hook_devices_get_used_env(const struct task_runner *task);
 void hook_secrets_cancel(struct task_runner *task);
 void hook_secrets_recovered(struct task_runner *task);
 void hook_secrets_running(struct task_runner *task);

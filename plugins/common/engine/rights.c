@@ -214,7 +214,10 @@ int rights_check_read_only(struct nomad_task *task, const struct engine_rights *
     for (uint32_t i = 0; code == 0 && i < task->mounts.n; i++) {
         const struct nomad_mount *mount = task->mounts.v[i];
 
-        if (mount->readonly && !text_has_prefix(mount->host_path, task->alloc_dir))
+        if (!mount->readonly || !*mount->host_path)
+            continue;
+        if (engine_is_dry_run(task) ||
+            !text_has_prefix(mount->host_path, task->alloc_dir))
             code = folder_check_read_only(task, mount->host_path);
     }
     return code;

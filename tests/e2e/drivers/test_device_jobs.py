@@ -150,11 +150,19 @@ def test_container_with_device():
     job_submit(agent, 'with', 'docker', config=run_it)
     agent.until(lambda: '"nvidia" was not found' in str(agent.allocs('with')), 'refusal')
     agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+    job_submit(agent, 'with')  # The next predecessor uses the GPU.
+    old = agent.until(lambda: [a['ID'] for a in agent.allocs('with', 'running')
+                               if a['JobVersion'] == 2], 'the task with the GPU')[0]
+    late = '\n work_dir = "${d}"\n}\n template {\n data = "d=/"\n env = true\n'
+    job_submit(agent, 'with', 'docker', config=run_it + late + 'destination = "local/e"')
+    agent.until(lambda: any('"nvidia" was not found' in str(a) and a['JobVersion'] == 3
+                            for a in agent.allocs('with')), 'second refusal')
+    agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
     engine.stop()
     config.write_text(json.dumps({'runtimes': {'nvidia': {'path': 'runc'}}}))
     engine.start()
     job_submit(agent, 'with', 'docker', config=run_it + '\n}\n env {\n NVIDIA_VISIBLE_DEVICES = "all"')
-    agent.until(lambda: [a['JobVersion'] for a in agent.allocs('with', 'running')] == [2],
+    agent.until(lambda: [a['JobVersion'] for a in agent.allocs('with', 'running')] == [4],
                 'the last version')
     c = json.loads(engine.run_client('inspect', engine.run_client('ps', '-q')))[0]
     check_equal(c['HostConfig']['Runtime'], 'nvidia')

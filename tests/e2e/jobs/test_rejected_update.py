@@ -160,11 +160,15 @@ def test_node_checks_the_length_of_variables_before_the_stop():
     text = 'x' * (32 * os.sysconf('SC_PAGESIZE'))
     long, raw = {'Env': {'A': text[2:]}}, {'Driver': 'raw_exec'}
     script = {'Config': {'command': '/bin/sh', 'args': ['-c', text]}}
-    for task in long, long | raw, script, script | raw:
+    java = {'Driver': 'java', 'Config': {'class': 'A', 'jvm_options': [text]}}
+    disk = {'image_path': 'local/disk', 'args': ['-S']}
+    qemu = {'Driver': 'qemu', 'Config': disk | {'args': ['-name', text]},
+            'Templates': [{'EmbeddedTmpl': 'x' * 512, 'DestPath': 'local/disk'}]}
+    for task in long, long | raw, script, script | raw, java, qemu:
         new = f'/v1/allocation/{update_submit(agent, task)}'
         agent.until(lambda: 'too long' in str(agent.get(new)['TaskStates']), 'refusal')
         agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
-    for task in ({'Env': {'A': text[3:]}},
+    for task in ({'Env': {'A': text[3:]}}, long | qemu | {'Config': disk},
                  long | {'Templates': [TEMPLATE | {'EmbeddedTmpl': 'A=short'}]},
                  long | raw | {'Config': SLEEP | {'denied_envvars': ['A']}}):
         wait_for_event(agent, update_submit(agent, task), 'Started')
@@ -240,6 +244,28 @@ def test_qemu_checks_images_of_the_node_before_the_stop():
         check_equal([a['ID'] for a in agent.allocs('j', 'running')], [old])
     for path in str(disk), '${NOMAD_TASK_DIR}/disk':
         wait_for_event(agent, submit(path), 'Started')
+
+
+def test_podman_checks_read_only_volumes_before_the_stop():
+    os.makedirs('/srv/data/inner')
+    mount('none', '/srv/data/inner', 'tmpfs')
+    Podman().start().create_image('localhost/web:1')
+    agent = Agent(config='client {\n host_volume "outer" { path = "/srv/data" }\n'
+                  ' host_volume "inner" { path = "/srv/data/inner" }\n}').start()
+    task = {'Driver': 'podman', 'VolumeMounts': [{'Volume': 'v', 'Destination': '/data'}],
+            'Config': {'image': 'localhost/web:1', 'network_mode': 'none',
+                       'command': 'sleep', 'args': ['600']}}
+
+    def submit(source):
+        volume = {'Name': 'v', 'Type': 'host', 'Source': source, 'ReadOnly': True}
+        return update_submit(agent, task, Volumes={'v': volume})
+
+    old = update_submit(agent, {})
+    wait_for_event(agent, old, 'Started')
+    new = f'/v1/allocation/{submit("outer")}'
+    agent.until(lambda: 'contains mounts' in str(agent.get(new)['TaskStates']), 'refusal')
+    agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+    wait_for_event(agent, submit('inner'), 'Started')
 
 
 CSI_PLUGIN = {'ID': 'p', 'Type': 'node', 'MountDir': '/csi'}
