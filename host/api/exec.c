@@ -135,7 +135,7 @@ static void session_keep_frame(struct exec_session *session, const void *data,
 {
     struct early_frame *frame;
 
-    session->early_bytes += size;
+    session->early_bytes += sizeof *frame + size; /* An empty frame needs memory, too. */
     if (session->early_bytes > EARLY_MAX) {
         session_close(session, 1009,
                       "the client sent too much input before the command "

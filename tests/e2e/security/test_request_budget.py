@@ -9,6 +9,7 @@ import contextlib
 import os
 import pathlib
 import re
+import signal
 import socket
 import time
 import urllib.parse
@@ -438,3 +439,30 @@ def test_websocket_fragments():
     with websocket_open(stranger.agent) as connection:
         connection.sendall(first + b'{' + (middle + b' ') * 4094 + last + b'}')
         assert b'unexpected handshake value' in connection.makefile('rb').read()
+
+
+def test_empty_messages_before_a_command():
+    """Messages wait in memory while the audit log asks the servers for the user."""
+    server = Agent(jobs=False).start(node=False)
+    client = Agent(name='client', join=server, config='audit { enabled = true }').start()
+    handshake = b'{"version":1,"auth_token":"%s"}' % UUID.encode()
+    with Caller(client).budget(), websocket_open(client) as connection:
+        server.proc.send_signal(signal.SIGSTOP)
+        try:
+            connection.sendall(bytes([0x81, 0x80 | len(handshake), 0, 0, 0, 0]))
+            with contextlib.suppress(OSError):
+                connection.sendall(handshake + (b'\x81\x80' + bytes(4)) * 3_000_000)
+        finally:
+            server.proc.send_signal(signal.SIGCONT)
+
+
+def test_streams_keep_no_processed_input():
+    """One byte of a further call does not keep the buffer of the earlier calls."""
+    stranger = Caller(Agent(jobs=False).start(node=False))
+    session = Session(stranger.agent, None)
+    header = msgpack_encode({'ServiceMethod': 'Status.Ping'})
+    data = b'\x01' + (header + msgpack_encode({'Unknown': 'a' * 60_000})) * 4 + b'\x81'
+    with stranger.budget():
+        for stream in range(1001, 1301, 2):
+            session.send_frame(0, 1, stream, len(data), data)
+            session.call('Status.Ping', {})
