@@ -434,17 +434,25 @@ static void copier_on_error(struct replicate_copier *copier, const struct nm_err
     copier_schedule(copier, copier->pause);
 }
 
+static bool jobs_are_dead(struct store_iter jobs)
+{
+    const struct nm_job *job;
+
+    while ((job = store_next(&jobs)) != NULL)
+        if (!nm_state_is(job->status, NM_JOB_DEAD))
+            return false;
+    return true;
+}
+
 static bool row_is_used(const struct store *store, const struct replicate_kind *kind,
                         const char *key)
 {
-    const struct nm_job *job;
     struct store_iter it;
 
     if (kind->table == STORE_NAMESPACES) {
-        it = store_jobs(store, key, NULL);
-        while ((job = store_next(&it)) != NULL)
-            if (!nm_state_is(job->status, NM_JOB_DEAD))
-                return true;
+        it = store_scan(store, STORE_BY_CSI_VOLUMES, 1, key, NULL, NULL);
+        if (store_next(&it) || !jobs_are_dead(store_jobs(store, key, NULL)))
+            return true;
         it = store_variables(store, key, NULL);
         return nm_streq(key, "default") || store_next(&it);
     }
@@ -455,7 +463,8 @@ static bool row_is_used(const struct store *store, const struct replicate_kind *
     if (kind->table != STORE_NODE_POOLS)
         return false;
     it = store_nodes_by_pool(store, key);
-    return store_next(&it) || nm_streq(key, "all") || nm_streq(key, "default");
+    return store_next(&it) || !jobs_are_dead(store_jobs_by_pool(store, key)) ||
+           nm_streq(key, "all") || nm_streq(key, "default");
 }
 
 static void copier_on_applied(void *arg, const struct nm_error *error, uint64_t index,

@@ -161,6 +161,33 @@ def test_in_the_open(server_count):
     west.until(lambda: 'reason="No path to region" region=wset' in lost.log.read_text(), 'the misspelled region in the log of the client')
 
 
+def test_joining_region_keeps_what_it_uses():
+    """A node pool with only a job, and a namespace with only a CSI volume, are in use."""
+    west = open_agent_spawn('west', '127.0.33.1', OPEN_SERVER % (1, '127.0.33'))
+    alone = (OPEN_SERVER % (1, '127.0.34')).replace('"west"', '"east"')
+    east = open_agent_spawn('east', '127.0.34.1', alone)
+    for server in west, east:
+        server.until(lambda: server.get('/v1/namespaces'), 'a leader')
+    for name in 'used', 'unused':
+        east.put(f'/v1/namespace/{name}', {'Name': name})
+        east.put(f'/v1/node/pool/{name}', {'Name': name})
+    task = {'Name': 't', 'Driver': 'exec', 'Config': {'command': '/bin/true'},
+            'CSIPluginConfig': {'ID': 'disks', 'Type': 'node', 'MountDir': '/csi'}}
+    east.put('/v1/jobs', {'Job': {'ID': 'plugin', 'NodePool': 'used',
+                                  'TaskGroups': [{'Name': 'g', 'Tasks': [task]}]}})
+    modes = {'AccessMode': 'single-node-writer', 'AttachmentMode': 'file-system'}
+    volume = {'ID': 'data', 'PluginID': 'disks', 'RequestedCapabilities': [modes]}
+    east.put('/v1/volume/csi/data?namespace=used', {'Volumes': [volume]})
+    east.kill()
+    east.config.write_text(east.config.read_text().replace('_region = "east"',
+                                                           '_region = "west"'))
+    east.spawn()
+    west.until(lambda: west.cli('server', 'join', f'{east.ip}:{east.serf}'), 'the join')
+    for path in '/v1/namespaces', '/v1/node/pools':
+        east.until(lambda: 'unused' not in str(east.get(path)), 'the replication')
+        assert 'used' in [row['Name'] for row in east.get(path)]
+
+
 @each_size
 def test_with_certificates(server_count):
     """Each region has certificates with its own names, from the same authority. Requests go to the servers that answer."""
