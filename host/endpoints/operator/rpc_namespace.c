@@ -545,6 +545,30 @@ static bool namespaces_check_no_quota(struct endpoint_call *call,
     return false;
 }
 
+/* If a remaining namespace has its proxy in one of these, fails the call and returns
+ * true. A later namespace with the same name would get its routes and certificates. */
+static bool namespaces_check_no_proxy(struct endpoint_call *call,
+                                      const nomad_strings *names)
+{
+    struct store_iter it = store_namespaces(endpoint_store(call), NULL);
+    const struct nm_namespace *other;
+
+    while ((other = store_next(&it)) != NULL) {
+        const struct nm_namespace_ingress_configuration *ingress =
+            other->ingress_configuration;
+
+        if (!ingress || !nm_strings_has(names, nm_s(ingress->proxy_namespace)) ||
+            nm_strings_has(names, other->name))
+            continue;
+        endpoint_fail_http(call, 400,
+                           "namespace \"%s\" is the proxy_namespace of \"%s\": change "
+                           "that setting first",
+                           ingress->proxy_namespace, other->name);
+        return true;
+    }
+    return false;
+}
+
 static void deletion_on_uses(struct endpoint_call *call, const struct endpoint_region *v,
                              size_t n)
 {
@@ -570,7 +594,8 @@ static void deletion_on_uses(struct endpoint_call *call, const struct endpoint_r
                                         report->uses.v[i], report->regions.v[i]));
     if (report->errors.n)
         endpoint_fail_http(call, 0, "%s", nm_multierror(call->arena, &report->errors));
-    else if (!namespaces_check_no_quota(call, &report->req->namespaces))
+    else if (!namespaces_check_no_quota(call, &report->req->namespaces) &&
+             !namespaces_check_no_proxy(call, &report->req->namespaces))
         endpoint_propose(call, report->cmd, call->req, endpoint_reply_index);
 }
 

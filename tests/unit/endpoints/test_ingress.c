@@ -224,12 +224,18 @@ static void namespaces_of_one_request_share_nothing(void **state)
 static void proxy_namespace_must_exist(void **state)
 {
     struct world *world = *state;
+    struct nm_namespace_delete_request *deletion =
+        REQ(world, nm_namespace_delete_request);
 
     call_fails_with(world, RPC_namespace_upsert,
                     assignment_new(world, "team", "a.test", "edge"),
                     "the proxy_namespace \"edge\" does not exist");
     namespace_assign(world, "edge", "b.test", "edge");
     namespace_assign(world, "team", "a.test", "edge");
+    nm_strings_push(nm_arena_of(deletion), &deletion->namespaces, "edge");
+    call_fails_with(world, RPC_namespace_delete, deletion, "proxy_namespace of \"team\"");
+    namespace_assign(world, "team", "a.test", "team");
+    world_call(world, RPC_namespace_delete, deletion);
 }
 
 /* ---- proxies and routes ------------------------------------------------------------ */
