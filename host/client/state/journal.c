@@ -9,7 +9,8 @@
 #define FILE_HEAD 8
 #define VERSION 1
 #define RECORD_HEAD 12
-#define BODY_MAX ((64u << 20) + 256)
+#define BODY_MAX (86u << 20) /* a name, and a value of 64 MiB after its escaping */
+#define ESCAPED_PREFIX_SIZE 3 /* bytes of record_magic that precede an inserted byte */
 #define REWRITE_CHUNK (1u << 20) /* bytes that are copied at once */
 #define RESERVE_SIZE (256u << 10)
 #define GROWTH_SIZE (64u << 10) /* bytes that are allocated ahead of the reserve */
@@ -29,17 +30,55 @@ static uint32_t read_u32(const uint8_t *data)
            (uint32_t)data[3] << 24;
 }
 
+/* Returns true if journal_scan() could take a part of the value for a record. */
+static bool value_resembles_record(const uint8_t *data, size_t size)
+{
+    const uint8_t *found;
+
+    while (size && (found = memmem(data, size, record_magic, sizeof record_magic))) {
+        size -= (size_t)(found - data) + sizeof record_magic;
+        data = found + sizeof record_magic;
+        if (size >= sizeof(uint32_t) && read_u32(data) <= BODY_MAX)
+            return true;
+    }
+    return false;
+}
+
+enum value_conversion { VALUE_ESCAPE, VALUE_UNESCAPE };
+
+static void value_convert(struct nm_buf *to, const uint8_t *data, size_t size,
+                          enum value_conversion conversion)
+{
+    const uint8_t *end = data + size, *found;
+
+    while (
+        (found = memmem(data, (size_t)(end - data), record_magic, ESCAPED_PREFIX_SIZE))) {
+        nm_buf_put(to, data, (size_t)(found - data) + ESCAPED_PREFIX_SIZE);
+        data = found + ESCAPED_PREFIX_SIZE;
+        if (conversion == VALUE_ESCAPE)
+            nm_buf_putc(to, '-');
+        else if (data < end)
+            data++;
+    }
+    nm_buf_put(to, data, (size_t)(end - data));
+}
+
 uint32_t journal_record_encode(struct nm_buf *to, const char *name, const void *data,
                                size_t size)
 {
-    size_t name_n = strlen(name), body_n = 1 + name_n + size, at = to->n;
+    bool is_escaped = value_resembles_record(data, size);
+    size_t name_n = strlen(name) + is_escaped, body_n, at = to->n;
     uint8_t head[RECORD_HEAD] = { 0 };
 
-    assert(name_n > 0 && name_n <= UINT8_MAX && body_n <= BODY_MAX);
     nm_buf_put(to, head, sizeof head);
     nm_buf_putc(to, (int)name_n);
     nm_buf_put(to, name, name_n);
-    nm_buf_put(to, data, size);
+    if (is_escaped)
+        value_convert(to, data, size, VALUE_ESCAPE);
+    else
+        nm_buf_put(to, data, size);
+    body_n = to->n - at - RECORD_HEAD;
+    assert(*name && name_n <= UINT8_MAX && body_n <= BODY_MAX);
     memcpy(to->p + at, record_magic, sizeof record_magic);
     write_u32(to->p + at + 4, (uint32_t)body_n);
     write_u32(to->p + at + 8, nm_crc32c(nm_crc32c(0, to->p + at + 4, 4),
@@ -238,7 +277,10 @@ int journal_read(const struct journal *journal, struct journal_place at,
     if (record_check(p, at.n) != at.n)
         return -NM_ECORRUPT;
     head = RECORD_HEAD + 1u + p[RECORD_HEAD];
-    nm_buf_put(ret, p + head, at.n - head);
+    if (p[head - 1] == '\0')
+        value_convert(ret, p + head, at.n - head, VALUE_UNESCAPE);
+    else
+        nm_buf_put(ret, p + head, at.n - head);
     return 0;
 }
 

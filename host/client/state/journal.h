@@ -11,6 +11,10 @@
  * the end of the file can be incomplete; it is cut off. If a record before the end is
  * damaged, reading continues with the next one.
  *
+ * This search must not find a record that a job has put into a value. If a value contains
+ * "NMCR" and a possible length, "-" is inserted after each "NMC", and the name ends with
+ * a null byte. Other values are not escaped, so that older releases can read them.
+ *
  * The zeros reserve space for the results of tasks that end while the disk is full.
  *
  * These functions block. They run on a worker thread, or while the client starts. */

@@ -2,6 +2,7 @@
 /* Tests the saved state of the client with real files. */
 #include "world.h"
 
+#include "client/state/journal.h"
 #include "client/state/record.h"
 
 static void on_sync(int code, void *arg)
@@ -194,6 +195,39 @@ static void damaged_record_loses_one_value(void **state)
     statedb_free(db);
 }
 
+/* A job chooses bytes of its saved allocation, such as the payload of a dispatch. */
+static void value_cannot_forge_a_record(void **state)
+{
+    struct world *world = *state;
+    struct statedb *db = statedb_new(world->env);
+    _cleanup_(nm_buf_done) struct nm_buf value = { 0 };
+    _cleanup_(nm_buf_done) struct nm_buf saved = { 0 };
+    char all[4096], torn[4096];
+    size_t size;
+
+    journal_record_encode(&value, "forged", "x", 1);
+    nm_buf_puts(&value, "NNMC-NMCNMC");
+    statedb_put_text(db, "text", "older releases read NMCR in a plain text");
+    statedb_put(db, "a.alloc", value.p, value.n);
+    statedb_sync_and_wait(world, db);
+    statedb_free(db);
+    db = statedb_new(world->env);
+    assert_int_equal(statedb_get(db, "a.alloc", &saved), 0);
+    assert_int_equal(saved.n, value.n);
+    assert_memory_equal(saved.p, value.p, value.n);
+    statedb_free(db);
+    size = journal_read_records(world, all, sizeof all);
+    assert_non_null(memmem(all, size, "read NMCR in", strlen("read NMCR in")));
+    for (size_t lost = 0; lost < size; lost++) {
+        memcpy(torn, all, size);
+        torn[lost] = 0;
+        state_file_write(world, "journal", torn, size);
+        db = statedb_new(world->env);
+        check_value(db, "forged", NULL);
+        statedb_free(db);
+    }
+}
+
 static void journal_of_a_newer_version_is_kept(void **state)
 {
     static const char newer[] = "NMCJ\x02\0\0\0something else";
@@ -340,6 +374,7 @@ int main(void)
         WORLD_TEST(newest_values_are_read_back),
         WORLD_TEST(journal_survives_a_missing_end),
         WORLD_TEST(damaged_record_loses_one_value),
+        WORLD_TEST(value_cannot_forge_a_record),
         WORLD_TEST(unreadable_journal_is_refused),
         WORLD_TEST(journal_of_a_newer_version_is_kept),
         WORLD_TEST(state_files_of_earlier_versions_are_read),
