@@ -376,6 +376,7 @@ static void query_on_run(struct endpoint_call *call, struct nm_arena *arena)
 {
     uint64_t min = call->options ? call->options->min_query_index : 0;
 
+    server_schedule_packing(call->server);
     if (call->page) {
         call->part = nm_arena_ref(arena);
         call->waiting = true; /* a disconnect of the caller ends the call */

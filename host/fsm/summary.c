@@ -241,6 +241,7 @@ static void summary_rebuild(struct fsm_tx *tx, const struct nm_job *job)
         nm_dict_put(arena, &summary->summary, nm_arena_str(arena, group->name),
                     group_summary);
     }
+    store_iter_set_transient(&it);
     while ((alloc = store_next(&it)) != NULL) {
         if (alloc->job && alloc->job->create_index == job->create_index)
             summary_add_alloc(summary, alloc);

@@ -44,6 +44,13 @@ static void server_pack_allocs(void *arg)
         env_timer(server->env, &server->pack_timer, 0, server_pack_allocs, server);
 }
 
+void server_schedule_packing(struct server *server)
+{
+    if (!server->stopping && !server->pack_timer.armed &&
+        store_has_allocs_to_pack(server->store))
+        env_timer(server->env, &server->pack_timer, 0, server_pack_allocs, server);
+}
+
 /* ---- callbacks of the consensus ---------------------------------------------------- */
 static void server_on_apply(void *arg, const struct consensus_entry *entry)
 {

@@ -350,6 +350,8 @@ bool server_is_blank(const struct server *server);
 /* Returns the RPC address of the leader, or NULL. */
 const char *server_leader_address(const struct server *server);
 struct store *server_store(const struct server *server);
+/* Packs the allocations that a reader has unpacked, even if no log entry follows. */
+void server_schedule_packing(struct server *server);
 const char *server_region(const struct server *server);
 const char *server_node_id(const struct server *server);
 /* Returns the server's ID in the consensus. */

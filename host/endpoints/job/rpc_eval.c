@@ -255,6 +255,7 @@ static bool eval_can_be_deleted(struct endpoint_call *call, const struct nm_eval
     struct store_iter it = store_allocs_by_eval(endpoint_store(call), eval->id);
     const struct nm_alloc *alloc;
 
+    store_iter_set_transient(&it);
     while ((alloc = store_next(&it)) != NULL) {
         if (!fsm_alloc_is_terminal(alloc))
             return false;
@@ -270,6 +271,7 @@ static void eval_add_to_deletion(struct endpoint_call *call,
     const struct nm_alloc *alloc;
 
     nm_strings_push(call->arena, &req->evals, eval->id);
+    store_iter_set_transient(&it);
     while ((alloc = store_next(&it)) != NULL)
         nm_strings_push(call->arena, &req->allocs, alloc->id);
 }

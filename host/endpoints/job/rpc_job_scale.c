@@ -340,6 +340,7 @@ static int scale_status_run(struct endpoint_call *call, struct nm_error *error)
     endpoint_set_index(call, job->modify_index);
     scale_status_add_groups(call, job, st);
     it = store_allocs_by_job(endpoint_store(call), job->namespace, job->id);
+    store_iter_set_transient(&it);
     while ((alloc = store_next(&it)) != NULL)
         scale_status_count_alloc(call, st, alloc);
     return 0;
@@ -373,13 +374,13 @@ static struct nm_job_statuses_alloc *statuses_make_alloc(struct endpoint_call *c
         NM_NEW(call->arena, nm_job_statuses_alloc);
     const struct nm_alloc_deployment_status *status = alloc->deployment_status;
 
-    endpoint_keep(call, alloc);
-    statuses_alloc->id = alloc->id;
-    statuses_alloc->group = alloc->task_group;
-    statuses_alloc->client_status = alloc->client_status;
-    statuses_alloc->node_id = alloc->node_id;
+    /* The texts are copied, because the unpacked allocation is much larger. */
+    statuses_alloc->id = nm_arena_str(call->arena, alloc->id);
+    statuses_alloc->group = nm_arena_str(call->arena, alloc->task_group);
+    statuses_alloc->client_status = nm_arena_str(call->arena, alloc->client_status);
+    statuses_alloc->node_id = nm_arena_str(call->arena, alloc->node_id);
     statuses_alloc->job_version = alloc->job ? alloc->job->version : 0;
-    statuses_alloc->followup_eval_id = alloc->followup_eval_id;
+    statuses_alloc->followup_eval_id = nm_arena_str(call->arena, alloc->followup_eval_id);
     statuses_alloc->has_paused_task = alloc_has_paused_task(alloc);
     statuses_alloc->deployment_status = NM_NEW(call->arena, nm_job_statuses_deployment);
     if (status) {
@@ -461,6 +462,7 @@ static struct nm_job_statuses_job *statuses_make_job(struct endpoint_call *call,
 
     endpoint_keep(call, job);
     statuses_fill_job(call, job, statuses_job);
+    store_iter_set_transient(&it);
     while ((alloc = store_next(&it)) != NULL) {
         endpoint_set_index(call, alloc->modify_index);
         if (alloc->job && alloc->job->create_index != job->create_index)

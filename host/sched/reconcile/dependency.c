@@ -411,6 +411,8 @@ static struct job_progress *progress_new(struct sched_context *context,
         ctx_count_work(context, WORK_VISIT);
     }
     progress->succeeded = nm_map_new();
+    if (job != context->job) /* A job can depend on many jobs with long histories. */
+        store_iter_set_transient(&it);
     while ((alloc = store_next(&it)) != NULL) {
         progress_count_alloc(context, progress, alloc);
         ctx_count_work(context, WORK_DECODE);

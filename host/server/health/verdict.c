@@ -1034,6 +1034,10 @@ static bool alloc_is_surplus(const struct health_tally *tally,
 
     if (!tally->is_batch || tally->is_system)
         return false;
+    /* A replaced failure does not count, so its successor need not be unpacked. */
+    if (sched_alloc_terminal(alloc) && !nm_empty(alloc->next_allocation) &&
+        !sched_alloc_stays_done(alloc, tally->job))
+        return true;
     next = store_alloc(tally->store, nm_s(alloc->next_allocation));
     return sched_alloc_index(alloc->name) >= group->group->count ||
            (next && (alloc_is_live(next) || sched_alloc_stays_done(next, tally->job)));

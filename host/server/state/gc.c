@@ -1106,9 +1106,8 @@ static void gc_end_run(struct garbage_collector *gc)
         gc_force(gc->server);
 }
 
-static void gc_continue_run(void *arg)
+static void gc_visit_batch(struct garbage_collector *gc)
 {
-    struct garbage_collector *gc = arg;
     struct gc_run *run = gc->run;
 
     if (gc->busy >= BUSY_MAX)
@@ -1122,11 +1121,21 @@ static void gc_continue_run(void *arg)
             store_iter_release(&run->it);
         run->begun = false;
         if (++run->step == (int)NM_COUNT(steps)) {
+            server_schedule_packing(gc->server);
             gc_end_run(gc);
             return;
         }
     }
     env_timer(gc->server->env, &gc->more, 0, gc_continue_run, gc);
+}
+
+static void gc_continue_run(void *arg)
+{
+    struct garbage_collector *gc = arg;
+
+    /* The last batch has unpacked predecessors and successors, too. */
+    store_pack_some_allocs(gc->server->store);
+    gc_visit_batch(gc);
 }
 
 static void gc_start_run(struct garbage_collector *gc,
@@ -1144,7 +1153,7 @@ static void gc_start_run(struct garbage_collector *gc,
     run->history_lengths = nm_map_new();
     gc->least_rows = gc_count_rows(gc);
     gc->run = run;
-    gc_continue_run(gc);
+    gc_visit_batch(gc);
 }
 
 static void gc_on_timer(void *arg)

@@ -1264,6 +1264,54 @@ static void long_history_of_system_job_keeps_its_delay(void **state)
     history_check_trimmed(*state, "system", 5);
 }
 
+/* Returns the number of unpacked allocations, and packs them. */
+static int world_pack_allocs(struct world *world)
+{
+    struct store_iter rows = store_allocs(world->server->store, NULL);
+    const struct store_alloc *row;
+    int count = 0;
+
+    while ((row = store_next_alloc(&rows)) != NULL) {
+        count += row->open != NULL;
+        store_alloc_pack(row);
+    }
+    return count;
+}
+
+static void readers_leave_history_packed(void **state)
+{
+    struct world *world = *state;
+    const struct nm_job *job = job_add_of_type(world, "large", "batch");
+    struct nm_job_scale_status_request *scale = REQ(world, nm_job_scale_status_request);
+    struct nm_job_specific_request *list = REQ(world, nm_job_specific_request);
+    const struct nm_job_statuses_response *statuses;
+    const struct nm_job_statuses_job *listed;
+
+    scale->job_id = list->job_id = "large";
+    for (int i = 0; i < LONG_HISTORY / 7; i++) {
+        _cleanup_free_ char *name = nm_asprintf("lost%d", i);
+
+        attempts_put(world, job, name, "lost", NULL);
+    }
+    world_advance(world, 2 * NM_SECOND);
+    world_pack_allocs(world);
+    world_advance(world, 20 * NM_SECOND); /* The collector finds nothing to delete. */
+    assert_in_range(world_pack_allocs(world), 0, LONG_HISTORY / 2);
+
+    statuses = world_call(world, RPC_job_statuses, REQ(world, nm_job_statuses_request));
+    assert_int_equal(world_pack_allocs(world), 0);
+    listed = statuses->jobs.v[0];
+    assert_int_equal(listed->allocs.n, LONG_HISTORY);
+    assert_string_equal(NM_AT(nm_job_statuses_alloc, listed->allocs, 0)->id, "lost0-0");
+    world_call(world, RPC_job_scale_status, scale);
+    assert_int_equal(world_pack_allocs(world), 0);
+    world_call(world, RPC_job_allocations, list);
+    world_advance(world, 2 * NM_SECOND);
+    assert_in_range(world_pack_allocs(world), 0, LONG_HISTORY / 2);
+    world_call(world, RPC_system_reconcile, REQ(world, nm_generic_request));
+    assert_in_range(world_pack_allocs(world), 0, LONG_HISTORY / 2);
+}
+
 static void many_evaluations_are_trimmed(void **state)
 {
     struct world *world = *state;
@@ -1368,6 +1416,7 @@ int main(void)
         WORLD_TEST(long_history_of_batch_job_is_trimmed),
         WORLD_TEST(long_history_of_service_is_trimmed),
         WORLD_TEST(long_history_of_system_job_keeps_its_delay),
+        WORLD_TEST(readers_leave_history_packed),
         WORLD_TEST(many_evaluations_are_trimmed),
         WORLD_TEST(full_namespace_accepts_only_small_services),
         cmocka_unit_test(containers_have_room_for_accepted_objects),
