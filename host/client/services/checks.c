@@ -30,6 +30,7 @@ struct check_results {
 #define FAULT_PAUSE_NS (5 * NM_MINUTE)
 /* Templates can change the variables of a running task. */
 #define RESOLVED_VALID_NS (10 * NM_SECOND)
+#define RESTART_PROBE_MIN_NS (250 * NM_MILLISECOND)
 #define SAVES_PER_PERIOD 16
 #define SAVE_PERIOD_NS (10 * NM_SECOND)
 
@@ -223,6 +224,36 @@ static void alloc_save_results(struct alloc_runner *alloc, bool has_changed)
     alloc_runner_save(alloc);
 }
 
+static void check_set_pending(struct services_check *check)
+{
+    struct alloc_runner *alloc = check->registration->services->alloc;
+
+    if (check->status == CHECK_PENDING)
+        return;
+    check->status = CHECK_PENDING;
+    check->status_code = check->since_ns = 0;
+    free(check->output);
+    check->output = nm_strdup("nomad: waiting for the restarted task");
+    alloc_save_results(alloc, true);
+    alloc_runner_changed(alloc);
+}
+
+/* Schedules another probe and returns true during the first interval after a restart. An
+ * early failure must neither last for a whole interval nor count for check_restart. */
+static bool check_retry_after_restart(struct services_check *check)
+{
+    struct nm_env *env = check->registration->services->alloc->client->env;
+    int64_t elapsed_ns = env_mono(env) - check->restart_ns;
+    int64_t remaining_ns = check->spec->interval.ns - elapsed_ns;
+    int64_t pause_ns = NM_MAX(elapsed_ns / 4, RESTART_PROBE_MIN_NS);
+
+    if (!check->restart_ns || remaining_ns <= 0)
+        return false;
+    check_set_pending(check);
+    env_timer(env, &check->timer, NM_MIN(pause_ns, remaining_ns), check_run, check);
+    return true;
+}
+
 void check_set_result(const struct probe_result *result, void *arg)
 {
     struct services_check *check = arg;
@@ -232,6 +263,9 @@ void check_set_result(const struct probe_result *result, void *arg)
     int64_t failures = check->failures;
 
     check->probe = NULL;
+    if (!result->ok && check_retry_after_restart(check))
+        return;
+    check->restart_ns = 0;
     check->status = result->ok ? CHECK_SUCCESS : CHECK_FAILURE;
     check->warns = result->warns;
     check->status_code = result->code;
@@ -400,6 +434,59 @@ void check_set_catalog_result(struct services_check *check, enum check_status st
                   check_run, check);
 }
 
+static void check_cancel(struct services_check *check)
+{
+    env_timer_cancel(check->registration->services->alloc->client->env, &check->timer);
+    if (check->probe)
+        probe_cancel(nm_take(&check->probe));
+    if (check->script)
+        script_detach(nm_take(&check->script));
+}
+
+static bool task_is_only_running_main(const struct task_runner *task)
+{
+    for (size_t i = 0; i < task->alloc->tasks_n; i++) {
+        const struct task_runner *other = task->alloc->tasks[i];
+
+        if (other != task && !other->task->lifecycle &&
+            task_runner_accepts_requests(other))
+            return false;
+    }
+    return !task->task->lifecycle;
+}
+
+static void check_repeat_for_task(struct services_check *check,
+                                  const struct task_runner *task)
+{
+    const struct task_runner *only = check_task(check);
+    struct nm_env *env = task->alloc->client->env;
+
+    if (check->registration->outside || (only && only != task) ||
+        check->status != CHECK_SUCCESS)
+        return;
+    /* The results for a recovered task stay valid. */
+    if (task->started_ns < NM_MAX(check->at_ns, task->alloc->check_results->loaded_ns))
+        return;
+    check_cancel(check);
+    check->restart_ns = env_mono(env);
+    /* If another task can be the one that answers, only a failure ends the success. */
+    if (only || task_is_only_running_main(task))
+        check_set_pending(check);
+    env_timer(env, &check->timer, 0, check_run, check);
+}
+
+void checks_repeat_for_task(const struct task_runner *task)
+{
+    struct client_services *services = task->alloc->services;
+
+    /* New connections wait for the next run of an ingress proxy (ingress/handover.c). */
+    if (!services || task->task->ingress_plugin)
+        return;
+    for (size_t i = 0; i < services->n; i++)
+        for (size_t k = 0; k < services->list[i].checks_n; k++)
+            check_repeat_for_task(&services->list[i].checks[k], task);
+}
+
 /* ---- saved results ----------------------------------------------------------------- */
 void alloc_checks_init(struct alloc_runner *alloc)
 {
@@ -465,11 +552,7 @@ void checks_stop(struct services_registration *registration)
     for (size_t i = 0; i < registration->checks_n; i++) {
         struct services_check *check = &registration->checks[i];
 
-        env_timer_cancel(registration->services->alloc->client->env, &check->timer);
-        if (check->probe)
-            probe_cancel(nm_take(&check->probe));
-        if (check->script)
-            script_detach(check->script);
+        check_cancel(check);
         nm_unref(check->resolved);
         free(check->output);
         free(check->fault);

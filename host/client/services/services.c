@@ -249,9 +249,13 @@ static bool registration_is_healthy(const struct services_registration *registra
 
 /* Returns true if the allocation runs, but not the task of a group's service. In the
  * other cases the servers read the allocation's status, which saves a second
- * registration. */
+ * registration. A restarted task counts when its checks have a new result. */
 static bool registration_lacks_task(const struct services_registration *registration)
 {
+    for (size_t i = 0; i < registration->checks_n; i++)
+        if (registration->checks[i].restart_ns &&
+            registration->checks[i].status == CHECK_PENDING)
+            return true;
     return !registration->outside && !registration->services->task &&
            nm_state_is(registration->services->alloc->status, NM_ALLOC_RUNNING) &&
            !registration_has_running_task(registration);
@@ -806,6 +810,7 @@ static void task_update_location(struct task_runner *task, bool is_located)
 void hook_services_running(struct task_runner *task)
 {
     task_update_location(task, true);
+    checks_repeat_for_task(task);
     if (task->services)
         return;
     task->services_wait = true;

@@ -41,6 +41,8 @@ struct services_check {
     char *fault;            /* the failure as the servers get it, or NULL */
     int64_t fault_ns;       /* wall clock, when `fault` was set */
     unsigned fault_count;   /* texts that `fault` has had since the check last passed */
+    /* Monotonic time of a task's start that has outdated the last success, or 0. */
+    int64_t restart_ns;
 };
 
 struct services_registration {
@@ -180,6 +182,8 @@ bool service_is_elsewhere(const struct client_services *services,
 
 void checks_start(struct services_registration *registration);
 void checks_stop(struct services_registration *registration);
+/* Repeats the checks of the group that have passed before this start of the task. */
+void checks_repeat_for_task(const struct task_runner *task);
 /* Sets the result of a check that the catalog runs itself. */
 void check_set_catalog_result(struct services_check *check, enum check_status status,
                               bool warns, const char *output);

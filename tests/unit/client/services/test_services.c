@@ -532,6 +532,66 @@ static void failing_check_restarts_the_task(void **state)
     world_stop_client(world, true);
 }
 
+#define SLOW_CHECK                                                                       \
+    "{\"Name\":\"alive\",\"Type\":\"http\",\"Path\":\"/\",\"Interval\":3600000000000,"   \
+    "\"Timeout\":60000000000,\"CheckRestart\":{\"Limit\":1}}"
+
+static void task_restart_now(struct task_runner *task)
+{
+    assert_int_equal(task_runner_restart(task, "test", false, NM_UNREAD), 0);
+    task_runner_end_shutdown_delay(task);
+}
+
+static void restarted_task_must_pass_the_checks_of_its_group(void **state)
+{
+    struct world *world = *state;
+    struct net_listener *listener = check_server_start(world);
+    struct task_runner *task = task_start_with_delay(
+        world, alloc_new_with_service(SLOW_CHECK, "", net_listener_port(listener)));
+    const struct services_check *check = task->alloc->services->list->checks;
+
+    response_status = 503;
+    request_count = 0;
+    task_restart_now(task);
+    UNTIL(world, fake_started == 2 && task->st == TASK_RUNNING);
+    assert_int_equal(check->status, CHECK_PENDING);
+    UNTIL(world, request_count && !check->probe && !group_instance_is_healthy(world) &&
+                     alloc_last_report(world, ALLOC_1)->unready);
+    assert_null(check->fault);
+    response_status = 200;
+    UNTIL(world, group_instance_is_healthy(world) &&
+                     !alloc_last_report(world, ALLOC_1)->unready);
+    assert_int_equal(fake_started, 2);
+    net_listener_free(listener);
+}
+
+static void check_of_two_tasks_passes_until_a_probe_fails(void **state)
+{
+    struct world *world = *state;
+    struct net_listener *listener = check_server_start(world);
+    struct nm_alloc *alloc = alloc_new(
+        ALLOC_1, "service",
+        "{\"Name\":\"g\",\"Services\":[{\"Name\":\"web\",\"PortLabel\":\"http\","
+        "\"Provider\":\"nomad\",\"AddressMode\":\"auto\",\"Checks\":[" SLOW_CHECK "]}],"
+        "\"Tasks\":[{\"Name\":\"t\",\"Driver\":\"fake\",\"Config\":{}},"
+        "{\"Name\":\"u\",\"Driver\":\"fake\",\"Config\":{}}]}");
+    const struct services_check *check;
+    struct task_runner *task;
+
+    alloc_add_port(alloc, "http", net_listener_port(listener));
+    task = task_start_with_delay(world, alloc);
+    check = task->alloc->services->list->checks;
+    UNTIL(world, task->st == TASK_RUNNING && task->alloc->tasks[1]->st == TASK_RUNNING &&
+                     check->status == CHECK_SUCCESS);
+    task_restart_now(task);
+    UNTIL(world, fake_started == 3 && task->st == TASK_RUNNING);
+    assert_int_equal(check->status, CHECK_SUCCESS);
+    response_status = 503;
+    task_restart_now(task);
+    UNTIL(world, check->status == CHECK_PENDING && !group_instance_is_healthy(world));
+    net_listener_free(listener);
+}
+
 static void tcp_check_follows_the_port(void **state)
 {
     struct world *world = *state;
@@ -752,6 +812,8 @@ int main(void)
         WORLD_TEST(new_deployment_checks_the_health_again),
         WORLD_TEST(check_path_and_headers_cannot_add_requests),
         WORLD_TEST(failing_check_restarts_the_task),
+        WORLD_TEST(restarted_task_must_pass_the_checks_of_its_group),
+        WORLD_TEST(check_of_two_tasks_passes_until_a_probe_fails),
         WORLD_TEST(http_check_follows_redirects),
         WORLD_TEST(tcp_check_follows_the_port),
         WORLD_TEST(grpc_check_passes_if_the_service_serves),
