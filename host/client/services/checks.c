@@ -31,6 +31,10 @@ struct check_results {
 /* Templates can change the variables of a running task. */
 #define RESOLVED_VALID_NS (10 * NM_SECOND)
 #define RESTART_PROBE_MIN_NS (250 * NM_MILLISECOND)
+/* After a restart of the agent, a command waits this long for the driver to recover its
+ * task. The check polls, because the recovery can end in many ways. */
+#define RECOVERY_WAIT_NS (30 * NM_SECOND)
+#define RECOVERY_POLL_NS (250 * NM_MILLISECOND)
 #define SAVES_PER_PERIOD 16
 #define SAVE_PERIOD_NS (10 * NM_SECOND)
 
@@ -154,6 +158,12 @@ static bool check_must_restart(struct services_check *check)
 
 /* ---- running a check --------------------------------------------------------------- */
 
+static bool task_must_pass_checks(const struct task_runner *task)
+{
+    return task->st == TASK_RUNNING ||
+           (task->st == TASK_RECOVERING && task_runner_accepts_requests(task));
+}
+
 /* Returns true if the check fails for a known reason: its task does not run. A check of
  * the whole group needs one main task, and waits for the others unless they are paused.
  */
@@ -164,13 +174,13 @@ static bool check_lacks_task(const struct services_check *check)
     bool has_running = false;
 
     if (only)
-        return only->st != TASK_RUNNING;
+        return !task_must_pass_checks(only);
     for (size_t i = 0; i < alloc->tasks_n; i++) {
         const struct task_runner *task = alloc->tasks[i];
 
         if (task->task->lifecycle || task->st == TASK_PAUSED || task_runner_is_dead(task))
             continue;
-        if (task->st != TASK_RUNNING)
+        if (!task_must_pass_checks(task))
             return true;
         has_running = true;
     }
@@ -371,6 +381,12 @@ static void check_run_command(struct services_check *check)
     struct task_runner *task = check_task(check);
     int64_t now_ns = env_now(services->alloc->client->env);
 
+    if (task && task->st == TASK_RECOVERING &&
+        now_ns < services->alloc->check_results->loaded_ns + RECOVERY_WAIT_NS) {
+        env_timer(services->alloc->client->env, &check->timer, RECOVERY_POLL_NS,
+                  check_run, check);
+        return;
+    }
     if (!services->task && task && task->st == TASK_RUNNING &&
         check->resolved_ns < NM_MAX(task->started_ns, now_ns - RESOLVED_VALID_NS))
         checks_resolve_commands(services, task, now_ns);
@@ -526,12 +542,19 @@ static void check_load(struct services_check *check)
         check->status = (enum check_status)saved->status;
     check->since_ns = saved->since_ns;
     check->failures = saved->failures;
+    if (check->status == CHECK_FAILURE) {
+        free(check->output);
+        check->output = nm_strdup("nomad: no new result since the agent has restarted");
+        check_update_fault(check);
+    }
 }
 
 void checks_start(struct services_registration *registration)
 {
     struct client *client = registration->services->alloc->client;
 
+    if (registration->checks)
+        return;
     registration->checks_n = registration->service->checks.n;
     registration->checks =
         nm_alloc((registration->checks_n + 1) * sizeof *registration->checks);
@@ -544,6 +567,25 @@ void checks_start(struct services_registration *registration)
         check_set_id(check);
         check_load(check);
         env_timer(client->env, &check->timer, 0, check_run, check);
+    }
+}
+
+void checks_keep_failures(struct services_registration *registration,
+                          const struct services_registration *old)
+{
+    for (size_t i = 0; i < NM_MIN(registration->checks_n, old->checks_n); i++) {
+        struct services_check *check = &registration->checks[i];
+        const struct services_check *previous = &old->checks[i];
+
+        if (!previous->fault || registration->outside || old->outside ||
+            !nm_equal(&nm_service_check_schema, check->spec, previous->spec))
+            continue;
+        check->status = CHECK_FAILURE;
+        check->status_code = previous->status_code;
+        check->at_ns = previous->at_ns;
+        free(check->output);
+        check->output = nm_strdup(previous->output);
+        check_update_fault(check);
     }
 }
 

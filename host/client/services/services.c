@@ -717,11 +717,18 @@ services_replace(struct client_services *old, struct client_services *fresh, boo
     if (old && fresh)
         alloc_memory_move(old->alloc, old->arena, fresh->arena);
     services_charge_memory(fresh);
+    if (fresh)
+        fresh->job_changed = true;
     for (size_t i = 0; old && i < old->n; i++) {
         const struct services_registration *now = services_find(fresh, old->list[i].id);
 
-        if (now && !at_once)
-            fresh->list[now - fresh->list].is_healthy = old->list[i].is_healthy;
+        if (now && !at_once) {
+            struct services_registration *successor = &fresh->list[now - fresh->list];
+
+            successor->is_healthy = old->list[i].is_healthy;
+            checks_start(successor);
+            checks_keep_failures(successor, &old->list[i]);
+        }
         if (!now && at_once)
             service_remove(&old->list[i]);
         else if (!now)
@@ -730,8 +737,6 @@ services_replace(struct client_services *old, struct client_services *fresh, boo
             service_move(&old->list[i]);
     }
     services_end(old, true);
-    if (fresh)
-        fresh->job_changed = true;
     services_begin(fresh);
     return fresh;
 }

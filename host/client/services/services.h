@@ -180,7 +180,11 @@ bool service_task_is_elsewhere(const struct task_runner *task);
 bool service_is_elsewhere(const struct client_services *services,
                           const struct nm_service *service);
 
+/* Starts the checks, unless they already run. */
 void checks_start(struct services_registration *registration);
+/* Copies the failures of unchanged checks, so that an update does not end a fault. */
+void checks_keep_failures(struct services_registration *registration,
+                          const struct services_registration *old);
 void checks_stop(struct services_registration *registration);
 /* Repeats the checks of the group that have passed before this start of the task. */
 void checks_repeat_for_task(const struct task_runner *task);

@@ -592,6 +592,52 @@ static void check_of_two_tasks_passes_until_a_probe_fails(void **state)
     net_listener_free(listener);
 }
 
+static void fault_outlasts_an_update_and_a_restart_of_the_agent(void **state)
+{
+    struct world *world = *state;
+    struct net_listener *listener = check_server_start(world);
+    _cleanup_free_ char *check = nm_asprintf(HTTP_CHECK, "");
+    struct alloc_runner *alloc =
+        task_start_with_delay(
+            world, alloc_new_with_service(check, "", net_listener_port(listener)))
+            ->alloc;
+
+    response_status = 503;
+    UNTIL(world, alloc->service_fault);
+    net_listener_free(listener);
+    alloc->services->canary = true; /* The update is then that of a promotion. */
+    alloc_services_replace(alloc);
+    assert_non_null(alloc->services->list->checks->fault);
+    world_stop_client(world, false);
+    world_start_client(world);
+    UNTIL(world, (alloc = client_alloc(world->client, ALLOC_1)) && alloc->services);
+    assert_non_null(alloc->services->list->checks->fault);
+}
+
+static void command_waits_for_the_recovery_of_its_task(void **state)
+{
+    struct world *world = *state;
+    const char *spec = "{\"Type\":\"script\",\"TaskName\":\"t\",\"Interval\":10000000,"
+                       "\"Command\":\"/bin/true\"}";
+    const struct services_check *check;
+    struct alloc_runner *alloc;
+    int64_t since_ns, until_ns;
+
+    alloc = task_start_with_delay(world, alloc_new_with_service(spec, "", 24110))->alloc;
+    since_ns = alloc->services->list->checks->since_ns;
+    world_stop_client(world, false);
+    world_start_client(world);
+    UNTIL(world, (alloc = client_alloc(world->client, ALLOC_1)) &&
+                     alloc->tasks[0]->st == TASK_RUNNING);
+    check = alloc->services->list->checks;
+    alloc->tasks[0]->st = TASK_RECOVERING; /* The fake driver recovers too fast. */
+    until_ns = env_now(world->env) + 5 * check->spec->interval.ns;
+    UNTIL(world, env_now(world->env) > until_ns);
+    alloc->tasks[0]->st = TASK_RUNNING;
+    UNTIL(world, check->at_ns > until_ns);
+    assert_int_equal(check->since_ns, since_ns);
+}
+
 static void tcp_check_follows_the_port(void **state)
 {
     struct world *world = *state;
@@ -771,6 +817,7 @@ static void script_of_a_group_has_the_variables_of_its_task(void **state)
     const char *check = "{\"Type\":\"script\",\"TaskName\":\"t\",\"Interval\":10000000,"
                         "\"Command\":\"/bin/${NOMAD_TASK_NAME}\"}";
 
+    *fake_last_command = 0;
     world_start_client(world);
     world_put_alloc(world, alloc_new_with_service(check, "", 24110));
     UNTIL(world, *fake_last_command);
@@ -814,6 +861,8 @@ int main(void)
         WORLD_TEST(failing_check_restarts_the_task),
         WORLD_TEST(restarted_task_must_pass_the_checks_of_its_group),
         WORLD_TEST(check_of_two_tasks_passes_until_a_probe_fails),
+        WORLD_TEST(fault_outlasts_an_update_and_a_restart_of_the_agent),
+        WORLD_TEST(command_waits_for_the_recovery_of_its_task),
         WORLD_TEST(http_check_follows_redirects),
         WORLD_TEST(tcp_check_follows_the_port),
         WORLD_TEST(grpc_check_passes_if_the_service_serves),
