@@ -28,6 +28,8 @@ static const struct {
     { RPC_acl_role_get, "acl.get_role_id" },
     { RPC_acl_role_get_by_name, "acl.get_role_name" },
     { RPC_acl_who_am_i, "acl.whoami" },
+    /* In Prometheus, "job.health" would have the name of the gauge "job_health". */
+    { RPC_job_health, "job.get_health" },
     { RPC_job_statuses, "jobs.statuses" },
     { RPC_job_summary, "job_summary.get_job_summary" },
     { RPC_namespace_list, "namespace.list_namespace" },
