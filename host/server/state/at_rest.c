@@ -55,7 +55,8 @@ static const struct at_rest_shown {
 };
 
 /* Replaces "SecretID":"..." by "SecretID":"", starting at byte `from`. Text inside a JSON
- * string never matches, because quotes inside a string are escaped. */
+ * string never matches, because quotes inside a string are escaped. A map of a job can
+ * have such a key, so the value can contain escaped quotes. */
 static void hide_secret_ids(struct nm_buf *buffer, size_t from)
 {
     static const char key[] = "SecretID\":\"";
@@ -68,7 +69,7 @@ static void hide_secret_ids(struct nm_buf *buffer, size_t from)
         memmove(buffer->p + to, buffer->p + at, end - at);
         to += end - at;
         for (at = end; hit && at < buffer->n && buffer->p[at] != '"';)
-            at++;
+            at += buffer->p[at] == '\\' ? 2 : 1;
     }
     buffer->n = to;
 }

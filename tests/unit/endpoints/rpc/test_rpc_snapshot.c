@@ -791,8 +791,10 @@ static void data_directory_can_be_inspected(void **state)
     struct nm_env *env = world->server->env;
     struct nm_buf out = { 0 };
     struct nm_error error = { 0 };
+    struct nm_job *job = job_new_service(world, "web", 1, "a", "null");
 
-    job_submit(world, job_new_service(world, "web", 1, "a", "null"));
+    nm_map_set(nm_arena_of(job), &job->meta, "SecretID", "a\"b\\");
+    job_submit(world, job);
     world_advance(world, NM_SECOND);
     assert_int_equal(
         server_at_rest(env, world->server->o.data_dir, SERVER_REST_LOGS, 0, &out, &error),
@@ -805,6 +807,7 @@ static void data_directory_can_be_inspected(void **state)
                                     &out, &error),
                      0);
     assert_non_null(strstr(nm_buf_cstr(&out), "\"ID\":\"web\""));
+    assert_non_null(strstr(nm_buf_cstr(&out), "\"Meta\":{\"SecretID\":\"\"}"));
     nm_buf_clear(&out);
     assert_int_equal(server_at_rest(env, world->server->o.data_dir, SERVER_REST_STATE, 2,
                                     &out, &error),
