@@ -241,6 +241,9 @@ static struct metrics_entry *metrics_get_entry(struct agent_metrics *metrics,
     entry = nm_map_get(metrics->now.entries, key);
     if (entry || (!metric_is_of_process(name) && !metric_passes_filter(metrics, name)))
         return entry;
+    /* Prometheus rejects all metrics of the agent because of one such label. */
+    if (!nm_utf8_valid(key, strlen(key)))
+        return NULL;
     if (nm_map_count(metrics->now.entries) >= ENTRIES_MAX) {
         if (!metrics->full)
             log_warn("agent", "too many metrics; additional ones are ignored", "limit",

@@ -55,6 +55,23 @@ static void complete_interval_is_returned(void **state)
     nm_arena_free(arena);
 }
 
+static void exported_labels_are_utf8(void **state)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct agent_metrics *metrics = metrics_new_default(arena);
+    const char *valid[] = { "job", "caf\xc3\xa9", NULL };
+    const char *invalid[] = { "job", "caf\xe9", NULL };
+    struct nomad_metrics_set set;
+
+    (void)state;
+    metrics_record(NM_M_PLAN_DEPTH, NULL, valid, 1, metrics);
+    metrics_record(NM_M_PLAN_DEPTH, NULL, invalid, 1, metrics);
+    metrics_set(metrics, true, arena, &set);
+    assert_int_equal(set.n, 1);
+    assert_string_equal(set.v[0].labels.v[0], valid[1]);
+    metrics_free(metrics);
+}
+
 static void longest_prefix_filter_wins(void **state)
 {
     struct nm_arena *arena = nm_arena_new();
@@ -240,6 +257,7 @@ int main(void)
         cmocka_unit_test(complete_interval_is_returned),
         cmocka_unit_test(summaries_of_children_are_skipped),
         cmocka_unit_test(unchanged_summaries_are_skipped),
+        cmocka_unit_test(exported_labels_are_utf8),
         cmocka_unit_test(longest_prefix_filter_wins),
         cmocka_unit_test(exporters_get_sums_since_the_start),
         cmocka_unit_test(process_metrics_are_for_prometheus_only),
