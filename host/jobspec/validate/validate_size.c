@@ -45,6 +45,8 @@ struct validate_size {
     /* A key is not UTF-8. In JSON, it can equal another key, so policies would see only
      * one of the two entries. */
     bool has_invalid_key;
+    /* A name is not UTF-8. JSON shows another name, so "job stop" would not find it. */
+    bool has_invalid_name;
 };
 
 static void size_add_object(struct validate_size *size, const struct nomad_schema *schema,
@@ -53,6 +55,11 @@ static void size_add_object(struct validate_size *size, const struct nomad_schem
 static void size_add_text(struct validate_size *size, const char *text)
 {
     size->of[TEXT_BYTES] += strlen(nm_s(text));
+}
+
+static bool text_is_utf8(const char *text)
+{
+    return nm_utf8_valid(nm_s(text), strlen(nm_s(text)));
 }
 
 /* Counts the entries of a list, or those of a map with its keys. */
@@ -64,7 +71,7 @@ static void size_add_entries(struct validate_size *size, uint64_t count,
     for (uint64_t i = 0; keys && i < count; i++) {
         size->of[LONGEST_KEY] = NM_MAX(size->of[LONGEST_KEY], (uint64_t)strlen(keys[i]));
         size_add_text(size, keys[i]);
-        if (!nm_utf8_valid(keys[i], strlen(keys[i])))
+        if (!text_is_utf8(keys[i]))
             size->has_invalid_key = true;
     }
 }
@@ -213,6 +220,16 @@ static void size_add_identity(struct validate_size *size,
         size->shortest_ttl_ns = NM_MIN(size->shortest_ttl_ns, identity->ttl.ns);
 }
 
+/* Returns the name by which the API finds a job, group or task, or NULL. */
+static const char *object_get_name(const struct nomad_schema *schema, const void *object)
+{
+    if (schema == &nm_job_schema)
+        return ((const struct nm_job *)object)->id;
+    if (schema == &nm_task_group_schema)
+        return ((const struct nm_task_group *)object)->name;
+    return schema == &nm_task_schema ? ((const struct nm_task *)object)->name : NULL;
+}
+
 /* Adds an object, which can be NULL, with everything in it. Omits the groups of a job. */
 static void size_add_object(struct validate_size *size, const struct nomad_schema *schema,
                             const void *object)
@@ -224,6 +241,8 @@ static void size_add_object(struct validate_size *size, const struct nomad_schem
     for (size_t i = 0; i < MEASURE_COUNT; i++)
         size->of[i] += limits[i].block == schema;
     size_add_variables(size, schema, object);
+    if (!text_is_utf8(object_get_name(schema, object)))
+        size->has_invalid_name = true;
     if (schema == &nm_workload_identity_schema)
         size_add_identity(size, object);
     for (uint32_t i = 0; i < schema->n; i++) {
@@ -274,6 +293,10 @@ int jobspec_check_size(const struct nm_job *job, struct nm_error *reterr)
                                 "task group \"%.128s\": the name of a volume or a key of "
                                 "a map is not valid UTF-8. Convert the job to UTF-8",
                                 nm_s(group->name));
+        if (size.has_invalid_name)
+            return nm_fail_http(reterr, 400,
+                                "the job's ID or the name of a group or task is not "
+                                "valid UTF-8. Convert the job to UTF-8");
         if (size.long_duration)
             return nm_fail_http(
                 reterr, 400,

@@ -279,6 +279,10 @@ def test_policies_see_each_key():
         with closing(agent.connection()) as connection:
             connection.request('PUT', '/v1/jobs', job.replace(b'FIRST', first).replace(b'SECOND', second), agent.headers)
             check_contains(connection.getresponse().read().decode(), refusal)
+    for name in b'"thief"', b'"g"', b'"t"':  # Commands could not find these objects either.
+        with closing(agent.connection()) as connection:
+            connection.request('PUT', '/v1/jobs', job.replace(name, b'"\xff"'), agent.headers)
+            check_contains(connection.getresponse().read().decode(errors='replace'), 'not valid UTF-8')
     assert agent.get('/v1/jobs') == []
 
 
