@@ -398,6 +398,7 @@ struct rpc_pending *route_call_method(struct api *api, struct http_request *requ
                                       rpc_local_cb *cb, void *arg)
 {
     api->hooks->audit_set_namespace(request, rpc_method(id), req);
+    http_count_memory(request);
     return rpc_call_for(http_peer(request), api->caller, id, req, cb, arg);
 }
 
@@ -420,6 +421,7 @@ static void route_call_row_method(struct route_call *call)
             : call->api->caller;
 
     call->api->hooks->audit_set_namespace(call->request, call->method, call->req);
+    http_count_memory(call->request);
     call->pending = rpc_call_for(http_peer(call->request), to, call->method->id,
                                  call->req, route_on_response, call);
 }

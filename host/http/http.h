@@ -141,6 +141,9 @@ const char *http_header(const struct http_request *request,
 const void *http_body(const struct http_request *request, size_t *ret_n);
 const char *http_peer(const struct http_request *request);
 struct nm_arena *http_arena(struct http_request *request); /* freed with the request */
+/* Charges the request's current memory to its sender (net/charge.h). Call it after the
+ * body is decoded, while no other thread uses the arena. */
+void http_count_memory(struct http_request *request);
 
 /* ---- the response ------------------------------------------------------------------ */
 /* Sets a header of the response; replaces one with the same name. */

@@ -113,6 +113,10 @@ struct http_conn {
     struct net_conn *net;
     parser_t parser;
     struct nm_timer idle;
+    struct net_charge charge; /* the sum of the next three members */
+    size_t request_bytes;     /* memory of the open request */
+    size_t input_bytes;       /* input that waits behind the request */
+    size_t message_bytes;     /* memory of an incomplete websocket message */
     /* the request that is being read */
     struct http_request *reading;
     enum {

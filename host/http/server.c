@@ -29,13 +29,12 @@ static void conn_send_protocol_error(struct http_conn *conn)
     static const struct {
         int status;
         const char *text;
-    } lines[] = { { 400, "Bad Request" },
-                  { 413, "Request Entity Too Large" },
-                  { 414, "URI Too Long" },
-                  { 417, "Expectation Failed" },
-                  { 431, "Request Header Fields Too Large" },
-                  { 501, "Not Implemented" },
-                  { 505, "HTTP Version Not Supported" } };
+    } lines[] = {
+        { 400, "Bad Request" },       { 413, "Request Entity Too Large" },
+        { 414, "URI Too Long" },      { 417, "Expectation Failed" },
+        { 429, "Too Many Requests" }, { 431, "Request Header Fields Too Large" },
+        { 501, "Not Implemented" },   { 505, "HTTP Version Not Supported" }
+    };
     int status = conn->error_status ? conn->error_status : 400;
     char line[256];
 
@@ -51,6 +50,32 @@ static void conn_send_protocol_error(struct http_conn *conn)
         }
     conn->ending = true;
     net_finish_discard(conn->net);
+}
+
+static void conn_update_charge(struct http_conn *conn)
+{
+    size_t bytes = conn->request_bytes + conn->input_bytes + conn->message_bytes;
+
+    if (bytes && !conn->is_trusted)
+        net_charge_set(conn->server->loop, &conn->charge, net_peer(conn->net), bytes);
+    else
+        net_charge_release(&conn->charge);
+}
+
+static void conn_on_charge_end(struct net_charge *charge)
+{
+    net_close(NM_CONTAINER(charge, struct http_conn, charge)->net);
+}
+
+void http_count_memory(struct http_request *request)
+{
+    struct http_conn *conn = request->conn;
+
+    if (!conn)
+        return;
+    conn->request_bytes = nm_arena_size(request->arena) + request->body.n +
+                          conn->url.cap + conn->field.cap + conn->value.cap;
+    conn_update_charge(conn);
 }
 
 static void conn_restart_timer(struct http_conn *conn);
@@ -106,10 +131,17 @@ static void conn_parse_next(struct http_conn *conn, struct nm_buf *in)
         return; /* conn_on_drain() resumes parsing */
     while (!conn->current && in->n && !conn->socket && !conn->ending) {
         bool began = conn->reading != NULL;
-        ssize_t n = request_parse(conn, in->p, in->n);
+        ssize_t n;
 
+        if (conn->is_trusted ||
+            net_charge_admits(conn->server->loop, net_peer(conn->net)))
+            n = request_parse(conn, in->p, in->n);
+        else
+            n = parse_refuse(conn, 429, NET_CHARGE_TEXT);
         if (!began)
             conn_restart_timer(conn);
+        if (conn->reading || conn->current)
+            http_count_memory(conn->reading ? conn->reading : conn->current);
         if (n < 0) {
             conn_send_protocol_error(conn);
             return;
@@ -138,6 +170,8 @@ static void conn_on_data(struct net_conn *net, struct nm_buf *in, void *arg)
         nm_buf_clear(in);
     else if (!conn->current)
         conn_parse_next(conn, in);
+    conn->input_bytes = in->n;
+    conn_update_charge(conn);
     /* Leave further pipelined requests in the kernel. Reading must also be resumed here:
      * the call that empties the buffer can leave a request without the rest of its body,
      * and then no response follows that would resume reading. */
@@ -162,6 +196,7 @@ static void conn_on_drain(struct net_conn *net, void *arg)
 
 static void conn_free(struct http_conn *conn)
 {
+    net_charge_release(&conn->charge);
     nm_buf_done(&conn->url);
     nm_buf_done(&conn->field);
     nm_buf_done(&conn->value);
@@ -282,6 +317,8 @@ void conn_finish_request(struct http_request *request)
     if (conn) {
         assert(conn->current == request);
         conn->current = NULL;
+        conn->request_bytes = 0;
+        conn_update_charge(conn);
         conn_restart_timer(conn);
         if (request->body_unread) {
             conn->ending = true;
@@ -307,6 +344,7 @@ static struct http_conn *conn_start(struct http_server *server, struct net_conn 
 
     conn->server = server;
     conn->net = net;
+    conn->charge.end = conn_on_charge_end;
     conn->requires_token = requires_token;
     parse_start(conn);
     nm_list_add(&server->conns, &conn->item);

@@ -18,8 +18,8 @@
 /* Pings that are answered while the client does not read. The pongs wait in memory, and a
  * client needs no token to open a websocket. */
 #define UNREAD_PINGS_MAX 1000
-/* Frames of one message. The library needs about 100 bytes for each of them. */
-#define FRAGMENTS_MAX 4096
+#define FRAGMENTS_MAX 4096 /* frames of one message */
+#define FRAGMENT_BYTES 100 /* approximate memory of the library for each of them */
 
 struct http_socket {
     struct http_conn *conn;
@@ -82,6 +82,8 @@ static void socket_on_frame(wslay_event_context_ptr ctx,
         return;
     if (frame->opcode != WSLAY_CONTINUATION_FRAME)
         socket->fragment_count = 0;
+    socket->conn->message_bytes +=
+        FRAGMENT_BYTES + (size_t)NM_MIN(frame->payload_length, (uint64_t)MESSAGE_MAX);
     if (++socket->fragment_count <= FRAGMENTS_MAX)
         return;
     wslay_event_shutdown_read(ctx);
@@ -95,6 +97,8 @@ static void socket_on_message(wslay_event_context_ptr ctx,
     struct http_socket *socket = arg;
 
     (void)ctx;
+    if (!wslay_is_ctrl_frame(recv_arg->opcode) && socket->conn)
+        socket->conn->message_bytes = 0;
     if (recv_arg->opcode == WSLAY_PING && socket->conn)
         socket->unread_pings =
             net_backlog(socket->conn->net) < NET_HIGH ? 0 : socket->unread_pings + 1;

@@ -36,6 +36,7 @@ struct net_loop {
     struct nm_list tls_connections; /* of struct conn_tls */
     struct nm_list limited_outputs; /* of struct net_conn: [I7] of conn.c */
     size_t unchecked_output_bytes;  /* their growth since the last check */
+    struct charge_budget *charges;  /* NULL until the first charge (charge.c) */
     /* armed timers as a binary heap, the earliest first */
     struct nm_timer **heap;
     size_t heap_n, heap_cap;
@@ -115,5 +116,7 @@ extern const struct nm_fs net_fs;
 /* Returns true if the socket of a task can accept another connection. The parameters
  * count the open connections of this socket, and those of all sockets of tasks. */
 bool limit_admits_task(size_t own_count, size_t total_count);
+
+void charge_budget_free(struct charge_budget *budget);
 
 #endif

@@ -363,6 +363,7 @@ void net_loop_free(struct net_loop *loop)
     if (uv_loop_close(&loop->uv) < 0)
         abort(); /* a connection or a listener is still open: a bug of its owner */
     workers_free(loop->workers);
+    charge_budget_free(loop->charges);
     free(loop->heap);
     free(loop->defer);
     nm_buf_done(&loop->spare);

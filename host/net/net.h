@@ -273,6 +273,7 @@ uint64_t net_get_memory_bytes(void);
 
 /* The other public headers of the module. */
 #include "net/cert.h"
+#include "net/charge.h"
 #include "net/site_certificate.h"
 #include "net/lane.h"
 #include "net/revocation.h"

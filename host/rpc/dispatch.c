@@ -12,6 +12,16 @@
 #include "net/net.h"
 #include "rpc/wire.h"
 
+/* Approximate memory of a blocking query besides its request and its channel. */
+#define CALL_OVERHEAD_BYTES 1500
+
+size_t rpc_request_count_memory(const void *req)
+{
+    const struct nm_arena *arena = nm_arena_of(req);
+
+    return CALL_OVERHEAD_BYTES + (arena ? nm_arena_size(arena) : 0);
+}
+
 struct rpc_observed *rpc_observed_new(const struct rpc_server *server,
                                       const struct rpc_method *method, const void *req,
                                       struct rpc_peer peer, struct nm_arena *arena)
@@ -32,14 +42,20 @@ void rpc_observed_end(const struct rpc_server *server,
         server->observer.ended(observed->note, error);
 }
 
+static void dispatch_free(struct rpc_call_state *state)
+{
+    net_charge_release(&state->charge);
+    nm_list_del(&state->item);
+    nm_arena_unref(state->pub.arena); /* `state` is allocated in this arena */
+}
+
 static void dispatch_deliver(void *arg)
 {
     struct rpc_call_state *state = arg;
 
     if (state->cb && !state->cancelled)
         state->cb(state->error, state->error ? NULL : state->pub.resp, state->arg);
-    nm_list_del(&state->item);
-    nm_arena_unref(state->pub.arena); /* `state` is allocated in this arena */
+    dispatch_free(state);
 }
 
 static void dispatch_on_answered(struct rpc_call_state *state)
@@ -110,8 +126,7 @@ static void dispatch_run_handler(void *arg)
     if (state->cancelled) {
         nm_fail(&error, -ECANCELED, "the caller closed the connection");
         rpc_observed_end(server, state->observed, &error);
-        nm_list_del(&state->item);
-        nm_arena_unref(state->pub.arena);
+        dispatch_free(state);
         return;
     }
     if (!state->observed) {
@@ -173,6 +188,8 @@ struct rpc_call_state *rpc_dispatch_call(struct rpc_server *server,
         state->pub.peer.machine_id = nm_arena_str(arena, peer.machine_id);
         state->pub.peer.node_pool = nm_arena_str(arena, peer.node_pool);
     }
+    if (!nm_empty(peer.origin))
+        state->memory_bytes = rpc_request_count_memory(req);
     state->pub.impl = state;
     state->server = server;
     state->session = session;
@@ -209,6 +226,10 @@ void rpc_local_cancel(struct rpc_local *local)
     nm_assert_loop();
     state->cancelled = true;
     state->cancel_fn = NULL;
+    /* The call can outlive its connection, for example while it waits for a leader. */
+    if (state->server->loop && *state->pub.peer.origin)
+        net_charge_set(state->server->loop, &state->charge, state->pub.peer.origin,
+                       state->memory_bytes);
     if (state->running && !state->answered && fn)
         fn(state->cancel_arg);
 }
@@ -253,10 +274,8 @@ void rpc_server_drop_answers(struct rpc_server *server)
         struct rpc_call_state *call = NM_CONTAINER(item, struct rpc_call_state, item);
 
         next = item->next;
-        if (call->answered) {
-            nm_list_del(item);
-            nm_arena_unref(call->pub.arena);
-        }
+        if (call->answered)
+            dispatch_free(call);
     }
 }
 

@@ -3,6 +3,7 @@
 #ifndef RPC_INTERNAL_H
 #define RPC_INTERNAL_H
 
+#include "net/net.h"
 #include "rpc/admission.h"
 #include "rpc/rpc.h"
 
@@ -61,10 +62,14 @@ struct rpc_call_state {
     struct wire_session *session;
     /* NULL: the observer has not seen the call */
     struct rpc_observed *observed;
-    int64_t began; /* monotonic time, nanoseconds */
+    struct net_charge charge; /* set while a canceled call continues */
+    size_t memory_bytes;      /* for that charge */
+    int64_t began;            /* monotonic time, nanoseconds */
     bool running, answered, cancelled, guarded;
 };
 
+/* Returns the approximate memory of a waiting call or stream with this request. */
+size_t rpc_request_count_memory(const void *req);
 /* Start a call or stream on behalf of `peer`. session may be NULL. */
 struct rpc_call_state *rpc_dispatch_call(struct rpc_server *server,
                                          const struct rpc_method *method, const void *req,

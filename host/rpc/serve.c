@@ -24,6 +24,7 @@
 #define UNDECODED_MAX (512u << 20)
 /* bytes of input that a channel may buffer even if UNDECODED_MAX is exceeded */
 #define SHORT_MAX 4096u
+#define YAMUX_STREAM_BYTES 300 /* approximate memory of an idle stream in yamux.c */
 
 /* The paced answers of one namespace. The queue exists while one of its lists is used.
  * In each turn, the callers from one address get at most PACED_TURN_CALLS answers. */
@@ -47,6 +48,8 @@ struct rpc_connection {
     struct nm_buf in;
     size_t consumed; /* bytes at the front of `in` that were processed */
     size_t counted;  /* share of server->undecoded, in bytes */
+    struct net_charge charge;
+    size_t request_bytes; /* memory of the active call or stream */
     struct wire_scan scan;
     uint64_t seq; /* from the header of the call */
     char *name;   /* method name from the header; NULL before the first header */
@@ -87,6 +90,36 @@ static bool serve_count_input(struct rpc_connection *connection)
     server->undecoded += now - connection->counted;
     connection->counted = now;
     return now <= SHORT_MAX || server->undecoded <= UNDECODED_MAX;
+}
+
+/* Returns the peer to which the channel's memory is charged. Returns NULL for a server's
+ * own calls, and for streams that a server forwards. */
+static const char *serve_get_charged_peer(const struct rpc_connection *connection)
+{
+    const struct wire_session *session = connection->session;
+
+    if (session->dialled)
+        return NULL;
+    return session->server_id || *session->region ? connection->origin : session->peer;
+}
+
+static void serve_update_charge(struct rpc_connection *connection)
+{
+    const char *peer = serve_get_charged_peer(connection);
+    size_t bytes = sizeof *connection + YAMUX_STREAM_BYTES +
+                   strlen(nm_s(connection->name)) + strlen(nm_s(connection->origin));
+
+    if (connection->in.n <= SHORT_MAX) /* UNDECODED_MAX limits longer input. */
+        bytes += connection->in.cap;
+    if (connection->busy && !connection->large)
+        bytes += connection->request_bytes;
+    if (peer)
+        net_charge_set(connection->session->loop, &connection->charge, peer, bytes);
+}
+
+static int serve_fail_charge(struct nm_error *error)
+{
+    return nm_fail_http(error, 429, NET_CHARGE_TEXT); /* Nodes retry after 429. */
 }
 
 static struct paced_queue *paced_queue_get(struct rpc_server *server, uint64_t hash)
@@ -134,6 +167,7 @@ static void serve_free_if_done(struct rpc_connection *connection)
     if (!connection->ended || connection->busy)
         return;
     serve_release_paced(connection);
+    net_charge_release(&connection->charge);
     nm_buf_done(&connection->in);
     connection->consumed = 0;
     serve_count_input(connection);
@@ -319,9 +353,9 @@ static uint64_t paced_queue_take_turn(struct paced_queue *queue,
 {
     const struct wire_session *session = connection->session;
     bool is_forwarded = (session->server_id || *session->region) && connection->origin;
-    _cleanup_free_ char *key = nm_asprintf(
-        "%" PRIu64,
-        net_lane_tenant("", is_forwarded ? connection->origin : session->peer));
+    _cleanup_free_ char *key =
+        nm_asprintf("%" PRIu64, net_lane_tenant("", is_forwarded ? connection->origin
+                                                                 : session->peer));
     uint64_t *ticket = nm_map_get(queue->tickets, key);
 
     if (!ticket) {
@@ -567,7 +601,10 @@ static int serve_check_request(const struct rpc_connection *connection,
                                struct nm_error *error)
 {
     const struct wire_scan *scan = &connection->scan;
+    const char *peer = serve_get_charged_peer(connection);
 
+    if (peer && !net_charge_admits(connection->session->loop, peer))
+        return serve_fail_charge(error);
     if (wire_session_is_banned(connection->session))
         return nm_fail(error, NM_EDENIED,
                        "%s: an operator has banned this machine; it must join the "
@@ -616,6 +653,7 @@ static void serve_start_call(struct rpc_connection *connection, const void *req)
     }
     peer.origin = is_server && connection->origin ? connection->origin : peer.address;
     connection->busy = true;
+    connection->request_bytes = rpc_request_count_memory(req);
     connection->call =
         rpc_dispatch_call(connection->session->server, connection->method, req, peer,
                           connection->session, serve_on_answer, connection);
@@ -747,6 +785,7 @@ static void serve_start_stream(struct rpc_connection *connection, const void *re
 {
     connection->busy = true;
     connection->state = AT_STREAM;
+    connection->request_bytes = rpc_request_count_memory(req);
     connection->stream = rpc_dispatch_stream(
         connection->session->server, connection->method, req,
         wire_session_get_peer(connection->session), &stream_events, connection);
@@ -838,6 +877,7 @@ static bool serve_read_header(struct rpc_connection *connection, const uint8_t *
     connection->name = nm_strdup(header.method);
     connection->origin = *header.origin ? nm_strdup(header.origin) : NULL;
     connection->seq = header.seq;
+    net_charge_release(&connection->charge); /* The origin can have changed. */
     return true;
 }
 
@@ -891,6 +931,22 @@ static void serve_abort(struct rpc_connection *connection)
     connection->large = NULL;
     serve_end(connection);
     serve_free_if_done(connection);
+}
+
+/* Ends a channel whose address holds too much memory. A read gets the reason. A write
+ * gets no answer, because it can still succeed. */
+static void serve_on_charge_end(struct net_charge *charge)
+{
+    struct rpc_connection *connection =
+        NM_CONTAINER(charge, struct rpc_connection, charge);
+    struct nm_error error = { 0 };
+
+    serve_fail_charge(&error);
+    if (!connection->ended && connection->stream)
+        serve_stream_send_error(connection, &error);
+    if (!connection->ended && connection->call && connection->method->mode != RPC_WRITE)
+        serve_send_answer(connection, &error, NULL);
+    serve_abort(connection);
 }
 
 /* Marks n bytes of input as processed. Compacts the buffer only when the processed bytes
@@ -976,6 +1032,7 @@ static void serve_process_input(struct rpc_connection *connection)
         serve_abort(connection);
         return;
     }
+    serve_update_charge(connection);
     if (connection->end_after_answer && !is_active)
         serve_end(connection);
     serve_free_if_done(connection);
@@ -1032,7 +1089,9 @@ static struct rpc_connection *serve_new(struct wire_session *session)
     struct rpc_connection *connection = nm_alloc(sizeof *connection);
 
     connection->session = session;
+    connection->charge.end = serve_on_charge_end;
     nm_list_add(&session->serving, &connection->item);
+    serve_update_charge(connection);
     return connection;
 }
 

@@ -68,6 +68,7 @@ struct rpc_stream_call {
     void (*on_input_pause)(bool pause, void *arg); /* can be NULL */
     void *pause_arg;
     struct nm_timer retry;
+    struct net_charge charge; /* set while only the guard or the observer keeps it */
 };
 
 static void queue_push(struct stream_queue *queue, const void *data, size_t size)
@@ -118,8 +119,18 @@ void rpc_stream_release_early_input(struct rpc_stream_call *call)
     call->early_bytes = 0;
 }
 
+static void stream_release_charge(void *charge)
+{
+    net_charge_release(charge);
+}
+
 static void stream_free(struct rpc_stream_call *call)
 {
+    if (call->asking && !call->started && !call->pub.peer.local && call->server->loop) {
+        net_charge_set(call->server->loop, &call->charge, call->pub.peer.address,
+                       rpc_request_count_memory(call->pub.req));
+        nm_arena_atexit(call->pub.arena, stream_release_charge, &call->charge);
+    }
     rpc_stream_release_early_input(call);
     rpc_observed_end(call->server, call->observed, call->failed ? &call->error : NULL);
     env_timer_cancel(call->server->env, &call->retry);

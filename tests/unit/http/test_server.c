@@ -736,9 +736,28 @@ static void reading_continues_after_a_long_response(void **state)
     close(fd);
 }
 
+/* An incomplete request is ended above the budget. An idle connection costs nothing. */
+static void memory_of_open_requests_is_limited(void **state)
+{
+    static const char ask[] = "GET /x HTTP/1.1\r\nHost: h\r\n\r\n";
+    _cleanup_(nm_buf_done) struct nm_buf text = { 0 };
+    int idle = client_connect(), fd = client_connect();
+
+    (void)state;
+    net_charge_set_limit(loop, 16u << 20);
+    client_send(idle, ask, strlen(ask), "fine");
+    nm_buf_printf(&text, GET "Content-Length: %d\r\n\r\n%*s", 32 << 20, 32 << 20, "");
+    assert_null(strstr(client_send(fd, (const char *)text.p, text.n, NULL), "fine"));
+    assert_non_null(strstr(client_send(idle, ask, strlen(ask), "fine"), "fine"));
+    close(idle);
+    close(fd);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(memory_of_open_requests_is_limited, setup_small,
+                                        http_tear_down),
         cmocka_unit_test_setup_teardown(ambiguous_requests_are_rejected, http_set_up,
                                         http_tear_down),
         cmocka_unit_test_setup_teardown(requests_can_arrive_byte_by_byte, http_set_up,

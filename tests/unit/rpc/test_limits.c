@@ -6,6 +6,7 @@
 #include <stdint.h>
 #include <cmocka.h>
 #include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -441,9 +442,105 @@ static void addresses_take_turns(void **state)
     assert_in_range(answered, 0, 32);
 }
 
+/* ---- the memory of waiting calls --------------------------------------------------- */
+#define HELD_LIMIT (20u << 20)
+#define HELD_PREFIX 60000
+#define HELD_CALLS 480
+
+/* Calls wait until the test answers them. A call that was canceled becomes NULL. */
+struct held_calls {
+    struct rpc_call *calls[HELD_CALLS + 2];
+    size_t count;
+    bool ignores_cancel;
+};
+
+static void held_answer(void *arg)
+{
+    struct rpc_call **call = arg;
+
+    rpc_reply(nm_take(call));
+}
+
+static void held_on_call(struct rpc_call *call, void *arg)
+{
+    struct held_calls *held = arg;
+
+    if (!held->ignores_cancel)
+        rpc_on_cancel(call, held_answer, &held->calls[held->count]);
+    held->calls[held->count++] = call;
+}
+
+/* Sends a call on a new stream, and waits until the server has read it. */
+static void held_send(struct world *world, int fd, uint32_t stream, uint16_t length)
+{
+    static const char call[] = "\x81\xadServiceMethod\xa8Job.List\x81\xa6Prefix\xda";
+    _cleanup_(nm_buf_done) struct nm_buf out = { 0 }, in = { 0 };
+    uint32_t head[] = { htonl(1), htonl(stream),
+                        htonl((uint32_t)strlen(call) + 2 + length) };
+
+    if (stream == 1)
+        nm_buf_putc(&out, 3);
+    nm_buf_put(&out, head, sizeof head);
+    nm_buf_puts(&out, call);
+    nm_buf_put(&out, &(uint16_t){ htons(length) }, 2);
+    nm_buf_reserve(&out, length);
+    memset(out.p + out.n, 'x', length);
+    out.n += length;
+    frame_put(&out, 2, 1, 0x50494e47); /* The answer to this ping contains "PING". */
+    assert_true(client_send(world, fd, &out));
+    while (!in.n || !memmem(in.p, in.n, "PING", 4)) {
+        char bytes[512];
+        ssize_t n = recv(fd, bytes, sizeof bytes, MSG_DONTWAIT);
+
+        assert_true(n > 0 || (n < 0 && errno == EAGAIN));
+        nm_buf_put(&in, bytes, n > 0 ? (size_t)n : 0);
+        server_poll(world);
+    }
+}
+
+/* A flood affects neither a small call of its connection nor another address. */
+static void memory_of_waiting_calls_is_limited(void **state)
+{
+    struct world *world = *state;
+
+    net_charge_set_limit(world->loop, HELD_LIMIT);
+    for (int round = 0; round < 2; round++) { /* Ended calls return their share. */
+        struct held_calls held = { .ignores_cancel = round == 0 };
+        int fd = client_connect(world), other;
+        size_t flood_count, waiting = 0;
+        bool are_spared;
+
+        setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){ 1 }, sizeof(int));
+        rpc_handle(world->server, RPC_job_list, held_on_call, &held);
+        for (uint32_t i = 0; i <= HELD_CALLS; i++)
+            held_send(world, fd, 2 * i + 1, i ? HELD_PREFIX : 1);
+        flood_count = held.count;
+        other = client_connect_from(world, INADDR_LOOPBACK + 1);
+        held_send(world, other, 1, HELD_PREFIX);
+        are_spared = held.calls[0] && held.calls[flood_count];
+        for (size_t i = 0; i < held.count; i++)
+            if (held.calls[i]) {
+                waiting++;
+                held_answer(&held.calls[i]);
+            }
+        shutdown(fd, SHUT_WR);
+        shutdown(other, SHUT_WR);
+        rpc_handle(world->server, RPC_job_list, NULL, NULL);
+        while (!rpc_server_idle(world->server))
+            server_poll(world);
+        close(fd);
+        close(other);
+        assert_true(are_spared);
+        assert_in_range(waiting * HELD_PREFIX, HELD_LIMIT / 4 * 3,
+                        held.ignores_cancel ? HELD_LIMIT / 4 * 5 : HELD_LIMIT);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(memory_of_waiting_calls_is_limited, limits_set_up,
+                                        limits_tear_down),
         cmocka_unit_test_setup_teardown(connections_of_an_address_are_limited,
                                         limits_set_up, limits_tear_down),
         cmocka_unit_test_setup_teardown(silent_connection_is_closed, limits_set_up,
