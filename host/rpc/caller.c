@@ -316,6 +316,8 @@ static void caller_on_dialed(struct net_conn *conn, const struct nm_error *error
         }
         caller->session = wire_session_new_client(caller->loop, conn, caller->server,
                                                   caller_on_session_gone, caller);
+        if (caller->is_server_link)
+            yamux_lift_stream_limit(caller->session->yamux);
         if (caller->fail_fast)
             yamux_set_ping_interval(caller->session->yamux, REGION_PING);
         caller_probe(caller);

@@ -302,6 +302,8 @@ static void session_on_first_byte(struct net_conn *conn, struct nm_buf *in, void
     } else if (kind == 3 || kind == 6) {
         session->modes = kind == 6;
         session->yamux = yamux_new(session->loop, conn, false, &y_ops, session);
+        if (session->server_id || *session->region)
+            yamux_lift_stream_limit(session->yamux);
         yamux_input(session->yamux, in);
     } else if (kind == 1 || kind == 5) {
         wire_serve_plain(session, conn, kind, in);

@@ -67,6 +67,7 @@ struct yamux {
     size_t unprocessed;           /* bytes in the `in` of all streams */
     uint32_t next_id, ping_id;
     bool dialler, closing;
+    bool is_unlimited; /* yamux_lift_stream_limit() was called */
     struct nm_timer ping;
     int64_t ping_every;
     int64_t input_ns; /* monotonic time of the last input */
@@ -219,7 +220,12 @@ static void yamux_stream_flush(struct yamux_stream *stream)
 
 bool yamux_is_full(const struct yamux *yamux)
 {
-    return HASH_COUNT(yamux->streams) >= YAMUX_STREAMS_MAX;
+    return !yamux->is_unlimited && HASH_COUNT(yamux->streams) >= YAMUX_STREAMS_MAX;
+}
+
+void yamux_lift_stream_limit(struct yamux *yamux)
+{
+    yamux->is_unlimited = true;
 }
 
 struct yamux_stream *yamux_stream_open(struct yamux *yamux,

@@ -60,6 +60,9 @@ void yamux_probe(struct yamux *yamux);
 int64_t yamux_get_input_ns(const struct yamux *yamux);
 void yamux_close(struct yamux *yamux);         /* `closed` is called later */
 bool yamux_is_full(const struct yamux *yamux); /* no further stream can be opened */
+/* Removes YAMUX_STREAMS_MAX from a session between servers. Such a session carries the
+ * calls of many senders, and one of them must not use up the streams of the others. */
+void yamux_lift_stream_limit(struct yamux *yamux);
 /* Processes input that the previous owner of the connection has received. */
 void yamux_input(struct yamux *yamux, struct nm_buf *in);
 

@@ -227,6 +227,30 @@ static void link_call_on_answer(const struct nm_error *error, void *resp, void *
     *(int *)arg = error ? 2 : 1;
 }
 
+/* The blocking queries of one sender must not stop the heartbeats of all nodes. */
+static void server_forwards_more_calls_than_one_sender_can_open(void **state)
+{
+    static int answers[4200];
+    struct net_loop *loop = net_loop_new();
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    void *req = nm_new_(rpc_method(RPC_job_list)->req, arena);
+    bool from_server = false;
+    struct side a, b;
+
+    (void)state;
+    sides_connect(&a, &b, loop, "global", NULL, NULL, true);
+    rpc_handle(b.rpc, RPC_job_list, on_update, &from_server);
+    for (size_t i = 0; i < NM_COUNT(answers); i++)
+        rpc_call_for("192.0.2.1:1", rpc_link_caller(a.rpc, b.address), RPC_job_list, req,
+                     link_call_on_answer, &answers[i]);
+    for (size_t i = 0; i < NM_COUNT(answers); i++) {
+        while (!answers[i])
+            net_loop_run_once(loop);
+        assert_int_equal(answers[i], 1);
+    }
+    sides_close(&a, &b, loop);
+}
+
 static void only_servers_can_call_internal_methods(void **state)
 {
     struct net_loop *loop = net_loop_new();
@@ -332,6 +356,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(messages_arrive),
+        cmocka_unit_test(server_forwards_more_calls_than_one_sender_can_open),
         cmocka_unit_test(server_must_prove_its_identity),
         cmocka_unit_test(members_can_connect_without_keys),
         cmocka_unit_test(unknown_servers_are_rejected),
