@@ -178,9 +178,10 @@ UNREAD_RISK(HOOKS, "service.post_start|pre_stop", NULL, DATA, "These hooks would
 UNREAD_RISK(LIMITS, "service.blkio_config|cpu_*|cgroup_parent", NULL, ACCESS, "These limits would not apply. Use cpus and mem_limit.")
 
 /* Kubernetes */
-FOUND(KUBERNETES, CHANGED, "Containers have no Kubernetes API, no token of a service account, and no variables such as NAME_SERVICE_HOST. The containers of a pod share the folder of their logs, but not IPC and /dev/shm. A changed ConfigMap or Secret replaces its pods. 'nomad alloc fs' shows the files of a ConfigMap or emptyDir.")
+FOUND(KUBERNETES, CHANGED, "Containers have no Kubernetes API, no token of a service account, and no variables such as NAME_SERVICE_HOST. The containers of a pod share the folder of their logs, but not IPC and /dev/shm. 'nomad alloc fs' shows the files of a ConfigMap or emptyDir.")
+FOUND(POD_REPLACED, CHANGED, "A later import can replace unchanged pods, which empties each emptyDir. The cause can be a ConfigMap, Secret, Service, Ingress, number of replicas, or another workload. 'nomad job plan' shows the replacements.")
 FOUND(PROJECT_NAME, CHANGED, "The project is named after its folder, file and namespace. Another application with these names would replace its jobs. Choose a unique name with -name.")
-FOUND(SERVICE_NAME, CHANGED, "These names resolve to containers, whether they are ready or not, and only within this project. There is no virtual address. Without a network of the project, each pod reaches only itself.")
+FOUND(SERVICE_NAME, CHANGED, "These names resolve to containers, whether they are ready or not, and only within this project. There is no virtual address, so clients must resolve a name again after its containers restart. Without a network of the project, each pod reaches only itself.")
 FOUND(SERVICE_ON_NODE, SETUP, "These pods use the network of the node, so no other port leads to them. Change the clients to use the targetPort.")
 FOUND(SERVICE_PORT, SETUP, "The name of a Service leads to the container itself. Change its clients to use the port")
 FOUND(OTHER_PORT, ACCESS, "Clients of this port could reach another program of the pod, and so bypass a proxy with its login. Set port to the targetPort, and change the clients.")

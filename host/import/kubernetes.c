@@ -281,4 +281,5 @@ void kubernetes_convert(struct input *documents)
         for (size_t i = 0; i < NM_COUNT(identity) && input_is_partly_read(object); i++)
             input_consume(input_get(object, identity[i]));
     import_report(kubernetes.import, NULL, DIFFERENCE_KUBERNETES, NULL);
+    import_report(kubernetes.import, NULL, DIFFERENCE_POD_REPLACED, NULL);
 }

@@ -111,6 +111,14 @@ static void group_write_restart(struct import_group *group)
         is_shared |= task->network_owner != task;
     if (group->restart_count == RESTART_ALWAYS) {
         restart_write_always(group->block, group->restart_delay_ns);
+        /* The owner of a shared network restarts only through a replacement. By default,
+         * a batch job gets one replacement a day. */
+        if (is_shared && nm_streq(group->job->type, "batch")) {
+            output_number(reschedule, "attempts", 0);
+            output_flag(reschedule, "unlimited", true);
+            output_text(reschedule, "delay_function", "exponential");
+            output_duration(reschedule, "max_delay", 300 * NM_SECOND);
+        }
         return;
     }
     output_duration(restart, "delay", restart_limit_delay(group->restart_delay_ns));

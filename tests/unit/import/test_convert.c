@@ -809,6 +809,12 @@ static const struct {
       IMPORT_CHANGED,
       { "for the placement" } },
     { POD("restartPolicy: Never", ""), IMPORT_CHANGED, { "repeats this work" } },
+    { POD("restartPolicy: OnFailure", "}, {name: d, image: d"),
+      IMPORT_DATA,
+      { "reschedule { attempts = 0 unlimited = true" } },
+    { SELECTED("", "", ""),
+      IMPORT_CHANGED,
+      { "can replace unchanged pods", "resolve a name again" } },
     { SERVICE("secrets: [a-b, a_b]") "secrets: {a-b: {external: true}, a_b: {external: "
                                      "true}}",
       IMPORT_INVALID,
