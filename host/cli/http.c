@@ -458,6 +458,11 @@ const char *request_prepare(struct cli *cli, const char *method, const char *pat
     }
     if (!strcmp(method, "HEAD"))
         curl_easy_setopt(curl, CURLOPT_NOBODY, 1L);
+    /* libcurl repeats any request if a reused connection closes without a response. */
+    if (request_is_write(method, path)) {
+        curl_easy_setopt(curl, CURLOPT_FRESH_CONNECT, 1L);
+        curl_easy_setopt(curl, CURLOPT_FORBID_REUSE, 1L);
+    }
     request->cli = cli;
     cli->index = 0;
     cli->next_token = "";

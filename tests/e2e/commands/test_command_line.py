@@ -156,6 +156,32 @@ def test_drain_reports_fast_allocations(agent):
     check_contains(text, f'Alloc "{alloc}" status running -> complete')
 
 
+def test_unanswered_write_is_sent_once(agent):
+    """A write follows a read, and its connection closes without a response."""
+    job, writes = {'ID': 'j', 'Namespace': 'default'}, []
+
+    class Server(http.server.BaseHTTPRequestHandler):
+        protocol_version = 'HTTP/1.1'
+
+        def do_GET(self):  # noqa: N802
+            text = json.dumps([job] if '/jobs' in self.path else job).encode()
+            self.send_response_only(200)
+            self.send_header('Content-Length', len(text))
+            self.end_headers()
+            self.wfile.write(text)
+
+        def do_PUT(self):  # noqa: N802
+            writes.append(self.rfile.read(int(self.headers['Content-Length'])))
+            self.close_connection = True
+
+    with http.server.ThreadingHTTPServer(('127.0.0.1', 0), Server) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        address = f'http://127.0.0.1:{server.server_port}'
+        agent.cli('job', 'dispatch', 'j', code=1, NOMAD_ADDR=address)
+        server.shutdown()
+    check_equal(len(writes), 1)
+
+
 def test_canceled_drain_is_an_error(agent):
     """If a drain is canceled, its monitor ends with an error, and does not report a complete drain."""
     live_job_start(agent)
