@@ -74,6 +74,7 @@ struct http_request {
     struct http_header *parameters; /* the query, with decoded values */
     size_t parameters_n;
     struct nm_buf body;
+    struct net_charge charge; /* set while the request outlives its connection */
     const struct http_route *route;
     const char *params[8][2];
     size_t params_n;

@@ -17,6 +17,7 @@
 
 void request_free(struct http_request *request)
 {
+    net_charge_release(&request->charge);
     nm_buf_done(&request->body);
     nm_buf_done(&request->kept);
     nm_arena_unref(request->arena); /* frees `request`, too */

@@ -250,6 +250,9 @@ static void conn_on_closed(struct net_conn *net, int err, void *arg)
         socket_gone(conn->socket);
     if (request) {
         request->conn = NULL;
+        if (!conn->is_trusted)
+            net_charge_set(server->loop, &request->charge, net_peer(net),
+                           conn->request_bytes);
         server->held++; /* until the handler has completed the response */
         if (request->on_close)
             request->on_close(request->close_arg);

@@ -46,6 +46,8 @@ struct yamux_stream {
     struct yamux_budget *budget; /* can be NULL */
     struct nm_list budget_item;
     struct nm_timer budget_check;
+    /* set while the stream has no owner and waits for the end of the other side */
+    struct net_charge charge;
     size_t budget_bytes; /* share of budget->bytes */
     uint32_t window_in, window_out, consumed;
     bool ack_due; /* opened by the other side: our first frame must carry ACK */
@@ -118,6 +120,19 @@ static size_t yamux_stream_count_unsent(const struct yamux_stream *stream)
     return stream->out.n - stream->sent;
 }
 
+/* Frees the unused memory of a buffer, because the limits count only its bytes. */
+static void yamux_buffer_shrink(struct nm_buf *buffer)
+{
+    struct nm_buf rest = { 0 };
+
+    if (buffer->n > buffer->cap / 4)
+        return;
+    if (buffer->n)
+        nm_buf_put(&rest, buffer->p, buffer->n);
+    nm_buf_done(buffer);
+    *buffer = rest;
+}
+
 /* Updates the stream's share of each common limit. */
 static void yamux_stream_report_buffers(struct yamux_stream *stream)
 {
@@ -150,6 +165,7 @@ static void yamux_stream_free_if_done(struct yamux_stream *stream)
     nm_buf_done(&stream->in);
     yamux_stream_drop_output(stream);
     nm_list_del(&stream->budget_item);
+    net_charge_release(&stream->charge);
     env_timer_cancel(net_loop_env(stream->yamux->loop), &stream->budget_check);
     free(stream);
 }
@@ -205,9 +221,7 @@ static void yamux_stream_flush(struct yamux_stream *stream)
         nm_buf_drop(&stream->out, stream->sent);
         stream->sent = 0;
     }
-    if (!stream->out
-             .n) /* An idle stream must not keep the memory of its longest message. */
-        nm_buf_done(&stream->out);
+    yamux_buffer_shrink(&stream->out);
     yamux_stream_report_buffers(stream);
     if (stream->fin_due && (!stream->out.n || stream->reset)) {
         stream->fin_due = false;
@@ -264,6 +278,19 @@ void yamux_stream_set_budget(struct yamux_stream *stream, struct yamux_budget *b
 
 static void yamux_stream_on_flags(struct yamux_stream *stream, int flags);
 
+/* Resets the stream, and notifies its owner if it has one. */
+static void yamux_stream_abort(struct yamux_stream *stream)
+{
+    yamux_stream_drop_output(stream);
+    yamux_send_frame(stream->yamux, T_WINDOW, F_RST, stream->id, 0, NULL);
+    yamux_stream_on_flags(stream, F_RST);
+}
+
+static void yamux_stream_on_charge_end(struct net_charge *charge)
+{
+    yamux_stream_abort(NM_CONTAINER(charge, struct yamux_stream, charge));
+}
+
 static void yamux_budget_enforce(void *arg)
 {
     struct yamux_budget *budget = arg;
@@ -281,9 +308,7 @@ static void yamux_budget_enforce(void *arg)
         assert(largest);
         log_warn("rpc", "ending a stream: too much data of all streams is unread", "peer",
                  net_peer(largest->yamux->conn), NULL);
-        yamux_stream_drop_output(largest);
-        yamux_send_frame(largest->yamux, T_WINDOW, F_RST, largest->id, 0, NULL);
-        yamux_stream_on_flags(largest, F_RST);
+        yamux_stream_abort(largest);
     }
 }
 
@@ -331,6 +356,12 @@ void yamux_stream_end(struct yamux_stream *stream)
     stream->paused = false;
     yamux_stream_update_window(stream); /* [I6] */
     yamux_stream_flush(stream);
+    if (!stream->yamux->dialler && !stream->yamux->is_unlimited && !stream->reset &&
+        (!stream->remote_ended || stream->fin_due)) {
+        stream->charge.end = yamux_stream_on_charge_end;
+        net_charge_set(stream->yamux->loop, &stream->charge,
+                       net_peer(stream->yamux->conn), sizeof *stream);
+    }
     yamux_stream_free_if_done(stream);
 }
 
@@ -425,9 +456,7 @@ static void yamux_stream_on_data(struct yamux_stream *stream, const uint8_t *dat
     if (stream->local_ended)
         return;
     stream->consumed += (uint32_t)(before - stream->in.n);
-    /* Free the buffer: the stream of a blocking query receives no input for minutes. */
-    if (!stream->in.n)
-        nm_buf_done(&stream->in);
+    yamux_buffer_shrink(&stream->in);
     yamux_stream_update_window(stream);
 }
 

@@ -14,6 +14,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "../ballast.h"
 #include "http/http.h"
 
 static struct net_loop *loop;
@@ -753,9 +754,59 @@ static void memory_of_open_requests_is_limited(void **state)
     close(fd);
 }
 
+static void held_socket_on_closed(int code, void *arg)
+{
+    (void)code;
+    (void)arg;
+}
+
+static void handle_held(struct http_request *request, void *arg)
+{
+    static const struct http_socket_ops ops = { .closed = held_socket_on_closed };
+
+    if (http_is_websocket(request)) {
+        http_upgrade(request, &ops, NULL);
+        return;
+    }
+    http_begin(request, 200, "text/plain");
+    http_write(request, "one", 3);
+    *(struct http_request **)arg = request;
+}
+
+/* A request stays charged until its handler has finished, even without a connection. */
+static void budget_ends_streams_and_websockets(void **state)
+{
+    static const char *const asks[] = {
+        "GET /a/held HTTP/1.1\r\nHost: h\r\nUpgrade: websocket\r\n"
+        "Sec-WebSocket-Key: k\r\n\r\n\x81\xfe\xff\xffmask, and a part of the message",
+        "GET /a/held HTTP/1.1\r\nHost: h\r\n\r\n",
+    };
+    struct http_request *request = NULL;
+    const char *peer = "127.0.0.1:1";
+
+    (void)state;
+    http_route(server, NULL, "/a/held", handle_held, &request);
+    for (size_t i = 0; i < NM_COUNT(asks); i++) {
+        int fd = client_connect();
+        bool is_charged;
+
+        client_send(fd, asks[i], strlen(asks[i]), i ? "one" : "101");
+        ballast_end_requests(loop, peer);
+        assert_null(strstr(client_send(fd, "", 0, NULL), "0\r\n\r\n"));
+        close(fd);
+        is_charged = ballast_is_peer_charged(loop, peer);
+        if (request)
+            http_end(request);
+        assert_int_equal(is_charged, request != NULL);
+        assert_false(ballast_is_peer_charged(loop, peer));
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(budget_ends_streams_and_websockets, setup_small,
+                                        http_tear_down),
         cmocka_unit_test_setup_teardown(memory_of_open_requests_is_limited, setup_small,
                                         http_tear_down),
         cmocka_unit_test_setup_teardown(ambiguous_requests_are_rejected, http_set_up,

@@ -9,6 +9,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "../ballast.h"
 #include "rpc/wire.h"
 
 #define STREAMS 8
@@ -422,9 +423,51 @@ static void stream_without_an_answer_is_acknowledged(void **state)
     net_loop_free(loop);
 }
 
+size_t __sanitizer_get_current_allocated_bytes(void) __attribute__((weak));
+
+/* The peer reads all but one byte of an answer, and never ends its side. */
+static void ended_stream_keeps_no_uncounted_memory(void **state)
+{
+    static const struct yamux_ops ops = { reader_on_open, reader_on_close };
+    static const uint8_t syn[12] = { 0, 1, 0, 1, 0, 0, 0, 1 };
+    static const uint8_t rst[12] = { 0, 1, 0, 8, 0, 0, 0, 1 };
+    static char text[YAMUX_WINDOW + 1];
+    size_t (*count_heap)(void) = __sanitizer_get_current_allocated_bytes, heap_bytes;
+    struct net_loop *loop = net_loop_new();
+    struct reader reader = { 0 };
+    struct net_conn *conn;
+    int fds[2];
+
+    (void)state;
+    assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, fds), 0);
+    conn = net_open_fd(loop, fds[0]);
+    yamux_new(loop, conn, false, &ops, &reader);
+    assert_int_equal(write(fds[1], syn, sizeof syn), sizeof syn);
+    while (!reader.stream)
+        net_loop_run_once(loop);
+    heap_bytes = count_heap ? count_heap() : 0;
+    yamux_stream_write(reader.stream, text, sizeof text);
+    yamux_stream_end(reader.stream);
+    while (recv(fds[1], text, sizeof text, MSG_DONTWAIT) > 0 || net_backlog(conn))
+        ballast_poll(loop);
+    if (count_heap)
+        assert_in_range(count_heap(), 0, heap_bytes + YAMUX_WINDOW);
+    assert_true(ballast_is_peer_charged(loop, net_peer(conn)));
+    ballast_end_requests(loop, net_peer(conn));
+    while (recv(fds[1], text, sizeof text, MSG_DONTWAIT) < 0)
+        ballast_poll(loop);
+    assert_memory_equal(text, rst, sizeof rst);
+    assert_false(ballast_is_peer_charged(loop, net_peer(conn)));
+    close(fds[1]);
+    while (!reader.closed_count)
+        net_loop_run_once(loop);
+    net_loop_free(loop);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(ended_stream_keeps_no_uncounted_memory),
         cmocka_unit_test(callback_can_reset_all_streams),
         cmocka_unit_test(unsolicited_ping_answers_are_ignored),
         cmocka_unit_test(paused_stream_receives_one_window),
