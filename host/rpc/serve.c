@@ -933,8 +933,8 @@ static void serve_abort(struct rpc_connection *connection)
     serve_free_if_done(connection);
 }
 
-/* Ends a channel whose address holds too much memory. A read gets the reason. A write
- * gets no answer, because it can still succeed. */
+/* Ends a channel whose address holds too much memory. A read or a stream gets the reason.
+ * Other calls get no answer, because they can still take effect. */
 static void serve_on_charge_end(struct net_charge *charge)
 {
     struct rpc_connection *connection =
@@ -942,9 +942,11 @@ static void serve_on_charge_end(struct net_charge *charge)
     struct nm_error error = { 0 };
 
     serve_fail_charge(&error);
-    if (!connection->ended && connection->stream)
+    if (!connection->ended && (connection->stream || connection->state == AT_STREAM_BODY))
         serve_stream_send_error(connection, &error);
-    if (!connection->ended && connection->call && connection->method->mode != RPC_WRITE)
+    if (!connection->ended && connection->call &&
+        (connection->method->mode == RPC_READ ||
+         connection->method->mode == RPC_BLOCKING))
         serve_send_answer(connection, &error, NULL);
     serve_abort(connection);
 }

@@ -8,7 +8,9 @@
 
 #include <cmocka.h>
 
+#include "../ballast.h"
 #include "net/net.h"
+#include "rpc/admission.h"
 #include "rpc/rpc.h"
 
 struct side {
@@ -352,9 +354,177 @@ static void request_is_sent_to_its_region(void **state)
     sides_close(&a, &b, loop);
 }
 
+/* ---- requests that the memory budget ends ------------------------------------------ */
+enum hold_place { IN_HANDLER, IN_GUARD, IN_ADMISSION, IN_DECODER, IN_ENCODER };
+
+struct hold_case {
+    enum rpc_method_id id;
+    enum hold_place place;
+    bool can_repeat; /* The caller gets the status 429. */
+    bool is_forwarded;
+};
+
+static struct {
+    struct rpc_call *call;
+    struct rpc_stream *stream;
+    struct nm_work *work;
+    rpc_guard_cb *go;
+    void *go_arg;
+    struct nm_error error;
+} held;
+
+static void held_on_call(struct rpc_call *call, void *arg)
+{
+    (void)arg;
+    assert_null(held.call); /* No call is repeated. */
+    held.call = call;
+}
+
+static void held_on_close(struct rpc_stream *stream, void *arg)
+{
+    (void)stream;
+    (void)arg;
+    held.stream = NULL;
+}
+
+static void held_on_stream(struct rpc_stream *stream, void *arg)
+{
+    (void)arg;
+    held.stream = stream;
+    stream->on_close = held_on_close;
+}
+
+static void held_on_admit(const struct rpc_envelope *envelope, rpc_guard_cb *go,
+                          void *go_arg, void *arg)
+{
+    (void)envelope;
+    (void)arg;
+    held.go = go;
+    held.go_arg = go_arg;
+}
+
+static void held_on_guard(const struct rpc_method *method, const void *req,
+                          rpc_guard_cb *go, void *go_arg, void *arg)
+{
+    (void)method;
+    (void)req;
+    held_on_admit(NULL, go, go_arg, arg);
+}
+
+static void held_on_work(struct nm_env *env, struct nm_work *work)
+{
+    (void)env;
+    held.work = work;
+}
+
+static void held_on_end(const struct nm_error *error, void *arg)
+{
+    (void)arg;
+    assert_non_null(error);
+    held.error = *error;
+}
+
+static void held_on_answer(const struct nm_error *error, void *resp, void *arg)
+{
+    (void)resp;
+    held_on_end(error, arg);
+}
+
+/* Answers the call with a long list, and keeps the work that encodes it. */
+static void held_start_encoder(struct net_loop *loop)
+{
+    struct nm_env *env = net_loop_env(loop), saved = *env;
+    struct nm_job_list_response *response = held.call->resp;
+
+    for (int i = 0; i < 200; i++)
+        nm_list_push(held.call->arena, &response->jobs,
+                     NM_NEW(held.call->arena, nm_job_list_stub));
+    env->work = held_on_work;
+    rpc_reply(nm_take(&held.call));
+    while (!held.work)
+        ballast_poll(loop);
+    env->work = saved.work;
+}
+
+static void hold_case_run(const struct hold_case *test, struct side *side,
+                          struct rpc_caller *caller)
+{
+    static const struct rpc_stream_events events = { .end = held_on_end };
+    const char *peer = test->is_forwarded ? "192.0.2.1:1" : "127.0.0.1:1";
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    void *req = nm_new_(rpc_method(test->id)->req, arena);
+    struct nm_env *env = net_loop_env(side->loop);
+
+    memset(&held, 0, sizeof held);
+    rpc_set_guard(side->rpc, test->place == IN_GUARD ? held_on_guard : NULL, NULL);
+    if (test->place == IN_ADMISSION || test->place == IN_DECODER)
+        ((struct nm_fs_logs_request *)req)->task = nm_arena_printf(arena, "%70000s", "");
+    if (test->id == RPC_fs_logs)
+        assert_non_null(rpc_stream(caller, test->id, req, &events, NULL));
+    else
+        rpc_call_for(peer, caller, test->id, req, held_on_answer, NULL);
+    while (!held.call && !held.stream && !held.go)
+        ballast_poll(side->loop);
+    if (test->place == IN_ENCODER)
+        held_start_encoder(side->loop);
+    if (test->place == IN_DECODER) {
+        held.go(NULL, held.go_arg);
+        held.go = NULL;
+    }
+    ballast_end_requests(side->loop, peer);
+    while (!held.error.code || held.stream)
+        ballast_poll(side->loop);
+    assert_int_equal(held.error.http == 429, test->can_repeat);
+    if (held.call || test->place == IN_GUARD)
+        assert_true(ballast_is_peer_charged(side->loop, peer));
+    if (held.call)
+        rpc_reply(held.call);
+    if (held.go)
+        held.go(NULL, held.go_arg);
+    if (held.work)
+        env->work(env, held.work);
+    while (ballast_is_peer_charged(side->loop, peer))
+        ballast_poll(side->loop);
+}
+
+static void budget_ends_each_kind_of_request(void **state)
+{
+    static const struct hold_case cases[] = {
+        { RPC_job_list, IN_HANDLER, true, false },
+        { RPC_job_list, IN_HANDLER, true, true },
+        { RPC_job_list, IN_ENCODER, false, false },
+        { RPC_job_register, IN_HANDLER, false, false },
+        { RPC_job_register, IN_HANDLER, false, true },
+        { RPC_fs_logs, IN_HANDLER, true, false },
+        { RPC_fs_logs, IN_GUARD, true, false },
+        { RPC_fs_logs, IN_ADMISSION, true, false },
+        { RPC_fs_logs, IN_DECODER, true, false },
+        { RPC_allocations_signal, IN_HANDLER, false, false },
+    };
+    struct net_loop *loop = net_loop_new();
+    struct side a, b;
+    const char *address = b.address;
+    struct rpc_caller *node;
+
+    (void)state;
+    sides_connect(&a, &b, loop, "global", NULL, NULL, true);
+    node = rpc_caller_dial(loop, &(nomad_strings){ .n = 1, .v = &address }, NULL);
+    rpc_handle(b.rpc, RPC_job_list, held_on_call, NULL);
+    rpc_handle(b.rpc, RPC_job_register, held_on_call, NULL);
+    rpc_handle(b.rpc, RPC_allocations_signal, held_on_call, NULL);
+    rpc_handle_stream(b.rpc, RPC_fs_logs, held_on_stream, NULL);
+    rpc_set_admission(b.rpc, held_on_admit, NULL);
+    for (size_t i = 0; i < NM_COUNT(cases); i++)
+        hold_case_run(&cases[i], &b,
+                      cases[i].is_forwarded ? rpc_link_caller(a.rpc, b.address) : node);
+    rpc_caller_free(node);
+    sides_close(&a, &b, loop);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(budget_ends_each_kind_of_request),
         cmocka_unit_test(messages_arrive),
         cmocka_unit_test(server_forwards_more_calls_than_one_sender_can_open),
         cmocka_unit_test(server_must_prove_its_identity),
