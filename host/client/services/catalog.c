@@ -224,6 +224,9 @@ void catalog_update_health(struct services_registration *registration)
             (catalog_status(registration) == NOMAD_CRITICAL))
         return;
     catalog_register(registration);
+    /* The comparison with a list ignores results, and would discard this change. */
+    desired = nm_map_get(registration->outside->wishes, registration->id);
+    desired->must_register |= !only;
 }
 
 void catalog_release(struct services_registration *registration)

@@ -62,6 +62,7 @@ struct nomad_service *catalog_service(struct services_registration *registration
                                       struct nm_arena *arena);
 /* Estimates the bytes that a service can occupy in a message or in a catalog's list. */
 size_t catalog_service_size(const struct nomad_service *service);
+int64_t catalog_check_status(const struct services_check *check);
 /* Returns the worst status of the service's checks. */
 int64_t catalog_status(const struct services_registration *registration);
 const char *catalog_namespace(const struct client_services *services);

@@ -39,8 +39,10 @@ static int64_t check_initial_status(const struct nm_service_check *check)
                                                         : NOMAD_CRITICAL;
 }
 
-static int64_t check_catalog_status(const struct services_check *check)
+int64_t catalog_check_status(const struct services_check *check)
 {
+    if (check->status == CHECK_PENDING && check->kept_status)
+        return check->kept_status;
     if (check->status != CHECK_PENDING && check->warns)
         return NOMAD_WARNING;
     return check->status == CHECK_SUCCESS   ? NOMAD_PASSING
@@ -53,7 +55,7 @@ int64_t catalog_status(const struct services_registration *registration)
     int64_t worst = NOMAD_PASSING;
 
     for (size_t i = 0; i < registration->checks_n; i++)
-        worst = NM_MAX(worst, check_catalog_status(&registration->checks[i]));
+        worst = NM_MAX(worst, catalog_check_status(&registration->checks[i]));
     return worst;
 }
 
@@ -74,7 +76,7 @@ static struct nomad_check *catalog_new_check(struct services_check *check,
         .name = nm_arena_str(arena, service_check->name),
         .type = catalog_is_denied_check(check) ? "ttl"
                                                : nm_arena_str(arena, service_check->type),
-        .status = check_catalog_status(check),
+        .status = catalog_check_status(check),
         .output = nm_arena_str(arena, nm_s(check->output)),
         .address = task_env_host_port(arena, ip, port),
         .protocol = nm_arena_str(arena, nm_s(service_check->protocol)),

@@ -6,7 +6,7 @@
  * after `limit` consecutive failures, the task is restarted. Failures during `grace` do
  * not count. The grace period begins when the task starts, because a task that has not
  * started cannot answer. */
-#include "client/services/services.h"
+#include "client/services/catalog.h"
 #include "client/state/alloc_memory.h"
 #include "client/task/task.h"
 #include "client/state/record.h"
@@ -31,6 +31,7 @@ struct check_results {
 /* Templates can change the variables of a running task. */
 #define RESOLVED_VALID_NS (10 * NM_SECOND)
 #define RESTART_PROBE_MIN_NS (250 * NM_MILLISECOND)
+#define RESTART_PENDING_NS (8 * NM_SECOND) /* Earlier failures are no fault. */
 /* After a restart of the agent, a command waits this long for the driver to recover its
  * task. The check polls, because the recovery can end in many ways. */
 #define RECOVERY_WAIT_NS (30 * NM_SECOND)
@@ -115,7 +116,8 @@ static bool check_is_in_grace(const struct services_check *check, int64_t now)
     const struct nm_check_restart *restart = check_restart_policy(check);
     int64_t since = check_start_time(check);
 
-    return since == INT64_MAX || now < since + (restart ? restart->grace.ns : 0);
+    return check->restart_ns || since == INT64_MAX ||
+           now < since + (restart ? restart->grace.ns : 0);
 }
 
 static bool check_ignores_warning(const struct services_check *check)
@@ -241,27 +243,30 @@ static void check_set_pending(struct services_check *check)
     if (check->status == CHECK_PENDING)
         return;
     check->status = CHECK_PENDING;
-    check->status_code = check->since_ns = 0;
+    check->status_code = check->since_ns = check->kept_status = 0;
     free(check->output);
     check->output = nm_strdup("nomad: waiting for the restarted task");
     alloc_save_results(alloc, true);
     alloc_runner_changed(alloc);
+    if (check->registration->outside)
+        catalog_update_health(check->registration);
 }
 
-/* Schedules another probe and returns true during the first interval after a restart. An
- * early failure must neither last for a whole interval nor count for check_restart. */
-static bool check_retry_after_restart(struct services_check *check)
+/* Schedules the next probe. In the first interval after a restart, a failure is retried
+ * early. Returns false if the failure is too early to be a result. */
+static bool check_schedule_next(struct services_check *check, bool has_passed)
 {
     struct nm_env *env = check->registration->services->alloc->client->env;
     int64_t elapsed_ns = env_mono(env) - check->restart_ns;
-    int64_t remaining_ns = check->spec->interval.ns - elapsed_ns;
-    int64_t pause_ns = NM_MAX(elapsed_ns / 4, RESTART_PROBE_MIN_NS);
+    int64_t pause_ns = check->spec->interval.ns;
+    int64_t retry_ns = NM_MAX(elapsed_ns / 4, RESTART_PROBE_MIN_NS);
 
-    if (!check->restart_ns || remaining_ns <= 0)
-        return false;
-    check_set_pending(check);
-    env_timer(env, &check->timer, NM_MIN(pause_ns, remaining_ns), check_run, check);
-    return true;
+    if (has_passed || elapsed_ns >= pause_ns)
+        check->restart_ns = 0;
+    if (check->restart_ns)
+        pause_ns = NM_MIN(retry_ns, pause_ns - elapsed_ns);
+    env_timer(env, &check->timer, pause_ns, check_run, check);
+    return !check->restart_ns || elapsed_ns >= RESTART_PENDING_NS;
 }
 
 void check_set_result(const struct probe_result *result, void *arg)
@@ -273,9 +278,10 @@ void check_set_result(const struct probe_result *result, void *arg)
     int64_t failures = check->failures;
 
     check->probe = NULL;
-    if (!result->ok && check_retry_after_restart(check))
+    if (!check_schedule_next(check, result->ok)) {
+        check_set_pending(check);
         return;
-    check->restart_ns = 0;
+    }
     check->status = result->ok ? CHECK_SUCCESS : CHECK_FAILURE;
     check->warns = result->warns;
     check->status_code = result->code;
@@ -292,8 +298,6 @@ void check_set_result(const struct probe_result *result, void *arg)
         if (!check->since_ns)
             check->since_ns = now;
     }
-    env_timer(alloc->client->env, &check->timer, check->spec->interval.ns, check_run,
-              check);
     alloc_save_results(alloc, check->status != was || check->failures != failures);
     if (check_update_fault(check) || check->status != was)
         alloc_runner_note_checks(alloc);
@@ -477,8 +481,8 @@ static void check_repeat_for_task(struct services_check *check,
     const struct task_runner *only = check_task(check);
     struct nm_env *env = task->alloc->client->env;
 
-    if (check->registration->outside || (only && only != task) ||
-        check->status != CHECK_SUCCESS)
+    if ((check->registration->outside && catalog_runs_check(check)) ||
+        (only && only != task) || check->status != CHECK_SUCCESS)
         return;
     /* The results for a recovered task stay valid. */
     if (task->started_ns < NM_MAX(check->at_ns, task->alloc->check_results->loaded_ns))
@@ -570,17 +574,22 @@ void checks_start(struct services_registration *registration)
     }
 }
 
-void checks_keep_failures(struct services_registration *registration,
-                          const struct services_registration *old)
+void checks_keep_results(struct services_registration *registration,
+                         const struct services_registration *old)
 {
     for (size_t i = 0; i < NM_MIN(registration->checks_n, old->checks_n); i++) {
         struct services_check *check = &registration->checks[i];
         const struct services_check *previous = &old->checks[i];
 
-        if (!previous->fault || registration->outside || old->outside ||
+        if (registration->outside != old->outside || !nm_streq(check->id, previous->id))
+            continue;
+        if (old->outside && !catalog_runs_check(check))
+            check->kept_status = catalog_check_status(previous);
+        if (!previous->fault ||
             !nm_equal(&nm_service_check_schema, check->spec, previous->spec))
             continue;
         check->status = CHECK_FAILURE;
+        check->warns = previous->warns;
         check->status_code = previous->status_code;
         check->at_ns = previous->at_ns;
         free(check->output);

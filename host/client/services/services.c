@@ -252,11 +252,13 @@ static bool registration_is_healthy(const struct services_registration *registra
  * registration. A restarted task counts when its checks have a new result. */
 static bool registration_lacks_task(const struct services_registration *registration)
 {
+    if (registration->outside)
+        return false;
     for (size_t i = 0; i < registration->checks_n; i++)
         if (registration->checks[i].restart_ns &&
             registration->checks[i].status == CHECK_PENDING)
             return true;
-    return !registration->outside && !registration->services->task &&
+    return !registration->services->task &&
            nm_state_is(registration->services->alloc->status, NM_ALLOC_RUNNING) &&
            !registration_has_running_task(registration);
 }
@@ -727,7 +729,7 @@ services_replace(struct client_services *old, struct client_services *fresh, boo
 
             successor->is_healthy = old->list[i].is_healthy;
             checks_start(successor);
-            checks_keep_failures(successor, &old->list[i]);
+            checks_keep_results(successor, &old->list[i]);
         }
         if (!now && at_once)
             service_remove(&old->list[i]);

@@ -43,6 +43,7 @@ struct services_check {
     unsigned fault_count;   /* texts that `fault` has had since the check last passed */
     /* Monotonic time of a task's start that has outdated the last success, or 0. */
     int64_t restart_ns;
+    int64_t kept_status; /* in the external catalog before an update of the job, or 0 */
 };
 
 struct services_registration {
@@ -182,9 +183,10 @@ bool service_is_elsewhere(const struct client_services *services,
 
 /* Starts the checks, unless they already run. */
 void checks_start(struct services_registration *registration);
-/* Copies the failures of unchanged checks, so that an update does not end a fault. */
-void checks_keep_failures(struct services_registration *registration,
-                          const struct services_registration *old);
+/* Copies the failures of unchanged checks, so that an update does not end a fault.
+ * An external catalog also keeps the status of a check until its next result. */
+void checks_keep_results(struct services_registration *registration,
+                         const struct services_registration *old);
 void checks_stop(struct services_registration *registration);
 /* Repeats the checks of the group that have passed before this start of the task. */
 void checks_repeat_for_task(const struct task_runner *task);

@@ -4,7 +4,8 @@
 #include <arpa/inet.h>
 #include <time.h>
 
-#include "client/services/services.h"
+#include "client/services/catalog.h"
+#include "client/task/task.h"
 #include "world.h"
 
 #define ALLOC_1 "11111111-0000-4000-8000-000000000001"
@@ -246,6 +247,61 @@ static void checks_of_the_catalog_count(void **state)
     fake_catalog.omits_output = true;
     fake_catalog.check_status = NOMAD_CRITICAL;
     UNTIL(world, client_alloc(world->client, ALLOC_1)->service_fault);
+}
+
+static void check_report(struct alloc_runner *alloc, bool passes)
+{
+    check_set_result(&(struct probe_result){ .ok = passes, .output = "" },
+                     alloc->services->list->checks);
+}
+
+/* The check passes, but its next probe fails. */
+static struct alloc_runner *world_run_rare_check(struct world *world)
+{
+    struct alloc_runner *alloc;
+
+    world_start_client(world);
+    world_put_alloc(world, alloc_new_with_service(
+                               ",\"Checks\":[{\"Name\":\"c\",\"Type\":\"tcp\","
+                               "\"Interval\":3600000000000,\"Timeout\":1000000000}]"));
+    UNTIL(world, alloc_has_status(world, ALLOC_1, "running") && fake_service(WEB) &&
+                     nm_has_prefix(check_describe(world), "failure"));
+    alloc = client_alloc(world->client, ALLOC_1);
+    check_report(alloc, true);
+    UNTIL(world, fake_service(WEB)->status == NOMAD_PASSING);
+    return alloc;
+}
+
+static void update_keeps_the_status_in_the_catalog(void **state)
+{
+    struct alloc_runner *alloc = world_run_rare_check(*state);
+
+    alloc->services->canary = true; /* The update is then that of a promotion. */
+    alloc_services_replace(alloc);
+    assert_int_equal(catalog_status(alloc->services->list), NOMAD_PASSING);
+    check_report(alloc, false);
+    alloc->services->canary = true;
+    alloc_services_replace(alloc);
+    assert_non_null(alloc->services->list->checks->fault);
+}
+
+static void restart_of_a_task_ends_the_success_in_the_catalog(void **state)
+{
+    struct world *world = *state;
+    struct alloc_runner *alloc = world_run_rare_check(world);
+
+    assert_int_equal(task_runner_restart(alloc->tasks[0], "test", false, NM_UNREAD), 0);
+    UNTIL(world, fake_service(WEB)->status == NOMAD_CRITICAL);
+}
+
+static void list_does_not_discard_a_new_result(void **state)
+{
+    struct world *world = *state;
+    struct alloc_runner *alloc = world_run_rare_check(world);
+
+    alloc->services->list->outside->list_ns = 0;
+    check_report(alloc, false);
+    UNTIL(world, fake_service(WEB)->status == NOMAD_CRITICAL);
 }
 
 /* The provider of a service changes in a running job. The service stays registered with
@@ -620,6 +676,9 @@ int main(void)
         WORLD_TEST(services_are_registered_again_after_data_loss),
         WORLD_TEST(catalog_without_health_gets_passing_services_only),
         WORLD_TEST(checks_of_the_catalog_count),
+        WORLD_TEST(update_keeps_the_status_in_the_catalog),
+        WORLD_TEST(restart_of_a_task_ends_the_success_in_the_catalog),
+        WORLD_TEST(list_does_not_discard_a_new_result),
         WORLD_TEST(service_that_cannot_be_written_is_a_fault),
         WORLD_TEST(service_stays_registered_while_it_changes_the_provider),
         WORLD_TEST(rejected_service_is_reported_once),

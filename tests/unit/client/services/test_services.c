@@ -565,6 +565,23 @@ static void restarted_task_must_pass_the_checks_of_its_group(void **state)
     net_listener_free(listener);
 }
 
+static void failure_after_a_restart_is_a_fault_before_the_interval_ends(void **state)
+{
+    struct world *world = *state;
+    struct net_listener *listener = check_server_start(world);
+    struct task_runner *task = task_start_with_delay(
+        world, alloc_new_with_service(SLOW_CHECK, "", net_listener_port(listener)));
+
+    response_status = 503;
+    task_restart_now(task);
+    world_speed_up(world, 10);
+    UNTIL(world, task->alloc->service_fault);
+    response_status = 200;
+    UNTIL(world, !task->alloc->service_fault && group_instance_is_healthy(world));
+    assert_int_equal(fake_started, 2);
+    net_listener_free(listener);
+}
+
 static void check_of_two_tasks_passes_until_a_probe_fails(void **state)
 {
     struct world *world = *state;
@@ -860,6 +877,7 @@ int main(void)
         WORLD_TEST(check_path_and_headers_cannot_add_requests),
         WORLD_TEST(failing_check_restarts_the_task),
         WORLD_TEST(restarted_task_must_pass_the_checks_of_its_group),
+        WORLD_TEST(failure_after_a_restart_is_a_fault_before_the_interval_ends),
         WORLD_TEST(check_of_two_tasks_passes_until_a_probe_fails),
         WORLD_TEST(fault_outlasts_an_update_and_a_restart_of_the_agent),
         WORLD_TEST(command_waits_for_the_recovery_of_its_task),
