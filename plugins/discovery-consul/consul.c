@@ -284,6 +284,8 @@ int consul_call(struct nomad_instance *in, const struct consul_call *call, json_
 /* ---- attributes of the node -------------------------------------------------------- */
 static int consul_init(struct nomad_instance *in)
 {
+    struct consul_state *state = in->state;
+
     json_object_seed(0);
     for (uint32_t i = 0; cluster_at(in, i); i++) {
         const struct consul_cluster *cluster = cluster_at(in, i);
@@ -292,7 +294,17 @@ static int consul_init(struct nomad_instance *in)
             return nomad_fail(in, -EINVAL, "cluster \"%s\": auth must be user:password",
                               cluster->name);
     }
+    pthread_mutex_init(&state->lock, NULL);
+    state->definitions = json_object();
     return 0;
+}
+
+static void consul_fini(struct nomad_instance *in)
+{
+    struct consul_state *state = in->state;
+
+    json_decref(state->definitions);
+    pthread_mutex_destroy(&state->lock);
 }
 
 /* Reports "consul.version" for the default cluster, "consul.<name>.version" for others.
@@ -426,5 +438,5 @@ NOMAD_FACT("idle", "stop_if_undetected");
 NOMAD_FACT("environment", "CONSUL_");
 NOMAD_PLUGIN(DISCOVERY, "consul", "1.0.0", &discovery, .config = &settings_schema,
              .state_size = sizeof(struct consul_state), .init = consul_init,
-             .list_external = consul_list_external,
+             .fini = consul_fini, .list_external = consul_list_external,
              .remove_external = consul_remove_external);

@@ -5,6 +5,7 @@
 #define CONSUL_H
 
 #include <jansson.h>
+#include <pthread.h>
 
 #include "common/cloud/node_identity.h"
 #include "common/net/peer.h"
@@ -32,6 +33,8 @@ struct consul_state {
     bool agent_responded; /* a Consul agent has responded since the plugin started */
     /* one for each cluster, in the order of the settings */
     struct net_peer peers[CONSUL_PEERS];
+    pthread_mutex_t lock; /* protects `definitions` */
+    json_t *definitions;  /* service ID -> result of definition_new() */
 };
 extern const struct nomad_schema settings_schema;
 /* Returns the i-th cluster of the settings, or NULL. */
@@ -60,6 +63,18 @@ int consul_call(struct nomad_instance *in, const struct consul_call *call, json_
 bool consul_can_serve_others(void);
 /* Returns true if the last request of this thread has shown that ACLs are disabled. */
 bool consul_lacks_acl(void);
+
+/* definitions.c */
+/* Returns everything that a registration sends, except the results of checks. */
+json_t *definition_new(const struct consul_cluster *cluster, const char *ns,
+                       const char *token, const json_t *body);
+bool definition_is_registered(struct consul_state *state, const json_t *definition);
+/* Stores the definition of a service. NULL removes it. */
+void definition_set(struct consul_state *state, const char *id, json_t *definition_take);
+/* Removes the definitions that differ from the lists of the cluster's agent. */
+void definitions_remove_changed(struct consul_state *state,
+                                const struct consul_cluster *cluster,
+                                const json_t *services, const json_t *checks);
 
 /* external.c */
 int consul_list_external(struct nomad_instance *in, struct nomad_external_list *out);

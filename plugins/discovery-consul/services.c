@@ -19,6 +19,7 @@
 #define TASK "_nomad-task-"
 #define ALLOC_AT (sizeof TASK - 1)
 #define ALLOC_LEN 36
+#define MAINTENANCE "_service_maintenance:" /* prefix of the ID of a check */
 #define ORDINARY_ID_MAX 512 /* A proxy in front of Consul can refuse long URLs. */
 
 static const char *const words[] = { "", "passing", "warning", "critical" };
@@ -240,6 +241,33 @@ static int service_check_id(struct nomad_instance *in,
     return code == -EAGAIN ? code : 0;
 }
 
+/* Sends only the results of the checks if Consul has the same definition. */
+static int service_send(struct nomad_instance *in, const struct consul_cluster *cluster,
+                        const struct nomad_service *service, const char *token,
+                        json_t *body_take)
+{
+    const char *path = "agent/service/register?replace-existing-checks=true";
+    struct consul_call call = { cluster, "PUT", path, service->ns, body_take, token };
+    json_t *definition = NULL;
+    int r;
+
+    for (uint32_t i = 0; !definition && i < service->checks.n; i++)
+        if (check_is_run_by_host(service->checks.v[i]))
+            definition = definition_new(cluster, service->ns, token, body_take);
+    if (definition && definition_is_registered(in->state, definition) &&
+        service_send_checks(in, cluster, service, token) == 0) {
+        json_decref(definition);
+        json_decref(body_take);
+        return 0;
+    }
+    r = consul_call(in, &call, NULL);
+    definition_set(in->state, service->id, r == 0 ? definition : NULL);
+    if (r == 0)
+        return service_send_checks(in, cluster, service, token);
+    json_decref(definition);
+    return r;
+}
+
 static int service_register(struct nomad_instance *in,
                             const struct consul_cluster *cluster,
                             const struct nomad_service *service)
@@ -275,13 +303,7 @@ static int service_register(struct nomad_instance *in,
     }
     if (service->enable_tag_override)
         service_keep_tags(in, cluster, service, token, body);
-    r = consul_call(
-        in,
-        &(struct consul_call){ cluster, "PUT",
-                               "agent/service/register?replace-existing-checks=true",
-                               service->ns, body, token },
-        NULL);
-    return r == 0 ? service_send_checks(in, cluster, service, token) : r;
+    return service_send(in, cluster, service, token, body);
 }
 
 static int service_deregister(struct nomad_instance *in,
@@ -293,6 +315,7 @@ static int service_deregister(struct nomad_instance *in,
     char *path;
     int r;
 
+    definition_set(in->state, service->id, NULL);
     if (service_check_id(in, cluster, service, token) == -EINVAL)
         return 0; /* service_register() has refused it */
     path = text_url_format("agent/service/deregister/%s", service->id);
@@ -380,7 +403,7 @@ struct found_services {
 };
 
 /* Adds a check of the service or of its node. Checks of the node are not listed as the
- * service's own. */
+ * service's own. Nor is the maintenance mode, which the client would end as a change. */
 static void service_add_check(struct found_services *services, const json_t *k)
 {
     struct nomad_check *to = &services->checks[services->s.checks.n];
@@ -398,7 +421,7 @@ static void service_add_check(struct found_services *services, const json_t *k)
             to->status = i;
     services->s.status =
         services->s.status > to->status ? services->s.status : to->status;
-    if (*of)
+    if (*of && strncmp(to->id, MAINTENANCE, sizeof MAINTENANCE - 1) != 0)
         services->check_list[services->s.checks.n++] = to;
 }
 
@@ -488,6 +511,8 @@ int consul_list(struct nomad_instance *in, struct nomad_found *out)
         json_object_foreach (all, id, s)
             if (r == 0 && strcmp(json_text(s, "ID"), id) != 0)
                 r = peer_fail_format(in, "Consul");
+        if (r == 0)
+            definitions_remove_changed(in->state, cluster, all, checks);
         if (r == 0)
             json_object_foreach (all, id, s)
                 if (service_is_of_this_node(in, s))

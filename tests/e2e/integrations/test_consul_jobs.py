@@ -256,6 +256,29 @@ def test_script_checks():
     agent.close()
 
 
+def test_unchanged_service_is_not_registered_again():
+    """A registration would end the maintenance mode, and reset the counts of failures."""
+    consul = Consul().start()
+    agent = agent_start(consul)
+    script = 'check {\nname = "own"\ntype = "script"\ncommand = "/bin/date"\ninterval = "1s"\ntimeout = "30s"\n}\n'
+    job_submit(agent, 'script', task=WEB.replace('meta {', script + 'meta {'))
+    job_submit(agent, 'plain', task=WEB.replace('"web"', '"plain"'))
+    for name in 'web', 'plain':
+        consul.until(lambda n=name: service_passes(consul, n), 'a service that passes its checks')
+        consul.call('PUT', f'agent/service/maintenance/{consul.service_health(name)[0][0]["ID"]}?enable=true')
+
+    def checks(service):
+        return {c['Name']: c for c in consul.call('GET', 'agent/checks').values() if c['ServiceName'] == service}
+
+    outputs = set()
+    consul.until(lambda: outputs.add(checks('web')['own']['Output']) or len(outputs) > 5, 'more results')
+    for name in 'web', 'plain':
+        fail_unless('Service Maintenance Mode' in checks(name), f'checks: {checks(name)}')
+    consul.call('PUT', 'agent/check/deregister/' + checks('web')['page']['CheckID'])
+    consul.until(lambda: 'page' in checks('web'), 'the repair of the service')
+    agent.close()
+
+
 def test_services_of_other_plugin():
     """A job selects another discovery plugin, the template of the SDK, which writes healthy services into a hosts file."""
     job = JOB % {'name': 'j', 'group': WEB.replace('port =', 'provider = "template"\n      port =', 1), 'task': ''}
