@@ -165,30 +165,66 @@ static bool token_has_part(const struct store_iter *it, size_t part)
     return part == 0 || part >= it->n;
 }
 
+/* Appends a text to a token. Writes "%XX" for each byte that an HTTP header or its reader
+ * can change, and for each dot that would end the part. */
+static void token_encode_part(struct nm_buf *token, const char *text, bool is_last)
+{
+    for (; *text; text++) {
+        unsigned char byte = (unsigned char)*text;
+
+        if (byte <= ' ' || byte > '~' || byte == '%' || (byte == '.' && !is_last))
+            nm_buf_printf(token, "%%%02X", byte);
+        else
+            nm_buf_putc(token, byte);
+    }
+}
+
+/* Reverses token_encode_part() in place, and returns `part`. */
+static const char *token_decode_part(char *part)
+{
+    char *to = part;
+
+    for (const char *from = part; *from;) {
+        int high = *from == '%' ? nm_hex_digit_value(from[1]) : -1;
+        int low = high >= 0 ? nm_hex_digit_value(from[2]) : -1;
+
+        if (low < 0) {
+            *to++ = *from++;
+        } else {
+            *to++ = (char)(high << 4 | low);
+            from += 3;
+        }
+    }
+    *to = '\0';
+    return part;
+}
+
 char *store_iter_token(const struct store_iter *it, const void *row,
                        struct nm_arena *arena)
 {
     const struct store_index_def *definition = it->def;
     struct store_alloc key;
-    char *text = NULL;
+    struct nm_buf token = { 0 };
+    char *text;
 
     if (definition->table == STORE_ALLOCS) {
         alloc_key(row, &key);
         row = &key;
     }
     for (size_t i = 0; i < definition->n; i++) {
-        const char *dot = text ? "." : "";
-
         if (!token_has_part(it, i))
             continue;
+        if (i > 0)
+            nm_buf_putc(&token, '.');
         if (definition->part[i].kind == STORE_STR)
-            text = nm_arena_printf(arena, "%s%s%s", nm_s(text), dot,
-                                   nm_s(row_string_part(definition, i, row)));
+            token_encode_part(&token, nm_s(row_string_part(definition, i, row)),
+                              i + 1 == definition->n);
         else
-            text =
-                nm_arena_printf(arena, "%s%s%llu", nm_s(text), dot,
-                                (unsigned long long)row_number_part(definition, i, row));
+            nm_buf_printf(&token, "%llu",
+                          (unsigned long long)row_number_part(definition, i, row));
     }
+    text = nm_arena_str(arena, nm_buf_cstr(&token));
+    nm_buf_done(&token);
     return text;
 }
 
@@ -250,7 +286,7 @@ void store_iter_seek(struct store_iter *it, const char *token)
         if (dot)
             *dot = '\0';
         if (definition->part[i].kind == STORE_STR)
-            bound.part[i].s = p;
+            bound.part[i].s = token_decode_part(p);
         else if (nm_parse_u64(p, &bound.part[i].u) < 0)
             bound.part[i].u = UINT64_MAX; /* invalid token: after all rows */
         p = dot ? dot + 1 : NULL;

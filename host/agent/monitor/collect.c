@@ -85,16 +85,14 @@ bool summaries_measure(struct nm_env *env, struct store_iter it, bool without_di
     size_t group_count = 0;
 
     while ((summary = store_next(&it)) != NULL) {
-        const char *infix = without_dispatched ? child_find_infix(summary->job_id) : NULL;
-
         /* Skip the child jobs with one seek, because a parent can have a million of them.
          * Their IDs sort before "<parent>/dispatch.". */
-        if (infix) {
+        if (without_dispatched && child_find_infix(summary->job_id)) {
+            const char *token = store_iter_token(&it, summary, arena);
+            int length = (int)(strchr(child_find_infix(token), '-') - token);
+
             it = first;
-            store_iter_seek(&it,
-                            nm_arena_printf(arena, "%s.%.*s.", summary->namespace,
-                                            (int)(strchr(infix, '-') - summary->job_id),
-                                            summary->job_id));
+            store_iter_seek(&it, nm_arena_printf(arena, "%.*s.", length, token));
             continue;
         }
         for (uint32_t i = 0; i < summary->summary.n; i++) {

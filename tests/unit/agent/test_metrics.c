@@ -236,7 +236,8 @@ static void unchanged_summaries_are_skipped(void **state)
 static void summaries_of_children_are_skipped(void **state)
 {
     static const char *const ids[] = { "a.b",   "a.b/dispatch-1", "a.b/dispatch-2",
-                                       "a.b/e", "a.b/periodic-1", "c" };
+                                       "a.b/e", "a.b/periodic-1", "b%01/dispatch-1",
+                                       "c" };
     struct store *st = store_new();
     size_t gauges = 0;
     struct nm_env counting = {
