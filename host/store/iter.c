@@ -261,12 +261,12 @@ static int bound_compare(const struct iter_bound *bound, const void *item)
 static bool row_is_before_bound(const void *item, void *arg)
 {
     struct iter_bound *bound = arg;
-    struct store_iter *it = (struct store_iter *)(uintptr_t)bound->it;
-    int c = bound_compare(bound, item);
+    int c = iter_compare_range(bound->it, item);
 
-    if (it->reverse)
-        return c <= 0 && row_is_before_range(item, it);
-    return c < 0 || row_is_before_range(item, it);
+    /* A token omits parts of the key, so it can order only the rows of its query. */
+    if (c == 0)
+        c = bound_compare(bound, item);
+    return bound->it->reverse ? c <= 0 : c < 0;
 }
 
 void store_iter_seek(struct store_iter *it, const char *token)

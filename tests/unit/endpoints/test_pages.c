@@ -166,6 +166,25 @@ static void each_row_is_returned_once(void **state)
     }
 }
 
+/* The IDs of the neighbors in the index are in the opposite order of their names. */
+static void other_services_do_not_end_a_list(void **state)
+{
+    static const char *const forms[] = {
+        "{\"ID\":\"z%s\",\"ServiceName\":\"a\"," NAMESPACE_MEMBER INDEX_MEMBERS "}",
+        "{\"ID\":\"-%s\",\"ServiceName\":\"y\"," NAMESPACE_MEMBER INDEX_MEMBERS "}",
+        "{\"ID\":\"+%s\",\"ServiceName\":\"z\"," NAMESPACE_MEMBER INDEX_MEMBERS "}",
+    };
+    struct list other = { .table = STORE_SERVICES,
+                          .row = &nm_service_registration_schema };
+
+    for (size_t k = 0; k < NM_COUNT(forms); k++) {
+        other.form = forms[k];
+        for (int i = 0; i < ROWS; i++)
+            list_put_row(*state, &other, i);
+    }
+    each_row_is_returned_once(state);
+}
+
 static void prefix_applies_in_all_namespaces(void **state)
 {
     static const enum rpc_method_id asked[] = { RPC_job_list, RPC_variables_list };
@@ -232,6 +251,7 @@ static void server_stops_during_a_long_list(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = { WORLD_TEST(each_row_is_returned_once),
+                                        WORLD_TEST(other_services_do_not_end_a_list),
                                         WORLD_TEST(prefix_applies_in_all_namespaces),
                                         WORLD_TEST(long_list_is_read_in_time_slices),
                                         WORLD_TEST(server_stops_during_a_long_list) };
