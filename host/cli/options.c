@@ -344,7 +344,8 @@ void cli_print_next_page(struct cli *cli)
                 nm_buf_puts(&buffer, "=false");
         }
     }
-    nm_buf_printf(&buffer, " -page-token %s", cli->next_token);
+    nm_buf_puts(&buffer, " -page-token ");
+    put_word(&buffer, cli->next_token);
     for (int i = 0; i < cli->args_n; i++) {
         nm_buf_putc(&buffer, ' ');
         put_word(&buffer, cli->args[i]);

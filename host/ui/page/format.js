@@ -202,3 +202,7 @@ const TRIGGERS = {
 };
 
 export const describeTrigger = (evaluation) => TRIGGERS[evaluation.TriggeredBy] || evaluation.TriggeredBy;
+
+// Quotes a name for a command that the reader can paste into a shell.
+export const quoteForShell = (word) =>
+  (/^[\w./:-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);

@@ -102,7 +102,7 @@ export function findTaskFailure(alloc) {
 function variableRemedy(text, current) {
   const [, path, ns, denied] = /nomad\.var\.block\(([^@)]*)@?([^.)]*)[^)]*\)( \(Permission denied)?/.exec(text) || [];
   if (!path) return null;
-  if (denied) return ['The job has no right to read it: ', h('code', {}, `nomad job status ${current}`), ' prints the command that gives it. '];
+  if (denied) return ['The job has no right to read it: ', h('code', {}, `nomad job status ${format.quoteForShell(current)}`), ' prints the command that gives it. '];
   if (!isAllowed('WRITE_VARIABLE', ns, { prefix: path })) return null;
   return [link(`/ui/variables/new?path=${encodeURIComponent(path)}&ns=${encodeURIComponent(ns || 'default')}`, 'Make this variable'), ' · '];
 }

@@ -143,7 +143,7 @@ const pluginTable = (plugins) => table('CSI plugins', [
   ['Plugin', (plugin) => plugin.ID, 'name'],
   ['Nodes', (plugin) => statusMark(healthState(plugin.NodesHealthy, plugin.NodesExpected))],
   ['Controllers', (plugin) => (plugin.ControllerRequired ? statusMark(healthState(plugin.ControllersHealthy, plugin.ControllersExpected)) : 'not required'), 'wide'],
-  ['Remedy', (plugin) => (isPluginHealthy(plugin) ? '' : [h('code', {}, `nomad plugin status ${plugin.ID}`), ' prints the reason.']), 'text'],
+  ['Remedy', (plugin) => (isPluginHealthy(plugin) ? '' : [h('code', {}, `nomad plugin status ${format.quoteForShell(plugin.ID)}`), ' prints the reason.']), 'text'],
 ], format.attentionFirst(plugins, (plugin) => [isPluginHealthy(plugin) ? 'good' : 'bad']), (plugin) => plugin.ID);
 
 // Returns one of the lists. Each needs a right of its own, so an error does not hide the others.
