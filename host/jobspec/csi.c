@@ -9,6 +9,8 @@
 
 #include "model/model.h"
 
+#define VOLUME_ID_BYTES_MAX 2048
+
 void jobspec_csi_with_plugin(struct nm_csi_volume *volume,
                              const struct nm_csi_plugin *plugin, struct nm_arena *arena)
 {
@@ -177,11 +179,15 @@ int jobspec_csi_volume_check(const struct nm_csi_volume *volume, struct nm_arena
                              struct nm_error *error)
 {
     const struct nm_csi_topology_request *request = volume->requested_topologies;
+    size_t id_length = strlen(nm_s(volume->id));
     const struct {
         bool wrong;
         const char *text;
     } rows[] = {
         { nm_empty(volume->id), "missing volume id" },
+        /* The operator must be able to copy the ID from a list into a URL. */
+        { id_length > VOLUME_ID_BYTES_MAX, "volume id is longer than 2048 bytes" },
+        { !nm_utf8_valid(nm_s(volume->id), id_length), "volume id is not valid UTF-8" },
         { nm_empty(volume->plugin_id), "missing plugin id" },
         { nm_empty(volume->namespace), "missing namespace" },
         { !nm_empty(volume->snapshot_id) && !nm_empty(volume->clone_id),
