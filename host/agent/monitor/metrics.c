@@ -153,20 +153,32 @@ static void labels_copy(nomad_map *to, const char *const *l, uint32_t count)
     }
 }
 
+/* Returns the time after which a gauge that was not recorded is removed. A gauge must
+ * last until the next collection, because each gap resets the alerts of Prometheus. */
+static int64_t metrics_get_gauge_idle_max(const struct agent_metrics *metrics)
+{
+    int64_t collection_ns;
+
+    if (nm_duration_parse(metrics->filter->collection_interval, &collection_ns) < 0)
+        collection_ns = 0;
+    return 2 * NM_MAX(metrics->interval_ns, collection_ns);
+}
+
 /* Starts a new interval if the current one is over. Counters and gauges keep their
  * values. */
 static void metrics_start_interval(struct agent_metrics *metrics, int64_t now)
 {
     struct nm_map *next;
+    int64_t gauge_idle_max;
 
     if (now - metrics->now.start < metrics->interval_ns)
         return;
+    gauge_idle_max = metrics_get_gauge_idle_max(metrics);
     next = nm_map_new();
     for (struct nm_map_iter it = { 0 }; nm_map_next(metrics->now.entries, &it);) {
         struct metrics_entry *old = it.val, *entry;
         const char *l[2 * LABELS_MAX];
-        if (now - old->set_at >
-            (old->type == NM_GAUGE ? 2 * metrics->interval_ns : ENTRY_IDLE_MAX))
+        if (now - old->set_at > (old->type == NM_GAUGE ? gauge_idle_max : ENTRY_IDLE_MAX))
             continue;
         entry = nm_alloc(sizeof *entry);
         entry->type = old->type;

@@ -167,6 +167,25 @@ static void stale_gauge_is_removed(void **state)
     nm_arena_free(arena);
 }
 
+static void gauge_lasts_until_the_next_collection(void **state)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct nm_agent_config *cfg = hcl_agent_config_default(false, arena);
+    struct agent_metrics *metrics = metrics_new_default(arena);
+    struct nomad_metrics_set set;
+
+    (void)state;
+    cfg->telemetry->collection_interval = "1m";
+    metrics_filter(metrics, cfg->telemetry);
+    metrics_record(NM_M_JOB_HEALTH, NULL, NULL, 3, metrics);
+    for (int seconds = 10; seconds <= 130; seconds += 10) {
+        clock_ns += 10 * NM_SECOND;
+        metrics_set(metrics, true, arena, &set);
+        assert_int_equal(set.n, seconds <= 120);
+    }
+    metrics_free(metrics);
+}
+
 static void gauge_count(struct nm_env *e, int metric, const char *part,
                         const char *const *labels, double value)
 {
@@ -262,6 +281,7 @@ int main(void)
         cmocka_unit_test(longest_prefix_filter_wins),
         cmocka_unit_test(exporters_get_sums_since_the_start),
         cmocka_unit_test(process_metrics_are_for_prometheus_only),
+        cmocka_unit_test(gauge_lasts_until_the_next_collection),
         cmocka_unit_test(stale_gauge_is_removed),
         cmocka_unit_test(number_of_summary_gauges_is_limited),
     };
