@@ -56,6 +56,9 @@ struct top {
     bool awaits_health;    /* a blocking query for `ailing` is running */
     uint64_t health_index; /* of its last answer; 0 after an error */
     int64_t health_due_ns; /* earliest start of the next one; monotonic */
+    bool has_more_ailing;  /* `ailing` is only the first page */
+    /* The message for a query that has failed or is overdue, or "". */
+    char health_error[256];
     struct nm_arena *text;
     struct top_row **sorted; /* filtered and sorted rows of the view */
     size_t n;

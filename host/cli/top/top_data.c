@@ -17,7 +17,10 @@
 #define STALE (15 * NM_SECOND)
 #define AGAIN (5 * NM_SECOND)
 #define HEALTH_PAUSE_NS NM_SECOND
+#define HEALTH_OVERDUE_NS (9 * NM_SECOND) /* after the pause; a query blocks for 5 s */
 #define AT_ONCE 8
+/* Of AT_ONCE connections, the events, a log and the health need one each. */
+#define USAGE_AT_ONCE (AT_ONCE - 3)
 #define LIVE                                                                             \
     "ClientStatus%20%3D%3D%20%22running%22%20or%20ClientStatus%20%3D%3D%20%22pending%"   \
     "22%20or%20ClientStatus%20%3D%3D%20%22unknown%22"
@@ -285,6 +288,13 @@ static void top_on_count(struct cli *cli, int result, const json_t *answer, void
         top->blocked = (uint64_t)json_int(answer, "Count");
 }
 
+static void health_set_unknown(struct top *top, const char *cause)
+{
+    top->knows_health = false;
+    snprintf(top->health_error, sizeof top->health_error,
+             "The health of the jobs is unknown: %.200s", cause);
+}
+
 static void top_on_health(struct cli *cli, int result, const json_t *answer, void *arg)
 {
     struct top *top = arg;
@@ -293,6 +303,10 @@ static void top_on_health(struct cli *cli, int result, const json_t *answer, voi
     top->ailing = json_is_array(answer) ? json_deep_copy(answer) : json_array();
     /* The index is 1 until the servers have judged a job. */
     top->knows_health = result == 0 && !*cli->next_token && cli->index > 1;
+    top->has_more_ailing = result == 0 && *cli->next_token;
+    *top->health_error = '\0';
+    if (result < 0 && cli->status != 404) /* HashiCorp's agents have no health */
+        health_set_unknown(top, cli->err.what);
     top->awaits_health = false;
     top->health_index = result == 0 ? cli->index : 0;
     if (result < 0)
@@ -404,13 +418,15 @@ void top_send_requests(struct top *top, int64_t now, size_t seen)
     }
     if (!top->awaits_health && now >= top->health_due_ns)
         health_request(top, now);
+    if (top->awaits_health && now - top->health_due_ns > HEALTH_OVERDUE_NS)
+        health_set_unknown(top, "the agent does not answer");
     if (top->job && now - top->failed_at > AGAIN)
         failed_allocs_request(top, now);
     /* A silent node blocks these requests, so one connection stays free for the health.
      */
     for (size_t i = top->from;
          top->view != TOP_JOBS && i < top->n && i < top->from + seen &&
-         cli_pool_count_pending(top->pool) - top->awaits_health < AT_ONCE - 1;
+         cli_pool_count_pending(top->pool) - top->awaits_health < USAGE_AT_ONCE;
          i++)
         if (row_is_due(top->sorted[i], now, FRESH))
             usage_request(top, view, top->sorted[i], now);

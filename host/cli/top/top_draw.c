@@ -281,6 +281,8 @@ static void head_draw(const struct top *top, int cols, struct nm_buf *out)
         count_draw(&line, nm_map_count(top->rows[v]), things[v], v ? ", " : "");
     if (waiting)
         nm_buf_printf(&line, ", %zu pending", waiting);
+    if (top->has_more_ailing)
+        nm_buf_puts(&line, "; health incomplete");
     health_count_draw(top, "down", &line);
     health_count_draw(top, "degraded", &line);
     if (top->blocked) {
@@ -334,9 +336,9 @@ static void foot_draw(const struct top *top, int cols, const char *typing,
     } else if (*top->notice) {
         nm_buf_puts(out, "\033[1m");
         tty_append_text(out, top->notice, cols);
-    } else if (*top->error) {
+    } else if (*top->error || *top->health_error) {
         nm_buf_puts(out, "\033[31m");
-        tty_append_text(out, top->error, cols);
+        tty_append_text(out, *top->error ? top->error : top->health_error, cols);
     } else if (top->view == TOP_JOBS && top->cursor < top->n &&
                top->sorted[top->cursor]->reason) {
         tty_append_text(out, top->sorted[top->cursor]->reason, cols);

@@ -9,6 +9,7 @@ import signal
 import struct
 import subprocess
 import termios
+import threading
 import time
 
 import pytest
@@ -249,6 +250,55 @@ def test_output_without_terminal():
         raise Failure('the list of nodes does not contain the node')
     agent.cli('top', '-sort', 'colour', code=1)
     agent.close()
+
+
+class FaultyAgent(Large):
+    """A simulated agent whose nodes are silent. `fault` selects its answer about the health of jobs."""
+
+    def __init__(self):
+        self.fault, self.health_count, self.ended = None, 0, threading.Event()
+        super().__init__(70)
+
+    def answer_request(self, h):
+        is_health = h.path.startswith('/v1/jobs/health')
+        self.health_count += is_health
+        if '/stats' in h.path or (is_health and self.fault == 'silence'):
+            self.ended.wait()
+        if is_health and self.fault == 'error':
+            return h.send_error(500)
+        if is_health:
+            self.ready.pop(h.path, None)
+        return super().answer_request(h)
+
+    def find_answer(self, path, query):
+        if path == '/v1/jobs/health' and self.fault == 'pages':
+            return [], 'more'
+        if path == '/v1/jobs/health' and self.fault == 'nodes' and self.health_count > 3:
+            return [{'Namespace': 'default', 'JobID': 'job-1', 'State': 'down'}], ''
+        return super().find_answer(path, query)
+
+
+@pytest.mark.parametrize('fault, text', [('silence', 'health of the jobs is unknown: the agent does not answer'),
+                                         ('error', 'health of the jobs is unknown: .*500'),
+                                         ('pages', 'health incomplete'), ('nodes', '1 down')])
+def test_health_is_current_or_marked(fault, text):
+    agent = FaultyAgent()
+    t = Terminal([PROGRAM, 'top', 'allocations' if fault == 'nodes' else 'jobs'], {'NOMAD_ADDR': agent.addr})
+    try:
+        t.wait_for_row('70 allocations' if fault == 'nodes' else 'job-1 .* healthy')
+        agent.fault = fault
+        t.wait_for_row(text, timeout=30)
+        if fault != 'nodes':
+            t.wait_for_row('job-1 .* running')
+        if fault == 'silence':
+            agent.ended.set()
+            t.wait_for_row('job-1 .* healthy')
+            t.wait_for_row('q quit')
+    finally:
+        agent.ended.set()
+        t.send_keys('q')
+        t.expect_end(0, 'q')
+        agent.close()
 
 
 @pytest.mark.alone
