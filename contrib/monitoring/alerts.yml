@@ -123,21 +123,21 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The job {{ $labels.exported_job }} is down
-          description: '"nomad job status {{ $labels.exported_job }}" prints the reason.'
+          description: '"nomad job status -namespace {{ $labels.namespace }} {{ $labels.exported_job }}" prints the reason.'
       - alert: NomadJobDegraded
         expr: max by (job, namespace, exported_job) (nomad_nomad_job_health) >= 2
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: The job {{ $labels.exported_job }} is degraded or down
-          description: '"nomad job status {{ $labels.exported_job }}" prints the reason.'
+          description: '"nomad job status -namespace {{ $labels.namespace }} {{ $labels.exported_job }}" prints the reason.'
       - alert: NomadJobNotPlaced
         expr: max by (job, namespace, exported_job, task_group) (nomad_nomad_job_summary_queued) > 0
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: '{{ $value }} of {{ $labels.exported_job }} ({{ $labels.task_group }}) found no node'
-          description: '"nomad job status {{ $labels.exported_job }}" says what is missing.'
+          description: '"nomad job status -namespace {{ $labels.namespace }} {{ $labels.exported_job }}" says what is missing.'
       - alert: NomadJobFails
         expr: >
           max by (job, namespace, exported_job, task_group) (
@@ -146,13 +146,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Allocations of {{ $labels.exported_job }} ({{ $labels.task_group }}) failed
-          description: '"nomad job status {{ $labels.exported_job }}" names them, "nomad alloc status" the reason.'
+          description: '"nomad job status -namespace {{ $labels.namespace }} {{ $labels.exported_job }}" names them, "nomad alloc status" the reason.'
       - alert: NomadTaskRestarts
         expr: sum by (job, namespace, exported_job, task) (increase(nomad_client_allocs_restart[10m])) > 2
         labels: {severity: warning}
         annotations:
           summary: The task {{ $labels.task }} of {{ $labels.exported_job }} ends again and again
-          description: '"nomad alloc logs -stderr -job {{ $labels.exported_job }}" shows its last words.'
+          description: '"nomad alloc logs -namespace {{ $labels.namespace }} -stderr -job {{ $labels.exported_job }}" shows its last words.'
       - alert: NomadTaskOutOfMemory
         expr: >
           increase(nomad_client_allocs_oom_killed[10m]) > 0

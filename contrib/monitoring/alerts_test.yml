@@ -54,7 +54,7 @@ tests:
           - exp_labels: {severity: warning, job: nomad, namespace: default, exported_job: web, task_group: www}
             exp_annotations:
               summary: 3 of web (www) found no node
-              description: '"nomad job status web" says what is missing.'
+              description: '"nomad job status -namespace default web" says what is missing.'
 
   - name: one restart is nothing, many are
     interval: 30s
@@ -69,7 +69,7 @@ tests:
           - exp_labels: {severity: warning, job: nomad, namespace: default, exported_job: web, task: www}
             exp_annotations:
               summary: The task www of web ends again and again
-              description: '"nomad alloc logs -stderr -job web" shows its last words.'
+              description: '"nomad alloc logs -namespace default -stderr -job web" shows its last words.'
       - {eval_time: 16m, alertname: NomadPluginRestarts}
 
   - name: certificates expire, and clocks differ
@@ -117,11 +117,11 @@ tests:
           - exp_labels: {severity: critical, job: nomad, namespace: default, exported_job: shop}
             exp_annotations:
               summary: The job shop is down
-              description: '"nomad job status shop" prints the reason.'
+              description: '"nomad job status -namespace default shop" prints the reason.'
       - eval_time: 8m
         alertname: NomadJobDegraded
         exp_alerts:
           - exp_labels: {severity: warning, job: nomad, namespace: default, exported_job: shop}
             exp_annotations:
               summary: The job shop is degraded or down
-              description: '"nomad job status shop" prints the reason.'
+              description: '"nomad job status -namespace default shop" prints the reason.'
