@@ -487,11 +487,13 @@ static void check_repeat_for_task(struct services_check *check,
     /* The results for a recovered task stay valid. */
     if (task->started_ns < NM_MAX(check->at_ns, task->alloc->check_results->loaded_ns))
         return;
-    check_cancel(check);
     check->restart_ns = env_mono(env);
     /* If another task can be the one that answers, only a failure ends the success. */
     if (only || task_is_only_running_main(task))
         check_set_pending(check);
+    else if (check->probe)
+        return; /* Otherwise a crash loop could cancel each probe before its timeout. */
+    check_cancel(check);
     env_timer(env, &check->timer, 0, check_run, check);
 }
 

@@ -235,6 +235,8 @@ static void check_server_on_request(struct net_conn *conn, struct nm_buf *in, vo
              (int)strcspn(nm_buf_cstr(in), "\r"), nm_buf_cstr(in));
     nm_buf_drop(in, in->n);
     request_count++;
+    if (!response_status) /* The server hangs. */
+        return;
     if (strstr(last_request, " /hints ")) {
         static const char hints[] = "HTTP/1.1 103 Early Hints\r\n\r\n";
 
@@ -582,10 +584,10 @@ static void failure_after_a_restart_is_a_fault_before_the_interval_ends(void **s
     net_listener_free(listener);
 }
 
-static void check_of_two_tasks_passes_until_a_probe_fails(void **state)
+/* Returns the first of two tasks when the check of their group passes. */
+static struct task_runner *world_run_two_tasks(struct world *world,
+                                               struct net_listener *listener)
 {
-    struct world *world = *state;
-    struct net_listener *listener = check_server_start(world);
     struct nm_alloc *alloc = alloc_new(
         ALLOC_1, "service",
         "{\"Name\":\"g\",\"Services\":[{\"Name\":\"web\",\"PortLabel\":\"http\","
@@ -600,6 +602,33 @@ static void check_of_two_tasks_passes_until_a_probe_fails(void **state)
     check = task->alloc->services->list->checks;
     UNTIL(world, task->st == TASK_RUNNING && task->alloc->tasks[1]->st == TASK_RUNNING &&
                      check->status == CHECK_SUCCESS);
+    return task;
+}
+
+static void restarts_of_another_task_do_not_postpone_a_timeout(void **state)
+{
+    struct world *world = *state;
+    struct net_listener *listener = check_server_start(world);
+    struct task_runner *task = world_run_two_tasks(world, listener);
+    const struct services_check *check = task->alloc->services->list->checks;
+
+    UNTIL(world, !check->restart_ns);
+    response_status = request_count = 0;
+    task_restart_now(task);
+    UNTIL(world, request_count == 1);
+    task->started_ns = env_now(world->env);
+    checks_repeat_for_task(task);
+    net_listener_free(listener);
+    assert_non_null(check->probe);
+}
+
+static void check_of_two_tasks_passes_until_a_probe_fails(void **state)
+{
+    struct world *world = *state;
+    struct net_listener *listener = check_server_start(world);
+    struct task_runner *task = world_run_two_tasks(world, listener);
+    const struct services_check *check = task->alloc->services->list->checks;
+
     task_restart_now(task);
     UNTIL(world, fake_started == 3 && task->st == TASK_RUNNING);
     assert_int_equal(check->status, CHECK_SUCCESS);
@@ -878,6 +907,7 @@ int main(void)
         WORLD_TEST(failing_check_restarts_the_task),
         WORLD_TEST(restarted_task_must_pass_the_checks_of_its_group),
         WORLD_TEST(failure_after_a_restart_is_a_fault_before_the_interval_ends),
+        WORLD_TEST(restarts_of_another_task_do_not_postpone_a_timeout),
         WORLD_TEST(check_of_two_tasks_passes_until_a_probe_fails),
         WORLD_TEST(fault_outlasts_an_update_and_a_restart_of_the_agent),
         WORLD_TEST(command_waits_for_the_recovery_of_its_task),
