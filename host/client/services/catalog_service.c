@@ -59,6 +59,26 @@ int64_t catalog_status(const struct services_registration *registration)
     return worst;
 }
 
+/* Returns the output as valid UTF-8, because a catalog would otherwise lose the result.
+ * The output can be binary, or truncated in the middle of a character. */
+static const char *check_format_output(const struct services_check *check,
+                                       struct nm_arena *arena)
+{
+    size_t length = strlen(nm_s(check->output));
+    char *text = NM_GET_N(arena, length + 1, char);
+
+    memcpy(text, nm_s(check->output), length + 1);
+    for (size_t at = 0; at < length;) {
+        uint32_t code;
+        size_t size = nm_utf8_next(text + at, length - at, &code);
+
+        if (!size)
+            text[at++] = '?';
+        at += size;
+    }
+    return text;
+}
+
 static struct nomad_check *catalog_new_check(struct services_check *check,
                                              struct nm_arena *arena)
 {
@@ -77,7 +97,7 @@ static struct nomad_check *catalog_new_check(struct services_check *check,
         .type = catalog_is_denied_check(check) ? "ttl"
                                                : nm_arena_str(arena, service_check->type),
         .status = catalog_check_status(check),
-        .output = nm_arena_str(arena, nm_s(check->output)),
+        .output = check_format_output(check, arena),
         .address = task_env_host_port(arena, ip, port),
         .protocol = nm_arena_str(arena, nm_s(service_check->protocol)),
         .method = nm_arena_str(arena, nm_s(service_check->method)),

@@ -294,6 +294,18 @@ static void restart_of_a_task_ends_the_success_in_the_catalog(void **state)
     UNTIL(world, fake_service(WEB)->status == NOMAD_CRITICAL);
 }
 
+static void catalog_receives_valid_text_as_output(void **state)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    struct alloc_runner *alloc = world_run_rare_check(*state);
+    const struct probe_result result = { .ok = true, .output = "\xff \xc3\xa9 \xc3" };
+    const struct nomad_check *sent;
+
+    check_set_result(&result, alloc->services->list->checks);
+    sent = catalog_service(alloc->services->list, arena)->checks.v[0];
+    assert_string_equal(sent->output, "? \xc3\xa9 ?");
+}
+
 static void list_does_not_discard_a_new_result(void **state)
 {
     struct world *world = *state;
@@ -678,6 +690,7 @@ int main(void)
         WORLD_TEST(checks_of_the_catalog_count),
         WORLD_TEST(update_keeps_the_status_in_the_catalog),
         WORLD_TEST(restart_of_a_task_ends_the_success_in_the_catalog),
+        WORLD_TEST(catalog_receives_valid_text_as_output),
         WORLD_TEST(list_does_not_discard_a_new_result),
         WORLD_TEST(service_that_cannot_be_written_is_a_fault),
         WORLD_TEST(service_stays_registered_while_it_changes_the_provider),
