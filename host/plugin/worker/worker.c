@@ -26,21 +26,25 @@ static void worker_write(struct worker *worker, const struct nm_buf *buffer)
     pthread_mutex_unlock(&worker->out_lock);
 }
 
-void worker_send(struct worker *worker, enum pw_type type, uint64_t id,
+bool worker_send(struct worker *worker, enum pw_type type, uint64_t id,
                  const struct nomad_schema *schema, const void *obj)
 {
+    static const struct pw_error too_large = {
+        -EMSGSIZE, "", "the response is larger than the limit for messages"
+    };
     struct nm_buf buffer = { 0 };
+    bool fits;
 
     pw_frame(&buffer, type, id, schema, obj);
-    if (buffer.n > PW_FRAME_MAX) {
+    fits = buffer.n <= PW_FRAME_MAX;
+    if (!fits)
         nm_buf_clear(&buffer);
-        pw_frame(
-            &buffer, PW_FAILED, id, &pw_error_schema,
-            &(struct pw_error){ -EMSGSIZE, "",
-                                "the response is larger than the limit for messages" });
-    }
+    /* The agent would mistake the ID of any other message for that of its own call. */
+    if (!fits && (type == PW_REPLY || type == PW_FAILED))
+        pw_frame(&buffer, PW_FAILED, id, &pw_error_schema, &too_large);
     worker_write(worker, &buffer);
     nm_buf_done(&buffer);
+    return fits;
 }
 
 void worker_send_bytes(struct worker *worker, enum pw_type type, uint64_t id, int first,
@@ -72,6 +76,7 @@ int worker_call_agent(struct worker *worker, enum pw_type type,
 {
     struct agent_call call = { 0 }, **at;
     struct nm_error error = { 0 };
+    bool is_sent;
     int r;
 
     pthread_cond_init(&call.answered, NULL);
@@ -80,15 +85,18 @@ int worker_call_agent(struct worker *worker, enum pw_type type,
     call.next = worker->calls;
     worker->calls = &call;
     pthread_mutex_unlock(&worker->lock);
-    worker_send(worker, type, call.id, schema, obj);
+    is_sent = worker_send(worker, type, call.id, schema, obj);
     pthread_mutex_lock(&worker->lock);
-    while (!call.done && !worker->broken)
+    while (is_sent && !call.done && !worker->broken)
         pthread_cond_wait(&call.answered, &worker->lock);
     for (at = &worker->calls; *at != &call; at = &(*at)->next)
         ;
     *at = call.next;
     pthread_mutex_unlock(&worker->lock);
     pthread_cond_destroy(&call.answered);
+    if (!is_sent)
+        return reason_set(-EMSGSIZE, "the plugin's request to the agent is too large: "
+                                     "shorten the texts in the job");
     r = call.done ? call.code : -EPIPE;
     if (r < 0)
         reason_set(r, call.what ? call.what : "the agent has exited");

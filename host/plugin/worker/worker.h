@@ -256,7 +256,9 @@ void driver_host_fill(struct worker *worker);
 bool worker_task_has_replaced_mount(const struct worker_task *task);
 
 /* worker.c */
-void worker_send(struct worker *worker, enum pw_type type, uint64_t id,
+/* Returns false if the message is too large. An error then replaces a response, and other
+ * messages are dropped. */
+bool worker_send(struct worker *worker, enum pw_type type, uint64_t id,
                  const struct nomad_schema *schema, const void *obj);
 void worker_send_bytes(struct worker *worker, enum pw_type type, uint64_t id, int first,
                        const void *data, size_t size);

@@ -6,6 +6,7 @@
 
 #include "base/clock.h"
 #include "executor/state.h"
+#include "plugin/protocol.h"
 #include "plugin_tasks.h"
 
 #include "../as_root.h"
@@ -417,6 +418,31 @@ static void starts_survive_killed_helper_processes(void **state)
     nm_arena_free(arena);
 }
 
+/* The task fits into a message to the driver. The driver's request for the process does
+ * not fit, because each `false` becomes a text. */
+static void huge_request_of_a_driver_fails_only_its_task(void **state)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
+    const size_t length = PW_FRAME_MAX - 8000;
+    struct nm_buf json = { 0 };
+    struct world world;
+
+    (void)state;
+    world_init_drivers(&world, "{\"enabled\":true}", NULL, arena);
+    nm_buf_puts(&json, "{\"command\":\"/bin/true\",\"args\":[");
+    for (int i = 0; i < 4000; i++)
+        nm_buf_puts(&json, "false,");
+    nm_buf_putc(&json, '"');
+    nm_buf_reserve(&json, length);
+    memset(json.p + json.n, 'a', length);
+    json.n += length;
+    nm_buf_puts(&json, "\"]}");
+    check_start_fails(&world, "raw_exec", nm_buf_cstr(&json), "request to the agent");
+    nm_buf_done(&json);
+    assert_int_equal(task_run(&world, "raw_exec", "{\"command\":\"/bin/true\"}").code, 0);
+    world_done(&world);
+}
+
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
@@ -429,6 +455,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(as_root_isolated_task_can_be_controlled),
         cmocka_unit_test(end_of_the_supervisor_ends_the_task),
         cmocka_unit_test(starts_survive_killed_helper_processes),
+        cmocka_unit_test(huge_request_of_a_driver_fails_only_its_task),
     };
 
     cases_select(argc, argv);
