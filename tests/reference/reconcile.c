@@ -181,6 +181,18 @@ static void pass_classify_failed(struct pass *pass, const struct nm_alloc *alloc
         allocs_add(&pass->later, alloc);
 }
 
+/* Returns true if batch work beyond the count would have to start again. */
+static bool pass_drops_item(const struct pass *pass, const struct nm_alloc *alloc,
+                            bool is_lost)
+{
+    const struct nm_task_group *own = job_find_group(alloc->job, alloc->task_group);
+
+    if (alloc_index(alloc) < pass->group->count)
+        return false;
+    return group_needs_restart(own, pass->group) ||
+           (is_lost && alloc_index(alloc) < own->count);
+}
+
 static void pass_classify(struct pass *pass, const struct nm_alloc *alloc)
 {
     const struct cluster *cluster = pass->cluster;
@@ -198,9 +210,7 @@ static void pass_classify(struct pass *pass, const struct nm_alloc *alloc)
         return;
     }
     if (APPLIES(BATCH_DROPPED,
-                is_batch && alloc_index(alloc) >= pass->group->count &&
-                    group_needs_restart(job_find_group(alloc->job, alloc->task_group),
-                                        pass->group))) {
+                is_batch && pass_drops_item(pass, alloc, is_lost && !migrates))) {
         decision_stop(cluster, pass->decision, alloc);
         return;
     }
