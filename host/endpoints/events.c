@@ -14,13 +14,16 @@
  *   [V2] A subscriber whose next batch was already dropped from the ring is disconnected,
  *        so that it knows that it missed events.
  *   [V3] The subscriber's rights are checked before each transmission: a stream ends when
- *        its token expires. */
+ *        its token expires.
+ *   [V4] A snapshot from the leader or from a backup changes the state without events. It
+ *        disconnects all subscribers and empties the ring, which is then outdated. */
 #include "acl/acl.h"
 #include "base/request_limits.h"
 #include "endpoints/internal.h"
 #include "jobspec/jobspec.h"
 
 #define HEARTBEAT (30 * NM_SECOND)
+#define RESUBSCRIBE_TEXT "subscription closed by server, client should resubscribe"
 
 struct stream_event {
     const char *topic, *type;
@@ -46,6 +49,8 @@ struct event_broker {
     uint64_t first, end;
     struct nm_list subs;
     struct nm_timer flush;
+    struct store_watch watch; /* [V4] */
+    uint64_t generation;      /* of the state that the ring describes */
 };
 
 struct event_subscriber {
@@ -627,8 +632,7 @@ static void subscriber_send_pending(struct event_subscriber *sub)
     if (sub->next < ev->end && !subscriber_check_rights(sub))
         return;
     if (sub->next < ev->first) { /* [V2] */
-        nm_fail(&error, NM_EREMOTE,
-                "subscription closed by server, client should resubscribe");
+        nm_fail(&error, NM_EREMOTE, RESUBSCRIBE_TEXT);
         subscriber_end(sub, &error);
         return;
     }
@@ -720,6 +724,30 @@ static void event_stream_open(struct rpc_stream *st, void *arg)
 
 /* ---- life -------------------------------------------------------------------------- */
 
+/* Ends all streams with `error`, and empties the ring. */
+static void events_clear(struct event_broker *ev, const struct nm_error *error)
+{
+    NM_LIST_EACH_SAFE (it, &ev->subs)
+        subscriber_end(NM_CONTAINER(it, struct event_subscriber, node), error);
+    while (ev->first < ev->end)
+        batch_clear(batch_at(ev, ev->first++));
+}
+
+/* Implements [V4]. A new state fires all watches, so any quiet table is sufficient. */
+static void events_watch_state(struct store_watch *watch, uint64_t index, void *arg)
+{
+    struct event_broker *ev = arg;
+    struct nm_error error = { 0 };
+
+    (void)index;
+    store_watch_table(watch, STORE_CLUSTER_META);
+    if (ev->generation == store_generation(watch->store))
+        return;
+    ev->generation = store_generation(watch->store);
+    nm_fail(&error, NM_EREMOTE, RESUBSCRIBE_TEXT);
+    events_clear(ev, &error);
+}
+
 void events_init(struct server *server)
 {
     struct event_broker *ev = nm_alloc(sizeof *ev);
@@ -730,6 +758,8 @@ void events_init(struct server *server)
     nm_list_init(&ev->subs);
     endpoint_methods(server)->events = ev;
     server_on_fact(server, events_on_fact, ev);
+    store_watch_init(&ev->watch, server_store(server), events_watch_state, ev);
+    events_watch_state(&ev->watch, 0, ev);
     if (server_rpc(server))
         rpc_handle_stream(server_rpc(server), RPC_event_stream, event_stream_open, ev);
 }
@@ -742,19 +772,11 @@ void events_free(struct server *server)
     if (!ev)
         return;
     nm_fail(&error, NM_ESHUTDOWN, "%s", nm_code_text(NM_ESHUTDOWN));
-    while (!nm_list_empty(&ev->subs)) {
-        struct event_subscriber *sub =
-            NM_CONTAINER(ev->subs.next, struct event_subscriber, node);
-        struct rpc_stream *st = sub->st;
-
-        subscriber_free(sub);
-        rpc_stream_end(st, &error);
-    }
+    events_clear(ev, &error);
+    store_watch_done(&ev->watch);
     if (server_rpc(server))
         rpc_handle_stream(server_rpc(server), RPC_event_stream, NULL, NULL);
     env_timer_cancel(server_env(server), &ev->flush);
-    while (ev->first < ev->end)
-        batch_clear(batch_at(ev, ev->first++));
     free(ev->ring);
     free(ev);
 }

@@ -115,6 +115,31 @@ static void event_stream_closes_slow_clients(void **state)
     nm_buf_done(&listener.text);
 }
 
+static void event_stream_ends_with_each_restore(void **state)
+{
+    struct world *world = *state;
+    struct nm_snapshot_restore_request *restore = REQ(world, nm_snapshot_restore_request);
+
+    restore->archive = CALL(world, nm_snapshot_save_response, RPC_operator_snapshot_save,
+                            REQ(world, nm_snapshot_save_request))
+                           ->archive;
+    for (int i = 0; i < 2; i++) {
+        struct listener listener = { 0 };
+
+        listener_start(world, &listener, "JobHealth", "*");
+        world_advance(world, NM_SECOND);
+        assert_false(listener_received(&listener, "Events"));
+        job_submit(world, job_new_service(world, "web", 1, "a", "null"));
+        world_advance(world, 5 * NM_SECOND);
+        assert_true(listener_received(&listener, "JobHealthUpdated"));
+        assert_false(listener.ended);
+        world_call(world, RPC_operator_snapshot_restore, restore);
+        world_advance(world, 5 * NM_SECOND);
+        assert_true(listener.ended);
+        nm_buf_done(&listener.text);
+    }
+}
+
 /* ---- periodic ---------------------------------------------------------------------- */
 
 static struct nm_job *job_new_periodic(struct world *world, const char *spec,
@@ -610,6 +635,7 @@ int main(void)
         WORLD_TEST(threshold_of_several_days_is_respected),
         WORLD_TEST(event_stream_contains_matching_events),
         WORLD_TEST(event_stream_closes_slow_clients),
+        WORLD_TEST(event_stream_ends_with_each_restore),
         WORLD_TEST(periodic_job_is_launched_each_minute),
         WORLD_TEST(dispatched_periodic_job_is_launched),
         WORLD_TEST(prohibit_overlap_delays_the_next_launch),
