@@ -225,7 +225,9 @@ export function finishDrawing() {
 
 const isShown = (e) => e.round >= drawCount - 1;
 const isTemporary = (error) => error?.status >= 500 || error?.status === 429;
-const isOutdated = (e) => e.topics.length && e.data !== undefined && isTemporary(e.error);
+// An error has no status if the answer is missing, truncated or not JSON.
+const isOutdated = (e) => e.topics.length && e.data !== undefined && e.error
+  && (!e.error.status || isTemporary(e.error));
 const isOverdue = (e) => e.busy && e.data !== undefined && Date.now() - e.sentAt > OVERDUE_MS;
 
 const LEADER_POLL_MS = 10000; // The event stream of a server without a leader stays open and silent.

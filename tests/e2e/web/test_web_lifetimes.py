@@ -130,6 +130,18 @@ def test_hanging_agent_is_reported():
     browser.until('!document.body.innerText.includes("can be out of date")', 'the end of the warning')
 
 
+def test_truncated_answer_is_reported():
+    _, browser = page_open('jobs/clock')
+    browser.until('!!document.querySelector(".head .mark.bad")', 'the health')
+    browser.js('''window.realFetch = fetch;
+        window.fetch = async (url, options) =>
+            (url.includes("jobs/health") ? new Response("[{") : realFetch(url, options));
+        document.dispatchEvent(new Event("visibilitychange"))''')
+    browser.see('answers with errors')
+    browser.js('window.fetch = realFetch')
+    browser.until('!document.body.innerText.includes("out of date")', 'no warning')
+
+
 def test_logout_needs_no_answer():
     _, browser = page_open('settings/tokens?region=unreachable')
     browser.click('Log out')
