@@ -80,10 +80,7 @@ static void agent_free_loop(struct agent *agent)
 
 static int agent_open_rpc(struct agent *agent, struct nm_error *error)
 {
-    /* Large clusters have more open requests, and larger servers. */
-    size_t request_bytes = (size_t)(net_get_memory_bytes() / 8);
-
-    net_charge_set_limit(agent->loop, NM_MAX(request_bytes, NET_CHARGE_DEFAULT_BYTES));
+    net_scale_budgets(agent->loop, net_get_memory_bytes());
     agent->rpc = rpc_server_new(agent->env);
     rpc_set_guard(agent->rpc, api_guard_node, &agent->api);
     if (agent->set.server)

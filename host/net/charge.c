@@ -12,6 +12,7 @@
 #include "net/internal.h"
 
 #define ADDRESS_MIN_BYTES (16u << 20)
+#define BUDGET_MIN_BYTES ((size_t)128 << 20) /* room for the largest job */
 #define SIZE_CLASSES 16 /* below 1 KiB, below 2 KiB, below 4 KiB, and so on */
 #define END_BATCH 1000  /* requests that are ended in one loop iteration */
 #define ADDRESS_MAX 64
@@ -22,6 +23,7 @@ struct charge_budget {
     struct nm_list heavy;    /* the accounts above ADDRESS_MIN_BYTES */
     size_t heavy_count;
     size_t limit, bytes, endable_bytes;
+    size_t buffer_limit;
     struct nm_timer check;
     int64_t next_warning_ns; /* monotonic */
 };
@@ -44,7 +46,7 @@ static struct charge_budget *charge_budget_get(struct net_loop *loop)
     budget = loop->charges = nm_alloc(sizeof *budget);
     budget->env = net_loop_env(loop);
     budget->accounts = nm_map_new();
-    budget->limit = NET_CHARGE_DEFAULT_BYTES;
+    budget->limit = budget->buffer_limit = NET_CHARGE_DEFAULT_BYTES;
     nm_list_init(&budget->heavy);
     return budget;
 }
@@ -62,6 +64,20 @@ void charge_budget_free(struct charge_budget *budget)
 void net_charge_set_limit(struct net_loop *loop, size_t bytes)
 {
     charge_budget_get(loop)->limit = bytes;
+}
+
+void net_scale_budgets(struct net_loop *loop, uint64_t memory_bytes)
+{
+    struct charge_budget *budget = charge_budget_get(loop);
+
+    /* Large clusters have more open requests, and larger servers. */
+    net_charge_set_limit(loop, NM_MAX((size_t)(memory_bytes / 8), BUDGET_MIN_BYTES));
+    budget->buffer_limit = NM_MIN(budget->limit, NET_CHARGE_DEFAULT_BYTES);
+}
+
+size_t net_get_buffer_limit(struct net_loop *loop)
+{
+    return charge_budget_get(loop)->buffer_limit;
 }
 
 /* Returns the request that must end next ([I1]), or NULL. */

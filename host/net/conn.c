@@ -16,7 +16,7 @@
  *      the two sides cannot wait for each other.
  * [I6] The peer is named "unix" only if the socket is not a TCP socket. A TCP connection
  *      whose peer is unknown never reaches its owner.
- * [I7] If the accepted connections together have more than UNSENT_TOTAL_MAX unsent bytes,
+ * [I7] If the unsent bytes of all accepted connections exceed net_get_buffer_limit(),
  *      the address with the most loses connections. The largest backlog does not count,
  *      so that a single answer can have any length. */
 #include "net/internal.h"
@@ -34,7 +34,6 @@
 #define KEEPALIVE_S 30 /* seconds without data before TCP checks that the peer exists */
 #define HEAR_OUT (5 * NM_SECOND) /* see net_finish_discard() */
 #define OUTPUT_MAX (8u << 20)
-#define UNSENT_TOTAL_MAX (512u << 20)
 /* An address keeps this much in any case: one change can answer thousands of nodes. */
 #define UNSENT_ADDRESS_MIN (16u << 20)
 #define UNSENT_CHECK_BYTES (16u << 20) /* growth after which the total is checked */
@@ -186,7 +185,7 @@ static void output_enforce_limit(struct net_loop *loop)
         if (conn_count_unsent(conn) > conn_count_unsent(largest))
             largest = conn;
     }
-    while (total - conn_count_unsent(largest) > UNSENT_TOTAL_MAX) {
+    while (total - conn_count_unsent(largest) > net_get_buffer_limit(loop)) {
         struct address_output heaviest = output_find_heaviest(loop, largest);
 
         if (heaviest.bytes <= UNSENT_ADDRESS_MIN)

@@ -20,9 +20,7 @@
 #include "rpc/wire.h"
 
 #define PIPELINED_MAX (4u << 20) /* bytes that may wait behind an active call */
-/* limit for the bytes of undecoded requests, summed over all callers except servers */
-#define UNDECODED_MAX (512u << 20)
-/* bytes of input that a channel may buffer even if UNDECODED_MAX is exceeded */
+/* bytes of input that a channel may buffer even if the buffer limit is exceeded */
 #define SHORT_MAX 4096u
 #define YAMUX_STREAM_BYTES 300 /* approximate memory of an idle stream in yamux.c */
 
@@ -79,7 +77,7 @@ struct rpc_connection {
 };
 
 /* Adds this channel's buffered input to server->undecoded. Returns false if the total
- * exceeds UNDECODED_MAX and this channel buffers more than SHORT_MAX bytes. */
+ * exceeds the buffer limit and this channel buffers more than SHORT_MAX bytes. */
 static bool serve_count_input(struct rpc_connection *connection)
 {
     struct rpc_server *server = connection->session->server;
@@ -89,7 +87,8 @@ static bool serve_count_input(struct rpc_connection *connection)
         return true;
     server->undecoded += now - connection->counted;
     connection->counted = now;
-    return now <= SHORT_MAX || server->undecoded <= UNDECODED_MAX;
+    return now <= SHORT_MAX ||
+           server->undecoded <= net_get_buffer_limit(connection->session->loop);
 }
 
 /* Returns the peer to which the channel's memory is charged. Returns NULL for a server's
@@ -109,7 +108,7 @@ static void serve_update_charge(struct rpc_connection *connection)
     size_t bytes = sizeof *connection + YAMUX_STREAM_BYTES +
                    strlen(nm_s(connection->name)) + strlen(nm_s(connection->origin));
 
-    if (connection->in.n <= SHORT_MAX) /* UNDECODED_MAX limits longer input. */
+    if (connection->in.n <= SHORT_MAX) /* serve_count_input() limits longer input. */
         bytes += connection->in.cap;
     if (connection->busy && !connection->large)
         bytes += connection->request_bytes;

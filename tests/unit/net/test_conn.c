@@ -249,14 +249,15 @@ static void connection_without_a_peer_is_not_accepted(void **state)
     assert_int_equal(world->input_max, 0);
 }
 
-static void address_with_most_unread_output_loses_a_connection(void **state)
+/* The peers need a limit of 512 MiB divided by `divisor`. */
+static void output_check_limit(struct world *world, uint32_t divisor)
 {
     static const struct net_conn_ops ops = { echo_on_data, NULL, echo_on_closed };
     static const struct {
         uint32_t host, held_mb;
     } peers[] = { { 1, 900 }, { 2, 900 }, { 3, 200 }, { 4, 100 }, { 4, 160 }, { 4, 50 } };
     enum { TRUSTED = 0, CLOSED = 4, GROWING = 5 };
-    struct world *world = *state, ends[NM_COUNT(peers)] = { 0 };
+    struct world ends[NM_COUNT(peers)] = { 0 };
     struct net_conn *first = nm_take(&world->conn);
 
     for (size_t i = 0; i < NM_COUNT(peers); i++) {
@@ -267,7 +268,7 @@ static void address_with_most_unread_output_loses_a_connection(void **state)
         net_set_ops(ends[i].conn, &ops, &ends[i]);
         if (i == TRUSTED)
             net_exempt_output(ends[i].conn);
-        net_set_held_output(ends[i].conn, peers[i].held_mb * MIB);
+        net_set_held_output(ends[i].conn, peers[i].held_mb * MIB / divisor);
     }
     world->conn = first;
     loop_poll(world);
@@ -284,6 +285,22 @@ static void address_with_most_unread_output_loses_a_connection(void **state)
     loop_poll(world);
 }
 
+static void address_with_most_unread_output_loses_a_connection(void **state)
+{
+    struct world *world = *state;
+
+    net_scale_budgets(world->loop, (uint64_t)64 << 30);
+    output_check_limit(world, 1);
+}
+
+static void small_machine_keeps_less_unread_output(void **state)
+{
+    struct world *world = *state;
+
+    net_scale_budgets(world->loop, (uint64_t)2 << 30);
+    output_check_limit(world, 2);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, world_set_up, world_tear_down)
 
 int main(void)
@@ -291,6 +308,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(reading_stops_until_the_peer_reads),
         TEST(address_with_most_unread_output_loses_a_connection),
+        TEST(small_machine_keeps_less_unread_output),
         TEST(unprocessed_input_is_limited),
         TEST(finished_connection_must_make_progress),
         TEST(authorized_peer_can_pause_for_a_day),
