@@ -196,7 +196,7 @@ function(nm_unit_tests module)
     target_link_libraries(${target} PRIVATE module_${module} nm_flags PkgConfig::CMOCKA ${A_LIBS})
     set_target_properties(${target} PROPERTIES
       RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests)
-    set(properties LABELS "fast\;unit" TIMEOUT 600 SKIP_REGULAR_EXPRESSION "${NM_CMOCKA_SKIPPED}")
+    set(properties LABELS "fast\;unit" TIMEOUT 300 SKIP_REGULAR_EXPRESSION "${NM_CMOCKA_SKIPPED}")
     add_test(NAME ${test} COMMAND ${target})
     set_tests_properties(${test} PROPERTIES ${properties})
     file(STRINGS ${t} has_root_cases REGEX "^#include .*as_root\\.h")

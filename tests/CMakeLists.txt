@@ -120,3 +120,6 @@ foreach(f ${folders})
     add_subdirectory(${dir})
   endif()
 endforeach()
+
+# Fewer tests run beside this long one, so that it stays within its time limit.
+set_tests_properties(unit.endpoints.stories PROPERTIES PROCESSORS 2)

@@ -49,6 +49,7 @@ target_link_libraries(sim_work PRIVATE sim_env module_endpoints module_client)
 add_test(NAME sim.work COMMAND sim_work)
 add_test(NAME sim.work.twice COMMAND sim_work twice)
 set_tests_properties(sim.work sim.work.twice PROPERTIES LABELS "fast;sim" COST 50)
+set_tests_properties(sim.work PROPERTIES PROCESSORS 2) # Fewer tests run beside it.
 if(NOT NM_SANITIZE) # The build with sanitizers has run the first 300 seeds.
   set_tests_properties(sim.work PROPERTIES ENVIRONMENT SIM_FROM=301)
 endif()
