@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* One budget for the memory that the open requests of all protocols hold. Each request is
- * charged to the address of its sender, whether it is authorized or not. */
+ * charged to the address of its sender, whether it is authorized or not.
+ *
+ * All functions and callbacks run on the loop thread. The functions cannot fail, and keep
+ * no reference to `peer`. The owner must release a charge before it frees it. */
 #ifndef NET_CHARGE_H
 #define NET_CHARGE_H
 
