@@ -51,6 +51,18 @@ static void eval_cancel_needless(struct fsm_tx *tx, const struct nm_eval *done)
             eval_cancel(tx, old, done);
 }
 
+/* Returns true if the evaluation could start a dead job of a deleted namespace. */
+static bool eval_revives_orphan(const struct store *store, const struct nm_eval *eval)
+{
+    const struct nm_job *job;
+
+    if (store_namespace(store, eval->namespace) ||
+        !nm_state_is(eval->status, NM_EVAL_PENDING))
+        return false;
+    job = store_job(store, eval->namespace, eval->job_id);
+    return job && !job->stop && nm_state_is(job->status, NM_JOB_DEAD);
+}
+
 void eval_upsert(struct fsm_tx *tx, const struct nm_eval *src)
 {
     const struct nm_eval *old = store_eval(tx->store, src->id);
@@ -58,6 +70,10 @@ void eval_upsert(struct fsm_tx *tx, const struct nm_eval *src)
 
     eval->create_index = old ? old->create_index : tx->index;
     eval->modify_index = tx->index;
+    if (eval_revives_orphan(tx->store, eval)) {
+        eval->status = nm_state_text(NM_EVAL_CANCELED);
+        eval->status_description = "the namespace was deleted";
+    }
     summary_update_for_eval(tx, eval);
     if (nm_state_is(eval->status, NM_EVAL_COMPLETE) && eval->failed_tg_allocs.n == 0)
         eval_cancel_needless(tx, eval);

@@ -467,6 +467,13 @@ int apply_job_register(struct fsm_tx *tx, struct nm_job_register_request *req)
 
     if (!job)
         return tx_fail(tx, 0, "missing job for registration");
+    /* A deletion can be applied between the admission and this entry. */
+    if (!store_namespace(tx->store, job->namespace))
+        return tx_fail(tx, 400, "job \"%s\" is in nonexistent namespace \"%s\"", job->id,
+                       job->namespace);
+    if (!nm_empty(job->node_pool) && !store_node_pool(tx->store, job->node_pool))
+        return tx_fail(tx, 400, "job \"%s\" is in nonexistent node pool \"%s\"", job->id,
+                       job->node_pool);
     r = job_check_index(tx, req);
     if (r < 0)
         return r;

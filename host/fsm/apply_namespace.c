@@ -4,9 +4,62 @@
  *
  * A quota that a namespace refers to always exists: a namespace cannot refer to an
  * unknown quota, and a quota in use cannot be deleted. Both rules are checked here, so
- * that they hold regardless of entries that were applied since the proposal. */
+ * that they hold regardless of entries that were applied since the proposal. The same
+ * applies to the namespace and the node pool of a live job. */
 #include "fsm/internal.h"
 #include "store/store.h"
+
+static bool jobs_have_live_one(struct store_iter jobs)
+{
+    const struct nm_job *job;
+
+    while ((job = store_next(&jobs)) != NULL)
+        if (!nm_state_is(job->status, NM_JOB_DEAD))
+            return true;
+    return false;
+}
+
+static bool allocs_have_live_one(struct store_iter allocs)
+{
+    const struct store_alloc *alloc;
+
+    while ((alloc = store_next_alloc(&allocs)) != NULL)
+        if (!alloc->is_terminal)
+            return true;
+    return false;
+}
+
+static bool rows_exist(struct store_iter rows)
+{
+    return store_next(&rows) != NULL;
+}
+
+nomad_strings fsm_list_uses(const struct store *store, enum store_table table,
+                            const char *name, struct nm_arena *arena)
+{
+    nomad_strings uses = { 0 };
+
+    if (table == STORE_NAMESPACES) {
+        if (jobs_have_live_one(store_jobs(store, name, NULL)))
+            nm_strings_push(arena, &uses, "non-terminal jobs");
+        if (allocs_have_live_one(
+                store_scan(store, STORE_ALLOCS_BY_JOB, 1, name, NULL, NULL)))
+            nm_strings_push(arena, &uses, "non-terminal allocations");
+        if (rows_exist(store_scan(store, STORE_BY_CSI_VOLUMES, 1, name, NULL, NULL)))
+            nm_strings_push(arena, &uses, "volumes associated with it");
+        if (rows_exist(store_variables(store, name, NULL)))
+            nm_strings_push(arena, &uses, "variables associated with it");
+    } else if (table == STORE_NODE_POOLS) {
+        if (jobs_have_live_one(store_jobs_by_pool(store, name)))
+            nm_strings_push(arena, &uses, "non-terminal jobs");
+        if (rows_exist(store_nodes_by_pool(store, name)))
+            nm_strings_push(arena, &uses, "nodes");
+    } else if (table == STORE_QUOTAS) {
+        if (rows_exist(store_namespaces_by_quota(store, name)))
+            nm_strings_push(arena, &uses, "namespaces");
+    }
+    return uses;
+}
 
 int apply_quotas_upsert(struct fsm_tx *tx, struct nm_quota_upsert_request *req)
 {
@@ -102,30 +155,14 @@ int apply_namespaces_upsert(struct fsm_tx *tx, struct nm_namespace_upsert_reques
 
 static int namespace_check_unused(struct fsm_tx *tx, const char *name)
 {
-    struct store_iter it = store_jobs(tx->store, name, NULL);
-    const struct nm_job *job;
+    nomad_strings uses = fsm_list_uses(tx->store, STORE_NAMESPACES, name, tx->arena);
 
     if (!store_namespace(tx->store, name))
         return tx_fail(tx, 0, "namespace \"%s\" doesn't exist", name);
     if (nm_streq(name, "default"))
         return tx_fail(tx, 0, "default namespace can not be deleted");
-    while ((job = store_next(&it)) != NULL) {
-        if (!nm_state_is(job->status, NM_JOB_DEAD)) {
-            return tx_fail(tx, 0,
-                           "namespace \"%s\" has at least one non-terminal job \"%s\". "
-                           "All jobs must be terminal in namespace before it can be "
-                           "deleted",
-                           name, job->id);
-        }
-    }
-    it = store_variables(tx->store, name, NULL);
-    if (store_next(&it)) {
-        return tx_fail(
-            tx, 0,
-            "namespace \"%s\" contains at least one variable. All variables in "
-            "namespace must be deleted before it can be deleted",
-            name);
-    }
+    if (uses.n)
+        return tx_fail(tx, 0, "namespace \"%s\" has %s", name, uses.v[0]);
     return 0;
 }
 

@@ -518,8 +518,13 @@ int apply_node_pools_upsert(struct fsm_tx *tx, struct nm_node_pool_upsert_reques
 int apply_node_pools_delete(struct fsm_tx *tx, struct nm_node_pool_delete_request *req)
 {
     for (uint32_t i = 0; i < req->names.n; i++) {
-        if (!store_node_pool(tx->store, req->names.v[i]))
-            return tx_fail(tx, 0, "node pool %s not found", req->names.v[i]);
+        const char *name = req->names.v[i];
+        nomad_strings uses = fsm_list_uses(tx->store, STORE_NODE_POOLS, name, tx->arena);
+
+        if (!store_node_pool(tx->store, name))
+            return tx_fail(tx, 0, "node pool %s not found", name);
+        if (uses.n)
+            return tx_fail(tx, 0, "node pool \"%s\" has %s", name, uses.v[0]);
     }
     for (uint32_t i = 0; i < req->names.n; i++) {
         tx_delete(tx, STORE_NODE_POOLS, store_node_pool(tx->store, req->names.v[i]),

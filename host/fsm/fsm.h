@@ -199,6 +199,10 @@ bool fsm_job_is_parameterized(const struct nm_job *job);
  * block. A parameterized job has no launches itself, but each job dispatched from it can
  * have them. */
 bool fsm_job_has_launches(const struct nm_job *job);
+/* Returns descriptions of all that prevents the deletion of a namespace, node pool or
+ * quota, such as "non-terminal jobs". Rows of other tables have no uses. */
+nomad_strings fsm_list_uses(const struct store *store, enum store_table table,
+                            const char *name, struct nm_arena *arena);
 
 /* ---- nodes ------------------------------------------------------------------------- */
 /* Returns true if an allocation or a dynamic host volume names this node ID. */

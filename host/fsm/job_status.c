@@ -261,7 +261,7 @@ void job_enqueue_for_retry(struct fsm_tx *tx, const struct nm_eval *eval)
         store_job_order(tx->store, eval->namespace, eval->job_id);
     struct nm_job_order *order;
 
-    if (!job || job->stop)
+    if (!job || job->stop || !store_namespace(tx->store, job->namespace))
         return;
     job_enqueue(tx, job, job);
     if (!stored || stored->pending || !nm_streq(job->type, "batch"))

@@ -434,37 +434,17 @@ static void copier_on_error(struct replicate_copier *copier, const struct nm_err
     copier_schedule(copier, copier->pause);
 }
 
-static bool jobs_are_dead(struct store_iter jobs)
+/* Returns true if the row is built in, or is in use in this region [P4]. */
+static bool copier_must_keep(const struct replicate_copier *copier, const char *key)
 {
-    const struct nm_job *job;
+    const struct store *store = server_store(copier->replica->server);
+    enum store_table table = copier->kind->table;
 
-    while ((job = store_next(&jobs)) != NULL)
-        if (!nm_state_is(job->status, NM_JOB_DEAD))
-            return false;
-    return true;
-}
-
-static bool row_is_used(const struct store *store, const struct replicate_kind *kind,
-                        const char *key)
-{
-    struct store_iter it;
-
-    if (kind->table == STORE_NAMESPACES) {
-        it = store_scan(store, STORE_BY_CSI_VOLUMES, 1, key, NULL, NULL);
-        if (store_next(&it) || !jobs_are_dead(store_jobs(store, key, NULL)))
-            return true;
-        it = store_variables(store, key, NULL);
-        return nm_streq(key, "default") || store_next(&it);
-    }
-    if (kind->table == STORE_QUOTAS) {
-        it = store_namespaces_by_quota(store, key);
-        return store_next(&it);
-    }
-    if (kind->table != STORE_NODE_POOLS)
-        return false;
-    it = store_nodes_by_pool(store, key);
-    return store_next(&it) || !jobs_are_dead(store_jobs_by_pool(store, key)) ||
-           nm_streq(key, "all") || nm_streq(key, "default");
+    if (table == STORE_NAMESPACES && nm_streq(key, "default"))
+        return true;
+    if (table == STORE_NODE_POOLS && (nm_streq(key, "default") || nm_streq(key, "all")))
+        return true;
+    return fsm_list_uses(store, table, key, copier->arena).n > 0;
 }
 
 static void copier_on_applied(void *arg, const struct nm_error *error, uint64_t index,
@@ -550,7 +530,6 @@ static nm_list copier_select_ready(struct replicate_copier *copier, const nm_lis
 static void copier_apply_response(struct replicate_copier *copier,
                                   struct nm_region_difference_response *response)
 {
-    const struct store *st = server_store(copier->replica->server);
     nm_list l;
     const struct nomad_schema *schema = fsm_command_schema((uint8_t)copier->kind->put);
     void *req;
@@ -562,7 +541,7 @@ static void copier_apply_response(struct replicate_copier *copier,
         copier, (const nm_list *)((const char *)response + copier->kind->offset));
     copier->deleted = (nomad_strings){ 0 };
     for (uint32_t i = 0; i < response->gone.n; i++)
-        if (!row_is_used(st, copier->kind, response->gone.v[i])) /* [P4] */
+        if (!copier_must_keep(copier, response->gone.v[i]))
             nm_strings_push(copier->arena, &copier->deleted, response->gone.v[i]);
     if (l.n) {
         req = nm_new_(schema, copier->arena);

@@ -430,63 +430,24 @@ static void namespace_upsert(struct endpoint_call *call)
 
 /* ---- deletion, only if no region uses the object ----------------------------------- */
 
-static void uses_add(struct endpoint_call *call, nomad_strings *uses, const char *kind,
-                     const char *name, const char *what)
+static void uses_add(struct endpoint_call *call, enum store_table table, const char *kind,
+                     const char *name, nomad_strings *uses)
 {
-    nm_strings_push(call->arena, uses,
-                    nm_arena_printf(call->arena, "%s \"%s\" has %s", kind, name, what));
-}
+    nomad_strings found = fsm_list_uses(endpoint_store(call), table, name, call->arena);
 
-static bool jobs_have_live_one(struct store_iter it)
-{
-    const struct nm_job *job;
-
-    while ((job = store_next(&it)) != NULL)
-        if (!nm_state_is(job->status, NM_JOB_DEAD))
-            return true;
-    return false;
-}
-
-static void namespace_add_uses(struct endpoint_call *call, const char *name,
-                               nomad_strings *uses)
-{
-    struct store_iter it =
-        store_scan(endpoint_store(call), STORE_ALLOCS_BY_JOB, 1, name, NULL, NULL);
-    const struct nm_alloc *alloc;
-
-    if (jobs_have_live_one(store_jobs(endpoint_store(call), name, NULL)))
-        uses_add(call, uses, "namespace", name, "non-terminal jobs");
-    do
-        alloc = store_next(&it);
-    while (alloc && fsm_alloc_is_terminal(alloc));
-    if (alloc)
-        uses_add(call, uses, "namespace", name, "non-terminal allocations");
-    it = store_scan(endpoint_store(call), STORE_BY_CSI_VOLUMES, 1, name, NULL, NULL);
-    if (store_next(&it))
-        uses_add(call, uses, "namespace", name, "volumes associated with it");
-    it = store_variables(endpoint_store(call), name, NULL);
-    if (store_next(&it))
-        uses_add(call, uses, "namespace", name, "variables associated with it");
-}
-
-static void node_pool_add_uses(struct endpoint_call *call, const char *name,
-                               nomad_strings *uses)
-{
-    struct store_iter it = store_nodes_by_pool(endpoint_store(call), name);
-
-    if (jobs_have_live_one(store_jobs_by_pool(endpoint_store(call), name)))
-        uses_add(call, uses, "node pool", name, "non-terminal jobs");
-    if (store_next(&it))
-        uses_add(call, uses, "node pool", name, "nodes");
+    for (uint32_t i = 0; i < found.n; i++)
+        nm_strings_push(
+            call->arena, uses,
+            nm_arena_printf(call->arena, "%s \"%s\" has %s", kind, name, found.v[i]));
 }
 
 static void region_add_uses(struct endpoint_call *call,
                             const struct nm_region_use_request *in, nomad_strings *uses)
 {
     for (uint32_t i = 0; i < in->namespaces.n; i++)
-        namespace_add_uses(call, in->namespaces.v[i], uses);
+        uses_add(call, STORE_NAMESPACES, "namespace", in->namespaces.v[i], uses);
     for (uint32_t i = 0; i < in->node_pools.n; i++)
-        node_pool_add_uses(call, in->node_pools.v[i], uses);
+        uses_add(call, STORE_NODE_POOLS, "node pool", in->node_pools.v[i], uses);
 }
 
 static void region_get_uses(struct endpoint_call *call)
@@ -881,10 +842,10 @@ static void node_pool_delete(struct endpoint_call *call)
     }
     for (uint32_t i = 0; i < in->names.n; i++) {
         const char *name = in->names.v[i];
-        nomad_strings none = { 0 };
+        nomad_strings uses =
+            fsm_list_uses(endpoint_store(call), STORE_NODE_POOLS, name, call->arena);
 
-        node_pool_add_uses(call, name, &none);
-        if (!none.n && (nm_streq(name, "all") || nm_streq(name, "default"))) {
+        if (!uses.n && (nm_streq(name, "all") || nm_streq(name, "default"))) {
             endpoint_fail_http(call, 0, "deleting node pool \"%s\" is not allowed", name);
             return;
         }

@@ -159,6 +159,8 @@ static struct nm_allocated_resources *allocated_resources_new(struct nm_arena *a
     return resources;
 }
 
+static const char *desired_status = "run";
+
 static void state_put_alloc(const char *id, const char *status)
 {
     struct nm_alloc *al = NM_MAKE(nm_alloc);
@@ -187,7 +189,7 @@ static void state_put_alloc(const char *id, const char *status)
     al->job_id = "j";
     al->task_group = "g";
     al->job = job;
-    al->desired_status = "run";
+    al->desired_status = desired_status;
     al->client_status = status;
     al->allocated_resources = allocated_resources_new(arena);
     store_put_alloc(s, ++index_, al);
@@ -307,6 +309,7 @@ static void usage_of_a_deleted_namespace_is_removed(void **state)
     (void)state;
     state_init();
     none = store_usage(s, "nobody");
+    desired_status = "stop"; /* Only such an allocation can outlive its namespace. */
     for (int last = 0; last < 2; last++) {
         state_apply_or_fail(FSM_namespaces_upsert, namespace_request("a", ""));
         state_put_alloc("11111111-0000-4000-8000-000000000000", "running");
@@ -320,6 +323,7 @@ static void usage_of_a_deleted_namespace_is_removed(void **state)
         }
         assert_ptr_equal(store_usage(s, "a"), none);
     }
+    desired_status = "run";
     store_free(s);
 }
 
