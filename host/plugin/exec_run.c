@@ -4,8 +4,9 @@
  *
  *    worker INPUT -> pipe or terminal -> command -> pipes or terminal -> OUTPUT -> worker
  *
- * The call ends when the command has ended and its output is complete. Background
- * processes of the command can keep the pipes open for LINGER_NS, not longer. */
+ * The call ends when the command has ended and its output is complete. As in Nomad, this
+ * includes the output of its background processes. They get only LINGER_NS if the command
+ * has a terminal or a timeout, or was canceled. */
 #include <fcntl.h>
 #include <signal.h>
 
@@ -17,10 +18,6 @@
 /* limit of reads in run_read_terminal_rest(): a background process may never stop writing
  */
 #define REST_MAX 1000
-/* The output that its pipes can contain when the command ends. It is read without a
- * pause, because LINGER_NS could pass meanwhile. A command can enlarge a pipe to 1 MiB.
- */
-#define PIPED_BYTES_MAX (2u << 20)
 
 struct exec_run {
     struct nm_list item;   /* member of p->runs */
@@ -34,8 +31,7 @@ struct exec_run {
     struct net_conn *in, *out[2]; /* a terminal is both `in` and out[0] */
     int master; /* descriptor of the terminal, used to resize it; -1: no terminal */
     bool started, ended, answered, timed_out, unwanted;
-    bool overflowed;   /* the command ends because too much input is unread */
-    size_t late_bytes; /* output since the end of the command */
+    bool overflowed; /* the command ends because too much input is unread */
     int64_t timeout_ns;
     struct nomad_exit exit;
     char error[256];
@@ -101,12 +97,19 @@ static void run_on_linger_timeout(void *arg)
             net_close(run->out[i]); /* run_on_stream_closed() sends the result */
 }
 
+static void run_start_linger(struct exec_run *run)
+{
+    if (run->ended && (run->master >= 0 || run->timeout_ns > 0 || run->unwanted))
+        env_timer(run->all->env, &run->timer, LINGER_NS, run_on_linger_timeout, run);
+}
+
 static void run_kill(struct exec_run *run)
 {
     run->unwanted =
         true; /* if the command is still starting, run_on_started() kills it */
     if (run->pr && run->pr->control && run->started && !run->ended)
         control_exec_kill(run->pr->control, run->seq, SIGKILL);
+    run_start_linger(run);
 }
 
 static void run_end_overflowed(struct exec_run *run)
@@ -128,24 +131,12 @@ static void run_on_timeout(void *arg)
 }
 
 /* ---- streams ----------------------------------------------------------------------- */
-static void run_resume_output(struct exec_run *run)
-{
-    for (int i = 0; i < 2; i++)
-        if (run->out[i])
-            net_pause(run->out[i], false);
-}
-
-static bool run_must_pause(const struct exec_run *run)
-{
-    return run->unconfirmed_bytes >= PW_WINDOW &&
-           (!run->ended || run->late_bytes > PIPED_BYTES_MAX);
-}
-
 static void run_confirm_output(struct exec_run *run)
 {
     run->unconfirmed_bytes -= NM_MIN(run->unconfirmed_bytes, PW_CHUNK);
-    if (!run_must_pause(run))
-        run_resume_output(run);
+    for (int i = 0; i < 2; i++)
+        if (run->out[i] && run->unconfirmed_bytes < PW_WINDOW)
+            net_pause(run->out[i], false);
 }
 
 static void run_resume_input(struct net_conn *conn, void *arg)
@@ -165,10 +156,8 @@ static void run_on_output(struct net_conn *conn, struct nm_buf *in, void *arg)
                           conn == run->out[1] ? NOMAD_STDERR : NOMAD_STDOUT, in->p,
                           in->n);
     run->unconfirmed_bytes += in->n;
-    if (run->ended)
-        run->late_bytes += in->n;
     nm_buf_clear(in);
-    if (run_must_pause(run))
+    if (run->unconfirmed_bytes >= PW_WINDOW)
         net_pause(conn, true);
 }
 
@@ -323,8 +312,7 @@ void run_set_exit(struct plugin_process *pr, const struct control_event *ev)
         run->exit.signal = ev->exit.signal;
         run->exit.oom = ev->exit.oom;
         snprintf(run->error, sizeof run->error, "%s", ev->exit.error);
-        env_timer(run->all->env, &run->timer, LINGER_NS, run_on_linger_timeout, run);
-        run_resume_output(run);
+        run_start_linger(run);
         run_send_result_if_ended(run);
         return;
     }

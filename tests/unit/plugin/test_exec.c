@@ -595,6 +595,37 @@ static void process_is_recovered_by_its_id(void **state)
     world_done(&world);
 }
 
+/* Only a timeout or a cancellation ends the wait for a background process. */
+static void output_after_the_exit_arrives(void **state)
+{
+    const char *argv[] = { "/bin/sh", "-c", "exec 3<&0; cat <&3 &" };
+    nomad_strings command = { 3, argv };
+    struct unread_input test = { 0 };
+    struct task_record records[3] = { 0 };
+    struct driver_exec *execs[3];
+    enum { WAITING, CANCELED, TIMED };
+
+    (void)state;
+    unread_init(&test);
+    for (int i = WAITING; i <= TIMED; i++)
+        execs[i] = driver_task_exec(
+            test.task, &command, false, i == TIMED ? NM_MINUTE : 0,
+            &(struct driver_exec_events){ on_output, on_end, &records[i] });
+    world_until(&test.world, &records[TIMED].end);
+    assert_int_equal(records[TIMED].e.code, 0);
+    assert_false(records[CANCELED].end);
+    driver_exec_cancel(execs[CANCELED]);
+    world_until(&test.world, &records[CANCELED].end);
+    assert_false(records[WAITING].end);
+    driver_exec_input(execs[WAITING], "late", 4);
+    driver_exec_input(execs[WAITING], NULL, 0);
+    world_until(&test.world, &records[WAITING].end);
+    assert_int_equal(records[WAITING].e.code, 0);
+    assert_string_equal(records[WAITING].out, "late");
+    task_destroy(&test.task_record, test.task);
+    world_done(&test.world);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -610,6 +641,7 @@ int main(void)
         cmocka_unit_test(queue_to_the_next_worker_is_limited),
         cmocka_unit_test(streams_of_a_worker_share_a_limit),
         cmocka_unit_test(paused_command_loses_no_data),
+        cmocka_unit_test(output_after_the_exit_arrives),
         cmocka_unit_test(short_inputs_pause_their_sender),
         cmocka_unit_test(paused_command_does_not_delay_a_destroy),
         cmocka_unit_test(command_ends_when_its_task_is_freed),
