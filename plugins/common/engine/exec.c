@@ -78,6 +78,7 @@ struct engine_exec_session {
     size_t input_at, input_n, input_size;
     /* closed: the end of the input was sent to the engine */
     bool input_ended, input_closed;
+    bool is_broken; /* the TCP connection has failed; protected by tail.lock */
 };
 
 static int64_t exec_now_ns(void)
@@ -86,6 +87,19 @@ static int64_t exec_now_ns(void)
 
     clock_gettime(CLOCK_MONOTONIC, &ts);
     return ts.tv_sec * SECOND + ts.tv_nsec;
+}
+
+/* Records the errno of send() or recv(), which the kernel reports only once. EPIPE
+ * follows a regular end, and the reset of a unix socket loses no output. */
+static void session_record_errno(struct engine_exec_session *session)
+{
+    int error = errno, domain = AF_UNIX;
+    socklen_t size = sizeof domain;
+
+    if (error == EAGAIN || error == EINTR || error == EPIPE)
+        return;
+    getsockopt(session->fd, SOL_SOCKET, SO_DOMAIN, &domain, &size);
+    session->is_broken = domain != AF_UNIX;
 }
 
 static int exec_create(struct nomad_task *task, const char *container,
@@ -209,6 +223,7 @@ static void input_send(struct engine_exec_session *session)
         if (n < 0 && (errno == EAGAIN || errno == EINTR))
             return;
         if (n < 0) {
+            session_record_errno(session);
             session->input_ended = true;
             session->input_at = session->input_n;
             break;
@@ -317,6 +332,8 @@ static void tail_read_ahead(struct engine_exec_session *session)
     got = recv(session->fd, tail->data + at, MIN(space, TAIL_MAX - at), MSG_DONTWAIT);
     if (got > 0)
         session_add_received(session, (size_t)got);
+    else if (got < 0)
+        session_record_errno(session);
     pthread_mutex_unlock(&tail->lock);
 }
 
@@ -394,8 +411,10 @@ static int output_read(struct engine_exec_session *session)
 
     if (n < 0 && (errno == EINTR || errno == EAGAIN))
         return 0;
+    if (n < 0)
+        session_record_errno(session);
     if (n <= 0)
-        return 1; /* also after an error: the exit code shows what happened */
+        return 1;
     if (!tail->data && !session->deadline_ns && tail->received >= TAIL_AFTER &&
         tail_start(session) < 0)
         return -ENOMEM;
@@ -412,6 +431,10 @@ static int output_read(struct engine_exec_session *session)
 /* Fails if the end of the output can be missing. Call session_stop_threads() first. */
 static int output_check_complete(const struct engine_exec_session *session)
 {
+    if (session->is_broken)
+        return nomad_fail(session->task, -EIO,
+                          "the connection to the container engine has failed, so the "
+                          "output can be incomplete");
     if (session->frames.head_n || session->frames.left)
         return nomad_fail(session->task, -EIO,
                           "the container engine sent only a part of the output");

@@ -8,6 +8,7 @@
 
 #include <cmocka.h>
 
+#include <netinet/in.h>
 #include <poll.h>
 #include <semaphore.h>
 #include <signal.h>
@@ -37,7 +38,7 @@ static struct session {
     sem_t *output_sent; /* if set, the caller stops reading until it is posted */
     _Atomic bool is_locked; /* the engine does not answer, as after a command's end */
     bool has_frames;        /* the command has no terminal */
-    bool is_remote;
+    bool is_remote, has_tcp;
     sem_t checked; /* posted for each request about the state of the command */
     _Atomic int64_t now_ns; /* the driver's monotonic clock */
 } session;
@@ -140,6 +141,25 @@ static bool caller_resized(void *ref, uint16_t *rows, uint16_t *cols)
 }
 
 /* ---- one command ------------------------------------------------------------------- */
+static int pair_open(int pair[2])
+{
+    struct sockaddr_in address = { .sin_family = AF_INET,
+                                   .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
+    socklen_t size = sizeof address;
+    int listener;
+
+    if (!session.has_tcp)
+        return socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair);
+    listener = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    assert_int_equal(bind(listener, (struct sockaddr *)&address, size), 0);
+    assert_int_equal(listen(listener, 1), 0);
+    assert_int_equal(getsockname(listener, (struct sockaddr *)&address, &size), 0);
+    pair[0] = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    assert_int_equal(connect(pair[0], (struct sockaddr *)&address, size), 0);
+    pair[1] = accept(listener, NULL, NULL);
+    return close(listener);
+}
+
 static int command_run(int64_t timeout_ns, void *(*engine)(void *arg),
                        struct nomad_exit *ret)
 {
@@ -162,7 +182,7 @@ static int command_run(int64_t timeout_ns, void *(*engine)(void *arg),
     assert_non_null(mock);
     sem_init(&session.checked, 0, 0);
     nomad_mock_http(mock, fake_engine_answer, NULL);
-    assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, session.pair), 0);
+    assert_int_equal(pair_open(session.pair), 0);
     io.event_fd = session.event_fd = eventfd(1, EFD_CLOEXEC | EFD_NONBLOCK);
     assert_int_equal(pthread_create(&thread, NULL, engine, NULL), 0);
     r = engine_exec(nomad_mock_task(mock, &(struct config){ 0 }), "c1", &io);
@@ -306,6 +326,16 @@ static void *engine_end_after_trickle(void *arg)
     return arg;
 }
 
+static void *engine_reset_connection(void *arg)
+{
+    struct linger reset = { .l_onoff = 1 };
+
+    setsockopt(session.pair[1], SOL_SOCKET, SO_LINGER, &reset, sizeof reset);
+    close(session.pair[1]);
+    session.pair[1] = -1;
+    return arg;
+}
+
 static void *engine_cut_frame(void *arg)
 {
     assert_int_equal(send(session.pair[1], "\1\0\0\0\0\0\0\5ab", 10, 0), 10);
@@ -391,6 +421,10 @@ static void lost_output_is_an_error(void **state)
     assert_int_equal(command_run(0, engine_end_with_huge_backlog, &exit), -EIO);
     session = (struct session){ .has_frames = true };
     assert_int_equal(command_run(0, engine_cut_frame, &exit), -EIO);
+    for (size_t input = 0; input < 2; input++) {
+        session = (struct session){ .is_remote = true, .has_tcp = true, .input = input };
+        assert_int_equal(command_run(0, engine_reset_connection, &exit), -EIO);
+    }
 }
 
 static void stalled_link_is_an_error_but_a_silent_command_is_not(void **state)
