@@ -267,6 +267,7 @@ struct endpoint_page {
     /* used by pagination.c */
     struct nm_filter *filter;
     int64_t n;
+    size_t *unpacked_bytes; /* in the arena of the answer; NULL: none */
     bool off;
 };
 /* Fills the answer. A long list is filled in parts: endpoint_page_run() fills the first

@@ -12,6 +12,12 @@
 #define TURN_NS NM_MILLISECOND
 #define KEY_ERROR "failed to create result paginator: failed to read filter expression: "
 #define ROW_ERROR "failed to read result page: "
+#define UNPACKED_LIMIT_MIN_BYTES (128 << 20)
+#define UNPACKED_EXEMPT_BYTES (4u << 20) /* A page of this size is never refused. */
+
+/* The memory of the allocations that the open answers of tenants have unpacked. An answer
+ * can outlive its server, and any thread can free it. */
+static _Atomic size_t unpacked_total_bytes;
 
 bool endpoint_ns_is_listed(const struct endpoint_call *call, const char *ns)
 {
@@ -86,6 +92,39 @@ static int page_match_row(struct endpoint_page *page, const struct nm_filter *fi
     return 0;
 }
 
+static void page_release_unpacked(void *bytes)
+{
+    unpacked_total_bytes -= *(size_t *)bytes;
+}
+
+/* Counts a row that the iterator has unpacked, and fails if the answer cannot keep it.
+ * The size of a namespace includes only the packed form, which is far smaller. */
+static int page_count_unpacked(struct endpoint_page *page, const void *row,
+                               struct nm_error *error)
+{
+    struct endpoint_call *call = page->call;
+    int64_t limit = server_get_options(call->server)->namespace_bytes_max;
+    size_t bytes;
+
+    if (!page->it.opened || page->counts || limit <= 0 ||
+        acl_is_management(call->caller.acl))
+        return 0;
+    if (!page->unpacked_bytes) {
+        page->unpacked_bytes = NM_GET(call->arena, size_t);
+        nm_arena_atexit(call->arena, page_release_unpacked, page->unpacked_bytes);
+    }
+    if (*page->unpacked_bytes > UNPACKED_EXEMPT_BYTES &&
+        unpacked_total_bytes > (size_t)NM_MAX(limit / 2, UNPACKED_LIMIT_MIN_BYTES))
+        return nm_fail_http(error, 400,
+                            "the list of allocations needs too much memory: read it in "
+                            "smaller pages (per_page and next_token), or ask the "
+                            "operator to raise server.namespace_max_size");
+    bytes = nm_arena_size(nm_arena_of(row));
+    *page->unpacked_bytes += bytes;
+    unpacked_total_bytes += bytes;
+    return 0;
+}
+
 /* Adds rows until the page is full or there are no more. Sets page->off if the time for
  * this loop iteration runs out first. */
 static int page_add_rows(struct endpoint_page *page, struct nm_error *error)
@@ -108,6 +147,8 @@ static int page_add_rows(struct endpoint_page *page, struct nm_error *error)
             break;
         }
         if (match) {
+            if (page_count_unpacked(page, row, error) < 0)
+                return error->code;
             page->add(page, row);
             page->n++;
         }

@@ -746,6 +746,7 @@ static int node_allocs_run(struct endpoint_call *call, struct nm_error *error)
 
     (void)error;
     response->allocs = (nm_list){ 0, NM_GET_N(call->arena, 1, void *) };
+    store_iter_set_transient(&it);
     while ((alloc = store_next(&it)) != NULL) {
         if (endpoint_may(call, alloc->namespace, ACL_BIT(ACL_NS_READ_JOB)))
             nm_list_push(call->arena, &response->allocs,

@@ -261,6 +261,7 @@ static void prefix_search_context(struct endpoint_call *call,
         return;
     out = matches_add_context(call, &response->matches, context->name);
     it = context_scan_rows(call, context, prefix);
+    store_iter_set_transient(&it);
     while (!cut && (row = store_next(&it)) != NULL) {
         const char *ns, *id = row_get_id(context, row, &ns);
 
@@ -495,6 +496,7 @@ static void fuzzy_search_context(struct search_fuzzy *fuzzy,
                         void *); /* encoded as an empty list instead of null */
     }
     it = context_scan_rows(call, context, NULL);
+    store_iter_set_transient(&it);
     while ((row = store_next(&it)) != NULL) {
         id = row_get_id(context, row, &ns);
         if (!search_covers_namespace(call, context, ns) ||

@@ -146,6 +146,7 @@ static int host_volume_run_get(struct endpoint_call *call, struct nm_error *erro
     response->volume = NM_SHALLOW(call->arena, nm_host_volume, volume);
     response->volume->allocations = (nm_list){ 0, NM_GET_N(call->arena, 1, void *) };
     it = store_allocs_by_node(endpoint_store(call), volume->node_id);
+    store_iter_set_transient(&it);
     while ((alloc = store_next(&it)) != NULL)
         if (alloc_uses_host_volume(alloc, volume))
             nm_list_push(call->arena, &response->volume->allocations,
@@ -841,6 +842,7 @@ static const char *host_volume_format_users(struct endpoint_call *call,
     _cleanup_(nm_buf_done) struct nm_buf text = { 0 };
     const struct nm_alloc *alloc;
 
+    store_iter_set_transient(&it);
     while ((alloc = store_next(&it)) != NULL)
         if (alloc_uses_host_volume(alloc, volume))
             nm_buf_printf(&text, "%s%s", text.n ? " " : "", alloc->id);

@@ -1359,6 +1359,55 @@ static void large_jobs_are_delivered_in_parts(void **state)
     assert_int_equal(answer->allocs.n, 4);
 }
 
+static void history_is_unpacked_within_a_limit(void **state)
+{
+    enum { COUNT = 140 };
+    static char text[1 << 20];
+    struct world *world = *state;
+    struct store *store = world->server->store;
+    struct server_options *options = (void *)(uintptr_t)server_get_options(world->server);
+    const char *tenant = tokens.text[TOKEN_CLIENT];
+    struct nm_alloc_list_request *request =
+        request_from_json(world, RPC_alloc_list, tenant, "{}");
+    const struct nm_alloc_list_response *list;
+    size_t kept = world->kept_n;
+
+    memset(text, 'x', sizeof text - 1);
+    options->namespace_bytes_max = 256 << 20;
+    for (int i = 0; i < COUNT; i++) {
+        _cleanup_unref_ struct nm_alloc *alloc = NM_MAKE(nm_alloc);
+        struct store_iter it;
+
+        alloc->id =
+            nm_arena_printf(nm_arena_of(alloc), "70000000-0000-4000-8000-%012d", i);
+        alloc->namespace = "default";
+        alloc->client_description = text;
+        store_begin(store, store_latest_index(store));
+        store_put(store, STORE_ALLOCS, alloc);
+        store_end(store);
+        it = store_allocs(store, alloc->id);
+        store_alloc_pack(store_next_alloc(&it));
+    }
+    world_send(world, RPC_alloc_list, request);
+    assert_null(world_await(world));
+    assert_non_null(strstr(world->e.what, "per_page"));
+
+    /* Open answers share the limit, except for short pages. */
+    request->opt.per_page = COUNT / 2;
+    world_call(world, RPC_alloc_list, request);
+    world_send(world, RPC_alloc_list, request);
+    assert_null(world_await(world));
+    request->opt.per_page = 3;
+    for (int i = 0; i < COUNT / 5; i++)
+        world_call(world, RPC_alloc_list, request);
+    world_release(world, kept);
+    request->opt.per_page = COUNT / 2;
+    world_call(world, RPC_alloc_list, request);
+
+    list = SEND(world, RPC_alloc_list, MANAGEMENT_TOKEN, "{}");
+    assert_true(list->allocations.n >= COUNT);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -1407,6 +1456,7 @@ int main(void)
         HOSTILE_TEST(node_reads_no_policy),
         HOSTILE_TEST(large_jobs_are_delivered_in_parts),
         HOSTILE_TEST(finished_allocation_gets_no_service),
+        HOSTILE_TEST(history_is_unpacked_within_a_limit),
         HOSTILE_TEST(deletion_of_an_unknown_id_stays_out_of_the_log),
     };
 
