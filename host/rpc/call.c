@@ -7,15 +7,13 @@
  * [I1] `cb` and `end` are called from the loop, once, never inside wire_call() or
  *      wire_stream() and never after a cancellation.
  * [I2] `st` is NULL after we have ended the stream. */
-#include "base/request_limits.h"
 #include "rpc/wire.h"
 
 /* Limits for the messages of a node, which the server decodes on the loop. */
 #define NODE_ANSWER_MAX (32u << 20)
 #define NODE_FRAME_MAX (8u << 20)
 
-/* The limit is above that of a single stream, which ends with a clearer error. */
-struct yamux_budget wire_stream_budget = { .limit = NM_STREAM_UNREAD_MAX / 2 * 3 };
+struct yamux_budget wire_stream_budget;
 
 struct rpc_pending {
     struct nm_env *env;
@@ -334,9 +332,8 @@ static void stream_remote_input(void *impl, const void *data, size_t size)
             stream_abort(stream);
         else
             nm_buf_put(&stream->request, data, size);
-    } else if (yamux_stream_write(stream->st, data, size) > NM_STREAM_UNREAD_MAX) {
-        nm_fail(&stream->error, -ENOBUFS, NM_STREAM_UNREAD_TEXT("input"));
-        stream_abort(stream);
+    } else {
+        yamux_stream_write(stream->st, data, size);
     }
     if (stream->st)
         rpc_stream_pause_caller(stream->handle, yamux_stream_is_blocked(stream->st) ||

@@ -962,19 +962,6 @@ static void serve_consume_input(struct rpc_connection *connection, size_t n)
     }
 }
 
-/* Frees the memory of processed input, because the limits count only the remaining bytes.
- * A blocking query needs no buffer while it waits. */
-static void serve_shrink_input(struct rpc_connection *connection)
-{
-    struct nm_buf rest = { 0 };
-
-    if (connection->in.n > connection->in.cap / 4)
-        return;
-    nm_buf_put(&rest, connection->in.p, connection->in.n);
-    nm_buf_done(&connection->in);
-    connection->in = rest;
-}
-
 static void serve_read_kind(struct rpc_connection *connection)
 {
     uint8_t k = connection->in.p[connection->consumed];
@@ -1026,7 +1013,7 @@ static void serve_process_input(struct rpc_connection *connection)
         }
         serve_consume_input(connection, connection->scan.scanned);
     }
-    serve_shrink_input(connection);
+    yamux_buffer_shrink(&connection->in);
     is_active = connection->busy || serve_waits_for_reader(connection);
     if (connection->in.n > (is_active ? PIPELINED_MAX : NM_RPC_BODY_MAX) ||
         !serve_count_input(connection)) {

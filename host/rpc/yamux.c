@@ -120,15 +120,13 @@ static size_t yamux_stream_count_unsent(const struct yamux_stream *stream)
     return stream->out.n - stream->sent;
 }
 
-/* Frees the unused memory of a buffer, because the limits count only its bytes. */
-static void yamux_buffer_shrink(struct nm_buf *buffer)
+void yamux_buffer_shrink(struct nm_buf *buffer)
 {
     struct nm_buf rest = { 0 };
 
     if (buffer->n > buffer->cap / 4)
         return;
-    if (buffer->n)
-        nm_buf_put(&rest, buffer->p, buffer->n);
+    nm_buf_put(&rest, buffer->p, buffer->n);
     nm_buf_done(buffer);
     *buffer = rest;
 }
@@ -270,6 +268,8 @@ void yamux_stream_set_limited(struct yamux_stream *stream, bool limited)
 
 void yamux_stream_set_budget(struct yamux_stream *stream, struct yamux_budget *budget)
 {
+    if (!budget->limit)
+        budget->limit = net_get_buffer_limit(stream->yamux->loop);
     if (!budget->streams.next)
         nm_list_init(&budget->streams);
     stream->budget = budget;

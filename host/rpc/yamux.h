@@ -21,11 +21,15 @@
 struct yamux;
 struct yamux_stream;
 
-/* A common limit for the unsent bytes of streams. The owner sets only `limit`. */
+/* A common limit for the unsent bytes of streams. The owner sets only `limit`; 0 means
+ * net_get_buffer_limit(). */
 struct yamux_budget {
     size_t limit, bytes;
     struct nm_list streams;
 };
+
+/* Frees the unused memory of a buffer, because the limits count only its bytes. */
+void yamux_buffer_shrink(struct nm_buf *buffer);
 
 struct yamux_ops {
     /* The other side has opened a stream. The callback must call yamux_stream_set_ops().

@@ -464,6 +464,27 @@ static void ended_stream_keeps_no_uncounted_memory(void **state)
     net_loop_free(loop);
 }
 
+static void small_machine_keeps_less_input_of_streams(void **state)
+{
+    static const struct yamux_stream_ops ops = { stream_discard_data, NULL,
+                                                 stream_end_at_reset };
+    static char text[129 << 20];
+    struct yamux_stream *stream;
+    struct session session;
+
+    (void)state;
+    session_open(&session);
+    net_scale_budgets(session.loop, 1 << 30);
+    stream = yamux_stream_open(session.yamux, &ops, &stream);
+    yamux_stream_set_budget(stream, &wire_stream_budget);
+    yamux_stream_write(stream, text, sizeof text);
+    assert_true(wire_stream_budget.bytes > wire_stream_budget.limit);
+    while (stream)
+        net_loop_run_once(session.loop);
+    assert_int_equal(wire_stream_budget.bytes, 0);
+    session_close(&session);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -475,6 +496,7 @@ int main(void)
         cmocka_unit_test(ended_stream_extends_the_window),
         cmocka_unit_test(unsent_data_of_a_session_is_limited),
         cmocka_unit_test(budget_resets_the_largest_streams),
+        cmocka_unit_test(small_machine_keeps_less_input_of_streams),
         cmocka_unit_test(huge_message_of_a_node_fails_only_its_call),
         cmocka_unit_test(unfinished_answers_of_a_node_are_limited),
         cmocka_unit_test(stream_without_an_answer_is_acknowledged),
