@@ -295,7 +295,9 @@ int exec_spec_decode(const void *data, size_t size, struct nm_arena *arena,
     int r;
 
     if (size > EXEC_SPEC_BYTES_MAX)
-        return nm_fail(reterr, -E2BIG, "the task specification has more than %u bytes",
+        return nm_fail(reterr, -E2BIG,
+                       "the task specification has more than %u bytes: use fewer or "
+                       "shorter arguments and variables",
                        EXEC_SPEC_BYTES_MAX);
     if (size < sizeof magic - 1 || memcmp(data, magic, sizeof magic - 1) != 0)
         return nm_fail(reterr, -EINVAL, "the task specification has an invalid header");

@@ -23,6 +23,8 @@
 #define RUN_FILES_MAX 1024
 #define RUN_TIMEOUT_DEFAULT (10 * NM_MINUTE)
 #define CLEAN_TRIES 200
+#define ARGUMENTS_BYTES_MIN (128u << 10) /* Linux accepts them with each stack size */
+#define USE_TEMPLATE "write the text to a file with a template"
 #define FDS_FROM 3
 #define WORKER_PROGRAM_INDEX 3 /* among the descriptors of a worker; optional */
 
@@ -44,6 +46,56 @@ static bool spec_can_set_groups(const struct exec_spec *spec)
             return true;
     }
     return false;
+}
+
+/* Returns the space for the arguments and variables of a task: a quarter of the stack
+ * that it inherits. If the driver sets the stack size, only the kernel decides. */
+static size_t spec_get_argument_space(const struct exec_spec *spec)
+{
+    struct rlimit stack;
+
+    for (uint32_t i = 0; i < spec->rlimits.n; i++)
+        if (nm_strcaseeq(spec->rlimits.k[i], "stack"))
+            return SIZE_MAX;
+    if (getrlimit(RLIMIT_STACK, &stack) < 0)
+        return SIZE_MAX;
+    return NM_MAX(stack.rlim_cur / 4, ARGUMENTS_BYTES_MIN);
+}
+
+/* Applies "Limits on size of arguments and environment" of execve(2). */
+static int spec_check_lengths(const struct exec_spec *spec, struct nm_error *reterr)
+{
+    size_t limit = 32 * (size_t)sysconf(_SC_PAGESIZE), total = 0;
+
+    for (uint32_t i = 0; i < spec->args.n + spec->env.n; i++) {
+        bool is_variable = i >= spec->args.n;
+        const char *text = is_variable ? spec->env.v[i - spec->args.n] : spec->args.v[i];
+        int name_length = is_variable ? (int)NM_MIN(strcspn(text, "="), 100) : 0;
+
+        if (strlen(text) >= limit)
+            return nm_fail(
+                reterr, -E2BIG,
+                "%s%.*s is too long: Linux accepts less than %zu KiB; " USE_TEMPLATE,
+                is_variable ? "the variable " : "an argument", name_length, text,
+                limit >> 10);
+        total += strlen(text) + 1 + sizeof text;
+    }
+    limit = spec_get_argument_space(spec);
+    if (total > limit)
+        return nm_fail(reterr, -E2BIG,
+                       "the arguments and variables are too long together: this node "
+                       "accepts %zu KiB; " USE_TEMPLATE,
+                       limit >> 10);
+    return 0;
+}
+
+static int spec_read(const struct op_request *request, struct exec_spec *ret,
+                     struct nm_error *reterr)
+{
+    int code =
+        exec_spec_decode(request->bytes, request->f.bytes_n, request->arena, ret, reterr);
+
+    return code < 0 ? code : spec_check_lengths(ret, reterr);
 }
 
 /* Completes the specification of a task: resolves names to IDs, adds the system call
@@ -131,8 +183,7 @@ int op_check(struct launcher_state *launcher, const struct op_request *request,
              struct nm_error *error)
 {
     struct exec_spec spec;
-    int code = exec_spec_decode(request->bytes, request->f.bytes_n, request->arena, &spec,
-                                error);
+    int code = spec_read(request, &spec, error);
 
     if (code < 0 || !launcher->policy)
         return code;
@@ -306,8 +357,7 @@ int op_exec(struct launcher_state *launcher, const struct op_request *request,
         return nm_fail(error, -EINVAL, "'%s' is not a valid name for a supervisor", id);
     if (request->f.repeated && executor_was_started(launcher, request))
         return 0;
-    code = exec_spec_decode(request->bytes, request->f.bytes_n, request->arena,
-                            &exec_spec, error);
+    code = spec_read(request, &exec_spec, error);
     if (code == 0)
         code = spec_complete(launcher, &exec_spec, request->arena, error);
     if (code == 0 && exec_spec.ids_set && nm_empty(exec_spec.root) &&

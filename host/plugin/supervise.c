@@ -423,7 +423,7 @@ static void proc_on_checked(const struct launcher_answer *answer, void *arg)
     bool is_awaited = start->plugin && start->plugin->link == start->link;
 
     /* Other errors can be temporary, so only the start reports them. */
-    if (is_awaited && answer->code == -EACCES)
+    if (is_awaited && (answer->code == -EACCES || answer->code == -E2BIG))
         supervise_fail(start->plugin, start->request, -EINVAL, answer->error);
     else if (is_awaited)
         plugin_send_message(start->plugin, PW_REPLY, start->request, &pw_proc_schema,
@@ -431,39 +431,11 @@ static void proc_on_checked(const struct launcher_answer *answer, void *arg)
     proc_start_free(start);
 }
 
-/* Checks the limit of the kernel for each text: MAX_ARG_STRLEN in execve(2). The limit
- * for their sum depends on the stack size, which only the new process knows. */
-static int spec_check_lengths(const struct exec_spec *spec, struct nm_error *reterr)
-{
-    size_t limit = 32 * (size_t)sysconf(_SC_PAGESIZE);
-
-    for (uint32_t i = 0; i < spec->args.n; i++)
-        if (strlen(nm_s(spec->args.v[i])) >= limit)
-            return nm_fail(reterr, -EINVAL,
-                           "an argument is too long: Linux accepts less than %zu "
-                           "KiB; write the text to a file with a template",
-                           limit >> 10);
-    for (uint32_t i = 0; i < spec->env.n; i++)
-        if (strlen(nm_s(spec->env.v[i])) >= limit)
-            return nm_fail(reterr, -EINVAL,
-                           "the variable %.*s is too long: Linux accepts less than %zu "
-                           "KiB; write the text to a file with a template",
-                           (int)strcspn(spec->env.v[i], "="), spec->env.v[i],
-                           limit >> 10);
-    return 0;
-}
-
 /* Lets the launcher check the known parts of a process during the call `prefetch`. */
 static void proc_start_check(struct proc_start *start, struct exec_spec *spec)
 {
-    struct nm_error error = { 0 };
     uint32_t count = 0;
 
-    if (spec_check_lengths(spec, &error) < 0) {
-        supervise_fail(start->plugin, start->request, error.code, error.what);
-        proc_start_free(start);
-        return;
-    }
     for (uint32_t i = 0; i < spec->mounts.n; i++)
         if (!nm_empty(((const struct nomad_mount *)spec->mounts.v[i])->host_path))
             spec->mounts.v[count++] = spec->mounts.v[i];

@@ -495,6 +495,9 @@ json_t *container_json(struct nomad_task *task, const char *image)
               : engine_set_ulimits(
                     task, &config->ulimit, body,
                     (const char *const[]){ "r_limits", "type", "soft", "hard" });
+    if (r == 0)
+        r = engine_check_lengths(task, json_object_get(body, "entrypoint"),
+                                 json_object_get(body, "command"), &config->ulimit);
     r = r < 0 ? r : body_set_mounts(task, config, body);
     r = r < 0 ? r : body_set_network(task, config, body, image);
     r = r < 0 ? r : body_set_security(task, config, body);

@@ -40,7 +40,7 @@
 
 #define RETRY_MIN (2 * NM_SECOND)
 #define RETRY_MAX (30 * NM_SECOND)
-#define LONG_VARIABLE_BYTES (128u << 10) /* every kernel accepts shorter variables */
+#define SMALL_ENV_BYTES (128u << 10) /* every kernel accepts a smaller environment */
 #define UNKNOWN_VALUE "${unknown}" /* see unknown_options in docs/SDK.md */
 
 struct alloc_prefetch_download {
@@ -166,22 +166,27 @@ static const char *task_predict_text(struct task_runner *task, const char *text,
     return task_env_replace(task_runner_env(task, arena), arena, text);
 }
 
-/* Returns `env` without the long variables that a hook or an unknown option can shorten
- * or remove. Their length must not reject the update. */
+/* Returns `env` with only SMALL_ENV_BYTES of the variables that a hook or an unknown
+ * option can shorten or remove. Their length must not reject the update. */
 static const char *const *task_predict_env(struct task_runner *task,
                                            const char *const *env, struct nm_arena *arena)
 {
     bool is_final =
         !task_lacks_template_env(task) && task_value_is_known(task, task->task->config);
-    size_t count = 0;
+    size_t count = 0, space = SMALL_ENV_BYTES;
     const char **kept;
 
     while (env[count])
         count++;
     kept = NM_GET_N(arena, count + 1, const char *);
-    for (count = 0; *env; env++)
-        if (strlen(*env) < LONG_VARIABLE_BYTES || (is_final && !strstr(*env, "${")))
-            kept[count++] = *env;
+    for (count = 0; *env; env++) {
+        size_t uncertain = is_final && !strstr(*env, "${") ? 0 : strlen(*env);
+
+        if (uncertain >= space)
+            continue;
+        space -= uncertain;
+        kept[count++] = *env;
+    }
     return kept;
 }
 
@@ -842,6 +847,8 @@ static void download_start_image(struct alloc_prefetch_download *download)
         return;
     if (hook_validate_check(task, &error) < 0 || hook_volumes_check(task, &error) < 0 ||
         hook_storage_check(task, &error) < 0 ||
+        (!task_lacks_template_env(task) &&
+         task_env_check_size(task_runner_env(task, arena), &error) < 0) ||
         task_check_paths(task, arena, &error) < 0 ||
         task_list_host_mounts(task, arena, &mounts, &error) < 0) {
         prefetch_reject(task, &error);

@@ -8,6 +8,10 @@
 
 #define API_TIMEOUT_S 60
 #define CPU_PERIOD_MAX_US 1000000
+/* Arguments and variables get a quarter of the stack, within these stack sizes. */
+#define STACK_BYTES_MIN (512 << 10)
+#define STACK_BYTES_MAX (24 << 20)
+#define STACK_BYTES_DEFAULT (8 << 20) /* of Linux; the engines do not report theirs */
 
 void engine_read_error(const void *body, size_t n, char *out, size_t size)
 {
@@ -231,6 +235,56 @@ int engine_set_ulimits(struct nomad_task *task, const nomad_map *limits, json_t 
                                         (json_int_t)soft, keys[3], (json_int_t)hard));
     }
     return 0;
+}
+
+/* ---- size of the process ----------------------------------------------------------- */
+static size_t ulimits_get_argument_space(const nomad_map *limits)
+{
+    long long soft = STACK_BYTES_DEFAULT, hard;
+
+    for (uint32_t i = 0; i < limits->n; i++)
+        if (!strcasecmp(limits->k[i], "stack") &&
+            (!ulimit_parse(limits->v[i], &soft, &hard) || soft < 0 ||
+             soft > STACK_BYTES_MAX))
+            soft = STACK_BYTES_MAX;
+    return (size_t)(soft < STACK_BYTES_MIN ? STACK_BYTES_MIN : soft) / 4;
+}
+
+/* Checks the length of an argument or a variable, and adds its size to *total. */
+static int process_add_text(struct nomad_task *task, const char *text, bool is_variable,
+                            size_t *total)
+{
+    size_t limit = 32 * (size_t)sysconf(_SC_PAGESIZE), length = strlen(text);
+
+    *total += length + 1 + sizeof text;
+    if (length < limit)
+        return 0;
+    return nomad_fail(task, -EINVAL,
+                      "%s%.*s is too long: Linux accepts less than %zu KiB; write the "
+                      "text to a file with a template",
+                      is_variable ? "the variable " : "an argument",
+                      is_variable ? (int)strcspn(text, "=") : 0, text, limit >> 10);
+}
+
+int engine_check_lengths(struct nomad_task *task, const json_t *entrypoint,
+                         const json_t *command, const nomad_map *limits)
+{
+    const json_t *lists[] = { entrypoint, command }, *word;
+    size_t space = ulimits_get_argument_space(limits), total = 0, position;
+    int code = 0;
+
+    for (const char *const *entry = task->env; code == 0 && entry && *entry; entry++)
+        code = process_add_text(task, *entry, true, &total);
+    for (size_t i = 0; i < sizeof lists / sizeof *lists; i++)
+        json_array_foreach (lists[i], position, word)
+            if (code == 0 && json_is_string(word))
+                code = process_add_text(task, json_string_value(word), false, &total);
+    if (code < 0 || total <= space)
+        return code;
+    return nomad_fail(task, -EINVAL,
+                      "the arguments and variables are too long together: ulimit.stack "
+                      "leaves %zu KiB for them; write the text to a file with a template",
+                      space >> 10);
 }
 
 /* ---- ports of images --------------------------------------------------------------- */

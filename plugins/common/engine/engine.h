@@ -67,6 +67,10 @@ char *text_to_base64url(const char *text); /* the caller frees the result */
  * soft value and its hard value. */
 int engine_set_ulimits(struct nomad_task *task, const nomad_map *limits, json_t *object,
                        const char *const keys[4]);
+/* Applies "Limits on size of arguments and environment" of execve(2) to a container with
+ * these ulimits. `entrypoint` and `command` are arrays, or NULL. */
+int engine_check_lengths(struct nomad_task *task, const json_t *entrypoint,
+                         const json_t *command, const nomad_map *limits);
 /* Fails if engine_set_ulimits() would reject a value that contains no variable. */
 int engine_validate_ulimits(struct nomad_instance *instance, const nomad_map *limits);
 /* Returns true if the text is a number from 0 to 65535. */

@@ -2,6 +2,7 @@
 """An update whose configuration the driver rejects does not stop running processes."""
 import os
 import pathlib
+import resource
 import socket
 import subprocess
 
@@ -172,6 +173,34 @@ def test_node_checks_the_length_of_variables_before_the_stop():
                  long | {'Templates': [TEMPLATE | {'EmbeddedTmpl': 'A=short'}]},
                  long | raw | {'Config': SLEEP | {'denied_envvars': ['A']}}):
         wait_for_event(agent, update_submit(agent, task), 'Started')
+
+
+@pytest.mark.parametrize('driver', ['exec', 'docker', 'podman'])
+def test_node_checks_the_size_of_the_process_before_the_stop(driver):
+    resource.setrlimit(resource.RLIMIT_STACK, (8 << 20, resource.RLIM_INFINITY))
+    config = {'command': '/bin/sh', 'args': ['-c', 'echo up; sleep 600']}
+    if driver != 'exec':
+        (Engine() if driver == 'docker' else Podman()).start().create_image('localhost/web:1')
+        config |= {'image': 'localhost/web:1', 'network_mode': 'none'}
+    agent = Agent().start()
+
+    def submit(count, length=100_000, **members):
+        env = {f'V{i}': '${NOMAD_META_text}' for i in range(count)}
+        return update_submit(agent, {'Driver': driver, 'Config': config, 'Env': env,
+                                     'Meta': {'text': 'x' * length}} | members)
+
+    old = submit(18)
+    agent.wait_for_log(old, 'up')
+    for size, reason in {(20,): 'too long together', (45,): 'variables', (2000,): 'MiB',
+                         (1, 32 * os.sysconf('SC_PAGESIZE')): 'is too long'}.items():
+        new = f'/v1/allocation/{submit(*size)}'
+        agent.until(lambda: reason in str(agent.get(new)['TaskStates']), reason)
+        agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+    shorter = TEMPLATE | {'EmbeddedTmpl': 'V0=a\nV1=b'}
+    agent.wait_for_log(submit(20, Templates=[shorter]), 'up')
+    if driver != 'exec':
+        stack = {'ulimit': [{'stack': str(16 << 20), 'nofile': '1024', 'nproc': '4096'}]}
+        agent.wait_for_log(submit(20, Config=config | stack), 'up')
 
 
 def test_launcher_checks_pid_mode_before_the_stop():
