@@ -612,7 +612,7 @@ static void download_check_next_device(struct alloc_prefetch_download *download)
 {
     struct task_runner *task = download->task;
     const struct nm_allocated_device_resource *group =
-        hook_devices_get_unused(task, download->next_device++);
+        hook_devices_next_unused(task, &download->next_device);
     struct plugin *plugin = group ? devices_plugin(task->alloc->client, group) : NULL;
     bool is_container;
 
@@ -821,7 +821,7 @@ static void download_call_driver(struct alloc_prefetch_download *download,
     options.env = task_predict_env(task, options.env, arena);
     options.device_env = download->device_env;
     if (!options.device_env.n && task_is_known_container(task))
-        options.device_env = hook_devices_get_used_env(task);
+        options.device_env = hook_devices_get_used_env(task, arena);
     options.mounts = task_predict_mounts(task, arena);
     download->handle = driver_task_new(task->plugin, &options, &ev);
     if (alloc_memory_charge(task->alloc, driver_task_get_arena(download->handle), 0,

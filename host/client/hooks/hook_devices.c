@@ -46,69 +46,90 @@ static const char *device_common_unit(const struct nm_allocated_device_resource 
     return NULL;
 }
 
-/* Returns a device that is assigned to `task` and is in use by the task `by`, or NULL. */
-static const char *device_used_by_task(const struct task_runner *task,
-                                       const struct task_runner *by)
+/* Returns a device of the group that is assigned to the task, or NULL. */
+static const char *task_find_device(const struct task_runner *task,
+                                    const struct nm_allocated_device_resource *group)
 {
-    const struct nm_allocated_device_resource *mine, *its;
+    const struct nm_allocated_device_resource *own;
     const char *id = NULL;
 
-    if (by == task || task_runner_is_dead(by) || !(by->has_devices || by->begun))
-        return NULL;
-    for (uint32_t i = 0; !id && (mine = device_group_at(task, i)); i++)
-        for (uint32_t k = 0; !id && (its = device_group_at(by, k)); k++)
-            id = device_common_unit(mine, its);
+    for (uint32_t i = 0; !id && (own = device_group_at(task, i)); i++)
+        id = device_common_unit(own, group);
     return id;
 }
 
-static const char *device_used_by_any(const struct task_runner *task,
-                                      const struct task_runner **ret_by)
+/* Returns another task that uses a device of this group of `task`, or NULL. */
+static const struct task_runner *
+device_group_find_user(const struct task_runner *task,
+                       const struct nm_allocated_device_resource *group)
 {
     for (struct nm_map_iter iter = { 0 };
          nm_map_next(task->alloc->client->allocs, &iter);) {
         const struct alloc_runner *alloc = iter.val;
 
         for (size_t k = 0; k < alloc->tasks_n; k++) {
-            const char *id = device_used_by_task(task, *ret_by = alloc->tasks[k]);
+            const struct task_runner *user = alloc->tasks[k];
 
-            if (id)
-                return id;
+            if (user != task && !task_runner_is_dead(user) &&
+                (user->has_devices || user->begun) && task_find_device(user, group))
+                return user;
         }
     }
     return NULL;
 }
 
-const struct nm_allocated_device_resource *
-hook_devices_get_unused(const struct task_runner *task, uint32_t index)
-{
-    const struct nm_allocated_device_resource *group = device_group_at(task, index);
-    const struct task_runner *user;
-
-    return group && !device_used_by_any(task, &user) ? group : NULL;
-}
-
-static bool task_shares_device(const struct task_runner *task,
-                               const struct nm_allocated_device_resource *group)
-{
-    const struct nm_allocated_device_resource *own;
-
-    for (uint32_t i = 0; (own = device_group_at(task, i)) != NULL; i++)
-        if (device_common_unit(own, group))
-            return true;
-    return false;
-}
-
-nomad_map hook_devices_get_used_env(const struct task_runner *task)
+static const char *device_used_by_any(const struct task_runner *task,
+                                      const struct task_runner **ret_by)
 {
     const struct nm_allocated_device_resource *group;
-    const struct task_runner *user;
 
-    if (!device_group_at(task, 0) || !device_used_by_any(task, &user))
-        return (nomad_map){ 0 };
+    for (uint32_t i = 0; (group = device_group_at(task, i)) != NULL; i++)
+        if ((*ret_by = device_group_find_user(task, group)) != NULL)
+            return task_find_device(*ret_by, group);
+    return NULL;
+}
+
+const struct nm_allocated_device_resource *
+hook_devices_next_unused(const struct task_runner *task, uint32_t *index)
+{
+    const struct nm_allocated_device_resource *group;
+
+    do
+        group = device_group_at(task, (*index)++);
+    while (group && device_group_find_user(task, group));
+    return group;
+}
+
+static bool task_shares_all_groups(const struct task_runner *task,
+                                   const struct task_runner *user)
+{
+    const struct nm_allocated_device_resource *group;
+
     for (uint32_t i = 0; (group = device_group_at(user, i)) != NULL; i++)
-        if (!task_shares_device(task, group))
-            return (nomad_map){ 0 };
-    return user->device_env;
+        if (!task_find_device(task, group))
+            return false;
+    return true;
+}
+
+nomad_map hook_devices_get_used_env(const struct task_runner *task,
+                                    struct nm_arena *arena)
+{
+    const struct nm_allocated_device_resource *group;
+    nomad_map env = { 0 };
+
+    for (uint32_t i = 0; (group = device_group_at(task, i)) != NULL; i++) {
+        const struct task_runner *user = device_group_find_user(task, group);
+
+        for (uint32_t k = 0; user && k < user->device_env.n; k++) {
+            const char *id = task_find_device(user, group);
+            const char *value = user->device_env.v[k];
+
+            if (task_shares_all_groups(task, user) ||
+                option_list_has(value, id, strlen(id)))
+                nm_map_set(arena, &env, user->device_env.k[k], value);
+        }
+    }
+    return env;
 }
 
 static void devices_finish(struct devices_reservation *reservation,

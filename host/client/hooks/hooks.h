@@ -14,13 +14,14 @@ void hook_artifacts_running(struct task_runner *task); /* artifact_watch.c */
 void hook_artifacts_stop(struct task_runner *task);
 void hook_cleanup_cancel(struct task_runner *task);
 void hook_devices_cancel(struct task_runner *task);
-/* Returns a group of the task's devices, or NULL after the last one. Also returns NULL if
- * another task uses one of the devices, because a reservation can reset them. */
+/* Returns the next group of the task's devices from *index on, or NULL. Skips the groups
+ * that another task uses, because a reservation can reset their devices. */
 const struct nm_allocated_device_resource *
-hook_devices_get_unused(const struct task_runner *task, uint32_t index);
-/* Returns the variables that another task has received for devices of this task. The map
- * is empty if there is no such task, or if it also uses other groups of devices. */
-nomad_map hook_devices_get_used_env(const struct task_runner *task);
+hook_devices_next_unused(const struct task_runner *task, uint32_t *index);
+/* Returns the variables that other tasks have received for devices of this task. If such
+ * a task has further groups, only the variables that name a common device count. */
+nomad_map hook_devices_get_used_env(const struct task_runner *task,
+                                    struct nm_arena *arena);
 void hook_secrets_cancel(struct task_runner *task);
 void hook_secrets_recovered(struct task_runner *task);
 void hook_secrets_running(struct task_runner *task);

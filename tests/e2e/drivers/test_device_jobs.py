@@ -132,6 +132,19 @@ def test_lost_device():
     agent.close()
 
 
+def test_missing_runtime_keeps_a_task_with_two_groups():
+    Engine().start().create_image('web:1')
+    agent = agent_start()
+    agent.until(lambda: node_get(agent)['Drivers']['docker']['Healthy'], 'docker')
+    text = JOB % {'name': 'j', 'driver': 'exec', 'memory': '10 GiB', 'config': SCRIPT}
+    text = text.replace('memory = 32', 'memory = 32\n device "nvidia/gpu/Tiny" {}')
+    agent.cli('job', 'run', '-detach', agent.job_file(text))
+    old = agent.wait_for_alloc('j')['ID']
+    job_submit(agent, 'j', 'docker', config='image = "web:1"\n network_mode = "none"')
+    agent.until(lambda: '"nvidia" was not found' in str(agent.allocs('j')), 'refusal')
+    agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+
+
 def test_container_with_device():
     """A container gets the GPU and its device files if the Docker Engine has the runtime of NVIDIA."""
     engine = Engine()
