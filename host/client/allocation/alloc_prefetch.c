@@ -33,6 +33,7 @@
 #include "client/network/providers.h"
 #include "client/node/node.h"
 #include "client/state/alloc_memory.h"
+#include "client/volumes/storage.h"
 #include "jobspec/jobspec.h"
 #include "plugin/facts.h"
 #include "plugin/kinds/device.h"
@@ -225,7 +226,7 @@ static nm_list task_predict_mounts(struct task_runner *task, struct nm_arena *ar
     return mounts;
 }
 
-/* Lists the mounts of the host volumes that exist. Fails if one of them is forbidden. */
+/* Lists the mounts of the volumes that exist. Fails if one of them is forbidden. */
 static int task_list_host_mounts(struct task_runner *task, struct nm_arena *arena,
                                  nm_list *ret, struct nm_error *reterr)
 {
@@ -236,6 +237,9 @@ static int task_list_host_mounts(struct task_runner *task, struct nm_arena *aren
 
         if (error.code == -EACCES)
             return nm_fail(reterr, error.code, "%s", error.what);
+        /* A storage plugin will mount its volume below this folder. */
+        if (mount && nm_empty(mount->host_path))
+            mount->host_path = storage_base(task->alloc->client, arena);
         if (mount)
             nm_list_push(arena, ret, mount);
     }

@@ -13,7 +13,8 @@ static bool volume_is_csi(const struct nm_volume_request *request)
     return request && nm_streq(request->type, "csi");
 }
 
-/* Returns the path of the volume on this node, or NULL and the error. */
+/* Returns the path of the volume on this node, or NULL and the error. The path is empty
+ * for a CSI volume that is not mounted. */
 static const char *volume_find_path(struct task_runner *task, struct nm_arena *arena,
                                     const struct nm_volume_mount *mount,
                                     const struct nm_volume_request *request,
@@ -22,14 +23,8 @@ static const char *volume_find_path(struct task_runner *task, struct nm_arena *a
     const struct nm_client_host_volume_config *config;
 
     *ret_read_only = false;
-    if (volume_is_csi(request)) {
-        const char *path = alloc_volume_path(task->alloc, mount->volume);
-
-        if (!path)
-            nm_fail(reterr, -ENOENT, "volume '%s' is not mounted on this node",
-                    mount->volume);
-        return nm_arena_str(arena, path);
-    }
+    if (volume_is_csi(request))
+        return nm_arena_str(arena, nm_s(alloc_volume_path(task->alloc, mount->volume)));
     if (!nm_empty(request->type) && !nm_streq(request->type, "host")) {
         nm_fail(reterr, -ENOTSUP, "volume '%s': type '%s' is not supported by this node",
                 mount->volume, request->type);
@@ -98,8 +93,6 @@ struct nomad_mount *hook_volumes_predict_mount(struct task_runner *task, uint32_
     const struct nm_volume_mount *wanted = task->task->volume_mounts.v[index];
     struct nomad_mount *mount = NM_GET(arena, struct nomad_mount);
 
-    if (volume_is_csi(nm_dict_get(&task->alloc->tg->volumes, wanted->volume)))
-        return NULL;
     return volume_resolve_mount(task, wanted, arena, mount, reterr) < 0 ? NULL : mount;
 }
 
@@ -129,6 +122,11 @@ static void volumes_add_mounts(struct task_runner *task)
 
         if (volume_resolve_mount(task, wanted, task->mount_arena, mount, &error) < 0)
             break;
+        if (nm_empty(mount->host_path)) {
+            nm_fail(&error, -ENOENT, "volume '%s' is not mounted on this node",
+                    wanted->volume);
+            break;
+        }
         mount->task_path = task_env_replace(env, task->mount_arena, wanted->destination);
         nm_list_push(task->mount_arena, &task->mounts, mount);
     }

@@ -48,8 +48,8 @@ void hook_mesh_stop(struct task_runner *task);
 void hook_mesh_env(const struct task_runner *task, struct nm_arena *arena,
                    nomad_map *ret);
 void hook_volumes_cancel(struct task_runner *task);
-/* Returns a mount of the task without its target. Returns NULL after an error, and for a
- * CSI volume. -EACCES means that the task must not use the volume in this way. */
+/* Returns a mount of the task without its target, or NULL. A CSI volume has no source
+ * yet. -EACCES means that the task must not use the volume in this way. */
 struct nomad_mount *hook_volumes_predict_mount(struct task_runner *task, uint32_t index,
                                                struct nm_arena *arena,
                                                struct nm_error *reterr);

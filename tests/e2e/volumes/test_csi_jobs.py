@@ -175,6 +175,26 @@ def wait_until_unused(agent, volume):
                 f'no claims to the volume {volume}')
 
 
+def test_refused_mount_keeps_the_old_task():
+    agent = agent_start('raw_exec')
+    plugin_run(agent, driver='raw_exec')
+    volume_create(agent, 'one')
+    job_run(agent, 'j', 'one', 'exec sleep 600', type_='service')
+    old = agent.wait_for_alloc('j')['ID']
+    job = agent.get('/v1/job/j')
+    group = job['TaskGroups'][0]
+    group['Tasks'][0]['VolumeMounts'][0]['PropagationMode'] = 'host-to-task'
+    for read_only, reason in (True, 'later mounts'), (False, "by 'propagation'"):
+        group['Volumes']['data']['ReadOnly'] = read_only
+        agent.put('/v1/jobs', {'Job': job})
+        agent.until(lambda: reason in str(agent.allocs('j')), reason)
+        agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+    group['Tasks'][0]['VolumeMounts'][0] |= {'PropagationMode': 'private', 'Destination': '/new'}
+    agent.put('/v1/jobs', {'Job': job})
+    agent.until(lambda: [a['JobVersion'] for a in agent.allocs('j', 'running')] == [3],
+                'the valid version')
+
+
 def test_another_plugin_serves_storage_tasks():
     """The example of the SDK declares the protocol, and so receives the calls for the task."""
     agent = agent_start('raw_exec')
