@@ -30,7 +30,7 @@ struct child_process {
     int64_t deadline_ns; /* monotonic time; 0: none */
     bool timed_out;      /* it was killed at its deadline */
     bool is_root_worker; /* the policy names its plugin in root_plugins */
-    /* ID of an executor, or the program of a run that the policy has denied root */
+    /* ID of an executor, plugin of a worker, or program of a run that was denied root */
     char *id;
     struct nm_list link;
 };
@@ -327,6 +327,8 @@ int op_listen(struct launcher_state *launcher, const struct op_request *request,
 void executor_on_answer(struct launcher_state *launcher, struct child_process *process);
 void run_on_exit(struct launcher_state *launcher, struct child_process *process);
 void worker_on_exit(struct launcher_state *launcher, struct child_process *process);
+/* Returns true if the plugin's worker has root or, if none runs, will get it. */
+bool workers_have_root_for(const struct launcher_state *launcher, const char *plugin);
 /* Returns true if a worker runs whose plugin the policy names in root_plugins. */
 bool workers_include_root(const struct launcher_state *launcher);
 

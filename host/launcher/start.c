@@ -534,12 +534,30 @@ bool workers_include_root(const struct launcher_state *launcher)
     return false;
 }
 
+bool workers_have_root_for(const struct launcher_state *launcher, const char *plugin)
+{
+    bool is_running = false;
+
+    NM_LIST_EACH (it, &launcher->children) {
+        const struct child_process *child = NM_CONTAINER(it, struct child_process, link);
+
+        if (child->kind != CHILD_WORKER || child->reaped || !nm_streq(child->id, plugin))
+            continue;
+        if (child->is_root_worker)
+            return true;
+        is_running = true;
+    }
+    return !is_running &&
+           POLICY_CHECK_NAME(launcher->policy, root_plugins, "", plugin, NM_UNREAD) == 0;
+}
+
 int op_worker(struct launcher_state *launcher, const struct op_request *request,
               struct nm_error *error)
 {
     struct frame_reply reply = { .seq = request->f.seq };
     const char **env = request->v + request->f.a_n;
     pid_t self = getpid(), pid;
+    struct child_process *child;
     const char **argv;
     bool as_root;
     int pidfd;
@@ -575,7 +593,9 @@ int op_worker(struct launcher_state *launcher, const struct op_request *request,
         return nm_fail(error, -errno, "cannot create a process: %s",
                        nm_code_text(-errno));
     pidfd = (int)syscall(SYS_pidfd_open, pid, 0);
-    child_add(launcher, CHILD_WORKER, pid, 0, -1)->is_root_worker = as_root;
+    child = child_add(launcher, CHILD_WORKER, pid, 0, -1);
+    child->is_root_worker = as_root;
+    child->id = nm_strdup(nm_s(argv[1]));
     reply.pid = pid;
     serve_reply_full(launcher, &reply, "", NULL, 0, pidfd);
     nm_closep(&pidfd);

@@ -782,7 +782,8 @@ static int network_check_request(struct launcher_state *launcher,
     if (code == 0 && *plan->from && launcher->policy && !workers_include_root(launcher))
         code = nm_fail(error, -EACCES,
                        "a driver that creates networks must run as root; to allow it, "
-                       "add the driver to the line 'root_plugins = ...' in " POLICY_PATH);
+                       "add the driver to the line 'root_plugins = ...' in " POLICY_PATH
+                       ", and restart the agent");
     if (code == 0)
         code = policy_check_bridge(launcher->policy, nm_s(plan->bridge), error);
     if (code == 0 && launcher->policy)
@@ -807,8 +808,8 @@ int op_netns_check(struct launcher_state *launcher, const struct op_request *req
     struct network_plan plan;
     int code;
 
-    /* The worker of a listed plugin can still start before the network is created. */
-    if (POLICY_CHECK_NAME(launcher->policy, root_plugins, "", driver, NM_UNREAD) == 0)
+    /* A change of the policy does not affect a worker that already runs. */
+    if (workers_have_root_for(launcher, driver))
         known.f.bytes_n = 0;
     code = network_check_request(launcher, &known, &plan, error);
     return NM_MIN(code, 0);

@@ -228,6 +228,20 @@ def test_update_to_network_without_root_keeps_the_task():
     agent.close()
 
 
+def test_update_to_network_before_the_restart_keeps_the_task():
+    agent = agent_configure().start()
+    agent.until(lambda: driver_is_healthy(agent), 'a healthy driver')
+    job_submit(agent, 'j', 'exec sleep 600')
+    old = agent.wait_for_alloc('j')['ID']
+    launcher_allow(root_plugins='nomad-driver-script')  # The running driver has no root.
+    job = agent.get('/v1/job/j')
+    job['TaskGroups'][0]['Networks'] = [{'Mode': 'bridge'}]
+    agent.put('/v1/jobs', {'Job': job})
+    agent.until(lambda: 'root_plugins' in str(agent.allocs('j')), 'the refusal')
+    assert [alloc['ID'] for alloc in agent.allocs('j', 'running')] == [old]
+    agent.close()
+
+
 def test_update_to_network_with_root_is_accepted():
     launcher_allow(root_plugins='nomad-driver-script')
     agent = agent_configure().start()
