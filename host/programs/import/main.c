@@ -127,6 +127,30 @@ static int files_write(struct import *import, const char *prefix, bool can_repla
     return 0;
 }
 
+/* Warns about the jobs that can replace one that the import has not seen. */
+static void jobs_warn_unchecked(struct import *import, bool prints_jobs)
+{
+    IMPORT_EACH (struct import_file, file, import->files) {
+        int length = (int)(strlen(file->name) - strlen(".nomad.hcl"));
+
+        if (!file->is_job || (file->fetch_command && !prints_jobs))
+            continue; /* The printed command replaces no job. */
+        if (file->fetch_command)
+            fputs("Warning: The import knows no version of this job from a cluster. Run "
+                  "a new job\nwith -check-index=0. An update can lose data.\n",
+                  stderr);
+        else
+            fprintf(stderr,
+                    "Warning: The import has compared this update only with %s.\n"
+                    "If the cluster runs another version, the update can lose data.\n",
+                    file->name);
+        fprintf(stderr,
+                "To check it, save the output of 'nomad job inspect -hcl %.*s' as\n"
+                "%s beside the input. Then import with -force, without -stdout.\n\n",
+                length, file->name, file->name);
+    }
+}
+
 static nomad_map environment_read(struct nm_arena *arena)
 {
     nomad_map variables = { 0 };
@@ -208,6 +232,8 @@ static int source_convert(struct import *import, const char *path, bool prints_j
     fprintf(stderr, "%s\n", import_format_report(import, ""));
     if (!is_converted)
         return source_refuse(import, path);
+    if (prints_jobs || can_replace)
+        jobs_warn_unchecked(import, prints_jobs);
     if (!prints_jobs)
         return files_write(import, prefix, can_replace);
     IMPORT_EACH (struct import_file, file, import->files)

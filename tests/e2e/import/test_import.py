@@ -386,6 +386,20 @@ def test_import_in_a_new_folder_replaces_nothing():
     agent.close()
 
 
+def test_import_reports_what_it_has_not_compared():
+    checkout = Checkout('same-port', None)
+    checkout.file.write_text('services: {db: {image: a:1}}')
+    printing = 'nomad job import -stdout compose.yaml'
+    assert 'Warning' not in checkout.run('nomad job import compose.yaml && rm *.unsent')
+    for command in 'nomad job import -force compose.yaml', f'{printing} > /dev/null':
+        check_contains(checkout.run(command), 'only with same-port.nomad.hcl',
+                       'nomad job inspect -hcl same-port')
+    # The shell empties the earlier file before the import can read it.
+    check_contains(checkout.run(f'{printing} > same-port.nomad.hcl'),
+                   'can lose data', '-check-index=0')
+    assert 'Warning' not in checkout.run('cat same-port.nomad.hcl')
+
+
 def test_volume_of_image_needs_a_mount():
     ethernet_create()
     engine = engine_start()
