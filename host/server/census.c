@@ -132,6 +132,7 @@ void census_begin(struct census *census, struct store_iter rows, uint64_t job_ve
                                    .marks = nm_map_new(),
                                    .open = nm_map_new(),
                                    .pass = pass };
+        census->scan_index = store_index(rows.store, STORE_ALLOCS);
         pass->is_scanning = true;
         store_iter_set_transient(&pass->rows);
         store_iter_hold(&pass->rows);

@@ -17,6 +17,7 @@ struct census {
     /* For the owner: Unix time at which a settled allocation needs another examination.
      * A first pass sets it to 0. */
     int64_t expiry_ns;
+    uint64_t scan_index; /* of the allocations when the last first pass began */
     bool has_changed; /* an allocation was written since the last pass began */
     /* private members of census.c */
     const struct store *store;

@@ -90,6 +90,10 @@ struct group_tally {
      * excuses their absence, whatever has ended them. */
     int64_t established;
     int64_t reached; /* the highest count that a recent placement proves */
+    /* int64_t: the name indexes of further instances in this pass, with repetitions */
+    nm_list indexes;
+    int64_t ended;      /* recent placements that have ended, and are still wanted */
+    bool has_unscanned; /* an allocation is newer than the last pass over all of them */
 };
 
 struct health_tally {
@@ -105,6 +109,7 @@ struct health_tally {
     bool is_batch, is_system, has_ended;
     bool has_present, has_outdated; /* allocations; outdated: of an older job version */
     bool has_working, has_live, has_pending_eval;
+    bool is_partial;            /* the pass omits live allocations */
     bool has_completed;         /* the sysbatch work of one group */
     const char *early_fault;    /* a failing check of a new task, or NULL */
     const char *launch_failure; /* of a periodic job, or NULL */
@@ -201,6 +206,12 @@ struct health_tally *health_tally_new(struct nm_arena *arena, const struct store
             group_has_ignored_check(job->task_groups.v[i]);
     }
     qsort(tally->groups, job->task_groups.n, sizeof *tally->groups, group_compare);
+    for (uint32_t i = 0; last && !job->stop && i < last->established.n; i++) {
+        struct group_tally *group = tally_find_group(tally, last->established.k[i]);
+
+        if (group)
+            group->established = last->established.v[i];
+    }
     return tally;
 }
 
@@ -995,7 +1006,7 @@ void health_tally_begin_census(struct health_tally *tally, struct census *census
                  job->version, alloc_is_live);
     tally->census = census;
     census_check(census, alloc_is_still_settled, tally);
-    tally->has_present = tally->has_live = census->count > 0;
+    tally->is_partial = tally->has_present = tally->has_live = census->count > 0;
     tally->has_outdated = census->outdated_count > 0;
     for (uint32_t i = 0; i < job->task_groups.n; i++) {
         struct group_tally *group = &tally->groups[i];
@@ -1089,25 +1100,75 @@ static void group_add_absence(struct health_tally *tally, struct group_tally *gr
         census_settle_marked(tally->census, alloc);
 }
 
+/* Returns true if only the names of the settled allocations can show whether a new
+ * allocation has added an instance. */
+static bool group_needs_all_names(const struct group_tally *group)
+{
+    int64_t possible = group->present - group->canaries + group->ended;
+
+    return group->has_unscanned && (group->ended || group->has_outdated) &&
+           NM_MIN(possible, group->group->count) >
+               NM_MAX(group->established, group->reached);
+}
+
 bool health_tally_is_complete(const struct health_tally *tally)
 {
     for (uint32_t i = 0; i < tally->job->task_groups.n; i++)
-        if (tally->groups[i].unwitnessed_id)
+        if (tally->groups[i].unwitnessed_id ||
+            (tally->is_partial && group_needs_all_names(&tally->groups[i])))
             return false;
     return true;
 }
 
-/* Records an instance that the last judged version or a later one has added, even if it
- * has ended since. It has got the lowest free index, so all lower ones were in use. */
+/* Records the name of an instance that is live, or that the last judged version or a
+ * later one has placed, even if it has ended since. */
 static void group_add_placement(const struct health_tally *tally,
                                 struct group_tally *group, const struct nm_alloc *alloc)
 {
-    if (alloc->create_index <= tally->judged_index || alloc_runs_as_canary(alloc) ||
-        !nm_empty(alloc->previous_allocation))
+    bool is_recent = alloc->create_index > tally->judged_index;
+    bool is_live =
+        alloc_is_live(alloc) && !nm_state_is(alloc->client_status, NM_ALLOC_UNKNOWN);
+    int64_t index = sched_alloc_index(alloc->name);
+
+    if (tally->is_batch || group->established >= group->group->count ||
+        !(is_recent || is_live) || alloc_runs_as_canary(alloc) ||
+        (nm_state_is(alloc->desired_status, NM_DESIRED_STOP) &&
+         !sched_stop_needs_replacement(alloc)))
         return;
-    if (!nm_state_is(alloc->desired_status, NM_DESIRED_STOP) ||
-        sched_stop_needs_replacement(alloc))
-        group->reached = NM_MAX(group->reached, sched_alloc_index(alloc->name) + 1);
+    /* A new instance gets the lowest free index, so all lower ones were in use. */
+    if (is_recent && nm_empty(alloc->previous_allocation))
+        group->reached = NM_MAX(group->reached, index + 1);
+    if (tally->is_system || !nm_empty(alloc->next_allocation))
+        return;
+    group->ended += !is_live;
+    group->has_unscanned |= alloc->create_index > tally->census->scan_index;
+    /* An ended instance beyond the count returns with another name. */
+    if (index >= group->reached && (is_live || index < group->group->count))
+        nm_list_push(tally->arena, &group->indexes,
+                     nm_arena_mem(tally->arena, &index, sizeof index));
+}
+
+static int index_compare(const void *left, const void *right)
+{
+    int64_t first = **(int64_t *const *)left, second = **(int64_t *const *)right;
+
+    return (first > second) - (first < second);
+}
+
+/* Returns the number of different names that group_add_placement() has recorded. */
+static int64_t group_count_names(struct group_tally *group)
+{
+    int64_t count = group->reached, highest = group->reached - 1;
+
+    if (group->indexes.n)
+        qsort(group->indexes.v, group->indexes.n, sizeof(void *), index_compare);
+    for (uint32_t i = 0; i < group->indexes.n; i++) {
+        const int64_t *index = group->indexes.v[i];
+
+        count += *index > highest;
+        highest = NM_MAX(highest, *index);
+    }
+    return count;
 }
 
 void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *alloc)
@@ -1718,20 +1779,13 @@ static const char *group_find_older_loss(const struct group_tally *group)
 /* Continues the counts of established instances from the last verdict. */
 static void tally_count_established(struct health_tally *tally)
 {
-    const struct nm_job_health *last = job_find_last_health(tally->store, tally->job);
-    struct group_tally *group;
-
-    for (uint32_t i = 0; last && i < last->established.n; i++)
-        if ((group = tally_find_group(tally, last->established.k[i])))
-            group->established = last->established.v[i];
     for (uint32_t i = 0; i < tally->job->task_groups.n; i++) {
-        int64_t count;
+        struct group_tally *group = &tally->groups[i];
+        int64_t count = group->established;
 
-        group = &tally->groups[i];
-        count = group->established;
         /* The placements in an earlier period of a schedule prove nothing. */
         if (count || !group_is_held(group))
-            count = NM_MAX(count, group->reached);
+            count = NM_MAX(count, group_count_names(group));
         /* If an update raises the count, an old allocation that briefly runs beside its
          * replacement must not count as a new instance. */
         if (group->present - group->canaries > count &&
