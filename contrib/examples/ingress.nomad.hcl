@@ -150,7 +150,7 @@ job "ingress" {
 
       resources {
         cpu    = 200
-        memory = 256
+        memory = 512 # add 256 for each further namespace that can reach the limits for routes
       }
     }
   }
