@@ -11,6 +11,10 @@
 
 #include "base/base.h"
 
+#ifndef SO_PASSRIGHTS
+#define SO_PASSRIGHTS 83 /* Linux 6.16 */
+#endif
+
 /* This exceeds each datagram. On a stream, the caller sends the rest. */
 #define RELAY_BYTES_MAX (256 << 10)
 
@@ -128,4 +132,18 @@ int nm_descriptors_relay(const char *argument)
                                                     &(struct iovec){ data, (size_t)size },
                                                     1, request.fds, request.fd_count);
     return seteuid(getuid()) < 0 || pwrite(file, &request, sizeof request, 0) < 0;
+}
+
+void nm_descriptors_refuse(int unix_socket)
+{
+    (void)setsockopt(unix_socket, SOL_SOCKET, SO_PASSRIGHTS, &(int){ 0 }, sizeof(int));
+}
+
+int nm_descriptors_open_pair(int ret_ends[2])
+{
+    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ret_ends) < 0)
+        return -1;
+    nm_descriptors_refuse(ret_ends[0]);
+    nm_descriptors_refuse(ret_ends[1]);
+    return 0;
 }

@@ -18,6 +18,7 @@
 #include <unistd.h>
 
 #include "base/crypto/entropy.h"
+#include "base/descriptors.h"
 #include "launcher/serve.h"
 
 #define PROTECTED_HARDLINKS "/proc/sys/fs/protected_hardlinks"
@@ -378,6 +379,7 @@ int op_listen(struct launcher_state *launcher, const struct op_request *request,
 
     if (dir < 0 || fd < 0)
         return files_fail(error, dir < 0 ? dir : -errno, "listen at", request->v[0]);
+    nm_descriptors_refuse(fd);
     n = snprintf(sa.sun_path, sizeof sa.sun_path, "/proc/self/fd/%d/%s", dir, name);
     if ((size_t)n >= sizeof sa.sun_path)
         return files_fail(error, -ENAMETOOLONG, "listen at", request->v[0]);

@@ -21,6 +21,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "common/net/dial.h"
 #include "common/task/connector.h"
 #include "common/task/program.h"
 #include "common/task/unknown.h"
@@ -808,6 +809,7 @@ static bool guest_power_down(const struct nomad_task *task)
                                         clock_get_ms() + MONITOR_TIMEOUT_S * 1000 };
     bool ok;
 
+    dial_refuse_descriptors(s);
     setsockopt(s, SOL_SOCKET, SO_SNDTIMEO, &patience, sizeof patience);
     ok = dir >= 0 && s >= 0 && monitor_connect(task, dir, s) && monitor_ready(&monitor) &&
          send(s, command, sizeof command - 1, MSG_NOSIGNAL | MSG_DONTWAIT) ==

@@ -12,6 +12,10 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#ifndef SO_PASSRIGHTS
+#define SO_PASSRIGHTS 83 /* Linux 6.16 */
+#endif
+
 static int socket_connect(int family, int type, const struct sockaddr *sockaddr,
                           socklen_t n, int seconds)
 {
@@ -79,4 +83,9 @@ int dial_connect(const char *address, int type, int seconds)
     if (list)
         freeaddrinfo(list);
     return fd;
+}
+
+void dial_refuse_descriptors(int unix_socket)
+{
+    (void)setsockopt(unix_socket, SOL_SOCKET, SO_PASSRIGHTS, &(int){ 0 }, sizeof(int));
 }

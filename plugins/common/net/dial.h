@@ -16,5 +16,9 @@ struct addrinfo *dial_resolve(const char *address, int type);
 /* Connects to the first address of "host:port" that answers. Operations on the socket
  * take at most `seconds`. Returns the socket or a negative code. */
 int dial_connect(const char *address, int type, int seconds);
+/* Keeps the peer of a unix socket from sending descriptors. Call it before connect() if a
+ * task can be the peer: recv() and close() release such descriptors, which can block
+ * without limit. This function has no effect before Linux 6.16. */
+void dial_refuse_descriptors(int unix_socket);
 
 #endif

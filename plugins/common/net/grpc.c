@@ -478,6 +478,8 @@ static bool call_connect_address(struct grpc_call_state *state, int family,
     int error = 0;
 
     state->fd = socket(family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    if (state->fd >= 0 && family == AF_UNIX)
+        dial_refuse_descriptors(state->fd);
     if (state->fd >= 0 && connect(state->fd, to, n) == 0)
         return true;
     if (state->fd >= 0 && errno == EINPROGRESS) {

@@ -387,6 +387,24 @@ static void fingerprint_lists_the_emulators(void **state)
     check_contains(strdup(text), "2 Healthy");
 }
 
+/* Returns true if the peer accepts descriptors, although the kernel can refuse them. */
+static bool peer_accepts_descriptors(int connection)
+{
+    enum { PASS_RIGHTS = 83 }; /* SO_PASSRIGHTS */
+    union {
+        struct cmsghdr head;
+        char bytes[CMSG_SPACE(sizeof(int))];
+    } rights = { .head = { CMSG_LEN(sizeof(int)), SOL_SOCKET, SCM_RIGHTS } };
+    struct msghdr message = { .msg_iov = &(struct iovec){ (char[]){ 'x' }, 1 },
+                              .msg_iovlen = 1,
+                              .msg_control = &rights,
+                              .msg_controllen = sizeof rights };
+
+    memcpy(rights.bytes + CMSG_LEN(0), &connection, sizeof connection);
+    return !setsockopt(connection, SOL_SOCKET, PASS_RIGHTS, &(int){ 1 }, sizeof(int)) &&
+           sendmsg(connection, &message, MSG_NOSIGNAL) == 1;
+}
+
 /* Serves one connection as a monitor that sends `count` bytes before its first prompt,
  * with a pause after each. Returns true if it has received the command. */
 static bool monitor_serve(int listener, int count, useconds_t pause_us)
@@ -394,6 +412,8 @@ static bool monitor_serve(int listener, int count, useconds_t pause_us)
     int connection = accept(listener, NULL, NULL);
     char command[32] = "";
 
+    if (peer_accepts_descriptors(connection))
+        return false;
     for (int i = 0; i < count; i++) {
         if (send(connection, "x", 1, MSG_NOSIGNAL) != 1)
             return false;
