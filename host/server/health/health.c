@@ -38,6 +38,7 @@ struct health_job {
     enum { JOB_IDLE, JOB_DUE, JOB_JUDGED, JOB_RESTING } phase;
     bool has_changed;    /* since its last tally began */
     struct nm_list link; /* in health_watcher.due during JOB_DUE */
+    int64_t removal_ns;  /* Unix time of the last removal of a service instance, or 0 */
     struct nm_timer rest, expiry;
     struct census census; /* A job with settled allocations is not forgotten. */
 };
@@ -300,6 +301,7 @@ static void health_begin_job(struct health_watcher *watcher)
         health_tally_new(watcher->current.arena, store, watcher->absences, stored,
                          server_now(watcher->server));
     health_tally_begin_census(watcher->current.tally, &job->census);
+    health_tally_set_removal_time(watcher->current.tally, job->removal_ns);
     health_tally_set_launch_failure(watcher->current.tally,
                                     periodic_get_failure(watcher->server, stored));
 }
@@ -537,7 +539,8 @@ static void health_touch_alloc(struct health_watcher *watcher,
 }
 
 static void health_touch_service(struct health_watcher *watcher,
-                                 const struct nm_service_registration *service)
+                                 const struct nm_service_registration *service,
+                                 bool is_removed)
 {
     const struct store_alloc *row =
         store_alloc_record(watcher->server->store, nm_s(service->alloc_id));
@@ -546,6 +549,9 @@ static void health_touch_service(struct health_watcher *watcher,
         health_touch_alloc(watcher, row);
     else
         health_touch(watcher, service->namespace, service->job_id);
+    if (row && is_removed)
+        health_find_job(watcher, row->namespace, row->job_id)->removal_ns =
+            server_now(watcher->server);
 }
 
 /* The fault of a job can also be the loss of the node of an ended allocation. */
@@ -672,7 +678,7 @@ static void health_on_fact(struct server *server, uint64_t index,
         break;
     case FACT_SERVICE:
     case FACT_SERVICE_DELETED:
-        health_touch_service(watcher, service);
+        health_touch_service(watcher, service, fact->kind == FACT_SERVICE_DELETED);
         if (service->ingress || (old_service && old_service->ingress))
             health_schedule_routes(watcher, COALESCE_NS);
         break;

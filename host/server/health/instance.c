@@ -3,6 +3,8 @@
 #include "base/text/strings.h"
 #include "server/health/verdict.h"
 
+#define ID_COMPARED_BYTES_MAX 512 /* Clients truncate very long names of owners. */
+
 /* Returns the text after `part` and a dash, or NULL if `id` is NULL or lacks them. */
 static const char *service_id_skip(const char *id, const char *part)
 {
@@ -34,6 +36,23 @@ bool health_instance_outlives_task(const struct nm_service_registration *service
         has_task = true;
     }
     return has_task;
+}
+
+/* Only the node knows the values of variables, so an ID is compared up to the first. */
+bool health_instance_exists(const struct store *store, const struct nm_alloc *alloc,
+                            const struct nm_task *task, const struct nm_service *service)
+{
+    _cleanup_free_ char *id = nm_asprintf(
+        "_nomad-task-%s-%s%s-%s-%s", alloc->id, task ? "" : "group-",
+        task ? task->name : alloc->task_group, service->name, nm_s(service->port_label));
+    size_t length = NM_MIN(strcspn(id, "$"), ID_COMPARED_BYTES_MAX);
+    struct store_iter instances;
+
+    if (!id[length])
+        return store_service(store, alloc->namespace, id) != NULL;
+    id[length] = '\0';
+    instances = store_scan(store, STORE_BY_SERVICES, 1, alloc->namespace, NULL, id);
+    return store_next(&instances) != NULL;
 }
 
 bool health_instance_is_passing(const struct store *store,

@@ -30,6 +30,8 @@
 #define RESTART_WORKING_NS (10 * NM_SECOND)
 /* A failure is forgotten when the task has run for this time. */
 #define RESTART_STABLE_NS NM_MINUTE
+/* A node reports its tasks and its services separately, at most this far apart. */
+#define REGISTRATION_GRACE_NS (5 * NM_SECOND)
 /* Changes of other jobs cause no new verdict, so their instances are read again. */
 #define CATALOG_POLL_NS (5 * NM_SECOND)
 #define CATALOG_READS_MAX 4096 /* failing instances that one verdict skips */
@@ -101,7 +103,7 @@ struct health_tally {
     const struct store *store;
     const struct absences *absences;
     const struct nm_job *job;
-    int64_t now_ns, valid_ns;
+    int64_t now_ns, valid_ns, removal_ns;
     struct census *census;
     uint64_t judged_index; /* of the job at its last verdict, if no stop has followed */
     int catalog_reads;
@@ -624,6 +626,62 @@ static bool alloc_awaits_check(struct health_tally *tally, const struct nm_alloc
            !alloc_has_finished_service(tally, group->group, alloc);
 }
 
+/* Returns true if the task runs, and its node has not begun to stop it. */
+static bool task_runs_steadily(const struct nm_alloc *alloc, const char *name)
+{
+    static const char *const endings[] = { "Killing", "Pausing", "Restart Signaled",
+                                           "Terminated", "Waiting for shutdown delay" };
+    const struct nm_task_state *task = nm_dict_get(&alloc->task_states, name);
+
+    for (size_t i = 0; task && i < NM_COUNT(endings); i++)
+        if (task_find_event(task, endings[i]) >= 0)
+            return false;
+    return task && nm_state_is(task->state, NM_TASK_RUNNING);
+}
+
+/* Returns the name of a service of `task`, or of the group, that has no instance. */
+static const char *services_find_unregistered(const struct store *store,
+                                              const struct nm_alloc *alloc,
+                                              const struct nm_task *task,
+                                              const nm_list *services)
+{
+    for (uint32_t i = 0; i < services->n; i++) {
+        const struct nm_service *service = services->v[i];
+        const char *owner = task ? task->name : service->task_name;
+
+        if (nm_streq(service->provider, "nomad") &&
+            (nm_empty(owner) || task_runs_steadily(alloc, owner)) &&
+            !health_instance_exists(store, alloc, task, service))
+            return service->name;
+    }
+    return NULL;
+}
+
+/* Returns the name of a service that the servers' catalog should have now, or NULL. */
+static const char *alloc_find_unregistered(const struct store *store,
+                                           const struct nm_alloc *alloc)
+{
+    const struct nm_task_group *group = sched_group(alloc->job, alloc->task_group);
+    const char *name;
+
+    if (!group || sched_alloc_terminal(alloc))
+        return NULL;
+    name = services_find_unregistered(store, alloc, NULL, &group->services);
+    for (uint32_t i = 0; !name && i < group->tasks.n; i++) {
+        const struct nm_task *task = group->tasks.v[i];
+
+        name = services_find_unregistered(store, alloc, task, &task->services);
+    }
+    /* The end of one of these tasks can also remove the services of the others. */
+    for (uint32_t i = 0; name && i < group->tasks.n; i++) {
+        const struct nm_task *task = group->tasks.v[i];
+
+        if ((!task->lifecycle || task->leader) && !task_runs_steadily(alloc, task->name))
+            return NULL;
+    }
+    return name;
+}
+
 /* Returns true if the task is neither a main task, nor a proxy, nor in a service. */
 static bool task_is_helper(const struct nm_task_group *group, const struct nm_task *task)
 {
@@ -657,7 +715,8 @@ static bool alloc_serves(struct health_tally *tally, const struct nm_alloc *allo
     }
     /* If no task explains `unready`, a check has no result yet. */
     return has_main && (!alloc->unready || lacks_task || tally->is_batch) &&
-           nm_empty(alloc->service_fault) && !alloc_awaits_check(tally, alloc);
+           nm_empty(alloc->service_fault) && !alloc_awaits_check(tally, alloc) &&
+           !alloc_find_unregistered(tally->store, alloc);
 }
 
 /* Judges an allocation that has a fault. `reason` is NULL for a missed deadline. */
@@ -688,12 +747,29 @@ static struct health_verdict alloc_judge_start(struct health_tally *tally,
     return VERDICT(tally, PROGRESSING, STARTING_FORMAT, alloc->task_group);
 }
 
+/* Judges an allocation that runs without its instance of the service `name`. */
+static struct health_verdict alloc_judge_unregistered(struct health_tally *tally,
+                                                      const struct nm_alloc *alloc,
+                                                      const char *name)
+{
+    const struct nm_job_health *last = job_find_last_health(tally->store, tally->job);
+    int64_t age_ns = tally->now_ns - NM_MAX(alloc->modify_time, tally->removal_ns);
+    struct health_verdict fault =
+        VERDICT(tally, DOWN, "Service \"%.100s\" is not registered", name);
+
+    /* Later reports of the node must not interrupt a known fault. */
+    if (age_ns >= REGISTRATION_GRACE_NS || (last && nm_streq(last->reason, fault.reason)))
+        return fault;
+    tally_limit_validity(tally, REGISTRATION_GRACE_NS - NM_MAX(age_ns, 0));
+    return alloc_judge_start(tally, alloc);
+}
+
 /* Judges an allocation that has not ended. */
 static struct health_verdict alloc_judge(struct health_tally *tally,
                                          const struct nm_alloc *alloc)
 {
     struct health_verdict tasks = { HEALTHY, NULL };
-    const char *failure;
+    const char *failure, *service;
 
     if (client_description_is_timeout(alloc->client_description))
         return (struct health_verdict){ DOWN, alloc_describe_failure(tally, alloc) };
@@ -716,6 +792,9 @@ static struct health_verdict alloc_judge(struct health_tally *tally,
         (!nm_state_is(alloc->client_status, NM_ALLOC_RUNNING) ||
          (alloc->unready && !tally->is_batch) || alloc_awaits_check(tally, alloc)))
         return alloc_judge_start(tally, alloc);
+    service = alloc_find_unregistered(tally->store, alloc);
+    if (service)
+        return alloc_judge_unregistered(tally, alloc, service);
     failure = alloc_describe_recent_failure(tally, alloc);
     if (failure && (!tasks.reason || alloc_serves(tally, alloc)))
         return (struct health_verdict){ DEGRADED, failure };
@@ -1513,8 +1592,7 @@ static struct health_verdict group_judge_missing(struct health_tally *tally,
         return (struct health_verdict){ DOWN, cause };
     if (is_short && group_is_held(group) &&
         nm_state_is(group->order->state, NM_ORDER_WAITING) &&
-        !(group->queued && metric) &&
-        (has_outage || group->present < group->established))
+        !(group->queued && metric) && (has_outage || group->present < group->established))
         return VERDICT(tally, DOWN, SHORT_FORMAT ", and waits: %s", group->group->name,
                        nm_s(group->order->reason));
     if (group_is_held(group) && (group_is_closed(group) || !(group->queued && metric)))
@@ -1706,6 +1784,11 @@ static struct health_verdict job_judge_runs(struct health_tally *tally)
     if (health && nm_has_prefix(nm_s(health->reason), ENDED_RUN_PREFIX))
         return (struct health_verdict){ DEGRADED, health->reason };
     return verdict;
+}
+
+void health_tally_set_removal_time(struct health_tally *tally, int64_t removal_ns)
+{
+    tally->removal_ns = removal_ns;
 }
 
 void health_tally_set_launch_failure(struct health_tally *tally, const char *failure)

@@ -27,6 +27,8 @@ void health_tally_begin_census(struct health_tally *tally, struct census *census
 void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *alloc);
 /* Sets the result of periodic_get_failure(), and copies the text. */
 void health_tally_set_launch_failure(struct health_tally *tally, const char *failure);
+/* Sets the Unix time at which the catalog last lost an instance of the job. */
+void health_tally_set_removal_time(struct health_tally *tally, int64_t removal_ns);
 /* Returns false after a pass if the result can depend on a settled allocation. The caller
  * must then discard the tally, call census_done(), and start again. */
 bool health_tally_is_complete(const struct health_tally *tally);
@@ -41,5 +43,9 @@ bool health_has_fault(const struct nm_job_health *health);
  * run. The removal is lost if the agent or the servers are down when the task ends. */
 bool health_instance_outlives_task(const struct nm_service_registration *service,
                                    const struct nm_alloc *alloc);
+/* Returns true if the servers' catalog has the allocation's instance of the service.
+ * `task` is NULL for a service of the group. */
+bool health_instance_exists(const struct store *store, const struct nm_alloc *alloc,
+                            const struct nm_task *task, const struct nm_service *service);
 
 #endif

@@ -265,6 +265,23 @@ def test_service_without_an_address_is_a_fault():
     check_equal(len(agent.allocs('web')), 1)
 
 
+def test_deleted_registration_is_a_fault():
+    agent = Agent().start()
+    service = 'task "t" {\n service {\n name = "api-${NOMAD_ALLOC_INDEX}"\n provider = "nomad"\n}'
+    deleted = {'a': 'a', 'b': 'api-0'}
+    for job in deleted:
+        text = JOB % dict(name=job, node=agent.name, service='', script='exec sleep 900')
+        agent.cli('job', 'run', '-detach', '-', stdin=text.replace('task "t" {', service))
+    for job, name in deleted.items():
+        health_wait(agent, job, 'healthy')
+        agent.cli('service', 'delete', name, *(row['ID'] for row in agent.get(f'/v1/service/{name}') if row['JobID'] == job))
+    for job in deleted:
+        health_wait(agent, job, 'down', 'Service "a')
+    agent.cli('alloc', 'stop', '-detach', agent.allocs('a')[0]['ID'])
+    health_wait(agent, 'a', 'healthy')
+    check_equal(len(agent.get('/v1/service/a')), 1)
+
+
 def test_stopped_job_is_not_healthy_in_top():
     agent = Agent().start()
     text = JOB % dict(name='web', node=agent.name, service='', script='exec sleep 900')
