@@ -29,7 +29,7 @@
  * programs can change the catalog, and not every catalog reports changes. */
 #define LIST_INTERVAL (30 * NM_SECOND)
 #define LIST_INTERVAL_EXPENSIVE (5 * NM_MINUTE)
-#define LIST_INTERVAL_CHECKS (3 * NM_SECOND) /* the catalog runs some checks itself */
+#define LIST_INTERVAL_CHECKS (3 * NM_SECOND) /* the catalog decides about health */
 #define LIST_INTERVAL_FAILING NM_SECOND      /* one of these checks does not pass */
 /* All services of a node share one list and one batch of changes, which must fit into a
  * message of the plugin. A namespace can use at most as much of the list as it leaves
@@ -88,6 +88,10 @@ static struct catalog_desired_state *wish_new(struct service_catalog *catalog,
                                         .dirty = true,
                                         .refusal_logged = was && was->refusal_logged,
                                         .registered = was && was->registered };
+    if (was && !was->remove) {
+        desired->conflict = was->conflict;
+        desired->lasting_conflict = was->lasting_conflict;
+    }
     wish_free(nm_map_put(catalog->wishes, service->id, desired));
     return desired;
 }
@@ -344,14 +348,17 @@ void catalog_set_unavailable(struct service_catalog *catalog, int code,
                plugin_name(catalog->plugin));
 }
 
+/* Returns true if the catalog itself decides which services are healthy. */
+static bool catalog_has_health(const struct service_catalog *catalog)
+{
+    return plugin_driver_flags(catalog->plugin) & NOMAD_RUNS_CHECKS;
+}
+
 bool catalog_fails_service(const struct services_registration *registration)
 {
     if (!registration->outside || registration->outside->failures < FAULT_FAILURE_COUNT)
         return false;
-    for (size_t i = 0; i < registration->checks_n; i++)
-        if (catalog_runs_check(&registration->checks[i]))
-            return true;
-    return catalog_is_missing(registration);
+    return catalog_has_health(registration->outside) || catalog_is_missing(registration);
 }
 
 /* Notifies the allocations if the new count can change catalog_fails_service(). */
@@ -688,29 +695,94 @@ static bool check_has_catalog_result(struct services_check *check,
            spec->timeout.ns;
 }
 
+/* Returns the catalog's entry for the check, or NULL. `listed` can be NULL. */
+static const struct nomad_check *service_find_result(const struct nomad_service *listed,
+                                                     const struct services_check *check)
+{
+    static const char prefix[] = "_nomad-check-";
+
+    for (uint32_t i = 0; listed && i < listed->checks.n; i++) {
+        const struct nomad_check *result = listed->checks.v[i];
+
+        if (nm_has_prefix(result->id, prefix) &&
+            nm_streq(result->id + strlen(prefix), check->id))
+            return result;
+    }
+    return NULL;
+}
+
 /* Copies the results of checks that the catalog runs. */
 static void registration_update_checks(struct services_registration *registration,
-                                       const struct nomad_service *registered)
+                                       const struct nomad_service *listed)
 {
     for (size_t i = 0; i < registration->checks_n; i++) {
         struct services_check *check = &registration->checks[i];
-        bool lenient = nm_streq(check->spec->on_update, "ignore_warnings");
+        const struct nomad_check *result = service_find_result(listed, check);
+        bool warns, passes;
 
-        for (uint32_t m = 0; m < registered->checks.n && catalog_runs_check(check); m++) {
-            const struct nomad_check *x = registered->checks.v[m];
-            size_t n = sizeof "_nomad-check-" - 1;
-
-            if (strlen(x->id) <= n || !nm_streq(x->id + n, check->id) ||
-                !check_has_catalog_result(check, x))
-                continue;
-            if (x->status == NOMAD_PASSING || (x->status == NOMAD_WARNING && lenient))
-                check_set_catalog_result(check, CHECK_SUCCESS, x->status == NOMAD_WARNING,
-                                         x->output);
-            else
-                check_set_catalog_result(check, CHECK_FAILURE, x->status == NOMAD_WARNING,
-                                         x->output);
-        }
+        if (!result || !catalog_runs_check(check) ||
+            !check_has_catalog_result(check, result))
+            continue;
+        warns = result->status == NOMAD_WARNING;
+        passes = result->status == NOMAD_PASSING ||
+                 (warns && nm_streq(check->spec->on_update, "ignore_warnings"));
+        check_set_catalog_result(check, passes ? CHECK_SUCCESS : CHECK_FAILURE, warns,
+                                 result->output);
     }
+}
+
+/* Returns a fault of the listed service that none of its checks shows, or NULL. */
+static const char *
+registration_find_conflict(const struct services_registration *registration,
+                           const struct nomad_service *listed)
+{
+    bool is_explained = false;
+
+    for (size_t i = 0; i < registration->checks_n; i++) {
+        const struct services_check *check = &registration->checks[i];
+        const struct nomad_check *result = service_find_result(listed, check);
+
+        if (!result && catalog_runs_check(check))
+            return "has lost one of its checks";
+        if (!result || result->status != NOMAD_CRITICAL)
+            continue;
+        if (!catalog_runs_check(check) && catalog_check_status(check) != NOMAD_CRITICAL)
+            return "has not accepted the result of a check";
+        is_explained = true;
+    }
+    if (listed && listed->status == NOMAD_CRITICAL && !is_explained)
+        return "reports maintenance, or a failing check of the node";
+    return NULL;
+}
+
+/* Reads the health of a service from a list. `listed` is NULL if the list omits it. */
+static void wish_read_health(struct catalog_desired_state *desired,
+                             const struct nomad_service *listed)
+{
+    struct services_registration *registration = desired->registration;
+    const char *conflict, *lasting;
+
+    if (!registration || !registration->registered ||
+        !catalog_has_health(desired->catalog))
+        return;
+    registration_update_checks(registration, listed);
+    conflict = registration_find_conflict(registration, listed);
+    lasting = desired->conflict ? conflict : NULL;
+    desired->conflict = conflict;
+    if (lasting == desired->lasting_conflict)
+        return;
+    desired->lasting_conflict = lasting;
+    alloc_runner_changed(registration->services->alloc);
+}
+
+const char *catalog_get_conflict(const struct services_registration *registration)
+{
+    const struct catalog_desired_state *desired =
+        registration->outside
+            ? nm_map_get(registration->outside->wishes, registration->id)
+            : NULL;
+
+    return desired ? desired->lasting_conflict : NULL;
 }
 
 /* Returns true if a service belongs to an allocation of this node that has ended, or to
@@ -818,8 +890,7 @@ static void catalog_compare(struct service_catalog *catalog,
                           !service_is_same(registered, desired->service));
         if (!desired->dirty)
             wish_set_registered(desired, desired->version);
-        if (desired->registration && desired->registration->registered)
-            registration_update_checks(desired->registration, registered);
+        wish_read_health(desired, registered);
     }
     for (struct nm_map_iter iter = { 0 }; nm_map_next(catalog->wishes, &iter);) {
         struct catalog_desired_state *desired = iter.val;
@@ -827,6 +898,7 @@ static void catalog_compare(struct service_catalog *catalog,
         desired->refused = false;
         if (desired->seen)
             continue;
+        wish_read_health(desired, NULL);
         desired->registered = false;
         /* A wish to remove stays dirty, so that catalog_on_applied deletes it. */
         desired->dirty = wish_must_exist(catalog, desired) || desired->remove;
@@ -846,6 +918,7 @@ static void catalog_on_listed(const struct nm_error *error,
     if (error) {
         catalog_on_failure(catalog, error->code, error->what);
     } else {
+        catalog->list_ns = env_mono(catalog->client->env);
         /* The leader can list a copy, so only a change shows that a failure has ended. */
         if (!plugin_catalog_has_one_writer(catalog->plugin))
             catalog_set_failures(catalog, 0);
@@ -873,6 +946,11 @@ static int64_t catalog_list_interval(const struct service_catalog *catalog)
 
         if (desired->refused)
             ns = NM_MIN(ns, LIST_INTERVAL);
+        if (registration && registration->registered && !seldom &&
+            catalog_has_health(catalog))
+            ns = NM_MIN(ns, desired->conflict && !desired->lasting_conflict
+                                ? LIST_INTERVAL_FAILING
+                                : LIST_INTERVAL_CHECKS);
         for (size_t n = 0; registration && n < registration->checks_n; n++)
             if (catalog_runs_check(&registration->checks[n]))
                 ns = NM_MIN(ns, registration->checks[n].catalog_status == CHECK_SUCCESS &&
@@ -892,7 +970,6 @@ static void catalog_run(void *arg)
         (catalog->health_known && !catalog->healthy && !nm_map_count(catalog->wishes)))
         return;
     if (!catalog->list_ns || now >= catalog->list_ns + period) {
-        catalog->list_ns = now;
         catalog->busy = true;
         plugin_catalog_list(catalog->plugin, catalog_on_listed, catalog);
     } else if (!catalog_apply_changes(catalog)) {

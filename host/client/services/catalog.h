@@ -26,6 +26,9 @@ struct catalog_desired_state {
     /* If that credential is no longer valid, the removal logs in with this JWT, once. */
     char *identity;
     struct catalog_call *login_call;
+    /* The last result of registration_find_conflict(), and the same text if the list
+     * before also had one. A single list can predate the latest change. */
+    const char *conflict, *lasting_conflict;
     struct service_catalog *catalog;
 };
 
@@ -47,7 +50,7 @@ struct service_catalog {
     bool attrs_are_saved; /* attrs are those of an earlier run */
     bool was_known;       /* the value of `known` in the earlier run */
     struct nm_timer timer;
-    int64_t list_ns; /* monotonic time of the last list */
+    int64_t list_ns; /* monotonic time at which the last list has ended */
     uint64_t version;
     unsigned failures;
     unsigned write_failures; /* successive batches that failed, also if lists work */
@@ -67,6 +70,10 @@ int64_t catalog_check_status(const struct services_check *check);
 int64_t catalog_status(const struct services_registration *registration);
 const char *catalog_namespace(const struct client_services *services);
 nomad_map catalog_map(struct nm_arena *arena, const nomad_map *map); /* copies a map */
+
+/* Returns why the results of the service's checks do not describe its state in the
+ * catalog, as the predicate of a sentence, or NULL. */
+const char *catalog_get_conflict(const struct services_registration *registration);
 
 struct service_catalog *catalog_get(struct client *client, struct plugin *plugin);
 void catalog_schedule_run(struct service_catalog *catalog);

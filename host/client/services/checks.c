@@ -32,6 +32,8 @@ struct check_results {
 #define RESOLVED_VALID_NS (10 * NM_SECOND)
 #define RESTART_PROBE_MIN_NS (250 * NM_MILLISECOND)
 #define RESTART_PENDING_NS (8 * NM_SECOND) /* Earlier failures are no fault. */
+#define CATALOG_DELAY_NS (5 * NM_SECOND)   /* until a list has a new result of a catalog \
+                                            */
 /* After a restart of the agent, a command waits this long for the driver to recover its
  * task. The check polls, because the recovery can end in many ways. */
 #define RECOVERY_WAIT_NS (30 * NM_SECOND)
@@ -46,6 +48,11 @@ static const char *check_status_text(enum check_status status)
     return status == CHECK_SUCCESS   ? "success"
            : status == CHECK_FAILURE ? "failure"
                                      : "pending";
+}
+
+static bool check_is_external(const struct services_check *check)
+{
+    return check->registration->outside && catalog_runs_check(check);
 }
 
 static void check_set_id(struct services_check *check)
@@ -248,7 +255,7 @@ static void check_set_pending(struct services_check *check)
     check->output = nm_strdup("nomad: waiting for the restarted task");
     alloc_save_results(alloc, true);
     alloc_runner_changed(alloc);
-    if (check->registration->outside)
+    if (check->registration->outside && !catalog_runs_check(check))
         catalog_update_health(check->registration);
 }
 
@@ -405,6 +412,49 @@ static void check_run_command(struct services_check *check)
     script_start(check, task);
 }
 
+static void check_on_confirmation(const struct probe_result *result, void *arg)
+{
+    struct services_check *check = arg;
+    struct nm_env *env = check->registration->services->alloc->client->env;
+    int64_t pause_ns = 0;
+
+    check->probe = NULL;
+    if (result->ok) {
+        check->restart_ns = 0;
+    } else {
+        pause_ns = NM_MAX((env_mono(env) - check->restart_ns) / 4, RESTART_PROBE_MIN_NS);
+        check_set_pending(check);
+    }
+    env_timer(env, &check->timer, pause_ns, check_run, check);
+}
+
+/* Uses the last result of the catalog. While a success can predate the task's restart, a
+ * probe of the client must confirm it. Only the catalog decides about a failure, because
+ * it can have other certificates than the client. */
+static void check_run_external(struct services_check *check)
+{
+    struct alloc_runner *alloc = check->registration->services->alloc;
+    const struct probe_result result = { .ok = check->catalog_status == CHECK_SUCCESS,
+                                         .warns = check->catalog_warns,
+                                         .output = nm_s(check->catalog_output) };
+    int64_t elapsed_ns = env_mono(alloc->client->env) - check->restart_ns;
+    const char *ip;
+    int64_t port;
+
+    if (check->probe)
+        probe_cancel(nm_take(&check->probe));
+    if (check->restart_ns && result.ok &&
+        NM_MAX(elapsed_ns - CATALOG_DELAY_NS, 0) - check->spec->interval.ns <
+            check->spec->timeout.ns &&
+        check_address(check, &ip, &port, NM_UNREAD) == 0) {
+        check->probe = probe_start(alloc->client, alloc->alloc->namespace, check->spec,
+                                   ip, port, check_on_confirmation, check);
+    } else if (check->catalog_status != CHECK_PENDING) {
+        check->restart_ns = 0;
+        check_set_result(&result, check);
+    } /* Otherwise check_set_catalog_result() runs the check again. */
+}
+
 static void check_run(void *arg)
 {
     struct services_check *check = arg;
@@ -414,13 +464,9 @@ static void check_run(void *arg)
     const char *ip;
     int64_t port;
 
-    if (check->registration->outside && catalog_runs_check(check)) {
-        result =
-            (struct probe_result){ check->catalog_status == CHECK_SUCCESS,
-                                   check->catalog_warns, 0, nm_s(check->catalog_output) };
-        if (check->catalog_status != CHECK_PENDING)
-            check_set_result(&result, check);
-        return; /* if pending, check_set_catalog_result runs the check again */
+    if (check_is_external(check)) {
+        check_run_external(check);
+        return;
     }
     if (check_type_features(check->spec->type) & CHECK_RUNS_COMMAND) {
         check_run_command(check);
@@ -480,9 +526,10 @@ static void check_repeat_for_task(struct services_check *check,
 {
     const struct task_runner *only = check_task(check);
     struct nm_env *env = task->alloc->client->env;
+    enum check_status status =
+        check_is_external(check) ? check->catalog_status : check->status;
 
-    if ((check->registration->outside && catalog_runs_check(check)) ||
-        (only && only != task) || check->status != CHECK_SUCCESS)
+    if ((only && only != task) || status != CHECK_SUCCESS)
         return;
     /* The results for a recovered task stay valid. */
     if (task->started_ns < NM_MAX(check->at_ns, task->alloc->check_results->loaded_ns))
@@ -714,12 +761,17 @@ char *alloc_find_service_fault(struct alloc_runner *alloc)
         const struct client_services *services =
             i < alloc->tasks_n ? alloc->tasks[i]->services : alloc->services;
 
-        for (size_t k = 0; services && k < services->n; k++)
-            if (catalog_fails_service(&services->list[k]))
-                return nm_asprintf("The catalog \"%s\" of service \"%.100s\" is "
-                                   "unavailable; see the events of the node",
-                                   nm_s(services->list[k].service->provider),
-                                   services->list[k].service->name);
+        for (size_t k = 0; services && k < services->n; k++) {
+            const struct services_registration *registration = &services->list[k];
+            const char *what = catalog_fails_service(registration)
+                                   ? "is unavailable; see the events of the node"
+                                   : catalog_get_conflict(registration);
+
+            if (what)
+                return nm_asprintf("The catalog \"%s\" of service \"%.100s\" %s",
+                                   nm_s(registration->service->provider),
+                                   registration->service->name, what);
+        }
     }
     checks_for_each(alloc, check_find_fault, &fault);
     return fault ? nm_strdup(fault) : NULL;

@@ -175,6 +175,41 @@ def test_health_does_not_outlive_consul():
     agent.close()
 
 
+def health_wait(agent, job, text):
+    agent.until(lambda: fail_unless(text in (health := str(agent.get(f'/v1/jobs/health?job={job}'))), health) or True, text)
+
+
+def test_health_follows_maintenance():
+    """The service has no check whose result could show the outage."""
+    consul = Consul().start()
+    agent = agent_start(consul)
+    alloc = job_submit(agent, 'j', 'service {\nname = "web"\nport = "http"\n}')
+    for path in f'agent/service/maintenance/_nomad-task-{alloc}-group-g-web-http', 'agent/maintenance':
+        health_wait(agent, 'j', "'healthy'")
+        consul.call('PUT', path + '?enable=true')
+        health_wait(agent, 'j', """'down', 'Reason': 'The catalog "consul" of service "web" reports maintenance""")
+        consul.until(lambda: not consul.call('GET', 'health/service/web?passing'), 'the outage')
+        consul.call('PUT', path + '?enable=false')
+    consul.stop()
+    health_wait(agent, 'j', 'is unavailable')
+    agent.close()
+
+
+def test_success_in_consul_ends_with_a_restart():
+    """Consul does not repeat its check during the test, and the page is missing after the restart."""
+    consul = Consul().start()
+    agent = agent_start(consul)
+    service = WEB.replace('"1s"', '"1000h"\ninitial_status = "passing"').replace('"/"', '"/page"')
+    alloc = job_submit(agent, 'j', service)
+    health_wait(agent, 'j', "'healthy'")
+    agent.cli('alloc', 'restart', alloc)
+    agent.until(lambda: '404' in agent.cli('alloc', 'logs', '-stderr', alloc), 'a request to the new process')
+    health_wait(agent, 'j', "'progressing'")
+    agent.cli('alloc', 'exec', '-i=false', alloc, '/bin/sh', '-c', 'touch $NOMAD_TASK_DIR/page')
+    health_wait(agent, 'j', "'healthy'")
+    agent.close()
+
+
 def test_agent_and_consul_restart():
     """After a restart of the agent, its services are still registered, and outdated ones are removed. After a restart of
     Consul, which has lost its state, the agent registers its services again."""

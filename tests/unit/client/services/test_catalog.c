@@ -249,10 +249,56 @@ static void checks_of_the_catalog_count(void **state)
     UNTIL(world, client_alloc(world->client, ALLOC_1)->service_fault);
 }
 
+static bool world_has_fault(struct world *world, const char *text)
+{
+    return strstr(nm_s(client_alloc(world->client, ALLOC_1)->service_fault), text);
+}
+
+static struct alloc_runner *world_run_listed_check(struct world *world, const char *type)
+{
+    _cleanup_free_ char *checks =
+        nm_asprintf(",\"Checks\":[{\"Name\":\"c\",\"Type\":\"%s\","
+                    "\"Interval\":3600000000000,\"Timeout\":1000000000}]",
+                    type);
+
+    world_speed_up(world, 10);
+    fake_catalog.flags = NOMAD_RUNS_CHECKS;
+    fake_catalog.check_status = NOMAD_PASSING;
+    world_start_client(world);
+    world_put_alloc(world, alloc_new_with_service(checks));
+    UNTIL(world, alloc_has_status(world, ALLOC_1, "running") && fake_service(WEB) &&
+                     !nm_has_prefix(check_describe(world), "pending"));
+    return client_alloc(world->client, ALLOC_1);
+}
+
+static void lost_check_is_a_fault(void **state)
+{
+    struct world *world = *state;
+
+    world_run_listed_check(world, "tcp");
+    fake_catalog.refuse = -EACCES;
+    fake_service(WEB)->check[0] = '\0';
+    UNTIL(world, world_has_fault(world, "has lost one of its checks"));
+}
+
 static void check_report(struct alloc_runner *alloc, bool passes)
 {
     check_set_result(&(struct probe_result){ .ok = passes, .output = "" },
                      alloc->services->list->checks);
+}
+
+static void refused_result_is_a_fault(void **state)
+{
+    struct world *world = *state;
+    struct alloc_runner *alloc = world_run_listed_check(world, "script");
+
+    fake_catalog.refuse = -EACCES;
+    fake_catalog.check_status = NOMAD_CRITICAL;
+    check_report(alloc, true);
+    UNTIL(world, world_has_fault(world, "has not accepted the result"));
+    fake_catalog.refuse = 0;
+    fake_catalog.check_status = NOMAD_PASSING;
+    UNTIL(world, !alloc->service_fault);
 }
 
 /* The check passes, but its next probe fails. */
@@ -688,6 +734,8 @@ int main(void)
         WORLD_TEST(services_are_registered_again_after_data_loss),
         WORLD_TEST(catalog_without_health_gets_passing_services_only),
         WORLD_TEST(checks_of_the_catalog_count),
+        WORLD_TEST(lost_check_is_a_fault),
+        WORLD_TEST(refused_result_is_a_fault),
         WORLD_TEST(update_keeps_the_status_in_the_catalog),
         WORLD_TEST(restart_of_a_task_ends_the_success_in_the_catalog),
         WORLD_TEST(catalog_receives_valid_text_as_output),
