@@ -352,10 +352,21 @@ int apply_job_order(struct fsm_tx *tx, struct nm_job_order_update_request *req)
 
 void job_health_delete(struct fsm_tx *tx, const struct nm_job *job)
 {
-    const void *row = store_job_health(tx->store, job->namespace, job->id);
+    const struct nm_job_health *row =
+        store_job_health(tx->store, job->namespace, job->id);
+    struct nm_job_health *last;
 
-    if (row)
-        store_delete(tx->store, STORE_JOB_HEALTH, row);
+    if (!row)
+        return;
+    /* No verdict follows, so readers of events would keep the present state forever. */
+    last = NM_COPY(NULL, nm_job_health, row);
+    last->state = NM_HEALTH_STOPPED;
+    last->reason = "";
+    last->ended = true;
+    last->modify_index = tx->index;
+    fsm_facts_add(tx->facts, FACT_JOB_HEALTH, last, NULL);
+    nm_unref(last);
+    store_delete(tx->store, STORE_JOB_HEALTH, row);
 }
 
 int apply_job_health(struct fsm_tx *tx, struct nm_job_health_update_request *req)

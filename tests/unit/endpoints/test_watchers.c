@@ -115,6 +115,25 @@ static void event_stream_closes_slow_clients(void **state)
     nm_buf_done(&listener.text);
 }
 
+static void purge_ends_the_health_in_the_event_stream(void **state)
+{
+    struct world *world = *state;
+    struct nm_job_deregister_request *purge = REQ(world, nm_job_deregister_request);
+    struct listener listener = { 0 };
+    struct rpc_stream_call *stream = listener_start(world, &listener, "JobHealth", "*");
+
+    job_submit(world, job_new_service(world, "web", 1, "a", "null"));
+    world_advance(world, 5 * NM_SECOND);
+    purge->job_id = "web";
+    purge->purge = true;
+    world_call(world, RPC_job_deregister, purge);
+    world_advance(world, 5 * NM_SECOND);
+    assert_true(listener_received(&listener, "\"State\":\"stopped\""));
+    rpc_stream_cancel(stream);
+    world_advance(world, NM_SECOND);
+    nm_buf_done(&listener.text);
+}
+
 static void event_stream_ends_with_each_restore(void **state)
 {
     struct world *world = *state;
@@ -636,6 +655,7 @@ int main(void)
         WORLD_TEST(event_stream_contains_matching_events),
         WORLD_TEST(event_stream_closes_slow_clients),
         WORLD_TEST(event_stream_ends_with_each_restore),
+        WORLD_TEST(purge_ends_the_health_in_the_event_stream),
         WORLD_TEST(periodic_job_is_launched_each_minute),
         WORLD_TEST(dispatched_periodic_job_is_launched),
         WORLD_TEST(prohibit_overlap_delays_the_next_launch),
