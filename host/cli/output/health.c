@@ -1,19 +1,34 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Prints the health of jobs, which the servers compute. Scripts parse the tables of
- * Nomad's commands, so the health is a hint on stderr. Servers of other versions have no
+ * Nomad's commands, so the health is a hint on stderr. Agents of other versions have no
  * health; these functions then print nothing. */
 #include "cli/cli_internal.h"
 
 #define HINTED_JOBS_MAX 20
 
+/* Reports a failed query, because silence would mean that all jobs are healthy. */
+static void health_hint_failure(struct cli *cli)
+{
+    if (cli->status != 404 && cli_hints_enabled(cli))
+        fprintf(stderr, "\n==> The health of jobs is unknown: %s\n", cli->err.what);
+}
+
+static int health_read(struct cli *cli, const char *job_id, json_t **ret)
+{
+    json_t *list = NULL;
+    int r = cli_get(cli, &list, "/v1/jobs/health?job=%s", cli_esc(cli, job_id));
+
+    *ret = json_incref(json_array_get(list, 0));
+    json_decref(list);
+    return r;
+}
+
 json_t *cli_get_health(struct cli *cli, const char *job_id)
 {
-    json_t *list = NULL, *health;
+    json_t *health;
 
-    if (cli_get(cli, &list, "/v1/jobs/health?job=%s", cli_esc(cli, job_id)) < 0)
-        return NULL;
-    health = json_incref(json_array_get(list, 0));
-    json_decref(list);
+    if (health_read(cli, job_id, &health) < 0)
+        health_hint_failure(cli);
     return health;
 }
 
@@ -53,8 +68,10 @@ void cli_hint_unhealthy_jobs(struct cli *cli, bool only_with_services)
         size_t k;
 
         if (cli_get(cli, &list, "/v1/jobs/health?per_page=%d&filter=%s", HINTED_JOBS_MAX,
-                    cli_esc(cli, filter)) < 0)
+                    cli_esc(cli, filter)) < 0) {
+            health_hint_failure(cli);
             return;
+        }
         json_array_foreach (list, k, health) {
             fprintf(stderr, "%s==> %s\n", gap, health_format(cli, health));
             gap = "";
@@ -68,15 +85,18 @@ void cli_hint_unhealthy_jobs(struct cli *cli, bool only_with_services)
 bool cli_hint_deployment_health(struct cli *cli, const json_t *deployment,
                                 struct nm_map *reported)
 {
-    json_t *health = cli_hints_enabled(cli)
-                         ? cli_get_health(cli, json_text(deployment, "JobID"))
-                         : NULL;
-    const char *reason = json_text(health, "Reason");
-    bool is_new = *reason &&
-                  !nm_streq(reason, json_text(deployment, "StatusDescription")) &&
-                  json_int(health, "JobModifyIndex") >=
-                      json_int(deployment, "JobSpecModifyIndex") &&
-                  !nm_map_put(reported, health_format(cli, health), cli);
+    json_t *health;
+    const char *reason;
+    bool is_new;
+
+    if (!cli_hints_enabled(cli) ||
+        health_read(cli, json_text(deployment, "JobID"), &health) < 0)
+        return false;
+    reason = json_text(health, "Reason");
+    is_new = *reason && !nm_streq(reason, json_text(deployment, "StatusDescription")) &&
+             json_int(health, "JobModifyIndex") >=
+                 json_int(deployment, "JobSpecModifyIndex") &&
+             !nm_map_put(reported, health_format(cli, health), cli);
 
     if (is_new)
         cli_hint_health(cli, health);

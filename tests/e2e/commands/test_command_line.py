@@ -182,6 +182,23 @@ def test_unanswered_write_is_sent_once(agent):
     check_equal(len(writes), 1)
 
 
+def test_failed_health_query_is_reported(agent):
+    """Nomad's agents answer 404, which is no failure."""
+    class Server(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):  # noqa: N802
+            self.send_response_only(status if '/jobs/health' in self.path else 200)
+            self.end_headers()
+            self.wfile.write(b'[]')
+
+    with http.server.ThreadingHTTPServer(('127.0.0.1', 0), Server) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        for status in 500, 403, 404:
+            for command in ('job', 'status'), ('service', 'list'):
+                output = agent.cli(*command, NOMAD_ADDR=f'http://127.0.0.1:{server.server_port}', NOMAD_CLI_SHOW_HINTS='')
+                check_equal(output.count('The health of jobs is unknown'), int(status != 404))
+        server.shutdown()
+
+
 def test_canceled_drain_is_an_error(agent):
     """If a drain is canceled, its monitor ends with an error, and does not report a complete drain."""
     live_job_start(agent)
