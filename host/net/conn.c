@@ -29,6 +29,7 @@
 #include <unistd.h>
 
 #include "base/logging/log.h"
+#include "net/task_socket.h"
 
 #define READ_CHUNK 65535u /* with a terminator: a buffer of 64 KiB */
 #define KEEPALIVE_S 30 /* seconds without data before TCP checks that the peer exists */
@@ -42,6 +43,9 @@
 #define PROGRESS_INTERVAL_NS (2 * NM_MINUTE)
 #define PROGRESS_MIN_BYTES 1024
 #define LONG_PAUSE_NS (24 * 60 * NM_MINUTE) /* after net_allow_long_pause() */
+/* The socket of a task checks this often whether it can accept again: no event reports a
+ * free descriptor or the end of a relay. */
+#define ACCEPT_RETRY_NS (10 * NM_MILLISECOND)
 
 struct net_conn {
     union stream u;
@@ -73,9 +77,14 @@ struct net_listener {
     void (*accept)(struct net_conn *conn, void *arg);
     void *arg;
     int port;
-    bool is_limited;         /* created by net_listen_fd() */
-    bool is_closed;          /* it is freed with its last connection */
-    size_t connection_count; /* only counted if is_limited is true */
+    bool is_closed; /* it is freed with its last connection */
+
+    /* Only for net_listen_fd(), which polls: libuv would close sockets on the loop. */
+    struct net_task_share *share;
+    size_t connection_count;
+    int fd;
+    int accepted_fd; /* a connection that has no relay yet, or -1 */
+    struct nm_timer retry_timer;
 };
 
 struct conn_write {
@@ -622,6 +631,15 @@ int conn_on_connected(struct net_conn *conn)
     return conn_set_peer_name(conn);
 }
 
+static void listener_deliver(struct net_listener *listener, struct net_conn *conn)
+{
+    struct net_loop *loop = listener->u.h.loop->data;
+
+    conn->accepted = true;
+    nm_list_add(&loop->limited_outputs, &conn->limited);
+    listener->accept(conn, listener->arg);
+}
+
 static void listener_on_connection(uv_stream_t *s, int status)
 {
     struct net_listener *li = (struct net_listener *)s;
@@ -631,20 +649,10 @@ static void listener_on_connection(uv_stream_t *s, int status)
     if (status < 0)
         return; /* out of descriptors: libuv tries again */
     conn = conn_new(loop, li->u.h.type == UV_TCP);
-    if (uv_accept(s, &conn->u.s) < 0 || conn_on_connected(conn) < 0 ||
-        (li->is_limited &&
-         !limit_admits_task(li->connection_count, loop->task_connection_count))) {
+    if (uv_accept(s, &conn->u.s) < 0 || conn_on_connected(conn) < 0)
         net_close(conn);
-        return;
-    }
-    if (li->is_limited) {
-        conn->counted_by = li;
-        li->connection_count++;
-        loop->task_connection_count++;
-    }
-    conn->accepted = true;
-    nm_list_add(&loop->limited_outputs, &conn->limited);
-    li->accept(conn, li->arg);
+    else
+        listener_deliver(li, conn);
 }
 
 static void listener_on_closed(uv_handle_t *h)
@@ -657,8 +665,15 @@ static void listener_on_closed(uv_handle_t *h)
 
 void net_listener_free(struct net_listener *li)
 {
-    if (li && !uv_is_closing(&li->u.h))
-        uv_close(&li->u.h, listener_on_closed);
+    if (!li || uv_is_closing(&li->u.h))
+        return;
+    uv_close(&li->u.h, listener_on_closed);
+    if (li->share) {
+        env_timer_cancel(net_loop_env(li->u.h.loop->data), &li->retry_timer);
+        net_task_close(li->accepted_fd);
+        net_task_close(li->fd);
+        net_task_share_free(li->share);
+    }
 }
 
 int net_listener_port(const struct net_listener *li)
@@ -771,19 +786,72 @@ int net_listen(struct net_loop *loop, const char *addr,
     return 0;
 }
 
+/* Accepts or refuses a connection of a task. Returns false if the listener must wait. */
+static bool listener_accept_task(struct net_listener *listener)
+{
+    struct net_loop *loop = listener->u.h.loop->data;
+    struct net_conn *conn;
+    int fd = -1;
+
+    if (listener->accepted_fd < 0)
+        listener->accepted_fd = accept4(listener->fd, NULL, NULL, SOCK_CLOEXEC);
+    if (listener->accepted_fd < 0)
+        return errno == EAGAIN;
+    /* A connection and its relay are counted separately, because either can end first. */
+    if (limit_admits_task(listener->connection_count, loop->task_connection_count))
+        fd = net_task_relay(listener->share, listener->accepted_fd);
+    if (fd < 0 && net_task_refuse(listener->share, listener->accepted_fd) < 0)
+        return false;
+    listener->accepted_fd = -1;
+    if (fd < 0)
+        return true;
+    conn = net_open_fd(loop, fd);
+    conn->counted_by = listener;
+    listener->connection_count++;
+    loop->task_connection_count++;
+    listener_deliver(listener, conn);
+    return true;
+}
+
+static void listener_retry(void *arg);
+
+static void listener_on_readable(uv_poll_t *poll, int status, int events)
+{
+    struct net_listener *listener = (struct net_listener *)poll;
+
+    (void)status;
+    (void)events;
+    if (listener_accept_task(listener))
+        return;
+    uv_poll_stop(poll);
+    env_timer(net_loop_env(poll->loop->data), &listener->retry_timer, ACCEPT_RETRY_NS,
+              listener_retry, listener);
+}
+
+static void listener_retry(void *arg)
+{
+    struct net_listener *listener = arg;
+
+    uv_poll_start(&listener->u.poll, UV_READABLE, listener_on_readable);
+    listener_on_readable(&listener->u.poll, 0, UV_READABLE);
+}
+
 struct net_listener *net_listen_fd(struct net_loop *loop, int fd,
                                    void (*accept)(struct net_conn *, void *), void *arg)
 {
     struct net_listener *li = nm_alloc(sizeof *li);
 
     nm_assert_loop();
+    if (listen(fd, 128) < 0 || uv_poll_init(&loop->uv, &li->u.poll, fd) < 0) {
+        net_task_close(fd);
+        free(li);
+        return NULL;
+    }
     li->accept = accept;
     li->arg = arg;
-    li->is_limited = true;
-    uv_pipe_init(&loop->uv, &li->u.pipe, 0);
-    if (uv_pipe_open(&li->u.pipe, fd) == 0 &&
-        uv_listen(&li->u.s, 128, listener_on_connection) == 0)
-        return li;
-    net_listener_free(li);
-    return NULL;
+    li->share = net_task_share_new();
+    li->fd = fd;
+    li->accepted_fd = -1;
+    uv_poll_start(&li->u.poll, UV_READABLE, listener_on_readable);
+    return li;
 }

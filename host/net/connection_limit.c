@@ -12,6 +12,7 @@
 #define TASK_CONNECTIONS_MIN 2 /* allowed even if other tasks have used up the total */
 /* All tasks together can use this fraction of the limit of open files. */
 #define TASKS_FILES_DIVISOR 8
+#define TASK_CONNECTION_FILES 3 /* the socket, and the socket pair of its relay */
 /* A local process can choose any source address in 127.0.0.0/8. Apart from 127.0.0.1,
  * these addresses together get the connections of this many addresses. */
 #define LOOPBACK_ALIASES_MAX 32
@@ -105,5 +106,5 @@ bool limit_admits_task(size_t own_count, size_t total_count)
     if (own_count < TASK_CONNECTIONS_MIN)
         return true;
     return own_count < TASK_CONNECTIONS_MAX && getrlimit(RLIMIT_NOFILE, &files) == 0 &&
-           total_count < files.rlim_cur / TASKS_FILES_DIVISOR;
+           total_count * TASK_CONNECTION_FILES < files.rlim_cur / TASKS_FILES_DIVISOR;
 }

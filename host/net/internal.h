@@ -73,6 +73,7 @@ union stream {
     uv_stream_t s;
     uv_tcp_t tcp;
     uv_pipe_t pipe;
+    uv_poll_t poll; /* only for net_listen_fd() */
 };
 struct net_conn *conn_new(struct net_loop *loop, bool tcp);
 union stream *conn_stream(struct net_conn *conn);

@@ -3,9 +3,8 @@
  * secrets folder (NOMAD_UNIX_ADDR). The launcher creates the socket; the agent serves it,
  * and requires a token for every request. The socket exists until the task ends, also
  * while the agent or the task restarts. */
-#include <unistd.h>
-
 #include "client/hooks/hooks.h"
+#include "net/task_socket.h"
 
 struct api_socket_request {
     struct task_runner *task;
@@ -35,7 +34,7 @@ static void api_on_socket_created(const struct launcher_answer *answer, void *ar
                  task->alloc->id, "task", task->task->name, "reason", answer->error,
                  NULL);
     else if (task->hook_data[HOOK_api] || task_runner_is_dead(task))
-        close(answer->fd);
+        net_task_close(answer->fd);
     else
         task->hook_data[HOOK_api] = options->api_open(answer->fd, options->api_arg);
     if (answer->code == 0 && *owner)

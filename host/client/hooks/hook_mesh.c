@@ -19,6 +19,7 @@
 #include "client/services/services.h"
 #include "client/hooks/hooks.h"
 #include "net/net.h"
+#include "net/task_socket.h"
 
 #define RETRY_MIN (100 * NM_MILLISECOND)
 #define RETRY_MAX (5 * NM_SECOND)
@@ -149,7 +150,7 @@ static void mesh_on_socket_created(const struct launcher_answer *answer, void *a
         hook->relays[request->i] =
             relay_new(task->alloc->client, answer->fd, request->address);
     else if (answer->code == 0)
-        close(answer->fd);
+        net_task_close(answer->fd);
     if (hook && !hook->relays[request->i])
         nm_fail(&error, answer->code ? answer->code : NM_EINVALID,
                 "cannot create a socket for the service mesh: %s", nm_s(answer->error));

@@ -1,16 +1,21 @@
 # SPDX-License-Identifier: Apache-2.0
 """A task cannot block the process at the other end of its sockets and standard streams."""
+import ctypes
+import errno
 import json
+import platform
+import signal
 import socket
+import struct
 
-from lib import Agent, Unavailable, check_equal
+from lib import Agent, check_equal
 from lib.hostile import job_submit
 from test_hostile_checks import checks_get
 
 SO_PASSRIGHTS = 83
 
 PRELUDE = '''
-import contextlib, fcntl, os, signal, socket, termios
+import contextlib, fcntl, os, signal, socket, struct, termios, time
 
 def lock_output():
     idle = socket.socketpair()
@@ -20,12 +25,14 @@ def lock_output():
             os.write(1, b' ' * 500000)
         os.splice(idle[0].fileno(), 1, 1)
 
-def offer(connection):
-    try:
-        socket.send_fds(connection, [b' '], [os.pipe()[0]])
-        return 'accepted'
-    except PermissionError:
-        return 'refused'
+def lingering_socket(peers=[]):
+    peers.append(socket.create_server(('127.0.0.1', 0)))
+    sent = socket.create_connection(peers[-1].getsockname())
+    with contextlib.suppress(BlockingIOError):
+        while True:
+            sent.send(bytes(65536), socket.MSG_DONTWAIT)
+    sent.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack('ii', 1, 3600))
+    return sent
 '''
 
 
@@ -52,19 +59,46 @@ def test_output_of_task_does_not_block_its_supervisor():
     agent.wait_for_alloc('locker', 'complete')
 
 
-def test_sockets_refuse_descriptors():
-    """The receiver would have to release them, which can block it."""
-    try:
-        socket.socket(socket.AF_UNIX).getsockopt(socket.SOL_SOCKET, SO_PASSRIGHTS)
-    except OSError as error:
-        raise Unavailable('needs Linux 6.16') from error
+def passrights_remove():
+    """Lets SO_PASSRIGHTS fail in this process and its children, as it does before Linux 6.16."""
+    load, jump_if_equal, result = 0x20, 0x15, 0x06
+    setsockopt = {'x86_64': 54, 'aarch64': 208}[platform.machine()]
+    rules = [(load, 0, 0, 0), (jump_if_equal, 0, 5, setsockopt), (load, 0, 0, 24), (jump_if_equal, 0, 3, socket.SOL_SOCKET),
+             (load, 0, 0, 32), (jump_if_equal, 0, 1, SO_PASSRIGHTS), (result, 0, 0, 0x50000 | errno.ENOPROTOOPT), (result, 0, 0, 0x7fff0000)]
+    code = ctypes.create_string_buffer(b''.join(struct.pack('HBBI', *rule) for rule in rules))
+    pr_set_seccomp, mode_filter = 22, 2
+    check_equal(ctypes.CDLL(None).prctl(pr_set_seccomp, mode_filter, struct.pack('HP', len(rules), ctypes.addressof(code))), 0)
+
+
+def test_sent_descriptors_do_not_block_the_agent():
+    passrights_remove()
     agent = Agent().start()
     script = '''
-api = socket.socket(socket.AF_UNIX)
-api.connect('/secrets/api.sock')
-print(offer(api), offer(socket.socket(fileno=os.dup(1))), 'end')
+def connect():
+    api = socket.socket(socket.AF_UNIX)
+    api.connect('/secrets/api.sock')
+    return api
+
+api, sent = connect(), lingering_socket()
+open('/local/ready', 'w')
+while not os.path.exists('/local/stopped'):
+    time.sleep(0.01)
+socket.send_fds(api, [b'G'], [sent.fileno()])
+sent.close()
+open('/local/sent', 'w')
+other = connect()
+other.sendall(b'GET /v1/jobs HTTP/1.1\\r\\nHost: agent\\r\\n\\r\\n')
+print(other.recv(8))
 signal.pause()
 '''
     job_submit(agent, 'sender', python(script), kind='service')
-    check_equal(agent.wait_for_log(agent.wait_for_alloc('sender')['ID'], 'end').split(), ['refused'] * 2 + ['end'])
-    check_equal(check_run(agent, 'print(*(offer(socket.socket(fileno=os.dup(fd))) for fd in (1, 2)))').split(), ['refused'] * 2)
+    alloc = agent.wait_for_alloc('sender')['ID']
+    local = agent.data / 'alloc' / alloc / 't/local'
+    agent.until((local / 'ready').exists, 'the connection')
+    agent.proc.send_signal(signal.SIGSTOP)  # The task must close its copy first, so that the agent has the last one.
+    (local / 'stopped').touch()
+    agent.until((local / 'sent').exists, 'the descriptor')
+    agent.proc.send_signal(signal.SIGCONT)
+    agent.wait_for_log(alloc, 'HTTP/1.1')
+    agent.cli('job', 'stop', '-detach', 'sender')
+    agent.wait_for_alloc('sender', 'complete')

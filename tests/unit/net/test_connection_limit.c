@@ -1,19 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Tests that a task cannot use up the connections of the agent. */
+/* Tests that a task cannot use up the connections of the agent, or block its loop. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
 
 #include <cmocka.h>
+#include <netinet/in.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "base/descriptors.h"
 #include "net/net.h"
 
-enum { FILES_MAX = 160, TASKS_SHARE = FILES_MAX / 8 };
+enum { FILES_MAX = 480, TASKS_SHARE = FILES_MAX / 8 / 3 };
 
 struct task_socket {
     struct net_listener *listener;
@@ -61,17 +64,59 @@ static void socket_open(struct net_loop *loop, struct task_socket *ret)
     assert_non_null(ret->listener);
 }
 
-/* Returns the descriptor of a new connection, or -1 if the listener has closed it. */
-static int socket_connect(struct net_loop *loop, const struct task_socket *target)
+static void loop_on_tick(void *arg)
+{
+    (void)arg;
+}
+
+/* Runs the loop for a moment. The progress of a relay does not always wake it. */
+static void loop_step(struct net_loop *loop)
+{
+    struct nm_timer timer = { 0 };
+
+    env_timer(net_loop_env(loop), &timer, NM_MILLISECOND, loop_on_tick, NULL);
+    net_loop_run_once(loop);
+    env_timer_cancel(net_loop_env(loop), &timer);
+}
+
+static int threads_count(void)
+{
+    struct stat folder;
+
+    assert_int_equal(stat("/proc/self/task", &folder), 0);
+    return (int)folder.st_nlink - 2;
+}
+
+static void relays_wait_for_end(struct net_loop *loop)
+{
+#ifdef __SANITIZE_THREAD__
+    enum { OWN_THREADS = 2 };
+#else
+    enum { OWN_THREADS = 1 };
+#endif
+
+    while (threads_count() > OWN_THREADS)
+        loop_step(loop);
+}
+
+static int socket_dial(const struct task_socket *target)
 {
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    ssize_t size;
-    char greeting;
 
     assert_int_equal(
         connect(fd, (const struct sockaddr *)&target->address, target->address_size), 0);
+    return fd;
+}
+
+/* Returns the descriptor of a new connection, or -1 if the listener has closed it. */
+static int socket_connect(struct net_loop *loop, const struct task_socket *target)
+{
+    int fd = socket_dial(target);
+    ssize_t size;
+    char greeting;
+
     while ((size = recv(fd, &greeting, 1, MSG_DONTWAIT)) < 0 && errno == EAGAIN)
-        net_loop_run_once(loop);
+        loop_step(loop);
     if (size == 1)
         return fd;
     close(fd);
@@ -103,8 +148,66 @@ static void connections_of_tasks_are_limited(void **state)
             close(held[i]);
         while (hostile.open_count || other.open_count)
             net_loop_run_once(loop);
+        relays_wait_for_end(loop);
     }
     net_listener_free(other.listener);
+    net_loop_free(loop);
+    assert_int_equal(setrlimit(RLIMIT_NOFILE, &original), 0);
+}
+
+/* Sends a TCP socket whose release blocks until the caller closes the result. */
+static int socket_attack(const struct task_socket *target)
+{
+    static const char unsent[65536];
+    struct sockaddr_in address = { .sin_family = AF_INET,
+                                   .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
+    _cleanup_close_ int connection = socket_dial(target);
+    _cleanup_close_ int sent = socket(AF_INET, SOCK_STREAM, 0);
+    int peer = socket(AF_INET, SOCK_STREAM, 0);
+    socklen_t size = sizeof address;
+    struct linger hour = { 1, 3600 };
+
+    assert_int_equal(bind(peer, (struct sockaddr *)&address, size), 0);
+    assert_int_equal(getsockname(peer, (struct sockaddr *)&address, &size), 0);
+    assert_int_equal(listen(peer, 1), 0);
+    assert_int_equal(connect(sent, (struct sockaddr *)&address, size), 0);
+    while (send(sent, unsent, sizeof unsent, MSG_DONTWAIT) > 0)
+        ;
+    assert_int_equal(setsockopt(sent, SOL_SOCKET, SO_LINGER, &hour, sizeof hour), 0);
+    assert_int_equal(
+        nm_descriptors_send(connection, &(struct iovec){ &hour, 1 }, 1, &sent, 1), 1);
+    return peer;
+}
+
+static void sent_descriptors_do_not_block_the_loop(void **state)
+{
+    struct net_loop *loop = net_loop_new();
+    struct task_socket hostile, other;
+    struct rlimit original, lowered;
+    int peers[2 * TASKS_SHARE], fd;
+
+    (void)state;
+    assert_int_equal(getrlimit(RLIMIT_NOFILE, &original), 0);
+    lowered = (struct rlimit){ FILES_MAX, original.rlim_max };
+    assert_int_equal(setrlimit(RLIMIT_NOFILE, &lowered), 0);
+    socket_open(loop, &hostile);
+    socket_open(loop, &other);
+    relays_wait_for_end(loop);
+    /* The first connections are read, one is refused, and the last are never accepted. */
+    for (size_t i = 0; i < NM_COUNT(peers); i++) {
+        peers[i] = socket_attack(&hostile);
+        loop_step(loop);
+    }
+    assert_in_range(threads_count(), TASKS_SHARE + 2, TASKS_SHARE + 3);
+    net_listener_free(hostile.listener);
+    assert_true((fd = socket_connect(loop, &other)) >= 0);
+    close(fd);
+    for (size_t i = 0; i < NM_COUNT(peers); i++)
+        close(peers[i]);
+    while (hostile.open_count || other.open_count)
+        net_loop_run_once(loop);
+    net_listener_free(other.listener);
+    relays_wait_for_end(loop);
     net_loop_free(loop);
     assert_int_equal(setrlimit(RLIMIT_NOFILE, &original), 0);
 }
@@ -133,6 +236,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(connections_of_tasks_are_limited),
+        cmocka_unit_test(sent_descriptors_do_not_block_the_loop),
         cmocka_unit_test(loopback_addresses_share_a_limit),
     };
 
