@@ -10,6 +10,9 @@
 #include "common/task/unknown.h"
 #include "docker.h"
 
+#define DOCKER_RUNTIME "io.containerd.runc.v2" /* other engines do not list it */
+#define NO_IMAGE "sha256:0000000000000000000000000000000000000000000000000000000000000000"
+
 /* Checks an entry of "Binds", which has the form SOURCE:TARGET[:MODE,...]. */
 static int bind_check(struct nomad_task *task, const char *bind, json_t *targets)
 {
@@ -72,6 +75,64 @@ static int body_validate(struct nomad_task *task, const json_t *request, json_t 
     return 0;
 }
 
+/* Lets the engine check the options whose valid values only it knows. The engine does so
+ * before it searches the image, so this request creates no container. */
+static int request_probe(struct nomad_task *task, const struct config *config,
+                         const json_t *host)
+{
+    static const char *const keys[] = { "CapAdd", "CapDrop", "CpuPeriod", "Isolation",
+                                        "OomScoreAdj" };
+    struct http_answer answer = { 0 };
+    json_t *options, *body;
+    int code;
+
+    if (!config->cap_add.n && !config->cap_drop.n && !config->cpu_hard_limit &&
+        !*config->isolation && !config->oom_score_adj && !*config->cpuset_cpus)
+        return 0;
+    options = engine_cpus(config->cpuset_cpus);
+    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++)
+        if (json_object_get(host, keys[i]))
+            json_object_set(options, keys[i], json_object_get(host, keys[i]));
+    body = json_pack("{s:s,s:o}", "Image", NO_IMAGE, "HostConfig", options);
+    code =
+        engine_request(task, task->instance, "POST", body, &answer, "/containers/create");
+    if (code == 0 && answer.status == 400)
+        code = nomad_fail(task, -EINVAL, "%s%s", engine_explain_error(answer.message),
+                          answer.message);
+    answer_done(&answer);
+    json_decref(body);
+    return code;
+}
+
+/* Fails if the engine certainly lacks a network. */
+static int network_check(struct nomad_task *task, const char *name)
+{
+    struct http_answer network = { 0 }, info = { 0 };
+    bool is_missing = false;
+
+    if (!*name || !strcmp(name, "default") || !strcmp(name, "bridge") ||
+        !strcmp(name, "host") || !strcmp(name, "none") ||
+        !strncmp(name, "container:", strlen("container:")))
+        return 0;
+    /* A worker of a swarm lists a network only while a container uses it. An engine that
+     * only imitates Docker has further modes. */
+    if (engine_request(task, task->instance, "GET", NULL, &network, "/networks/%s",
+                       name) == 0 &&
+        network.status == 404 &&
+        engine_request(task, task->instance, "GET", NULL, &info, "/info") == 0)
+        is_missing =
+            !*json_text(json_object_get(info.json, "Swarm"), "NodeID") &&
+            json_object_get(json_object_get(info.json, "Runtimes"), DOCKER_RUNTIME);
+    answer_done(&network);
+    answer_done(&info);
+    if (!is_missing)
+        return 0;
+    return nomad_fail(task, -ENOENT,
+                      "the Docker network \"%s\" does not exist; run 'docker network "
+                      "create' on the node, or correct network_mode or extra_networks",
+                      name);
+}
+
 static bool task_mounts_are_known(const struct nomad_task *task)
 {
     for (uint32_t i = 0; i < task->mounts.n; i++)
@@ -117,8 +178,8 @@ static int runtime_check(struct nomad_task *task, const struct config *config)
     if (engine_request(task, task->instance, "GET", NULL, &info, "/info") == 0)
         runtimes = json_object_get(info.json, "Runtimes");
     /* An engine that only imitates Docker can ignore the option. */
-    is_missing = json_object_get(runtimes, "io.containerd.runc.v2") &&
-                 !json_object_get(runtimes, name);
+    is_missing =
+        json_object_get(runtimes, DOCKER_RUNTIME) && !json_object_get(runtimes, name);
     answer_done(&info);
     if (!is_missing)
         return 0;
@@ -178,7 +239,9 @@ int image_prefetch(struct nomad_task *task)
             rights_check_archive(task, settings->hardened, &settings->archive_namespaces);
     if (code < 0)
         code = -EINVAL; /* The client repeats other failures as downloads. */
-    else if (!option_is_unknown(config->image) && !*config->load)
+    else
+        code = request_probe(task, config, json_object_get(request, "HostConfig"));
+    if (code == 0 && !option_is_unknown(config->image) && !*config->load)
         code = image_get(task, config, &id); /* An archive is not downloaded yet. */
     if (code == 0 && id) {
         const struct engine_rights rights = task_get_rights(task, &known);
@@ -196,6 +259,10 @@ int image_prefetch(struct nomad_task *task)
         code = runtime_check(task, config);
     if (code == 0)
         code = profiles_check(task, &config->security_opt);
+    if (code == 0)
+        code = network_check(task, known.network_mode);
+    for (uint32_t i = 0; code == 0 && i < config->extra_networks.n; i++)
+        code = network_check(task, config->extra_networks.v[i]);
     free(id);
     json_decref(targets);
     json_decref(request);

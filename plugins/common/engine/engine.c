@@ -208,6 +208,21 @@ static bool ulimit_parse(const char *text, long long *ret_soft, long long *ret_h
     return end != text && !*end;
 }
 
+static bool ulimit_exists(const char *name)
+{
+    static const char *const names[] = {
+        "as",   "core",   "cpu",   "data", "fsize",  "locks",  "memlock",    "msgqueue",
+        "nice", "nofile", "nproc", "rss",  "rtprio", "rttime", "sigpending", "stack",
+    };
+
+    if (!strncasecmp(name, "RLIMIT_", strlen("RLIMIT_")))
+        name += strlen("RLIMIT_");
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++)
+        if (!strcasecmp(name, names[i]))
+            return true;
+    return false;
+}
+
 int engine_validate_ulimits(struct nomad_instance *instance, const nomad_map *limits)
 {
     long long soft, hard;
@@ -230,6 +245,16 @@ int engine_set_ulimits(struct nomad_task *task, const nomad_map *limits, json_t 
 
         if (!ulimit_parse(limits->v[i], &soft, &hard))
             return nomad_fail(task, -EINVAL, ULIMIT_ERROR, limits->k[i], limits->v[i]);
+        if (!ulimit_exists(limits->k[i]))
+            return nomad_fail(task, -EINVAL,
+                              "ulimit: Linux has no limit \"%s\"; write a name such as "
+                              "nofile, nproc or memlock",
+                              limits->k[i]);
+        if (hard >= 0 && soft > hard)
+            return nomad_fail(task, -EINVAL,
+                              "ulimit: %s = \"%s\" has a soft limit above the hard one; "
+                              "write the smaller number first",
+                              limits->k[i], limits->v[i]);
         json_array_append_new(list,
                               json_pack("{s:s,s:I,s:I}", keys[1], limits->k[i], keys[2],
                                         (json_int_t)soft, keys[3], (json_int_t)hard));

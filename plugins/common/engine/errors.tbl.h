@@ -37,3 +37,7 @@ E("the disk of the engine is full; remove unused images from the node",
   "no space left")
 E("the default network has no aliases or fixed addresses; set network_mode to a network that you have created",
   "network-scoped alias", "user defined networks only")
+E("the engine does not know a capability; correct its name in cap_add or cap_drop",
+  "unknown capability")
+E("the node does not have these cores; correct cpuset_cpus, or use cores in the resources block",
+  "for cpuset cpus", "CPUs are not available")

@@ -306,6 +306,8 @@ READ_ONLY_MOUNT = {'Volume': 'read-only', 'Destination': '/data'}
 CONTAINER_UPDATES = [({'privileged': True}, {}, 'privileged'), ({'volumes': ['/srv:/srv']}, {}, 'volumes are not enabled'),
                      ({'volumes': ['../../a:/a']}, {}, 'volumes are not enabled'), ({'volumes': ['/a']}, {}, 'source:target'),
                      ({}, {'CSIPluginConfig': CSI_PLUGIN | {'MountDir': 'csi'}}, 'absolute path'),
+                     ({'ulimit': [{'nofiles': '64'}]}, {}, 'no limit "nofiles"'),
+                     ({'ulimit': [{'nofile': '64:32'}]}, {}, 'smaller number first'),
                      ({'volumes': ['${mount}', '/srv:/srv']}, LATE, '"/srv"'),
                      ({'volumes': ['local:a']}, {}, 'absolute path'), ({'volumes': ['local:/local']}, {}, 'two mounts'),
                      ({'volumes': ['local:/data/']}, MOUNTED, 'two mounts'), ({'extra_hosts': ['db=10.0.0.1']}, {}, 'extra_hosts'),
@@ -313,6 +315,8 @@ CONTAINER_UPDATES = [({'privileged': True}, {}, 'privileged'), ({'volumes': ['/s
 DRIVER_UPDATES = {
     'docker': CONTAINER_UPDATES + [({'work_dir': 'tmp'}, {}, 'work_dir'), ({'volumes': ['local:/a:ro,noexec']}, {}, '"noexec"'),
                                    ({'devices': [{'host_path': '/dev/mem'}]}, {}, 'allow_devices'),
+                                   ({'cap_drop': ['net_admn']}, {}, 'cap_drop'),
+                                   ({'cpuset_cpus': '4000'}, {}, 'cpuset_cpus'),
                                    ({'cgroupns': 'own'}, {}, 'cgroupns'), ({'populate_volumes': ['/a']}, MOUNTED, 'populate_volumes'),
                                    ({'populate_volumes': ['/data']}, {'VolumeMounts': [READ_ONLY_MOUNT]}, 'populate_volumes'),
                                    ({'image': 'localhost/data:1', 'require_mounts': True}, MOUNTED, 'VOLUME /c')],
@@ -365,6 +369,25 @@ def test_driver_checks_its_rules_before_the_stop(driver):
     if driver == 'docker':
         agent.wait_for_log(submit(valid | {'mount': [], 'volumes': ['${mount}']}, LATE | MOUNTED), 'up')
     agent.wait_for_log(submit(late, LATE | ({'User': '${user}'} if driver == 'exec' else {})), 'up')
+
+
+def test_update_waits_for_its_docker_networks():
+    engine = Engine(bridge=True).start()
+    engine.create_image('web:1')
+    agent = Agent().start()
+    config = {'image': 'web:1', 'args': ['sh', '-c', 'echo up; sleep 600']}
+    task = {'Name': 't', 'Driver': 'docker', 'Config': config, 'KillTimeout': 10**8}
+    job = {'ID': 'j', 'TaskGroups': [{'Name': 'g', 'Tasks': [task]}]}
+    agent.put('/v1/jobs', {'Job': job})
+    old = agent.wait_for_alloc('j')['ID']
+    config |= {'network_mode': 'front', 'extra_networks': ['back'], 'cap_drop': ['all'],
+               'cap_add': ['chown'], 'cpu_hard_limit': True, 'oom_score_adj': 5}
+    agent.put('/v1/jobs', {'Job': job})
+    for name in 'front', 'back':
+        agent.until(lambda: f'"{name}" does not exist' in str(agent.allocs('j')), name)
+        agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+        engine.run_client('network', 'create', name)
+    agent.wait_for_log(next(a['ID'] for a in agent.allocs('j') if a['JobVersion']), 'up')
 
 
 # Each driver has a valid config that needs the template, and changes with the reason of their rejection.
