@@ -34,6 +34,7 @@
 #include "client/node/node.h"
 #include "client/state/alloc_memory.h"
 #include "client/volumes/storage.h"
+#include "client/volumes/volumes.h"
 #include "jobspec/jobspec.h"
 #include "plugin/facts.h"
 #include "plugin/kinds/device.h"
@@ -366,9 +367,26 @@ static bool task_downloads_lack_secret(struct task_runner *task)
            strstr(task_describe_downloads(task, arena), "${secret.");
 }
 
+/* Returns true if the network, a credential or an earlier task can define the name. */
+static bool variable_can_appear(const struct task_runner *task, const char *name)
+{
+    static const char *const prefixes[] = {
+        "NOMAD_ALLOC_ADDR_", "NOMAD_ALLOC_INTERFACE_", "NOMAD_ALLOC_IP_",
+        "NOMAD_TOKEN",       "NOMAD_UNIX_ADDR",        "env.",
+        "secret.",
+    };
+
+    for (size_t i = 0; i < NM_COUNT(prefixes); i++)
+        if (nm_has_prefix(name, prefixes[i]))
+            return true;
+    if (nm_has_prefix(name, "meta."))
+        return task_follows_another(task);
+    return plugins_find_by_fact(task->alloc->client->plugins, NOMAD_DISCOVERY,
+                                FACT_CREDENTIAL_VARIABLES, name);
+}
+
 /* Returns true if the configuration uses a variable that no hook can define. Templates
- * and plugins choose the names of their variables. All other hooks use capital letters,
- * and define no ports. */
+ * and plugins choose the names of their variables. */
 static bool task_uses_undefined_variable(struct task_runner *task, struct nm_arena *arena)
 {
     const struct nm_task *spec = task->task;
@@ -381,11 +399,11 @@ static bool task_uses_undefined_variable(struct task_runner *task, struct nm_are
         return false;
     nm_value_to_json(spec->config, &text);
     for (const char *at = nm_buf_cstr(&text); (at = strstr(at + 1, "${")) != NULL;) {
-        const char *name = nm_arena_strn(arena, at + 2, strcspn(at + 2, "}$.[ "));
+        const char *name = nm_arena_strn(arena, at + 2, strcspn(at + 2, "}$[ \\"));
 
         if (at[-1] != '$' && at[2 + strlen(name)] == '}' &&
-            ((*name >= 'a' && *name <= 'z') || nm_has_prefix(name, "NOMAD_PORT_")) &&
-            !task_env_get_variable(env, name))
+            !task_env_get_variable(env, name) && !task_env_get_attribute(env, name) &&
+            !variable_can_appear(task, name))
             return true;
     }
     return false;
@@ -851,6 +869,7 @@ static void download_start_image(struct alloc_prefetch_download *download)
         return;
     if (hook_validate_check(task, &error) < 0 || hook_volumes_check(task, &error) < 0 ||
         hook_storage_check(task, &error) < 0 ||
+        alloc_volumes_check_drivers(task->alloc, &error) < 0 ||
         (!task_lacks_template_env(task) &&
          task_env_check_size(task_runner_env(task, arena), &error) < 0) ||
         task_check_paths(task, arena, &error) < 0 ||

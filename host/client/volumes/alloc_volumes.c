@@ -516,13 +516,23 @@ static bool alloc_can_mount(const struct alloc_runner *alloc)
     return false;
 }
 
+int alloc_volumes_check_drivers(const struct alloc_runner *alloc, struct nm_error *reterr)
+{
+    for (uint32_t i = 0; i < alloc->tg->volumes.n; i++) {
+        const struct nm_volume_request *request = alloc->tg->volumes.v[i];
+
+        if (nm_streq(request->type, "csi") && !alloc_can_mount(alloc))
+            return nm_fail(reterr, -ENOTSUP, HOOK "no task supports CSI");
+    }
+    return 0;
+}
+
 void alloc_volumes_mount(struct alloc_runner *alloc,
                          void (*done)(struct alloc_runner *alloc))
 {
     struct alloc_volumes *all = alloc_volumes_get(alloc);
 
-    if (all->n && !alloc_can_mount(alloc)) {
-        nm_fail(&alloc->failure, -ENOTSUP, HOOK "no task supports CSI");
+    if (alloc_volumes_check_drivers(alloc, &alloc->failure) < 0) {
         done(alloc);
         return;
     }

@@ -28,6 +28,9 @@ bool alloc_has_volumes(const struct alloc_runner *alloc);
 void client_volumes_retry(struct client *client);
 /* Returns true if ending allocations still need its storage plugin to unmount. */
 bool alloc_is_needed_to_unmount(const struct alloc_runner *alloc);
+/* Fails if the group has a CSI volume, but no task whose driver supports mounts. */
+int alloc_volumes_check_drivers(const struct alloc_runner *alloc,
+                                struct nm_error *reterr);
 /* Returns 1 if all volumes are mounted, 0 if they are being mounted (the caller retries),
  * or an error. */
 int alloc_volumes_check_ready(struct alloc_runner *alloc, struct nm_error *reterr);

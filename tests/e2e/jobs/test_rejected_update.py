@@ -2,6 +2,7 @@
 """An update whose configuration the driver rejects does not stop running processes."""
 import os
 import pathlib
+import re
 import resource
 import socket
 import subprocess
@@ -325,6 +326,8 @@ DRIVER_UPDATES = {
                                    ({'network_mode': 'bridge', 'ports': ['htp']}, {}, 'not found')],
     'exec': [({'cap_add': ['sys_admin']}, {}, 'does not allow'), ({}, {'User': 'root'}, 'user.denylist'),
              ({'work_dir': 'tmp', 'args': ['${NOMAD_PORT_http}']}, {'Templates': [TEMPLATE]}, 'work_dir must be absolute'),
+             ({'args': ['${FILE}']}, {}, '"FILE"'), ({'args': ['${meta.rak}']}, {}, '"rak"'),
+             ({'args': ['${NOMAD_ALOC_DIR}']}, {}, 'NOMAD_ALLOC_DIR'),
              ({}, {'User': '0:0'}, 'user.denylist'), ({}, {'User': 'nomad'}, 'group of the agent'), ({}, {'User': 'daemon'}, 'denied_host_uids'),
              ({}, {'VolumeMounts': [READ_ONLY_MOUNT | {'PropagationMode': 'host-to-task'}]}, 'propagation.namespaces'),
              ({'command': '${shell}', 'pid_mode': '${mode}', 'work_dir': 'tmp'}, LATE, 'work_dir must be absolute')],
@@ -369,6 +372,23 @@ def test_driver_checks_its_rules_before_the_stop(driver):
     if driver == 'docker':
         agent.wait_for_log(submit(valid | {'mount': [], 'volumes': ['${mount}']}, LATE | MOUNTED), 'up')
     agent.wait_for_log(submit(late, LATE | ({'User': '${user}'} if driver == 'exec' else {})), 'up')
+
+
+def test_update_can_use_each_variable_of_a_started_task():
+    agent = Agent().start()
+    config = {'command': '/bin/sh', 'args': ['-c', 'cat /proc/$$/environ; echo @up; sleep 600']}
+    task = {'Name': 't', 'Driver': 'exec', 'Config': config, 'KillTimeout': 10**8, 'Identity': {'Env': True},
+            'Identities': [{'Name': 'other', 'Audience': ['a'], 'Env': True}]}
+    network = {'Mode': 'bridge', 'DynamicPorts': [{'Label': 'http'}]}
+    job = {'ID': 'j', 'TaskGroups': [{'Name': 'g', 'Tasks': [task], 'Networks': [network]}]}
+    agent.put('/v1/jobs', {'Job': job})
+    old = agent.wait_for_alloc('j')['ID']
+    agent.wait_for_log(old, '@up')
+    names = re.findall(r'\b(NOMAD_\w+)=', agent.cli('alloc', 'logs', old))
+    assert {'NOMAD_ALLOC_IP_http', 'NOMAD_TOKEN_other'} < set(names)
+    config['args'] += ['${%s}' % name for name in names + ['attr.cpu.arch', 'node.class', 'env.PATH']]
+    agent.put('/v1/jobs', {'Job': job})
+    agent.until(lambda: [a['JobVersion'] for a in agent.allocs('j', 'running')] == [1], 'the update')
 
 
 def test_update_waits_for_its_docker_networks():

@@ -193,6 +193,11 @@ def test_refused_mount_keeps_the_old_task():
     agent.put('/v1/jobs', {'Job': job})
     agent.until(lambda: [a['JobVersion'] for a in agent.allocs('j', 'running')] == [3],
                 'the valid version')
+    old = agent.wait_for_alloc('j')['ID']
+    group['Tasks'][0] |= {'Driver': 'raw_exec', 'VolumeMounts': None}
+    agent.put('/v1/jobs', {'Job': job})
+    agent.until(lambda: 'no task supports CSI' in str(agent.allocs('j')), 'the refusal')
+    agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
 
 
 def test_another_plugin_serves_storage_tasks():
