@@ -112,6 +112,23 @@ static void mount_check_source(struct job_review *review, const struct job_setti
                       "source \"local/NAME\".");
 }
 
+/* Reports a source in the task's own folder that no block of the task writes. */
+static void template_check_source(struct job_review *review,
+                                  const struct job_setting *source)
+{
+    const struct job_setting *task = source->parent->parent;
+
+    if (review_pattern_matches("^(\\./)?(\\w[\\w.-]*/)*\\w[\\w.-]*$", source->text) &&
+        !strstr(source->text, "alloc/") && !*block_get_text(source->parent, "data") &&
+        !source->task->artifacts.n && !source->task->dispatch_payload &&
+        !task_writes_path(review->cli->arena, task, source->text))
+        review_report(review, HCL_WARNING, source,
+                      "The node reads this file from the folder of the task, but no "
+                      "artifact provides it. For a file beside the job file, write "
+                      "data = file(\"%s\").",
+                      source->text);
+}
+
 static void mount_check_target(struct job_review *review, struct nm_map *targets,
                                const struct job_setting *setting, const char *target)
 {
@@ -537,6 +554,8 @@ void review_check_combinations(struct job_review *review,
         volume_check_use(review, setting);
     } else if (setting->field && setting->field->sub == &nm_service_schema) {
         service_check_use(review, setting);
+    } else if (nm_streq(setting->path, "group.task.template.source")) {
+        template_check_source(review, setting);
     } else if (nm_streq(setting->path, "group.task.kill_timeout")) {
         kill_timeout_check(review, setting);
     } else if (setting->field && setting_is(setting, "update.auto_revert") &&

@@ -52,6 +52,12 @@ V(WARNING, "task.config.args", ANY, "^(&&|\\|\\|?|>>?|2>&1)$", ALWAYS,
   "No shell reads these arguments. Write command = \"/bin/sh\" and args = [\"-c\", \"the whole line\"].")
 V(WARNING, "task.config.args", ANY, "^(-[\\w.-]+=)?\\$NOMAD_\\w+$", ALWAYS,
   "A variable without braces is not replaced. Write ${NAME}.")
+V(WARNING, "*task.env", ANY, "^\\$NOMAD_\\w+$", ALWAYS,
+  "A variable without braces is not replaced. Write ${NAME}.")
+V(WARNING, "task.config.entrypoint", "^docker$", "^[\\w/]*sh -\\w*c$", ALWAYS,
+  "The entrypoint is not split at spaces. Write one item for each word: [\"sh\", \"-c\"].")
+V(ERROR, "template.destination", ANY, "^((\\./)?(local|secrets)|\\$\\{NOMAD_(TASK|SECRETS|ALLOC)_DIR\\})/*$", ALWAYS,
+  "The destination is a folder, so the task will fail. Add the name of the file, as in \"local/app.conf\".")
 V(WARNING, "task.config.load", "^docker$", "^/", ALWAYS,
   "The archive must be in local/ of the task. Download it with an artifact block, and write its name here.")
 V(WARNING, "artifact.destination", ANY, "\\w\\.(sh|py|jar|conf|json|ya?ml|toml)$", "mode", "^(any)?$",
@@ -107,6 +113,8 @@ V(WARNING, "task.config.logging.driver", "^podman$", "!^(nomad|journald|)$|\\$",
   "This log driver has no effect. Write \"journald\", or remove it.")
 IGNORED("task.config.ports", ".", "^(none|container:.*|task:.*)$", "network_mode")
 V(WARNING, "task.config.shm_size", "^docker$", "^[1-9]\\d{0,3}$", ALWAYS,
+  "This size is in bytes. For 256 MiB, write 256 * 1024 * 1024.")
+MOUNT(WARNING, "tmpfs_options.size", "^[1-9]\\d{0,3}$", ALWAYS,
   "This size is in bytes. For 256 MiB, write 256 * 1024 * 1024.")
 V(WARNING, "resources.memory", ANY, "^\\d{8,}$", ALWAYS,
   "This size is in MiB, not in bytes. Write for example memory = 512.")
