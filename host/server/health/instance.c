@@ -4,6 +4,7 @@
 #include "server/health/verdict.h"
 
 #define ID_COMPARED_BYTES_MAX 512 /* Clients truncate very long names of owners. */
+#define IDS_COMPARED_MAX 32       /* If more have the same prefix, one can match. */
 
 /* Returns the text after `part` and a dash, or NULL if `id` is NULL or lacks them. */
 static const char *service_id_skip(const char *id, const char *part)
@@ -38,7 +39,8 @@ bool health_instance_outlives_task(const struct nm_service_registration *service
     return has_task;
 }
 
-/* Only the node knows the values of variables, so an ID is compared up to the first. */
+/* Only the node knows the values of variables, so only the text before the first and
+ * after the last one is compared. */
 bool health_instance_exists(const struct store *store, const struct nm_alloc *alloc,
                             const struct nm_task *task, const struct nm_service *service)
 {
@@ -46,13 +48,20 @@ bool health_instance_exists(const struct store *store, const struct nm_alloc *al
         "_nomad-task-%s-%s%s-%s-%s", alloc->id, task ? "" : "group-",
         task ? task->name : alloc->task_group, service->name, nm_s(service->port_label));
     size_t length = NM_MIN(strcspn(id, "$"), ID_COMPARED_BYTES_MAX);
+    size_t tail_length = strlen(service->name) + 1 + strlen(nm_s(service->port_label));
+    const char *brace = strrchr(id + strlen(id) - tail_length, '}');
+    const char *suffix = brace && brace > id + length ? brace + 1 : "";
+    const struct nm_service_registration *instance;
     struct store_iter instances;
 
     if (!id[length])
         return store_service(store, alloc->namespace, id) != NULL;
     id[length] = '\0';
     instances = store_scan(store, STORE_BY_SERVICES, 1, alloc->namespace, NULL, id);
-    return store_next(&instances) != NULL;
+    for (int i = 0; (instance = store_next(&instances)) != NULL; i++)
+        if (i == IDS_COMPARED_MAX || nm_has_suffix(instance->id, suffix))
+            return true;
+    return false;
 }
 
 bool health_instance_is_passing(const struct store *store,

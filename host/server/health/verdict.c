@@ -639,6 +639,27 @@ static bool task_runs_steadily(const struct nm_alloc *alloc, const char *name)
     return task && nm_state_is(task->state, NM_TASK_RUNNING);
 }
 
+/* Returns false if the end of a task can have removed the services of the others. */
+static bool alloc_runs_steadily(const struct nm_alloc *alloc,
+                                const struct nm_task_group *group)
+{
+    bool has_running = false;
+
+    for (uint32_t i = 0; i < group->tasks.n; i++) {
+        const struct nm_task *task = group->tasks.v[i];
+        const struct nm_task_state *state = nm_dict_get(&alloc->task_states, task->name);
+
+        if (task->lifecycle && !task->leader)
+            continue;
+        if (task_runs_steadily(alloc, task->name))
+            has_running = true;
+        else if (!state || task->leader || state->failed ||
+                 !(task_is_paused(state) || nm_state_is(state->state, NM_TASK_DEAD)))
+            return false;
+    }
+    return has_running;
+}
+
 /* Returns the name of a service of `task`, or of the group, that has no instance. */
 static const char *services_find_unregistered(const struct store *store,
                                               const struct nm_alloc *alloc,
@@ -672,14 +693,7 @@ static const char *alloc_find_unregistered(const struct store *store,
 
         name = services_find_unregistered(store, alloc, task, &task->services);
     }
-    /* The end of one of these tasks can also remove the services of the others. */
-    for (uint32_t i = 0; name && i < group->tasks.n; i++) {
-        const struct nm_task *task = group->tasks.v[i];
-
-        if ((!task->lifecycle || task->leader) && !task_runs_steadily(alloc, task->name))
-            return NULL;
-    }
-    return name;
+    return name && alloc_runs_steadily(alloc, group) ? name : NULL;
 }
 
 /* Returns true if the task is neither a main task, nor a proxy, nor in a service. */
@@ -753,10 +767,14 @@ static struct health_verdict alloc_judge_unregistered(struct health_tally *tally
                                                       const char *name)
 {
     const struct nm_job_health *last = job_find_last_health(tally->store, tally->job);
+    const struct nm_task_group *group = sched_group(alloc->job, alloc->task_group);
     int64_t age_ns = tally->now_ns - NM_MAX(alloc->modify_time, tally->removal_ns);
     struct health_verdict fault =
         VERDICT(tally, DOWN, "Service \"%.100s\" is not registered", name);
 
+    /* Nomad's client reports a restart only after this time without the services. */
+    if (sched_node_client(store_node(tally->store, alloc->node_id)) == SCHED_CLIENT_NOMAD)
+        age_ns = NM_MAX(age_ns, 0) - NM_MAX(group->shutdown_delay.ns, 0);
     /* Later reports of the node must not interrupt a known fault. */
     if (age_ns >= REGISTRATION_GRACE_NS || (last && nm_streq(last->reason, fault.reason)))
         return fault;

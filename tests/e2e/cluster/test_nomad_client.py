@@ -27,6 +27,7 @@ def test_nomad_client_runs_a_job():
     alloc = server.wait_for_alloc('web')['ID']
     server.wait_for_log(alloc, 'word=secret')
     server.until(lambda: [service['AllocID'] for service in server.get('/v1/service/web')] == [alloc], 'the service of the task')
+    server.until(lambda: [job['State'] for job in server.get('/v1/jobs/health')] == ['healthy'], 'a healthy job')
     check_equal(server.cli('alloc', 'exec', alloc, '/bin/echo', 'hello'), 'hello\n')
     pid = int(server.cli('alloc', 'fs', alloc, 't/local/pid'))
 
