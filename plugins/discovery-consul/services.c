@@ -402,14 +402,30 @@ struct found_services {
     char alloc[ALLOC_LEN + 1];
 };
 
-/* Adds a check of the service or of its node. Checks of the node are not listed as the
- * service's own. Nor is the maintenance mode, which the client would end as a change. */
+/* Returns true for a result of the proxy of the service `id`. An alias only repeats the
+ * checks of the service, and a check of the port without output has not run yet. */
+static bool check_judges_proxy(const json_t *check, const char *of, const char *id)
+{
+    size_t length = strlen(id);
+    const char *type;
+
+    if (strncmp(of, id, length) != 0 || strcmp(of + length, "-sidecar-proxy") != 0)
+        return false;
+    type = json_text(check, "Type");
+    return strcmp(type, "alias") != 0 &&
+           (strcmp(type, "tcp") != 0 || *json_text(check, "Output"));
+}
+
+/* Adds a check of the service, its proxy or its node to the status. Lists only those of
+ * the service, without the maintenance mode, which the client would end as a change. */
 static void service_add_check(struct found_services *services, const json_t *k)
 {
     struct nomad_check *to = &services->checks[services->s.checks.n];
     const char *of = json_text(k, "ServiceID");
+    bool is_own = *of && !strcmp(of, services->s.id);
 
-    if (services->s.checks.n == 64 || (strcmp(of, services->s.id) != 0 && *of))
+    if (services->s.checks.n == 64 ||
+        (*of && !is_own && !check_judges_proxy(k, of, services->s.id)))
         return;
     *to = (struct nomad_check){ .size = sizeof *to,
                                 .id = json_text(k, "CheckID"),
@@ -421,7 +437,7 @@ static void service_add_check(struct found_services *services, const json_t *k)
             to->status = i;
     services->s.status =
         services->s.status > to->status ? services->s.status : to->status;
-    if (*of && strncmp(to->id, MAINTENANCE, sizeof MAINTENANCE - 1) != 0)
+    if (is_own && strncmp(to->id, MAINTENANCE, sizeof MAINTENANCE - 1) != 0)
         services->check_list[services->s.checks.n++] = to;
 }
 

@@ -31,6 +31,8 @@
 #define LIST_INTERVAL_EXPENSIVE (5 * NM_MINUTE)
 #define LIST_INTERVAL_CHECKS (3 * NM_SECOND) /* the catalog decides about health */
 #define LIST_INTERVAL_FAILING NM_SECOND      /* one of these checks does not pass */
+/* A catalog checks a proxy every ten seconds, so a failure can predate its start. */
+#define PROXY_GRACE_NS (15 * NM_SECOND)
 /* All services of a node share one list and one batch of changes, which must fit into a
  * message of the plugin. A namespace can use at most as much of the list as it leaves
  * free, so that several large namespaces neither overflow it nor exclude small ones. */
@@ -199,8 +201,13 @@ static bool catalog_get_credential(const struct service_catalog *catalog,
 void catalog_register(struct services_registration *registration)
 {
     struct nm_arena *arena = nm_arena_new();
-    struct catalog_desired_state *desired;
+    struct catalog_desired_state *desired =
+        nm_map_get(registration->outside->wishes, registration->id);
 
+    /* Without the removal, the catalog keeps the results of the task's previous run. */
+    for (size_t i = 0; desired && desired->remove && i < registration->checks_n; i++)
+        if (catalog_runs_check(&registration->checks[i]))
+            registration->checks[i].restart_ns = env_mono(desired->catalog->client->env);
     catalog_start_login(registration);
     desired =
         wish_new(registration->outside, arena, catalog_service(registration, arena));
@@ -750,9 +757,29 @@ registration_find_conflict(const struct services_registration *registration,
             return "has not accepted the result of a check";
         is_explained = true;
     }
-    if (listed && listed->status == NOMAD_CRITICAL && !is_explained)
-        return "reports maintenance, or a failing check of the node";
-    return NULL;
+    if (!listed || listed->status != NOMAD_CRITICAL || is_explained)
+        return NULL;
+    return registration->mesh
+               ? "reports maintenance, or a failing check of its proxy or of the node"
+               : "reports maintenance, or a failing check of the node";
+}
+
+/* Returns true if the catalog may not have checked the service's proxy since it is ready.
+ * The main tasks start at that time. */
+static bool registration_awaits_proxy(const struct services_registration *registration)
+{
+    const struct alloc_runner *alloc = registration->services->alloc;
+
+    if (!registration->mesh)
+        return false;
+    for (size_t i = 0; i < alloc->tasks_n; i++) {
+        const struct task_runner *task = alloc->tasks[i];
+
+        if ((!nm_empty(task->task->kind) && task->st != TASK_RUNNING) ||
+            env_now(alloc->client->env) - task->started_ns < PROXY_GRACE_NS)
+            return true;
+    }
+    return !registration_has_running_task(registration);
 }
 
 /* Reads the health of a service from a list. `listed` is NULL if the list omits it. */
@@ -767,6 +794,8 @@ static void wish_read_health(struct catalog_desired_state *desired,
         return;
     registration_update_checks(registration, listed);
     conflict = registration_find_conflict(registration, listed);
+    if (conflict && !desired->conflict && registration_awaits_proxy(registration))
+        return;
     lasting = desired->conflict ? conflict : NULL;
     desired->conflict = conflict;
     if (lasting == desired->lasting_conflict)

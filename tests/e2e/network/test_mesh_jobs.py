@@ -190,6 +190,17 @@ def test_sidecars():
     agent.close()
 
 
+@pytest.mark.full
+def test_health_follows_the_proxy():
+    """The proxy runs, but does not listen on its port, so Consul gives it no connections."""
+    consul, agent = checker_start()
+    job_run(agent, 'mesh', WEB)
+    health = agent.until(lambda: [h for h in agent.get('/v1/jobs/health') if h['State'] == 'down'], 'the fault of the job')
+    check_contains(health[0]['Reason'], 'a failing check of its proxy')
+    check_equal(consul.call('GET', 'health/connect/web?passing'), [])
+    agent.close()
+
+
 def test_restarts():
     """After a restart of the agent, proxies reach Consul again, and the services stay registered."""
     consul, agent = checker_start()

@@ -340,6 +340,39 @@ static void restart_of_a_task_ends_the_success_in_the_catalog(void **state)
     UNTIL(world, fake_service(WEB)->status == NOMAD_CRITICAL);
 }
 
+/* The catalog keeps the service with its success, because the removal never arrives. */
+static void success_of_a_task_ends_without_its_removal(void **state)
+{
+    struct world *world = *state;
+    struct nm_alloc *alloc =
+        alloc_new_with_service(",\"Checks\":[{\"Name\":\"c\",\"Type\":\"tcp\","
+                               "\"Interval\":3600000000000,\"Timeout\":1000000000}]");
+    struct nm_task_group *group = alloc->job->task_groups.v[0];
+    struct nm_task *spec = group->tasks.v[0];
+    struct task_runner *task;
+    int64_t started_ns;
+
+    spec->services = group->services;
+    group->services = (nm_list){ 0 };
+    world_speed_up(world, 10);
+    fake_catalog.flags = NOMAD_RUNS_CHECKS;
+    fake_catalog.check_status = NOMAD_PASSING;
+    world_start_client(world);
+    world_put_alloc(world, alloc);
+    UNTIL(world, alloc_has_status(world, ALLOC_1, "running"));
+    task = client_alloc(world->client, ALLOC_1)->tasks[0];
+    UNTIL(world, task->services && task->services->list->checks->status == CHECK_SUCCESS);
+    started_ns = task->started_ns;
+    fake_catalog.refuse = -EACCES;
+    assert_int_equal(task_runner_restart(task, "test", false, NM_UNREAD), 0);
+    UNTIL(world, task->started_ns > started_ns && task->services);
+    fake_catalog.refuse = 0;
+    UNTIL(world, task->services->list->checks->catalog_status == CHECK_SUCCESS);
+    task->services->list->outside->list_ns = 0;
+    UNTIL(world, task->services->list->outside->list_ns);
+    assert_int_equal(task->services->list->checks->status, CHECK_PENDING);
+}
+
 static void catalog_receives_valid_text_as_output(void **state)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
@@ -738,6 +771,7 @@ int main(void)
         WORLD_TEST(refused_result_is_a_fault),
         WORLD_TEST(update_keeps_the_status_in_the_catalog),
         WORLD_TEST(restart_of_a_task_ends_the_success_in_the_catalog),
+        WORLD_TEST(success_of_a_task_ends_without_its_removal),
         WORLD_TEST(catalog_receives_valid_text_as_output),
         WORLD_TEST(list_does_not_discard_a_new_result),
         WORLD_TEST(service_that_cannot_be_written_is_a_fault),
