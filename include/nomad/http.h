@@ -87,7 +87,8 @@ struct nomad_http_response {
     size_t body_n;
     /* With `upgrade` or NOMAD_HTTP_CONNECT_ONLY: a connected socket, which the caller
      * must close. Otherwise it is -1. Bytes that arrived after the headers are in `body`.
-     */
+     * With TLS, it is a unix socket. Its peer gets an address (getpeername) before the
+     * end of the data if the connection has failed. */
     int fd;
     void *impl; /* private to the host */
 };

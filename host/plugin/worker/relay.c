@@ -30,6 +30,17 @@ struct tls_relay {
     BIO *end; /* the unsent part of that end, or NULL; the TLS connection owns it */
 };
 
+/* Returns the TLS connection to the peer, or NULL if libcurl does not use OpenSSL. */
+static SSL *relay_get_ssl(const struct tls_relay *relay)
+{
+    struct curl_tlssessioninfo *tls = NULL;
+
+    if (curl_easy_getinfo(relay->curl, CURLINFO_TLS_SSL_PTR, &tls) != CURLE_OK ||
+        tls->backend != CURLSSLBACKEND_OPENSSL)
+        return NULL;
+    return tls->internals;
+}
+
 /* Returns false if the connection has ended. */
 static bool relay_receive(struct tls_relay *relay)
 {
@@ -86,22 +97,21 @@ static long relay_on_transport_call(BIO *transport, int operation, const char *d
  * 6.1). libcurl has no function for this. */
 static void relay_encrypt_end(struct tls_relay *relay)
 {
-    struct curl_tlssessioninfo *tls = NULL;
+    SSL *ssl = relay_get_ssl(relay);
 
     relay->can_half_close = false;
-    if (curl_easy_getinfo(relay->curl, CURLINFO_TLS_SSL_PTR, &tls) != CURLE_OK ||
-        tls->backend != CURLSSLBACKEND_OPENSSL || !tls->internals)
+    if (!ssl)
         return;
     relay->end = BIO_new(BIO_s_mem());
     if (!relay->end)
         abort();
-    SSL_set0_wbio(tls->internals, relay->end);
-    SSL_shutdown(tls->internals);
-    BIO_set_callback_arg(SSL_get_rbio(tls->internals), (void *)relay);
-    BIO_set_callback_ex(SSL_get_rbio(tls->internals), relay_on_transport_call);
+    SSL_set0_wbio(ssl, relay->end);
+    SSL_shutdown(ssl);
+    BIO_set_callback_arg(SSL_get_rbio(ssl), (void *)relay);
+    BIO_set_callback_ex(SSL_get_rbio(ssl), relay_on_transport_call);
 }
 
-/* Returns false if either side has failed. */
+/* Returns false if the plain socket has failed. */
 static bool relay_send(struct tls_relay *relay)
 {
     while (!relay->up.ended) {
@@ -119,12 +129,30 @@ static bool relay_send(struct tls_relay *relay)
         c = curl_easy_send(relay->curl, relay->up.p + relay->up.at, relay->up.n, &k);
         relay->up.at += k;
         relay->up.n -= k;
-        if (c != CURLE_OK)
-            return c == CURLE_AGAIN;
+        if (c == CURLE_AGAIN)
+            return true;
+        if (c != CURLE_OK) { /* The last output of the peer can still be unread. */
+            shutdown(relay->out, SHUT_RD);
+            relay->up.n = 0;
+            relay->up.ended = true;
+            relay->can_half_close = false;
+        }
     }
     if (relay->can_half_close)
         relay_encrypt_end(relay);
     return true;
+}
+
+/* Closes the plain socket. A unix socket cannot send a reset, so it gets an automatic
+ * address to report a failure (unix(7), "Autobind feature"). */
+static void relay_close_socket(struct tls_relay *relay)
+{
+    const SSL *ssl = relay_get_ssl(relay);
+
+    if (!relay->in.ended || (ssl && !(SSL_get_shutdown(ssl) & SSL_RECEIVED_SHUTDOWN)))
+        (void)bind(relay->out, &(struct sockaddr){ .sa_family = AF_UNIX },
+                   sizeof(sa_family_t));
+    close(relay->out);
 }
 
 static void *relay_run(void *arg)
@@ -141,6 +169,8 @@ static void *relay_run(void *arg)
                                  0 } };
         if (relay->in.n)
             f[0].events &= ~POLLIN; /* wait until the socket's reader catches up */
+        if (!f[0].events)
+            f[0].fd = -1; /* poll() would report a reset again and again. */
         if (poll(f, 2, -1) < 0 && errno != EINTR)
             break;
         if (f[1].revents &
@@ -149,7 +179,7 @@ static void *relay_run(void *arg)
             break;
         }
     }
-    close(relay->out);
+    relay_close_socket(relay);
     curl_easy_cleanup(relay->curl);
     curl_slist_free_all(relay->to);
     free(relay);

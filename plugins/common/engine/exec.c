@@ -78,7 +78,7 @@ struct engine_exec_session {
     size_t input_at, input_n, input_size;
     /* closed: the end of the input was sent to the engine */
     bool input_ended, input_closed;
-    bool is_broken; /* the TCP connection has failed; protected by tail.lock */
+    bool is_broken; /* the connection has failed; protected by tail.lock */
 };
 
 static int64_t exec_now_ns(void)
@@ -100,6 +100,16 @@ static void session_record_errno(struct engine_exec_session *session)
         return;
     getsockopt(session->fd, SOL_SOCKET, SO_DOMAIN, &domain, &size);
     session->is_broken = domain != AF_UNIX;
+}
+
+/* Returns true if the host reports a failed TLS connection (nomad/http.h). */
+static bool socket_has_tls_failure(int fd)
+{
+    struct sockaddr peer = { 0 };
+    socklen_t size = sizeof peer;
+
+    return getpeername(fd, &peer, &size) == 0 && peer.sa_family == AF_UNIX &&
+           size > sizeof peer.sa_family;
 }
 
 static int exec_create(struct nomad_task *task, const char *container,
@@ -638,6 +648,7 @@ int engine_exec(struct nomad_task *task, const char *id, struct nomad_exec_io *i
         pthread_mutex_lock(&session.tail.lock);
         if (r == 0)
             r = session_relay_streams(&session);
+        session.is_broken |= !rq.unix_socket && socket_has_tls_failure(session.fd);
         pthread_mutex_unlock(&session.tail.lock);
         if (r < 0)
             command_kill(&session);

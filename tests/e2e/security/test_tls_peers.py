@@ -178,6 +178,7 @@ class TlsEngine(Engine):
 
 class HttpsProxy(Peer):
     """Connects each caller to the TlsEngine."""
+    breaks = False  # A connection that has sent much input ends before the next output.
 
     def finish_request(self, request, _address):
         with (contextlib.suppress(OSError),
@@ -185,15 +186,20 @@ class HttpsProxy(Peer):
               socket.create_connection(('127.0.0.1', 2376)) as engine):
             self.received.append(caller.recv(65536))
             caller.sendall(b'HTTP/1.1 200 OK\r\n\r\n')
+            input_bytes = 0
             while True:
                 source = select.select([engine, caller], [], [])[0][0]
                 if not (data := source.recv(65536)):
+                    return
+                if source is caller:
+                    input_bytes += len(data)
+                elif self.breaks and input_bytes > 20000:
                     return
                 (engine if source is caller else caller).sendall(data)
 
 
 @pytest.mark.parametrize('has_proxy', [False, True])
-def test_end_of_input_reaches_an_engine(has_proxy):
+def test_ends_of_streams_cross_tls_to_an_engine(has_proxy):
     engine = TlsEngine().start()
     engine.create_image('web:1')
     agent = Agent(config=engine.config)
@@ -212,3 +218,7 @@ def test_end_of_input_reaches_an_engine(has_proxy):
         assert data == subprocess.check_output(command, input=data, timeout=60,
                                                env=os.environ | agent.cli_env)
     assert any(b':2376' in head for head in proxy.received) == has_proxy
+    if has_proxy:
+        proxy.breaks = True
+        assert 'can be incomplete' in agent.cli(*command[1:-1], 'sh', '-c', 'cat >/dev/null; echo lost',
+                                                stdin='x' * 50000, code=1)
