@@ -77,6 +77,9 @@ static ssize_t exec_on_send(wslay_event_context_ptr ws, const uint8_t *data, siz
     (void)flags;
     if (k >= 0)
         return k;
+    /* Only on_recv() reports the end, because output and the status can be unread. */
+    if (errno == EPIPE || errno == ECONNRESET)
+        return (ssize_t)size;
     wslay_event_set_error(ws, errno == EAGAIN || errno == EINTR
                                   ? WSLAY_ERR_WOULDBLOCK
                                   : WSLAY_ERR_CALLBACK_FAILURE);

@@ -9,6 +9,7 @@
 #include <cmocka.h>
 
 #include <pthread.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -749,6 +750,40 @@ static void exit_before_the_response_is_reported(void **state)
     nomad_mock_free(mock);
 }
 
+/* Sends a ping, much output and the status, and closes the connection. */
+static int cluster_end_command(void *arg, const struct nomad_http_request *rq,
+                               struct nomad_http_response *rs)
+{
+    static const char status[] = "\x82\x15\3{\"status\":\"Success\"}";
+    static const char output[102] = "\x82\x64\1";
+    int pair[2];
+
+    (void)arg, (void)rq;
+    assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM, 0, pair), 0);
+    assert_int_equal(write(pair[1], "\x89\0", 2), 2);
+    for (int i = 0; i < 60; i++)
+        assert_int_equal(write(pair[1], output, sizeof output), sizeof output);
+    assert_int_equal(write(pair[1], status, strlen(status)), strlen(status));
+    rs->status = 101;
+    rs->fd = pair[0];
+    return close(pair[1]);
+}
+
+static void output_is_read_after_a_failed_send(void **state)
+{
+    struct nomad_mock *mock = nomad_mock_new(&nomad_plugin, &settings);
+    struct nomad_task *task = nomad_mock_task(mock, &config);
+    struct pod pod = { .lock = PTHREAD_MUTEX_INITIALIZER, .now.life = POD_RUNS };
+    int64_t code;
+
+    (void)state;
+    task->user_data = &pod;
+    nomad_mock_http(mock, cluster_end_command, NULL);
+    assert_int_equal(kube_run(task, &(nomad_strings){ 0 }, 0, &code), 0);
+    task->user_data = NULL;
+    nomad_mock_free(mock);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -771,6 +806,7 @@ int main(void)
         cmocka_unit_test_teardown(pods_stay_in_the_namespaces_of_their_job,
                                   settings_reset),
         cmocka_unit_test(exit_before_the_response_is_reported),
+        cmocka_unit_test(output_is_read_after_a_failed_send),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
