@@ -13,7 +13,7 @@ struct goplugin_session {
     Go__Terminal size;
     Go__Piece in;
     uint8_t buf[16384];
-    bool begun, ended, cancelled, exited;
+    bool begun, ended, cancelled, exited, is_stalled;
 };
 
 static bool fd_is_readable(int fd)
@@ -45,7 +45,8 @@ static const void *exec_next_message(void *ref, bool *ret_end)
     }
     /* keep reading after the end of the input, because the caller can still cancel */
     if (io->read && fd_is_readable(io->event_fd)) {
-        n = io->read(io->ref, session->buf, sizeof session->buf);
+        n = io->read(io->ref, session->buf,
+                     session->is_stalled ? 1 : sizeof session->buf);
         session->cancelled = n == -ECANCELED;
         if (!session->cancelled && !session->ended && n != -EAGAIN) {
             session->in.data =
@@ -110,7 +111,8 @@ int task_exec(struct nomad_task *task, struct nomad_exec_io *io)
     struct grpc_call call =
         peer_call(DRIVER "ExecTaskStreaming", &go__said__descriptor, io->timeout_ns);
     const struct grpc_exchange talk = { exec_next_message, io->event_fd, exec_on_message,
-                                        &session, &session.cancelled };
+                                        &session, &session.cancelled,
+                                        &session.is_stalled };
     struct grpc_status st;
 
     go__setup__init(&session.setup);

@@ -27,6 +27,7 @@
 
 #define WINDOW (1 << 20) /* bytes that the server can send before they are read */
 #define PREFIX 5         /* bytes before each message */
+#define STALL_CHECK_MS 200 /* see grpc_exchange.is_stalled */
 
 struct grpc_call_state {
     const struct grpc_call *call;
@@ -37,7 +38,8 @@ struct grpc_call_state {
     int fd;
     int32_t stream;
     int64_t deadline; /* monotonic; 0: none */
-    /* the message that is being sent */
+    int64_t stall_check_ns; /* monotonic time of the next check */
+    /* the messages that are being sent */
     uint8_t *out;
     size_t out_n, out_at;
     bool out_end;
@@ -138,21 +140,34 @@ static void call_pack_message(struct grpc_call_state *state, const ProtobufCMess
                               bool end)
 {
     size_t n = m ? protobuf_c_message_get_packed_size(m) : 0;
+    uint8_t *head;
 
-    free(state->out);
-    state->out = NULL;
-    state->out_n = state->out_at = 0;
+    if (state->out_at == state->out_n)
+        state->out_n = state->out_at = 0;
     state->out_end = end;
     if (!m)
         return;
-    state->out = malloc(PREFIX + n);
+    state->out = realloc(state->out, state->out_n + PREFIX + n);
     if (!state->out)
         abort();
-    state->out[0] = 0;
+    head = state->out + state->out_n;
+    head[0] = 0;
     for (int i = 0; i < 4; i++)
-        state->out[1 + i] = (uint8_t)(n >> (24 - 8 * i));
-    protobuf_c_message_pack(m, state->out + PREFIX);
-    state->out_n = PREFIX + n;
+        head[1 + i] = (uint8_t)(n >> (24 - 8 * i));
+    protobuf_c_message_pack(m, head + PREFIX);
+    state->out_n += PREFIX + n;
+}
+
+static void call_queue_next_message(struct grpc_call_state *state)
+{
+    bool end = false;
+    const void *message = state->exchange.next(state->exchange.ref, &end);
+
+    state->may_send = false;
+    if (state->exchange.cancelled && *state->exchange.cancelled)
+        call_set_status(state, GRPC_CANCELLED, "%s: canceled", state->call->method);
+    else
+        call_pack_message(state, message, end);
 }
 
 static ssize_t call_on_send(nghttp2_session *h2, int32_t stream, uint8_t *data,
@@ -164,17 +179,9 @@ static ssize_t call_on_send(nghttp2_session *h2, int32_t stream, uint8_t *data,
 
     (void)h2, (void)stream, (void)source;
     if (state->out_at == state->out_n && !state->out_end) {
-        bool end = false, may = state->may_send || state->exchange.fd < 0;
-        const void *m = may ? state->exchange.next(state->exchange.ref, &end) : NULL;
-
-        state->may_send = false;
-        if (state->exchange.cancelled && *state->exchange.cancelled) {
-            call_set_status(state, GRPC_CANCELLED, "%s: canceled", state->call->method);
-            m = NULL;
-            end = false;
-        }
-        call_pack_message(state, m, end);
-        if (!m && !end) {
+        if (state->may_send || state->exchange.fd < 0)
+            call_queue_next_message(state);
+        if (state->out_at == state->out_n && !state->out_end) {
             state->send_deferred = true;
             return NGHTTP2_ERR_DEFERRED;
         }
@@ -437,6 +444,22 @@ static int64_t call_now_ns(void)
     return timespec.tv_sec * 1000000000LL + timespec.tv_nsec;
 }
 
+/* Lets the caller cancel a call whose server accepts no data. Returns the timeout for
+ * poll(), which is at most `timeout_ms`. */
+static int call_check_stall(struct grpc_call_state *state, int timeout_ms)
+{
+    if (!state->exchange.is_stalled || !state->h2 || state->send_deferred ||
+        state->out_end)
+        return timeout_ms;
+    if (call_now_ns() >= state->stall_check_ns) {
+        state->stall_check_ns = call_now_ns() + STALL_CHECK_MS * 1000000LL;
+        *state->exchange.is_stalled = true;
+        call_queue_next_message(state);
+        *state->exchange.is_stalled = false;
+    }
+    return timeout_ms < 0 || timeout_ms > STALL_CHECK_MS ? STALL_CHECK_MS : timeout_ms;
+}
+
 /* Waits until the connection is ready for these events, or until the caller's descriptor
  * (exchange.fd) signals that there is a message to send. Returns false if the call has
  * ended. */
@@ -448,11 +471,11 @@ static bool call_wait(struct grpc_call_state *state, short events)
         { state->send_deferred ? state->exchange.fd : -1, POLLIN, 0 }
     };
     int64_t remaining = state->deadline ? state->deadline - call_now_ns() : 0;
-    int r = poll(f, 3,
-                 !state->deadline            ? -1
-                 : remaining <= 0            ? 0
-                 : remaining > 3600000000000 ? 3600000
-                                             : (int)(remaining / 1000000) + 1);
+    int timeout_ms = !state->deadline            ? -1
+                     : remaining <= 0            ? 0
+                     : remaining > 3600000000000 ? 3600000
+                                                 : (int)(remaining / 1000000) + 1;
+    int r = poll(f, 3, call_check_stall(state, timeout_ms));
 
     if (f[1].revents)
         call_set_status(state, GRPC_CANCELLED, "%s: cancelled", state->call->method);

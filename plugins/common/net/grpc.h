@@ -114,6 +114,9 @@ struct grpc_exchange {
     /* Points to a flag that `next` sets to end the call at once with GRPC_CANCELLED; can
      * be NULL. */
     const bool *cancelled;
+    /* If this is not NULL, `next` is also called at intervals while the server accepts no
+     * data, so that it can cancel. The flag is then true; such messages must be short. */
+    bool *is_stalled;
 };
 int grpc_exchange(const struct grpc_call *call, const struct grpc_exchange *exchange,
                   struct grpc_status *ret);

@@ -3,6 +3,7 @@
 version 1.19 and a module proxy."""
 import os
 import pathlib
+import select
 import shutil
 import signal
 import subprocess
@@ -94,6 +95,32 @@ def driver_pid_read(agent):
 
 
 LOOP = 'trap "echo signalled" USR1; echo $$; while :; do sleep 0.1; done'
+
+
+def test_command_with_unread_input_is_canceled():
+    agent = agent_configure().start()
+    job_submit(agent, 'j', 'exec sleep 600')
+    alloc = agent.wait_for_alloc('j')
+
+    def command_fill(script):
+        process = subprocess.Popen([agent.bin, 'alloc', 'exec', alloc['ID'], '/bin/sh', '-c', f'echo $$; {script}'],
+                                   env=os.environ | agent.cli_env, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        pid, sent = int(process.stdout.readline()), bytearray()
+        while select.select([], [process.stdin], [], 1)[1]:
+            piece = os.urandom(select.PIPE_BUF)
+            sent += piece[:os.write(process.stdin.fileno(), piece)]
+        return process, pid, sent
+
+    process, pid, sent = command_fill('kill -STOP $$; exec cksum')
+    os.kill(pid, signal.SIGCONT)
+    assert process.communicate()[0] == subprocess.check_output('cksum', input=sent)
+
+    workers = subprocess.check_output(['pgrep', '-f', 'goplugin|nomad-driver-script']).split()
+    process, pid, _ = command_fill('exec sleep 600')
+    process.kill()
+    process.communicate()
+    agent.until(lambda: not process_is_alive(pid), 'the end of the abandoned command')
+    assert all(process_is_alive(int(worker)) for worker in workers)
 
 
 def test_task_features():

@@ -512,7 +512,7 @@ func execute(s grpc.ServerStream) error {
 			}
 			if piece, ok := m["input"].(object); ok {
 				var data []byte
-				_ = json.Unmarshal([]byte(`"`+strings.Trim(fmt.Sprint(piece["data"]), "<nil>")+`"`), &data)
+				_ = json.Unmarshal([]byte(`"`+strings.TrimPrefix(fmt.Sprint(piece["data"]), "<nil>")+`"`), &data)
 				_, _ = in.Write(data)
 				if piece["close"] == true && master == nil {
 					in.Close()
