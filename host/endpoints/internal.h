@@ -238,6 +238,16 @@ void query_free(struct server *server);
 void query_cancel(struct endpoint_call *call);
 
 /* ---- lists (pagination.c) ---------------------------------------------------------- */
+/* The allocations that one answer has unpacked. The size of a namespace includes only
+ * their packed form, which is far smaller. */
+struct endpoint_unpacked {
+    size_t *bytes; /* in the arena of the answer; NULL: none */
+    /* The scheduler unpacks a whole job, too. Only other answers can block its list. */
+    bool has_one_job;
+};
+/* Counts an allocation, and fails if the open answers need too much memory. */
+int endpoint_count_unpacked(struct endpoint_call *call, struct endpoint_unpacked *count,
+                            const struct nm_alloc *alloc, struct nm_error *error);
 /* The state of a request that lists objects, with pagination and a filter. The method
  * sets the iterator and the callbacks, and calls endpoint_page_run(). endpoint_page_run()
  * reads rows of a table from the iterator, and skips those that keep() or the filter
@@ -267,7 +277,7 @@ struct endpoint_page {
     /* used by pagination.c */
     struct nm_filter *filter;
     int64_t n;
-    size_t *unpacked_bytes; /* in the arena of the answer; NULL: none */
+    struct endpoint_unpacked unpacked;
     bool off;
 };
 /* Fills the answer. A long list is filled in parts: endpoint_page_run() fills the first
@@ -425,10 +435,10 @@ struct nm_alloc_list_stub *endpoint_alloc_stub(struct endpoint_call *call,
                                                const struct nm_alloc *alloc,
                                                bool resources, bool task_states);
 /* Sets *ret to the list stubs (short API forms) of the allocations that the iterator `of`
- * returns. `id` is the ID of the object that the allocations belong to; returns an error
- * if it is malformed. */
-int endpoint_alloc_stubs(struct endpoint_call *call, const char *id, struct store_iter of,
-                         nm_list *ret, struct nm_error *error);
+ * returns. They must have one job ID. If `job` is not NULL, the allocations of deleted
+ * jobs with its ID are skipped. */
+int endpoint_alloc_stubs(struct endpoint_call *call, const struct nm_job *job,
+                         struct store_iter of, nm_list *ret, struct nm_error *error);
 /* Returns the whole allocation as the API shows it, in `arena`. It shares memory with the
  * stored one. */
 struct nm_alloc *endpoint_alloc_view(struct server *server, struct nm_arena *arena,

@@ -97,30 +97,29 @@ static void page_release_unpacked(void *bytes)
     unpacked_total_bytes -= *(size_t *)bytes;
 }
 
-/* Counts a row that the iterator has unpacked, and fails if the answer cannot keep it.
- * The size of a namespace includes only the packed form, which is far smaller. */
-static int page_count_unpacked(struct endpoint_page *page, const void *row,
-                               struct nm_error *error)
+int endpoint_count_unpacked(struct endpoint_call *call, struct endpoint_unpacked *count,
+                            const struct nm_alloc *alloc, struct nm_error *error)
 {
-    struct endpoint_call *call = page->call;
     int64_t limit = server_get_options(call->server)->namespace_bytes_max;
-    size_t bytes;
+    size_t bytes, others;
 
-    if (!page->it.opened || page->counts || limit <= 0 ||
-        acl_is_management(call->caller.acl))
+    if (limit <= 0 || acl_is_management(call->caller.acl))
         return 0;
-    if (!page->unpacked_bytes) {
-        page->unpacked_bytes = NM_GET(call->arena, size_t);
-        nm_arena_atexit(call->arena, page_release_unpacked, page->unpacked_bytes);
+    if (!count->bytes) {
+        count->bytes = NM_GET(call->arena, size_t);
+        nm_arena_atexit(call->arena, page_release_unpacked, count->bytes);
     }
-    if (*page->unpacked_bytes > UNPACKED_EXEMPT_BYTES &&
-        unpacked_total_bytes > (size_t)NM_MAX(limit / 2, UNPACKED_LIMIT_MIN_BYTES))
-        return nm_fail_http(error, 400,
-                            "the list of allocations needs too much memory: read it in "
-                            "smaller pages (per_page and next_token), or ask the "
-                            "operator to raise server.namespace_max_size");
-    bytes = nm_arena_size(nm_arena_of(row));
-    *page->unpacked_bytes += bytes;
+    others = unpacked_total_bytes - *count->bytes;
+    bytes = count->has_one_job ? others : others + *count->bytes;
+    if (*count->bytes > UNPACKED_EXEMPT_BYTES &&
+        bytes > (size_t)NM_MAX(limit / 2, UNPACKED_LIMIT_MIN_BYTES))
+        return nm_fail_http(error, others ? 429 : 400,
+                            "the list of allocations needs too much memory: %sread "
+                            "/v1/allocations in pages (per_page and next_token), or ask "
+                            "the operator to raise server.namespace_max_size",
+                            others ? "try again, " : "");
+    bytes = nm_arena_size(nm_arena_of(alloc));
+    *count->bytes += bytes;
     unpacked_total_bytes += bytes;
     return 0;
 }
@@ -147,7 +146,8 @@ static int page_add_rows(struct endpoint_page *page, struct nm_error *error)
             break;
         }
         if (match) {
-            if (page_count_unpacked(page, row, error) < 0)
+            if (page->it.opened && !page->counts &&
+                endpoint_count_unpacked(page->call, &page->unpacked, row, error) < 0)
                 return error->code;
             page->add(page, row);
             page->n++;

@@ -365,6 +365,8 @@ static int query_run_once(struct endpoint_call *call, struct nm_arena *arena,
     call->arena = arena;
     r = call->run_fn(call, error);
     call->arena = own_arena;
+    if (r < 0)
+        server_schedule_packing(call->server);
     return r;
 }
 

@@ -52,18 +52,26 @@ struct nm_alloc_list_stub *endpoint_alloc_stub(struct endpoint_call *call,
     return stub;
 }
 
-int endpoint_alloc_stubs(struct endpoint_call *call, const char *id, struct store_iter of,
-                         nm_list *ret, struct nm_error *error)
+int endpoint_alloc_stubs(struct endpoint_call *call, const struct nm_job *job,
+                         struct store_iter of, nm_list *ret, struct nm_error *error)
 {
-    const struct nm_alloc *alloc;
+    struct endpoint_unpacked unpacked = { .has_one_job = true };
+    const struct store_alloc *row;
 
-    if (!endpoint_check_uuid(id, NULL, error))
-        return error->code;
     *ret = (nm_list){ 0, NM_GET_N(call->arena, 1, void *) };
-    while ((alloc = store_next(&of)) != NULL)
-        if (endpoint_may_see(
-                call, alloc->namespace)) /* the object with this ID can be deleted */
-            nm_list_push(call->arena, ret, endpoint_alloc_stub(call, alloc, false, true));
+    while ((row = store_next_alloc(&of)) != NULL) {
+        bool was_packed = !row->open;
+        const struct nm_alloc *alloc;
+
+        /* The object on which the rights were checked can be deleted. */
+        if (!endpoint_may_see(call, row->namespace) ||
+            (job && row->job && row->job->create_index != job->create_index))
+            continue;
+        alloc = store_alloc_open(row);
+        if (was_packed && endpoint_count_unpacked(call, &unpacked, alloc, error) < 0)
+            return error->code;
+        nm_list_push(call->arena, ret, endpoint_alloc_stub(call, alloc, false, true));
+    }
     endpoint_set_index_of_table(call, STORE_ALLOCS);
     return 0;
 }

@@ -103,9 +103,10 @@ static int deployment_run_allocations(struct endpoint_call *call, struct nm_erro
     const struct nm_deployment_specific_request *in = call->req;
     struct nm_deployment_allocations_response *response = call->resp;
 
+    if (!endpoint_check_uuid(in->deployment_id, NULL, error))
+        return error->code;
     return endpoint_alloc_stubs(
-        call, in->deployment_id,
-        store_allocs_by_deployment(endpoint_store(call), in->deployment_id),
+        call, NULL, store_allocs_by_deployment(endpoint_store(call), in->deployment_id),
         &response->allocations, error);
 }
 

@@ -223,7 +223,9 @@ static int eval_run_allocations(struct endpoint_call *call, struct nm_error *err
     const struct nm_eval_specific_request *in = call->req;
     struct nm_eval_allocations_response *response = call->resp;
 
-    return endpoint_alloc_stubs(call, in->eval_id,
+    if (!endpoint_check_uuid(in->eval_id, NULL, error))
+        return error->code;
+    return endpoint_alloc_stubs(call, NULL,
                                 store_allocs_by_eval(endpoint_store(call), in->eval_id),
                                 &response->allocations, error);
 }

@@ -356,20 +356,11 @@ static int job_run_allocations(struct endpoint_call *call, struct nm_error *erro
         store_job(endpoint_store(call), endpoint_ns(call), in->job_id);
     struct store_iter it =
         store_allocs_by_job(endpoint_store(call), endpoint_ns(call), in->job_id);
-    const struct nm_alloc *alloc;
 
     if (job_id_check_set(in->job_id, error) < 0)
         return error->code;
-    response->allocations = list_new_empty(call);
-    while ((alloc = store_next(&it)) != NULL) {
-        if (!in->all && job && alloc->job &&
-            alloc->job->create_index != job->create_index)
-            continue;
-        nm_list_push(call->arena, &response->allocations,
-                     endpoint_alloc_stub(call, alloc, false, true));
-    }
-    endpoint_set_index_of_table(call, STORE_ALLOCS);
-    return 0;
+    return endpoint_alloc_stubs(call, in->all ? NULL : job, it, &response->allocations,
+                                error);
 }
 
 static void job_list_allocations(struct endpoint_call *call)

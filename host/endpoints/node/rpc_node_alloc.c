@@ -743,15 +743,18 @@ static int node_allocs_run(struct endpoint_call *call, struct nm_error *error)
     struct nm_node_allocs_response *response = call->resp;
     struct store_iter it = store_allocs_by_node(endpoint_store(call), in->node_id);
     const struct nm_alloc *alloc;
+    struct endpoint_unpacked unpacked = { 0 };
 
-    (void)error;
     response->allocs = (nm_list){ 0, NM_GET_N(call->arena, 1, void *) };
     store_iter_set_transient(&it);
     while ((alloc = store_next(&it)) != NULL) {
-        if (endpoint_may(call, alloc->namespace, ACL_BIT(ACL_NS_READ_JOB)))
-            nm_list_push(call->arena, &response->allocs,
-                         endpoint_alloc_view(call->server, call->arena, alloc));
         endpoint_set_index(call, alloc->modify_index);
+        if (!endpoint_may(call, alloc->namespace, ACL_BIT(ACL_NS_READ_JOB)))
+            continue;
+        if (it.opened && endpoint_count_unpacked(call, &unpacked, alloc, error) < 0)
+            return error->code;
+        nm_list_push(call->arena, &response->allocs,
+                     endpoint_alloc_view(call->server, call->arena, alloc));
     }
     if (call->meta->index == 0)
         endpoint_set_index_from_one(call, STORE_ALLOCS);

@@ -1359,14 +1359,27 @@ static void large_jobs_are_delivered_in_parts(void **state)
     assert_int_equal(answer->allocs.n, 4);
 }
 
+static void allocs_pack(struct store *store)
+{
+    struct store_iter it = store_allocs(store, NULL);
+    const struct store_alloc *row;
+
+    while ((row = store_next_alloc(&it)) != NULL)
+        store_alloc_pack(row);
+}
+
 static void history_is_unpacked_within_a_limit(void **state)
 {
     enum { COUNT = 140 };
+    static const char owner[] = "71000000-0000-4000-8000-000000000000";
     static char text[1 << 20];
     struct world *world = *state;
     struct store *store = world->server->store;
     struct server_options *options = (void *)(uintptr_t)server_get_options(world->server);
     const char *tenant = tokens.text[TOKEN_CLIENT];
+    _cleanup_free_ char *reader = token_create_client(
+        world, "reader",
+        "node { policy = \"read\" } namespace \"*\" { policy = \"read\" }");
     struct nm_alloc_list_request *request =
         request_from_json(world, RPC_alloc_list, tenant, "{}");
     const struct nm_alloc_list_response *list;
@@ -1376,21 +1389,42 @@ static void history_is_unpacked_within_a_limit(void **state)
     options->namespace_bytes_max = 256 << 20;
     for (int i = 0; i < COUNT; i++) {
         _cleanup_unref_ struct nm_alloc *alloc = NM_MAKE(nm_alloc);
-        struct store_iter it;
 
         alloc->id =
             nm_arena_printf(nm_arena_of(alloc), "70000000-0000-4000-8000-%012d", i);
         alloc->namespace = "default";
+        alloc->job_id = "long";
+        alloc->node_id = alloc->eval_id = owner;
         alloc->client_description = text;
         store_begin(store, store_latest_index(store));
         store_put(store, STORE_ALLOCS, alloc);
         store_end(store);
-        it = store_allocs(store, alloc->id);
-        store_alloc_pack(store_next_alloc(&it));
     }
+    allocs_pack(store);
     world_send(world, RPC_alloc_list, request);
     assert_null(world_await(world));
     assert_non_null(strstr(world->e.what, "per_page"));
+
+    world_send(world, RPC_node_get_allocs,
+               request_from_json(world, RPC_node_get_allocs, reader, "{'NodeID':'%s'}",
+                                 owner));
+    assert_null(world_await(world));
+    assert_non_null(strstr(world->e.what, "per_page"));
+
+    /* One job can be listed, unless other answers exceed the limit. */
+    assert_non_null(SEND(world, RPC_job_allocations, tenant, "{'JobID':'long'}"));
+    allocs_pack(store);
+    world_send(world, RPC_job_allocations,
+               request_from_json(world, RPC_job_allocations, tenant, "{'JobID':'long'}"));
+    assert_null(world_await(world));
+    assert_non_null(strstr(world->e.what, "try again"));
+    world_send(world, RPC_eval_allocations,
+               request_from_json(world, RPC_eval_allocations, reader, "{'EvalID':'%s'}",
+                                 owner));
+    assert_null(world_await(world));
+    assert_non_null(strstr(world->e.what, "try again"));
+    allocs_pack(store);
+    world_release(world, kept);
 
     /* Open answers share the limit, except for short pages. */
     request->opt.per_page = COUNT / 2;
