@@ -16,7 +16,6 @@
 #include <unistd.h>
 
 #include "base/curl.h"
-#include "base/descriptors.h"
 #include "base/destination.h"
 #include "base/text/url.h"
 
@@ -414,9 +413,7 @@ static curl_socket_t transfer_open_socket(void *arg, curlsocktype purpose,
     fd = socket(address->family, address->socktype | SOCK_CLOEXEC, address->protocol);
     if (fd < 0)
         transfer_record_shortage(transfer);
-    else if (address->family == AF_UNIX)
-        nm_descriptors_refuse(fd);
-    else if (!allowed) /* A job sets its own timeout. */
+    else if (!allowed && address->family != AF_UNIX) /* A job sets its own timeout. */
         setsockopt(fd, IPPROTO_TCP, TCP_SYNCNT, &retries, sizeof retries);
     return fd;
 }

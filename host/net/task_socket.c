@@ -4,8 +4,10 @@
 #include "net/task_socket.h"
 
 #include <stdatomic.h>
+#include <sys/un.h>
 #include <unistd.h>
 
+#include "base/descriptors.h"
 #include "base/relay.h"
 #include "net/internal.h"
 
@@ -28,6 +30,11 @@ void net_task_share_free(struct net_task_share *share)
 {
     if (share && --share->references == 0)
         free(share);
+}
+
+static bool share_admits_relay(const struct net_task_share *share)
+{
+    return limit_admits_task(share->references - 1, relay_count);
 }
 
 static void share_on_relay_ended(void *share)
@@ -59,7 +66,7 @@ int net_task_relay(struct net_task_share *share, int fd)
 {
     int ends[2], code;
 
-    if (!limit_admits_task(share->references - 1, relay_count))
+    if (!share_admits_relay(share))
         return -EAGAIN;
     if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) < 0)
         return -errno;
@@ -69,6 +76,29 @@ int net_task_relay(struct net_task_share *share, int fd)
     close(ends[0]);
     close(ends[1]);
     return code;
+}
+
+int net_task_connect(struct net_task_share *share, int path_fd)
+{
+    struct sockaddr_un address = { .sun_family = AF_UNIX };
+    int fd, result;
+
+    if (!share_admits_relay(share))
+        return -EAGAIN;
+    fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    if (fd < 0)
+        return -errno;
+    nm_descriptors_refuse(fd);
+    snprintf(address.sun_path, sizeof address.sun_path, "/proc/self/fd/%d", path_fd);
+    if (connect(fd, (struct sockaddr *)&address, sizeof address) < 0) {
+        result = -errno;
+        close(fd);
+        return result;
+    }
+    result = net_task_relay(share, fd);
+    if (result < 0)
+        net_task_close(fd);
+    return result;
 }
 
 int net_task_refuse(struct net_task_share *share, int fd)

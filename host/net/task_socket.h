@@ -12,6 +12,8 @@ void net_task_share_free(struct net_task_share *share); /* ignores NULL */
 /* Takes over a connection, and returns a private socket that replaces it. After an error
  * (-errno; -EAGAIN at the limit), the caller still owns fd. */
 int net_task_relay(struct net_task_share *share, int fd);
+/* Connects to the socket file of a task, and returns what net_task_relay() returns. */
+int net_task_connect(struct net_task_share *share, int path_fd);
 /* Closes a connection that exceeds the limit. Fails with -EAGAIN, and leaves fd open,
  * while the previous one is still closing. */
 int net_task_refuse(struct net_task_share *share, int fd);

@@ -45,8 +45,8 @@ struct mesh_hook {
     struct nm_arena *arena; /* owns env */
     nomad_map env;
     struct network_relay *relays[SOCKETS_MAX];
-    struct net_transfer *transfer; /* asks the proxy whether it is ready */
-    int ready_fd;           /* the proxy's socket file, open while `transfer` is set */
+    struct net_conn *probe;       /* asks the proxy whether it is ready */
+    struct net_task_share *share; /* limits the blocked relays of earlier probes */
     int64_t ready_until_ns; /* monotonic; 0: the group does not wait for this task */
 };
 
@@ -58,6 +58,7 @@ struct mesh_socket_request {
 };
 
 static void mesh_request(void *arg);
+static void ready_probe_close(struct mesh_hook *hook);
 
 /* ---- members of the mesh ----------------------------------------------------------- */
 /* Returns the name of the mesh service for which the task is a proxy, a gateway or a
@@ -84,10 +85,7 @@ static void mesh_free_requests(struct mesh_hook *hook)
 
     if (hook->call)
         catalog_call_cancel(nm_take(&hook->call));
-    if (hook->transfer) {
-        net_fetch_cancel(nm_take(&hook->transfer));
-        nm_closep(&hook->ready_fd);
-    }
+    ready_probe_close(hook);
     change_wait_cancel(&hook->wait);
     env_timer_cancel(client->env, &hook->timer);
 }
@@ -326,18 +324,46 @@ static void ready_probe_retry(struct mesh_hook *hook)
     ready_finish(hook);
 }
 
-static void ready_on_response(const struct net_response *response, void *arg)
+static void ready_probe_end(struct mesh_hook *hook, bool is_ready)
 {
-    struct mesh_hook *hook = arg;
-
-    hook->transfer = NULL;
-    nm_closep(&hook->ready_fd);
+    ready_probe_close(hook);
+    env_timer_cancel(hook->task->alloc->client->env, &hook->timer);
     if (!hook->ready_until_ns)
         return;
-    if (response->status == 200)
+    if (is_ready)
         ready_finish(hook);
     else
         ready_probe_retry(hook);
+}
+
+static void ready_on_data(struct net_conn *conn, struct nm_buf *in, void *hook)
+{
+    (void)conn;
+    if (in->n >= strlen("HTTP/1.1 200"))
+        ready_probe_end(hook, !memcmp(in->p + strlen("HTTP/1.1"), " 200", 4));
+}
+
+static void ready_on_closed(struct net_conn *conn, int error, void *hook)
+{
+    (void)conn;
+    (void)error;
+    if (hook)
+        ready_probe_end(hook, false);
+}
+
+static void ready_on_timeout(void *hook)
+{
+    ready_probe_end(hook, false);
+}
+
+static const struct net_conn_ops ready_ops = { ready_on_data, NULL, ready_on_closed };
+
+static void ready_probe_close(struct mesh_hook *hook)
+{
+    if (!hook->probe)
+        return;
+    net_set_ops(hook->probe, &ready_ops, NULL); /* The hook can be freed first. */
+    net_close(nm_take(&hook->probe));
 }
 
 static void ready_probe_start(void *arg)
@@ -346,19 +372,21 @@ static void ready_probe_start(void *arg)
     struct mesh_hook *hook = arg;
     const char *path =
         nm_arena_printf(arena, "alloc/tmp/%s", ready_socket_name(hook->task, arena));
-    struct net_request request = { .fetch.url = "http://proxy/ready",
-                                   .fetch.timeout_ns = READY_INTERVAL * 10 };
-
+    static const char request[] = "GET /ready HTTP/1.1\r\nHost: proxy\r\n\r\n";
+    struct client *client = hook->task->alloc->client;
     /* Tasks can replace the socket by a link to any socket of the node. */
-    hook->ready_fd =
+    _cleanup_close_ int file =
         alloc_open_file(hook->task->alloc, path, O_PATH | O_NOFOLLOW, "open", NM_UNREAD);
-    if (hook->ready_fd < 0) {
+    int fd = file < 0 ? file : net_task_connect(hook->share, file);
+
+    if (fd < 0) {
         ready_probe_retry(hook);
         return;
     }
-    request.unix_socket = nm_arena_printf(arena, "/proc/self/fd/%d", hook->ready_fd);
-    hook->transfer = net_request_send(hook->task->alloc->client->o.loop, &request,
-                                      ready_on_response, hook);
+    hook->probe = net_open_fd(client->o.loop, fd);
+    net_start(hook->probe, &ready_ops, hook);
+    net_write(hook->probe, request, strlen(request));
+    env_timer(client->env, &hook->timer, READY_INTERVAL * 10, ready_on_timeout, hook);
 }
 
 bool task_proxy_is_starting(const struct task_runner *task)
@@ -376,6 +404,7 @@ static struct mesh_hook *mesh_get(struct task_runner *task)
     if (!hook) {
         hook = task->hook_data[HOOK_mesh] = nm_alloc(sizeof *hook);
         hook->task = task;
+        hook->share = net_task_share_new();
     }
     mesh_reset(hook);
     return hook;
@@ -448,5 +477,6 @@ void hook_mesh_stop(struct task_runner *task)
         return;
     mesh_reset(hook);
     nm_arena_free(hook->arena);
+    net_task_share_free(hook->share);
     free(hook);
 }

@@ -6,15 +6,18 @@
 #include <stdint.h>
 
 #include <cmocka.h>
+#include <fcntl.h>
 #include <netinet/in.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <sys/un.h>
 #include <unistd.h>
 
 #include "base/descriptors.h"
 #include "net/net.h"
+#include "net/task_socket.h"
 
 enum { FILES_MAX = 480, TASKS_SHARE = FILES_MAX / 8 / 3 };
 
@@ -24,6 +27,14 @@ struct task_socket {
     socklen_t address_size;
     size_t open_count;
 };
+
+/* Ignores SO_PASSRIGHTS, which is missing before Linux 6.16. */
+int setsockopt(int fd, int level, int name, const void *value, socklen_t size)
+{
+    if (level == SOL_SOCKET && name == 83)
+        return 0;
+    return (int)syscall(SYS_setsockopt, fd, level, name, value, size);
+}
 
 static void task_conn_on_data(struct net_conn *conn, struct nm_buf *in, void *arg)
 {
@@ -156,12 +167,12 @@ static void connections_of_tasks_are_limited(void **state)
 }
 
 /* Sends a TCP socket whose release blocks until the caller closes the result. */
-static int socket_attack(const struct task_socket *target)
+static int socket_attack(int taken_connection)
 {
     static const char unsent[65536];
     struct sockaddr_in address = { .sin_family = AF_INET,
                                    .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
-    _cleanup_close_ int connection = socket_dial(target);
+    _cleanup_close_ int connection = taken_connection;
     _cleanup_close_ int sent = socket(AF_INET, SOCK_STREAM, 0);
     int peer = socket(AF_INET, SOCK_STREAM, 0);
     socklen_t size = sizeof address;
@@ -195,7 +206,7 @@ static void sent_descriptors_do_not_block_the_loop(void **state)
     relays_wait_for_end(loop);
     /* The first connections are read, one is refused, and the last are never accepted. */
     for (size_t i = 0; i < NM_COUNT(peers); i++) {
-        peers[i] = socket_attack(&hostile);
+        peers[i] = socket_attack(socket_dial(&hostile));
         loop_step(loop);
     }
     assert_in_range(threads_count(), TASKS_SHARE + 2, TASKS_SHARE + 3);
@@ -210,6 +221,51 @@ static void sent_descriptors_do_not_block_the_loop(void **state)
     relays_wait_for_end(loop);
     net_loop_free(loop);
     assert_int_equal(setrlimit(RLIMIT_NOFILE, &original), 0);
+}
+
+/* Sends more than the buffers of a relay hold. */
+static void connection_fill(int connection)
+{
+    static const char input[4096];
+    int size;
+
+    assert_int_equal(
+        getsockopt(connection, SOL_SOCKET, SO_SNDBUF, &size, &(socklen_t){ sizeof size }),
+        0);
+    /* The kernel doubles this value. */
+    assert_int_equal(setsockopt(connection, SOL_SOCKET, SO_SNDBUF, &size, sizeof size),
+                     0);
+    for (int sent = 0; sent < size + (80 << 10); sent += (int)sizeof input)
+        assert_int_equal(write(connection, input, sizeof input), sizeof input);
+}
+
+static void answer_of_a_task_does_not_block_the_loop(void **state)
+{
+    struct net_loop *loop = net_loop_new();
+    struct net_task_share *share = net_task_share_new();
+    struct sockaddr_un address = { .sun_family = AF_UNIX };
+    _cleanup_close_ int listener = socket(AF_UNIX, SOCK_STREAM, 0);
+    _cleanup_close_ int file = -1;
+    int connection, peer, fd;
+    char byte;
+
+    (void)state;
+    snprintf(address.sun_path, sizeof address.sun_path, "/tmp/nm-task-%d.sock", getpid());
+    assert_int_equal(bind(listener, (struct sockaddr *)&address, sizeof address), 0);
+    assert_int_equal(listen(listener, 1), 0);
+    file = open(address.sun_path, O_PATH);
+    unlink(address.sun_path);
+    assert_true((fd = net_task_connect(share, file)) >= 0);
+    connection = accept(listener, NULL, NULL);
+    /* With this input, the relay reads the descriptor only after its sender closed it. */
+    connection_fill(connection);
+    peer = socket_attack(connection);
+    assert_int_equal(read(fd, &byte, 1), 1);
+    close(fd);
+    net_task_share_free(share);
+    close(peer);
+    relays_wait_for_end(loop);
+    net_loop_free(loop);
 }
 
 static void loopback_addresses_share_a_limit(void **state)
@@ -237,6 +293,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(connections_of_tasks_are_limited),
         cmocka_unit_test(sent_descriptors_do_not_block_the_loop),
+        cmocka_unit_test(answer_of_a_task_does_not_block_the_loop),
         cmocka_unit_test(loopback_addresses_share_a_limit),
     };
 
