@@ -138,12 +138,3 @@ void nm_descriptors_refuse(int unix_socket)
 {
     (void)setsockopt(unix_socket, SOL_SOCKET, SO_PASSRIGHTS, &(int){ 0 }, sizeof(int));
 }
-
-int nm_descriptors_open_pair(int ret_ends[2])
-{
-    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ret_ends) < 0)
-        return -1;
-    nm_descriptors_refuse(ret_ends[0]);
-    nm_descriptors_refuse(ret_ends[1]);
-    return 0;
-}

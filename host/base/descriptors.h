@@ -23,11 +23,8 @@ void nm_descriptors_set_relay(const char *program);
 int nm_descriptors_relay(const char *argument);
 
 /* Keeps the peers of a Unix socket from sending descriptors. Call it before listen() or
- * connect() if a task can be the peer: read() and close() release such descriptors, which
- * can block without limit. This function has no effect before Linux 6.16. */
+ * connect() if a task can be the peer: a sent pipe can block a thread of base/relay.h so
+ * that the process cannot exit. This function has no effect before Linux 6.16. */
 void nm_descriptors_refuse(int unix_socket);
-/* Like pipe2() with O_CLOEXEC, but creates sockets that refuse descriptors. Use it for
- * untrusted tasks: the ends of a pipe share a lock, which O_NONBLOCK does not avoid. */
-int nm_descriptors_open_pair(int ret_ends[2]);
 
 #endif

@@ -87,7 +87,8 @@ int64_t control_stats(struct executor_control *control);
 /* Runs a command inside the task, with its namespaces, root, user, limits and control
  * group. `env` is added to the task's environment; it may be NULL. `fds` are stdin,
  * stdout and stderr, or -1 for /dev/null; they are duplicated. tty: fds are the terminal
- * of control_open_pty(), which becomes the controlling terminal. */
+ * of control_open_pty(), which becomes the controlling terminal. Otherwise they become
+ * non-blocking, and output can arrive after CONTROL_EXEC_EXIT. */
 int64_t control_exec(struct executor_control *control, const nomad_strings *argv,
                      const nomad_strings *env, const char *cwd, const int fds[3],
                      bool tty);

@@ -6,7 +6,6 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "base/descriptors.h"
 #include "executor/isolation/root.h"
 #include "executor/supervisor.h"
 
@@ -31,13 +30,6 @@ static int output_open_dir(const struct exec_spec *spec, struct nm_error *reterr
     return fd;
 }
 
-/* Returns true for an isolated task that cannot become root. Other tasks keep pipes,
- * because they can be allowed to open /dev/stdout, which fails for a socket. */
-static bool spec_is_untrusted(const struct exec_spec *spec)
-{
-    return !nm_empty(spec->root) && spec->flags & NOMAD_NO_NEW_PRIVS && spec->uid != 0;
-}
-
 int output_open(struct executor_supervisor *supervisor, int write_ends[2],
                 struct nm_error *reterr)
 {
@@ -50,8 +42,7 @@ int output_open(struct executor_supervisor *supervisor, int write_ends[2],
         char name[NAME_MAX + 1];
         int ends[2], code;
 
-        if (spec_is_untrusted(&supervisor->spec) ? nm_descriptors_open_pair(ends) < 0
-                                                 : pipe2(ends, O_CLOEXEC) < 0)
+        if (pipe2(ends, O_CLOEXEC) < 0)
             return nm_fail(reterr, -errno, "cannot create a pipe: %s",
                            nm_code_text(-errno));
         supervisor->out[i].fd = ends[0];

@@ -77,11 +77,14 @@ static int session_wait_for_start(int64_t helper, int pid_pipe, int why, int64_t
 static int64_t session_spawn(struct executor_supervisor *supervisor,
                              struct executor_child *child, struct nm_error *reterr)
 {
+    _cleanup_(streams_done) struct child_streams streams = { 0 };
     int go[2] = { -1, -1 }, why[2] = { -1, -1 }, back[2] = { -1, -1 };
     bool grouped = false;
     int64_t helper, pid = -1;
-    int code = 0;
+    int code = child->tty ? 0 : streams_open(&streams, child, supervisor->null, reterr);
 
+    if (code < 0)
+        return code;
     if (pipe2(go, O_CLOEXEC) < 0 || pipe2(why, O_CLOEXEC) < 0 ||
         pipe2(back, O_CLOEXEC) < 0)
         code = nm_fail(reterr, -errno, "cannot create a pipe: %s", nm_code_text(-errno));
@@ -102,7 +105,8 @@ static int64_t session_spawn(struct executor_supervisor *supervisor,
          * is in the group from the beginning. */
         if (!grouped)
             (void)cgroup_add_process(&supervisor->group, helper, NM_UNREAD);
-        if (write(go[1], "g", 1) == 1)
+        code = streams_start(&streams, reterr);
+        if (code == 0 && write(go[1], "g", 1) == 1)
             code = session_wait_for_start(helper, back[0], why[0], &pid, reterr);
     } else if (code == 0) {
         code = nm_fail(reterr, (int)helper, "cannot create a process: %s",

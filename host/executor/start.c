@@ -227,17 +227,22 @@ static int super_spawn_task(struct executor_supervisor *supervisor,
                             struct executor_child *child, const int write_ends[2],
                             struct nm_error *reterr)
 {
+    _cleanup_(streams_done) struct child_streams streams = { 0 };
     int go[2] = { -1, -1 }, why[2] = { -1, -1 }, code;
     bool grouped;
     int64_t pid;
 
+    child->stdio[0] = supervisor->null;
+    child->stdio[1] = write_ends[0];
+    child->stdio[2] = write_ends[1];
+    /* A task without isolation has other ways to harm the node, and saves two threads. */
+    if (!nm_empty(supervisor->spec.root) &&
+        (code = streams_open(&streams, child, supervisor->null, reterr)) < 0)
+        return code;
     if (pipe2(go, O_CLOEXEC) < 0 || pipe2(why, O_CLOEXEC) < 0)
         return nm_fail(reterr, -errno, "cannot create a pipe: %s", nm_code_text(-errno));
     child->go = go[0];
     child->why = why[1];
-    child->stdio[0] = supervisor->null;
-    child->stdio[1] = write_ends[0];
-    child->stdio[2] = write_ends[1];
     pid = super_clone(child_clone_flags(&supervisor->spec), &supervisor->group, &grouped,
                       &supervisor->task_pidfd);
     if (pid == 0) {
@@ -252,7 +257,9 @@ static int super_spawn_task(struct executor_supervisor *supervisor,
                    : 0;
     if (code == 0) {
         supervisor->state.task_pid = pid;
-        code = super_release_child(supervisor, grouped, go[1], why[0], reterr);
+        code = streams_start(&streams, reterr);
+        if (code == 0)
+            code = super_release_child(supervisor, grouped, go[1], why[0], reterr);
         if (code < 0)
             super_kill_task(supervisor);
     }

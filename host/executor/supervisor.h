@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Declares the state and the internal functions of the supervisor process,
- * nomad-executor. The supervisor has one thread and one loop (loop.c).
+ * nomad-executor. The supervisor has one loop (loop.c), and threads only in streams.c.
  *
  *                task ended            all processes ended, or 2 s
  *   RUNNING --------------> ENDING ----------------------> OVER ---> (supervisor exits)
@@ -129,6 +129,24 @@ bool session_on_exit(struct executor_supervisor *supervisor, int64_t pid, int st
 void session_kill(struct executor_supervisor *supervisor, int peer, uint32_t seq,
                   int signum, uint32_t answer_seq);
 void session_kill_of_peer(struct executor_supervisor *supervisor, int peer);
+
+/* streams.c */
+struct child_stream {
+    int child_fd, task_fd; /* the ends of the pipe, for the child and for the relay */
+    int own_fd;            /* a copy of the descriptor that the pipe replaces */
+    bool is_input;
+};
+struct child_streams {
+    struct child_stream items[3];
+    size_t count; /* of the streams that have no relay yet */
+};
+/* Replaces each descriptor of child->stdio, except `null`, with a new pipe. */
+int streams_open(struct child_streams *streams, struct executor_child *child, int null,
+                 struct nm_error *reterr);
+/* Starts the relays, and closes the child's ends. Call it between super_clone() and the
+ * release of the child, which could block close(). */
+int streams_start(struct child_streams *streams, struct nm_error *reterr);
+void streams_done(struct child_streams *streams);
 
 /* output.c */
 int output_open(struct executor_supervisor *supervisor, int write_ends[2],

@@ -10,7 +10,6 @@
 #include <fcntl.h>
 #include <signal.h>
 
-#include "base/descriptors.h"
 #include "base/request_limits.h"
 #include "net/net.h"
 #include "plugin/supervise.h"
@@ -231,13 +230,10 @@ static void run_on_started(struct supervise_command *command,
 
 static int run_open_pipes(struct exec_run *run, int fds[3])
 {
-    bool is_untrusted = run->all->hardens_drivers &&
-                        plugin_driver_isolation(run->plugin) != NOMAD_FS_NONE;
     int pipes[3][2];
 
     for (int i = 0; i < 3; i++)
-        if (is_untrusted ? nm_descriptors_open_pair(pipes[i]) < 0
-                         : pipe2(pipes[i], O_CLOEXEC) < 0) {
+        if (pipe2(pipes[i], O_CLOEXEC) < 0) {
             int code = -errno;
             while (i--) {
                 close(pipes[i][0]);
@@ -249,7 +245,6 @@ static int run_open_pipes(struct exec_run *run, int fds[3])
     fds[1] = pipes[1][1];
     fds[2] = pipes[2][1];
     run->in = run_open_stream(run, pipes[0][1]);
-    net_pause(run->in, true); /* A command can also write to the socket of its input. */
     run->out[0] = run_open_stream(run, pipes[1][0]);
     run->out[1] = run_open_stream(run, pipes[2][0]);
     return 0;

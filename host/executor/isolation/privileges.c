@@ -4,7 +4,6 @@
 #include <linux/capability.h>
 #include <linux/filter.h>
 #include <linux/seccomp.h>
-#include <grp.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/syscall.h>
@@ -136,10 +135,13 @@ static void child_switch_user(const struct executor_child *child)
     for (uint32_t i = 0; i < spec->groups.n && n < GROUPS_MAX; i++)
         if (nm_parse_i64(spec->groups.v[i], &v) == 0)
             groups[n++] = (gid_t)v;
-    if (setgroups(n, groups) < 0 && (errno != EPERM || geteuid() == 0))
+    /* The functions of the C library would also try to change the supervisor's threads,
+     * which do not exist in this process. */
+    _Static_assert(sizeof(long) == 8, "these system calls can have IDs of 16 bits");
+    if (syscall(SYS_setgroups, n, groups) < 0 && (errno != EPERM || geteuid() == 0))
         child_fail(child, errno, "cannot set supplementary groups: %s", strerror(errno));
-    if (setresgid((gid_t)spec->gid, (gid_t)spec->gid, (gid_t)spec->gid) < 0 ||
-        setresuid((uid_t)spec->uid, (uid_t)spec->uid, (uid_t)spec->uid) < 0)
+    if (syscall(SYS_setresgid, spec->gid, spec->gid, spec->gid) < 0 ||
+        syscall(SYS_setresuid, spec->uid, spec->uid, spec->uid) < 0)
         child_fail(child, errno, "cannot become user '%s': %s", spec->user,
                    strerror(errno));
     /* The change has set this attribute to fs.suid_dumpable, which can allow other

@@ -8,8 +8,9 @@ import signal
 import socket
 import struct
 
+import pytest
 from lib import Agent, check_equal
-from lib.hostile import job_submit
+from lib.hostile import agent_create, job_submit, shell
 from test_hostile_checks import checks_get
 
 SO_PASSRIGHTS = 83
@@ -19,11 +20,20 @@ import contextlib, fcntl, os, signal, socket, struct, termios, time
 
 def lock_output():
     idle = socket.socketpair()
-    with contextlib.suppress(OSError):
-        fcntl.fcntl(1, fcntl.F_SETPIPE_SZ, 1 << 20)
-        while fcntl.ioctl(1, termios.FIONREAD, bytes(4)) == bytes(4):  # until the reader has more to read
-            os.write(1, b' ' * 500000)
-        os.splice(idle[0].fileno(), 1, 1)
+    fcntl.fcntl(1, fcntl.F_SETPIPE_SZ, 1 << 20)
+    while fcntl.ioctl(1, termios.FIONREAD, bytes(4)) == bytes(4):  # until the reader has more to read
+        os.write(1, b' ' * 500000)
+    open('/local/locking', 'w')
+    os.splice(idle[0].fileno(), 1, 1)
+
+def attack(connection):
+    sent = lingering_socket()
+    open('/local/ready', 'w')
+    while not os.path.exists('/local/stopped'):
+        time.sleep(0.01)
+    socket.send_fds(connection, [b'H'], [sent.fileno()])
+    sent.close()
+    open('/local/sent', 'w')
 
 def lingering_socket(peers=[]):
     peers.append(socket.create_server(('127.0.0.1', 0)))
@@ -47,16 +57,41 @@ def check_run(agent, script):
     return agent.until(lambda: [check['Output'] for check in checks_get(agent, 'checked') if check['Status'] == 'success'], 'the check')[0]
 
 
+def local_folder(agent, job):
+    return agent.data / 'alloc' / agent.until(lambda: agent.allocs(job), 'the allocation')[0]['ID'] / 't/local'
+
+
+def job_stop(agent, job):
+    agent.cli('job', 'stop', '-detach', job)
+    agent.wait_for_alloc(job, 'complete')
+
+
 def test_output_of_check_does_not_block_the_agent():
-    check_run(Agent().start(), 'os.fork() or lock_output()')
+    agent = Agent().start()
+    check_run(agent, 'os.fork() or lock_output()\nwhile not os.path.exists("/local/locking"): time.sleep(0.01)')
+    agent.stop()
+    job_stop(agent.start(), 'checked')
 
 
 def test_output_of_task_does_not_block_its_supervisor():
     agent = Agent().start()
-    job_submit(agent, 'locker', python('lock_output(); print("end"); signal.pause()'), kind='service')
-    agent.wait_for_log(agent.wait_for_alloc('locker')['ID'], 'end')
-    agent.cli('job', 'stop', '-detach', 'locker')
-    agent.wait_for_alloc('locker', 'complete')
+    job_submit(agent, 'locker', python('lock_output()'), kind='service', task='kill_timeout = "1s"')
+    agent.until((local_folder(agent, 'locker') / 'locking').exists, 'the lock')
+    check_equal(agent.cli('alloc', 'exec', '-t=false', agent.wait_for_alloc('locker')['ID'], 'echo', 'alive', stdin='').strip(), 'alive')
+    job_stop(agent, 'locker')
+
+
+@pytest.mark.parametrize('as_root', [False, True])
+def test_streams_can_be_opened_and_lose_nothing(as_root):
+    agent = agent_create(as_root).start()
+    numbers = ''.join(f'{number}\n' for number in range(1, 300001))
+    job_submit(agent, 'writer', shell('until test -e /local/go; do sleep 0.1; done; seq 300000 >/dev/stdout; seq 300000 >/dev/stderr'))
+    alloc = agent.wait_for_alloc('writer')['ID']
+    assert agent.cli('alloc', 'exec', '-t=false', alloc, 'sh', '-c', 'cat /dev/stdin >/dev/stdout', stdin=numbers).strip() == numbers.strip()
+    (local_folder(agent, 'writer') / 'go').touch()
+    agent.wait_for_alloc('writer', 'complete')
+    for name in 'stdout', 'stderr':
+        assert (agent.data / 'alloc' / alloc / f'alloc/logs/t.{name}.0').read_text() == numbers
 
 
 def passrights_remove():
@@ -70,6 +105,16 @@ def passrights_remove():
     check_equal(ctypes.CDLL(None).prctl(pr_set_seccomp, mode_filter, struct.pack('HP', len(rules), ctypes.addressof(code))), 0)
 
 
+def attack_run(agent, job):
+    """Stops the agent during attack(), so that the agent gets the last reference to the socket."""
+    local = local_folder(agent, job)
+    agent.until((local / 'ready').exists, 'the connection')
+    agent.proc.send_signal(signal.SIGSTOP)
+    (local / 'stopped').touch()
+    agent.until((local / 'sent').exists, 'the descriptor')
+    agent.proc.send_signal(signal.SIGCONT)
+
+
 def test_sent_descriptors_do_not_block_the_agent():
     passrights_remove()
     agent = Agent().start()
@@ -79,26 +124,14 @@ def connect():
     api.connect('/secrets/api.sock')
     return api
 
-api, sent = connect(), lingering_socket()
-open('/local/ready', 'w')
-while not os.path.exists('/local/stopped'):
-    time.sleep(0.01)
-socket.send_fds(api, [b'G'], [sent.fileno()])
-sent.close()
-open('/local/sent', 'w')
+api = connect()
+attack(api)
 other = connect()
 other.sendall(b'GET /v1/jobs HTTP/1.1\\r\\nHost: agent\\r\\n\\r\\n')
 print(other.recv(8))
 signal.pause()
 '''
     job_submit(agent, 'sender', python(script), kind='service')
-    alloc = agent.wait_for_alloc('sender')['ID']
-    local = agent.data / 'alloc' / alloc / 't/local'
-    agent.until((local / 'ready').exists, 'the connection')
-    agent.proc.send_signal(signal.SIGSTOP)  # The task must close its copy first, so that the agent has the last one.
-    (local / 'stopped').touch()
-    agent.until((local / 'sent').exists, 'the descriptor')
-    agent.proc.send_signal(signal.SIGCONT)
-    agent.wait_for_log(alloc, 'HTTP/1.1')
-    agent.cli('job', 'stop', '-detach', 'sender')
-    agent.wait_for_alloc('sender', 'complete')
+    attack_run(agent, 'sender')
+    agent.wait_for_log(agent.wait_for_alloc('sender')['ID'], 'HTTP/1.1')
+    job_stop(agent, 'sender')
