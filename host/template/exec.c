@@ -205,6 +205,12 @@ static const char *function_param_type(const struct template_func *func, size_t 
     return variadic && index >= fixed ? func->params + fixed : func->params + index;
 }
 
+static bool function_is_and_or(const struct template_func *func)
+{
+    return func >= template_builtins && func < template_builtins + template_builtins_n &&
+           (!strcmp(func->name, "and") || !strcmp(func->name, "or"));
+}
+
 static gtv eval_and_or(struct template_execution *run, gtv dot,
                        const struct exec_args *args, bool is_or)
 {
@@ -234,15 +240,17 @@ static const char *call_describe_callee(struct template_execution *run,
 }
 
 static bool call_check_arg_count(struct template_execution *run,
-                                 const struct template_func *func, const char *name,
-                                 size_t fixed, bool variadic, size_t args, size_t n)
+                                 const struct template_func *func, size_t args, size_t n)
 {
-    if (variadic && n < fixed)
+    size_t len = strlen(func->params);
+    bool variadic = nm_has_suffix(func->params, "*");
+
+    if (variadic && n < len - 2)
         template_run_fail(run, "wrong number of args for %s: want at least %zu got %zu",
-                          name, fixed, args);
-    else if (!variadic && n != strlen(func->params))
-        template_run_fail(run, "wrong number of args for %s: want %zu got %zu", name,
-                          strlen(func->params), n);
+                          func->name, len - 2, args);
+    else if (!variadic && n != len)
+        template_run_fail(run, "wrong number of args for %s: want %zu got %zu",
+                          func->name, len, n);
     else
         return true;
     return false;
@@ -278,10 +286,9 @@ static gtv eval_call(struct template_execution *run, const struct template_func 
     const struct template_value **argv;
     gtv value;
 
-    if (!call_check_arg_count(run, func, func->name, fixed, variadic, args, n))
+    if (!call_check_arg_count(run, func, args, n))
         return NULL;
-    if (func >= template_builtins && func < template_builtins + template_builtins_n &&
-        (!strcmp(func->name, "and") || !strcmp(func->name, "or")))
+    if (function_is_and_or(func))
         return eval_and_or(run, dot, exec_args, func->name[0] == 'o');
     argv = NM_GET_N(run->arena, n + 2, const struct template_value *);
     if (receiver)
@@ -844,4 +851,65 @@ const struct template_value *template_call_template(struct template_call *call,
         return template_call_fail(call, "%s", error.what);
     }
     return template_call_return_text(call, &out);
+}
+
+/* ---- checks without a rendering ---------------------------------------------------- */
+
+static bool pipe_check_calls(struct template_execution *run,
+                             template_literal_check *check,
+                             const struct template_node *pipe);
+
+/* Checks the term words[0] and the arguments that follow it. */
+static bool term_check_calls(struct template_execution *run,
+                             template_literal_check *check,
+                             struct template_node *const *words, size_t count,
+                             bool is_piped)
+{
+    const struct template_node *term = words[0];
+    const struct template_func *func = term->func;
+    struct nm_error error = { 0 };
+
+    if (term->type == NODE_PIPE)
+        return pipe_check_calls(run, check, term);
+    if (term->type == NODE_CHAIN)
+        return term_check_calls(run, check, &term->pipe, 1, false);
+    if (term->type != NODE_IDENT)
+        return true;
+    run->at = term;
+    if (!call_check_arg_count(run, func, count - 1, count - 1 + is_piped))
+        return false;
+    if (func->fn == template_call_disabled)
+        return template_run_fail(run, "error calling %s: function is disabled",
+                                 func->name);
+    if (count > 1 && words[1]->type == NODE_STRING &&
+        check(func, words[1]->text, term->ctx, &error) < 0)
+        return template_run_fail(run, "error calling %s: %s", func->name, error.what);
+    for (size_t i = 1; i < count && (i == 1 || !function_is_and_or(func)); i++)
+        if (!term_check_calls(run, check, &words[i], 1, false))
+            return false;
+    return true;
+}
+
+static bool pipe_check_calls(struct template_execution *run,
+                             template_literal_check *check,
+                             const struct template_node *pipe)
+{
+    for (size_t i = 0; pipe && i < pipe->kids_n; i++)
+        if (!term_check_calls(run, check, pipe->kids[i]->kids, pipe->kids[i]->kids_n,
+                              i > 0))
+            return false;
+    return true;
+}
+
+int template_check_calls(const struct template_set *set, template_literal_check *check,
+                         struct nm_error *reterr)
+{
+    struct template_execution run = { .set = set, .def = set->main, .err = reterr };
+    const struct template_node *root = set->main->root;
+
+    /* The condition of a block is always evaluated, but its body is not. */
+    for (size_t i = 0; i < root->kids_n; i++)
+        if (!pipe_check_calls(&run, check, root->kids[i]->pipe))
+            return reterr->code;
+    return 0;
 }

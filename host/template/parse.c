@@ -231,7 +231,7 @@ static const struct template_func *function_find_in_table(const struct template_
     return NULL;
 }
 
-static const struct template_value *function_disabled(struct template_call *call)
+const struct template_value *template_call_disabled(struct template_call *call)
 {
     return template_call_fail(call, "function is disabled");
 }
@@ -242,7 +242,7 @@ static const struct template_func *function_new_disabled(struct template_parser 
 {
     struct template_func *func = NM_GET(parser->arena, struct template_func);
 
-    *func = (struct template_func){ name, "s*", function_disabled };
+    *func = (struct template_func){ name, "s*", template_call_disabled };
     return func;
 }
 

@@ -178,6 +178,9 @@ bool template_call_map_set(struct template_call *call, struct template_value *ma
 const struct template_value *template_call_return_text(struct template_call *call,
                                                        struct nm_buf *buffer);
 
+/* Implements each disabled function: the call fails. */
+const struct template_value *template_call_disabled(struct template_call *call);
+
 /* Functions of consul-template that need no data from outside. */
 extern const struct template_func template_library[];
 extern const size_t template_library_n;
@@ -228,6 +231,14 @@ struct template_set;
 int template_parse(const char *text, size_t length,
                    const struct template_options *options, struct nm_arena *arena,
                    struct template_set **ret, struct nm_error *reterr);
+/* Checks a call whose first argument is the literal `text`. `ctx` is that of the
+ * function's library. */
+typedef int template_literal_check(const struct template_func *func, const char *text,
+                                   void *ctx, struct nm_error *reterr);
+/* Checks the calls that every rendering reaches, without running them. Fails for a wrong
+ * number of arguments, a disabled function, or an error of `check`. */
+int template_check_calls(const struct template_set *set, template_literal_check *check,
+                         struct nm_error *reterr);
 /* Renders a template. dot is the value of "."; NULL: none. New values are allocated in
  * `arena`. After an error, `out` contains the output up to the error. */
 int template_execute(const struct template_set *set, const struct template_value *dot,

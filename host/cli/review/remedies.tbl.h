@@ -68,6 +68,8 @@ R("Template sequences are not allowed", "", "Write a fixed label. In a job, id =
 R("\"labels\" is required", "", "Add the name of each dynamic block beside for_each, as in labels = [group.value].")
 
 /* Templates and drivers */
+R("wrong number of args", "", "Correct the call; a value before | is its last argument. docs/reference/template-functions.md lists the functions.")
+R("function is disabled", "", "A template cannot run programs or write other files. Use a prestart task.")
 R("unexpected EOF", "", "Close each if, range and with by {{ end }}.")
 R("unclosed action", "", "Close the action with }}.")
 R("expected a list of text", "", "Write a list, such as [\"a\", \"b\"].")

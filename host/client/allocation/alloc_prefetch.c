@@ -33,6 +33,7 @@
 #include "client/network/providers.h"
 #include "client/node/node.h"
 #include "client/state/alloc_memory.h"
+#include "client/template/template_hook.h"
 #include "client/volumes/storage.h"
 #include "client/volumes/volumes.h"
 #include "jobspec/jobspec.h"
@@ -868,7 +869,7 @@ static void download_start_image(struct alloc_prefetch_download *download)
     if (!task->plugin)
         return;
     if (hook_validate_check(task, &error) < 0 || hook_volumes_check(task, &error) < 0 ||
-        hook_storage_check(task, &error) < 0 ||
+        hook_storage_check(task, &error) < 0 || hook_template_check(task, &error) < 0 ||
         alloc_volumes_check_drivers(task->alloc, &error) < 0 ||
         (!task_lacks_template_env(task) &&
          task_env_check_size(task_runner_env(task, arena), &error) < 0) ||

@@ -103,6 +103,23 @@ static struct plugin *store_find(const struct task_runner *task, const char *pat
     return plugin;
 }
 
+int store_check_path(const struct task_runner *task, const char *path,
+                     struct nm_error *reterr)
+{
+    const struct plugin *plugin;
+
+    if (task->task->vault)
+        return 0;
+    plugin = store_find(task, path, &path, reterr);
+    if (!plugin)
+        return reterr->code;
+    if (plugin != store_find_for_block(task->alloc->client->plugins))
+        return 0;
+    return nm_fail(reterr, -EACCES,
+                   "the task has no " VAULT_BLOCK " block; add one, or begin the path "
+                   "with the name of another store and a colon");
+}
+
 /* Returns the role that the metadata key "<store>_role" names, such as meta {
  * azure_keyvault_role = "..." }, or NULL. Searches the task, then the group, then the
  * job. */

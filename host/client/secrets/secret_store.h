@@ -11,6 +11,10 @@
 /* Returns the plugin that serves the block `vault` of tasks, or NULL. */
 struct plugin *store_find_for_block(struct plugins *plugins);
 
+/* Fails if a task without a vault block has no store for the path. */
+int store_check_path(const struct task_runner *task, const char *path,
+                     struct nm_error *reterr);
+
 /* Sets the identity with which a task calls the plugin. For Vault this is always the
  * task's own token. The strings are valid until the task changes. */
 int store_session(const struct task_runner *task, const struct plugin *plugin,

@@ -23,6 +23,8 @@
 /* The steps for opening a file. The agent can wait for the launcher, and the limit of CPU
  * time does not include that. */
 #define FILE_STEPS 200
+/* The text of an allocation that is parsed in advance, outside the budget of CPU time. */
+#define CHECKED_BYTES_MAX (512u << 10)
 
 static void templates_render(struct task_templates *templates);
 static bool templates_are_rendered(const struct task_templates *templates);
@@ -884,6 +886,35 @@ void template_changed(struct task_templates *templates)
 }
 
 /* ---- hook -------------------------------------------------------------------------- */
+
+static int template_io_check_secret(void *arg, const char *path, struct nm_error *reterr)
+{
+    return store_check_path(arg, path, reterr);
+}
+
+int hook_template_check(struct task_runner *task, struct nm_error *reterr)
+{
+    struct renderer_io io = { .check_secret = template_io_check_secret, .arg = task };
+    const nomad_strings *denied = task->alloc->client->o.template_deny;
+    size_t space = CHECKED_BYTES_MAX / task->alloc->tasks_n;
+
+    for (uint32_t i = 0; i < task->task->templates.n; i++) {
+        const struct nm_template *template = task->task->templates.v[i];
+        const char *text = nm_s(template->embedded_tmpl);
+        struct renderer_options options = { .left = template->left_delim,
+                                            .right = template->right_delim,
+                                            .deny = denied };
+
+        if (strlen(text) > space)
+            continue;
+        space -= strlen(text);
+        if (renderer_check(text, &options, &io, reterr) < 0) {
+            nm_error_prepend_index(reterr, "template", i);
+            return reterr->code;
+        }
+    }
+    return 0;
+}
 
 void hook_template_start(struct task_runner *task)
 {

@@ -486,18 +486,12 @@ static const struct template_value *fn_nomad_services(struct template_call *call
     return l;
 }
 
-/* Rejects functions that run programs or write files of the node, whatever the
- * configuration allows. */
-static const struct template_value *fn_disabled(struct template_call *call)
-{
-    return template_call_fail(call, "function is disabled");
-}
-
 /* ---- all functions ----------------------------------------------------------------- */
 
 static const struct template_func functions[] = {
-    { "plugin", "a*", fn_disabled },
-    { "writeToFile", "a*", fn_disabled },
+    /* No configuration lets a template run programs or write files of the node. */
+    { "plugin", "a*", template_call_disabled },
+    { "writeToFile", "a*", template_call_disabled },
     { "env", "s", fn_env },
     { "mustEnv", "s", fn_must_env },
     { "envOrDefault", "ss", fn_env_or_default },
@@ -581,14 +575,27 @@ static int renderer_parse(struct template_read *read, const char *source,
     return template_parse(source, strlen(source), &read->opt, arena, ret, reterr);
 }
 
-int renderer_check(const char *source, const struct renderer_options *options,
-                   struct nm_arena *arena, struct nm_error *reterr)
+static int renderer_check_literal(const struct template_func *func, const char *text,
+                                  void *ctx, struct nm_error *reterr)
 {
-    static const struct renderer_io nothing = { 0 };
+    const struct template_context *context = ctx;
+    bool reads_secret = func->fn == renderer_secret || func->fn == renderer_secrets ||
+                        func->fn == renderer_pki_cert;
+
+    if (!reads_secret || !*text || !context->io->check_secret)
+        return 0;
+    return context->io->check_secret(context->io->arg, text + (*text == '/'), reterr);
+}
+
+int renderer_check(const char *source, const struct renderer_options *options,
+                   const struct renderer_io *io, struct nm_error *reterr)
+{
+    _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     struct template_read with;
     struct template_set *set;
+    int code = renderer_parse(&with, source, options, io, arena, &set, reterr);
 
-    return renderer_parse(&with, source, options, &nothing, arena, &set, reterr);
+    return code < 0 ? code : template_check_calls(set, renderer_check_literal, reterr);
 }
 
 /* Removes the reason from the two errors of template/exec.c that quote values. A search

@@ -47,6 +47,8 @@ struct renderer_io {
      */
     void (*addresses)(struct nm_arena *arena, struct nm_ifaces *ret);
     void (*random)(void *data, size_t size);
+    /* Fails if the task can never read the secret. Only renderer_check() calls this. */
+    int (*check_secret)(void *arg, const char *path, struct nm_error *reterr);
     int64_t now_ns;
     void *arg;
 };
@@ -71,9 +73,9 @@ int renderer_run(const char *text, const struct renderer_options *options,
 /* Returns the CPU time of the calling thread. (template_budget.c) */
 int64_t template_read_thread_cpu_ns(void);
 
-/* Parses a template. Returns 0, or -EINVAL and the error as in Go: "template: NAME:2:
- * unexpected EOF". */
+/* Parses a template, and checks the calls that every rendering reaches. Returns 0, or
+ * -EINVAL and the error as in Go: "template: NAME:2: unexpected EOF". */
 int renderer_check(const char *text, const struct renderer_options *options,
-                   struct nm_arena *arena, struct nm_error *reterr);
+                   const struct renderer_io *io, struct nm_error *reterr);
 
 #endif

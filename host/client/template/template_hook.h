@@ -148,6 +148,8 @@ void template_set_query_options(const struct task_runner *task, uint64_t index,
                                 struct nm_query_options *options, struct nm_arena *arena);
 
 /* ---- hook_template.c --------------------------------------------------------------- */
+/* Fails if an embedded template of the task can never be rendered on this node. */
+int hook_template_check(struct task_runner *task, struct nm_error *reterr);
 void hook_template_cancel(struct task_runner *task);
 void hook_template_recovered(struct task_runner *task);
 /* Returns true if a template can read an environment variable whose secret is unknown. */

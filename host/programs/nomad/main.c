@@ -16,12 +16,12 @@
 static int template_check(const char *name, const char *text, const char *left,
                           const char *right, struct nm_error *reterr)
 {
-    struct renderer_options options = { .name = name, .left = left, .right = right };
-    struct nm_arena *arena = nm_arena_new();
-    int r = renderer_check(text, &options, arena, reterr);
+    const nomad_strings none = { 0 }; /* Only a node knows its function_denylist. */
+    struct renderer_options options = {
+        .name = name, .left = left, .right = right, .deny = &none
+    };
 
-    nm_arena_free(arena);
-    return r;
+    return renderer_check(text, &options, &(struct renderer_io){ 0 }, reterr);
 }
 
 /* Runs `nomad agent`. The daemon keeps the ID, the arguments and the environment of this

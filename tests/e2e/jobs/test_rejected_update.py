@@ -374,6 +374,29 @@ def test_driver_checks_its_rules_before_the_stop(driver):
     agent.wait_for_log(submit(late, LATE | ({'User': '${user}'} if driver == 'exec' else {})), 'up')
 
 
+def test_template_that_cannot_render_keeps_the_old_task():
+    os.mkdir('/tmp/secrets')
+    pathlib.Path('/tmp/secrets/db').write_text('{"user": "app"}')
+    agent = Agent(config='plugin "file" {\n config { dir = "/tmp/secrets" }\n}').start()
+
+    def submit(text):
+        task = {'Name': 't', 'Driver': 'exec', 'Config': SLEEP, 'KillTimeout': 10**8,
+                'Templates': [{'EmbeddedTmpl': text, 'DestPath': 'local/a'}]}
+        agent.put('/v1/jobs', {'Job': {'ID': 'j', 'TaskGroups': [{'Name': 'g', 'Tasks': [task]}]}})
+        version = agent.get('/v1/job/j')['Version']
+        return agent.until(lambda: next((a['ID'] for a in agent.allocs('j') if a['JobVersion'] == version), None), text)
+
+    old = submit('a')
+    wait_for_event(agent, old, 'Started')
+    for text, reason in [('{{ 1', 'unclosed action'), ('{{ "A" | env "B" }}', 'want 1 got 2'),
+                         ('{{ executeTemplate "a" }}', 'is disabled'), ('{{ secrets "valt:a" }}', 'no secret store'),
+                         ('{{ with secret "kv/a" }}{{ end }}', 'vault block')]:
+        check_contains(wait_for_event(agent, submit(text), 'Failed Validation'), reason)
+        agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+    wait_for_event(agent, submit('{{ if "A" | env }}{{ secret "kv/a" }}{{ end }}{{ or 1 env }}{{ and 0 (plugin) }}'
+                                 '{{ secret "" }}{{ secret "file:db" }}{{ define "a" }}{{ env }}{{ end }}'), 'Started')
+
+
 def test_update_can_use_each_variable_of_a_started_task():
     agent = Agent().start()
     config = {'command': '/bin/sh', 'args': ['-c', 'cat /proc/$$/environ; echo @up; sleep 600']}
