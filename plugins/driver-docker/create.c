@@ -800,6 +800,10 @@ json_t *container_json(struct nomad_task *task, const struct config *config,
     if (r == 0 && !strstr(config->runtime, "runsc")) /* gVisor has its own kernel. */
         r = engine_check_lengths(task, json_object_get(body, "Entrypoint"),
                                  json_object_get(body, "Cmd"), &config->ulimit);
+    if (r == 0 && !strstr(config->runtime, "runsc"))
+        r = engine_check_hostname(task, keeper_is_needed(task)
+                                            ? task->network->hostname
+                                            : json_text(body, "Hostname"));
     if (r == 0 && !engine_is_dry_run(task)) /* A template can write the profile. */
         r = body_set_security(task, config, host);
     if (r == 0 && !engine_is_dry_run(task))

@@ -25,6 +25,7 @@
 #include "kube.h"
 
 #define BYTES_MAX (1 << 20) /* size limit of a secret in the cluster */
+#define VARIABLE_BYTES_MAX (128 << 10) /* the limit of Linux with pages of 4 KiB */
 #define DEPTH_MAX 16
 /* Empty files also need memory and time, and another task can create any number. */
 #define ENTRIES_MAX 4096
@@ -50,6 +51,30 @@ static json_t *json_from_base64(const void *data, size_t size)
 
     free(text);
     return value;
+}
+
+int files_check_env(struct nomad_task *task)
+{
+    size_t total = 0;
+
+    for (const char *const *entry = task->env; entry && *entry; entry++) {
+        size_t length = strlen(*entry), name_length = strcspn(*entry, "=");
+
+        if (name_length == length || !variable_name_is_valid(*entry, name_length))
+            continue;
+        if (length >= VARIABLE_BYTES_MAX)
+            return nomad_fail(task, -EINVAL,
+                              "the variable %.*s is too long: Linux accepts less than "
+                              "%d KiB; write the text to a file with a template, or set "
+                              "update.prefetch = false if your nodes accept more",
+                              (int)name_length, *entry, VARIABLE_BYTES_MAX >> 10);
+        total += length - name_length - 1;
+    }
+    if (total <= BYTES_MAX)
+        return 0;
+    return nomad_fail(task, -EINVAL,
+                      "the variables are too long together: a secret of Kubernetes holds "
+                      "1 MiB; move the data to a volume");
 }
 
 json_t *files_env(struct nomad_task *task)

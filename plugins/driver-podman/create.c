@@ -500,6 +500,7 @@ json_t *container_json(struct nomad_task *task, const char *image)
                                  json_object_get(body, "command"), &config->ulimit);
     r = r < 0 ? r : body_set_mounts(task, config, body);
     r = r < 0 ? r : body_set_network(task, config, body, image);
+    r = r < 0 ? r : engine_check_hostname(task, json_text(body, "hostname"));
     r = r < 0 ? r : body_set_security(task, config, body);
     if (r < 0) {
         json_decref(body);

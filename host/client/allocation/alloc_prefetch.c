@@ -287,6 +287,24 @@ static int task_check_paths(struct task_runner *task, struct nm_arena *arena,
     return 0;
 }
 
+/* Checks the host name if the launcher sets it. Other drivers check it themselves. */
+static int task_check_hostname(struct task_runner *task, struct nm_arena *arena,
+                               struct nm_error *reterr)
+{
+    const nm_list *networks = &task->alloc->tg->networks;
+    const char *name;
+
+    if (!networks->n || plugin_driver_isolation(task->plugin) != NOMAD_FS_CHROOT)
+        return 0;
+    name = task_predict_text(task, NM_AT(nm_network_resource, *networks, 0)->hostname,
+                             arena);
+    if (strlen(name) <= HOST_NAME_MAX)
+        return 0;
+    return nm_fail(reterr, -EINVAL,
+                   "hostname has %zu bytes, but Linux accepts %d; shorten \"%s\"",
+                   strlen(name), HOST_NAME_MAX, name);
+}
+
 /* Returns true if no hook of the task can change its image or the credentials for it. */
 static bool task_image_is_known(struct task_runner *task)
 {
@@ -874,6 +892,7 @@ static void download_start_image(struct alloc_prefetch_download *download)
         (!task_lacks_template_env(task) &&
          task_env_check_size(task_runner_env(task, arena), &error) < 0) ||
         task_check_paths(task, arena, &error) < 0 ||
+        task_check_hostname(task, arena, &error) < 0 ||
         task_list_host_mounts(task, arena, &mounts, &error) < 0) {
         prefetch_reject(task, &error);
         return;

@@ -312,6 +312,16 @@ int engine_check_lengths(struct nomad_task *task, const json_t *entrypoint,
                       space >> 10);
 }
 
+int engine_check_hostname(struct nomad_task *task, const char *name)
+{
+    /* Before the start, the name can still contain a variable. */
+    if (strlen(name) <= HOST_NAME_MAX || strstr(name, "${"))
+        return 0;
+    return nomad_fail(task, -EINVAL,
+                      "hostname has %zu bytes, but Linux accepts %d; shorten \"%s\"",
+                      strlen(name), HOST_NAME_MAX, name);
+}
+
 /* ---- ports of images --------------------------------------------------------------- */
 int64_t engine_find_exposed_port(struct nomad_task *task, const struct nomad_port *p,
                                  const char *image, bool report)

@@ -71,6 +71,7 @@ int engine_set_ulimits(struct nomad_task *task, const nomad_map *limits, json_t 
  * these ulimits. `entrypoint` and `command` are arrays, or NULL. */
 int engine_check_lengths(struct nomad_task *task, const json_t *entrypoint,
                          const json_t *command, const nomad_map *limits);
+int engine_check_hostname(struct nomad_task *task, const char *name);
 /* Fails if engine_set_ulimits() would reject a value that contains no variable. */
 int engine_validate_ulimits(struct nomad_instance *instance, const nomad_map *limits);
 /* Returns true if the text is a number from 0 to 65535. */

@@ -307,6 +307,7 @@ READ_ONLY_MOUNT = {'Volume': 'read-only', 'Destination': '/data'}
 CONTAINER_UPDATES = [({'privileged': True}, {}, 'privileged'), ({'volumes': ['/srv:/srv']}, {}, 'volumes are not enabled'),
                      ({'volumes': ['../../a:/a']}, {}, 'volumes are not enabled'), ({'volumes': ['/a']}, {}, 'source:target'),
                      ({}, {'CSIPluginConfig': CSI_PLUGIN | {'MountDir': 'csi'}}, 'absolute path'),
+                     ({'hostname': 'a' * 65}, {}, 'hostname has 65 bytes'),
                      ({'ulimit': [{'nofiles': '64'}]}, {}, 'no limit "nofiles"'),
                      ({'ulimit': [{'nofile': '64:32'}]}, {}, 'smaller number first'),
                      ({'volumes': ['${mount}', '/srv:/srv']}, LATE, '"/srv"'),
@@ -342,7 +343,7 @@ def test_driver_checks_its_rules_before_the_stop(driver):
         engine = (Engine() if driver == 'docker' else Podman()).start()
         engine.create_image('localhost/web:1')
         config |= {'image': 'localhost/web:1', 'network_mode': 'none'}
-        valid = {'volumes': ['local:/a', '../alloc/data:/b']}
+        valid = {'volumes': ['local:/a', '../alloc/data:/b'], 'hostname': 'a' * 64}
         late = {'image': 'localhost/web:${tag}', 'network_mode': '${net}', 'ports': ['ignored'], 'volumes': ['${mount}']}
         missing = {'image': 'localhost/missing:1', 'command': '${shell}'}, LATE
     if driver == 'docker':
@@ -395,6 +396,29 @@ def test_template_that_cannot_render_keeps_the_old_task():
         agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
     wait_for_event(agent, submit('{{ if "A" | env }}{{ secret "kv/a" }}{{ end }}{{ or 1 env }}{{ and 0 (plugin) }}'
                                  '{{ secret "" }}{{ secret "file:db" }}{{ define "a" }}{{ env }}{{ end }}'), 'Started')
+
+
+@pytest.mark.parametrize('driver', ['exec', 'kubernetes'])
+def test_overlong_text_keeps_the_old_task(driver):
+    config = {'command': '/bin/sh', 'args': ['-c', 'sleep 600']}
+    task = {'Name': 't', 'Driver': driver, 'Config': config, 'KillTimeout': 10**8, 'Env': {'A': 'a' * 64}}
+    group = {'Name': 'g', 'Tasks': [task]}
+    job = {'ID': 'j', 'TaskGroups': [group]}
+    if driver == 'exec':
+        agent = Agent().start()
+        group['Networks'] = [{'Mode': 'bridge', 'Hostname': '${A}'}]
+        changes = {'hostname has 65 bytes': {'A': 'a' * 65}}
+    else:
+        agent = Agent(config='plugin "kubernetes" {\n config {\n%s\n}\n}' % Kube().plugin_settings()).start()
+        config['image'] = 'busybox:1'
+        changes = {'A is too long': {'A': 'a' * 2**17}, 'too long together': {'A': 'a' * 120000} | dict.fromkeys('BCDEFGHI', '${A}')}
+    agent.put('/v1/jobs', {'Job': job})
+    old = agent.wait_for_alloc('j')['ID']
+    for reason, env in changes.items():
+        task['Env'] = env
+        agent.put('/v1/jobs', {'Job': job})
+        agent.until(lambda: reason in str(agent.allocs('j')), reason)
+        agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
 
 
 def test_update_can_use_each_variable_of_a_started_task():
