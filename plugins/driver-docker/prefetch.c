@@ -129,7 +129,8 @@ static int network_check(struct nomad_task *task, const char *name)
         return 0;
     return nomad_fail(task, -ENOENT,
                       "the Docker network \"%s\" does not exist; run 'docker network "
-                      "create' on the node, or correct network_mode or extra_networks",
+                      "create' on the node, or correct network_mode or extra_networks; "
+                      "if a task of the group creates it, set update.prefetch = false",
                       name);
 }
 

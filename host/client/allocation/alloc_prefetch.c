@@ -404,28 +404,41 @@ static bool variable_can_appear(const struct task_runner *task, const char *name
                                 FACT_CREDENTIAL_VARIABLES, name);
 }
 
+/* Searches only the values of a map, because its keys are not interpolated. */
+static bool value_uses_undefined_variable(const struct task_runner *task,
+                                          const struct task_env *env,
+                                          struct nm_arena *arena,
+                                          const struct nm_value *value)
+{
+    const char *text = value->type == NM_STRING ? value->s : "";
+    size_t count = value->type == NM_LIST || value->type == NM_MAP ? value->n : 0;
+
+    for (size_t i = 0; i < count; i++)
+        if (value_uses_undefined_variable(task, env, arena, value->v[i]))
+            return true;
+    for (const char *at = text; (at = strstr(at, "${")) != NULL; at++) {
+        const char *name = nm_arena_strn(arena, at + 2, strcspn(at + 2, "}$[ \t\r\n"));
+
+        if ((at == text || at[-1] != '$') && at[2 + strlen(name)] == '}' &&
+            !task_env_get_variable(env, name) && !task_env_get_attribute(env, name) &&
+            !variable_can_appear(task, name))
+            return true;
+    }
+    return false;
+}
+
 /* Returns true if the configuration uses a variable that no hook can define. Templates
  * and plugins choose the names of their variables. */
 static bool task_uses_undefined_variable(struct task_runner *task, struct nm_arena *arena)
 {
     const struct nm_task *spec = task->task;
-    _cleanup_(nm_buf_done) struct nm_buf text = { 0 };
     const struct task_env *env = task_runner_env(task, arena);
 
     if (!spec->config || task_lacks_template_env(task) || !nm_empty(spec->kind) ||
         spec->vault || spec->ingress_plugin ||
         (spec->resources && spec->resources->devices.n))
         return false;
-    nm_value_to_json(spec->config, &text);
-    for (const char *at = nm_buf_cstr(&text); (at = strstr(at + 1, "${")) != NULL;) {
-        const char *name = nm_arena_strn(arena, at + 2, strcspn(at + 2, "}$[ \\"));
-
-        if (at[-1] != '$' && at[2 + strlen(name)] == '}' &&
-            !task_env_get_variable(env, name) && !task_env_get_attribute(env, name) &&
-            !variable_can_appear(task, name))
-            return true;
-    }
-    return false;
+    return value_uses_undefined_variable(task, env, arena, spec->config);
 }
 
 /* Reports a failed download that does not keep the predecessor. Adds a task event only if

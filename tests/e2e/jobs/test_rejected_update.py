@@ -457,6 +457,32 @@ def test_update_waits_for_its_docker_networks():
     agent.wait_for_log(next(a['ID'] for a in agent.allocs('j') if a['JobVersion']), 'up')
 
 
+def test_update_can_use_what_appears_at_its_start():
+    engine = Engine(bridge=True).start()
+    engine.create_image('web:1')
+    agent = Agent().start()
+    config = {'image': 'web:1', 'args': ['sh', '-c', 'echo up; sleep 600']}
+    tasks = [{'Name': 't', 'Driver': 'docker', 'Config': config, 'KillTimeout': 10**8,
+              'Identities': [{'Name': 'late', 'Audience': ['a'], 'Env': True}]}]
+
+    def update():
+        agent.put('/v1/jobs', {'Job': {'ID': 'j', 'TaskGroups': [{'Name': 'g', 'Tasks': tasks}]}})
+        version = agent.get('/v1/job/j')['Version']
+        return agent.until(lambda: next((a['ID'] for a in agent.allocs('j', 'running') if a['JobVersion'] == version), None), f'version {version}')
+
+    update()
+    config['labels'] = [{'${LITERAL}': '${NOMAD_TOKEN_late}'}]
+    update()
+    config['network_mode'] = 'late'
+    tasks.append({'Name': 'setup', 'Driver': 'exec', 'Lifecycle': {'Hook': 'prestart'},
+                  'Config': {'command': '/bin/sh', 'args': ['-c', 'trap "exit 0" USR1; echo waits; sleep 600 & wait']}})
+    new = update()
+    agent.until(lambda: 'waits' in agent.cli('alloc', 'logs', new, 'setup'), 'the prestart task')
+    engine.run_client('network', 'create', 'late')
+    agent.cli('alloc', 'signal', '-s', 'SIGUSR1', new, 'setup')
+    agent.until(lambda: agent.get(f'/v1/allocation/{new}')['TaskStates']['t']['State'] == 'running', 'the container')
+
+
 # Each driver has a valid config that needs the template, and changes with the reason of their rejection.
 TEMPLATED = {
     'qemu': ({'image_path': 'local/disk${tag}', 'args': ['-S', '-name', '${mode}']},
