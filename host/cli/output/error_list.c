@@ -65,6 +65,22 @@ nomad_strings cli_split_errors(struct nm_arena *arena, const char *text)
     return errors;
 }
 
+/* Spells out the unit of "30ns", which is easily read as the intended "30s". */
+static void error_write(struct nm_buf *out, const char *text)
+{
+    while (*text) {
+        size_t digits = strspn(text, "0123456789"), length = strcspn(text, " (),");
+
+        if (digits && length == digits + 2 && nm_has_prefix(text + digits, "ns"))
+            nm_buf_printf(out, "%.*s nanoseconds", (int)digits, text);
+        else
+            nm_buf_put(out, text, length);
+        text += length;
+        if (*text)
+            nm_buf_putc(out, *text++);
+    }
+}
+
 const char *cli_flatten_errors(struct nm_arena *arena, const char *text)
 {
     _cleanup_(nm_buf_done) struct nm_buf out = { 0 };
@@ -79,7 +95,7 @@ const char *cli_flatten_errors(struct nm_arena *arena, const char *text)
         for (uint32_t i = 0; i < errors.n; i++) {
             if (errors.n > 1)
                 nm_buf_puts(&out, out.n && out.p[out.n - 1] != '\n' ? "\n  * " : "  * ");
-            nm_buf_puts(&out, errors.v[i]);
+            error_write(&out, errors.v[i]);
         }
         if (*text && *text != ')')
             nm_buf_putc(&out, '\n');
