@@ -13,6 +13,7 @@
 
 #define KILL_AGAIN_NS (20 * NM_MILLISECOND)
 #define REMOVE_AGAIN_NS (100 * NM_MILLISECOND)
+#define START_CHECK_MS 1000 /* while a command is starting */
 #define SYNC_DELAY_NS (500 * NM_MILLISECOND)
 /* Longest wait, after the program has exited, for output pipes that another process holds
  * open. */
@@ -212,7 +213,9 @@ enum { AT_SIGNALS, AT_LISTENER, AT_STDOUT, AT_STDERR, AT_PEERS };
 
 static int super_run_once(struct executor_supervisor *supervisor)
 {
-    struct pollfd p[AT_PEERS + PEERS_MAX];
+    struct pollfd p[AT_PEERS + PEERS_MAX + SESSIONS_MAX];
+    size_t peer_count = supervisor->peers_n;
+    int timeout_ms = super_poll_timeout(supervisor);
     nfds_t n = 0;
 
     pollfd_add(p, &n, supervisor->signals);
@@ -221,7 +224,12 @@ static int super_run_once(struct executor_supervisor *supervisor)
     pollfd_add(p, &n, supervisor->out[1].fd);
     for (size_t i = 0; i < supervisor->peers_n; i++)
         pollfd_add(p, &n, supervisor->peers[i].fd);
-    if (poll(p, n, super_poll_timeout(supervisor)) < 0 && errno != EINTR)
+    for (size_t i = 0; i < supervisor->sessions_n; i++)
+        if (supervisor->sessions[i].error_pipe >= 0)
+            pollfd_add(p, &n, supervisor->sessions[i].error_pipe);
+    if (n > AT_PEERS + peer_count && (timeout_ms < 0 || timeout_ms > START_CHECK_MS))
+        timeout_ms = START_CHECK_MS;
+    if (poll(p, n, timeout_ms) < 0 && errno != EINTR)
         return -errno;
     if (p[AT_SIGNALS].revents)
         super_read_signals(supervisor);
@@ -229,11 +237,12 @@ static int super_run_once(struct executor_supervisor *supervisor)
         if (p[AT_STDOUT + i].revents && supervisor->out[i].fd >= 0)
             output_read(supervisor, i);
     /* Iterate backward, because removing a client moves the last client into its slot. */
-    for (size_t i = (size_t)n - AT_PEERS; i-- > 0;)
+    for (size_t i = peer_count; i-- > 0;)
         if (p[AT_PEERS + i].revents)
             peers_read(supervisor, i);
     if (p[AT_LISTENER].revents)
         peers_accept(supervisor);
+    sessions_check_starts(supervisor);
     return 0;
 }
 

@@ -58,30 +58,29 @@ static const char **session_merge_env(const struct executor_supervisor *supervis
     return extra;
 }
 
-/* Waits until the command runs, and stores its process ID. The main loop reaps the
- * helper. */
-static int session_wait_for_start(int64_t helper, int pid_pipe, int why, int64_t *ret_pid,
-                                  struct nm_error *reterr)
+/* Waits until the helper has created the command's process, and stores its ID. The helper
+ * uses no file of the task. The main loop reaps it. */
+static int session_wait_for_helper(int64_t helper, int pid_pipe, int why,
+                                   int64_t *ret_pid, struct nm_error *reterr)
 {
     int64_t deadline_ns = nm_mono_ns() + SESSION_START_NS;
     int code = super_wait_for_child(pid_pipe, helper, deadline_ns, reterr);
 
-    if (code < 0)
+    if (code < 0 || read(pid_pipe, ret_pid, sizeof *ret_pid) == sizeof *ret_pid)
         return code;
-    if (read(pid_pipe, ret_pid, sizeof *ret_pid) != sizeof *ret_pid)
-        *ret_pid = -1;
-    return super_read_child_error(why, *ret_pid > 0 ? *ret_pid : helper, deadline_ns,
-                                  reterr);
+    *ret_pid = -1;
+    return super_read_child_error(why, helper, deadline_ns, reterr);
 }
 
 static int64_t session_spawn(struct executor_supervisor *supervisor,
-                             struct executor_child *child, struct nm_error *reterr)
+                             struct executor_child *child, int *ret_error_pipe,
+                             struct nm_error *reterr)
 {
     _cleanup_(streams_done) struct child_streams streams = { 0 };
     int go[2] = { -1, -1 }, why[2] = { -1, -1 }, back[2] = { -1, -1 };
     bool grouped = false;
     int64_t helper, pid = -1;
-    int code = child->tty ? 0 : streams_open(&streams, child, supervisor->null, reterr);
+    int code = child->tty ? 0 : streams_open(&streams, child, supervisor, reterr);
 
     if (code < 0)
         return code;
@@ -107,22 +106,27 @@ static int64_t session_spawn(struct executor_supervisor *supervisor,
             (void)cgroup_add_process(&supervisor->group, helper, NM_UNREAD);
         code = streams_start(&streams, reterr);
         if (code == 0 && write(go[1], "g", 1) == 1)
-            code = session_wait_for_start(helper, back[0], why[0], &pid, reterr);
+            code = session_wait_for_helper(helper, back[0], why[0], &pid, reterr);
     } else if (code == 0) {
         code = nm_fail(reterr, (int)helper, "cannot create a process: %s",
                        nm_code_text((int)helper));
     }
     nm_closep(&go[1]);
-    nm_closep(&why[0]);
     nm_closep(&back[0]);
     if (code == 0 && pid < 0)
         code = nm_fail(reterr, -EIO, "the command could not be started");
-    return code < 0 ? code : pid;
+    if (code < 0) {
+        nm_closep(&why[0]);
+        return code;
+    }
+    *ret_error_pipe = why[0];
+    return pid;
 }
 
 static int64_t session_create(struct executor_supervisor *supervisor,
                               const struct wire_command *command, const char *strings,
-                              size_t length, const int fds[3], struct nm_error *reterr)
+                              size_t length, const int fds[3], int *ret_error_pipe,
+                              struct nm_error *reterr)
 {
     _cleanup_(nm_arena_freep) struct nm_arena *arena = nm_arena_new();
     const char *end = strings + length, **argv, **env, **cwd;
@@ -153,7 +157,7 @@ static int64_t session_create(struct executor_supervisor *supervisor,
         child.stdio[i] = command->flags & (uint32_t)WIRE_FD0 << i && fds[k] >= 0
                              ? fds[k++]
                              : supervisor->null;
-    return session_spawn(supervisor, &child, reterr);
+    return session_spawn(supervisor, &child, ret_error_pipe, reterr);
 }
 
 void session_start(struct executor_supervisor *supervisor, int peer,
@@ -161,15 +165,57 @@ void session_start(struct executor_supervisor *supervisor, int peer,
                    int fds[3])
 {
     struct nm_error error = { 0 };
-    int64_t pid = session_create(supervisor, command, strings, length, fds, &error);
+    int error_pipe = -1;
+    int64_t pid =
+        session_create(supervisor, command, strings, length, fds, &error_pipe, &error);
 
     if (pid < 0) {
         session_send_started(supervisor, peer, command->seq, (int)pid, 0, error.what);
         return;
     }
     supervisor->sessions[supervisor->sessions_n++] =
-        (struct supervisor_session){ pid, peer, command->seq };
-    session_send_started(supervisor, peer, command->seq, 0, pid, "");
+        (struct supervisor_session){ pid, peer, command->seq, error_pipe,
+                                     nm_mono_ns() + SESSION_START_NS };
+}
+
+static bool session_has_start_result(const struct supervisor_session *session)
+{
+    struct pollfd pipe_end = { .fd = session->error_pipe, .events = POLLIN };
+
+    return poll(&pipe_end, 1, 0) > 0;
+}
+
+/* Tells the client whether the program has started, and returns true if it has. Kills a
+ * process that is still starting. */
+static bool session_end_start(struct executor_supervisor *supervisor,
+                              struct supervisor_session *session, bool has_exited)
+{
+    struct nm_error error = { 0 };
+    int code = 0;
+
+    /* The helper can hold the pipe open for longer than the command runs. */
+    if (!has_exited || session_has_start_result(session))
+        code = super_read_child_error(session->error_pipe, session->pid, 0, &error);
+    close(session->error_pipe);
+    session->error_pipe = -1;
+    session_send_started(supervisor, session->peer, session->seq, code,
+                         code < 0 ? 0 : session->pid, error.what);
+    return code == 0;
+}
+
+void sessions_check_starts(struct executor_supervisor *supervisor)
+{
+    for (size_t i = supervisor->sessions_n; i-- > 0;) {
+        struct supervisor_session *session = &supervisor->sessions[i];
+
+        if (session->error_pipe < 0)
+            continue;
+        if (!session_has_start_result(session) && !super_child_is_stopped(session->pid) &&
+            nm_mono_ns() < session->start_deadline_ns)
+            continue;
+        if (!session_end_start(supervisor, session, false))
+            *session = supervisor->sessions[--supervisor->sessions_n];
+    }
 }
 
 bool session_on_exit(struct executor_supervisor *supervisor, int64_t pid, int status)
@@ -183,6 +229,8 @@ bool session_on_exit(struct executor_supervisor *supervisor, int64_t pid, int st
         if (session.pid != pid)
             continue;
         supervisor->sessions[i] = supervisor->sessions[--supervisor->sessions_n];
+        if (session.error_pipe >= 0 && !session_end_start(supervisor, &session, true))
+            return true;
         answer.exit_signal = WIFSIGNALED(status) ? WTERMSIG(status) : 0;
         answer.exit_code = answer.exit_signal ? EXIT_OF_SIGNAL + answer.exit_signal
                                               : WEXITSTATUS(status);

@@ -80,7 +80,7 @@ int64_t super_clone(int flags, const struct cgroup *cgroup, bool *ret_grouped,
     return pid;
 }
 
-static bool child_is_stopped(int64_t pid)
+bool super_child_is_stopped(int64_t pid)
 {
     siginfo_t info = { 0 };
 
@@ -92,7 +92,7 @@ int super_wait_for_child(int fd, int64_t pid, int64_t deadline_ns,
                          struct nm_error *reterr)
 {
     struct pollfd pipe_end = { .fd = fd, .events = POLLIN };
-    bool stopped = false;
+    bool stopped = super_child_is_stopped(pid);
 
     /* Poll once more after a stop: the program may have started just before it. */
     while (poll(&pipe_end, 1, STOP_CHECK_MS) <= 0) {
@@ -101,7 +101,7 @@ int super_wait_for_child(int fd, int64_t pid, int64_t deadline_ns,
             return nm_fail(reterr, -ETIMEDOUT, "the program did not start: %s",
                            stopped ? "a signal stopped its process" : "timeout");
         }
-        stopped = child_is_stopped(pid);
+        stopped = super_child_is_stopped(pid);
     }
     return 0;
 }
@@ -237,7 +237,7 @@ static int super_spawn_task(struct executor_supervisor *supervisor,
     child->stdio[2] = write_ends[1];
     /* A task without isolation has other ways to harm the node, and saves two threads. */
     if (!nm_empty(supervisor->spec.root) &&
-        (code = streams_open(&streams, child, supervisor->null, reterr)) < 0)
+        (code = streams_open(&streams, child, supervisor, reterr)) < 0)
         return code;
     if (pipe2(go, O_CLOEXEC) < 0 || pipe2(why, O_CLOEXEC) < 0)
         return nm_fail(reterr, -errno, "cannot create a pipe: %s", nm_code_text(-errno));

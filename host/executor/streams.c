@@ -21,25 +21,26 @@ static void stream_on_relay_ended(void *arg)
     relay_count--;
 }
 
-static bool streams_exceed_limit(void)
+/* Each relay has two descriptors, and each session can have an error pipe. */
+static bool streams_exceed_limit(size_t session_count)
 {
     size_t count = relay_count + 3;
     struct rlimit files;
 
     return count > RELAYS_MAX || getrlimit(RLIMIT_NOFILE, &files) < 0 ||
-           2 * count + FILES_RESERVED > files.rlim_cur;
+           2 * count + session_count + FILES_RESERVED > files.rlim_cur;
 }
 
-int streams_open(struct child_streams *streams, struct executor_child *child, int null,
-                 struct nm_error *reterr)
+int streams_open(struct child_streams *streams, struct executor_child *child,
+                 const struct executor_supervisor *supervisor, struct nm_error *reterr)
 {
-    if (relay_count && streams_exceed_limit())
+    if (relay_count && streams_exceed_limit(supervisor->sessions_n))
         return nm_fail(reterr, -EBUSY, "too many exec commands are running in the task");
     for (int i = 0; i < 3; i++) {
         bool is_input = i == STDIN_FILENO;
         int ends[2], own_fd;
 
-        if (child->stdio[i] == null)
+        if (child->stdio[i] == supervisor->null)
             continue;
         own_fd = fcntl(child->stdio[i], F_DUPFD_CLOEXEC, 3);
         if (own_fd < 0 || pipe2(ends, O_CLOEXEC) < 0) {

@@ -49,6 +49,8 @@ struct supervisor_session {
     int64_t pid;
     int peer; /* descriptor of the client; -1: disconnected */
     uint32_t seq;
+    int error_pipe;            /* -1: the program has started */
+    int64_t start_deadline_ns; /* monotonic time */
 };
 
 struct stop_wait {
@@ -93,6 +95,7 @@ int super_start(struct executor_supervisor *supervisor, struct nm_error *reterr)
  * process in the group, or child.c enters the group first. */
 int64_t super_clone(int flags, const struct cgroup *cgroup, bool *ret_grouped,
                     int *ret_pidfd);
+bool super_child_is_stopped(int64_t pid);
 /* Waits until a pipe of the child process `pid` is readable. A task can stop or delay
  * this process; it is then killed, at the latest at the monotonic time deadline_ns. */
 int super_wait_for_child(int fd, int64_t pid, int64_t deadline_ns,
@@ -125,6 +128,9 @@ void peers_answer_stops(struct executor_supervisor *supervisor, int code,
 void session_start(struct executor_supervisor *supervisor, int peer,
                    const struct wire_command *command, const char *strings, size_t length,
                    int fds[3]);
+/* Answers the commands that have started, failed or stalled. The supervisor never waits
+ * for a start, because a task can delay execve(), for example with a lease. */
+void sessions_check_starts(struct executor_supervisor *supervisor);
 bool session_on_exit(struct executor_supervisor *supervisor, int64_t pid, int status);
 void session_kill(struct executor_supervisor *supervisor, int peer, uint32_t seq,
                   int signum, uint32_t answer_seq);
@@ -141,8 +147,8 @@ struct child_streams {
     size_t count; /* of the streams that have no relay yet */
 };
 /* Replaces each descriptor of child->stdio, except `null`, with a new pipe. */
-int streams_open(struct child_streams *streams, struct executor_child *child, int null,
-                 struct nm_error *reterr);
+int streams_open(struct child_streams *streams, struct executor_child *child,
+                 const struct executor_supervisor *supervisor, struct nm_error *reterr);
 /* Starts the relays, and closes the child's ends. Call it between super_clone() and the
  * release of the child, which could block close(). */
 int streams_start(struct child_streams *streams, struct nm_error *reterr);

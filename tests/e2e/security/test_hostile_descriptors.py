@@ -81,6 +81,24 @@ def test_output_of_task_does_not_block_its_supervisor():
     job_stop(agent, 'locker')
 
 
+def test_leased_program_does_not_block_the_supervisor():
+    agent = Agent().start()
+    script = '''
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGIO])
+fcntl.fcntl(os.open('/local/new', os.O_CREAT, 0o755), fcntl.F_SETLEASE, fcntl.F_WRLCK)
+os.rename('/local/new', '/local/program')
+signal.sigwait([signal.SIGIO])
+print('a check waits')
+signal.pause()
+'''
+    check = 'check {\n type = "command"\n command = "/local/program"\n interval = "1s"\n timeout = "1m"\n}'
+    job_submit(agent, 'holder', python(script), kind='service', task=f'kill_timeout = "1s"\n service {{\n provider = "nomad"\n{check}\n}}')
+    alloc = agent.wait_for_alloc('holder')['ID']
+    agent.wait_for_log(alloc, 'a check waits')
+    assert ' -> LEASE' in agent.cli('alloc', 'exec', '-t=false', alloc, 'cat', '/proc/locks', stdin='')
+    job_stop(agent, 'holder')
+
+
 @pytest.mark.parametrize('as_root', [False, True])
 def test_streams_can_be_opened_and_lose_nothing(as_root):
     agent = agent_create(as_root).start()
