@@ -33,6 +33,7 @@
 #define SAVE_AFTER (2 * NM_SECOND)
 #define LINES_MAX 5000
 #define BYTES_MAX (256u << 10)
+#define LABELS_BYTES_MAX (4u << 20) /* of all lines of a batch */
 #define LINE_MAX_BYTES (32u << 10)
 #define FILES_PER_READ 4 /* maximum number of completed log files in one read */
 #define PLACES "logs"
@@ -451,6 +452,22 @@ static void log_sink_on_sent(const struct nm_error *error,
     log_sink_confirm_batch(sink, answer);
 }
 
+/* Returns the most lines for a batch. Plugins can repeat the names and metadata of the
+ * task in each line, and the job chooses their length. */
+static uint32_t task_get_lines_max(const struct task_runner *task)
+{
+    const struct nm_alloc *alloc = task->alloc->alloc;
+    const nomad_map *maps[] = { &alloc->job->meta, &task->alloc->tg->meta,
+                                &task->task->meta };
+    size_t bytes = strlen(nm_s(alloc->job_id)) + strlen(nm_s(alloc->task_group)) +
+                   strlen(nm_s(alloc->name)) + strlen(task->task->name);
+
+    for (size_t i = 0; i < NM_COUNT(maps); i++)
+        for (uint32_t k = 0; k < maps[i]->n; k++)
+            bytes += strlen(nm_s(maps[i]->v[k]));
+    return (uint32_t)(LABELS_BYTES_MAX / (bytes + 1) + 1);
+}
+
 static void log_sink_send(struct log_sink *sink, const struct log_sinks_batch *batch)
 {
     const struct nm_alloc *al = sink->task->alloc->alloc;
@@ -505,6 +522,7 @@ static void log_sink_read(void *arg)
         return; /* log_sinks_resume reads again when the plugin is back */
     plugin_logs_limits(plugin, &lines, &bytes);
     batch.max = NM_MIN(sink->lines ? sink->lines : LINES_MAX, lines ? lines : LINES_MAX);
+    batch.max = NM_MIN(batch.max, task_get_lines_max(sink->task));
     bytes = NM_MAX(bytes ? NM_MIN(bytes, BYTES_MAX) : BYTES_MAX, 4 * LINE_MAX_BYTES);
     batch.arena = nm_arena_new();
     batch.v = nm_arena_get_n(batch.arena, batch.max, sizeof *batch.v);

@@ -171,6 +171,15 @@ def test_fluentd_acknowledges_lines():
         fail_unless(x.labels['tag'] == 'nomad.fl.t' and x.labels['meta.owner'] == 'ops' and len(x.at) == 8, f'{x}')
 
 
+def test_long_metadata_shortens_batches():
+    """The plugin repeats the metadata in each line, and serves all jobs."""
+    peer = Fluentd()
+    with World('fluentd', peer, address=f'"{peer.address}"', meta='["team"]') as w:
+        w.job_submit('long', 'seq 300', f'team = "{"x" * 100000}"')
+        w.wait_for_lines([str(number) for number in range(1, 301)])
+        assert peer.largest_batch < 50
+
+
 @pytest.mark.full
 def test_real_peers():
     """The plugin authenticates with a shared key and a password, and reports a wrong key."""

@@ -93,7 +93,7 @@ class Fluentd:
 
     def __init__(self):
         import msgpack
-        self.lines, self.deaf = [], 0
+        self.lines, self.deaf, self.largest_batch = [], 0, 0
         peer = self
 
         class Handler(socketserver.BaseRequestHandler):
@@ -103,6 +103,7 @@ class Fluentd:
                     unpacker.feed(data)
                     for tag, rows, option in unpacker:
                         assert option['size'] == len(rows)
+                        peer.largest_batch = max(peer.largest_batch, len(rows))
                         if peer.deaf:
                             peer.deaf -= 1
                             return
