@@ -30,6 +30,7 @@
 #define API "api-version=7.4"
 #define NAME_CHARACTERS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-"
 #define NAME_BYTES_MAX 127
+#define ITERATIONS_MAX 2000000 /* of all key derivations of one PKCS #12 file */
 
 struct azure_keyvault_settings {
     const char *vault;
@@ -286,6 +287,131 @@ static int secret_request(struct nomad_instance *in,
     return r;
 }
 
+/* ---- cost of decoding -------------------------------------------------------------- */
+/* A job can select a secret that its author has written, and nothing interrupts OpenSSL.
+ * These functions find the parameters that would occupy it for minutes. */
+
+static bool iterations_take(const ASN1_INTEGER *iterations, long *budget)
+{
+    long count = ASN1_INTEGER_get(iterations);
+
+    if (count < 0 || count > *budget)
+        return false;
+    *budget -= count;
+    return true;
+}
+
+static bool cipher_is_cheap(const X509_ALGOR *cipher, long *budget)
+{
+    PBEPARAM *legacy = NULL;
+    PBE2PARAM *scheme = NULL;
+    PBKDF2PARAM *derivation = NULL;
+    bool is_cheap;
+
+    if (OBJ_obj2nid(cipher->algorithm) == NID_pbes2)
+        scheme = ASN1_TYPE_unpack_sequence(ASN1_ITEM_rptr(PBE2PARAM), cipher->parameter);
+    else
+        legacy = ASN1_TYPE_unpack_sequence(ASN1_ITEM_rptr(PBEPARAM), cipher->parameter);
+    if (scheme && OBJ_obj2nid(scheme->keyfunc->algorithm) == NID_id_pbkdf2)
+        derivation = ASN1_TYPE_unpack_sequence(ASN1_ITEM_rptr(PBKDF2PARAM),
+                                               scheme->keyfunc->parameter);
+    is_cheap = (legacy || derivation) &&
+               iterations_take(legacy ? legacy->iter : derivation->iter, budget);
+    PBEPARAM_free(legacy);
+    PBE2PARAM_free(scheme);
+    PBKDF2PARAM_free(derivation);
+    return is_cheap;
+}
+
+/* Decoding a key of DSA or Diffie-Hellman computes a power of any size. NULL is cheap. */
+static bool key_is_cheap(const PKCS8_PRIV_KEY_INFO *key)
+{
+    const ASN1_OBJECT *algorithm;
+    int type;
+
+    if (!key || !PKCS8_pkey_get0(&algorithm, NULL, NULL, NULL, key))
+        return true;
+    type = EVP_PKEY_type(OBJ_obj2nid(algorithm));
+    return type != EVP_PKEY_DSA && type != EVP_PKEY_DH && type != EVP_PKEY_DHX;
+}
+
+static bool bag_is_cheap(const PKCS12_SAFEBAG *bag, const char *password, long *budget)
+{
+    const X509_SIG *encrypted = PKCS12_SAFEBAG_get0_pkcs8(bag);
+    const X509_ALGOR *cipher;
+    PKCS8_PRIV_KEY_INFO *key;
+    bool is_cheap;
+
+    if (!encrypted)
+        return !PKCS12_SAFEBAG_get0_safes(bag) &&
+               key_is_cheap(PKCS12_SAFEBAG_get0_p8inf(bag));
+    X509_SIG_get0(encrypted, &cipher, NULL);
+    if (!cipher_is_cheap(cipher, budget))
+        return false;
+    key = PKCS12_decrypt_skey(bag, password, 0);
+    is_cheap = key_is_cheap(key);
+    PKCS8_PRIV_KEY_INFO_free(key);
+    return is_cheap;
+}
+
+static bool safe_is_cheap(PKCS7 *safe, const char *password, long *budget)
+{
+    bool is_encrypted = PKCS7_type_is_encrypted(safe), is_cheap = true;
+    STACK_OF(PKCS12_SAFEBAG) * bags;
+
+    if (!safe->d.ptr)
+        return false;
+    if (is_encrypted && !cipher_is_cheap(safe->d.encrypted->enc_data->algorithm, budget))
+        return false;
+    bags = is_encrypted ? PKCS12_unpack_p7encdata(safe, password, 0)
+                        : PKCS12_unpack_p7data(safe);
+    for (int i = 0; is_cheap && i < sk_PKCS12_SAFEBAG_num(bags); i++)
+        is_cheap = bag_is_cheap(sk_PKCS12_SAFEBAG_value(bags, i), password, budget);
+    sk_PKCS12_SAFEBAG_pop_free(bags, PKCS12_SAFEBAG_free);
+    return is_cheap;
+}
+
+static bool pkcs12_is_cheap(const PKCS12 *file, const char *password)
+{
+    STACK_OF(PKCS7) *safes = PKCS12_unpack_authsafes(file);
+    long budget = ITERATIONS_MAX;
+    const ASN1_INTEGER *iterations;
+    const X509_ALGOR *mac;
+    bool is_cheap;
+
+    PKCS12_get0_mac(NULL, &mac, NULL, &iterations, file);
+    is_cheap = !mac || (OBJ_obj2nid(mac->algorithm) != NID_pbmac1 &&
+                        iterations_take(iterations, &budget));
+    for (int i = 0; is_cheap && i < sk_PKCS7_num(safes); i++)
+        is_cheap = safe_is_cheap(sk_PKCS7_value(safes, i), password, &budget);
+    sk_PKCS7_pop_free(safes, PKCS7_free);
+    return is_cheap;
+}
+
+/* Reads the first private key, if there is one. Returns false if it is not cheap. */
+static bool pem_read_key(BIO *in, EVP_PKEY **ret)
+{
+    char password[] = ""; /* without one, OpenSSL asks at the terminal */
+    const unsigned char *next;
+    PKCS8_PRIV_KEY_INFO *key;
+    unsigned char *der;
+    bool is_cheap;
+    long size;
+
+    if (!PEM_bytes_read_bio_secmem(&der, &size, NULL, PEM_STRING_EVP_PKEY, in, NULL,
+                                   password))
+        return true;
+    next = der;
+    key = d2i_PKCS8_PRIV_KEY_INFO(NULL, &next, size);
+    is_cheap = key_is_cheap(key);
+    next = der;
+    if (is_cheap)
+        *ret = d2i_AutoPrivateKey(NULL, &next, size);
+    PKCS8_PRIV_KEY_INFO_free(key);
+    OPENSSL_secure_clear_free(der, (size_t)size);
+    return is_cheap;
+}
+
 /* ---- values ------------------------------------------------------------------------ */
 static void json_put_pem(json_t *object, const char *key, BIO *bio)
 {
@@ -356,14 +482,14 @@ static json_t *certificate_to_json(const char *text, const char *type)
 
         BIO_set_flags(b64, BIO_FLAGS_BASE64_NO_NL);
         p12 = d2i_PKCS12_bio(b64, NULL);
-        if (p12)
+        /* PKCS12_parse() tries both forms of a missing password. */
+        if (p12 && pkcs12_is_cheap(p12, "") && pkcs12_is_cheap(p12, NULL))
             PKCS12_parse(p12, "", &key, &cert, &chain);
         if (cert)
             sk_X509_push(chain, cert);
         PKCS12_free(p12);
         BIO_free(b64);
-    } else {
-        key = PEM_read_bio_PrivateKey(in, NULL, NULL, NULL);
+    } else if (pem_read_key(in, &key)) {
         (void)BIO_reset(in);
         while ((cert = PEM_read_bio_X509(in, NULL, NULL, NULL)))
             sk_X509_push(chain, cert);
@@ -447,8 +573,9 @@ static int secret_read(struct nomad_instance *in,
         json_decref(a);
         return nomad_fail(in, -EAGAIN,
                           "Key Vault: %s cannot be decoded: store it as PEM, or as PKCS "
-                          "#12 without a password and without RC2",
-                          location->path);
+                          "#12 without a password, without RC2 and with at most %d "
+                          "iterations. Use an RSA or EC key",
+                          location->path, ITERATIONS_MAX);
     }
     out->mark(out->ref, secret_get_version(a));
     if (!*secret_get_version(a) || !question->have ||

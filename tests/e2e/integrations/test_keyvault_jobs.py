@@ -262,6 +262,28 @@ EOT
     specification_check(azure)
 
 
+def test_expensive_certificates_are_refused():
+    """The author of a secret must not choose how long the plugin of all jobs computes."""
+    azure = Azure()
+
+    def openssl(arguments):
+        return subprocess.check_output(['openssl', *arguments.split()], cwd=azure._dir.name)
+
+    openssl('dsaparam -out parameters 1024')
+    openssl('req -x509 -newkey dsa:parameters -nodes -subj /CN=dsa -keyout dsa -out dsa')
+    azure.put('dsa-pem', (openssl('pkey -in dsa') + openssl('x509 -in dsa')).decode(), 'application/x-pem-file')
+    own = '-in cert.pem -inkey key.pem'
+    files = {'dsa': '-in dsa', 'mac': f'{own} -iter 2000001 -noiter', 'key': f'{own} -iter 2000001 -nomaciter -certpbe NONE',
+             'safe': f'{own} -iter 2000001 -nomaciter -keypbe NONE -certpbe PBE-SHA1-3DES'}
+    for name, options in files.items():
+        azure.put(name, base64.b64encode(openssl(f'pkcs12 -export -passout pass: {options}')).decode(), 'application/x-pkcs12')
+    agent = agent_start(azure, f'metadata_host = "http://127.0.0.1:{azure.http}"')
+    for name in azure.secrets:
+        job_submit(agent, name, 'true', 'template {\n destination = "local/out"\n data = "{{ secret `azure_keyvault:certificates/%s` }}"\n}' % name)
+    for name in azure.secrets:
+        agent.until(lambda: f'certificates/{name} cannot be decoded' in agent.log.read_text(), f'the refusal of {name}')
+
+
 def test_chain_begins_with_the_leaf():
     """Key Vault keeps the order of an imported chain, and its own PKCS #12 files begin with the root. Servers need the leaf first."""
     azure = Azure()
@@ -278,13 +300,13 @@ def test_chain_begins_with_the_leaf():
     (folder / 'all').write_text(files_read('leaf.key root middle leaf'))
     azure.put('pem', files_read('all'), 'application/x-pem-file')
     azure.put('mixed', files_read('middle root leaf'), 'application/x-pem-file')
-    for name, option in ('pfx', ''), ('keyless', '-nokeys'):
+    for name, option in ('pfx', ''), ('legacy', '-keypbe PBE-SHA1-3DES -certpbe PBE-SHA1-3DES -nomaciter'), ('keyless', '-nokeys'):
         azure.put(name, base64.b64encode(openssl(f'pkcs12 -export -in all -passout pass: {option}')).decode(), 'application/x-pkcs12')
     agent = agent_start(azure, f'metadata_host = "http://127.0.0.1:{azure.http}"')
     data = ''.join('{{ with secret `azure_keyvault:certificates/%s` }}{{ .Data.certificate }}{{ end }}' % name for name in azure.secrets)
     job_submit(agent, 'read', 'cat local/out', 'template {\n destination = "local/out"\n data = "%send"\n}' % data)
     agent.until(lambda: task_output(agent, 'read').endswith('end'), 'the output')
-    assert task_output(agent, 'read') == files_read('leaf middle root') * 4 + 'end'
+    assert task_output(agent, 'read') == files_read('leaf middle root') * 5 + 'end'
 
 
 def test_member_metadata_is_kept():
