@@ -660,6 +660,15 @@ static bool alloc_runs_steadily(const struct nm_alloc *alloc,
     return has_running;
 }
 
+/* Returns true if the service of `task`, or of the group, waits for no task. */
+static bool service_is_due(const struct nm_alloc *alloc, const struct nm_task *task,
+                           const struct nm_service *service)
+{
+    const char *owner = task ? task->name : service->task_name;
+
+    return nm_empty(owner) || task_runs_steadily(alloc, owner);
+}
+
 /* Returns the name of a service of `task`, or of the group, that has no instance. */
 static const char *services_find_unregistered(const struct store *store,
                                               const struct nm_alloc *alloc,
@@ -668,10 +677,9 @@ static const char *services_find_unregistered(const struct store *store,
 {
     for (uint32_t i = 0; i < services->n; i++) {
         const struct nm_service *service = services->v[i];
-        const char *owner = task ? task->name : service->task_name;
 
         if (nm_streq(service->provider, "nomad") &&
-            (nm_empty(owner) || task_runs_steadily(alloc, owner)) &&
+            service_is_due(alloc, task, service) &&
             !health_instance_exists(store, alloc, task, service))
             return service->name;
     }
@@ -694,6 +702,49 @@ static const char *alloc_find_unregistered(const struct store *store,
         name = services_find_unregistered(store, alloc, task, &task->services);
     }
     return name && alloc_runs_steadily(alloc, group) ? name : NULL;
+}
+
+/* Counts the instances that the services of `task`, or of the group, account for. Those
+ * of a group can outlast the task that they name. */
+static int64_t services_count_instances(const struct store *store,
+                                        const struct nm_alloc *alloc,
+                                        const struct nm_task *task,
+                                        const nm_list *services)
+{
+    int64_t count = 0;
+
+    for (uint32_t i = 0; i < services->n; i++) {
+        const struct nm_service *service = services->v[i];
+
+        count += nm_streq(service->provider, "nomad") &&
+                 (service_is_due(alloc, task, service) ||
+                  (!task && health_instance_exists(store, alloc, NULL, service)));
+    }
+    return count;
+}
+
+/* Returns true if the allocation has fewer instances than services. The search by name
+ * misses this if one instance matches several names with variables. */
+static bool alloc_lacks_instance(const struct store *store, const struct nm_alloc *alloc)
+{
+    const struct nm_task_group *group = sched_group(alloc->job, alloc->task_group);
+    struct store_iter instances;
+    int64_t count;
+
+    if (!group || sched_alloc_terminal(alloc))
+        return false;
+    count = services_count_instances(store, alloc, NULL, &group->services);
+    for (uint32_t i = 0; i < group->tasks.n; i++) {
+        const struct nm_task *task = group->tasks.v[i];
+
+        count += services_count_instances(store, alloc, task, &task->services);
+    }
+    if (count < 2)
+        return false;
+    instances = store_services_by_alloc(store, alloc->id);
+    while (count > 0 && alloc_next_instance(alloc, &instances))
+        count--;
+    return count > 0 && alloc_runs_steadily(alloc, group);
 }
 
 /* Returns true if the task is neither a main task, nor a proxy, nor in a service. */
@@ -761,16 +812,14 @@ static struct health_verdict alloc_judge_start(struct health_tally *tally,
     return VERDICT(tally, PROGRESSING, STARTING_FORMAT, alloc->task_group);
 }
 
-/* Judges an allocation that runs without its instance of the service `name`. */
+/* Judges an allocation that lacks an instance. Returns `fault` after a grace period. */
 static struct health_verdict alloc_judge_unregistered(struct health_tally *tally,
                                                       const struct nm_alloc *alloc,
-                                                      const char *name)
+                                                      struct health_verdict fault)
 {
     const struct nm_job_health *last = job_find_last_health(tally->store, tally->job);
     const struct nm_task_group *group = sched_group(alloc->job, alloc->task_group);
     int64_t age_ns = tally->now_ns - NM_MAX(alloc->modify_time, tally->removal_ns);
-    struct health_verdict fault =
-        VERDICT(tally, DOWN, "Service \"%.100s\" is not registered", name);
 
     /* Nomad's client reports a restart only after this time without the services. */
     if (sched_node_client(store_node(tally->store, alloc->node_id)) == SCHED_CLIENT_NOMAD)
@@ -812,7 +861,17 @@ static struct health_verdict alloc_judge(struct health_tally *tally,
         return alloc_judge_start(tally, alloc);
     service = alloc_find_unregistered(tally->store, alloc);
     if (service)
-        return alloc_judge_unregistered(tally, alloc, service);
+        return alloc_judge_unregistered(
+            tally, alloc,
+            VERDICT(tally, DOWN, "Service \"%.100s\" is not registered", service));
+    /* The allocation can still serve all names, if their variables have equal values. */
+    if (alloc_lacks_instance(tally->store, alloc))
+        return alloc_judge_unregistered(
+            tally, alloc,
+            VERDICT(tally, DEGRADED,
+                    "A service of group \"%.100s\" is not registered, or has the name "
+                    "and port of another one",
+                    alloc->task_group));
     failure = alloc_describe_recent_failure(tally, alloc);
     if (failure && (!tasks.reason || alloc_serves(tally, alloc)))
         return (struct health_verdict){ DEGRADED, failure };

@@ -282,6 +282,16 @@ def test_deleted_registration_is_a_fault():
     check_equal(len(agent.get('/v1/service/a')), 1)
 
 
+def test_deletion_counts_if_names_differ_only_in_variables():
+    agent = Agent().start()
+    services = ''.join('service {\n name = "api-${NOMAD_%s_NAME}"\n provider = "nomad"\n}\n' % part for part in ('JOB', 'GROUP'))
+    text = JOB % dict(name='a', node=agent.name, service='', script='exec sleep 900')
+    agent.cli('job', 'run', '-detach', '-', stdin=text.replace('task "t" {', services + 'task "t" {'))
+    health_wait(agent, 'a', 'healthy')
+    agent.cli('service', 'delete', 'api-g', agent.get('/v1/service/api-g')[0]['ID'])
+    health_wait(agent, 'a', 'degraded', 'A service of group "g" is not registered')
+
+
 def test_stopped_job_is_not_healthy_in_top():
     agent = Agent().start()
     text = JOB % dict(name='web', node=agent.name, service='', script='exec sleep 900')
