@@ -775,6 +775,9 @@ static bool registration_awaits_proxy(const struct services_registration *regist
     for (size_t i = 0; i < alloc->tasks_n; i++) {
         const struct task_runner *task = alloc->tasks[i];
 
+        /* The restarts of a helper must not prolong the wait. */
+        if (task->task->lifecycle && nm_empty(task->task->kind))
+            continue;
         if ((!nm_empty(task->task->kind) && task->st != TASK_RUNNING) ||
             env_now(alloc->client->env) - task->started_ns < PROXY_GRACE_NS)
             return true;

@@ -201,6 +201,31 @@ def test_health_follows_the_proxy():
     agent.close()
 
 
+@pytest.mark.full
+def test_crashing_helper_hides_no_failing_proxy():
+    consul, agent = checker_start()
+    helper = '''task "helper" {
+      driver = "raw_exec"
+      lifecycle {
+        hook    = "poststart"
+        sidecar = true
+      }
+      restart {
+        attempts = 100
+        delay    = "2s"
+      }
+      config {
+        command = "/bin/false"
+      }
+    }
+    task "web" {'''
+    agent.cli('job', 'run', '-detach', '-', stdin='job "mesh" {%s}' % WEB.replace('task "web" {', helper))
+    agent.until(lambda: any((alloc['TaskStates'] or {}).get('helper', {}).get('Restarts', 0) > 2 for alloc in agent.allocs('mesh')), 'the crash loop')
+    check_equal(consul.call('GET', 'health/connect/web?passing'), [])
+    agent.until(lambda: check_equal(agent.get('/v1/jobs/health')[0]['State'], 'down') or True, 'the outage')
+    agent.close()
+
+
 def test_restarts():
     """After a restart of the agent, proxies reach Consul again, and the services stay registered."""
     consul, agent = checker_start()
