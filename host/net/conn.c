@@ -46,6 +46,9 @@
 /* The socket of a task checks this often whether it can accept again: no event reports a
  * free descriptor or the end of a relay. */
 #define ACCEPT_RETRY_NS (10 * NM_MILLISECOND)
+/* At its limit, the socket retries before it starts to refuse: a new connection can
+ * arrive before a relay has reported that the task closed an earlier one. */
+#define ACCEPT_RETRIES_MAX 50
 
 struct net_conn {
     union stream u;
@@ -84,6 +87,7 @@ struct net_listener {
     size_t connection_count;
     int fd;
     int accepted_fd; /* a connection that has no relay yet, or -1 */
+    int retry_count; /* since the last admitted connection */
     struct nm_timer retry_timer;
 };
 
@@ -800,11 +804,16 @@ static bool listener_accept_task(struct net_listener *listener)
     /* A connection and its relay are counted separately, because either can end first. */
     if (limit_admits_task(listener->connection_count, loop->task_connection_count))
         fd = net_task_relay(listener->share, listener->accepted_fd);
+    if (fd < 0 && listener->retry_count < ACCEPT_RETRIES_MAX) {
+        listener->retry_count++;
+        return false;
+    }
     if (fd < 0 && net_task_refuse(listener->share, listener->accepted_fd) < 0)
         return false;
     listener->accepted_fd = -1;
     if (fd < 0)
         return true;
+    listener->retry_count = 0;
     conn = net_open_fd(loop, fd);
     conn->counted_by = listener;
     listener->connection_count++;

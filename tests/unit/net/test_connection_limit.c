@@ -166,6 +166,34 @@ static void connections_of_tasks_are_limited(void **state)
     assert_int_equal(setrlimit(RLIMIT_NOFILE, &original), 0);
 }
 
+static void closed_connections_cause_no_refusal(void **state)
+{
+    struct net_loop *loop = net_loop_new();
+    struct rlimit original, lowered;
+    struct task_socket task;
+    int held[TASKS_SHARE];
+
+    (void)state;
+    assert_int_equal(getrlimit(RLIMIT_NOFILE, &original), 0);
+    lowered = (struct rlimit){ FILES_MAX, original.rlim_max };
+    assert_int_equal(setrlimit(RLIMIT_NOFILE, &lowered), 0);
+    socket_open(loop, &task);
+    for (size_t i = 0; i < NM_COUNT(held); i++)
+        assert_true((held[i] = socket_connect(loop, &task)) >= 0);
+    for (size_t i = 0; i < NM_COUNT(held); i++) {
+        close(held[i]);
+        assert_true((held[i] = socket_connect(loop, &task)) >= 0);
+    }
+    for (size_t i = 0; i < NM_COUNT(held); i++)
+        close(held[i]);
+    while (task.open_count)
+        net_loop_run_once(loop);
+    net_listener_free(task.listener);
+    relays_wait_for_end(loop);
+    net_loop_free(loop);
+    assert_int_equal(setrlimit(RLIMIT_NOFILE, &original), 0);
+}
+
 /* Sends a TCP socket whose release blocks until the caller closes the result. */
 static int socket_attack(int taken_connection)
 {
@@ -207,7 +235,9 @@ static void sent_descriptors_do_not_block_the_loop(void **state)
     /* The first connections are read, one is refused, and the last are never accepted. */
     for (size_t i = 0; i < NM_COUNT(peers); i++) {
         peers[i] = socket_attack(socket_dial(&hostile));
-        loop_step(loop);
+        do
+            loop_step(loop);
+        while (i == TASKS_SHARE && threads_count() < TASKS_SHARE + 2);
     }
     assert_in_range(threads_count(), TASKS_SHARE + 2, TASKS_SHARE + 3);
     net_listener_free(hostile.listener);
@@ -292,6 +322,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(connections_of_tasks_are_limited),
+        cmocka_unit_test(closed_connections_cause_no_refusal),
         cmocka_unit_test(sent_descriptors_do_not_block_the_loop),
         cmocka_unit_test(answer_of_a_task_does_not_block_the_loop),
         cmocka_unit_test(loopback_addresses_share_a_limit),
