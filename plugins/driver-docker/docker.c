@@ -362,8 +362,9 @@ static void stop_signal(struct nomad_task *task, char *out, size_t size)
     struct http_answer answer;
     const char *own = "";
 
-    if (engine_request(task, task->instance, "GET", NULL, &answer, "/containers/%s/json",
-                       st->container_id) == 0 &&
+    if (engine_request_limited(task, task->instance,
+                               ENGINE_WITHIN("GET", ENGINE_BRIEF_NS), NULL, &answer,
+                               "/containers/%s/json", st->container_id) == 0 &&
         answer.status < 300)
         own = json_text(json_object_get(answer.json, "Config"), "StopSignal");
     snprintf(out, size, "%s", *own ? own : "SIGTERM");
@@ -380,7 +381,7 @@ static int docker_stop(struct nomad_task *task, nomad_duration timeout,
         return 0;
     if (!signal || !*signal)
         signal = task->kill_signal;
-    if (timeout.ns > 0 && !*signal)
+    if (timeout.ns > 0 && !*signal && !container->box.is_killed)
         stop_signal(task, own, sizeof own);
     return box_stop(&container->box, timeout.ns, *signal ? signal : own);
 }

@@ -750,8 +750,9 @@ int docker_recover(struct nomad_task *task)
         return recover_start(task);
     /* If the engine is down, the waiter thread waits for it. Only a response of the
      * engine can mark the task as exited. */
-    r = engine_request(task, task->instance, "GET", NULL, &answer, "/containers/%s/json",
-                       st->container_id);
+    r = engine_request_limited(task, task->instance,
+                               ENGINE_WITHIN("GET", ENGINE_BRIEF_NS), NULL, &answer,
+                               "/containers/%s/json", st->container_id);
     if (r == 0 && answer_is_not_found(&answer)) {
         answer_done(&answer);
         return nomad_fail(task, -EIDRM, "the container no longer exists");

@@ -39,9 +39,9 @@ int docker_stats(struct nomad_task *task, struct nomad_stats *st)
     struct timespec ts;
     const json_t *cpu, *usage, *throttled;
     struct http_answer answer;
-    int r =
-        engine_request(task, task->instance, "GET", NULL, &answer,
-                       "/containers/%s/stats?stream=0&one-shot=1", state->container_id);
+    int r = engine_request_limited(
+        task, task->instance, ENGINE_UNTIL_STOP("GET", task), NULL, &answer,
+        "/containers/%s/stats?stream=0&one-shot=1", state->container_id);
 
     if (r < 0)
         return r;

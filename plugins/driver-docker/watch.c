@@ -6,8 +6,8 @@
  * of dockerd with live-restore the containers still run; otherwise they have ended, and
  * the engine reports how. For some containers, the restarted engine has lost the exit
  * status and reports the code 255. Therefore the container's supervisor reports the exit,
- * too (shim.h). The driver gives up on the task if the engine stays down for longer than
- * GRACE. */
+ * too (shim.h). If the engine stays down for longer than GRACE_S, the driver kills the
+ * container. It reports the end only if the container cannot run any more. */
 #include <time.h>
 #include <unistd.h>
 
@@ -80,8 +80,7 @@ static enum outcome container_inspect(struct docker_container *container)
     struct http_answer answer;
     enum outcome outcome;
 
-    if (engine_request(container->box.task, container->box.task->instance, "GET", NULL,
-                       &answer, "/containers/%s/json", container->box.id) < 0)
+    if (box_inspect(&container->box, &answer) < 0)
         return NO_ENGINE;
     if (answer_is_not_found(&answer))
         outcome = GONE;
@@ -269,6 +268,11 @@ static bool engine_wait(struct docker_container *container, int64_t *lost_at)
         container->box.task->host->changed(container->box.task->instance);
     }
     if (watch_now_ns() - *lost_at > GRACE_S * SECOND_NS) {
+        *lost_at = watch_now_ns();
+        if (!container->reported && !container->box.machine_restarted &&
+            !shim_has_exited(container->shim, 0, &container->told_code) &&
+            !box_kill_processes(&container->box))
+            return true;
         container->box.exit.code = -1;
         box_report(&container->box,
                    "the Docker Engine stopped responding and did not come back in time");

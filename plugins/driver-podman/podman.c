@@ -183,8 +183,7 @@ static enum outcome container_inspect(struct engine_container *container)
     enum outcome outcome = AWAY;
     struct http_answer answer;
 
-    if (engine_request(container->task, container->task->instance, "GET", NULL, &answer,
-                       "/containers/%s/json", container->id) < 0)
+    if (box_inspect(container, &answer) < 0)
         return AWAY;
     if (answer_is_not_found(&answer)) {
         outcome = GONE;
@@ -274,7 +273,7 @@ static void *container_wait_exit(void *arg)
                                           : NULL);
             break;
         }
-        if (outcome == AWAY && !logged)
+        if (outcome == AWAY && !logged && !box_is_closing(container))
             container->task->host->driver->event(
                 container->task, "Podman does not respond; the driver waits "
                                  "for it");
@@ -578,8 +577,9 @@ static int podman_recover(struct nomad_task *task)
 
     if (!st->container_id || !*st->container_id)
         return recover_start(task);
-    gone = engine_request(task, task->instance, "GET", NULL, &answer,
-                          "/containers/%s/json", st->container_id) == 0 &&
+    gone = engine_request_limited(task, task->instance,
+                                  ENGINE_WITHIN("GET", ENGINE_BRIEF_NS), NULL, &answer,
+                                  "/containers/%s/json", st->container_id) == 0 &&
            answer_is_not_found(&answer);
     answer_done(&answer);
     if (gone)
@@ -620,9 +620,9 @@ static int podman_stats(struct nomad_task *task, struct nomad_stats *st)
     const json_t *s;
     struct timespec now;
     struct http_answer answer;
-    int r = engine_request(task, task->instance, "GET", NULL, &answer,
-                           "/containers/stats?stream=false&containers=%s",
-                           state->container_id);
+    int r = engine_request_limited(
+        task, task->instance, ENGINE_UNTIL_STOP("GET", task), NULL, &answer,
+        "/containers/stats?stream=false&containers=%s", state->container_id);
 
     s = json_array_get(json_object_get(answer.json, "Stats"), 0);
     if (r == 0 && !s)

@@ -490,13 +490,14 @@ void task_action_cancel_start(struct task_runner *task)
 }
 
 /* Returns true if the client must repeat a failed stop without a limit. It cannot kill a
- * task on another machine, which would then run beside its successor. */
+ * container or a task on another machine, which would then run beside its successor. */
 static bool task_stop_needs_driver(const struct task_runner *task)
 {
     const struct plugin *driver = task_driver(task);
 
     return task->run->err.code && driver &&
-           plugin_driver_flags(driver) & NOMAD_RUNS_ELSEWHERE;
+           (plugin_driver_flags(driver) & NOMAD_RUNS_ELSEWHERE ||
+            plugin_driver_isolation(driver) == NOMAD_FS_IMAGE);
 }
 
 static void task_on_stop_answer(const struct nm_error *error, void *arg)
@@ -513,6 +514,7 @@ static void task_on_stop_answer(const struct nm_error *error, void *arg)
             task_driver_event("The driver cannot stop the task; the agent retries", task);
         task_set_timer(task, wait);
     } else if (task->st == TASK_STOPPING) {
+        task->run->err = (struct nm_error){ 0 };
         task_set_timer(task, EXIT_TIMEOUT);
     }
     alloc_runner_unref(alloc);

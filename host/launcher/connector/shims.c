@@ -25,11 +25,12 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "launcher/connector/containers.h"
 #include "launcher/serve.h"
 #include "model/model.h"
 
 #define ENGINE_GROUP "docker"
-#define ID_MAX 64
+#define ID_MAX CONTAINER_ID_LENGTH
 #define PROC_FILE_MAX 65536
 
 struct launcher_shim {
@@ -99,10 +100,12 @@ static bool process_is_trusted(pid_t pid, int process)
            fstatat(process, "ns/user", &theirs, 0) == 0 && ours.st_ino == theirs.st_ino;
 }
 
-/* Opens /proc/PID if the process is a supervisor, and stores the ID of its container.
- * Returns -ESRCH for any other process. */
-static int shim_open_process(pid_t pid, char ret_container[static ID_MAX + 1])
+/* Opens /proc/PID if the process is trusted and runs `program`, and stores the value of
+ * its option. Returns -ESRCH for any other process. */
+static int process_open(pid_t pid, const char *program, const char *option,
+                        char *ret_value, size_t value_size)
 {
+    size_t skip = strlen(option) + 1;
     char path[32], line[4096];
     ssize_t size;
     int process;
@@ -110,14 +113,48 @@ static int shim_open_process(pid_t pid, char ret_container[static ID_MAX + 1])
     snprintf(path, sizeof path, "/proc/%d", (int)pid);
     process = folder_open(AT_FDCWD, path);
     size = file_read(process, "cmdline", line, sizeof line);
-    if (size > 0 && strstr(line, "containerd-shim") && process_is_trusted(pid, process))
-        for (const char *word = line; word + 4 < line + size; word += strlen(word) + 1)
-            if (nm_streq(word, "-id")) {
-                snprintf(ret_container, ID_MAX + 1, "%.*s", ID_MAX, word + 4);
+    if (size > 0 && strstr(line, program) && process_is_trusted(pid, process))
+        for (const char *word = line; word + skip < line + size; word += strlen(word) + 1)
+            if (nm_streq(word, option)) {
+                snprintf(ret_value, value_size, "%.*s", (int)value_size - 1, word + skip);
                 return process;
             }
     nm_closep(&process);
     return -ESRCH;
+}
+
+static int shim_open_process(pid_t pid, char ret_container[static ID_MAX + 1])
+{
+    return process_open(pid, "containerd-shim", "-id", ret_container, ID_MAX + 1);
+}
+
+/* Podman's supervisor is "conmon -b .../ID/userdata". */
+static int process_open_bundle(pid_t pid, const char *id)
+{
+    char value[PATH_MAX];
+    _cleanup_close_ int process = shim_open_process(pid, value);
+    _cleanup_free_ char *path = NULL;
+
+    if (process >= 0)
+        return nm_streq(value, id) ? folder_open(process, "cwd") : -ESRCH;
+    process = process_open(pid, "conmon", "-b", value, sizeof value);
+    if (process < 0 || !strstr(value, id))
+        return -ESRCH;
+    path = nm_asprintf("root/%s", value);
+    return folder_open(process, path);
+}
+
+int container_open_bundle(const char *id)
+{
+    DIR *processes = opendir("/proc");
+    int bundle = -ESRCH;
+
+    if (!processes)
+        return -errno;
+    for (struct dirent *entry; bundle < 0 && (entry = readdir(processes));)
+        bundle = process_open_bundle((pid_t)atoi(entry->d_name), id);
+    closedir(processes);
+    return bundle;
 }
 
 static void search_run(struct shim_search *search)

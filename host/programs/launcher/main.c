@@ -31,6 +31,7 @@
 #include "base/crypto/guard.h"
 #include "base/crypto/secret.h"
 #include "base/descriptors.h"
+#include "launcher/connector/containers.h"
 #include "launcher/network/firewall.h"
 #include "launcher/serve.h"
 
@@ -763,10 +764,10 @@ static int serve_mount_data_dirs(struct launcher_state *launcher, struct nm_aren
     return code < 0;
 }
 
-/* Implements --connect-task, or --connect-shims if `path` is NULL. Returns the exit
- * status. */
+/* Implements --connect-task for `path`, --kill-container for `container`, or else
+ * --connect-shims. Returns the exit status. */
 static int serve_as_connector(struct launcher_state *launcher, struct nm_arena *arena,
-                              const char *path)
+                              const char *path, const char *container)
 {
     struct nm_error error = { 0 };
     int code;
@@ -777,6 +778,8 @@ static int serve_as_connector(struct launcher_state *launcher, struct nm_arena *
     code = serve_apply_policy(launcher, arena, &error);
     if (code == 0 && path)
         code = connector_connect_task(launcher, path, &error);
+    else if (code == 0 && container)
+        code = container_kill(container, &error);
     else if (code == 0)
         code = connector_serve_shims(launcher, &error);
     if (code < 0)
@@ -805,9 +808,11 @@ int main(int argc, char **argv)
     if (argc == 2 && nm_streq(argv[1], "--mount-data-dirs"))
         return serve_mount_data_dirs(&launcher, arena);
     if (has_socket && argc == 2 && nm_streq(argv[1], "--connect-shims"))
-        return serve_as_connector(&launcher, arena, NULL);
+        return serve_as_connector(&launcher, arena, NULL, NULL);
     if (has_socket && argc == 3 && nm_streq(argv[1], "--connect-task"))
-        return serve_as_connector(&launcher, arena, argv[2]);
+        return serve_as_connector(&launcher, arena, argv[2], NULL);
+    if (argc == 3 && nm_streq(argv[1], "--kill-container"))
+        return serve_as_connector(&launcher, arena, NULL, argv[2]);
     if (!has_socket || argc != 4 + has_tasks) {
         fprintf(stderr, "nomad-launcher can be started only by the nomad agent.\n");
         return 2;

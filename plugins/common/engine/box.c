@@ -12,6 +12,7 @@
 
 #include "common/engine/engine.h"
 #include "common/engine/frames.h"
+#include "common/task/connector.h"
 
 #define SAVE_S 5
 #define STOP_GRACE_NS 10000000000 /* time to wait for the exit after SIGKILL */
@@ -21,6 +22,9 @@
 #define RETRY_NS 500000000
 /* Retries after which a missing process is assumed to be in another PID namespace. */
 #define PROCESS_MISSES_MAX 10
+#define ENGINE_KILL_NS 3000000000 /* time for the engine before the launcher kills */
+/* An engine that restarts gets this many further stops to deliver the task's signal. */
+#define REFUSED_STOPS_MAX 3
 #define FRAME_MAX (1 << 20)
 #define RESERVE_MAX (1 << 18)
 
@@ -83,14 +87,27 @@ static bool process_exists(pid_t pid)
     return kill(pid, 0) == 0 || errno != ESRCH;
 }
 
+static int box_poll_closing(void *container)
+{
+    return box_is_closing(container);
+}
+
+int box_inspect(struct engine_container *container, struct http_answer *ret)
+{
+    struct nomad_http_request request = { .method = "GET",
+                                          .poll = box_poll_closing,
+                                          .ref = container };
+
+    return engine_request_limited(container->task, container->task->instance, request,
+                                  NULL, ret, "/containers/%s/json", container->id);
+}
+
 pid_t box_find_process(struct engine_container *container)
 {
-    struct nomad_task *task = container->task;
     struct http_answer answer;
     pid_t pid;
 
-    if (engine_request(task, task->instance, "GET", NULL, &answer, "/containers/%s/json",
-                       container->id) < 0)
+    if (box_inspect(container, &answer) < 0)
         return 0;
     pid = (pid_t)json_int(json_object_get(answer.json, "State"), "Pid");
     answer_done(&answer);
@@ -135,12 +152,14 @@ void box_report_removed(struct engine_container *container)
 }
 
 /* ---- stopping ---------------------------------------------------------------------- */
-int box_kill(struct engine_container *container, const char *signal)
+static int box_send_signal(struct engine_container *container, const char *signal,
+                           struct nomad_http_request request)
 {
     struct nomad_task *task = container->task;
     struct http_answer answer;
-    int r = engine_request(task, task->instance, "POST", NULL, &answer,
-                           "/containers/%s/kill?signal=%s", container->id, signal);
+    int r =
+        engine_request_limited(task, task->instance, request, NULL, &answer,
+                               "/containers/%s/kill?signal=%s", container->id, signal);
 
     if (r == 0 && answer.status >= 300 && answer.status != 404 && answer.status != 409)
         r = nomad_fail(task, -EIO, "failed to signal the container: %s", answer.message);
@@ -148,15 +167,38 @@ int box_kill(struct engine_container *container, const char *signal)
     return r;
 }
 
+int box_kill(struct engine_container *container, const char *signal)
+{
+    return box_send_signal(container, signal, ENGINE_UNTIL_STOP("POST", container->task));
+}
+
+bool box_kill_processes(struct engine_container *container)
+{
+    if (!container->is_killed &&
+        connector_wait(connector_start("--kill-container", container->id, -1)))
+        container->is_killed = true;
+    return container->is_killed;
+}
+
+/* All waits besides `timeout_ns` must fit into the minute that the host adds to it. */
 int box_stop(struct engine_container *container, int64_t timeout_ns, const char *signal)
 {
+    bool can_force = true;
     int r;
 
-    if (timeout_ns > 0 && box_kill(container, signal) == 0 &&
-        box_wait(container, timeout_ns))
+    if (container->is_killed)
         return 0;
-    r = box_kill(container, "SIGKILL");
-    if (box_wait(container, STOP_GRACE_NS))
+    if (timeout_ns > 0) {
+        r = box_send_signal(container, signal, ENGINE_WITHIN("POST", ENGINE_BRIEF_NS));
+        if (r < 0 && r != -ETIMEDOUT)
+            can_force = container->refused_stops++ >= REFUSED_STOPS_MAX;
+        else if (box_wait(container, timeout_ns))
+            return 0;
+    }
+    r = box_send_signal(container, "SIGKILL", ENGINE_WITHIN("POST", ENGINE_KILL_NS));
+    if (!box_wait(container, r == 0 ? ENGINE_KILL_NS : 0) && can_force)
+        (void)box_kill_processes(container);
+    if (box_wait(container, STOP_GRACE_NS) || container->is_killed)
         return 0;
     return r < 0 ? r
                  : nomad_fail(container->task, -ETIMEDOUT,

@@ -12,11 +12,10 @@
 #define UNKNOWN "?"
 
 static struct {
-    /* moving: keeps updates in order, so that the latest one is applied last */
-    pthread_mutex_t lock, moving;
+    pthread_mutex_t lock;
     struct engine_container *first;
     char shared[ENGINE_CPUS]; /* "": all processors */
-} all = { .lock = PTHREAD_MUTEX_INITIALIZER, .moving = PTHREAD_MUTEX_INITIALIZER };
+} all = { .lock = PTHREAD_MUTEX_INITIALIZER };
 
 /* Processors of the container that this thread is creating. */
 static _Thread_local char given[ENGINE_CPUS] = UNKNOWN;
@@ -53,7 +52,8 @@ static bool container_uses_cores(struct nomad_instance *in, const char *id,
     bool exists = false;
     FILE *file = NULL;
 
-    if (engine_request(in, in, "GET", NULL, &answer, "/containers/%s/json", id) == 0 &&
+    if (engine_request_limited(in, in, ENGINE_WITHIN("GET", ENGINE_BRIEF_NS), NULL,
+                               &answer, "/containers/%s/json", id) == 0 &&
         answer.status < 300) {
         int64_t pid = json_int(json_object_get(answer.json, "State"), "Pid");
 
@@ -85,7 +85,8 @@ static void container_set_cores(struct nomad_instance *in, const char *id,
     if (look && container_uses_cores(in, id, shared))
         return;
     body = engine_cpus(shared);
-    r = engine_request(in, in, "POST", body, &answer, "/containers/%s/update", id);
+    r = engine_request_limited(in, in, ENGINE_WITHIN("POST", ENGINE_BRIEF_NS), body,
+                               &answer, "/containers/%s/update", id);
     if (r == 0 && answer.status >= 300 && answer.status != 404)
         nomad_warn(in, "cannot restrict container %.12s to its processors: %s", id,
                    answer.message);
@@ -96,7 +97,7 @@ static void container_set_cores(struct nomad_instance *in, const char *id,
 /* Finds a container of this instance whose processors are outdated, and marks it as
  * updated. Returns false if there is none. */
 static bool cores_next_outdated(struct nomad_instance *in, char id[80],
-                                char shared[ENGINE_CPUS], bool *ret_unknown)
+                                char shared[ENGINE_CPUS])
 {
     struct engine_container *container;
 
@@ -106,7 +107,6 @@ static bool cores_next_outdated(struct nomad_instance *in, char id[80],
             strcmp(container->cpus, all.shared))
             break;
     if (container) {
-        *ret_unknown = !strcmp(container->cpus, UNKNOWN);
         memcpy(container->cpus, all.shared, sizeof container->cpus);
         memcpy(shared, all.shared, sizeof all.shared);
         memcpy(id, container->id, sizeof container->id);
@@ -115,34 +115,37 @@ static bool cores_next_outdated(struct nomad_instance *in, char id[80],
     return container != NULL;
 }
 
-static void cores_update_all(struct nomad_instance *in)
-{
-    char id[80], shared[ENGINE_CPUS];
-    bool unknown;
-
-    pthread_mutex_lock(&all.moving);
-    while (cores_next_outdated(in, id, shared, &unknown))
-        container_set_cores(in, id, shared, unknown);
-    pthread_mutex_unlock(&all.moving);
-}
-
+/* The host makes one such call at a time, so the latest update is applied last. */
 void engine_cores(struct nomad_instance *in, const char *shared)
 {
+    char id[80], cpus[ENGINE_CPUS];
+
     pthread_mutex_lock(&all.lock);
     snprintf(all.shared, sizeof all.shared, "%s", shared);
     pthread_mutex_unlock(&all.lock);
-    cores_update_all(in);
+    while (cores_next_outdated(in, id, cpus))
+        container_set_cores(in, id, cpus, false);
 }
 
+/* Updates the container before it joins the list, so that no start waits for a request
+ * about another container. */
 void cores_add_box(struct engine_container *container)
 {
-    pthread_mutex_lock(&all.lock);
     memcpy(container->cpus, given, sizeof container->cpus);
     strcpy(given, UNKNOWN);
+    pthread_mutex_lock(&all.lock);
+    while (!container->pinned && strcmp(container->cpus, all.shared)) {
+        bool is_unknown = !strcmp(container->cpus, UNKNOWN);
+
+        memcpy(container->cpus, all.shared, sizeof container->cpus);
+        pthread_mutex_unlock(&all.lock);
+        container_set_cores(container->task->instance, container->id, container->cpus,
+                            is_unknown);
+        pthread_mutex_lock(&all.lock);
+    }
     container->next = all.first;
     all.first = container;
     pthread_mutex_unlock(&all.lock);
-    cores_update_all(container->task->instance);
 }
 
 void cores_remove_box(struct engine_container *container)

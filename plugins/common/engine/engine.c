@@ -6,7 +6,6 @@
 
 #include "common/text/json_lossy.h"
 
-#define API_TIMEOUT_S 60
 #define CPU_PERIOD_MAX_US 1000000
 /* Arguments and variables get a quarter of the stack, within these stack sizes. */
 #define STACK_BYTES_MIN (512 << 10)
@@ -91,26 +90,24 @@ int engine_request_raw(const void *ref, struct nomad_instance *in,
     return r;
 }
 
-int engine_request(const void *ref, struct nomad_instance *in, const char *method,
-                   json_t *body, struct http_answer *ret, const char *fmt, ...)
+static int engine_exchange(const void *ref, struct nomad_instance *in,
+                           struct nomad_http_request rq, json_t *body,
+                           struct http_answer *ret, const char *fmt, va_list ap)
 {
     static const char *keys[] = { "Content-Type" }, *values[] = { "application/json" };
-    struct nomad_http_request rq = { .method = method,
-                                     .timeout = { API_TIMEOUT_S * 1000000000LL } };
     struct nomad_http_response rs = { 0 };
     char *text = body ? json_dumps(body, JSON_COMPACT) : NULL;
-    va_list ap;
     int r;
 
+    if (!rq.timeout.ns)
+        rq.timeout.ns = ENGINE_TIMEOUT_NS;
     *ret = (struct http_answer){ 0 };
     if (text) {
         rq.body = text;
         rq.body_n = strlen(text);
         rq.headers = (nomad_map){ 1, keys, values };
     }
-    va_start(ap, fmt);
     r = engine_send_format(ref, in, &rq, &rs, fmt, ap);
-    va_end(ap);
     free(text);
     if (r < 0)
         return r;
@@ -121,6 +118,32 @@ int engine_request(const void *ref, struct nomad_instance *in, const char *metho
         ret->json = json_parse_lossy(rs.body, rs.body_n);
     in->host->http_free(&rs);
     return 0;
+}
+
+int engine_request(const void *ref, struct nomad_instance *in, const char *method,
+                   json_t *body, struct http_answer *ret, const char *fmt, ...)
+{
+    va_list ap;
+    int r;
+
+    va_start(ap, fmt);
+    r = engine_exchange(ref, in, ENGINE_WITHIN(method, ENGINE_TIMEOUT_NS), body, ret, fmt,
+                        ap);
+    va_end(ap);
+    return r;
+}
+
+int engine_request_limited(const void *ref, struct nomad_instance *in,
+                           struct nomad_http_request rq, json_t *body,
+                           struct http_answer *ret, const char *fmt, ...)
+{
+    va_list ap;
+    int r;
+
+    va_start(ap, fmt);
+    r = engine_exchange(ref, in, rq, body, ret, fmt, ap);
+    va_end(ap);
+    return r;
 }
 
 int engine_poll_task(void *ref)

@@ -48,6 +48,20 @@ int engine_send(const void *ref, struct nomad_instance *in, struct nomad_http_re
 int engine_request(const void *ref, struct nomad_instance *in, const char *method,
                    json_t *body, struct http_answer *ret, const char *fmt, ...)
     __attribute__((format(printf, 6, 7)));
+/* Does the same with the method, `timeout` and `poll` of `rq`. An engine can hang on one
+ * container, and neither a stop nor another task must wait long for such a request. */
+int engine_request_limited(const void *ref, struct nomad_instance *in,
+                           struct nomad_http_request rq, json_t *body,
+                           struct http_answer *ret, const char *fmt, ...)
+    __attribute__((format(printf, 6, 7)));
+#define ENGINE_TIMEOUT_NS 60000000000
+#define ENGINE_BRIEF_NS 10000000000
+/* Values for `rq`: a request with a time limit, and one that the task's stop cancels. */
+#define ENGINE_WITHIN(verb, ns)                                                          \
+    ((struct nomad_http_request){ .method = (verb), .timeout = { ns } })
+#define ENGINE_UNTIL_STOP(verb, task)                                                    \
+    ((struct nomad_http_request){                                                        \
+        .method = (verb), .poll = engine_poll_task, .ref = (task) })
 /* Sends the request `rq` to the path `fmt`. The caller sets the other members of `rq`. */
 int engine_request_raw(const void *ref, struct nomad_instance *in,
                        struct nomad_http_request *rq, struct nomad_http_response *rs,
@@ -184,6 +198,8 @@ struct engine_container {
     pthread_mutex_t lock;
     pthread_cond_t changed;
     bool exited, closing; /* closing: both threads must end */
+    _Atomic bool is_killed; /* box_kill_processes() has succeeded */
+    int refused_stops;      /* number of stops whose signal the engine did not accept */
     struct nomad_exit exit;
     pthread_t waiter, logger;
     bool waiter_on, logger_on;
@@ -212,8 +228,12 @@ bool box_sleep(struct engine_container *container, int64_t ns);
 bool box_wait(struct engine_container *container, int64_t timeout_ns);
 /* Sends a signal. Returns 0 also if the container has already exited. */
 int box_kill(struct engine_container *container, const char *signal);
-/* Sends the signal, and SIGKILL after the timeout. Returns 0 when the container has
- * exited. */
+/* Requests the description of the container. box_close() cancels the request. */
+int box_inspect(struct engine_container *container, struct http_answer *ret);
+/* Kills the container without its engine. Returns true if no process remains. */
+bool box_kill_processes(struct engine_container *container);
+/* Sends the signal, and SIGKILL after the timeout. Returns 0 when the container has no
+ * processes. */
 int box_stop(struct engine_container *container, int64_t timeout_ns, const char *signal);
 /* Returns true if a restart of the machine terminated the container, so that its exit
  * code is not the task's result. container->exit must contain the exit; `state` is the

@@ -618,6 +618,7 @@ int engine_exec(struct nomad_task *task, const char *id, struct nomad_exec_io *i
     };
     struct nomad_http_request rq = { .method = "POST",
                                      .upgrade = true,
+                                     .timeout = { ENGINE_TIMEOUT_NS },
                                      .headers = { 1, keys, values } };
     struct nomad_http_response rs = { 0 };
     char body[64], message[512];

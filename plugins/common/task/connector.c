@@ -41,7 +41,8 @@ pid_t connector_start(const char *option, const char *argument, int connection)
 
     if (!connector_find_program(program) || posix_spawn_file_actions_init(&actions))
         return -1;
-    if (posix_spawn_file_actions_adddup2(&actions, connection, CONNECTOR_FD) ||
+    if ((connection >= 0 &&
+         posix_spawn_file_actions_adddup2(&actions, connection, CONNECTOR_FD)) ||
         posix_spawn(&connector, program, &actions, NULL, (char *const *)(uintptr_t)argv,
                     environment))
         connector = -1;

@@ -8,7 +8,7 @@
 #include <sys/types.h>
 
 /* Starts "nomad-launcher OPTION [ARGUMENT]" with `connection` as its descriptor 3.
- * `argument` can be NULL. Returns the process ID, or -1. */
+ * `argument` can be NULL, and `connection` -1. Returns the process ID, or -1. */
 pid_t connector_start(const char *option, const char *argument, int connection);
 /* Waits for the exit of a connector, and returns true if it has succeeded. Otherwise the
  * connector has written the reason to the plugin's error output. */

@@ -53,6 +53,19 @@ static void stop_on_another_machine_is_never_abandoned(void **state)
     assert_int_equal(fake_stopped, 7);
 }
 
+static void stop_of_container_is_never_abandoned(void **state)
+{
+    struct world *world = *state;
+
+    world_run_task(world);
+    world->client->plugins->driver.isolation = NOMAD_FS_IMAGE;
+    fake_busy_calls = 6;
+    world_speed_up(world, 200);
+    world_set_desired_status(world, ALLOC_1, "stop");
+    UNTIL(world, alloc_has_status(world, ALLOC_1, "complete"));
+    assert_int_equal(fake_stopped, 7);
+}
+
 static void unreachable_local_task_is_started_again(void **state)
 {
     struct world *world = *state;
@@ -80,6 +93,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         WORLD_TEST(task_on_another_machine_is_never_started_twice),
         WORLD_TEST(stop_on_another_machine_is_never_abandoned),
+        WORLD_TEST(stop_of_container_is_never_abandoned),
         WORLD_TEST(unreachable_local_task_is_started_again),
     };
 

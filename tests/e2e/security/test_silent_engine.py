@@ -1,0 +1,66 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A stop ends a container even if its engine does not answer requests about it."""
+import os
+import socket
+import threading
+
+import pytest
+
+from lib import Agent
+from lib.engine import Engine, Newer
+from lib.hostile import job_submit, shell
+from lib.podman import Podman
+from test_connector import connector_start
+
+NAME = 'localhost/busybox:1'
+IMAGE = f'image = "{NAME}"\n network_mode = "none"\n'
+
+
+class Silent(Newer):
+    """Takes the place of an engine's socket, and holds the requests that name `container` until `released` is set."""
+
+    def __init__(self, engine):
+        self.container, self.held, self.released = None, [], threading.Event()
+        self.behind = str(engine.sock.rename(engine.sock.with_name('behind.sock')))
+        self.listener = socket.create_server(str(engine.sock), family=socket.AF_UNIX)
+        engine.sock.chmod(0o666)
+        threading.Thread(target=self.accept_connections, daemon=True).start()
+
+    def serve_connection(self, client):
+        line = client.recv(4096, socket.MSG_PEEK).split(b'\r')[0].decode()
+        if self.container and self.container in line:
+            self.held.append(line)
+            self.released.wait()
+        server = socket.socket(socket.AF_UNIX)
+        if server.connect_ex(self.behind) == 0:
+            threading.Thread(target=self.copy_data, args=(client, server, False), daemon=True).start()
+            self.copy_data(server, client, False)
+
+
+@pytest.mark.parametrize('driver', ['docker', 'podman'])
+def test_stop_needs_no_engine(driver):
+    engine = (Engine() if driver == 'docker' else Podman()).start()
+    engine.create_image(NAME)
+    foreign = engine.run_client('run', '-d', '--network=none', '-v', '/srv:/alloc', NAME, 'sleep', '600').strip()
+    proxy, agent = Silent(engine), Agent().start()
+    job_submit(agent, 'silent', IMAGE + shell('busybox mkfifo /local/alive; exec 3<>/local/alive; echo ready; sleep 600'),
+               driver=driver, kind='service', task='kill_timeout = "1s"\n kill_signal = "SIGTERM"')
+    alloc = agent.wait_for_alloc('silent')['ID']
+    agent.wait_for_log(alloc, 'ready')
+    proxy.container, = set(engine.run_client('ps', '-q', '--no-trunc').split()) - {foreign}
+
+    with open(agent.data / 'alloc' / alloc / 't/local/alive', 'rb', buffering=0) as alive:
+        os.set_blocking(alive.fileno(), False)
+        agent.cli('job', 'stop', '-detach', 'silent')
+        agent.until(lambda: any('/kill' in line for line in proxy.held), 'the signal')
+        job_submit(agent, 'other', IMAGE + shell('echo'), driver=driver)
+        agent.wait_for_alloc('other', 'complete')
+        agent.until(lambda: alive.read(1) == b'', 'the end of the processes')
+    proxy.released.set()
+    agent.wait_for_alloc('silent', 'complete')
+    assert 'did not respond to' not in agent.tail(1000)
+
+    for name in foreign, foreign[:12], '*', '':
+        with socket.socket(socket.AF_UNIX) as unused:
+            assert 'not the container of a task' in connector_start(unused, '--kill-container', name).communicate()[1]
+    assert foreign in engine.run_client('ps', '-q', '--no-trunc')
