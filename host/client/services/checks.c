@@ -32,8 +32,7 @@ struct check_results {
 #define RESOLVED_VALID_NS (10 * NM_SECOND)
 #define RESTART_PROBE_MIN_NS (250 * NM_MILLISECOND)
 #define RESTART_PENDING_NS (8 * NM_SECOND) /* Earlier failures are no fault. */
-#define CATALOG_DELAY_NS (5 * NM_SECOND)   /* until a list has a new result of a catalog \
-                                            */
+#define CATALOG_DELAY_NS (5 * NM_SECOND)   /* until a catalog lists a new result */
 /* After a restart of the agent, a command waits this long for the driver to recover its
  * task. The check polls, because the recovery can end in many ways. */
 #define RECOVERY_WAIT_NS (30 * NM_SECOND)
