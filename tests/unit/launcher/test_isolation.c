@@ -811,9 +811,11 @@ static void command_runs_inside_the_isolation(void **state)
         fail_msg("%s", ev.error);
     ev = task_wait_event(fixture, CONTROL_EXEC_EXIT);
     assert_int_equal(ev.exit.code, 0);
-    for (ssize_t size = 0, got = 1; got > 0; text[size += got] = 0)
-        assert_true((got = read(out[0], text + size, sizeof text - 1 - (size_t)size)) >=
-                    0);
+    for (ssize_t size = 0, got = 1; got > 0; size += got) {
+        got = read(out[0], text + size, sizeof text - 1 - (size_t)size);
+        assert_return_code(got, errno);
+        text[size + got] = 0;
+    }
     assert_string_equal(text, "65534\nsh\nhere\nCapEff:\t0000000008000403\n17\n");
     close(out[0]);
     assert_true(control_stats(fixture->control) > 0);
