@@ -180,6 +180,20 @@ bool box_kill_processes(struct engine_container *container)
     return container->is_killed;
 }
 
+/* Returns false if the engine still refuses the signal at the monotonic `deadline_ns`. */
+static bool box_offer_signal(struct engine_container *container, const char *signal,
+                             int64_t deadline_ns)
+{
+    do {
+        int r =
+            box_send_signal(container, signal, ENGINE_WITHIN("POST", ENGINE_BRIEF_NS));
+
+        if (r == 0 || r == -ETIMEDOUT)
+            return true;
+    } while (box_now_ns() < deadline_ns && !box_wait(container, RETRY_NS));
+    return false;
+}
+
 /* All waits besides `timeout_ns` must fit into the minute that the host adds to it. */
 int box_stop(struct engine_container *container, int64_t timeout_ns, const char *signal)
 {
@@ -189,10 +203,15 @@ int box_stop(struct engine_container *container, int64_t timeout_ns, const char 
     if (container->is_killed)
         return 0;
     if (timeout_ns > 0) {
-        r = box_send_signal(container, signal, ENGINE_WITHIN("POST", ENGINE_BRIEF_NS));
-        if (r < 0 && r != -ETIMEDOUT)
-            can_force = container->refused_stops++ >= REFUSED_STOPS_MAX;
-        else if (box_wait(container, timeout_ns))
+        int64_t deadline_ns = box_now_ns() + timeout_ns;
+
+        if (box_offer_signal(container, signal, 0))
+            (void)box_wait(container, timeout_ns);
+        else if (container->refused_stops++ < REFUSED_STOPS_MAX)
+            can_force = false;
+        else if (box_offer_signal(container, signal, deadline_ns))
+            (void)box_wait(container, deadline_ns - box_now_ns());
+        if (box_wait(container, 0))
             return 0;
     }
     r = box_send_signal(container, "SIGKILL", ENGINE_WITHIN("POST", ENGINE_KILL_NS));
