@@ -346,6 +346,7 @@ int task_driver_options(struct task_runner *task, struct nm_arena *arena,
 {
     const struct nm_alloc *alloc = task->alloc->alloc;
     const struct nm_log_config *log = task->task->log_config;
+    const struct nm_value *config = task->task->config;
     struct client *client = task->alloc->client;
     struct task_env *env = task_runner_env(task, arena);
     int r;
@@ -376,13 +377,18 @@ int task_driver_options(struct task_runner *task, struct nm_arena *arena,
     task_fill_ports(task, arena, &options->ports);
     /* The variables from templates and other hooks are unknown during a recovery. */
     env->keeps_unknown_names = task->st == TASK_RECOVERING;
-    r = task_check_env(task, env, arena, reterr);
+    r = task->st == TASK_RECOVERING ? 0 : task_check_env(task, env, arena, reterr);
     if (r == 0)
         r = task_fill_network(task, env, arena, &options->network, reterr);
-    if (r == 0)
-        r = task_fill_config(task, env, arena, task->task->config, &options->config,
-                             reterr);
-    return r;
+    if (r < 0)
+        return r;
+    r = task_fill_config(task, env, arena, config, &options->config, reterr);
+    if (r == 0 || r == -EAGAIN || task->st != TASK_RECOVERING)
+        return r;
+    /* A variable has another value than at the start, and the task needs its driver. */
+    *reterr = (struct nm_error){ 0 };
+    options->config = config;
+    return plugin_check_config(task->plugin, config, arena, reterr);
 }
 
 int task_prefetch_options(struct task_runner *task, const struct nm_value *config,

@@ -3,7 +3,11 @@
  *
  * [I5] If a task cannot be recovered, parts of it may still run. They are killed before
  * the task starts again. If its driver is missing, the client waits for the driver first.
+ * Only its driver can kill a container, so this wait has no limit.
  */
+#include <fcntl.h>
+#include <sys/stat.h>
+
 #include "client/task/sweep.h"
 #include "client/task/log_sinks.h"
 #include "client/task/task_run.h"
@@ -57,39 +61,57 @@ void task_runner_recover(struct task_runner *task)
         task_action_recover(task);
 }
 
+/* Returns true if an engine has received mount points for the task since the machine has
+ * started (plugin/mount_points.c). This needs no driver. */
+static bool task_may_have_container(const struct task_runner *task)
+{
+    _cleanup_free_ char *path =
+        nm_asprintf("%s/%s" PLUGIN_MOUNTS_SUFFIX "/%s/0", task_client(task)->o.alloc_dir,
+                    task->alloc->id, task->run->driver_id);
+    struct statx status;
+
+    return !task->run->ended &&
+           statx(AT_FDCWD, path, AT_SYMLINK_NOFOLLOW, 0, &status) == 0 &&
+           status.stx_attributes & STATX_ATTR_MOUNT_ROOT;
+}
+
 /* Schedules another attempt, and returns true, if the driver is still starting or is
  * missing: the task may be running, and an upgrade of the driver may be in progress.
- * Returns false if the attempts have taken too long, or if the task must end and its
- * driver is missing. */
+ * For a task that the client can kill, returns false if the attempts have taken too long,
+ * or if the task must end and its driver is missing. */
 static bool task_retry_recovery(struct task_runner *task)
 {
     int64_t now = env_mono(task_client(task)->env), waited;
     bool missing = !task_driver(task) || task->run->err.code == -NM_ENOTFOUND;
     bool elsewhere =
         !missing && (plugin_driver_flags(task_driver(task)) & NOMAD_RUNS_ELSEWHERE);
+    bool needs_driver = elsewhere || task_may_have_container(task);
     _cleanup_free_ char *text = NULL;
 
-    if ((!missing && task->run->err.code != -EAGAIN) || (missing && task->killing))
+    if ((!missing && task->run->err.code != -EAGAIN) ||
+        (missing && task->killing && !needs_driver))
         return false;
     if (!task->seek_since_ns) {
         task->seek_since_ns = now;
         if (missing) {
             text = nm_asprintf(
-                "The task continues without its driver. The agent stops it if the driver "
-                "does not return within 5m: %s",
+                "The task continues without its driver. %s: %s",
+                needs_driver
+                    ? "To stop it, restore the driver or restart the machine"
+                    : "The agent stops it if the driver does not return within 5m",
                 task->run->err.what);
             task_driver_event(text, task);
         }
     }
     waited = now - task->seek_since_ns;
-    if (elsewhere && waited > UNREACHABLE_TIMEOUT && !task->run->seek_reported) {
+    if (needs_driver && waited > UNREACHABLE_TIMEOUT && !task->run->seek_reported) {
         text = nm_asprintf("The driver cannot determine whether the task is still "
                            "running; the agent retries: %s",
                            task->run->err.what);
         task_driver_event(text, task);
         task->run->seek_reported = true;
     }
-    if (!elsewhere && waited > (missing ? DRIVER_TIMEOUT : UNREACHABLE_TIMEOUT))
+    if (!needs_driver && waited > (missing ? DRIVER_TIMEOUT : UNREACHABLE_TIMEOUT))
         return false;
     if (task->handle)
         driver_task_free(nm_take(&task->handle));

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """A stop ends a container even if its engine does not answer requests about it."""
 import os
+import pathlib
 import socket
 import threading
 
@@ -64,3 +65,30 @@ def test_stop_needs_no_engine(driver):
         with socket.socket(socket.AF_UNIX) as unused:
             assert 'not the container of a task' in connector_start(unused, '--kill-container', name).communicate()[1]
     assert foreign in engine.run_client('ps', '-q', '--no-trunc')
+
+
+@pytest.mark.parametrize('driver', ['docker', 'podman'])
+def test_recovery_abandons_no_container(driver):
+    """First the driver is missing. Then the configuration is invalid, because a recovery lacks the variables of templates."""
+    engine = (Engine() if driver == 'docker' else Podman()).start()
+    engine.create_image(NAME)
+    agent = Agent().start()
+    template = 'template {\n data = "FLAG=true"\n env = true\n destination = "local/env"\n}'
+    job_submit(agent, 'kept', IMAGE + 'readonly_rootfs = "${FLAG}"\n' + shell('echo ready; sleep 600'),
+               driver=driver, kind='service', task=f'kill_timeout = "1s"\n env {{ FLAG = "text" }}\n{template}')
+    alloc = agent.wait_for_alloc('kept')['ID']
+    agent.wait_for_log(alloc, 'ready')
+    plugin, = pathlib.Path('/usr').glob(f'lib*/nomad/**/driver-{driver}.so')
+    hidden = plugin.rename(plugin.with_suffix('.hidden'))
+    agent.stop()
+    agent.start()
+    agent.cli('job', 'stop', '-detach', 'kept')
+    agent.until(lambda: 'Killing' in agent.cli('alloc', 'status', alloc), 'the request to stop')
+    agent.stop()
+    agent.start()  # Its first attempt already knows the request.
+    agent.until(lambda: agent.cli('alloc', 'status', alloc).count('without its driver') == 2, 'a further wait')
+    agent.stop()
+    hidden.rename(plugin)
+    agent.start()
+    agent.wait_for_alloc('kept', 'complete')
+    assert not engine.run_client('ps', '-q').strip()
