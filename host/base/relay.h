@@ -17,8 +17,8 @@ enum nm_relay_mode {
 };
 
 /* Starts a thread that copies bytes until each direction has ended, closes both
- * descriptors, and calls `ended`, which may be NULL. The caller must limit the number of
- * relays. After an error (-errno), the caller still owns the descriptors. */
+ * descriptors, and calls `ended` on that thread unless it is NULL. The caller must limit
+ * the number of relays. After an error (-errno), it still owns the descriptors. */
 int nm_relay_start(int task_fd, int own_fd, enum nm_relay_mode mode,
                    void (*ended)(void *arg), void *arg);
 
