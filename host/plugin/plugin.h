@@ -151,6 +151,9 @@ int plugin_kind(const struct plugin *plugin);
 const struct nomad_schema *plugin_config_schema(const struct plugin *plugin);
 uint32_t plugin_driver_flags(const struct plugin *plugin);
 uint32_t plugin_driver_isolation(const struct plugin *plugin);
+/* Returns false if the host cannot kill the tasks without their driver: containers, tasks
+ * on other machines, and the tasks of guest programs. */
+bool plugin_driver_is_supervised(const struct plugin *plugin);
 /* Returns true if, inside a task of this driver, the absolute `path` refers to a file of
  * the task's image or of the node, not to the file at that path in the task directory. */
 bool plugin_driver_hides(const struct plugin *plugin, const char *path);

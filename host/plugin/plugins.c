@@ -804,6 +804,12 @@ uint32_t plugin_driver_isolation(const struct plugin *plugin)
     return plugin->desc ? (uint32_t)plugin->desc->isolation : 0;
 }
 
+bool plugin_driver_is_supervised(const struct plugin *plugin)
+{
+    return !plugin->image.foreign && plugin_driver_isolation(plugin) != NOMAD_FS_IMAGE &&
+           !(plugin_driver_flags(plugin) & NOMAD_RUNS_ELSEWHERE);
+}
+
 bool plugin_driver_hides(const struct plugin *plugin, const char *path)
 {
     const nomad_map *shown = &plugin->all->chroot_env;

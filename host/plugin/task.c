@@ -395,13 +395,13 @@ static void tcall_report_started(struct plugin_driver_call *call,
 static void tcall_send_start(struct plugin_driver_call *call);
 static void tcall_send_recover(void *arg);
 
-/* Returns true if the task may still run on another machine, where the host cannot kill
- * it. The host then repeats `recover` without a limit. */
+/* Returns true if the task may still run, and the host cannot kill it. The host then
+ * repeats `recover` without a limit. */
 static bool task_is_unreachable(const struct driver_task *task,
                                 const struct nm_error *error)
 {
     return error && error->code == -EAGAIN && !task->destroying &&
-           plugin_driver_flags(task->plugin) & NOMAD_RUNS_ELSEWHERE;
+           !plugin_driver_is_supervised(task->plugin);
 }
 
 /* Retries the call with the next worker if the current worker has exited [T4]. Returns

@@ -12,6 +12,7 @@
     X(wait_until_ns, task->wait_until_ns)                                                \
     X(killing, task->killing)                                                            \
     X(begun, task->begun)                                                                \
+    X(is_supervised, task->run->is_supervised)                                           \
     X(ended, task->run->ended)                                                           \
     X(has_devices, task->has_devices)                                                    \
     X(start_failed, task->run->start_failed)                                             \
@@ -87,6 +88,7 @@ void task_runner_save(struct task_runner *task)
     saved->name = task->task->name;
     saved->state = (nm_bytes){ (uint32_t)state.n, state.p };
     saved->driver_id = nm_s(task->run->driver_id);
+    saved->boot_id = task->run->boot_id;
     saved->driver_state =
         (nm_bytes){ (uint32_t)task->run->driver_state.n, task->run->driver_state.p };
     saved->templates_known = nm_s(task->templates_known);
@@ -138,6 +140,7 @@ static bool task_load_state(struct task_runner *task, nm_bytes bytes)
 static void task_load_driver(struct task_runner *task, const struct nm_saved_task *saved)
 {
     task->run->driver_id = nm_strdup(saved->driver_id);
+    snprintf(task->run->boot_id, sizeof task->run->boot_id, "%s", saved->boot_id);
     if (saved->driver_state.n)
         nm_buf_put(&task->run->driver_state, saved->driver_state.p,
                    saved->driver_state.n);

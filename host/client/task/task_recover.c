@@ -3,11 +3,8 @@
  *
  * [I5] If a task cannot be recovered, parts of it may still run. They are killed before
  * the task starts again. If its driver is missing, the client waits for the driver first.
- * Only its driver can kill a container, so this wait has no limit.
+ * This wait has no limit if only the driver can kill the task.
  */
-#include <fcntl.h>
-#include <sys/stat.h>
-
 #include "client/task/sweep.h"
 #include "client/task/log_sinks.h"
 #include "client/task/task_run.h"
@@ -61,18 +58,36 @@ void task_runner_recover(struct task_runner *task)
         task_action_recover(task);
 }
 
-/* Returns true if an engine has received mount points for the task since the machine has
- * started (plugin/mount_points.c). This needs no driver. */
-static bool task_may_have_container(const struct task_runner *task)
+/* The result is empty if the kernel's ID is not readable. */
+static void boot_id_read(char ret[TASK_BOOT_ID_SIZE])
 {
-    _cleanup_free_ char *path =
-        nm_asprintf("%s/%s" PLUGIN_MOUNTS_SUFFIX "/%s/0", task_client(task)->o.alloc_dir,
-                    task->alloc->id, task->run->driver_id);
-    struct statx status;
+    _cleanup_(nm_fclosep) FILE *file = fopen("/proc/sys/kernel/random/boot_id", "re");
 
-    return !task->run->ended &&
-           statx(AT_FDCWD, path, AT_SYMLINK_NOFOLLOW, 0, &status) == 0 &&
-           status.stx_attributes & STATX_ATTR_MOUNT_ROOT;
+    if (!file || !fgets(ret, TASK_BOOT_ID_SIZE, file))
+        *ret = 0;
+}
+
+void task_note_supervision(struct task_runner *task)
+{
+    const struct plugin *driver = task_driver(task);
+
+    task->run->is_supervised = !driver || plugin_driver_is_supervised(driver);
+    *task->run->boot_id = 0;
+    if (driver && !(plugin_driver_flags(driver) & NOMAD_RUNS_ELSEWHERE))
+        boot_id_read(task->run->boot_id);
+}
+
+/* Returns true if the task may still run, and only its driver can kill it. */
+static bool task_needs_driver(const struct task_runner *task)
+{
+    char boot_id[TASK_BOOT_ID_SIZE];
+
+    if (task->run->is_supervised)
+        return false;
+    if (!*task->run->boot_id)
+        return true;
+    boot_id_read(boot_id);
+    return !task->run->ended && (!*boot_id || nm_streq(boot_id, task->run->boot_id));
 }
 
 /* Schedules another attempt, and returns true, if the driver is still starting or is
@@ -83,9 +98,7 @@ static bool task_retry_recovery(struct task_runner *task)
 {
     int64_t now = env_mono(task_client(task)->env), waited;
     bool missing = !task_driver(task) || task->run->err.code == -NM_ENOTFOUND;
-    bool elsewhere =
-        !missing && (plugin_driver_flags(task_driver(task)) & NOMAD_RUNS_ELSEWHERE);
-    bool needs_driver = elsewhere || task_may_have_container(task);
+    bool needs_driver = task_needs_driver(task);
     _cleanup_free_ char *text = NULL;
 
     if ((!missing && task->run->err.code != -EAGAIN) ||
@@ -96,9 +109,11 @@ static bool task_retry_recovery(struct task_runner *task)
         if (missing) {
             text = nm_asprintf(
                 "The task continues without its driver. %s: %s",
-                needs_driver
+                !needs_driver
+                    ? "The agent stops it if the driver does not return within 5m"
+                : *task->run->boot_id
                     ? "To stop it, restore the driver or restart the machine"
-                    : "The agent stops it if the driver does not return within 5m",
+                    : "To stop it, restore the driver",
                 task->run->err.what);
             task_driver_event(text, task);
         }
@@ -157,6 +172,7 @@ void task_action_recovered(struct task_runner *task)
     }
     log_info(CLIENT_LOG, "a running task was recovered", "alloc_id", task->alloc->id,
              "task", task->task->name, NULL);
+    task_note_supervision(task); /* Earlier versions have not saved it. */
     if (!task->started_ns)
         task->started_ns = env_now(task_client(task)->env);
     if (!task_start_is_reported(task))

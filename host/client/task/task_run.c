@@ -340,6 +340,7 @@ void task_action_start(struct task_runner *task)
     task->st = TASK_STARTING;
     task_notices_discard(task);
     task_new_driver_id(task);
+    task_note_supervision(task);
     task->begun = true;
     /* The task reads its templates in their current version. Save this version first: if
      * the agent is killed during the start, the next run must not treat the templates as
@@ -493,11 +494,7 @@ void task_action_cancel_start(struct task_runner *task)
  * container or a task on another machine, which would then run beside its successor. */
 static bool task_stop_needs_driver(const struct task_runner *task)
 {
-    const struct plugin *driver = task_driver(task);
-
-    return task->run->err.code && driver &&
-           (plugin_driver_flags(driver) & NOMAD_RUNS_ELSEWHERE ||
-            plugin_driver_isolation(driver) == NOMAD_FS_IMAGE);
+    return task->run->err.code && !task->run->is_supervised;
 }
 
 static void task_on_stop_answer(const struct nm_error *error, void *arg)

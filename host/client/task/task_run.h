@@ -56,6 +56,8 @@ void task_stop_for_restart(struct task_runner *task);
 bool task_pause_before_start(struct task_runner *task);
 bool task_pause_after_end(struct task_runner *task);
 
+/* Records what ends the attempt if a later run of the agent lacks its driver. */
+void task_note_supervision(struct task_runner *task);
 /* Makes a task that could not be recovered wait for the servers' list of allocations
  * before it starts. (task_recover.c) */
 void task_wait_for_servers(struct task_runner *task);

@@ -7,6 +7,8 @@
 #include "client/state/task_runner.h"
 #include "client/task/restart.h"
 
+#define TASK_BOOT_ID_SIZE 37 /* a UUID and its terminator */
+
 struct task_run_state {
     struct nm_timer timer; /* restart delay, shutdown delay or retry of a stop */
     struct nm_error err;   /* of hooks or the driver */
@@ -16,6 +18,9 @@ struct task_run_state {
     char *driver_id;
     struct nm_buf driver_state; /* the driver needs it to recover the task */
     struct nm_arena *net_arena; /* owns the runner's `network` */
+    /* What ends the attempt if its driver is missing. */
+    bool is_supervised;              /* the client can kill it */
+    char boot_id[TASK_BOOT_ID_SIZE]; /* empty if it may survive a reboot */
     bool start_failed;
     bool early_exit;    /* it ended before the driver answered the start request */
     bool lost;          /* not recovered: the driver must clean it up */

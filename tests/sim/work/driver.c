@@ -129,6 +129,11 @@ uint32_t REPLACED(plugin_driver_isolation)(const struct plugin *plugin)
     return NOMAD_FS_IMAGE;
 }
 
+bool REPLACED(plugin_driver_is_supervised)(const struct plugin *plugin)
+{
+    return false;
+}
+
 bool REPLACED(plugin_driver_hides)(const struct plugin *plugin, const char *path)
 {
     return true;

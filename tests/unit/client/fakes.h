@@ -74,6 +74,7 @@ static bool fake_hold_destroy; /* driver_task_destroy() never answers */
 static size_t fake_last_state_n;
 /* for this number of calls, the driver reports that it is not running yet */
 static int fake_busy_calls;
+static int fake_missing_lookups; /* for this number of lookups, the driver is missing */
 static uint32_t fake_flags; /* flags of the driver in addition to the usual ones */
 /* network of tasks that start from now on, or NULL */
 static const struct nomad_network *fake_network;
@@ -167,6 +168,10 @@ struct plugin *plugins_find(struct plugins *plugins, int kind, const char *name)
         return &fake_device;
     if (kind == NOMAD_STORAGE && nm_streq(name, fake_storage.name))
         return &fake_storage;
+    if (kind == NOMAD_DRIVER && fake_missing_lookups > 0) {
+        fake_missing_lookups--;
+        return NULL;
+    }
     return kind == NOMAD_DRIVER && nm_streq(name, "fake") ? &plugins->driver : NULL;
 }
 
@@ -392,6 +397,11 @@ bool plugin_driver_hides(const struct plugin *plugin, const char *path)
 uint32_t plugin_driver_isolation(const struct plugin *plugin)
 {
     return plugin->isolation;
+}
+
+bool plugin_driver_is_supervised(const struct plugin *plugin)
+{
+    return plugin->isolation != NOMAD_FS_IMAGE && !(plugin->flags & NOMAD_RUNS_ELSEWHERE);
 }
 
 int plugin_check_config(struct plugin *plugin, const struct nm_value *config,

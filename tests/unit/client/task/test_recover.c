@@ -7,9 +7,10 @@
 /* longer than the client waits for a task on this machine */
 #define UNAVAILABLE_SECONDS 100
 
-static void world_run_task(struct world *world)
+static void world_run_task(struct world *world, uint32_t isolation)
 {
     world_start_client(world);
+    world->client->plugins->driver.isolation = isolation;
     world_put_alloc(world,
                     alloc_new(ALLOC_1, "service",
                               "{\"Name\":\"g\",\"Count\":1,\"Tasks\":[{\"Name\":\"t\","
@@ -21,7 +22,7 @@ static void world_run_task(struct world *world)
 /* Runs a task and restarts the client. Its driver is not available at first. */
 static void world_restart_without_driver(struct world *world)
 {
-    world_run_task(world);
+    world_run_task(world, NOMAD_FS_NONE);
     world_stop_client(world, false);
     fake_busy_calls = UNAVAILABLE_SECONDS;
     world_start_client(world);
@@ -45,7 +46,7 @@ static void stop_on_another_machine_is_never_abandoned(void **state)
     struct world *world = *state;
 
     fake_flags = NOMAD_RUNS_ELSEWHERE;
-    world_run_task(world);
+    world_run_task(world, NOMAD_FS_NONE);
     fake_busy_calls = 6; /* more than the attempts for a task on this machine */
     world_speed_up(world, 200);
     world_set_desired_status(world, ALLOC_1, "stop");
@@ -57,13 +58,36 @@ static void stop_of_container_is_never_abandoned(void **state)
 {
     struct world *world = *state;
 
-    world_run_task(world);
-    world->client->plugins->driver.isolation = NOMAD_FS_IMAGE;
+    world_run_task(world, NOMAD_FS_IMAGE);
     fake_busy_calls = 6;
     world_speed_up(world, 200);
     world_set_desired_status(world, ALLOC_1, "stop");
     UNTIL(world, alloc_has_status(world, ALLOC_1, "complete"));
     assert_int_equal(fake_stopped, 7);
+}
+
+static void check_stop_waits_for_driver(struct world *world, uint32_t isolation)
+{
+    world_run_task(world, isolation);
+    world_stop_client(world, false);
+    fake_missing_lookups = 200;
+    world_set_desired_status(world, ALLOC_1, "stop");
+    world_start_client(world);
+    world_speed_up(world, 100);
+    UNTIL(world, alloc_has_status(world, ALLOC_1, "complete"));
+    assert_int_equal(fake_recovered, 1);
+    assert_int_equal(fake_stopped, 1);
+}
+
+static void container_waits_for_its_missing_driver(void **state)
+{
+    check_stop_waits_for_driver(*state, NOMAD_FS_IMAGE);
+}
+
+static void pod_waits_for_its_missing_driver(void **state)
+{
+    fake_flags = NOMAD_RUNS_ELSEWHERE;
+    check_stop_waits_for_driver(*state, NOMAD_FS_NONE);
 }
 
 static void unreachable_local_task_is_started_again(void **state)
@@ -94,6 +118,8 @@ int main(void)
         WORLD_TEST(task_on_another_machine_is_never_started_twice),
         WORLD_TEST(stop_on_another_machine_is_never_abandoned),
         WORLD_TEST(stop_of_container_is_never_abandoned),
+        WORLD_TEST(container_waits_for_its_missing_driver),
+        WORLD_TEST(pod_waits_for_its_missing_driver),
         WORLD_TEST(unreachable_local_task_is_started_again),
     };
 
