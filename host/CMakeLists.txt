@@ -36,7 +36,11 @@ nm_module(agent USES api endpoints server client http rpc plugin net wal fsm sch
 # The command `operator snapshot agent` names and deletes snapshots as the plugin does.
 set(snapshot_name ${CMAKE_SOURCE_DIR}/plugins/common/text/snapshot_name.c)
 target_sources(module_agent PRIVATE ${snapshot_name})
+# `job validate` checks ulimits and capabilities with the code of the drivers.
+set(linux_options ${CMAKE_SOURCE_DIR}/plugins/common/text/linux_options.c)
+target_sources(module_cli PRIVATE ${linux_options})
 set_source_files_properties(agent/backup_command.c ${snapshot_name}
+  cli/review/check.c executor/isolation/privileges.c ${linux_options}
   PROPERTIES INCLUDE_DIRECTORIES ${CMAKE_SOURCE_DIR}/plugins)
 
 # The files of the page, packed into the program.

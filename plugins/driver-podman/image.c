@@ -6,6 +6,7 @@
 #include "common/engine/rights.h"
 #include "common/engine/targets.h"
 #include "common/task/unknown.h"
+#include "common/text/linux_options.h"
 #include "podman.h"
 
 static const char *text_skip_prefix(const char *name, const char *prefix)
@@ -248,6 +249,24 @@ int image_get(struct nomad_task *task, char **ret)
     return r;
 }
 
+static int capabilities_validate(struct nomad_task *task, const char *option,
+                                 const nomad_strings *names)
+{
+    const struct settings *settings = task->instance->config;
+
+    /* Podman ignores the names for a privileged container, and a template can still set
+     * that option. */
+    if (settings->allow_privileged || capability_list_is_outdated())
+        return 0;
+    for (uint32_t i = 0; i < names->n; i++)
+        if (!option_is_unknown(names->v[i]) && !capability_exists(names->v[i]))
+            return nomad_fail(task, -EINVAL,
+                              "%s: Linux has no capability \"%s\"; write a name from "
+                              "capabilities(7)",
+                              option, names->v[i]);
+    return 0;
+}
+
 /* Fails if Podman would reject the request for the container. */
 static int body_validate(struct nomad_task *task, const json_t *request)
 {
@@ -288,6 +307,10 @@ int image_prefetch(struct nomad_task *task)
     char *name = NULL;
     int r = request ? body_validate(task, request) : -EINVAL;
 
+    if (r == 0)
+        r = capabilities_validate(task, "cap_add", &config->cap_add);
+    if (r == 0)
+        r = capabilities_validate(task, "cap_drop", &config->cap_drop);
     if (r == 0 && images_are_confined(task))
         r = request_check_confinement(task, request);
     json_decref(request);

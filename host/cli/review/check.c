@@ -7,6 +7,7 @@
 
 #include "base/signal_names.h"
 #include "base/text/strings.h"
+#include "common/text/linux_options.h"
 #include "jobspec/fixed_names.h"
 #include "template/template.h"
 
@@ -192,6 +193,44 @@ static void config_check(struct job_review *review, const struct job_setting *bl
         remedy ? remedy : "docs/reference/PLUGINS.md lists the settings of each driver.");
 }
 
+static void ulimit_check(struct job_review *review, const struct job_setting *setting)
+{
+    const char *text = strchr(setting->text, '$') ? "0" : setting->text;
+    struct ulimit limit;
+
+    if (review_pattern_matches("^(docker|podman)$", setting->task->driver) &&
+        !ulimit_parse(setting->name, text, &limit))
+        review_report(review, HCL_ERROR, setting, "The task will fail: %s.",
+                      limit.problem);
+}
+
+/* Only warns where an unknown name can be ignored: in exec and java, and in a privileged
+ * container of Podman, which can also be the engine of the driver docker. */
+static void capability_check(struct job_review *review, const struct job_setting *setting)
+{
+    const struct job_setting *privileged =
+        setting_find_child(setting->parent, "privileged");
+    const char *driver = setting->task->driver;
+    bool is_certain = review_pattern_matches("^(docker|podman)$", driver) &&
+                      (!privileged || nm_streq(privileged->text, "false"));
+
+    if (review_pattern_matches("^(docker|podman|exec|java)$", driver) &&
+        !strchr(setting->text, '$') && !capability_exists(setting->text))
+        review_report(review, is_certain ? HCL_ERROR : HCL_WARNING, setting,
+                      "Linux has no capability \"%s\". Write a name from "
+                      "capabilities(7), such as \"net_admin\".",
+                      setting->text);
+}
+
+static void option_check(struct job_review *review, const struct job_setting *setting)
+{
+    if (nm_streq(setting->parent->path, "group.task.config.ulimit"))
+        ulimit_check(review, setting);
+    else if (nm_streq(setting->path, "group.task.config.cap_add") ||
+             nm_streq(setting->path, "group.task.config.cap_drop"))
+        capability_check(review, setting);
+}
+
 /* ---- the table of values ----------------------------------------------------------- */
 struct value_rule {
     enum hcl_severity severity;
@@ -271,6 +310,8 @@ void review_check_job(struct job_review *review, const struct nm_job *job)
             continue;
         if (setting->text || setting->field || nm_has_suffix(setting->name, "_options"))
             value_check(review, setting);
+        if (setting->text && setting->task)
+            option_check(review, setting);
         if (!setting->text || !setting->field)
             continue;
         effect_check(review, setting);

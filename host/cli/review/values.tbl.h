@@ -90,8 +90,6 @@ V(ERROR, "task.config.oom_score_adj", "^raw_exec$", "^(-[1-9]\\d*|100[1-9]|10[1-
   "This driver accepts no negative value, and none above 1000. Write a number from 0 to 1000.")
 V(ERROR, "task.volume_mount.volume", "^(raw_exec|qemu)$", ".", ALWAYS,
   "This driver cannot mount volumes, so the task will fail. Remove the volume_mount block, or use a driver such as exec or docker.")
-V(ERROR, "*task.config.ulimit", CONTAINER, "!^\\s*[-+]?\\d+(:(\\s*[-+]?\\d+)?)?$|\\$", ALWAYS,
-  "The limit is not a number. Write \"soft\" or \"soft:hard\", and -1 for no limit.")
 MOUNT(ERROR, "type", "!^(bind|volume|tmpfs|)$|\\$", ALWAYS,
   "The mount has an invalid type. Write bind, volume or tmpfs.")
 MOUNT(ERROR, "source", "^[^$]+$", "type", "^tmpfs$",

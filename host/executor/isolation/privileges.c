@@ -15,7 +15,7 @@
 
 static const char *const cap_names[] = {
 #define C(name) #name,
-#include "executor/isolation/caps.tbl.h"
+#include "common/text/caps.tbl.h"
 #undef C
 };
 

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "common/text/json_lossy.h"
+#include "common/text/linux_options.h"
 
 #define CPU_PERIOD_MAX_US 1000000
 /* Arguments and variables get a quarter of the stack, within these stack sizes. */
@@ -218,42 +219,14 @@ int engine_check_cpu_period(struct nomad_task *task, int64_t period_us)
                       CPU_PERIOD_MAX_US);
 }
 
-#define ULIMIT_ERROR                                                                     \
-    "ulimit: %s = \"%s\" is not a number; write soft or soft:hard, and -1 for no limit"
-
-static bool ulimit_parse(const char *text, long long *ret_soft, long long *ret_hard)
-{
-    char *end;
-
-    *ret_soft = *ret_hard = strtoll(text, &end, 10);
-    if (end != text && *end == ':')
-        *ret_hard = strtoll(end + 1, &end, 10);
-    return end != text && !*end;
-}
-
-static bool ulimit_exists(const char *name)
-{
-    static const char *const names[] = {
-        "as",   "core",   "cpu",   "data", "fsize",  "locks",  "memlock",    "msgqueue",
-        "nice", "nofile", "nproc", "rss",  "rtprio", "rttime", "sigpending", "stack",
-    };
-
-    if (!strncasecmp(name, "RLIMIT_", strlen("RLIMIT_")))
-        name += strlen("RLIMIT_");
-    for (size_t i = 0; i < sizeof names / sizeof *names; i++)
-        if (!strcasecmp(name, names[i]))
-            return true;
-    return false;
-}
-
 int engine_validate_ulimits(struct nomad_instance *instance, const nomad_map *limits)
 {
-    long long soft, hard;
+    struct ulimit limit;
 
     for (uint32_t i = 0; i < limits->n; i++)
-        if (!strstr(limits->v[i], "${") && !ulimit_parse(limits->v[i], &soft, &hard))
-            return nomad_fail(instance, -EINVAL, ULIMIT_ERROR, limits->k[i],
-                              limits->v[i]);
+        if (!strstr(limits->v[i], "${") &&
+            !ulimit_parse(limits->k[i], limits->v[i], &limit))
+            return nomad_fail(instance, -EINVAL, "ulimit: %s", limit.problem);
     return 0;
 }
 
@@ -264,23 +237,13 @@ int engine_set_ulimits(struct nomad_task *task, const nomad_map *limits, json_t 
 
     json_object_set_new(object, keys[0], list);
     for (uint32_t i = 0; i < limits->n; i++) {
-        long long soft, hard;
+        struct ulimit limit;
 
-        if (!ulimit_parse(limits->v[i], &soft, &hard))
-            return nomad_fail(task, -EINVAL, ULIMIT_ERROR, limits->k[i], limits->v[i]);
-        if (!ulimit_exists(limits->k[i]))
-            return nomad_fail(task, -EINVAL,
-                              "ulimit: Linux has no limit \"%s\"; write a name such as "
-                              "nofile, nproc or memlock",
-                              limits->k[i]);
-        if (hard >= 0 && soft > hard)
-            return nomad_fail(task, -EINVAL,
-                              "ulimit: %s = \"%s\" has a soft limit above the hard one; "
-                              "write the smaller number first",
-                              limits->k[i], limits->v[i]);
-        json_array_append_new(list,
-                              json_pack("{s:s,s:I,s:I}", keys[1], limits->k[i], keys[2],
-                                        (json_int_t)soft, keys[3], (json_int_t)hard));
+        if (!ulimit_parse(limits->k[i], limits->v[i], &limit))
+            return nomad_fail(task, -EINVAL, "ulimit: %s", limit.problem);
+        json_array_append_new(list, json_pack("{s:s,s:I,s:I}", keys[1], limits->k[i],
+                                              keys[2], (json_int_t)limit.soft, keys[3],
+                                              (json_int_t)limit.hard));
     }
     return 0;
 }
@@ -288,14 +251,14 @@ int engine_set_ulimits(struct nomad_task *task, const nomad_map *limits, json_t 
 /* ---- size of the process ----------------------------------------------------------- */
 static size_t ulimits_get_argument_space(const nomad_map *limits)
 {
-    long long soft = STACK_BYTES_DEFAULT, hard;
+    struct ulimit stack = { .soft = STACK_BYTES_DEFAULT };
 
     for (uint32_t i = 0; i < limits->n; i++)
         if (!strcasecmp(limits->k[i], "stack") &&
-            (!ulimit_parse(limits->v[i], &soft, &hard) || soft < 0 ||
-             soft > STACK_BYTES_MAX))
-            soft = STACK_BYTES_MAX;
-    return (size_t)(soft < STACK_BYTES_MIN ? STACK_BYTES_MIN : soft) / 4;
+            (!ulimit_parse("stack", limits->v[i], &stack) || stack.soft < 0 ||
+             stack.soft > STACK_BYTES_MAX))
+            stack.soft = STACK_BYTES_MAX;
+    return (size_t)(stack.soft < STACK_BYTES_MIN ? STACK_BYTES_MIN : stack.soft) / 4;
 }
 
 /* Checks the length of an argument or a variable, and adds its size to *total. */

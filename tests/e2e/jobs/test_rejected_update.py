@@ -310,6 +310,7 @@ CONTAINER_UPDATES = [({'privileged': True}, {}, 'privileged'), ({'volumes': ['/s
                      ({'hostname': 'a' * 65}, {}, 'hostname has 65 bytes'),
                      ({'ulimit': [{'nofiles': '64'}]}, {}, 'no limit "nofiles"'),
                      ({'ulimit': [{'nofile': '64:32'}]}, {}, 'smaller number first'),
+                     ({'cap_drop': ['net_admn']}, {}, 'cap_drop'),
                      ({'volumes': ['${mount}', '/srv:/srv']}, LATE, '"/srv"'),
                      ({'volumes': ['local:a']}, {}, 'absolute path'), ({'volumes': ['local:/local']}, {}, 'two mounts'),
                      ({'volumes': ['local:/data/']}, MOUNTED, 'two mounts'), ({'extra_hosts': ['db=10.0.0.1']}, {}, 'extra_hosts'),
@@ -317,7 +318,6 @@ CONTAINER_UPDATES = [({'privileged': True}, {}, 'privileged'), ({'volumes': ['/s
 DRIVER_UPDATES = {
     'docker': CONTAINER_UPDATES + [({'work_dir': 'tmp'}, {}, 'work_dir'), ({'volumes': ['local:/a:ro,noexec']}, {}, '"noexec"'),
                                    ({'devices': [{'host_path': '/dev/mem'}]}, {}, 'allow_devices'),
-                                   ({'cap_drop': ['net_admn']}, {}, 'cap_drop'),
                                    ({'cpuset_cpus': '4000'}, {}, 'cpuset_cpus'),
                                    ({'cgroupns': 'own'}, {}, 'cgroupns'), ({'populate_volumes': ['/a']}, MOUNTED, 'populate_volumes'),
                                    ({'populate_volumes': ['/data']}, {'VolumeMounts': [READ_ONLY_MOUNT]}, 'populate_volumes'),
