@@ -152,7 +152,7 @@ int image_search_devices(struct nomad_task *task, const json_t *image,
         code = helper_create(task,
                              json_pack("{s:s,s:[s],s:s,s:O}", "Image", root, "Cmd",
                                        "/none", "WorkingDir", "/", "HostConfig", host),
-                             id);
+                             HELPER_ERROR, id);
     if (code == 0) {
         code = container_search_devices(task, id, path, ret_verdict);
         engine_remove(task, id);

@@ -222,8 +222,11 @@ bool engine_lacks_search(struct nomad_instance *instance, const json_t *info);
     "cannot search images for device files: use Docker Engine 23 or the storage driver " \
     "overlay2, or set allow_privileged of the agent's plugin \"docker\""
 #define HELPER_ID_SIZE 80
-/* populate.c: creates a short-lived container, and frees `body`. */
-int helper_create(struct nomad_task *task, json_t *body, char ret_id[HELPER_ID_SIZE]);
+#define HELPER_ERROR "Failed to create a helper container"
+/* populate.c: creates a short-lived container, and frees `body`. If the engine refuses,
+ * the message begins with `failure`. */
+int helper_create(struct nomad_task *task, json_t *body, const char *failure,
+                  char ret_id[HELPER_ID_SIZE]);
 /* populate.c: applies the option populate_volumes. `task_body` is the request for the
  * task's container. A dry run only checks. Returns 0, or a code after nomad_fail. */
 int volumes_populate(struct nomad_task *task, const json_t *task_body);

@@ -90,7 +90,8 @@ static json_t *copier_host_config(const json_t *task_body)
     return host;
 }
 
-int helper_create(struct nomad_task *task, json_t *body, char ret_id[HELPER_ID_SIZE])
+int helper_create(struct nomad_task *task, json_t *body, const char *failure,
+                  char ret_id[HELPER_ID_SIZE])
 {
     struct http_answer answer = { 0 };
     int code;
@@ -102,8 +103,7 @@ int helper_create(struct nomad_task *task, json_t *body, char ret_id[HELPER_ID_S
     code =
         engine_request(task, task->instance, "POST", body, &answer, "/containers/create");
     if (code == 0 && answer.status >= 300)
-        code = nomad_fail(task, -EIO, "Failed to create a helper container: %s",
-                          answer.message);
+        code = nomad_fail(task, -EIO, "%s: %s", failure, answer.message);
     snprintf(ret_id, HELPER_ID_SIZE, "%s", json_text(answer.json, "Id"));
     answer_done(&answer);
     json_decref(body);
@@ -143,7 +143,7 @@ static int carrier_create(struct nomad_task *task, char ret_id[HELPER_ID_SIZE])
         code = helper_create(task,
                              json_pack("{s:s,s:[s],s:{s:{}}}", "Image", image_id, "Cmd",
                                        "/keeper", "Volumes", PROGRAM_FOLDER),
-                             ret_id);
+                             HELPER_ERROR, ret_id);
     if (code < 0)
         return code;
     put.body = archive = keeper_build_archive(&put.body_n);
@@ -166,7 +166,7 @@ static int copier_run(struct nomad_task *task, const char *image_id, json_t *com
                              "Env", GPU_VARIABLE "=void", "Healthcheck", "Test", "NONE",
                              "HostConfig", host);
     char id[HELPER_ID_SIZE];
-    int code = helper_create(task, body, id);
+    int code = helper_create(task, body, HELPER_ERROR, id);
 
     if (code < 0)
         return code;

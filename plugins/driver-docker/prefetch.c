@@ -104,6 +104,34 @@ static int request_probe(struct nomad_task *task, const struct config *config,
     return code;
 }
 
+/* Creates and removes a container with these options of the storage driver. */
+static int storage_probe(struct nomad_task *task, const char *image,
+                         const nomad_map *options)
+{
+    json_t *body =
+        json_pack("{s:s,s:[s],s:{s:s,s:o}}", "Image", image, "Cmd", "/none", "HostConfig",
+                  "NetworkMode", "none", "StorageOpt", json_from_map(options));
+    char id[HELPER_ID_SIZE];
+    int code = helper_create(task, body,
+                             "the engine rejects storage_opt; correct or remove it", id);
+
+    if (code == 0)
+        engine_remove(task, id);
+    return code;
+}
+
+/* Fails if the engine creates a container without storage_opt, but none with it. The
+ * engine does not report which options its file system supports. */
+static int storage_check(struct nomad_task *task, const nomad_map *options)
+{
+    char image[KEEPER_IMAGE_ID];
+
+    if (!options->n || keeper_get_image(task, image) < 0 ||
+        storage_probe(task, image, &(nomad_map){ 0 }) < 0)
+        return 0;
+    return storage_probe(task, image, options);
+}
+
 /* Fails if the engine certainly lacks a network. */
 static int network_check(struct nomad_task *task, const char *name)
 {
@@ -264,6 +292,8 @@ int image_prefetch(struct nomad_task *task)
         code = network_check(task, known.network_mode);
     for (uint32_t i = 0; code == 0 && i < config->extra_networks.n; i++)
         code = network_check(task, config->extra_networks.v[i]);
+    if (code == 0) /* The engine has the same status for temporary failures. */
+        code = storage_check(task, &config->storage_opt);
     free(id);
     json_decref(targets);
     json_decref(request);

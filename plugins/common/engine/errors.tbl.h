@@ -41,3 +41,5 @@ E("the engine does not know a capability; correct its name in cap_add or cap_dro
   "unknown capability")
 E("the node does not have these cores; correct cpuset_cpus, or use cores in the resources block",
   "for cpuset cpus", "CPUs are not available")
+E("the file system of the engine has no size limits; remove storage_opt",
+  "--storage-opt is")

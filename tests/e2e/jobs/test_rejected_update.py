@@ -457,6 +457,19 @@ def test_update_waits_for_its_docker_networks():
     agent.wait_for_log(next(a['ID'] for a in agent.allocs('j') if a['JobVersion']), 'up')
 
 
+def test_engine_checks_storage_options_before_the_stop():
+    engine = Engine().start()
+    engine.create_image('web:1')
+    agent = Agent().start()
+    config = {'image': 'web:1', 'network_mode': 'none', 'args': ['sleep', '600']}
+    old = update_submit(agent, {'Driver': 'docker', 'Config': config})
+    wait_for_event(agent, old, 'Started')
+    new = update_submit(agent, {'Driver': 'docker', 'Config': config | {'storage_opt': [{'siz': '1G'}]}})
+    check_contains(wait_for_event(agent, new, 'Prefetch Failed'), 'keeps running', 'rejects storage_opt')
+    agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+    agent.until(lambda: len(engine.run_client('ps', '-aq').split()) == 1, 'the removal of the probes')
+
+
 def test_update_can_use_what_appears_at_its_start():
     engine = Engine(bridge=True).start()
     engine.create_image('web:1')
