@@ -248,7 +248,7 @@ static int task_list_host_mounts(struct task_runner *task, struct nm_arena *aren
     return 0;
 }
 
-/* Returns the paths in the allocation's folder that templates and identities name. */
+/* Returns the template sources and identity files in the allocation's folder. */
 static nomad_strings task_list_paths(const struct task_runner *task,
                                      struct nm_arena *arena)
 {
@@ -258,7 +258,6 @@ static nomad_strings task_list_paths(const struct task_runner *task,
     for (uint32_t i = 0; i < spec->templates.n; i++) {
         const struct nm_template *template = spec->templates.v[i];
 
-        nm_strings_push(arena, &paths, nm_s(template->dest_path));
         if (nm_empty(template->embedded_tmpl) &&
             !task->alloc->client->o.template_any_file)
             nm_strings_push(arena, &paths, nm_s(template->source_path));
@@ -278,8 +277,17 @@ static int task_check_paths(struct task_runner *task, struct nm_arena *arena,
                             struct nm_error *reterr)
 {
     nomad_strings paths = task_list_paths(task, arena);
-    const struct task_env *env = paths.n ? task_runner_env(task, arena) : NULL;
+    const nm_list *templates = &task->task->templates;
+    const struct task_env *env =
+        paths.n || templates->n ? task_runner_env(task, arena) : NULL;
 
+    for (uint32_t i = 0; i < templates->n; i++) {
+        const char *path = nm_s(NM_AT(nm_template, *templates, i)->dest_path);
+
+        if (value_is_known(task, env, arena, nm_value_str(arena, path)) &&
+            !hook_template_destination(task, env, arena, path, reterr))
+            return reterr->code;
+    }
     for (uint32_t i = 0; i < paths.n; i++)
         if (value_is_known(task, env, arena, nm_value_str(arena, paths.v[i])) &&
             !hook_path(task, env, arena, paths.v[i], true, reterr))

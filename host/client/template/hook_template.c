@@ -115,6 +115,30 @@ static void template_load_final(struct task_templates *templates,
     nm_buf_done(&buffer);
 }
 
+const char *hook_template_destination(struct task_runner *task,
+                                      const struct task_env *env, struct nm_arena *arena,
+                                      const char *path, struct nm_error *reterr)
+{
+    static const char *const own[] = { "", "/local", "/secrets", "/tmp" };
+    static const char *const shared[] = { "alloc", "alloc/data", "alloc/logs",
+                                          "alloc/tmp" };
+    const char *rel = hook_path(task, env, arena, path, true, reterr), *inside;
+    const char *name = task->task->name;
+
+    if (!rel)
+        return NULL;
+    inside = rel + strlen(task->alloc->id) + 1;
+    if (nm_is_one_of(inside, shared, NM_COUNT(shared)) ||
+        (nm_has_prefix(inside, name) &&
+         nm_is_one_of(inside + strlen(name), own, NM_COUNT(own)))) {
+        nm_fail(reterr, NM_EINVALID,
+                "the destination '%s' of a template is a folder: add the name of a file",
+                path);
+        return NULL;
+    }
+    return rel;
+}
+
 static int template_load(struct task_templates *templates, struct template_file *file,
                          struct nm_error *reterr)
 {
@@ -122,8 +146,8 @@ static int template_load(struct task_templates *templates, struct template_file 
     struct nm_buf buffer = { 0 };
     int r;
 
-    file->rel = hook_path(templates->task, templates->env, templates->arena,
-                          template->dest_path, true, reterr);
+    file->rel = hook_template_destination(templates->task, templates->env,
+                                          templates->arena, template->dest_path, reterr);
     if (!file->rel)
         return reterr->code;
     template_load_final(templates, file);

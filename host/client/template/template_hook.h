@@ -150,6 +150,10 @@ void template_set_query_options(const struct task_runner *task, uint64_t index,
 /* ---- hook_template.c --------------------------------------------------------------- */
 /* Fails if an embedded template of the task can never be rendered on this node. */
 int hook_template_check(struct task_runner *task, struct nm_error *reterr);
+/* Works like hook_path(), and also rejects the folders that each allocation has. */
+const char *hook_template_destination(struct task_runner *task,
+                                      const struct task_env *env, struct nm_arena *arena,
+                                      const char *path, struct nm_error *reterr);
 void hook_template_cancel(struct task_runner *task);
 void hook_template_recovered(struct task_runner *task);
 /* Returns true if a template can read an environment variable whose secret is unknown. */

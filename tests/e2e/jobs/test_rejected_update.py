@@ -380,20 +380,25 @@ def test_template_that_cannot_render_keeps_the_old_task():
     pathlib.Path('/tmp/secrets/db').write_text('{"user": "app"}')
     agent = Agent(config='plugin "file" {\n config { dir = "/tmp/secrets" }\n}').start()
 
-    def submit(text):
+    def submit(text, path='local/a'):
         task = {'Name': 't', 'Driver': 'exec', 'Config': SLEEP, 'KillTimeout': 10**8,
-                'Templates': [{'EmbeddedTmpl': text, 'DestPath': 'local/a'}]}
+                'Templates': [{'EmbeddedTmpl': text, 'DestPath': path}]}
         agent.put('/v1/jobs', {'Job': {'ID': 'j', 'TaskGroups': [{'Name': 'g', 'Tasks': [task]}]}})
         version = agent.get('/v1/job/j')['Version']
         return agent.until(lambda: next((a['ID'] for a in agent.allocs('j') if a['JobVersion'] == version), None), text)
 
     old = submit('a')
     wait_for_event(agent, old, 'Started')
-    for text, reason in [('{{ 1', 'unclosed action'), ('{{ "A" | env "B" }}', 'want 1 got 2'),
+    for text, reason in [('{{ if 0 }}{{ nope }}{{ end }}', 'not defined'),
+                         ('{{ 1', 'unclosed action'), ('{{ "A" | env "B" }}', 'want 1 got 2'),
                          ('{{ executeTemplate "a" }}', 'is disabled'), ('{{ secrets "valt:a" }}', 'no secret store'),
                          ('{{ with secret "kv/a" }}{{ end }}', 'vault block')]:
         check_contains(wait_for_event(agent, submit(text), 'Failed Validation'), reason)
         agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+    for path in 'local/', '.', '${NOMAD_SECRETS_DIR}', '../alloc/data':
+        check_contains(wait_for_event(agent, submit('a', path), 'Failed Validation'), 'is a folder')
+        agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+    wait_for_event(agent, submit('a', 'local/tmp/'), 'Started')
     wait_for_event(agent, submit('{{ if "A" | env }}{{ secret "kv/a" }}{{ end }}{{ or 1 env }}{{ and 0 (plugin) }}'
                                  '{{ secret "" }}{{ secret "file:db" }}{{ define "a" }}{{ env }}{{ end }}'), 'Started')
 
