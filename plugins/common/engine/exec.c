@@ -63,6 +63,7 @@ struct link_watch {
     bool is_started;
     _Atomic int64_t safe_until_ns; /* monotonic; INT64_MAX if all arrived in time */
     _Atomic uint64_t late_bytes;   /* received after safe_until_ns */
+    bool has_ended_early;          /* the command still ran after the end of its output */
 };
 
 struct engine_exec_session {
@@ -78,6 +79,7 @@ struct engine_exec_session {
     size_t input_at, input_n, input_size;
     /* closed: the end of the input was sent to the engine */
     bool input_ended, input_closed;
+    bool is_remote;
     bool is_broken; /* the connection has failed; protected by tail.lock */
 };
 
@@ -261,17 +263,25 @@ static json_t *exec_get_state(struct engine_exec_session *session, int64_t timeo
     return state;
 }
 
+/* Returns true if the command runs, or has not started yet. `state` can be NULL. */
+static bool state_is_unfinished(const json_t *state)
+{
+    return json_is_true(json_object_get(state, "Running")) ||
+           json_is_null(json_object_get(state, "ExitCode"));
+}
+
 /* Runs until the engine has sent all output, or until session_stop_threads(). */
 static void *link_run(void *arg)
 {
     struct engine_exec_session *session = arg;
     struct pollfd end = { session->fd, POLLRDHUP, 0 };
     int64_t wait_ms = LINK_CHECK_MS;
+    json_t *state;
 
     while (poll(&end, 1, (int)MAX(wait_ms, 0)) <= 0) {
         int64_t start_ns = exec_now_ns();
-        json_t *state = exec_get_state(session, LINK_DISCARD_NS);
 
+        state = exec_get_state(session, LINK_DISCARD_NS);
         if (json_is_true(json_object_get(state, "Running"))) {
             session->link.safe_until_ns = start_ns + LINK_DISCARD_NS;
             if (exec_now_ns() < session->link.safe_until_ns)
@@ -282,6 +292,10 @@ static void *link_run(void *arg)
     }
     if (exec_now_ns() < session->link.safe_until_ns)
         session->link.safe_until_ns = INT64_MAX;
+    /* The command can end before a slow user has read the buffered output. */
+    state = exec_get_state(session, LINK_DISCARD_NS);
+    session->link.has_ended_early = state_is_unfinished(state);
+    json_decref(state);
     return NULL;
 }
 
@@ -579,31 +593,34 @@ static void command_kill(struct engine_exec_session *session)
     answer_done(&answer);
 }
 
+/* Docker records the exit code before it ends the output, so an earlier end of a remote
+ * connection has lost output. A local engine has EXIT_WAIT to record the code. */
 static int exec_get_exit_code(struct engine_exec_session *session)
 {
-    int64_t end = exec_now_ns() + EXIT_WAIT;
-    struct http_answer answer;
-    int r;
+    int64_t end_ns = exec_now_ns() + EXIT_WAIT;
 
-    /* The connection may close a moment before the engine has recorded the exit code. */
-    for (;;) {
-        r = engine_request(session->task, session->task->instance, "GET", NULL, &answer,
-                           "/exec/%s/json", session->id);
-        if (r == 0 && answer.status < 300 &&
-            !json_is_true(json_object_get(answer.json, "Running")))
+    while (!session->link.has_ended_early) {
+        json_t *state = exec_get_state(session, ENGINE_TIMEOUT_NS);
+        const json_t *code = json_object_get(state, "ExitCode");
+        bool is_unfinished = state_is_unfinished(state);
+        bool has_exited = code && !is_unfinished;
+
+        if (has_exited)
+            session->io->exit->code = json_integer_value(code);
+        json_decref(state);
+        if (has_exited)
+            return 0;
+        if (is_unfinished && session->is_remote)
             break;
-        if (exec_now_ns() >= end)
-            break;
-        answer_done(&answer);
+        if (exec_now_ns() >= end_ns)
+            return nomad_fail(session->task, -EIO,
+                              "the result of the command is unknown");
         poll(NULL, 0, 20);
     }
-    if (r == 0 && answer.status < 300 &&
-        !json_is_true(json_object_get(answer.json, "Running")))
-        session->io->exit->code = json_int(answer.json, "ExitCode");
-    else
-        r = nomad_fail(session->task, -EIO, "the result of the command is unknown");
-    answer_done(&answer);
-    return r;
+    command_kill(session);
+    return nomad_fail(session->task, -EIO,
+                      "the connection to the container engine has ended before the "
+                      "command, so the output can be incomplete");
 }
 
 int engine_exec(struct nomad_task *task, const char *id, struct nomad_exec_io *io)
@@ -642,14 +659,15 @@ int engine_exec(struct nomad_task *task, const char *id, struct nomad_exec_io *i
                        "stream for the command");
     if (r == 0) {
         session.fd = rs.fd;
-        if (!rq.unix_socket && !session.deadline_ns)
+        session.is_remote = !rq.unix_socket;
+        if (session.is_remote && !session.deadline_ns)
             r = link_start(&session);
         if (rs.body_n)
             exec_forward_output(&session, rs.body, rs.body_n);
         pthread_mutex_lock(&session.tail.lock);
         if (r == 0)
             r = session_relay_streams(&session);
-        session.is_broken |= !rq.unix_socket && socket_has_tls_failure(session.fd);
+        session.is_broken |= session.is_remote && socket_has_tls_failure(session.fd);
         pthread_mutex_unlock(&session.tail.lock);
         if (r < 0)
             command_kill(&session);

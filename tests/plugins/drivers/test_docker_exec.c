@@ -39,6 +39,7 @@ static struct session {
     _Atomic bool is_locked; /* the engine does not answer, as after a command's end */
     bool has_frames;        /* the command has no terminal */
     bool is_remote, has_tcp;
+    const char *state_at_end; /* first answer after the end of the output, or NULL */
     sem_t checked; /* posted for each request about the state of the command */
     _Atomic int64_t now_ns; /* the driver's monotonic clock */
 } session;
@@ -71,6 +72,7 @@ int __wrap_poll(struct pollfd *fds, nfds_t count, int timeout_ms)
 static int fake_engine_answer(void *arg, const struct nomad_http_request *rq,
                               struct nomad_http_response *rs)
 {
+    struct pollfd end = { session.pair[1], 0, 0 };
     char text[1024];
 
     (void)arg;
@@ -82,6 +84,9 @@ static int fake_engine_answer(void *arg, const struct nomad_http_request *rq,
     } else if (session.is_locked && strstr(rq->url, "/exec/e1/")) {
         sem_post(&session.checked);
         return -ETIMEDOUT;
+    } else if (session.state_at_end && strstr(rq->url, "/json") && poll(&end, 1, 0)) {
+        nomad_mock_body(rs, session.state_at_end);
+        session.state_at_end = NULL;
     } else if (strstr(rq->url, "/exec/e1/json")) {
         snprintf(text, sizeof text,
                  "{\"Running\":%s,\"ExitCode\":7,\"Pid\":%d,\"ContainerID\":\"%s\"}",
@@ -336,6 +341,12 @@ static void *engine_reset_connection(void *arg)
     return arg;
 }
 
+static void *engine_end_output(void *arg)
+{
+    shutdown(session.pair[1], SHUT_RDWR);
+    return arg;
+}
+
 static void *engine_cut_frame(void *arg)
 {
     assert_int_equal(send(session.pair[1], "\1\0\0\0\0\0\0\5ab", 10, 0), 10);
@@ -441,6 +452,24 @@ static void stalled_link_is_an_error_but_a_silent_command_is_not(void **state)
     assert_int_equal(session.written, 1000000);
 }
 
+static void end_of_output_before_the_exit_is_an_error(void **state)
+{
+    static const char running[] = "{\"Running\":true,\"ExitCode\":null}";
+    static const char starting[] = "{\"Running\":false,\"ExitCode\":null}";
+    struct nomad_exit exit;
+
+    (void)state;
+    session = (struct session){ .is_remote = true, .state_at_end = running };
+    assert_int_equal(command_run(0, engine_end_output, &exit), -EIO);
+    session = (struct session){ .is_remote = true, .state_at_end = running };
+    assert_int_equal(command_run(SECOND, engine_end_output, &exit), -EIO);
+    session = (struct session){ .is_remote = true, .state_at_end = starting };
+    assert_int_equal(command_run(0, engine_end_output, &exit), -EIO);
+    session = (struct session){ .state_at_end = starting };
+    assert_int_equal(command_run(0, engine_end_output, &exit), 0);
+    assert_int_equal(exit.code, 7);
+}
+
 static void trickling_link_is_an_error(void **state)
 {
     struct nomad_exit exit;
@@ -493,6 +522,7 @@ int main(void)
         cmocka_unit_test(last_output_is_read_while_the_caller_blocks),
         cmocka_unit_test(last_output_of_a_remote_engine_arrives),
         cmocka_unit_test(lost_output_is_an_error),
+        cmocka_unit_test(end_of_output_before_the_exit_is_an_error),
         cmocka_unit_test(trickling_link_is_an_error),
         cmocka_unit_test(short_stall_is_harmless),
         cmocka_unit_test(stalled_link_is_an_error_but_a_silent_command_is_not),
