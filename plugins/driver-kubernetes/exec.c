@@ -21,6 +21,7 @@
 #define CANCEL_CHECK_MS 200
 #define PING_INTERVAL_NS (10 * SECOND)
 #define UNANSWERED_PINGS_MAX 5
+#define PROBE_TIMEOUT_NS (5 * SECOND)
 enum channel { C_IN, C_OUT, C_ERR, C_STATUS, C_RESIZE, C_CLOSE = 255 };
 
 struct kubernetes_session {
@@ -30,7 +31,7 @@ struct kubernetes_session {
     const uint8_t *rest; /* bytes that were received with the headers */
     size_t rest_n;
     wslay_event_context_ptr ws;
-    bool can_close, input_ended, eof, done;
+    bool can_close, has_input, input_ended, eof, done;
     bool has_written; /* in this loop iteration; endless output must not delay input */
     /* Monotonic times: the end of the timeout (0: none), the next ping and check. */
     int64_t deadline_ns, ping_ns, check_ns;
@@ -193,11 +194,25 @@ static void session_read_input(struct kubernetes_session *session)
                                 "waiting",
                                 INPUT_MAX >> 20);
     } else if (n > 0) {
+        session->has_input = true;
         exec_send_frame(session, C_IN, buf, (size_t)n);
     } else if (n == 0 && session->can_close && !session->input_ended) {
         exec_send_frame(session, C_CLOSE, "\0", 1);
         session->input_ended = true;
     }
+}
+
+/* Returns true if the API server answers on another connection. */
+static bool cluster_is_reachable(struct nomad_task *task)
+{
+    struct nomad_http_request request = { .method = "GET",
+                                          .timeout = { PROBE_TIMEOUT_NS } };
+    struct nomad_http_response response = { 0 };
+    int code = kube_request_raw(task, task->instance, &request, &response, "/version");
+    bool is_reachable = code == 0 && response.status < 500;
+
+    task->host->http_free(&response);
+    return is_reachable;
 }
 
 /* Sends a ping if one is due. Returns the milliseconds until the next check, or -errno if
@@ -210,6 +225,11 @@ static int session_check_time(struct kubernetes_session *session)
         return nomad_fail(session->task, -ETIMEDOUT,
                           "the command did not finish in time");
     if (now_ns >= session->ping_ns) {
+        /* Pings wait behind input that the command has not read. If only this connection
+         * is lost, TCP reports that it cannot deliver them. */
+        if (session->has_input && session->unanswered_pings > 1 &&
+            cluster_is_reachable(session->task))
+            session->unanswered_pings = 0;
         if (++session->unanswered_pings > UNANSWERED_PINGS_MAX)
             return nomad_fail(
                 session->task, -EIO,

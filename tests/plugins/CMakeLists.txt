@@ -117,6 +117,7 @@ file(WRITE ${nvml}.cards "GPU-1 15360 ok Tesla T4\nGPU-2 40960 mig A100\n")
 target_compile_definitions(plugins_nvidia PRIVATE FAKE_NVML="${nvml}")
 add_dependencies(plugins_nvidia fake_nvml)
 mock_test(drivers/kubernetes driver-kubernetes LIBS PkgConfig::JANSSON PkgConfig::YAML wslay Threads::Threads)
+target_link_options(plugins_kubernetes PRIVATE -Wl,--wrap=watch_now_ns)
 
 # The gRPC client that plugins share, with a server in Python.
 add_executable(plugins_grpc test_grpc.c)

@@ -9,6 +9,7 @@
 #include <cmocka.h>
 
 #include <pthread.h>
+#include <sys/eventfd.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -784,6 +785,67 @@ static void output_is_read_after_a_failed_send(void **state)
     nomad_mock_free(mock);
 }
 
+/* A cluster that reads neither input nor pings. */
+static struct {
+    int pair[2];
+    int64_t skipped_ns;
+    bool is_reachable;
+} stalled;
+
+int64_t __real_watch_now_ns(void);
+int64_t __wrap_watch_now_ns(void);
+
+int64_t __wrap_watch_now_ns(void)
+{
+    return __real_watch_now_ns() + stalled.skipped_ns;
+}
+
+static int stalled_answer(void *arg, const struct nomad_http_request *rq,
+                          struct nomad_http_response *rs)
+{
+    (void)arg;
+    rs->status = rq->upgrade ? 101 : 200;
+    rs->fd = rq->upgrade ? stalled.pair[0] : -1;
+    return rq->upgrade || stalled.is_reachable ? 0 : -ETIMEDOUT;
+}
+
+/* Returns one byte in ten seconds, and ends the command after five minutes. */
+static int64_t stalled_read_input(void *ref, void *data, size_t size)
+{
+    static const char status[] = "\x82\x15\3{\"status\":\"Success\"}";
+
+    (void)ref, (void)size;
+    stalled.skipped_ns += 10 * SECOND;
+    if (stalled.skipped_ns == 300 * SECOND)
+        assert_int_equal(write(stalled.pair[1], status, strlen(status)), strlen(status));
+    *(char *)data = 'x';
+    return 1;
+}
+
+static void unread_input_is_not_a_lost_connection(void **state)
+{
+    struct nomad_mock *mock = nomad_mock_new(&nomad_plugin, &settings);
+    struct nomad_task *task = nomad_mock_task(mock, &config);
+    struct pod pod = { .lock = PTHREAD_MUTEX_INITIALIZER, .now.life = POD_RUNS };
+    struct nomad_exec_io io = { .exit = &(struct nomad_exit){ 0 },
+                                .read = stalled_read_input,
+                                .event_fd = eventfd(1, 0) };
+
+    (void)state;
+    task->user_data = &pod;
+    nomad_mock_http(mock, stalled_answer, NULL);
+    for (int is_reachable = 0; is_reachable < 2; is_reachable++) {
+        stalled.is_reachable = is_reachable;
+        assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM, 0, stalled.pair), 0);
+        assert_int_equal(kube_exec(task, &io), is_reachable ? 0 : -EIO);
+        close(stalled.pair[1]);
+        stalled.skipped_ns = 0;
+    }
+    close(io.event_fd);
+    task->user_data = NULL;
+    nomad_mock_free(mock);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -807,6 +869,7 @@ int main(void)
                                   settings_reset),
         cmocka_unit_test(exit_before_the_response_is_reported),
         cmocka_unit_test(output_is_read_after_a_failed_send),
+        cmocka_unit_test(unread_input_is_not_a_lost_connection),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
