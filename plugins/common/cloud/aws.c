@@ -66,7 +66,7 @@ static char *metadata_request(struct nomad_instance *in, const char *method,
         .connect_timeout = { 2000000000 },
         .timeout = { 10000000000 },
         .secret = true,
-        .direct = true,
+        .direct = strncmp(url, "https:", 6) != 0, /* STS can need the proxy */
         .flags = NOMAD_HTTP_FIXED_URL,
     };
     struct nomad_http_response rs = { .size = sizeof rs };
@@ -178,8 +178,6 @@ static bool aws_keys_get_container(struct nomad_instance *in, struct aws_keys *k
     char url[1024], *token;
     bool got;
 
-    if (!*relative && !*full)
-        return false;
     snprintf(url, sizeof url, "%s%s", *relative ? "http://169.254.170.2" : full,
              relative);
     token = *file ? token_file_read(file)
@@ -262,6 +260,19 @@ static bool aws_keys_get_machine(struct nomad_instance *in, struct aws_keys *key
     return aws_keys_set_json(keys, text);
 }
 
+/* Fetches the keys of the one role that the environment selects. A failure must not lead
+ * to the role of the machine, which can have more rights. */
+static bool aws_keys_get_role(struct nomad_instance *in, struct aws_keys *keys,
+                              const char *region)
+{
+    if (*setting_or_env(NULL, "AWS_WEB_IDENTITY_TOKEN_FILE"))
+        return aws_keys_get_workload(in, keys, region);
+    if (*setting_or_env(NULL, "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") ||
+        *setting_or_env(NULL, "AWS_CONTAINER_CREDENTIALS_FULL_URI"))
+        return aws_keys_get_container(in, keys);
+    return aws_keys_get_machine(in, keys);
+}
+
 static int aws_identity_get(struct nomad_instance *in, struct aws_keys *keys,
                             const struct aws_identity *who, const struct aws_request *rq,
                             struct aws_role_identity *ret)
@@ -283,9 +294,7 @@ static int aws_identity_get(struct nomad_instance *in, struct aws_keys *keys,
         return 0;
     }
     pthread_mutex_lock(&keys->lock); /* other threads wait here for the same keys */
-    got = keys->until_s - 300 > time(NULL) ||
-          aws_keys_get_workload(in, keys, rq->region) ||
-          aws_keys_get_container(in, keys) || aws_keys_get_machine(in, keys);
+    got = keys->until_s - 300 > time(NULL) || aws_keys_get_role(in, keys, rq->region);
     if (got) {
         memcpy(ret->id, keys->id, sizeof ret->id);
         memcpy(ret->secret, keys->secret, sizeof ret->secret);
@@ -295,7 +304,8 @@ static int aws_identity_get(struct nomad_instance *in, struct aws_keys *keys,
     return got ? 0
                : nomad_fail(in, -EAGAIN,
                             "no AWS credentials were found: set access_key_id and "
-                            "secret_access_key, or assign a role to this machine");
+                            "secret_access_key, or check the role of this workload, "
+                            "container or machine");
 }
 
 /* ---- the signature ----------------------------------------------------------------- */

@@ -25,6 +25,8 @@ struct settings {
     nomad_strings namespaces;
 };
 
+#define ANY_PATH "/proc/self/comm" /* serves as a token file and as a URI */
+
 static char seen_url[400], seen_body[400];
 
 static const char *header_get(const struct nomad_http_request *rq, const char *name)
@@ -55,6 +57,9 @@ static int aws_on_request(void *arg, const struct nomad_http_request *rq,
     const char *target = header_get(rq, "x-amz-target");
 
     (void)arg;
+    assert_int_equal(rq->direct, !strstr(rq->url, ".amazonaws.com"));
+    if (strstr(rq->url, "://sts.") || strstr(rq->url, ANY_PATH))
+        return -ECONNREFUSED;
     rs->status = 200;
     if (metadata) {
         nomad_mock_body(rs, metadata);
@@ -123,9 +128,34 @@ static void a_machine_reads_its_secrets(void **state)
     nomad_mock_free(mock);
 }
 
+static void failed_login_does_not_use_the_role_of_the_machine(void **state)
+{
+    static const char *const variables[] = { "AWS_WEB_IDENTITY_TOKEN_FILE",
+                                             "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
+                                             "AWS_CONTAINER_CREDENTIALS_FULL_URI" };
+    struct settings settings = { "", "", { 1 }, { "", "", "", "" }, { 0 } };
+    struct nomad_mock *mock = nomad_mock_new(&nomad_plugin, &settings);
+
+    (void)state;
+    nomad_mock_http(mock, aws_on_request, NULL);
+    setenv("AWS_ROLE_ARN", "narrow", 1);
+    seen_url[0] = '\0';
+    for (size_t i = 0; i < sizeof variables / sizeof *variables; i++) {
+        setenv(variables[i], ANY_PATH, 1);
+        assert_int_equal(aws_secret_read(mock, "arn:aws:ssm:zz-none-1:1:db")->code,
+                         -EAGAIN);
+        unsetenv(variables[i]);
+    }
+    assert_string_equal(seen_url, "");
+    nomad_mock_free(mock);
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = { cmocka_unit_test(a_machine_reads_its_secrets) };
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_machine_reads_its_secrets),
+        cmocka_unit_test(failed_login_does_not_use_the_role_of_the_machine),
+    };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
