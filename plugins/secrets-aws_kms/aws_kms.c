@@ -66,11 +66,9 @@ static int kms_call(struct nomad_instance *in, const struct nomad_key_request *r
 {
     static const char *const name[] = { "x-amz-target" };
     const struct aws_identity identity = kms_get_identity(in->config, request);
-    const char *region =
-        key_setting(request, "region", getenv("AWS_REGION"), "us-east-1");
     const char *endpoint =
         key_setting(request, "endpoint", getenv("AWS_KMS_ENDPOINT"), "");
-    char base[400], *text = json_dumps(body_take, JSON_COMPACT);
+    char region[64], base[400], *text = json_dumps(body_take, JSON_COMPACT);
     struct aws_request rq = {
         .service = "kms",
         .region = region,
@@ -91,6 +89,9 @@ static int kms_call(struct nomad_instance *in, const struct nomad_key_request *r
     json_decref(body_take);
     if (!text)
         return nomad_fail(in, -ENOMEM, "out of memory");
+    snprintf(region, sizeof region, "%s", key_setting(request, "region", NULL, ""));
+    if (!*region && !aws_region_find(in, region, sizeof region))
+        strcpy(region, "us-east-1");
     if (*endpoint)
         snprintf(base, sizeof base, "%s", url_part_trim(endpoint).text);
     else

@@ -57,7 +57,7 @@ class Kms(http.server.ThreadingHTTPServer):
         for part in day, region, service, end:
             key = hmac.digest(key, part.encode(), 'sha256')
         return {'content-type', 'host', 'x-amz-date', 'x-amz-target'} <= set(names) and service == 'kms' and \
-            identity == self.ID and hmac.digest(key, text.encode(), 'sha256').hex() == parts['Signature']
+            region == 'eu-central-1' and identity == self.ID and hmac.digest(key, text.encode(), 'sha256').hex() == parts['Signature']
 
     def answer(self, headers, body):
         if not self.is_signed(headers, body):
@@ -284,7 +284,6 @@ plugin "azure_keyvault" {{
 keyring "awskms" {{
   active     = true
   name       = "frankfurt"
-  region     = "eu-central-1"
   access_key = "{kms.ID}"
   secret_key = "{kms.SECRET}"
   kms_key_id = "alias/nomad"
@@ -292,6 +291,7 @@ keyring "awskms" {{
 }}
 '''
     server = Server()
+    server.agent.env['AWS_DEFAULT_REGION'] = 'eu-central-1'
     server.start(key_vault % 'true')
     server.write('first')
     fail_unless(azure.wrapped, 'Key Vault has not encrypted a key')
