@@ -20,8 +20,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <strings.h>
 
+#include "common/text/json.h"
 #include "common/text/text.h"
 #include "nomad/external.h"
 #include "zone.h"
@@ -29,7 +29,8 @@
 #define TRIES 3 /* of a change, if other programs write the same record sets */
 #define CHANGE_TIME_NS (15 * SECOND_NS)
 #define REPAIR_TIME_NS SECOND_NS
-#define LABEL_MAX 62 /* the name of the SRV set adds an underscore */
+#define SETS_PER_NAME 4 /* TXT, A, AAAA and SRV; each instance can add a target */
+#define LABEL_MAX 62    /* the name of the SRV set adds an underscore */
 #define LABEL_CHARACTERS                                                                 \
     "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
 
@@ -84,6 +85,7 @@ static void azure_dns_fini(struct nomad_instance *in)
 
     json_decref(state->sets);
     json_decref(state->owned);
+    json_decref(state->set_counts);
     pthread_mutex_destroy(&state->writer_lock);
     pthread_mutex_destroy(&state->sets_lock);
     azure_tokens_done(&state->tokens);
@@ -191,37 +193,13 @@ static bool service_keys_parse(struct service_keys *keys, const char *key)
            service_keys_init(keys, key + strlen("TXT/"));
 }
 
-/* Returns the namespace with the most specific pattern for the name. */
-static const char *name_find_owner(const struct azure_dns_settings *settings,
-                                   const char *name)
-{
-    const char *owner = "default";
-    size_t best_length = 0;
-
-    if (settings->namespaces.n == 1 && strcmp(settings->namespaces.v[0], "*") != 0)
-        owner = settings->namespaces.v[0];
-    for (uint32_t i = 0; i < settings->owners.n; i++) {
-        const char *pattern = settings->owners.k[i];
-        size_t length = strcspn(pattern, "*");
-
-        if (!strcasecmp(pattern, name))
-            return settings->owners.v[i];
-        if (pattern[length] && length >= best_length &&
-            !strncasecmp(pattern, name, length)) {
-            owner = settings->owners.v[i];
-            best_length = length;
-        }
-    }
-    return owner;
-}
-
 static int name_check_owner(struct nomad_instance *in, const char *name,
                             const char *job_ns)
 {
     const struct azure_dns_settings *settings = in->config;
     int code = node_identity_check(in, "azure_dns", &settings->namespaces, job_ns);
 
-    if (code < 0 || !*job_ns || !strcmp(name_find_owner(settings, name), job_ns))
+    if (code < 0 || !*job_ns || !strcmp(zone_find_owner(settings, name), job_ns))
         return code;
     return nomad_fail(
         in, -EACCES,
@@ -369,6 +347,8 @@ static int name_check_unused(struct nomad_instance *in, const struct service_key
     char alias[ZONE_KEY_SIZE];
 
     snprintf(alias, sizeof alias, "CNAME/%s", keys->name);
+    if (code == 0 && zone_get_records(in, keys->txt))
+        code = zone_check_owner(in, keys->txt, keys->name);
     if (code == 0)
         code = zone_check_owner(in, alias, keys->name);
     if (code == 0)
@@ -445,6 +425,46 @@ static int instances_add(struct nomad_instance *in, json_t *txt,
         ZONE_RECORDS_MAX, ZONE_TEXTS_MAX, service->name);
 }
 
+/* Returns the number of record sets that the services of each namespace can need. */
+static json_t *namespaces_count_sets(const struct nomad_instance *in)
+{
+    const struct azure_dns_state *state = in->state;
+    json_t *counts = json_object(), *set;
+    struct service_keys keys;
+    const char *key, *owner;
+
+    json_object_foreach (state->sets, key, set) {
+        const json_t *txt = zone_get_records(in, key);
+        json_int_t count = SETS_PER_NAME + (json_int_t)json_array_size(txt);
+
+        if (!service_keys_parse(&keys, key) || !instances_exist(txt))
+            continue;
+        owner = zone_find_owner(in->config, keys.name);
+        json_object_set_new(counts, owner, json_integer(json_int(counts, owner) + count));
+    }
+    return counts;
+}
+
+/* Checks that the owner of the name can add an instance. A zone that is too large to read
+ * would stop the changes of all namespaces. */
+static int name_check_space(struct nomad_instance *in, const char *name)
+{
+    const struct azure_dns_state *state = in->state;
+    int64_t used = json_int(state->set_counts, zone_find_owner(in->config, name));
+    int64_t unused = ZONE_SETS_MAX;
+    const char *owner;
+    json_t *count;
+
+    json_object_foreach (state->set_counts, owner, count)
+        unused -= json_integer_value(count);
+    if (!zone_share_is_full(in->config, used, unused))
+        return 0;
+    return nomad_fail(in, -ENOSPC,
+                      "the namespace has used its share of the zone's %d record sets: "
+                      "remove services, or use provider = \"nomad\"",
+                      ZONE_SETS_MAX);
+}
+
 /* Writes the TXT set and the addresses of a service, with the changes at these positions.
  */
 static int service_write_instances(struct nomad_instance *in,
@@ -459,11 +479,16 @@ static int service_write_instances(struct nomad_instance *in,
     for (size_t i = 0; i < json_array_size(positions); i++) {
         uint32_t position = (uint32_t)json_integer_value(json_array_get(positions, i));
         const struct nomad_service_change *change = all->changes.v[position];
+        size_t count = json_array_size(txt);
+        int result;
 
         instances_remove(txt, change->service);
-        if (!change->remove)
-            all->result(all->ref, position, instances_add(in, txt, change->service),
-                        NULL);
+        if (change->remove)
+            continue;
+        result = json_array_size(txt) < count ? 0 : name_check_space(in, keys->name);
+        if (result == 0)
+            result = instances_add(in, txt, change->service);
+        all->result(all->ref, position, result, NULL);
     }
     if (instances_exist(txt) && !instances_exist(zone_get_records(in, keys->txt)))
         code = name_check_unused(in, keys);
@@ -531,8 +556,11 @@ static int azure_dns_apply(struct nomad_instance *in, const struct nomad_changes
 {
     json_t *names = changes_group_by_name(in, all);
     int code = zone_open(in, CHANGE_TIME_NS);
+    struct azure_dns_state *state = in->state;
 
     if (code == 0) {
+        json_decref(state->set_counts);
+        state->set_counts = namespaces_count_sets(in);
         changes_run_step(in, all, names, STEP_INSTANCES);
         changes_run_step(in, all, names, STEP_DERIVED);
     }

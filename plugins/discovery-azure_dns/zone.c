@@ -19,6 +19,7 @@
 /* Shortest validity of the copy for each of its pages. Azure allows 100 pages a minute.
  */
 #define COPY_NS_PER_PAGE (2 * SECOND_NS)
+#define SHARE_FACTOR 3 /* A namespace can use this multiple of the unused rest. */
 
 /* ---- requests ---------------------------------------------------------------------- */
 static int zone_fail(struct nomad_instance *in, const char *what, int status,
@@ -282,6 +283,43 @@ static void copy_update(struct azure_dns_state *state, const char *key, json_t *
     json_decref(set_take);
 }
 
+/* ---- namespaces -------------------------------------------------------------------- */
+const char *zone_find_owner(const struct azure_dns_settings *settings, const char *name)
+{
+    const char *owner = "default";
+    size_t best_length = 0;
+
+    if (settings->namespaces.n == 1 && strcmp(settings->namespaces.v[0], "*") != 0)
+        owner = settings->namespaces.v[0];
+    for (uint32_t i = 0; i < settings->owners.n; i++) {
+        const char *pattern = settings->owners.k[i];
+        size_t length = strcspn(pattern, "*");
+
+        if (!strcasecmp(pattern, name))
+            return settings->owners.v[i];
+        if (pattern[length] && length >= best_length &&
+            !strncasecmp(pattern, name, length)) {
+            owner = settings->owners.v[i];
+            best_length = length;
+        }
+    }
+    return owner;
+}
+
+bool zone_share_is_full(const struct azure_dns_settings *settings, int64_t used,
+                        int64_t unused)
+{
+    const char *owner_of_rest;
+
+    if (!used || used < SHARE_FACTOR * unused)
+        return false;
+    owner_of_rest = zone_find_owner(settings, "");
+    for (uint32_t i = 0; i < settings->owners.n; i++)
+        if (strcmp(settings->owners.v[i], owner_of_rest) != 0)
+            return true;
+    return false;
+}
+
 /* ---- record sets ------------------------------------------------------------------- */
 /* Returns the JSON member with the records of a set. */
 static const char *key_get_member(const char *key)
@@ -333,9 +371,24 @@ static int record_set_check_owner(struct nomad_instance *in, const char *key,
         "the record set %s exists, but was not created by Nomad for this service", key);
 }
 
+static bool budget_share_is_full(const struct nomad_instance *in,
+                                 const struct write_budget *budget, const char *owner)
+{
+    int64_t now_ns = clock_read_ns(), used = 0, unused = 0;
+
+    for (size_t i = 0; i < ZONE_WRITES_PER_MINUTE; i++) {
+        if (budget->free_ns[i] <= now_ns)
+            unused++;
+        else if (!strcmp(budget->owners[i], owner))
+            used++;
+    }
+    return zone_share_is_full(in->config, used, unused);
+}
+
 /* Waits until the budget allows a request. It also waits if the deadline comes earlier,
  * because the host combines the changes that arrive meanwhile. */
-static int budget_wait(struct nomad_instance *in, const struct write_budget *budget)
+static int budget_wait(struct nomad_instance *in, const struct write_budget *budget,
+                       const char *owner)
 {
     const struct azure_dns_state *state = in->state;
     int64_t until_ns = budget->free_ns[budget->next];
@@ -343,6 +396,12 @@ static int budget_wait(struct nomad_instance *in, const struct write_budget *bud
 
     if (!state->deadline_ns) /* a request has failed, and its reason still applies */
         return -EAGAIN;
+    /* With -EAGAIN, the client would also delay the services of other namespaces. */
+    if (budget_share_is_full(in, budget, owner))
+        return nomad_fail(in, -EBUSY,
+                          "the namespace has used its share of the %d updates that Azure "
+                          "accepts in a minute; the change follows later",
+                          ZONE_WRITES_PER_MINUTE);
     if (until_ns > state->deadline_ns)
         until_ns = state->deadline_ns;
     until = (struct timespec){ until_ns / SECOND_NS, until_ns % SECOND_NS };
@@ -363,7 +422,8 @@ int zone_check_owner(struct nomad_instance *in, const char *key, const char *ser
     int code = 0;
 
     if (!json_object_get(state->sets, key)) {
-        code = budget_wait(in, &state->updates); /* this also limits the reads */
+        /* The budget of the updates also limits these reads. */
+        code = budget_wait(in, &state->updates, zone_find_owner(in->config, service));
         if (code == 0)
             code = zone_call(in, "GET", key, NULL, NULL, &set);
         if (code == 0)
@@ -395,11 +455,13 @@ int zone_put(struct nomad_instance *in, const char *key, const char *service,
     bool deletes = json_array_size(records) == 0;
     struct write_budget *budget = deletes ? &state->deletions : &state->updates;
     int code = service ? record_set_check_owner(in, key, service) : 0;
+    const char *owner =
+        zone_find_owner(in->config, service ? service : key + strlen("TXT/"));
     json_t *stored = NULL;
 
     if (code < 0 || records_are_equal(zone_get_records(in, key), records))
         return deletes ? 0 : code;
-    code = budget_wait(in, budget);
+    code = budget_wait(in, budget, owner);
     if (code < 0)
         return code;
     if (deletes)
@@ -408,6 +470,7 @@ int zone_put(struct nomad_instance *in, const char *key, const char *service,
         code = zone_call(in, "PUT", key, *etag ? etag : "*",
                          record_set_create(in, key, service, records), &stored);
     budget->free_ns[budget->next] = clock_read_ns() + 60 * SECOND_NS;
+    budget->owners[budget->next] = owner;
     budget->next = (budget->next + 1) % ZONE_WRITES_PER_MINUTE;
     if (code == 0)
         copy_update(state, key, stored);

@@ -27,11 +27,13 @@ struct azure_dns_settings {
 #define ZONE_WRITES_PER_MINUTE                                                           \
     60 /* updates; deletions have the same limit of their own */
 
+#define ZONE_SETS_MAX 5000 /* half of what Azure lists in a minute */
 #define ZONE_KEY_SIZE 256
 #define SECOND_NS INT64_C(1000000000)
 
 struct write_budget {
     int64_t free_ns[ZONE_WRITES_PER_MINUTE]; /* ring: when each slot can be used again */
+    const char *owners[ZONE_WRITES_PER_MINUTE]; /* namespace that has used each slot */
     size_t next;
 };
 
@@ -44,6 +46,7 @@ struct azure_dns_state {
     pthread_mutex_t sets_lock;
     json_t *sets;  /* by key; NULL if the last read has failed */
     json_t *owned; /* for each service, an object with the keys of its derived sets */
+    json_t *set_counts; /* record sets by namespace, before the current changes */
     int64_t expires_ns;
     int read_code;       /* result of the last read */
     bool needs_repair;   /* nothing has compared the derived sets since the last read */
@@ -53,7 +56,14 @@ struct azure_dns_state {
     struct net_peer peer;
 };
 
-/* All of these functions call nomad_fail() before they return an error. */
+/* Returns the namespace with the most specific pattern for the name of a service. */
+const char *zone_find_owner(const struct azure_dns_settings *settings, const char *name);
+/* Returns true if a namespace that has `used` this much of a limit must leave the rest to
+ * the other namespaces. Returns false if one namespace owns all names. */
+bool zone_share_is_full(const struct azure_dns_settings *settings, int64_t used,
+                        int64_t unused);
+
+/* All following functions call nomad_fail() before they return an error. */
 
 /* Makes the caller the writer for about `time_ns`, and calls zone_refresh(). The caller
  * must call zone_close(), also after a failure. */

@@ -99,34 +99,56 @@ def test_records_of_services():
     agent.close()
 
 
+def register(agent, namespace, **addresses):
+    agent.put(f'/v1/namespace/{namespace}', {'Name': namespace})
+    agent.put('/v1/jobs', {'Job': {'ID': 'j', 'Namespace': namespace, 'TaskGroups': [{
+        'Name': 'g', 'Networks': [{'DynamicPorts': [{'Label': 'p'}]}],
+        'Services': [{'Name': name, 'Provider': 'azure_dns', 'Address': address, 'PortLabel': 'p'} for name, address in addresses.items()],
+        'Tasks': [{'Name': 't', 'Driver': 'raw_exec', 'Resources': {'CPU': 1, 'MemoryMB': 16}, 'Config': {'command': '/bin/sleep', 'args': ['600']}}]}]}})
+
+
+def test_namespaces_share_the_limits(monkeypatch):
+    """A namespace can use up neither the updates of a minute nor the size of the zone."""
+    monkeypatch.setattr('lib.azure.WRITE_SECONDS', 0)
+    azure = Azure()
+    zone = azure.manager
+    records = [{'value': ['nomad elsewhere', f'id{port}', f'host {port} 1', 'big']} for port in range(20)]
+    for number in range(160):
+        zone.put(('TXT', f'big{number}'), {'ttl': 10, 'txtRecords': records})
+    agent = agent_start(azure, namespaces=['*'], owners={'big*': 'big', 'busy*': 'busy'})
+    register(agent, 'big', bigger='10.6.6.6')
+    register(agent, 'busy', **{f'busy{number}': '10.6.6.6' for number in range(100)})
+    agent.until(lambda: zone.counts['PUT'] >= 40, 'the flood of updates')
+    register(agent, 'default', db='10.0.0.1')
+    agent.until(lambda: ('SRV', '_db._tcp') in zone.names(), 'the name of another namespace')
+    assert len(zone.times['PUT']) < 60
+    agent.until(lambda: "share of the zone's" in agent.log.read_text(), 'the refusal for the large namespace')
+    assert ('TXT', 'bigger') not in zone.names()
+
+
 def test_names_belong_to_namespaces():
     """A job cannot add its address to the name of another namespace or of the operator. Only listed namespaces can register names."""
     azure = Azure()
     zone = azure.manager
-    agent = agent_start(azure, owners={'al*': 'second', 'ALL*': 'default', 'also': 'default', 'mail': 'second', 'www': 'second'})
-
-    def register(namespace, **addresses):
-        agent.put(f'/v1/namespace/{namespace}', {'Name': namespace})
-        agent.put('/v1/jobs', {'Job': {'ID': 'j', 'Namespace': namespace, 'TaskGroups': [{
-            'Name': 'g', 'Networks': [{'DynamicPorts': [{'Label': 'p'}]}],
-            'Services': [{'Name': name, 'Provider': 'azure_dns', 'Address': address, 'PortLabel': 'p'} for name, address in addresses.items()],
-            'Tasks': [{'Name': 't', 'Driver': 'raw_exec', 'Resources': {'CPU': 1, 'MemoryMB': 16}, 'Config': {'command': '/bin/sleep', 'args': ['600']}}]}]}})
+    agent = agent_start(azure, owners={'al*': 'second', 'ALL*': 'default', 'also': 'default', 'mail': 'second', 'www': 'second', 'proof': 'second'})
 
     zone.put(('A', 'mail'), {'ttl': 60, 'aRecords': [{'ipv4Address': '10.9.9.9'}]})
     zone.put(('CNAME', 'www'), {'ttl': 60, 'cnameRecord': {'cname': 'example.com'}})
-    register('default', db='10.0.0.1')
+    zone.put(('TXT', 'proof'), {'ttl': 60, 'txtRecords': [{'value': ['of the operator']}]})
+    register(agent, 'default', db='10.0.0.1')
     agent.until(lambda: ('SRV', '_db._tcp') in zone.names(), 'the name of the first namespace')
     before = zone.names()
-    register('unlisted', free='10.6.6.6')
+    register(agent, 'unlisted', free='10.6.6.6')
     foreign = ['db', 'idle', 'Allow', 'also']  # only db has an instance
-    register('second', **dict.fromkeys(foreign, '10.6.6.6'), alias=f'ip-10-0-0-1.db.{zone.zone}')
+    register(agent, 'second', **dict.fromkeys(foreign, '10.6.6.6'), alias=f'ip-10-0-0-1.db.{zone.zone}')
     for refusal in 'cannot use the credentials of this node', *(f'{name.lower()}" belongs to another namespace' for name in foreign):
         agent.until(lambda text=refusal: text in agent.log.read_text().replace('\\', ''), f'the refusal "{refusal}"')
     agent.until(lambda: ('SRV', '_alias._tcp') in zone.names(), 'the free name of the second namespace')
     fail_unless('10.6.6.6' not in str(zone.names()), f'the zone has the address of the attacker: {zone.names()}')
     agent.call('DELETE', '/v1/job/j?namespace=second')  # must not remove the target of `alias`, which belongs to `db`
     agent.until(lambda: zone.names() == before, 'the records of the first namespace only')
-    register('second', mail='fd00::666', www='10.6.6.6')
+    register(agent, 'second', mail='fd00::666', www='10.6.6.6', proof='10.6.6.6')
+    agent.until(lambda: 'TXT/proof exists' in agent.log.read_text() or ('A', 'proof') in zone.names(), 'the result for the text of the operator')
     agent.until(lambda: 'CNAME/www exists' in agent.log.read_text(), 'the refusal for the alias of the operator')
     agent.until(lambda: 'A/mail exists' in agent.log.read_text() or ('AAAA', 'mail') in zone.names(), 'the result for the name of the operator')
     fail_unless(zone.names() == before, f'the job has added records to the name of the operator: {zone.names()}')
