@@ -806,7 +806,8 @@ uint32_t plugin_driver_isolation(const struct plugin *plugin)
 
 bool plugin_driver_is_supervised(const struct plugin *plugin)
 {
-    return !plugin->image.foreign && plugin_driver_isolation(plugin) != NOMAD_FS_IMAGE &&
+    return plugin->desc && !plugin->image.foreign &&
+           plugin_driver_isolation(plugin) != NOMAD_FS_IMAGE &&
            !(plugin_driver_flags(plugin) & NOMAD_RUNS_ELSEWHERE);
 }
 

@@ -33,13 +33,14 @@ struct plugin_driver_call {
     struct proc_query *direct;      /* query to the supervisor [T5], or NULL */
     bool stops;                     /* this call stops the task */
     bool prefetches, signals;
+    bool may_have_started; /* a worker has received a start request */
     driver_cb *cb;
     driver_start_cb *start_cb;
     driver_stats_cb *stats_cb;
     void *arg;
     unsigned lost;    /* number of workers that ended during this call */
     unsigned starts;  /* number of start requests */
-    unsigned retries; /* number of -EAGAIN results */
+    unsigned retries; /* number of waits for the next `recover` */
     struct nm_timer retry, slow;
     /* an error that occurred without a worker, or the reason why the first worker exited
      */
@@ -400,8 +401,25 @@ static void tcall_send_recover(void *arg);
 static bool task_is_unreachable(const struct driver_task *task,
                                 const struct nm_error *error)
 {
-    return error && error->code == -EAGAIN && !task->destroying &&
+    /* Without a worker, the error is not the driver's answer. */
+    return error && (error->code == -EAGAIN || task->plugin->state != PLUGIN_RUNNING) &&
+           !task->destroying && !task->plugin->all->closing &&
            !plugin_driver_is_supervised(task->plugin);
+}
+
+/* Schedules `send`, and reports the first such wait of the call in a task event. */
+static void tcall_recover_later(struct plugin_driver_call *call,
+                                const struct nm_error *error, void (*send)(void *arg))
+{
+    struct driver_task *task = call->task;
+    _cleanup_free_ char *text = nm_asprintf(
+        "The task may be running. To continue, restore its driver and its engine: %s",
+        error->what);
+
+    call->request = NULL;
+    env_timer(task->plugin->all->env, &call->retry, RECOVER_POLL_NS, send, call);
+    if (!call->retries++ && task->ev.event)
+        task->ev.event(text, task->ev.arg);
 }
 
 /* Retries the call with the next worker if the current worker has exited [T4]. Returns
@@ -469,10 +487,19 @@ static void tcall_on_started(const struct nm_error *error,
     struct plugin_driver_call *call = arg;
     struct driver_task *task = call->task;
 
+    call->may_have_started = call->request->call->sent;
     if (tcall_retry_with_next_worker(call, error))
         return;
-    /* A task may have moved a mount to a very long path (launcher/strays.c). */
-    if (error && error->code == -EOVERFLOW && task->mount_count && !task->unwanted) {
+    if (error && (error->code == -EINPROGRESS ||
+                  (call->may_have_started && task->plugin->state != PLUGIN_RUNNING &&
+                   task_is_unreachable(task, error)))) {
+        /* If the driver finds no task, the restart policy applies. */
+        nm_fail(&call->e, -EAGAIN, "%s", error->what);
+        call->starts = CALL_TRIES;
+        tcall_recover_later(call, error, tcall_send_recover);
+    } else if (error && error->code == -EOVERFLOW && task->mount_count &&
+               !task->unwanted) {
+        /* A task may have moved a mount to a very long path (launcher/strays.c). */
         call->e = *error;
         task_clear_mount_table(task);
         tcall_repeat_start(call);
@@ -492,10 +519,10 @@ static void tcall_on_recovered(const struct nm_error *error,
 
     if (tcall_retry_with_next_worker(call, error))
         return;
-    if (call->start_cb && error && error->code == -EAGAIN &&
-        (call->retries++ < RECOVER_POLLS_MAX || task_is_unreachable(task, error))) {
-        env_timer(task->plugin->all->env, &call->retry, RECOVER_POLL_NS,
-                  tcall_send_recover, call);
+    if (call->start_cb && error &&
+        ((error->code == -EAGAIN && call->retries < RECOVER_POLLS_MAX) ||
+         (call->may_have_started && task_is_unreachable(task, error)))) {
+        tcall_recover_later(call, error, tcall_send_recover);
     } else if (call->start_cb && error && error->code == -ENOENT && !task->unwanted) {
         tcall_repeat_start(call);
     } else if (call->start_cb && error && error->code == -ENOTSUP) {
@@ -763,11 +790,8 @@ static void task_on_recovered(const struct nm_error *error,
     struct plugin_driver_call *call = arg;
     struct driver_task *task = call->task;
 
-    if (task_is_unreachable(task, error) && !task->exited) {
-        call->request = NULL;
-        call->retries++;
-        env_timer(task->plugin->all->env, &call->retry, RECOVER_POLL_NS,
-                  task_send_recover, call);
+    if (task_is_unreachable(task, error) && error->code == -EAGAIN && !task->exited) {
+        tcall_recover_later(call, error, task_send_recover);
         return;
     }
     tcall_free(call);

@@ -682,6 +682,8 @@ int docker_start(struct nomad_task *task, struct nomad_network *ret)
             r = start_wait_result(task, &start);
             if (r == 0)
                 engine_remove(task, start.id);
+            if (r == -EAGAIN && *start.id)
+                r = -EINPROGRESS;
             if (r == 0 || r == -ENOENT)
                 r = -EALREADY; /* the container was not started: try again */
             if (r > 0) {

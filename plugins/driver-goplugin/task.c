@@ -247,6 +247,16 @@ int task_start(struct nomad_task *task, struct nomad_network *ret_network)
     return r;
 }
 
+/* Fails with `code`, or with -EAGAIN if the status says nothing about the task. */
+static int task_fail_search(struct nomad_task *task, const struct grpc_status *st,
+                            int code)
+{
+    if (st->code == GRPC_UNAVAILABLE || st->code == GRPC_DEADLINE_EXCEEDED ||
+        st->code == GRPC_CANCELLED)
+        code = -EAGAIN;
+    return nomad_fail(task, code, "the driver cannot find the task: %s", st->message);
+}
+
 /* Checks whether the driver has a task whose start was interrupted. Only the driver has
  * this information. */
 static int task_check_started(struct nomad_task *task)
@@ -260,8 +270,10 @@ static int task_check_started(struct nomad_task *task)
 
     m.task_id = (char *)(uintptr_t)task->id;
     there = peer_ask(&call, &m, &st);
-    has_started = there && there->task &&
-                  (there->task->state == RUNNING || there->task->state == EXITED);
+    if (!there)
+        return task_fail_search(task, &st, -ENOENT);
+    has_started =
+        there->task && (there->task->state == RUNNING || there->task->state == EXITED);
     grpc_free(there);
     return has_started ? 0
                        : nomad_fail(task, -ENOENT, "the task is unknown to the driver");
@@ -275,6 +287,7 @@ static int task_attach(struct nomad_task *task)
     struct goplugin_state *st = task->state;
     Go__Recover m = GO__RECOVER__INIT;
     Go__Handle h = GO__HANDLE__INIT;
+    struct grpc_status status;
     void *answer;
 
     goplugin_task->driver_state = strdup(st->driver_state);
@@ -286,11 +299,11 @@ static int task_attach(struct nomad_task *task)
     h.config = describe_task(task, false);
     m.task_id = (char *)(uintptr_t)task->id;
     m.handle = &h;
-    answer = task_request(task, &call, &m, "find");
+    answer = peer_ask(&call, &m, &status);
     grpc_free(h.config);
     free(h.driver_state.data);
     grpc_free(answer);
-    return answer ? 0 : -ESRCH;
+    return answer ? 0 : task_fail_search(task, &status, -ESRCH);
 }
 
 int task_recover(struct nomad_task *task)

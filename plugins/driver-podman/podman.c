@@ -552,6 +552,8 @@ static int podman_start(struct nomad_task *task, struct nomad_network *ret)
         r = container_start_once(task, id, sizeof id);
         if (r < 0 && lost) {
             r = start_wait_result(task, id, sizeof id);
+            if (r == -EAGAIN && *id)
+                r = -EINPROGRESS;
             r = r == -ENOENT ? -EALREADY : r; /* nothing was started: try again */
         }
     } while (r == -EALREADY);

@@ -90,6 +90,13 @@ static bool task_needs_driver(const struct task_runner *task)
     return !task->run->ended && (!*boot_id || nm_streq(boot_id, task->run->boot_id));
 }
 
+/* Returns true if a recovery has failed without an answer of the driver: its worker has
+ * exited, or this version rejects the configuration of a task that has started. */
+static bool task_recovery_is_unanswered(const struct task_runner *task)
+{
+    return task->handle ? task->run->err.code == -EPIPE : task->run->driver_state.n > 0;
+}
+
 /* Schedules another attempt, and returns true, if the driver is still starting or is
  * missing: the task may be running, and an upgrade of the driver may be in progress.
  * For a task that the client can kill, returns false if the attempts have taken too long,
@@ -97,8 +104,9 @@ static bool task_needs_driver(const struct task_runner *task)
 static bool task_retry_recovery(struct task_runner *task)
 {
     int64_t now = env_mono(task_client(task)->env), waited;
-    bool missing = !task_driver(task) || task->run->err.code == -NM_ENOTFOUND;
     bool needs_driver = task_needs_driver(task);
+    bool missing = !task_driver(task) || task->run->err.code == -NM_ENOTFOUND ||
+                   (needs_driver && task_recovery_is_unanswered(task));
     _cleanup_free_ char *text = NULL;
 
     if ((!missing && task->run->err.code != -EAGAIN) ||
@@ -121,7 +129,7 @@ static bool task_retry_recovery(struct task_runner *task)
     waited = now - task->seek_since_ns;
     if (needs_driver && waited > UNREACHABLE_TIMEOUT && !task->run->seek_reported) {
         text = nm_asprintf("The driver cannot determine whether the task is still "
-                           "running; the agent retries: %s",
+                           "running. Restore the driver and its engine: %s",
                            task->run->err.what);
         task_driver_event(text, task);
         task->run->seek_reported = true;

@@ -253,7 +253,7 @@ int task_create_handle(struct task_runner *task)
     r = task_driver_options(task, arena, &options, &task->run->err);
     if (r < 0) {
         /* -EAGAIN: the driver is not running, and has validated nothing */
-        if (r != -EAGAIN)
+        if (r != -EAGAIN && !task->seek_since_ns)
             task_runner_report_invalid(task, &task->run->err);
         return r;
     }
@@ -370,6 +370,7 @@ void task_enter_running(struct task_runner *task)
 
 void task_action_started(struct task_runner *task)
 {
+    task_note_supervision(task); /* The driver may have been loaded only meanwhile. */
     task->started_ns = env_now(task_client(task)->env);
     task->hooks->started(task);
     task_logs_follow(task);
@@ -508,7 +509,9 @@ static void task_on_stop_answer(const struct nm_error *error, void *arg)
                  task->task->name, "reason", error->what, NULL);
         task->run->err = *error;
         if (task->stop_tries == STOP_TRIES && task_stop_needs_driver(task))
-            task_driver_event("The driver cannot stop the task; the agent retries", task);
+            task_driver_event("The driver cannot stop the task; the agent retries. "
+                              "Restore the driver and its engine",
+                              task);
         task_set_timer(task, wait);
     } else if (task->st == TASK_STOPPING) {
         task->run->err = (struct nm_error){ 0 };

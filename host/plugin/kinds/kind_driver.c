@@ -33,7 +33,7 @@ static int worker_task_start(struct worker_task *task, struct nomad_network *ret
     for (int attempt = 1;; attempt++) {
         int code = driver->start(&task->t, ret_network);
 
-        if (code >= 0 || attempt == START_ATTEMPTS_MAX ||
+        if (code >= 0 || code == -EINPROGRESS || attempt == START_ATTEMPTS_MAX ||
             !worker_task_has_replaced_mount(task))
             return code;
         if (driver->destroy)
@@ -41,6 +41,15 @@ static int worker_task_start(struct worker_task *task, struct nomad_network *ret
         task->mount_points = (nomad_strings){ 0 };
         reason_clear();
     }
+}
+
+/* Discards the worker's record of a task after the driver could not yet determine whether
+ * the task runs, so that the next recover call starts from the beginning. */
+static void driver_retry_recover(struct worker_task *task)
+{
+    if (task->worker->ops.driver.forget)
+        task->worker->ops.driver.forget(&task->t);
+    worker_task_forget(task);
 }
 
 static int driver_run_start(struct worker_job *job, const struct nomad_driver *ops,
@@ -57,6 +66,8 @@ static int driver_run_start(struct worker_job *job, const struct nomad_driver *o
     task->running = result >= 0;
     if (task->running)
         job_describe_started(job, &network, response);
+    else if (result == -EINPROGRESS)
+        driver_retry_recover(task);
     return result;
 }
 
@@ -76,21 +87,17 @@ static int driver_run_prefetch(struct worker_job *job, const struct nomad_driver
     return result;
 }
 
-/* Discards the worker's record of a task after the driver could not yet determine whether
- * the task runs, so that the next recover call starts from the beginning. */
-static void driver_retry_recover(struct worker_task *task)
-{
-    if (task->worker->ops.driver.forget)
-        task->worker->ops.driver.forget(&task->t);
-    worker_task_forget(task);
-}
-
 static int driver_run_recover(struct worker_job *job, const struct nomad_driver *ops,
                               struct pw_task *request, struct driver_started *response)
 {
     struct worker_task *task = job->task;
     int result = worker_task_decode(task, request, true, &job->error);
 
+    /* Another version of the driver has accepted this configuration. */
+    if (result < 0 && request->state.n) {
+        worker_task_forget(task);
+        result = job->error.code = -EAGAIN;
+    }
     if (result < 0)
         return result;
     if (!ops->recover)

@@ -388,3 +388,42 @@ def test_recovered_config_has_a_number_from_a_template():
     (agent.data / 'alloc' / alloc / 'alloc/end').touch()
     ended, = agent.until(lambda: agent.allocs('once', 'failed') + agent.allocs('once', 'complete'), 'the end of the task')
     assert ended['ClientStatus'] == 'complete', task_events(agent, ended)
+
+
+def wait_for_decision(agent, alloc):
+    agent.until(lambda: any(text in str(task_events(agent, alloc)) for text in ('may be running', 'Exit Code'))
+                or agent.allocs(alloc['JobID'], 'failed'), 'the decision of the client')
+
+
+def test_driver_is_removed_during_a_start():
+    agent = agent_configure().start()
+    job_submit(agent, 'j', 'echo $$ > $NOMAD_ALLOC_DIR/pid; exec sleep 600', more='fail = "hang"')
+    pid = agent.until(lambda: sum(int(file.read_text() or 0) for file in agent.data.glob('alloc/*/alloc/pid')), 'the process')
+    alloc, = agent.allocs('j')
+    program = agent.etc / 'plugins/nomad-driver-script'
+    hidden = program.rename(agent.etc / 'hidden')
+    agent.proc.send_signal(signal.SIGHUP)
+    wait_for_decision(agent, alloc)
+    assert process_is_alive(pid) and agent.allocs('j', 'pending'), task_events(agent, alloc)
+    agent.cli('job', 'stop', '-detach', 'j')
+    hidden.rename(program)
+    agent.proc.send_signal(signal.SIGHUP)
+    agent.wait_for_alloc('j', 'complete')
+    assert not process_is_alive(pid)
+
+
+def test_driver_cannot_answer_a_recovery():
+    agent = agent_configure().start()
+    job_submit(agent, 'j', 'echo $$ ready; exec sleep 600')
+    alloc = agent.wait_for_alloc('j')
+    agent.wait_for_log(alloc['ID'], 'ready')
+    pid, mark = int(alloc_logs(agent, alloc).split()[0]), agent.data / 'alloc' / alloc['ID'] / 'unavailable'
+    mark.touch()
+    os.kill(driver_pid_read(agent), signal.SIGKILL)
+    wait_for_decision(agent, alloc)
+    assert process_is_alive(pid) and 'Exit Code' not in str(task_events(agent, alloc))
+    mark.unlink()
+    wait_for_task(agent, alloc)
+    agent.cli('job', 'stop', '-detach', 'j')
+    agent.wait_for_alloc('j', 'complete')
+    assert not process_is_alive(pid)

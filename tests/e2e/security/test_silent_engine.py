@@ -2,7 +2,10 @@
 """A stop ends a container even if its engine does not answer requests about it."""
 import os
 import pathlib
+import re
+import signal
 import socket
+import subprocess
 import threading
 
 import pytest
@@ -91,4 +94,38 @@ def test_recovery_abandons_no_container(driver):
     hidden.rename(plugin)
     agent.start()
     agent.wait_for_alloc('kept', 'complete')
+    assert not engine.run_client('ps', '-q').strip()
+
+
+class Vanishing(Silent):
+    """Passes on the start of a container, loses the response, and closes all connections until `released` is set."""
+
+    def serve_connection(self, client):
+        if self.held and not self.released.is_set():
+            client.close()
+        elif re.match(rb'POST \S*/\w{64}/start', client.recv(4096, socket.MSG_PEEK)):
+            with client, socket.socket(socket.AF_UNIX) as server:
+                server.connect(self.behind)
+                server.sendall(client.recv(4096))
+                self.held.append(server.recv(4096))
+        else:
+            super().serve_connection(client)
+
+
+@pytest.mark.parametrize('driver', ['docker', 'podman'])
+def test_stop_during_a_start_without_result(driver):
+    engine = (Engine() if driver == 'docker' else Podman()).start()
+    engine.create_image(NAME)
+    proxy, agent = Vanishing(engine), Agent().start()
+    job_submit(agent, 'j', IMAGE + shell('sleep 600'), driver=driver, kind='service', task='kill_timeout = "1s"')
+    agent.until(lambda: 'the driver waits for it' in str(agent.allocs('j')), 'the lost response')
+    supervisors = subprocess.getoutput('pgrep containerd-shim').split()
+    for pid in supervisors:
+        os.kill(int(pid), signal.SIGSTOP)  # The driver cannot ask the supervisors of a remote engine either.
+    agent.cli('job', 'stop', '-detach', 'j')
+    agent.until(lambda: agent.allocs('j', 'complete') or 'may be running' in str(agent.allocs('j')), 'the decision of the client')
+    for pid in supervisors:
+        os.kill(int(pid), signal.SIGCONT)
+    proxy.released.set()
+    agent.wait_for_alloc('j', 'complete')
     assert not engine.run_client('ps', '-q').strip()

@@ -74,6 +74,7 @@ static bool fake_hold_destroy; /* driver_task_destroy() never answers */
 static size_t fake_last_state_n;
 /* for this number of calls, the driver reports that it is not running yet */
 static int fake_busy_calls;
+static int fake_rejected_configs, fake_crashed_recoveries; /* numbers of further calls */
 static int fake_missing_lookups; /* for this number of lookups, the driver is missing */
 static uint32_t fake_flags; /* flags of the driver in addition to the usual ones */
 /* network of tasks that start from now on, or NULL */
@@ -411,7 +412,8 @@ int plugin_check_config(struct plugin *plugin, const struct nm_value *config,
     (void)arena;
     if (fake_busy_calls && fake_busy_calls--)
         return nm_fail(reterr, -EAGAIN, "driver 'fake' is not running");
-    if (nm_value_get(config, "wrong"))
+    if (nm_value_get(config, "wrong") ||
+        (fake_rejected_configs && fake_rejected_configs--))
         return nm_fail(reterr, NM_EINVALID, "unknown argument 'wrong'");
     return 0;
 }
@@ -580,6 +582,11 @@ static void fake_task_recover_now(void *arg)
 {
     struct driver_task *task = arg;
 
+    if (fake_crashed_recoveries && fake_crashed_recoveries--) {
+        nm_fail(&task->call.e, -EPIPE, "the worker has exited");
+        task->call.done(&task->call.e, task->call.arg);
+        return;
+    }
     if (fake_unrecoverable) {
         nm_fail(&task->call.e, -ENOENT, "no such process");
         task->call.done(&task->call.e, task->call.arg);

@@ -174,6 +174,12 @@ static void restarted_agent_recovers_the_task(void **state)
     driver_task_free(task);
     world_stop(&world);
     world_start(&world, NULL, 0);
+    /* A rejected configuration says nothing about the task. */
+    task = task_new(&s2, &world, "mock_driver", "t1", "{\"of_another_version\": 1}");
+    driver_task_recover(task, record.state, record.state_n, on_done, &s2);
+    wait_done(&s2);
+    assert_int_equal(s2.e.code, -EAGAIN);
+    driver_task_free(task);
     task = task_new(&s2, &world, "mock_driver", "t1",
                     "{\"run_for\": \"300ms\", \"exit_code\": 7}");
     driver_task_recover(task, record.state, record.state_n, on_done, &s2);

@@ -209,6 +209,9 @@ func recoverTask(in object) (object, error) {
 		return object{}, nil
 	}
 	h := in["handle"].(object)
+	if _, err := os.Stat(fmt.Sprint(h["config"].(object)["allocDir"], "/unavailable")); err == nil {
+		return nil, status.Error(codes.Unavailable, "the engine is down")
+	}
 	var raw []byte
 	t := &task{done: make(chan struct{})}
 	_ = json.Unmarshal([]byte(`"`+fmt.Sprint(h["driverState"])+`"`), &raw)
@@ -573,7 +576,7 @@ func service(name string, calls map[string]unary, streams map[string]func(grpc.S
 				}
 				out, err := u.call(toObject(in))
 				if err != nil {
-					return nil, status.Error(codes.Unknown, err.Error())
+					return nil, err
 				}
 				return fromObject(u.out, out)
 			}})

@@ -90,6 +90,20 @@ static void pod_waits_for_its_missing_driver(void **state)
     check_stop_waits_for_driver(*state, NOMAD_FS_NONE);
 }
 
+static void container_waits_for_an_answer_of_its_driver(void **state)
+{
+    struct world *world = *state;
+
+    world_run_task(world, NOMAD_FS_IMAGE);
+    world_stop_client(world, false);
+    fake_rejected_configs = 4;
+    fake_crashed_recoveries = 2;
+    world_start_client(world);
+    world_speed_up(world, 100);
+    UNTIL(world, fake_recovered || fake_destroyed || fake_started > 1);
+    assert_int_equal(fake_recovered, 1);
+}
+
 static void unreachable_local_task_is_started_again(void **state)
 {
     struct world *world = *state;
@@ -120,6 +134,7 @@ int main(void)
         WORLD_TEST(stop_of_container_is_never_abandoned),
         WORLD_TEST(container_waits_for_its_missing_driver),
         WORLD_TEST(pod_waits_for_its_missing_driver),
+        WORLD_TEST(container_waits_for_an_answer_of_its_driver),
         WORLD_TEST(unreachable_local_task_is_started_again),
     };
 
