@@ -17,6 +17,7 @@ static const struct nomad_field state_rows[] = {
                 .doc = "State of the driver in base64."),
     NOMAD_FIELD(struct goplugin_state, version, .dflt = "-1",
                 .doc = "Version of driver_state."),
+    NOMAD_FIELD(struct goplugin_state, is_requested, .doc = "The start was requested."),
     NOMAD_EXEC_FIELDS(struct goplugin_state, carrier),
 };
 static const struct nomad_schema state_schema =

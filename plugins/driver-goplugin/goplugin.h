@@ -116,6 +116,7 @@ struct goplugin_state {
     const char *driver_state; /* encoded with base64 */
     /* version of driver_state; -1: the driver has not started the task */
     int64_t version;
+    bool is_requested;         /* the driver may have received StartTask */
     struct nomad_exec carrier; /* process that forwards the output */
 };
 struct goplugin_whole {

@@ -226,6 +226,10 @@ int task_start(struct nomad_task *task, struct nomad_network *ret_network)
     if (!m.task)
         return -EINVAL;
     r = task_protect_mounts(task, m.task);
+    if (r == 0) {
+        ((struct goplugin_state *)task->state)->is_requested = true;
+        r = task->host->driver->save(task);
+    }
     s = r < 0 ? NULL : peer_ask(&call, &m, &st);
     grpc_free(m.task);
     if (r < 0)
@@ -257,26 +261,27 @@ static int task_fail_search(struct nomad_task *task, const struct grpc_status *s
     return nomad_fail(task, code, "the driver cannot find the task: %s", st->message);
 }
 
-/* Checks whether the driver has a task whose start was interrupted. Only the driver has
- * this information. */
+/* Checks whether the driver has a task whose start was interrupted. A driver that has
+ * crashed in StartTask, or is still in it, does not know a task that may run. */
 static int task_check_started(struct nomad_task *task)
 {
     const struct grpc_call call =
         peer_call(DRIVER "InspectTask", &go__inspected__descriptor, SHORT_NS);
     Go__TaskRef m = GO__TASK_REF__INIT;
     struct grpc_status st;
+    const struct goplugin_state *state = task->state;
+    int code = state->is_requested ? -EIDRM : -ENOENT;
     Go__Inspected *there;
     bool has_started;
 
     m.task_id = (char *)(uintptr_t)task->id;
     there = peer_ask(&call, &m, &st);
     if (!there)
-        return task_fail_search(task, &st, -ENOENT);
+        return task_fail_search(task, &st, code);
     has_started =
         there->task && (there->task->state == RUNNING || there->task->state == EXITED);
     grpc_free(there);
-    return has_started ? 0
-                       : nomad_fail(task, -ENOENT, "the task is unknown to the driver");
+    return has_started ? 0 : nomad_fail(task, code, "the task is unknown to the driver");
 }
 
 static int task_attach(struct nomad_task *task)

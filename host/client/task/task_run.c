@@ -426,7 +426,8 @@ void task_action_start_failed(struct task_runner *task)
     struct nm_task_event *event;
     char reason[CLIENT_ERROR_MAX];
 
-    if (task->run->err.code == -EIDRM) { /* A new worker has searched for the task. */
+    /* A new worker has searched for the task, which may have run. */
+    if (task->run->err.code == -EIDRM && task_is_batch_work(task)) {
         task_action_recover_failed(task);
         return;
     }
@@ -441,7 +442,8 @@ void task_action_start_failed(struct task_runner *task)
     task->run->start_failed = true;
     task->start_retry =
         /* the plugin or the launcher has crashed */
-        task->run->err.code == -EAGAIN || task->run->err.code == -EPIPE;
+        task->run->err.code == -EAGAIN || task->run->err.code == -EPIPE ||
+        task->run->err.code == -EIDRM;
     task_start_cleanup(task);
 }
 

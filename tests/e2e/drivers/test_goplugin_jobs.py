@@ -427,3 +427,13 @@ def test_driver_cannot_answer_a_recovery():
     agent.cli('job', 'stop', '-detach', 'j')
     agent.wait_for_alloc('j', 'complete')
     assert not process_is_alive(pid)
+
+
+def test_driver_crashes_during_the_start_of_batch_work():
+    agent = agent_configure().start()
+    job_submit(agent, 'once', 'echo run >> $NOMAD_ALLOC_DIR/runs', 'batch', more='fail = "hang"')
+    runs, = agent.until(lambda: list(agent.data.glob('alloc/*/alloc/runs')), 'the work')
+    os.kill(driver_pid_read(agent), signal.SIGKILL)
+    agent.until(lambda: 'the result is unknown' in str(agent.allocs('once', 'failed')) or runs.read_text().count('run') > 1,
+                'the decision of the client')
+    assert runs.read_text() == 'run\n'
