@@ -203,6 +203,8 @@ static bool call_has_long_answer(const struct consul_call *call)
 {
     return !strncmp(call->path, "agent/", strlen("agent/")) ||
            !strncmp(call->path, "catalog/service", strlen("catalog/service")) ||
+           !strncmp(call->path, "catalog/node-", strlen("catalog/node-")) ||
+           !strncmp(call->path, "health/node/", strlen("health/node/")) ||
            !strcmp(call->path, "acl/tokens");
 }
 
@@ -211,6 +213,11 @@ static _Thread_local int last_status;
 bool consul_can_serve_others(void)
 {
     return last_status == 500 || last_status == 429;
+}
+
+bool consul_lacks_servers(void)
+{
+    return last_status == 0 || last_status == 500;
 }
 
 bool consul_lacks_acl(void)

@@ -61,6 +61,8 @@ int consul_call(struct nomad_instance *in, const struct consul_call *call, json_
 /* Returns true if the last request of this thread got the status 500 or 429. One job can
  * cause both, so other requests can still succeed. */
 bool consul_can_serve_others(void);
+/* Returns true if the last request of this thread got no response or the status 500. */
+bool consul_lacks_servers(void);
 /* Returns true if the last request of this thread has shown that ACLs are disabled. */
 bool consul_lacks_acl(void);
 

@@ -455,7 +455,7 @@ static void service_add_checks(struct found_services *services, const json_t *ch
 }
 
 static void service_report(const struct consul_cluster *cluster, const json_t *s,
-                           const json_t *checks, struct nomad_found *out)
+                           const json_t *checks, bool is_hidden, struct nomad_found *out)
 {
     const json_t *meta = json_object_get(s, "Meta"), *tags = json_object_get(s, "Tags");
     struct found_services services = { .s = { .size = sizeof services.s },
@@ -486,6 +486,8 @@ static void service_report(const struct consul_cluster *cluster, const json_t *s
     services.s.meta.k = services.keys;
     services.s.meta.v = services.vals;
     service_add_checks(&services, checks);
+    if (is_hidden)
+        services.s.status = NOMAD_CRITICAL;
     services.s.checks.v = services.check_list;
     if (strlen(services.s.id) > ALLOC_AT + ALLOC_LEN &&
         !strncmp(services.s.id, TASK, ALLOC_AT))
@@ -502,6 +504,86 @@ static bool service_is_of_this_node(const struct nomad_instance *in, const json_
 {
     return strcmp(json_text(s, "Kind"), "connect-proxy") != 0 &&
            !strcmp(json_text(json_object_get(s, "Meta"), CONSUL_NODE_KEY), in->node_id);
+}
+
+/* The entries of this node on Consul's servers, which answer all lookups. */
+struct server_view {
+    bool is_known; /* A service that the view lacks cannot be found. */
+    json_t *node, *checks;
+};
+
+/* Any server can answer, so that an election is no fault and the leader has no load. */
+static int node_read(struct nomad_instance *in, const struct consul_cluster *cluster,
+                     const char *endpoint, const json_t *self, json_t **ret)
+{
+    char *path = text_url_format("%-s/%s?stale", endpoint,
+                                 json_text(json_object_get(self, "Config"), "NodeName"));
+    int r = consul_call(
+        in, &(struct consul_call){ cluster, "GET", path, NULL, NULL, NULL }, ret);
+
+    free(path);
+    return r;
+}
+
+/* Reads the view. Consul silently omits what a token cannot read. Each member has the
+ * check serfHealth, which proves node:read. The agent's list has proved service:read. */
+static void server_view_read(struct nomad_instance *in,
+                             const struct consul_cluster *cluster,
+                             struct server_view *view)
+{
+    const struct consul_call call = { cluster, "GET", "agent/self", NULL, NULL, NULL };
+    json_t *self = NULL;
+    int r;
+
+    if (consul_call(in, &call, &self) < 0)
+        return;
+    r = node_read(in, cluster, "health/node", self, &view->checks);
+    if (r == 0)
+        r = node_read(in, cluster, "catalog/node-services", self, &view->node);
+    if (r < 0)
+        view->is_known = r == -EAGAIN && consul_lacks_servers();
+    else
+        view->is_known = json_array_size(view->checks) > 0;
+    json_decref(self);
+}
+
+/* Returns true if a lookup of passing instances cannot return the service. */
+static bool server_view_hides(const struct server_view *view, const char *id)
+{
+    struct found_services found = { .s.id = id };
+    json_t *service;
+    size_t i;
+
+    service_add_checks(&found, view->checks);
+    json_array_foreach (json_object_get(view->node, "Services"), i, service)
+        if (!strcmp(json_text(service, "ID"), id))
+            return found.s.status == NOMAD_CRITICAL;
+    return view->is_known;
+}
+
+/* Reports the services of this node. Only those of jobs cause requests to servers. */
+static void services_report_own(struct nomad_instance *in,
+                                const struct consul_cluster *cluster, json_t *services,
+                                const json_t *checks, struct nomad_found *out)
+{
+    struct server_view view = { 0 };
+    bool has_read = false;
+    const char *id;
+    json_t *service;
+
+    json_object_foreach (services, id, service) {
+        bool is_of_job = !strncmp(id, TASK, ALLOC_AT);
+
+        if (!service_is_of_this_node(in, service))
+            continue;
+        if (is_of_job && !has_read)
+            server_view_read(in, cluster, &view);
+        has_read |= is_of_job;
+        service_report(cluster, service, checks,
+                       is_of_job && server_view_hides(&view, id), out);
+    }
+    json_decref(view.node);
+    json_decref(view.checks);
 }
 
 int consul_list(struct nomad_instance *in, struct nomad_found *out)
@@ -530,9 +612,7 @@ int consul_list(struct nomad_instance *in, struct nomad_found *out)
         if (r == 0)
             definitions_remove_changed(in->state, cluster, all, checks);
         if (r == 0)
-            json_object_foreach (all, id, s)
-                if (service_is_of_this_node(in, s))
-                    service_report(cluster, s, checks, out);
+            services_report_own(in, cluster, all, checks, out);
         json_decref(all);
         json_decref(checks);
     }
@@ -583,7 +663,7 @@ int consul_ask(struct nomad_instance *in, const struct nomad_query *query,
     if (r == 0)
         json_array_foreach (all, i, one)
             service_report(cluster, json_object_get(one, "Service"),
-                           json_object_get(one, "Checks"), out);
+                           json_object_get(one, "Checks"), false, out);
     json_decref(all);
     free(path);
     return r;

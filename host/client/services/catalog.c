@@ -760,8 +760,10 @@ registration_find_conflict(const struct services_registration *registration,
     if (!listed || listed->status != NOMAD_CRITICAL || is_explained)
         return NULL;
     return registration->mesh
-               ? "reports maintenance, or a failing check of its proxy or of the node"
-               : "reports maintenance, or a failing check of the node";
+               ? "reports maintenance, a failing check of its proxy or of the node, or "
+                 "an agent that is out of sync with its servers"
+               : "reports maintenance, a failing check of the node, or an agent that is "
+                 "out of sync with its servers";
 }
 
 /* Returns true if the catalog may not have checked the service's proxy since it is ready.

@@ -195,6 +195,40 @@ def test_health_follows_maintenance():
     agent.close()
 
 
+def test_health_follows_the_servers_of_consul():
+    """When its token can only read, the Consul client cannot undo the changes on its servers."""
+    acl = 'acl { enabled = true, default_policy = "deny", tokens { master = "root" } }'
+    servers = Consul(acl)
+    servers.token = 'root'
+    servers.start().until(lambda: servers.call('GET', 'acl/token/self'), 'the access control of Consul')
+    policy = servers.call('PUT', 'acl/policy', {'Name': 'nomad', 'Rules': RULES})
+    token = servers.call('PUT', 'acl/token', {'Policies': [{'Name': 'nomad'}]})['SecretID']
+    consul = Consul(acl, servers).start()
+    node = {'Node': f'client-{consul.port}'}
+    agent = agent_start(consul, f'token = "{token}"', SHARED_TOKEN)
+    job_submit(agent, 'j', 'service {\nname = "web"\nport = "http"\n}')
+    (service, _), = servers.until(lambda: servers.service_health('web'), 'the service')
+    health_wait(agent, 'j', "'healthy'")
+
+    def set_rules(rules):
+        servers.call('PUT', f'acl/policy/{policy["ID"]}', {'Name': 'nomad', 'Rules': rules})
+
+    read_only = RULES.replace('write', 'read')
+    set_rules(read_only)
+    servers.call('PUT', 'catalog/deregister', node | {'ServiceID': service['ID']})
+    health_wait(agent, 'j', 'out of sync')
+    servers.call('PUT', 'catalog/register', node | {'SkipNodeUpdate': True, 'Service': service})
+    health_wait(agent, 'j', "'healthy'")
+    servers.call('PUT', 'catalog/register', node | {'SkipNodeUpdate': True, 'Check': {'Name': 'old', 'ServiceID': service['ID'], 'Status': 'critical'}})
+    health_wait(agent, 'j', 'out of sync')
+    set_rules(read_only.replace('node_prefix', 'key_prefix'))  # A missing right is no fault.
+    servers.call('PUT', 'catalog/deregister', node | {'CheckID': 'old'})
+    health_wait(agent, 'j', "'healthy'")
+    servers.stop()
+    health_wait(agent, 'j', 'out of sync')
+    agent.close()
+
+
 def test_success_in_consul_ends_with_a_restart():
     """Consul does not repeat its check during the test, and the page is missing after the restart."""
     consul = Consul().start()
