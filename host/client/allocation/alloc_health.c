@@ -13,6 +13,7 @@
 #include "client/allocation/allocation.h"
 #include "client/services/services.h"
 #include "client/task/task.h"
+#include "model/service_fault.h"
 
 #define RECOVERY_TIME (30 * NM_SECOND)
 
@@ -269,7 +270,12 @@ static void alloc_health_update_readiness(struct alloc_runner *alloc)
 static void alloc_health_update_fault(struct alloc_runner *alloc)
 {
     _cleanup_free_ char *fault = alloc_find_service_fault(alloc);
+    const char *type = alloc->alloc->job->type;
+    bool is_batch = nm_streq(type, "batch") || nm_streq(type, "sysbatch");
 
+    if (!fault && (is_batch || alloc_health_ignores_checks(alloc)) &&
+        alloc_has_due_check(alloc))
+        fault = nm_strdup(NM_SERVICE_FAULT_PENDING);
     if (nm_streq(nm_s(fault), nm_s(alloc->service_fault)))
         return;
     free(alloc->service_fault);

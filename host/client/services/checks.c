@@ -776,6 +776,22 @@ char *alloc_find_service_fault(struct alloc_runner *alloc)
     return fault ? nm_strdup(fault) : NULL;
 }
 
+static void check_find_due(struct services_check *check, void *arg)
+{
+    bool *is_due = arg;
+
+    if (!*is_due && check->status != CHECK_SUCCESS)
+        *is_due = !nm_streq(check->spec->on_update, "ignore") && !check_lacks_task(check);
+}
+
+bool alloc_has_due_check(struct alloc_runner *alloc)
+{
+    bool is_due = false;
+
+    checks_for_each(alloc, check_find_due, &is_due);
+    return is_due;
+}
+
 struct pass_arg {
     bool pass;
     int64_t since_ns;

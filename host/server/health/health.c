@@ -39,6 +39,7 @@ struct health_job {
     bool has_changed;    /* since its last tally began */
     struct nm_list link; /* in health_watcher.due during JOB_DUE */
     int64_t removal_ns;  /* Unix time of the last removal of a service instance, or 0 */
+    int64_t healthy_ns;  /* Unix time at which the last healthy tally began, or 0 */
     struct nm_timer rest, expiry;
     struct census census; /* A job with settled allocations is not forgotten. */
 };
@@ -62,6 +63,7 @@ struct health_watcher {
         struct nm_arena *arena;
         struct health_tally *tally;
         int64_t object_count;
+        int64_t start_ns;    /* Unix time */
         bool is_provisional; /* [H3] */
     } current;
     struct nm_map *results;           /* references to struct nm_job_health, by key */
@@ -297,11 +299,13 @@ static void health_begin_job(struct health_watcher *watcher)
     watcher->current.is_provisional = health_is_provisional(watcher);
     watcher->current.object_count = stored->task_groups.n;
     watcher->current.arena = nm_arena_new();
+    watcher->current.start_ns = server_now(watcher->server);
     watcher->current.tally =
         health_tally_new(watcher->current.arena, store, watcher->absences, stored,
-                         server_now(watcher->server));
+                         watcher->current.start_ns);
     health_tally_begin_census(watcher->current.tally, &job->census);
     health_tally_set_removal_time(watcher->current.tally, job->removal_ns);
+    health_tally_set_healthy_time(watcher->current.tally, job->healthy_ns);
     health_tally_set_launch_failure(watcher->current.tally,
                                     periodic_get_failure(watcher->server, stored));
 }
@@ -365,6 +369,8 @@ static void health_finish_job(struct health_watcher *watcher)
     struct nm_job_health *health = health_tally_judge(
         watcher->current.tally, nm_map_get(watcher->routes.by_job, job->key), &valid_ns);
 
+    if (health_is_healthy(health))
+        job->healthy_ns = watcher->current.start_ns;
     if (health->absent_node_ids.n &&
         !server_all_speak(watcher->server, SERVER_SPEAKS_ABSENCES))
         health->absent_node_ids = (nomad_strings){ 0 };

@@ -18,6 +18,7 @@
 #include "fsm/fsm.h"
 #include "jobspec/admission/governance.h"
 #include "jobspec/jobspec.h"
+#include "model/service_fault.h"
 #include "sched/sched.h"
 #include "server/state/gc.h"
 #include "server/watchers.h"
@@ -103,12 +104,12 @@ struct health_tally {
     const struct store *store;
     const struct absences *absences;
     const struct nm_job *job;
-    int64_t now_ns, valid_ns, removal_ns;
+    int64_t now_ns, valid_ns, removal_ns, healthy_ns;
     struct census *census;
     uint64_t judged_index; /* of the job at its last verdict, if no stop has followed */
     int catalog_reads;
     int64_t start_ns; /* of the first version after the last stop; -1: not read yet */
-    bool is_batch, is_system, has_ended;
+    bool is_batch, is_system, has_ended, has_services;
     bool has_present, has_outdated; /* allocations; outdated: of an older job version */
     bool has_working, has_live, has_pending_eval;
     bool is_partial;            /* the pass omits live allocations */
@@ -165,6 +166,20 @@ static bool group_has_ignored_check(const struct nm_task_group *group)
     return services_have_ignored_check(&group->services);
 }
 
+static bool job_has_services(const struct nm_job *job)
+{
+    for (uint32_t i = 0; i < job->task_groups.n; i++) {
+        const struct nm_task_group *group = job->task_groups.v[i];
+
+        if (group->services.n)
+            return true;
+        for (uint32_t k = 0; k < group->tasks.n; k++)
+            if (NM_AT(nm_task, group->tasks, k)->services.n)
+                return true;
+    }
+    return false;
+}
+
 /* Returns the stored health, or NULL if the job was stopped after that verdict. */
 static const struct nm_job_health *job_find_last_health(const struct store *store,
                                                         const struct nm_job *job)
@@ -200,6 +215,7 @@ struct health_tally *health_tally_new(struct nm_arena *arena, const struct store
         .is_batch = is_sysbatch || nm_streq(job->type, "batch"),
         .is_system = is_sysbatch || nm_streq(job->type, "system"),
         .has_ended = nm_state_is(job->status, NM_JOB_DEAD),
+        .has_services = job_has_services(job),
         .groups = NM_GET_N(arena, job->task_groups.n + 1, struct group_tally),
     };
     for (uint32_t i = 0; i < job->task_groups.n; i++) {
@@ -462,12 +478,18 @@ static const char *alloc_describe_recent_failure(struct health_tally *tally,
     return alloc_describe_failure(tally, previous);
 }
 
+/* Returns true if a task still has time to pass its checks. A task that ran at the last
+ * healthy verdict has passed them. */
 static bool alloc_has_new_task(struct health_tally *tally, const struct nm_alloc *alloc)
 {
-    for (uint32_t i = 0; i < alloc->task_states.n; i++)
-        if (alloc->task_states.v[i] &&
-            task_is_younger(tally, alloc, alloc->task_states.v[i], START_GRACE_NS))
+    for (uint32_t i = 0; i < alloc->task_states.n; i++) {
+        const struct nm_task_state *task = alloc->task_states.v[i];
+
+        if (task && task_is_younger(tally, alloc, task, START_GRACE_NS) &&
+            NM_MAX(nm_time_to_ns(task->started_at), alloc->create_time) >=
+                tally->healthy_ns)
             return true;
+    }
     return false;
 }
 
@@ -831,6 +853,12 @@ static struct health_verdict alloc_judge_unregistered(struct health_tally *tally
     return alloc_judge_start(tally, alloc);
 }
 
+static bool alloc_has_service_fault(const struct nm_alloc *alloc)
+{
+    return !nm_empty(alloc->service_fault) &&
+           !nm_streq(alloc->service_fault, NM_SERVICE_FAULT_PENDING);
+}
+
 /* Judges an allocation that has not ended. */
 static struct health_verdict alloc_judge(struct health_tally *tally,
                                          const struct nm_alloc *alloc)
@@ -844,15 +872,17 @@ static struct health_verdict alloc_judge(struct health_tally *tally,
         if (alloc->task_states.v[i])
             verdict_merge(&tasks, task_judge(tally, alloc, alloc->task_states.k[i],
                                              alloc->task_states.v[i]));
-    if (tasks.state == DOWN || (tasks.state != HEALTHY && nm_empty(alloc->service_fault)))
+    if (tasks.state == DOWN ||
+        (tasks.state != HEALTHY && !alloc_has_service_fault(alloc)))
         return alloc_judge_fault(tally, alloc, tasks.reason);
-    if (!nm_empty(alloc->service_fault))
+    if (alloc_has_service_fault(alloc))
         return VERDICT(tally,
                        tasks.state == HEALTHY && alloc_is_in_grace(tally, alloc)
                            ? PROGRESSING
                            : DOWN,
                        "%.*s", REASON_BYTES_MAX, alloc->service_fault);
-    if (alloc_has_waiting_task(alloc))
+    if (nm_streq(nm_s(alloc->service_fault), NM_SERVICE_FAULT_PENDING) ||
+        alloc_has_waiting_task(alloc))
         return alloc_judge_start(tally, alloc);
     /* A pause, or the end of the first batch task, also makes an allocation unready. */
     if (!tasks.reason &&
@@ -898,7 +928,7 @@ static bool alloc_is_late(struct health_tally *tally, const struct nm_alloc *all
     if (tally->is_batch || !group ||
         (nm_state_is(alloc->client_status, NM_ALLOC_RUNNING) &&
          !alloc_has_waiting_task(alloc) &&
-         !(alloc->unready && nm_empty(alloc->service_fault))))
+         !(alloc->unready && !alloc_has_service_fault(alloc))))
         return false;
     if (jobspec_alloc_has_started(alloc) || alloc_start_is_decided(alloc))
         since_ns = alloc->modify_time;
@@ -1354,6 +1384,8 @@ void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *a
         verdict = presence == NODE_LOST
                       ? VERDICT(tally, DOWN, NODE_LOST_FORMAT, nm_s(alloc->node_name))
                       : alloc_judge(tally, alloc);
+        if (tally->has_services) /* Limits the validity while healthy_ns matters. */
+            (void)alloc_has_new_task(tally, alloc);
         if (verdict.state == PROGRESSING && alloc_is_late(tally, alloc))
             verdict = alloc_judge_fault(tally, alloc, NULL);
         if (group->has_ignored_check && alloc_works(tally, alloc, verdict) &&
@@ -1398,7 +1430,7 @@ void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *a
     group->surplus += is_surplus;
     group->working += alloc_works(tally, alloc, verdict);
     tally->has_working |= group->working > 0;
-    if (verdict.state == PROGRESSING && !nm_empty(alloc->service_fault))
+    if (verdict.state == PROGRESSING && alloc_has_service_fault(alloc))
         tally->early_fault = verdict.reason;
     verdict_merge(&group->worst, verdict);
 }
@@ -1806,6 +1838,11 @@ static void job_judge_deployment(struct health_tally *tally,
                                        nm_s(deployment->status_description)));
 }
 
+bool health_is_healthy(const struct nm_job_health *health)
+{
+    return nm_streq(health->state, state_names[HEALTHY]);
+}
+
 bool health_has_fault(const struct nm_job_health *health)
 {
     return health && (nm_streq(health->state, state_names[DOWN]) ||
@@ -1866,6 +1903,11 @@ static struct health_verdict job_judge_runs(struct health_tally *tally)
 void health_tally_set_removal_time(struct health_tally *tally, int64_t removal_ns)
 {
     tally->removal_ns = removal_ns;
+}
+
+void health_tally_set_healthy_time(struct health_tally *tally, int64_t healthy_ns)
+{
+    tally->healthy_ns = healthy_ns;
 }
 
 void health_tally_set_launch_failure(struct health_tally *tally, const char *failure)
@@ -2008,20 +2050,6 @@ static struct health_verdict job_judge(struct health_tally *tally,
     return verdict;
 }
 
-static bool job_has_services(const struct nm_job *job)
-{
-    for (uint32_t i = 0; i < job->task_groups.n; i++) {
-        const struct nm_task_group *group = job->task_groups.v[i];
-
-        if (group->services.n)
-            return true;
-        for (uint32_t k = 0; k < group->tasks.n; k++)
-            if (NM_AT(nm_task, group->tasks, k)->services.n)
-                return true;
-    }
-    return false;
-}
-
 struct nm_job_health *health_tally_judge(struct health_tally *tally,
                                          const struct health_routes *routes,
                                          int64_t *ret_valid_ns)
@@ -2038,7 +2066,7 @@ struct nm_job_health *health_tally_judge(struct health_tally *tally,
     health->reason =
         jobspec_reason_line(tally->arena, nm_s(verdict.reason), REASON_BYTES_MAX);
     health->ended = tally->has_ended;
-    health->has_services = job_has_services(job);
+    health->has_services = tally->has_services;
     if (tally->absent_node_ids.n)
         qsort(tally->absent_node_ids.v, tally->absent_node_ids.n, sizeof(char *),
               nm_text_compare);

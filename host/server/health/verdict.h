@@ -29,6 +29,9 @@ void health_tally_add_alloc(struct health_tally *tally, const struct nm_alloc *a
 void health_tally_set_launch_failure(struct health_tally *tally, const char *failure);
 /* Sets the Unix time at which the catalog last lost an instance of the job. */
 void health_tally_set_removal_time(struct health_tally *tally, int64_t removal_ns);
+/* Sets the Unix time of the last healthy verdict. Earlier tasks have finished their
+ * start. While this time can matter, each verdict has a limited validity. */
+void health_tally_set_healthy_time(struct health_tally *tally, int64_t healthy_ns);
 /* Returns false after a pass if the result can depend on a settled allocation. The caller
  * must then discard the tally, call census_done(), and start again. */
 bool health_tally_is_complete(const struct health_tally *tally);
@@ -37,6 +40,7 @@ bool health_tally_is_complete(const struct health_tally *tally);
 struct nm_job_health *health_tally_judge(struct health_tally *tally,
                                          const struct health_routes *routes,
                                          int64_t *ret_valid_ns);
+bool health_is_healthy(const struct nm_job_health *health);
 /* Returns true if the state is degraded or down. `health` can be NULL. */
 bool health_has_fault(const struct nm_job_health *health);
 /* Returns true if the node has reported since the registration that its task does not

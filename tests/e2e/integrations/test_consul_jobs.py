@@ -229,6 +229,22 @@ def test_health_follows_the_servers_of_consul():
     agent.close()
 
 
+def test_health_awaits_the_first_check_of_consul():
+    consul = Consul().start()
+    agent = agent_start(consul)
+    job = JOB % {'name': 'j', 'group': WEB.replace('"1s"', '"1000h"'), 'task': ''}
+    agent.cli('job', 'run', '-detach', '-', stdin='job "j" {\ntype = "batch"\n' + job[job.index('group "g"'):])
+    agent.cli('job', 'run', '-detach', '-', stdin=job.replace('"j"', '"states"').replace('update {', 'update {\nhealth_check = "task_states"'))
+    agent.wait_for_alloc('j')
+    agent.until(lambda: agent.get('/v1/job/states/deployment')['Status'] == 'successful', 'the deployment')
+    job_submit(agent, 'later')
+    health_wait(agent, 'later', "'healthy'")
+    fail_unless(not consul.call('GET', 'health/service/web?passing'), 'a check has run')
+    for name in 'j', 'states':
+        health_wait(agent, name, "'progressing'")
+    agent.close()
+
+
 def test_success_in_consul_ends_with_a_restart():
     """Consul does not repeat its check during the test, and the page is missing after the restart."""
     consul = Consul().start()

@@ -361,6 +361,23 @@ def test_one_instance_must_pass_an_ignored_check():
     health_wait(agent, 'standby', 'healthy')
 
 
+def test_start_grace_ends_when_the_job_is_healthy():
+    agent = Agent().start()
+    os.mkdir('/srv/site')
+    os.mknod('/srv/site/ok', 0o644)
+    update = 'update {\n    min_healthy_time = "1s"\n  }'
+    jobs = {'batch': ('type = "batch"', ''), 'ignored': (update, 'on_update = "ignore"\n'),
+            'states': (update.replace('}', 'health_check = "task_states"\n}'), '')}
+    for name, (head, service) in jobs.items():
+        text = JOB % dict(name=name, node=agent.name, service=service + CHECK % 'ok', script='exec busybox httpd -f -h /srv/site -p $NOMAD_PORT_http')
+        agent.cli('job', 'run', '-detach', '-', stdin=text.replace(update, head))
+    events = events_follow(agent, 'JobHealth')
+    agent.until(lambda: all(events[name]['State'] == 'healthy' for name in jobs), 'the start')
+    os.remove('/srv/site/ok')
+    agent.until(lambda: all(events[name]['State'] != 'healthy' for name in jobs), 'the first sign')
+    check_equal({name: events[name]['State'] for name in jobs}, dict.fromkeys(jobs, 'down'))
+
+
 def test_each_outage_in_each_view():
     cluster = Cluster(clients=2)
     cluster.start()
