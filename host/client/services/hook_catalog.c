@@ -86,6 +86,8 @@ static void task_login_write_token(struct task_login *login)
     struct task_runner *task = login->task;
     struct nm_error err = { 0 };
 
+    if (!token)
+        return; /* The catalog has rejected it. The next login writes the file. */
     rel =
         hook_path(task, task_runner_env(task, arena), arena,
                   nm_arena_printf(arena, "secrets/%s_token", plugin_name(login->plugin)),

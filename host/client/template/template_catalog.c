@@ -29,6 +29,7 @@ struct template_lookup {
     const char *catalog;
     struct plugin *plugin;
     const char *expired_text; /* from the description of the request */
+    uint64_t credential_hash; /* identifies the credential of the request */
     struct share_ticket ticket;
     bool is_large;
     /* At most one of these four is in progress. */
@@ -209,6 +210,28 @@ static void lookup_ask_servers(struct template_lookup *lookup)
 /* ---- plugins ----------------------------------------------------------------------- */
 static void lookup_continue(void *lookup);
 
+static uint64_t task_hash_credential(const struct task_runner *task)
+{
+    const char *credential = nm_s(task_catalog_credential(task));
+
+    return nm_hash64(credential, strlen(credential), 0);
+}
+
+/* Replaces the credential that the catalog has rejected, but not a newer one: nothing
+ * revokes a replaced credential, so a valid one would outlast the task. */
+static void lookup_login_again(const struct template_lookup *lookup)
+{
+    if (lookup->credential_hash == task_hash_credential(lookup->task))
+        task_catalog_login_again(lookup->task, lookup->catalog);
+}
+
+/* An error can quote names that the job has chosen, so only its start counts. */
+static bool error_reports_expiration(const char *body, const char *expired_text)
+{
+    return *expired_text &&
+           memmem(body, strcspn(body, "\""), expired_text, strlen(expired_text));
+}
+
 static void lookup_on_response(const struct net_response *response, void *arg)
 {
     struct template_lookup *lookup = arg;
@@ -233,8 +256,8 @@ static void lookup_on_response(const struct net_response *response, void *arg)
     } else if (response->status != 404) {
         nm_fail(&error, -EIO, "%s: unexpected status %d: %.200s", lookup->catalog,
                 response->status, nm_s(response->body));
-        if (*lookup->expired_text && strstr(nm_s(response->body), lookup->expired_text))
-            task_catalog_login_again(lookup->task, lookup->catalog);
+        if (error_reports_expiration(nm_s(response->body), lookup->expired_text))
+            lookup_login_again(lookup);
     }
     if (error.code)
         lookup_fail(lookup, &error);
@@ -289,7 +312,7 @@ static void lookup_on_found(const struct nm_error *error,
     lookup->plugin_call = NULL;
     if (error) {
         if (error->code == -EKEYEXPIRED)
-            task_catalog_login_again(lookup->task, lookup->catalog);
+            lookup_login_again(lookup);
         lookup_fail(lookup, error);
     } else if (lookup->query.lookup == NOMAD_FIND_FUNCTION) {
         lookup_finish_function(lookup, found);
@@ -373,6 +396,7 @@ static int lookup_ask_plugin(struct template_lookup *lookup, struct nm_error *re
     nm_map_set(lookup->arena, &lookup->query.args, "agent_credential",
                as_agent || lookup_may_use_agent_credential(lookup) ? "allowed"
                                                                    : "denied");
+    lookup->credential_hash = task_hash_credential(task);
     lookup->plugin_call = plugin_catalog_ask(lookup->plugin, &lookup->query, credential,
                                              lookup_on_found, lookup);
     return 0;

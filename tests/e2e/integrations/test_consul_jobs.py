@@ -14,7 +14,7 @@ import pytest
 
 from lib import BUILD, Agent, Failure, fail_unless, free_ports
 from lib.azure import Azure
-from lib.consul import Consul
+from lib.consul import Consul, program_of_mesh
 from lib.faulty import Faulty
 from lib.installed import USER
 
@@ -603,10 +603,10 @@ READS = '''
 '''
 
 
-def start_with_workload_logins(more=''):
+def start_with_workload_logins(more='', program=None):
     """Starts a Consul in which workloads must log in, because the agent can only read and register itself. Returns Consul, the
     agent, and a function that returns the tokens of logged-in workloads."""
-    consul = Consul('acl { enabled = true, default_policy = "deny", tokens { master = "root", agent = "root" } }')
+    consul = Consul('acl { enabled = true, default_policy = "deny", tokens { master = "root", agent = "root" } }', program=program)
     consul.token = 'root'
     consul.start()
     consul.until(lambda: consul.call('GET', 'acl/token/self'), 'the access control of Consul')
@@ -748,6 +748,40 @@ def test_templates_never_borrow_the_token_of_the_agent():
             break
         fail_unless(number < 2, 'the template reads with the token of the agent')
     agent.close()
+
+
+def start_with_template(data, program=None):
+    """Like start_with_workload_logins(), and also returns an allocation that renders local/out with its own login."""
+    consul, agent, logins = start_with_workload_logins('task_identity {\n aud = ["consul.io"]\n ttl = "1h"\n}', program)
+    template = f'template {{\n data = {json.dumps(data)}\n destination = "local/out"\n change_mode = "noop"\n}}'
+    return consul, agent, logins, job_submit(agent, 'j', '', 'consul {}\n' + template)
+
+
+def test_late_refusal_leaves_no_token():
+    """A request with the previous token of a task is refused after the new login."""
+    consul, agent, logins, alloc = start_with_template('{{ key "greeting" }} {{ range nodes }}{{ .Node }}{{ end }}')
+    consul.call('DELETE', f'acl/token/{logins()[0]["AccessorID"]}')
+    consul.until(lambda: consul.call('PUT', 'kv/greeting', time.time()) and logins(), 'the new login')
+    for name in 'first', 'last':  # A request that Consul has already authorized can return one more value.
+        consul.call('PUT', 'catalog/register', {'Node': name, 'Address': '127.0.0.2'})
+        agent.until(lambda: name in agent.cli('alloc', 'fs', alloc, 't/local/out'), 'the new node')
+    assert len(logins()) == 1
+    agent.cli('job', 'stop', '-detach', 'j')
+    consul.until(lambda: not logins(), 'the end of all logins')
+
+
+@pytest.mark.full
+@pytest.mark.timeout(1800)  # includes the build of Consul
+def test_name_of_key_causes_no_login():
+    """Newer versions of Consul quote the key in a refusal."""
+    consul, agent, logins, alloc = start_with_template('{{ keyOrDefault "ACL not found" "" }}', program_of_mesh())
+    path, role = 'kv/ACL%20not%20found', consul.call('GET', 'acl/role/name/nomad-tasks-default')
+    consul.call('PUT', f'acl/role/{role["ID"]}', {**role, 'Policies': []})
+    agent.until(lambda: consul.call('PUT', path, time.time()) and template_reports(agent, alloc, 'lacks permission'), 'the refusal')
+    consul.call('PUT', f'acl/role/{role["ID"]}', role)
+    consul.call('PUT', path, 'last')
+    agent.until(lambda: 'last' in agent.cli('alloc', 'fs', alloc, 't/local/out'), 'the new value')
+    assert len(logins()) == 1
 
 
 def template_reports(agent, alloc, text):
