@@ -53,7 +53,22 @@ static json_t *json_from_base64(const void *data, size_t size)
     return value;
 }
 
-int files_check_env(struct nomad_task *task)
+static bool container_has_variable(const json_t *container, const char *name,
+                                   size_t length)
+{
+    const json_t *variable;
+    size_t i;
+
+    json_array_foreach (json_object_get(container, "env"), i, variable) {
+        const char *other = json_text(variable, "name");
+
+        if (!strncmp(other, name, length) && !other[length])
+            return true;
+    }
+    return false;
+}
+
+int files_check_env(struct nomad_task *task, const json_t *container)
 {
     size_t total = 0;
 
@@ -62,7 +77,8 @@ int files_check_env(struct nomad_task *task)
 
         if (name_length == length || !variable_name_is_valid(*entry, name_length))
             continue;
-        if (length >= VARIABLE_BYTES_MAX)
+        if (length >= VARIABLE_BYTES_MAX &&
+            !container_has_variable(container, *entry, name_length))
             return nomad_fail(task, -EINVAL,
                               "the variable %.*s is too long: Linux accepts less than "
                               "%d KiB; write the text to a file with a template, or set "

@@ -168,8 +168,9 @@ void restricted_set_defaults(json_t *spec);
 /* files.c: these functions return the task's environment and files as the data of
  * Kubernetes secrets. */
 json_t *files_env(struct nomad_task *task);
-/* Fails if the variables exceed a secret, or one exceeds the limit of a usual node. */
-int files_check_env(struct nomad_task *task);
+/* Fails if the variables exceed a secret, or one exceeds the limit of a usual node and
+ * the container does not override it. */
+int files_check_env(struct nomad_task *task, const json_t *container);
 /* Adds volumes and mounts for the files to the pod; if `volumes` is NULL, only the
  * files that can change are read. Returns NULL after nomad_fail. */
 json_t *files_read(struct nomad_task *task, json_t *volumes, json_t *mounts,

@@ -559,7 +559,7 @@ static int pod_fill(struct nomad_task *task, struct kubernetes_plan *plan, bool 
     if (restricted_is_enabled(task->instance))
         restricted_set_defaults(spec);
     if (is_early) /* The folders of the task do not exist yet. */
-        return files_check_env(task);
+        return files_check_env(task, box);
     plan->env = files_env(task);
     plan->files = files_read(task, json_get_or_add(spec, "volumes", true),
                              json_get_or_add(box, "volumeMounts", true), plan->name,

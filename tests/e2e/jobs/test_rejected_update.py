@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """An update whose configuration the driver rejects does not stop running processes."""
+import json
 import os
 import pathlib
 import re
@@ -424,6 +425,21 @@ def test_overlong_text_keeps_the_old_task(driver):
         agent.put('/v1/jobs', {'Job': job})
         agent.until(lambda: reason in str(agent.allocs('j')), reason)
         agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+
+
+def test_pod_can_override_an_overlong_variable():
+    agent = Agent(config='plugin "kubernetes" {\n config {\n%s\n}\n}' % Kube().plugin_settings()).start()
+    config = {'image': 'busybox:1', 'command': '/bin/sh', 'args': ['-c', 'echo "[$AB]"; sleep 600']}
+
+    def submit(value, **options):
+        return update_submit(agent, {'Driver': 'kubernetes', 'Config': config | options, 'Env': {'AB': value}})
+
+    wait_for_event(agent, submit(''), 'Started')
+    long = 'a' * 2**17
+    check_contains(wait_for_event(agent, submit(long, env=[{'A': '', 'ABC': ''}]), 'Failed Validation'), 'AB is too long')
+    agent.wait_for_log(submit(long, env=[{'AB': 'option'}]), '[option]')
+    pod = {'containers': [{'name': 't', 'env': [{'name': 'AB', 'value': 'pod'}]}]}
+    agent.wait_for_log(submit(long, pod_spec=json.dumps(pod)), '[pod]')
 
 
 def test_update_can_use_each_variable_of_a_started_task():
