@@ -218,6 +218,33 @@ static int runtime_check(struct nomad_task *task, const struct config *config)
                       name);
 }
 
+/* Fails if runc would ask Linux for any number of open files. Other runtimes and engines
+ * can accept this limit. */
+static int open_files_check(struct nomad_task *task, const json_t *host)
+{
+    const char *runtime = json_text(host, "Runtime");
+    struct http_answer info = { 0 };
+    bool is_unlimited = false, is_runc;
+    const json_t *limit;
+    size_t i;
+
+    json_array_foreach (json_object_get(host, "Ulimits"), i, limit)
+        if (!strcmp(json_text(limit, "Name"), "nofile"))
+            is_unlimited = json_int(limit, "Hard") < 0;
+    if (!is_unlimited)
+        return 0;
+    is_runc =
+        engine_request(task, task->instance, "GET", NULL, &info, "/info") == 0 &&
+        json_object_get(json_object_get(info.json, "Runtimes"), DOCKER_RUNTIME) &&
+        strstr(*runtime ? runtime : json_text(info.json, "DefaultRuntime"), "runc");
+    answer_done(&info);
+    if (!is_runc)
+        return 0;
+    return nomad_fail(task, -EINVAL,
+                      "ulimit: Linux requires a limit for nofile; write a number such as "
+                      "1048576");
+}
+
 /* Fails if a seccomp profile of the node is invalid. A template or an artifact can still
  * write a profile in the folder of the allocation. */
 static int profiles_check(struct nomad_task *task, const nomad_strings *options)
@@ -261,6 +288,8 @@ int image_prefetch(struct nomad_task *task)
     int code = request ? body_validate(task, request, targets) : -EINVAL;
     char *id = NULL;
 
+    if (code == 0)
+        code = open_files_check(task, json_object_get(request, "HostConfig"));
     if (code == 0 && task_mounts_are_known(task))
         code = volumes_populate(task, request);
     if (code == 0 && *config->load && !option_is_unknown(config->load))

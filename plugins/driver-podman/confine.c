@@ -273,8 +273,7 @@ int request_check_annotations(struct nomad_task *task, json_t *request)
     json_object_set_new(request, "command", json_pack("[s]", "unused"));
     json_object_set_new(request, "netns", json_pack("{s:s}", "nsmode", "none"));
     engine_remove(task, name);
-    code = engine_request(task, task->instance, "POST", request, &created,
-                          "/containers/create");
+    code = container_post(task, request, &created);
     if (code == 0 && created.status < 300)
         code = container_check_annotations(task, name);
     engine_remove(task, name);

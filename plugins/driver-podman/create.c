@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Converts a task to the body of POST /containers/create (Podman's SpecGenerator). */
+#include <inttypes.h>
 #include <strings.h>
 #include <unistd.h>
 
@@ -507,4 +508,44 @@ json_t *container_json(struct nomad_task *task, const char *image)
         return NULL;
     }
     return body;
+}
+
+/* Podman 4 reads ulimits as unsigned numbers of 64 bits, which Jansson cannot write. No
+ * text of the job can match the patterns, because its quotes are escaped. */
+static char *body_format(const json_t *body)
+{
+    static const char soft[] = ",\"soft\":-1", hard[] = ",\"hard\":-1";
+    char *text = json_dumps(body, JSON_COMPACT), *result;
+    size_t size;
+    FILE *out = open_memstream(&result, &size);
+
+    if (!text || !out)
+        abort();
+    for (const char *at = text; *at;) {
+        if (strncmp(at, soft, strlen(soft)) && strncmp(at, hard, strlen(hard))) {
+            fputc(*at++, out);
+            continue;
+        }
+        fprintf(out, "%.*s%" PRIu64, (int)strcspn(at, "-"), at, UINT64_MAX);
+        at += strlen(soft);
+    }
+    if (fclose(out) != 0)
+        abort();
+    free(text);
+    return result;
+}
+
+int container_post(struct nomad_task *task, const json_t *body, struct http_answer *ret)
+{
+    const char *key = "Content-Type", *value = "application/json";
+    char *text = body_format(body);
+    struct nomad_http_request request = { .method = "POST",
+                                          .headers = { 1, &key, &value },
+                                          .body = text,
+                                          .body_n = strlen(text) };
+    int code = engine_request_limited(task, task->instance, request, NULL, ret,
+                                      "/containers/create");
+
+    free(text);
+    return code;
 }

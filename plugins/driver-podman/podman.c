@@ -337,7 +337,7 @@ static int container_create(struct nomad_task *task, json_t *body, char *id, siz
     int r;
 
     engine_remove(task, name);
-    r = engine_request(task, task->instance, "POST", body, &answer, "/containers/create");
+    r = container_post(task, body, &answer);
     if (r == 0 && strstr(answer.message, "name is already in use"))
         r = nomad_fail(task, -EIO,
                        "cannot remove the previous container \"%s\". Remove the "

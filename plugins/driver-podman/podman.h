@@ -77,6 +77,8 @@ bool joiner_is_displaced(const json_t *container);
 
 /* create.c: returns the body of POST /containers/create, or NULL after nomad_fail. */
 json_t *container_json(struct nomad_task *task, const char *image);
+/* Sends a result of container_json() to Podman. Works like engine_request(). */
+int container_post(struct nomad_task *task, const json_t *body, struct http_answer *ret);
 /* Returns "<task>-<allocation ID>", which the caller frees. */
 char *container_name(const struct nomad_task *t, const char *task);
 

@@ -90,6 +90,8 @@ V(ERROR, "task.config.oom_score_adj", "^raw_exec$", "^(-[1-9]\\d*|100[1-9]|10[1-
   "This driver accepts no negative value, and none above 1000. Write a number from 0 to 1000.")
 V(ERROR, "task.volume_mount.volume", "^(raw_exec|qemu)$", ".", ALWAYS,
   "This driver cannot mount volumes, so the task will fail. Remove the volume_mount block, or use a driver such as exec or docker.")
+V(WARNING, "task.config.ulimit.nofile", CONTAINER, "(^|:)-1$", ALWAYS,
+  "Linux requires a limit for open files, so most engines cannot start the task. Write a number such as 1048576.")
 MOUNT(ERROR, "type", "!^(bind|volume|tmpfs|)$|\\$", ALWAYS,
   "The mount has an invalid type. Write bind, volume or tmpfs.")
 MOUNT(ERROR, "source", "^[^$]+$", "type", "^tmpfs$",

@@ -241,7 +241,7 @@ int engine_set_ulimits(struct nomad_task *task, const nomad_map *limits, json_t 
 
         if (!ulimit_parse(limits->k[i], limits->v[i], &limit))
             return nomad_fail(task, -EINVAL, "ulimit: %s", limit.problem);
-        json_array_append_new(list, json_pack("{s:s,s:I,s:I}", keys[1], limits->k[i],
+        json_array_append_new(list, json_pack("{s:s,s:I,s:I}", keys[1], limit.name,
                                               keys[2], (json_int_t)limit.soft, keys[3],
                                               (json_int_t)limit.hard));
     }
@@ -251,14 +251,16 @@ int engine_set_ulimits(struct nomad_task *task, const nomad_map *limits, json_t 
 /* ---- size of the process ----------------------------------------------------------- */
 static size_t ulimits_get_argument_space(const nomad_map *limits)
 {
-    struct ulimit stack = { .soft = STACK_BYTES_DEFAULT };
+    long long bytes = STACK_BYTES_DEFAULT;
+    struct ulimit limit;
 
     for (uint32_t i = 0; i < limits->n; i++)
-        if (!strcasecmp(limits->k[i], "stack") &&
-            (!ulimit_parse("stack", limits->v[i], &stack) || stack.soft < 0 ||
-             stack.soft > STACK_BYTES_MAX))
-            stack.soft = STACK_BYTES_MAX;
-    return (size_t)(stack.soft < STACK_BYTES_MIN ? STACK_BYTES_MIN : stack.soft) / 4;
+        if (ulimit_parse(limits->k[i], limits->v[i], &limit) &&
+            !strcmp(limit.name, "stack"))
+            bytes = limit.soft;
+    if (bytes < 0 || bytes > STACK_BYTES_MAX)
+        bytes = STACK_BYTES_MAX;
+    return (size_t)(bytes < STACK_BYTES_MIN ? STACK_BYTES_MIN : bytes) / 4;
 }
 
 /* Checks the length of an argument or a variable, and adds its size to *total. */

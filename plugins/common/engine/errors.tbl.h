@@ -43,3 +43,5 @@ E("the node does not have these cores; correct cpuset_cpus, or use cores in the 
   "for cpuset cpus", "CPUs are not available")
 E("the file system of the engine has no size limits; remove storage_opt",
   "--storage-opt is")
+E("the node does not allow such a high ulimit; write a smaller number, and not -1 for nofile",
+  "error setting rlimit", "setrlimit")

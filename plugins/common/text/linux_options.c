@@ -15,7 +15,7 @@ static const char *const capabilities[] = {
 };
 #define CAPABILITY_COUNT (sizeof capabilities / sizeof *capabilities)
 
-static bool ulimit_exists(const char *name)
+static const char *ulimit_find_name(const char *name)
 {
     static const char *const names[] = {
         "as",   "core",   "cpu",   "data", "fsize",  "locks",  "memlock",    "msgqueue",
@@ -26,8 +26,8 @@ static bool ulimit_exists(const char *name)
         name += strlen("RLIMIT_");
     for (size_t i = 0; i < sizeof names / sizeof *names; i++)
         if (!strcasecmp(name, names[i]))
-            return true;
-    return false;
+            return names[i];
+    return NULL;
 }
 
 bool ulimit_parse(const char *name, const char *text, struct ulimit *ret)
@@ -35,7 +35,8 @@ bool ulimit_parse(const char *name, const char *text, struct ulimit *ret)
     const char *problem;
     char *end;
 
-    if (!ulimit_exists(name)) {
+    ret->name = ulimit_find_name(name);
+    if (!ret->name) {
         snprintf(ret->problem, sizeof ret->problem,
                  "Linux has no limit \"%.40s\"; write a name such as nofile, nproc or "
                  "memlock",
@@ -45,9 +46,11 @@ bool ulimit_parse(const char *name, const char *text, struct ulimit *ret)
     ret->soft = ret->hard = strtoll(text, &end, 10);
     if (end != text && *end == ':')
         ret->hard = strtoll(end + 1, &end, 10);
+    ret->soft = ret->soft < 0 ? -1 : ret->soft;
+    ret->hard = ret->hard < 0 ? -1 : ret->hard;
     if (end == text || *end)
         problem = "is not a number; write soft or soft:hard, and -1 for no limit";
-    else if (ret->hard >= 0 && ret->soft > ret->hard)
+    else if (ret->hard >= 0 && (ret->soft < 0 || ret->soft > ret->hard))
         problem = "has a soft limit above the hard one; write the smaller number first";
     else
         return true;

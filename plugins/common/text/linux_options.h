@@ -7,7 +7,8 @@
 #include <stdbool.h>
 
 struct ulimit {
-    long long soft, hard; /* negative: no limit */
+    const char *name;     /* in lower case, without "RLIMIT_" */
+    long long soft, hard; /* -1: no limit */
     char problem[200];
 };
 

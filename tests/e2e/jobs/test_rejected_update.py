@@ -311,6 +311,7 @@ CONTAINER_UPDATES = [({'privileged': True}, {}, 'privileged'), ({'volumes': ['/s
                      ({'hostname': 'a' * 65}, {}, 'hostname has 65 bytes'),
                      ({'ulimit': [{'nofiles': '64'}]}, {}, 'no limit "nofiles"'),
                      ({'ulimit': [{'nofile': '64:32'}]}, {}, 'smaller number first'),
+                     ({'ulimit': [{'core': '-1:32'}]}, {}, 'smaller number first'),
                      ({'cap_drop': ['net_admn']}, {}, 'cap_drop'),
                      ({'volumes': ['${mount}', '/srv:/srv']}, LATE, '"/srv"'),
                      ({'volumes': ['local:a']}, {}, 'absolute path'), ({'volumes': ['local:/local']}, {}, 'two mounts'),
@@ -320,6 +321,7 @@ DRIVER_UPDATES = {
     'docker': CONTAINER_UPDATES + [({'work_dir': 'tmp'}, {}, 'work_dir'), ({'volumes': ['local:/a:ro,noexec']}, {}, '"noexec"'),
                                    ({'devices': [{'host_path': '/dev/mem'}]}, {}, 'allow_devices'),
                                    ({'cpuset_cpus': '4000'}, {}, 'cpuset_cpus'),
+                                   ({'ulimit': [{'nofile': '-1'}]}, {}, 'requires a limit'),
                                    ({'cgroupns': 'own'}, {}, 'cgroupns'), ({'populate_volumes': ['/a']}, MOUNTED, 'populate_volumes'),
                                    ({'populate_volumes': ['/data']}, {'VolumeMounts': [READ_ONLY_MOUNT]}, 'populate_volumes'),
                                    ({'image': 'localhost/data:1', 'require_mounts': True}, MOUNTED, 'VOLUME /c')],
@@ -374,6 +376,17 @@ def test_driver_checks_its_rules_before_the_stop(driver):
     if driver == 'docker':
         agent.wait_for_log(submit(valid | {'mount': [], 'volumes': ['${mount}']}, LATE | MOUNTED), 'up')
     agent.wait_for_log(submit(late, LATE | ({'User': '${user}'} if driver == 'exec' else {})), 'up')
+
+
+@pytest.mark.parametrize('driver', ['docker', 'podman'])
+def test_container_gets_each_accepted_form_of_a_ulimit(driver):
+    (Engine() if driver == 'docker' else Podman()).start().create_image('localhost/web:1')
+    agent = Agent().start()
+    text = ',"soft":-1'
+    config = {'image': 'localhost/web:1', 'network_mode': 'none', 'command': '/bin/sh',
+              'args': ['-c', 'echo $(ulimit -s; ulimit -St; ulimit -Ht; ulimit -n) $0; sleep 600', text],
+              'ulimit': [{'stack': '-1', 'cpu': '99:-12', 'RLIMIT_NOFILE': '77', 'nproc': '4096'}]}
+    agent.wait_for_log(update_submit(agent, {'Driver': driver, 'Config': config}), f'unlimited 99 unlimited 77 {text}')
 
 
 def test_template_that_cannot_render_keeps_the_old_task():
