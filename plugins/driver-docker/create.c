@@ -30,14 +30,10 @@ static void body_set_capabilities(struct nomad_task *task, const struct config *
                                   json_t *host)
 {
     const struct engine_rights rights = task_get_rights(task, config);
-    json_t *add = json_array();
 
-    json_object_set_new(host, "CapAdd", add);
+    json_object_set_new(host, "CapAdd", capabilities_list(&config->cap_add));
     json_object_set_new(host, "CapDrop",
                         capabilities_list_dropped(&rights, &config->cap_drop));
-    for (uint32_t i = 0; i < config->cap_add.n; i++)
-        json_array_append_new(add,
-                              json_string(capability_strip_prefix(config->cap_add.v[i])));
 }
 
 /* ---- namespaces -------------------------------------------------------------------- */

@@ -332,9 +332,9 @@ static int body_set_security(struct nomad_task *task, const struct config *confi
 
     put_true(body, "privileged", config->privileged);
     put_true(body, "read_only_filesystem", config->readonly_rootfs);
-    json_put_strings(body, "cap_add", &config->cap_add);
+    json_object_set_new(body, "cap_add", capabilities_list(&config->cap_add));
     if (settings->allow_privileged)
-        json_put_strings(body, "cap_drop", &config->cap_drop);
+        json_object_set_new(body, "cap_drop", capabilities_list(&config->cap_drop));
     else
         json_object_set_new(body, "cap_drop",
                             capabilities_list_dropped(&rights, &config->cap_drop));

@@ -120,6 +120,17 @@ static bool capability_is_withheld(const struct engine_rights *rights, const cha
            !strcasecmp(capability_strip_prefix(name), "mknod");
 }
 
+json_t *capabilities_list(const nomad_strings *names)
+{
+    json_t *list = json_array();
+
+    for (uint32_t i = 0; i < names->n; i++)
+        if (*names->v[i])
+            json_array_append_new(list,
+                                  json_string(capability_strip_prefix(names->v[i])));
+    return list;
+}
+
 json_t *capabilities_list_dropped(const struct engine_rights *rights,
                                   const nomad_strings *dropped)
 {
@@ -128,10 +139,8 @@ json_t *capabilities_list_dropped(const struct engine_rights *rights,
         "kill",        "mknod",   "net_bind_service", "net_raw",   "setfcap",
         "setgid",      "setpcap", "setuid",           "sys_chroot"
     };
-    json_t *list = json_array();
+    json_t *list = capabilities_list(dropped);
 
-    for (uint32_t i = 0; i < dropped->n; i++)
-        json_array_append_new(list, json_string(capability_strip_prefix(dropped->v[i])));
     for (size_t i = 0; i < sizeof defaults / sizeof *defaults; i++)
         if ((!capabilities_contain(&rights->allow_caps, defaults[i]) ||
              capability_is_withheld(rights, defaults[i])) &&
@@ -401,7 +410,7 @@ static int capability_check(const struct option_value *value)
                           "the capability mknod needs allow_privileged of the agent's "
                           "plugin \"%s\"",
                           nomad_plugin.name);
-    if (value->rights->allow_all_caps ||
+    if (!*value->text || value->rights->allow_all_caps ||
         capabilities_contain(&value->rights->allow_caps, value->text))
         return 0;
     return nomad_fail(value->task, -EPERM,

@@ -82,6 +82,8 @@ bool rights_forbid_device_files(const struct engine_rights *rights);
  * capabilities of engines that the operator does not allow. */
 json_t *capabilities_list_dropped(const struct engine_rights *rights,
                                   const nomad_strings *dropped);
+/* Returns the names without their prefix. Like Nomad, it skips empty names. */
+json_t *capabilities_list(const nomad_strings *names);
 /* Checks the path of a device on the node, or a CDI name. */
 int rights_check_device(struct nomad_task *task, const nomad_strings *allowed,
                         const char *path);

@@ -57,7 +57,8 @@ static void caps_list_denied(const struct rooted_settings *settings,
 
     *buf = 0;
     for (uint32_t i = 0; i < config->cap_add.n && n < size; i++)
-        if (!caps_contain(&settings->allow_caps, config->cap_add.v[i]))
+        if (*config->cap_add.v[i] &&
+            !caps_contain(&settings->allow_caps, config->cap_add.v[i]))
             n += (size_t)snprintf(buf + n, size - n, "%s%s", n ? ", " : "",
                                   cap_strip_prefix(config->cap_add.v[i]));
 }
@@ -82,7 +83,8 @@ static uint32_t caps_select(const struct rooted_settings *settings,
         return 1;
     }
     for (uint32_t i = 0; i < config->cap_add.n && n < CAPS_MAX; i++)
-        out[n++] = config->cap_add.v[i];
+        if (*config->cap_add.v[i])
+            out[n++] = config->cap_add.v[i];
     return n;
 }
 

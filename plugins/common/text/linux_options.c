@@ -61,6 +61,8 @@ bool ulimit_parse(const char *name, const char *text, struct ulimit *ret)
 
 bool capability_exists(const char *name)
 {
+    if (!*name)
+        return true;
     /* The driver and the engine can each remove a prefix. */
     while (!strncasecmp(name, "cap_", strlen("cap_")))
         name += strlen("cap_");

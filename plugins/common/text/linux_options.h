@@ -15,7 +15,7 @@ struct ulimit {
 /* Parses "SOFT" or "SOFT:HARD". If the name or the text is invalid, writes the cause and
  * the remedy to ret->problem, and returns false. */
 bool ulimit_parse(const char *name, const char *text, struct ulimit *ret);
-/* Ignores case and the prefix "cap_", and accepts "all". */
+/* Ignores case and the prefix "cap_". Accepts "all", and "", which drivers skip. */
 bool capability_exists(const char *name);
 /* Returns true if this kernel has capabilities that capability_exists() rejects. */
 bool capability_list_is_outdated(void);

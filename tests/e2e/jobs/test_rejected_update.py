@@ -372,6 +372,7 @@ def test_driver_checks_its_rules_before_the_stop(driver):
         agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
     check_contains(wait_for_event(agent, submit(*missing), 'Prefetch Failed'), 'keeps running', 'missing')
     agent.cli('alloc', 'exec', '-i=false', old, '/bin/sh', '-c', 'true')
+    valid |= {'cap_add': [''], 'cap_drop': ['']}
     agent.wait_for_log(submit(valid, {} if driver == 'exec' else MOUNTED), 'up')
     if driver == 'docker':
         agent.wait_for_log(submit(valid | {'mount': [], 'volumes': ['${mount}']}, LATE | MOUNTED), 'up')
