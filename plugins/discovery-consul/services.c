@@ -525,8 +525,26 @@ static int node_read(struct nomad_instance *in, const struct consul_cluster *clu
     return r;
 }
 
-/* Reads the view. Consul silently omits what a token cannot read. Each member has the
- * check serfHealth, which proves node:read. The agent's list has proved service:read. */
+/* Returns true if the token has node:read for this node. The agent itself answers. */
+static bool node_is_readable(struct nomad_instance *in,
+                             const struct consul_cluster *cluster, const json_t *self)
+{
+    const struct consul_call call = { cluster, "GET", "agent/members", NULL, NULL, NULL };
+    const char *name = json_text(json_object_get(self, "Config"), "NodeName");
+    json_t *members = NULL, *member;
+    bool is_listed = false;
+    size_t i;
+
+    if (consul_call(in, &call, &members) < 0)
+        return false;
+    json_array_foreach (members, i, member)
+        is_listed |= !strcmp(json_text(member, "Name"), name);
+    json_decref(members);
+    return is_listed;
+}
+
+/* Reads the view. Consul silently omits what a token cannot read. Any check of the node
+ * proves node:read. The agent's list has proved service:read. */
 static void server_view_read(struct nomad_instance *in,
                              const struct consul_cluster *cluster,
                              struct server_view *view)
@@ -543,7 +561,8 @@ static void server_view_read(struct nomad_instance *in,
     if (r < 0)
         view->is_known = r == -EAGAIN && consul_lacks_servers();
     else
-        view->is_known = json_array_size(view->checks) > 0;
+        view->is_known =
+            json_array_size(view->checks) > 0 || node_is_readable(in, cluster, self);
     json_decref(self);
 }
 

@@ -197,7 +197,7 @@ def test_health_follows_maintenance():
 
 def test_health_follows_the_servers_of_consul():
     """When its token can only read, the Consul client cannot undo the changes on its servers."""
-    acl = 'acl { enabled = true, default_policy = "deny", tokens { master = "root" } }'
+    acl = 'acl { enabled = true, default_policy = "deny", policy_ttl = "1s", tokens { master = "root" } }'
     servers = Consul(acl)
     servers.token = 'root'
     servers.start().until(lambda: servers.call('GET', 'acl/token/self'), 'the access control of Consul')
@@ -223,6 +223,10 @@ def test_health_follows_the_servers_of_consul():
     health_wait(agent, 'j', 'out of sync')
     set_rules(read_only.replace('node_prefix', 'key_prefix'))  # A missing right is no fault.
     servers.call('PUT', 'catalog/deregister', node | {'CheckID': 'old'})
+    health_wait(agent, 'j', "'healthy'")
+    set_rules(read_only)
+    servers.until(lambda: servers.call('PUT', 'catalog/deregister', node) and 'out of sync' in str(agent.get('/v1/jobs/health')), 'the missing node')
+    servers.call('PUT', 'catalog/register', node | {'Address': '127.0.0.1', 'Service': service})
     health_wait(agent, 'j', "'healthy'")
     servers.stop()
     health_wait(agent, 'j', 'out of sync')
