@@ -11,7 +11,7 @@
  * does not count. Apart from this decision, the servers learn whenever the allocation
  * stops or starts to work (sched_alloc_is_healthy_now). */
 #include "client/allocation/allocation.h"
-#include "client/services/services.h"
+#include "client/services/catalog.h"
 #include "client/task/task.h"
 #include "model/service_fault.h"
 
@@ -270,12 +270,18 @@ static void alloc_health_update_readiness(struct alloc_runner *alloc)
 static void alloc_health_update_fault(struct alloc_runner *alloc)
 {
     _cleanup_free_ char *fault = alloc_find_service_fault(alloc);
+    _cleanup_(nm_buf_done) struct nm_buf report = { 0 };
     const char *type = alloc->alloc->job->type;
     bool is_batch = nm_streq(type, "batch") || nm_streq(type, "sysbatch");
 
     if (!fault && (is_batch || alloc_health_ignores_checks(alloc)) &&
         alloc_has_due_check(alloc))
         fault = nm_strdup(NM_SERVICE_FAULT_PENDING);
+    if (fault)
+        nm_buf_printf(&report, "%.*s", (int)strcspn(fault, NM_SERVICE_SEPARATOR), fault);
+    alloc_report_services(alloc, &report);
+    free(fault);
+    fault = report.n ? nm_asprintf("%.*s", (int)report.n, (char *)report.p) : NULL;
     if (nm_streq(nm_s(fault), nm_s(alloc->service_fault)))
         return;
     free(alloc->service_fault);

@@ -11,6 +11,7 @@
 #include "client/task/task.h"
 #include "client/state/record.h"
 #include "model/model.h"
+#include "model/service_fault.h"
 #include "jobspec/jobspec.h"
 
 /* Saves the results of all checks of an allocation. */
@@ -282,6 +283,7 @@ void check_set_result(const struct probe_result *result, void *arg)
     int64_t now = env_now(alloc->client->env);
     enum check_status was = check->status;
     int64_t failures = check->failures;
+    bool warned = check->warns;
 
     check->probe = NULL;
     if (!check_schedule_next(check, result->ok)) {
@@ -305,7 +307,7 @@ void check_set_result(const struct probe_result *result, void *arg)
             check->since_ns = now;
     }
     alloc_save_results(alloc, check->status != was || check->failures != failures);
-    if (check_update_fault(check) || check->status != was)
+    if (check_update_fault(check) || check->status != was || check->warns != warned)
         alloc_runner_note_checks(alloc);
     if (check->registration->outside && !catalog_runs_check(check))
         catalog_update_health(check->registration);
@@ -790,6 +792,49 @@ bool alloc_has_due_check(struct alloc_runner *alloc)
 
     checks_for_each(alloc, check_find_due, &is_due);
     return is_due;
+}
+
+static void check_find_ignored(struct services_check *check, void *arg)
+{
+    bool *has_ignored = arg;
+
+    *has_ignored |=
+        check->registration->outside && nm_streq(check->spec->on_update, "ignore");
+}
+
+static enum nm_service_state
+registration_get_state(const struct services_registration *registration)
+{
+    for (size_t i = 0; i < registration->checks_n; i++)
+        if (registration->checks[i].status == CHECK_FAILURE &&
+            !registration->checks[i].warns)
+            return NM_SERVICE_FAILS;
+    if (catalog_fails_service(registration) || catalog_get_conflict(registration))
+        return NM_SERVICE_FAILS;
+    return registration->checks && catalog_status(registration) != NOMAD_CRITICAL
+               ? NM_SERVICE_PASSES
+               : NM_SERVICE_WAITS;
+}
+
+void alloc_report_services(struct alloc_runner *alloc, struct nm_buf *report)
+{
+    bool has_ignored = false;
+
+    checks_for_each(alloc, check_find_ignored, &has_ignored);
+    for (size_t i = 0; has_ignored && i <= alloc->tasks_n; i++) {
+        const struct client_services *services =
+            i < alloc->tasks_n ? alloc->tasks[i]->services : alloc->services;
+
+        for (size_t k = 0; services && k < services->n; k++) {
+            const struct services_registration *registration = &services->list[k];
+
+            if (registration->outside)
+                nm_buf_printf(report, NM_SERVICE_SEPARATOR "%c%s/%.256s",
+                              (int)registration_get_state(registration),
+                              nm_s(registration->service->provider),
+                              registration->service->name);
+        }
+    }
 }
 
 struct pass_arg {

@@ -35,7 +35,8 @@
 #define REGISTRATION_GRACE_NS (5 * NM_SECOND)
 /* Changes of other jobs cause no new verdict, so their instances are read again. */
 #define CATALOG_POLL_NS (5 * NM_SECOND)
-#define CATALOG_READS_MAX 4096 /* failing instances that one verdict skips */
+#define CATALOG_READS_MAX                                                                \
+    4096 /* instances, jobs and allocations that one verdict skips */
 #define REASON_BYTES_MAX 400
 #define ABSENT_NODES_MAX 256 /* DNS keeps the instances on further nodes */
 #define WITNESSES_MAX 64     /* [V1]; the end of a smaller outage needs no full pass */
@@ -59,7 +60,7 @@ struct health_verdict {
 
 /* The instances of one service in the working allocations of a group. */
 struct service_tally {
-    const char *name;
+    const char *provider, *name;
     enum health_state best;
 };
 
@@ -776,6 +777,12 @@ static bool task_is_helper(const struct nm_task_group *group, const struct nm_ta
            !group_services_name_task(group, task->name);
 }
 
+/* Returns the length of the text before the records of services. */
+static int alloc_get_fault_length(const struct nm_alloc *alloc)
+{
+    return (int)strcspn(nm_s(alloc->service_fault), NM_SERVICE_SEPARATOR);
+}
+
 /* Returns true if the allocation does its work now, with or without a fault: its checks
  * pass, a main task runs or is done, and only helpers and paused tasks are missing. */
 static bool alloc_serves(struct health_tally *tally, const struct nm_alloc *alloc)
@@ -802,7 +809,7 @@ static bool alloc_serves(struct health_tally *tally, const struct nm_alloc *allo
     }
     /* If no task explains `unready`, a check has no result yet. */
     return has_main && (!alloc->unready || lacks_task || tally->is_batch) &&
-           nm_empty(alloc->service_fault) && !alloc_awaits_check(tally, alloc) &&
+           !alloc_get_fault_length(alloc) && !alloc_awaits_check(tally, alloc) &&
            !alloc_find_unregistered(tally->store, alloc);
 }
 
@@ -855,8 +862,8 @@ static struct health_verdict alloc_judge_unregistered(struct health_tally *tally
 
 static bool alloc_has_service_fault(const struct nm_alloc *alloc)
 {
-    return !nm_empty(alloc->service_fault) &&
-           !nm_streq(alloc->service_fault, NM_SERVICE_FAULT_PENDING);
+    return alloc_get_fault_length(alloc) &&
+           !nm_has_prefix(alloc->service_fault, NM_SERVICE_FAULT_PENDING);
 }
 
 /* Judges an allocation that has not ended. */
@@ -880,8 +887,9 @@ static struct health_verdict alloc_judge(struct health_tally *tally,
                        tasks.state == HEALTHY && alloc_is_in_grace(tally, alloc)
                            ? PROGRESSING
                            : DOWN,
-                       "%.*s", REASON_BYTES_MAX, alloc->service_fault);
-    if (nm_streq(nm_s(alloc->service_fault), NM_SERVICE_FAULT_PENDING) ||
+                       "%.*s", NM_MIN(alloc_get_fault_length(alloc), REASON_BYTES_MAX),
+                       alloc->service_fault);
+    if (nm_has_prefix(nm_s(alloc->service_fault), NM_SERVICE_FAULT_PENDING) ||
         alloc_has_waiting_task(alloc))
         return alloc_judge_start(tally, alloc);
     /* A pause, or the end of the first batch task, also makes an allocation unready. */
@@ -1090,18 +1098,22 @@ static void group_add_cause(struct health_tally *tally, struct group_tally *grou
 }
 
 /* Returns the tally of a service, and creates it if needed. Returns NULL at the limit. */
-static struct service_tally *
-group_get_service(struct health_tally *tally, struct group_tally *group, const char *name)
+static struct service_tally *group_get_service(struct health_tally *tally,
+                                               struct group_tally *group,
+                                               const char *provider, const char *name)
 {
     struct service_tally *service;
 
-    for (uint32_t i = 0; i < group->services.n; i++)
-        if (nm_streq(NM_AT(service_tally, group->services, i)->name, name))
-            return group->services.v[i];
+    for (uint32_t i = 0; i < group->services.n; i++) {
+        service = group->services.v[i];
+        if (nm_streq(service->name, name) && nm_streq(service->provider, provider))
+            return service;
+    }
     if (group->services.n == GROUP_SERVICES_MAX)
         return NULL;
     service = NM_GET(tally->arena, struct service_tally);
-    *service = (struct service_tally){ nm_arena_str(tally->arena, name), DOWN };
+    *service = (struct service_tally){ nm_arena_str(tally->arena, provider),
+                                       nm_arena_str(tally->arena, name), DOWN };
     nm_list_push(tally->arena, &group->services, service);
     return service;
 }
@@ -1117,6 +1129,30 @@ static bool alloc_has_paused_service(const struct nm_task_group *group,
     return false;
 }
 
+/* The state of an instance in an external catalog, as its node has reported it. */
+struct service_record {
+    char state, provider[128], name[257];
+};
+
+/* Reads the next record of nm_alloc.service_fault. Returns false at the end. */
+static bool service_record_next(const char **cursor, struct service_record *record)
+{
+    *cursor = strstr(nm_s(*cursor), NM_SERVICE_SEPARATOR);
+    return *cursor && sscanf(++*cursor, "%c%127[^/]/%256[^" NM_SERVICE_SEPARATOR "]",
+                             &record->state, record->provider, record->name) == 3;
+}
+
+static void service_add_record(struct service_tally *service,
+                               const struct service_record *record,
+                               enum health_state failing)
+{
+    enum health_state state = record->state == NM_SERVICE_PASSES  ? HEALTHY
+                              : record->state == NM_SERVICE_WAITS ? PROGRESSING
+                                                                  : failing;
+
+    service->best = NM_MIN(service->best, state);
+}
+
 static void group_add_instances(struct health_tally *tally, struct group_tally *group,
                                 const struct nm_alloc *alloc, enum health_state state)
 {
@@ -1124,10 +1160,19 @@ static void group_add_instances(struct health_tally *tally, struct group_tally *
     enum health_state failing =
         state <= PROGRESSING && alloc_has_new_task(tally, alloc) ? PROGRESSING : DOWN;
     const struct nm_service_registration *instance;
+    const char *cursor = alloc->service_fault;
+    struct service_record record;
 
+    while (service_record_next(&cursor, &record)) {
+        struct service_tally *service =
+            group_get_service(tally, group, record.provider, record.name);
+
+        if (service)
+            service_add_record(service, &record, failing);
+    }
     while ((instance = alloc_next_instance(alloc, &instances)) != NULL) {
         struct service_tally *service =
-            group_get_service(tally, group, instance->service_name);
+            group_get_service(tally, group, "nomad", instance->service_name);
 
         if (service)
             service->best =
@@ -1148,7 +1193,7 @@ static bool alloc_verdict_is_plain(const struct nm_alloc *alloc,
     if (!nm_state_is(alloc->client_status, NM_ALLOC_PENDING))
         return verdict.state == HEALTHY && !verdict.reason;
     /* The verdict of a replacement also depends on its predecessor. */
-    return verdict.state == PROGRESSING && nm_empty(alloc->service_fault) &&
+    return verdict.state == PROGRESSING && !alloc_get_fault_length(alloc) &&
            nm_empty(alloc->previous_allocation);
 }
 
@@ -1754,6 +1799,93 @@ static bool service_has_passing_instance(struct health_tally *tally, const char 
     return false;
 }
 
+/* `is_loose` makes a name with variables match each name. */
+static bool services_include(const nm_list *services, const struct service_tally *wanted,
+                             bool is_loose)
+{
+    for (uint32_t i = 0; i < services->n; i++) {
+        const struct nm_service *service = services->v[i];
+
+        if (nm_streq(service->provider, wanted->provider) &&
+            (nm_streq(service->name, wanted->name) ||
+             (is_loose && strstr(service->name, "${"))))
+            return true;
+    }
+    return false;
+}
+
+static bool group_offers_service(const struct nm_task_group *group,
+                                 const struct service_tally *service, bool is_loose)
+{
+    for (uint32_t i = 0; i < group->tasks.n; i++)
+        if (services_include(&NM_AT(nm_task, group->tasks, i)->services, service,
+                             is_loose))
+            return true;
+    return services_include(&group->services, service, is_loose);
+}
+
+/* Counts the allocation's instance of a service in an external catalog, if it has one. */
+static void service_add_alloc(const struct health_tally *tally,
+                              struct service_tally *service, const struct nm_alloc *alloc)
+{
+    const char *cursor = alloc->service_fault;
+    const struct nm_task_group *group;
+    struct service_record record;
+
+    if (!alloc->job || sched_alloc_terminal(alloc) ||
+        !nm_state_is(alloc->client_status, NM_ALLOC_RUNNING) ||
+        absences_get_presence(tally->absences, alloc->node_id) != NODE_PRESENT)
+        return;
+    while (service_record_next(&cursor, &record))
+        if (nm_streq(record.name, service->name) &&
+            nm_streq(record.provider, service->provider))
+            service_add_record(service, &record, DOWN);
+    /* Without records, no check is ignored, or the client is Nomad's. */
+    group = sched_group(alloc->job, alloc->task_group);
+    if (group && nm_empty(alloc->service_fault) && !alloc->unready &&
+        group_offers_service(group, service,
+                             nm_streq(alloc->job_id, tally->job->id) &&
+                                 group_has_ignored_check(group)))
+        service->best = HEALTHY;
+}
+
+/* Returns the next row, or NULL if the search has succeeded or has reached its limit. */
+static const void *service_search_next(struct health_tally *tally,
+                                       const struct service_tally *service,
+                                       struct store_iter *rows)
+{
+    if (service->best == HEALTHY || tally->catalog_reads++ >= CATALOG_READS_MAX)
+        return NULL;
+    return store_next(rows);
+}
+
+static void service_add_job(struct health_tally *tally, struct service_tally *service,
+                            const struct nm_job *job)
+{
+    struct store_iter allocs = store_allocs_by_job(tally->store, job->namespace, job->id);
+    const struct nm_alloc *alloc;
+    bool can_offer = false;
+
+    for (uint32_t i = 0; !can_offer && i < job->task_groups.n; i++)
+        can_offer = group_offers_service(job->task_groups.v[i], service, true);
+    while (can_offer && (alloc = service_search_next(tally, service, &allocs)) != NULL)
+        service_add_alloc(tally, service, alloc);
+}
+
+/* Counts the instances that other groups and jobs have in an external catalog. */
+static void service_add_namespace(struct health_tally *tally,
+                                  struct service_tally *service)
+{
+    struct store_iter jobs = store_jobs(tally->store, tally->job->namespace, NULL);
+    const struct nm_job *job;
+
+    tally_limit_validity(tally, CATALOG_POLL_NS);
+    service_add_job(tally, service, tally->job);
+    while ((job = service_search_next(tally, service, &jobs)) != NULL)
+        if (!nm_streq(job->id, tally->job->id))
+            service_add_job(tally, service, job);
+}
+
 /* Judges the checks with on_update = "ignore". Such a check can fail by design, as on a
  * standby. But it removes its instance from DNS, so one instance must pass. */
 static struct health_verdict group_judge_services(struct health_tally *tally,
@@ -1763,10 +1895,13 @@ static struct health_verdict group_judge_services(struct health_tally *tally,
     bool has_working = false;
 
     for (uint32_t i = 0; i < group->services.n; i++) {
-        const struct service_tally *service = group->services.v[i];
+        struct service_tally *service = group->services.v[i];
+        bool is_external = !nm_streq(service->provider, "nomad");
 
+        if (is_external && service->best != HEALTHY)
+            service_add_namespace(tally, service);
         if (service->best == HEALTHY ||
-            service_has_passing_instance(tally, service->name))
+            (!is_external && service_has_passing_instance(tally, service->name)))
             has_working = true;
         else if (service->best > verdict.state)
             verdict =

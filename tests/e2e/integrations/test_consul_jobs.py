@@ -3,6 +3,7 @@
 import contextlib
 import http.server
 import json
+import pathlib
 import shutil
 import subprocess
 import threading
@@ -230,6 +231,35 @@ def test_health_follows_the_servers_of_consul():
     health_wait(agent, 'j', "'healthy'")
     servers.stop()
     health_wait(agent, 'j', 'out of sync')
+    agent.close()
+
+
+def test_one_instance_must_pass_an_ignored_check_of_consul():
+    consul = Consul().start()
+    agent = agent_start(consul)
+    service = WEB.replace('"/"', '"/${NOMAD_JOB_ID}${NOMAD_ALLOC_INDEX}"\non_update = "ignore"')
+    site = pathlib.Path('/srv/site')
+    site.mkdir()
+    (site / 'db1').touch()
+
+    def run(name, group):
+        text = JOB % {'name': name, 'group': group, 'task': ''}
+        agent.cli('job', 'run', '-detach', '-', stdin=text.replace('${NOMAD_TASK_DIR}', str(site)))
+
+    def expect(text, passing):
+        for name in 'db', 'standby':
+            health_wait(agent, name, text)
+        consul.until(lambda: len(consul.call('GET', 'health/service/web?passing')) == passing, 'the same result in Consul')
+
+    run('db', 'count = 2' + service)
+    run('standby', service + 'service {\nname = "metrics"\nport = "http"\n}')
+    expect("'healthy'", 1)
+    (site / 'db1').unlink()
+    expect('No instance of service "web" passes its checks', 0)
+    health_wait(agent, 'db', "'down'")
+    health_wait(agent, 'standby', "'degraded'")
+    run('plain', WEB)
+    expect("'healthy'", 1)
     agent.close()
 
 
