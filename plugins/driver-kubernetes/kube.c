@@ -207,7 +207,7 @@ static int kubernetes_validate(struct nomad_instance *in, const void *task_confi
 }
 
 /* ---- exit and removal -------------------------------------------------------------- */
-static int pod_delete(struct nomad_task *task, struct pod *pod, int64_t grace_s)
+int pod_delete(struct nomad_task *task, struct pod *pod, int64_t grace_s)
 {
     struct http_answer answer;
     int r = kube_request(task, task->instance, "DELETE", NULL, &answer,

@@ -233,6 +233,7 @@ int kube_recover(struct nomad_task *task);
 
 /* kube.c */
 void kube_destroy(struct nomad_task *task);
+int pod_delete(struct nomad_task *task, struct pod *pod, int64_t grace_s);
 
 /* watch.c */
 /* Creates the pod's data as task->user_data, and adds it to the watched pods. */

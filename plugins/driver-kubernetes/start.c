@@ -220,11 +220,10 @@ static int pod_cancel_start(struct pod *pod)
                       "the task was stopped before its pod started");
 }
 
-static int pod_wait_running(struct pod *pod)
+static int pod_wait_start(struct pod *pod, int64_t until, struct reported_events *told)
 {
     const struct kube_settings *settings = pod->task->instance->config;
-    int64_t until = watch_now_ns() + settings->start_timeout.ns, look = 0, pause = SECOND;
-    struct reported_events told = { .n = 0 };
+    int64_t look = 0, pause = SECOND;
     char reason[64] = "";
 
     for (;;) {
@@ -235,7 +234,7 @@ static int pod_wait_running(struct pod *pod)
 
         if (now.life > POD_WAITS || r < 0 || watch_now_ns() >= look ||
             strcmp(reason, now.reason)) {
-            pod_report_events(pod, &told);
+            pod_report_events(pod, told);
             look = watch_now_ns() + pause;
             pause = pause < 10 * SECOND ? 2 * pause : pause;
             snprintf(reason, sizeof reason, "%s", now.reason);
@@ -257,6 +256,31 @@ static int pod_wait_running(struct pod *pod)
                               (long long)(settings->start_timeout.ns / SECOND),
                               *now.reason ? now.reason : "Pending", now.message);
         pod_wait(pod, POD_WAITS, SECOND / 2);
+    }
+}
+
+/* Fails only after the cluster has accepted the deletion of the pod, which could
+ * otherwise start later, beside its successor. */
+static int pod_wait_running(struct pod *pod)
+{
+    static const char text[] = "The pod has not started and cannot be deleted; the "
+                               "driver retries. Restore its access to the cluster";
+    struct nomad_task *task = pod->task;
+    const struct kube_settings *settings = task->instance->config;
+    int64_t until = watch_now_ns() + settings->start_timeout.ns;
+    struct reported_events told = { .n = 0 };
+
+    for (;;) {
+        int r = pod_wait_start(pod, until, &told);
+
+        if (r == 0 || pod_get_known_status(pod).life >= POD_ENDED ||
+            pod_delete(task, pod, 1) == 0)
+            return r;
+        if (task->host->driver->unwanted(task))
+            return 0; /* The host repeats the stop. */
+        if (event_mark_reported(&told, text))
+            task->host->driver->event(task, text);
+        nanosleep(&(struct timespec){ 1, 0 }, NULL);
     }
 }
 
@@ -318,6 +342,8 @@ int kube_start(struct nomad_task *task, struct nomad_network *ret)
     r = predecessors_wait(task, plan.namespace);
     if (r == 0)
         r = pod_prepare_objects(task, &plan, made);
+    if (r == 0) /* A recovery lacks the variables that select the namespace. */
+        r = task->host->driver->save(task);
     if (r == 0)
         r = pod_create(task, &plan, &pod);
     if (r == 0) {
@@ -362,51 +388,45 @@ static int pod_take_over(struct pod *p, const json_t *pod)
     return r == -ECANCELED ? r : -ENOENT;
 }
 
-/* Completes an interrupted start. If the pod exists, its objects exist, too. They must
- * not be written again, because a recovered task lacks the values of templates and
- * secrets. */
-static int pod_finish_start(struct nomad_task *task)
+/* If the pod exists, its objects exist, too. They must not be written again, because a
+ * recovered task lacks the values of templates and secrets. */
+static int pod_recover(struct nomad_task *task, const char *namespace, const char *name)
 {
+    const struct state *st = task->state;
+    bool was_created = st->uid && *st->uid;
     json_t *pod = NULL;
-    struct kubernetes_plan plan;
     struct pod *p;
-    int r = plan_make(task, &plan);
+    int r = pod_find(task, namespace, name, &pod);
 
+    if (r == 0 && was_created)
+        return nomad_fail(task, -EIDRM, "the pod '%s' no longer exists", name);
     if (r == 0)
-        r = pod_find(task, plan.namespace, plan.name, &pod);
-    if (r == 0)
-        r = nomad_fail(task, -ENOENT, "no pod was started for this task");
-    if (r > 0) {
+        return nomad_fail(task, -ENOENT, "no pod was started for this task");
+    if (r < 0)
+        return r;
+    p = pod_new(task, namespace, name, pod_container_name(pod));
+    if (!was_created) {
         output_set_start(task, pod);
-        p = pod_new(task, plan.namespace, plan.name, plan.container);
         pod_update_state(p, pod);
         objects_own(p, NULL); /* the anchor owns the objects of the manifest */
-        r = pod_take_over(p, pod);
     }
+    r = pod_take_over(p, pod);
     json_decref(pod);
-    plan_done(&plan);
     return r;
 }
 
 int kube_recover(struct nomad_task *task)
 {
     const struct state *st = task->state;
-    char name[NAME_MAX_], namespace[NAME_MAX_];
-    json_t *pod = NULL;
-    struct pod *p;
+    struct kubernetes_plan plan;
     int r;
 
-    if (!st->pod || !*st->pod)
-        return pod_finish_start(task);
-    snprintf(name, sizeof name, "%s", st->pod);
-    snprintf(namespace, sizeof namespace, "%s", st->namespace);
-    r = pod_find(task, namespace, name, &pod);
-    if (r == 0)
-        return nomad_fail(task, -EIDRM, "the pod '%s' no longer exists", name);
+    if (st->pod && *st->pod)
+        return pod_recover(task, st->namespace, st->pod);
+    r = plan_make(task, &plan); /* The host may have discarded an unreadable state. */
     if (r < 0)
         return r;
-    p = pod_new(task, namespace, name, pod_container_name(pod));
-    r = pod_take_over(p, pod);
-    json_decref(pod);
+    r = pod_recover(task, plan.namespace, plan.name);
+    plan_done(&plan);
     return r;
 }

@@ -474,9 +474,9 @@ def test_interrupted_start_keeps_the_environment():
     world, submitted = World(Kube()), threading.Event()
     kube = world.kube
     kube.handle_create = create
-    world.job_submit('once', shell_config(POLITE), '''
+    world.job_submit('once', shell_config(POLITE) + '\nnamespace = "${SPACE}"', '''
       template {
-        data        = "PASSWORD=one"
+        data        = "PASSWORD=one\\nSPACE=jobs"
         destination = "secrets/env"
         env         = true
       }''')
@@ -487,6 +487,18 @@ def test_interrupted_start_keeps_the_environment():
     world.wait_for_job('once', 'running')
     secret = kube.get_object('secrets', f'{pod}-env')
     assert 'PASSWORD' in secret['data'] and secret['metadata']['ownerReferences'][0]['name'] == pod
+
+
+def test_start_fails_only_after_the_deletion_of_its_pod():
+    world, scheduled = World(Kube(), 'start_timeout = "1s"'), threading.Event()
+    kube = world.kube
+    kube.run_pod = lambda pod: scheduled.wait() and Kube.run_pod(kube, pod)
+    refused = requests_refuse(kube, lambda method, path: method == 'DELETE' and not scheduled.is_set())
+    world.job_submit('once', shell_config('true'))
+    world.agent.until(lambda: len(refused) > 1, 'refused deletions')
+    kube.denied.add(('delete', 'pods'))
+    scheduled.set()
+    assert 'cannot be deleted' in str(world.task_events(world.wait_for_job('once')))
 
 
 def test_worker_restarts_during_an_outage():
