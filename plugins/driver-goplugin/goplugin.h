@@ -133,6 +133,7 @@ struct goplugin_task {
     pthread_mutex_t lock;
     pthread_cond_t changed;
     bool exited;
+    int64_t stop_deadline_s;  /* monotonic; 0 before the first stop */
     struct nomad_stats stats; /* latest measurement; size is 0 if there is none */
     int measure_error;
 };

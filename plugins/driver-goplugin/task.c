@@ -288,15 +288,12 @@ static int task_attach(struct nomad_task *task)
 {
     const struct grpc_call call =
         peer_call(DRIVER "RecoverTask", &go__nothing__descriptor, 2 * SHORT_NS);
-    struct goplugin_task *goplugin_task = task->user_data;
-    struct goplugin_state *st = task->state;
+    const struct goplugin_state *st = task->state;
     Go__Recover m = GO__RECOVER__INIT;
     Go__Handle h = GO__HANDLE__INIT;
     struct grpc_status status;
     void *answer;
 
-    goplugin_task->driver_state = strdup(st->driver_state);
-    st->driver_state = goplugin_task->driver_state;
     h.driver_state.data = (uint8_t *)text_unbase64(st->driver_state, &h.driver_state.len);
     h.version = (int32_t)st->version;
     h.state = RUNNING;
@@ -313,11 +310,16 @@ static int task_attach(struct nomad_task *task)
 
 int task_recover(struct nomad_task *task)
 {
-    const struct goplugin_state *st = task->state;
+    struct goplugin_task *goplugin_task = running_new(task);
+    struct goplugin_state *st = task->state;
     int r;
 
-    running_new(task);
+    if (st->version >= 0)
+        st->driver_state = goplugin_task->driver_state = strdup(st->driver_state);
     r = st->version < 0 ? task_check_started(task) : task_attach(task);
+    if (r == -ESRCH || r == -EIDRM) /* The host calls task_destroy() next. */
+        task->host->driver->event(task, "The driver has lost the task, and its processes "
+                                        "may remain. Check the node, and stop them");
     return r < 0 ? r : watch_task(task);
 }
 
@@ -338,6 +340,30 @@ static bool task_wait_end(struct goplugin_task *task)
     return exited;
 }
 
+static void task_send_destroy(struct nomad_task *task)
+{
+    const struct grpc_call call =
+        peer_call(DRIVER "DestroyTask", &go__nothing__descriptor, 2 * SHORT_NS);
+    Go__Destroy m = GO__DESTROY__INIT;
+    struct grpc_status st;
+
+    m.task_id = (char *)(uintptr_t)task->id;
+    m.force = true;
+    /* the driver returns an error for a task that it has never started */
+    grpc_free(peer_ask(&call, &m, &st));
+}
+
+/* Returns true if an earlier stop has failed, and its kill timeout has passed. */
+static bool task_check_overdue(struct goplugin_task *task, nomad_duration timeout)
+{
+    struct timespec now;
+
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    if (!task->stop_deadline_s)
+        task->stop_deadline_s = now.tv_sec + timeout.ns / SECOND + 1;
+    return now.tv_sec > task->stop_deadline_s;
+}
+
 int task_stop(struct nomad_task *task, nomad_duration timeout, const char *signal)
 {
     const struct grpc_call call =
@@ -345,6 +371,7 @@ int task_stop(struct nomad_task *task, nomad_duration timeout, const char *signa
     struct goplugin_task *goplugin_task = task->user_data;
     Go__Duration d = GO__DURATION__INIT;
     Go__Stop m = GO__STOP__INIT;
+    bool is_overdue = task_check_overdue(goplugin_task, timeout);
     void *answer;
 
     if (goplugin_task->exited)
@@ -358,6 +385,14 @@ int task_stop(struct nomad_task *task, nomad_duration timeout, const char *signa
     grpc_free(answer);
     if (task_wait_end(goplugin_task))
         return 0;
+    if (is_overdue) {
+        task_send_destroy(task);
+        if (task_wait_end(goplugin_task))
+            return 0;
+        /* The driver may have forgotten the task, and would reject the next stop. */
+        if (((const struct goplugin_state *)task->state)->version >= 0)
+            (void)task_attach(task);
+    }
     return answer ? nomad_fail(task, -EBUSY,
                                "the driver reports that it stopped the task, but the "
                                "task is still running")
@@ -380,16 +415,8 @@ int task_signal(struct nomad_task *task, const char *signal)
 
 void task_destroy(struct nomad_task *task)
 {
-    const struct grpc_call call =
-        peer_call(DRIVER "DestroyTask", &go__nothing__descriptor, 2 * SHORT_NS);
-    Go__Destroy m = GO__DESTROY__INIT;
-    struct grpc_status st;
-
     running_free(task);
-    m.task_id = (char *)(uintptr_t)task->id;
-    m.force = true;
-    /* the driver returns an error for a task that it has never started */
-    grpc_free(peer_ask(&call, &m, &st));
+    task_send_destroy(task);
     output_forget(task);
 }
 

@@ -437,3 +437,32 @@ def test_driver_crashes_during_the_start_of_batch_work():
     agent.until(lambda: 'the result is unknown' in str(agent.allocs('once', 'failed')) or runs.read_text().count('run') > 1,
                 'the decision of the client')
     assert runs.read_text() == 'run\n'
+
+
+@pytest.mark.full
+def test_refused_stop_is_forced():
+    agent = agent_configure().start()
+    job_submit(agent, 'j', 'echo $$ ready; exec sleep 600', task='kill_signal = "SIGWINCH"')
+    alloc = agent.wait_for_alloc('j')
+    agent.wait_for_log(alloc['ID'], 'ready')
+    pid = int(alloc_logs(agent, alloc).split()[0])
+    agent.cli('job', 'stop', '-detach', 'j')
+    agent.wait_for_alloc('j', 'complete')
+    assert not process_is_alive(pid)
+
+
+@pytest.mark.parametrize('restarts_agent', [False, True])
+def test_refused_recovery_destroys_the_task(restarts_agent):
+    agent = agent_configure().start()
+    job_submit(agent, 'j', 'echo $$ ready; exec sleep 600')
+    alloc = agent.wait_for_alloc('j')
+    agent.wait_for_log(alloc['ID'], 'ready')
+    pid = int(alloc_logs(agent, alloc).split()[0])
+    (agent.data / 'alloc' / alloc['ID'] / 'broken').touch()
+    if restarts_agent:
+        agent.stop()
+    os.kill(driver_pid_read(agent), signal.SIGKILL)
+    if restarts_agent:
+        agent.start()
+    agent.until(lambda: not process_is_alive(pid), 'the end of the process')
+    agent.until(lambda: 'processes may remain' in str(task_events(agent, alloc)), 'the warning')

@@ -219,6 +219,9 @@ func recoverTask(in object) (object, error) {
 		return nil, fmt.Errorf("there is no such process: %s", raw)
 	}
 	add(in["taskId"], t)
+	if _, err := os.Stat(fmt.Sprint(h["config"].(object)["allocDir"], "/broken")); err == nil {
+		return nil, errors.New("cannot attach")
+	}
 	go func() {
 		for syscall.Kill(t.pid, 0) == nil {
 			time.Sleep(50 * time.Millisecond)
@@ -232,6 +235,9 @@ func stop(in object) (object, error) {
 	t, err := find(in["taskId"])
 	if err != nil {
 		return nil, err
+	}
+	if in["signal"] == "SIGWINCH" {
+		return nil, errors.New("unsupported signal")
 	}
 	seconds := 0.0
 	if d, ok := in["timeout"].(object); ok {
@@ -275,7 +281,9 @@ func destroy(in object) (object, error) {
 	if err != nil {
 		return nil, err
 	}
-	_ = syscall.Kill(-t.pid, syscall.SIGKILL)
+	if in["force"] == true {
+		_ = syscall.Kill(-t.pid, syscall.SIGKILL)
+	}
 	lock.Lock()
 	defer lock.Unlock()
 	delete(tasks, fmt.Sprint(in["taskId"]))
