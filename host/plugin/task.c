@@ -605,12 +605,13 @@ void driver_task_recover(struct driver_task *task, const void *state, size_t siz
 
     call->cb = cb;
     task->starting = true;
-    /* Without the launcher, a start of the previous agent may still be running. */
-    if (!launcher_is_ready(task->plugin->all->launcher))
-        nm_fail(&call->e, -EAGAIN, "the launcher is not running");
-    else if (task_restore_state(task, state, size, &err) < 0)
+    /* Without the launcher, a start of the previous agent may still be running. The state
+     * is restored in any case: driver_task_destroy() kills the processes in it. */
+    if (task_restore_state(task, state, size, &err) < 0)
         nm_fail(&call->e, -NM_ECORRUPT, "cannot read the saved state of the task: %s",
                 err.what);
+    else if (!launcher_is_ready(task->plugin->all->launcher))
+        nm_fail(&call->e, -EAGAIN, "the launcher is not running");
     else {
         tcall_send_recover(call);
         return;

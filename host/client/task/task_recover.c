@@ -120,7 +120,7 @@ static bool task_retry_recovery(struct task_runner *task)
                 !needs_driver
                     ? "The agent stops it if the driver does not return within 5m"
                 : *task->run->boot_id
-                    ? "To stop it, restore the driver or restart the machine"
+                    ? "To stop it, restore the driver or, if its engine is local, reboot"
                     : "To stop it, restore the driver",
                 task->run->err.what);
             task_driver_event(text, task);
@@ -239,6 +239,12 @@ void task_action_recover_failed(struct task_runner *task)
         return;
     task->seek_since_ns = 0;
     task->run->seek_reported = false;
+    if (!task->run->ended && !task->run->is_supervised &&
+        (!task->handle || task->run->err.code == -NM_ENOTFOUND ||
+         task->run->err.code == -EAGAIN || task->run->err.code == -NM_ECORRUPT))
+        task_driver_event("The driver has not confirmed the end of the task. If the task "
+                          "remains in its engine, stop it there",
+                          task);
     if (!task->run->ended && task_is_batch_work(task) && task_may_have_run(task)) {
         task->run->ended = true;
         task_result_report_unknown(task);

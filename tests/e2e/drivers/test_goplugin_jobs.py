@@ -466,3 +466,16 @@ def test_refused_recovery_destroys_the_task(restarts_agent):
         agent.start()
     agent.until(lambda: not process_is_alive(pid), 'the end of the process')
     agent.until(lambda: 'processes may remain' in str(task_events(agent, alloc)), 'the warning')
+
+
+def test_missing_driver_after_a_reboot():
+    agent = agent_configure().start()
+    job_submit(agent, 'j', 'exec sleep 600')
+    alloc = agent.wait_for_alloc('j')
+    agent.stop()
+    (agent.etc / 'plugins/nomad-driver-script').unlink()
+    agent.change_boot_id()
+    agent.start()
+    agent.cli('job', 'stop', '-detach', 'j')
+    agent.wait_for_alloc('j', 'complete')
+    check_contains(str(task_events(agent, alloc)), 'has not confirmed the end')
