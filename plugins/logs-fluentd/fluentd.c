@@ -25,6 +25,7 @@
 #define TIMEOUT_S 25 /* timeout of each step in seconds; the host's is 60 */
 #define ANSWER_MAX 65536
 #define DIGEST (2 * 64 + 1)
+#define HOST_PREFIX "nomad." /* A server on this node must have another name. */
 
 struct fluentd_settings {
     const char *address, *tag, *shared_key, *username, *password;
@@ -251,6 +252,12 @@ static int sink_check_pong(struct nomad_instance *in,
     if (!v[1].via.boolean)
         return nomad_fail(in, -EAGAIN, "Fluentd rejected the login: %.*s",
                           (int)(why_n < 200 ? why_n : 200), reason);
+    /* With the same name, the digest is that of the PING, which needs no key to copy. */
+    if (host_n == strlen(greeting->host) && !memcmp(host, greeting->host, host_n))
+        return nomad_fail(in, -EAGAIN,
+                          "the server has not proved that it knows shared_key: check "
+                          "address, or give it a self_hostname other than \"%s\"",
+                          greeting->host);
     parts_digest((struct fluentd_part[]){ text_part(greeting->salt),
                                           { host, host_n },
                                           { greeting->nonce, greeting->nonce_n },
@@ -263,7 +270,7 @@ static int sink_check_pong(struct nomad_instance *in,
 
 static int sink_log_in(struct nomad_instance *in, struct fluentd_sink *sink)
 {
-    struct fluentd_greeting greeting = { 0 };
+    struct fluentd_greeting greeting = { .host = HOST_PREFIX };
     const msgpack_object *nonce;
     unsigned char salt[16];
     const char *text = "";
@@ -274,7 +281,8 @@ static int sink_log_in(struct nomad_instance *in, struct fluentd_sink *sink)
     RAND_bytes(salt, sizeof salt);
     for (size_t i = 0; i < sizeof salt; i++)
         snprintf(greeting.salt + 2 * i, 3, "%02x", salt[i]);
-    gethostname(greeting.host, sizeof greeting.host - 1);
+    gethostname(greeting.host + strlen(HOST_PREFIX),
+                sizeof greeting.host - sizeof HOST_PREFIX);
     r = sink_read_message(in, sink, &m);
     nonce = r == 0 && message_has_type(&m.data, "HELO", 2)
                 ? msgpack_get_member(&m.data.via.array.ptr[1], "nonce")

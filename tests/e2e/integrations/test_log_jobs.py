@@ -2,6 +2,7 @@
 """Plugins send the output of tasks to collectors of logs. No line is lost, whichever process is killed."""
 import pathlib
 import signal
+import socket
 import tempfile
 from contextlib import ExitStack, closing
 
@@ -169,6 +170,21 @@ def test_fluentd_acknowledges_lines():
         w.wait_for_lines(['one', 'two', 'three'])
         x = peer.lines[0]
         fail_unless(x.labels['tag'] == 'nomad.fl.t' and x.labels['meta.owner'] == 'ops' and len(x.at) == 8, f'{x}')
+
+
+def test_false_fluentd_gets_no_lines():
+    """A task can take the port of a stopped server, and answer the login with the plugin's own digest."""
+    import msgpack
+    server = socket.create_server(('127.0.0.1', 0))
+    with World('fluentd', server, address=f'"tcp://127.0.0.1:{server.getsockname()[1]}"', shared_key='"k3y"') as w:
+        w.job_submit('fl', 'echo private')
+        stream = server.accept()[0].makefile('rwb', buffering=0)
+        messages = msgpack.Unpacker(stream)
+        stream.write(msgpack.packb(['HELO', {'nonce': 'n'}]))
+        _, host, _, digest, *_ = next(messages)
+        stream.write(msgpack.packb(['PONG', True, '', host, digest]))
+        assert next(messages, None) is None
+        w.agent.until(lambda: 'has not proved that it knows shared_key' in w.agent.tail(1000), 'the refusal in the log')
 
 
 def test_long_metadata_shortens_batches():

@@ -126,7 +126,7 @@ const { FluentServer } = require("@fluent-org/logger");
 const [port, cert, key] = process.argv.slice(1), read = require("fs").readFileSync;
 const tlsOptions = cert && { cert: read(cert), key: read(key) };
 const s = new FluentServer({ listenOptions: { port: +port, host: "127.0.0.1" }, tlsOptions, security: {
-  serverHostname: "judge", sharedKey: "k3y", authorize: true, userDict: { ann: "secret" } } });
+  serverHostname: require("os").hostname(), sharedKey: "k3y", authorize: true, userDict: { ann: "secret" } } });
 s.on("entry", (tag, time, r) => console.log(JSON.stringify([tag, r])));
 s.listen().then(() => console.log("[]"));
 '''
