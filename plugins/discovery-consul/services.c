@@ -580,29 +580,15 @@ static bool server_view_hides(const struct server_view *view, const char *id)
     return view->is_known;
 }
 
-/* Reports the services of this node. Only those of jobs cause requests to servers. */
-static void services_report_own(struct nomad_instance *in,
-                                const struct consul_cluster *cluster, json_t *services,
-                                const json_t *checks, struct nomad_found *out)
+static bool services_include_job(const struct nomad_instance *in, json_t *services)
 {
-    struct server_view view = { 0 };
-    bool has_read = false;
     const char *id;
     json_t *service;
 
-    json_object_foreach (services, id, service) {
-        bool is_of_job = !strncmp(id, TASK, ALLOC_AT);
-
-        if (!service_is_of_this_node(in, service))
-            continue;
-        if (is_of_job && !has_read)
-            server_view_read(in, cluster, &view);
-        has_read |= is_of_job;
-        service_report(cluster, service, checks,
-                       is_of_job && server_view_hides(&view, id), out);
-    }
-    json_decref(view.node);
-    json_decref(view.checks);
+    json_object_foreach (services, id, service)
+        if (!strncmp(id, TASK, ALLOC_AT) && service_is_of_this_node(in, service))
+            return true;
+    return false;
 }
 
 int consul_list(struct nomad_instance *in, struct nomad_found *out)
@@ -612,12 +598,16 @@ int consul_list(struct nomad_instance *in, struct nomad_found *out)
 
     for (uint32_t i = 0; r == 0 && (cluster = cluster_at(in, i)); i++) {
         json_t *all = NULL, *checks = NULL, *s;
+        struct server_view view = { 0 };
         const char *id;
 
         r = consul_call(
             in,
             &(struct consul_call){ cluster, "GET", "agent/services", NULL, NULL, NULL },
             &all);
+        /* Servers can hang, so the results of checks are read afterward. */
+        if (r == 0 && services_include_job(in, all))
+            server_view_read(in, cluster, &view);
         if (r == 0)
             r = consul_call(
                 in,
@@ -630,8 +620,13 @@ int consul_list(struct nomad_instance *in, struct nomad_found *out)
                 r = peer_fail_format(in, "Consul");
         if (r == 0)
             definitions_remove_changed(in->state, cluster, all, checks);
-        if (r == 0)
-            services_report_own(in, cluster, all, checks, out);
+        json_object_foreach (all, id, s)
+            if (r == 0 && service_is_of_this_node(in, s))
+                service_report(
+                    cluster, s, checks,
+                    !strncmp(id, TASK, ALLOC_AT) && server_view_hides(&view, id), out);
+        json_decref(view.node);
+        json_decref(view.checks);
         json_decref(all);
         json_decref(checks);
     }

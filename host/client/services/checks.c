@@ -142,6 +142,7 @@ static void check_restart_tasks(struct services_check *check)
     struct task_runner *only = check_task(check);
     struct nm_error error = { 0 };
 
+    check->failures = 0;
     log_info(CLIENT_LOG,
              "restarting a task because of a failed "
              "check",
@@ -155,14 +156,11 @@ static void check_restart_tasks(struct services_check *check)
     alloc_runner_unref(alloc);
 }
 
-static bool check_must_restart(struct services_check *check)
+static bool check_must_restart(const struct services_check *check)
 {
     const struct nm_check_restart *restart = check_restart_policy(check);
 
-    if (!restart || restart->limit <= 0 || check->failures < restart->limit)
-        return false;
-    check->failures = 0;
-    return true;
+    return restart && restart->limit > 0 && check->failures >= restart->limit;
 }
 
 /* ---- running a check --------------------------------------------------------------- */
@@ -311,7 +309,7 @@ void check_set_result(const struct probe_result *result, void *arg)
         alloc_runner_note_checks(alloc);
     if (check->registration->outside && !catalog_runs_check(check))
         catalog_update_health(check->registration);
-    if (!result->ok && check_must_restart(check))
+    if (!check_is_external(check) && check_must_restart(check))
         check_restart_tasks(check); /* may free this check */
 }
 
@@ -487,6 +485,17 @@ static void check_run(void *arg)
                     check);
 }
 
+/* Each interval counts the catalog's last result, however old it is. So only a result
+ * that has just arrived can restart a task. */
+static void check_on_catalog_result(void *arg)
+{
+    struct services_check *check = arg;
+
+    check_run_external(check);
+    if (check->catalog_status == CHECK_FAILURE && check_must_restart(check))
+        check_restart_tasks(check); /* may free this check */
+}
+
 void check_set_catalog_result(struct services_check *check, enum check_status status,
                               bool warns, const char *output)
 {
@@ -496,9 +505,9 @@ void check_set_catalog_result(struct services_check *check, enum check_status st
     check->catalog_warns = warns;
     free(check->catalog_output);
     check->catalog_output = nm_strdup(nm_s(output));
-    if (turned)
+    if (turned || (status == CHECK_FAILURE && check_must_restart(check)))
         env_timer(check->registration->services->alloc->client->env, &check->timer, 0,
-                  check_run, check);
+                  check_on_catalog_result, check);
 }
 
 static void check_cancel(struct services_check *check)

@@ -263,6 +263,35 @@ def test_one_instance_must_pass_an_ignored_check_of_consul():
     agent.close()
 
 
+def test_old_result_of_consul_restarts_no_task():
+    consul = Consul().start()
+    agent = agent_start(consul)
+    site = pathlib.Path('/srv/site')
+    (site / 'ok').mkdir(parents=True)
+    text = JOB % {'name': 'j', 'group': WEB.replace('"/"', '"/ok/"\ncheck_restart {\nlimit = 6\n}'), 'task': ''}
+    agent.cli('job', 'run', '-detach', '-', stdin=text.replace('${NOMAD_TASK_DIR}', str(site)))
+    health_wait(agent, 'j', "'healthy'")
+    alloc = agent.wait_for_alloc('j')['ID']
+
+    def read_check():
+        return next(iter(agent.get(f'/v1/client/allocation/{alloc}/checks').values()))
+
+    def count_restarts():
+        return agent.get(f'/v1/allocation/{alloc}')['TaskStates']['t']['Restarts']
+
+    (site / 'ok').rmdir()
+    health_wait(agent, 'j', '404')
+    consul.stop()
+    (site / 'ok').mkdir()
+    before, limit_at = count_restarts(), time.time() + 7
+    agent.until(lambda: read_check()['Timestamp'] > limit_at, 'more intervals than the limit')
+    fail_unless(count_restarts() == before, 'the working task was restarted')
+    (site / 'ok').rmdir()
+    consul.start()
+    agent.until(lambda: count_restarts() > before, 'a restart after a new failure')
+    agent.close()
+
+
 def test_health_awaits_the_first_check_of_consul():
     consul = Consul().start()
     agent = agent_start(consul)
